@@ -13,16 +13,29 @@ import { newGroupName } from '../../lib/linux/cgroup-freezer.ts';
 import { locateCgroup } from '../../lib/linux/cgroups.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { readProcessStat } from '../../lib/system/process-table.ts';
-import { thawListed, whileFrozen } from './freezer.ts';
+import { keepFrozen, thawListed, whileFrozen } from './freezer.ts';
 import { JobOutputDecoder } from './model/job-output.ts';
-import { type VolumeJob } from './model/jobs.ts';
+import type { VolumeJob } from './model/jobs.ts';
 import { SandboxedVolumeJobs } from './volume-jobs.ts';
 import { VolumeDirectories } from './volumes.ts';
 
 const clock = createSystemClock();
 const shell = (script: string, cwd: string) => String(execFileSync('sh', ['-ec', script], { cwd }));
 const names = ['a', 'b'];
-const snapshot = { action: 'snapshot', id: 'c', names, paths: [], pause_ms_max: 60_000 } as const;
+const data = { id: 'c', names, paths: [], live: [] };
+const snapshot = {
+  action: 'snapshot',
+  ...data,
+  must_be_idle: false,
+  pause_ms_max: 60_000,
+} as const;
+const activation = {
+  action: 'activate',
+  id: 'c',
+  phase: 'apply',
+  targets: [],
+  volumes: names.map((name) => ({ part: name, name, aside: `${name}-aside` })),
+} as const;
 const unified = locateCgroup(fs.readFileSync('/proc/self/mounts', 'utf8'), '', '')?.mountPoint;
 
 /** Each node has its own file system, so that a flush is quick and a test can fill it. */
@@ -38,7 +51,8 @@ function newNode(t: TestContext) {
     const decoder = new JobOutputDecoder();
     const frames: AsyncIterable<Buffer> = await jobs.run(job, input);
     try {
-      for await (const frame of frames) for (const data of decoder.push(frame)) output?.write(data);
+      for await (const frame of frames)
+        for (const chunk of decoder.push(frame)) output?.write(chunk);
     } finally {
       output?.end();
     }
@@ -51,12 +65,16 @@ async function setUp(t: TestContext) {
   const [from, to] = [newNode(t), newNode(t)];
   await from.volumes.open(names, 'w.1', undefined);
   from.volumes.adopt(names, 'w.1', [from.volumes.filesOf('a')]);
-  let since = 0;
+  const times: number[] = [];
   const transfer = async (isLast: boolean) => {
     const [forward, back] = [new PassThrough(), new PassThrough()];
     await Promise.all([
-      to.run({ action: 'receive', id: 'c', is_last: isLast }, forward, back),
-      from.run({ action: 'send', id: 'c', ...(isLast && { changed_since: since }) }, back, forward),
+      to.run({ action: 'receive', id: 'c', is_last: isLast, versions: [] }, forward, back),
+      from.run(
+        { action: 'send', ...data, ...(!isLast && { changed_since: times.at(-2) ?? 0 }) },
+        back,
+        forward,
+      ),
     ]);
   };
   /** Returns the directory of the new generation. */
@@ -64,8 +82,8 @@ async function setUp(t: TestContext) {
     await from.run(snapshot);
     const at = Date.now();
     for (const isLast of [false, true]) await transfer(isLast);
-    since = at;
-    return join(to.copy, fs.readdirSync(to.copy).join());
+    times.push(at);
+    return join(to.copy, String(times.length));
   };
   return { from, to, round, transfer, files: from.volumes.filesOf('a') };
 }
@@ -129,7 +147,8 @@ test('a copy keeps metadata, follows hidden changes, and reuses unchanged files'
   );
   const first = await round();
   assert.equal(listing(join(first, 'a')), listing(files));
-  const { ino, blocks } = fs.statSync(join(first, 'a/sparse'));
+  await round();
+  const { ino, blocks } = fs.statSync(join(to.copy, 'incoming/a/sparse'));
   assert.ok(blocks < 100, `a sparse file has ${blocks} blocks`);
   shell(
     `for file in db/secret '#odd name'; do touch -r "$file" time; echo 2 >"$file"; touch -r time "$file"; done
@@ -137,10 +156,50 @@ test('a copy keeps metadata, follows hidden changes, and reuses unchanged files'
     files,
   );
   assert.equal(fs.statSync(join(await round(), 'a/sparse')).ino, ino);
-  for (let count = 0; count < 2; count++)
-    await to.run({ action: 'activate', id: 'c', names, is_check: false });
+  for (let count = 0; count < 2; count++) await to.run(activation);
   assert.equal(listing(to.volumes.filesOf('a')), listing(files));
   assert.equal(fs.statSync(join(to.volumes.path, 'a')).mode & 0o777, 0o700);
+});
+
+test('the older generation is updated in place, while the newer one stays intact', async (t) => {
+  const { from, to, round, transfer, files } = await setUp(t);
+  shell('seq 9000 >db', files);
+  const { ino } = fs.statSync(join(await round(), 'a/db'));
+  await round();
+  shell('echo changed >>db', files);
+  await from.run(snapshot);
+  await transfer(false);
+  assert.equal(shell('tail -qn1 incoming/a/db 2/a/db', to.copy), 'changed\n9000\n');
+  assert.equal(fs.statSync(join(await round(), 'a/db')).ino, ino);
+});
+
+test('files that replace those of a share get its owner and no privileges, and the old ones are kept', async (t) => {
+  const { to, round, files } = await setUp(t);
+  shell('touch tool; chmod 4755 tool', files);
+  await round();
+  shell('mkdir share; touch share/old; chown -R 7:7 share', to.root);
+  const share = join(to.root, 'share');
+  const job = {
+    ...activation,
+    volumes: [],
+    targets: [{ part: 'a', source: share, share, aside: 'kept', is_file: false }],
+  };
+  await to.run({ ...job, phase: 'prepare' });
+  assert.deepEqual(fs.readdirSync(share), ['old']);
+  for (let count = 0; count < 2; count++) await to.run(job);
+  assert.equal(shell('stat -c "%n %u %a" *', share), 'tool 7 755\n');
+  assert.deepEqual(fs.readdirSync(to.volumes.filesOf('kept')), ['old']);
+});
+
+test('a workload that is paused during a snapshot stays frozen', {
+  skip: unified === undefined && 'needs cgroup v2',
+}, async (t) => {
+  const name = newGroupName('w.1');
+  const group = join(unified ?? '', name);
+  const pid = await startWriter(t, 'import time; print(); time.sleep(999)', '/', group);
+  const limits = { listFile: join(newNode(t).root, 'frozen'), limitMs: 60_000, clock };
+  await whileFrozen([{ name, pids: [pid] }], limits, async () => keepFrozen(group));
+  assert.equal(shell('cat cgroup.freeze', group), '1\n');
 });
 
 test('a partial transfer, a full disk and a missing source leave the last copy as it is', async (t) => {
@@ -154,7 +213,7 @@ test('a partial transfer, a full disk and a missing source leave the last copy a
   await assert.rejects(round(), /no disk space/);
   fs.rmSync(files, { recursive: true });
   await assert.rejects(round(), /the volume a is missing/);
-  await to.run({ action: 'activate', id: 'c', names, is_check: false });
+  await to.run(activation);
   assert.equal(shell('cat file', to.volumes.filesOf('a')), '1\n');
 });
 
@@ -162,17 +221,16 @@ test('a hostile sender can neither write outside its copy nor make a volume of a
   const { from, to, transfer } = await setUp(t);
   await from.run(snapshot);
   const stage = join(from.copy, 'stage');
-  shell(`rmdir a; ln -s ${to.root} a; mknod b/disk b 8 0`, stage);
+  shell('mknod b/disk b 8 0', stage);
   for (const isLast of [false, true]) await transfer(isLast);
+  // Only a modified sender can send a link in place of a part.
+  shell(`rmdir 1/a; ln -s ${to.root} 1/a`, to.copy);
   assert.deepEqual(fs.readdirSync(join(to.copy, '1', 'b')), []);
-  for (const isCheck of [true, false])
-    await assert.rejects(
-      to.run({ action: 'activate', id: 'c', names, is_check: isCheck }),
-      /missing/,
-    );
+  for (const phase of ['check', 'apply'] as const)
+    await assert.rejects(to.run({ ...activation, phase }), /missing/);
   // A sender that has taken over rsync can leave a link in place of the destination.
   fs.symlinkSync(to.root, join(to.copy, 'incoming'));
-  shell('touch escaped', stage);
+  shell('touch a/escaped', stage);
   await transfer(true).catch(() => undefined);
   assert.deepEqual(fs.readdirSync(to.root), ['volumes']);
   assert.equal(fs.statSync(join(to.copy, '..')).mode & 0o777, 0o700);

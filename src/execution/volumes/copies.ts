@@ -1,31 +1,29 @@
 /**
  * Takes consistent copies of volumes and host paths, and transfers them between nodes. See README.md.
- *
- * Each copy has a directory with these entries, which contain one directory per volume:
- * - `stage`: on the source, the files at the last snapshot.
- * - `incoming`: on the destination, a transfer that is not complete.
- * - A number: on the destination, a complete generation that is on disk. Only the highest one counts.
- *   It also contains `versionsFile`.
+ * copy-directory.ts describes what a copy stores.
  */
 import { fstatSync } from 'node:fs';
 import { basename, join } from 'node:path';
-import { driverLimits } from '../../domain/runtimes/limits.ts';
-import { MusterError } from '../../lib/errors.ts';
+import { errorText, MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { openSharedPath } from '../mounts/bind-mounts.ts';
 import { MountStage } from '../mounts/mount-stage.ts';
 import type { WorkerDriver } from '../ports.ts';
-import copyScript from './copy.sh' with { type: 'text' };
+import { activate } from './activation.ts';
+import { pack, unpack } from './archives.ts';
+import { CopyDirectory, copyStep } from './copy-directory.ts';
 import { mappedInodes, thawListed, type Writer, whileFrozen } from './freezer.ts';
+import { type JobStreams, runSandboxed, warnOfTrustedXattrs } from './job-sandbox.ts';
+import { type DataVersion, discontinuity } from './model/data-versions.ts';
 import {
-  type JobStreams,
-  runSandboxed,
-  type SandboxedCommand,
-  warnOfTrustedXattrs,
-} from './job-sandbox.ts';
-import { type DataVersion, discontinuity, parseVersions } from './model/data-versions.ts';
-import type { CopyJob, SnapshotReport, VolumeJob } from './model/jobs.ts';
+  type CopiedData,
+  type CopyJob,
+  partNamesOf,
+  type SnapshotReport,
+  snapshotPaths,
+  type VolumeJob,
+} from './model/jobs.ts';
 import { advanceMark, markOf } from './version-marks.ts';
 import type { VolumeDirectories } from './volumes.ts';
 
@@ -37,12 +35,11 @@ export interface CopiesDeps {
 
 type Job<Action> = Extract<VolumeJob, { action: Action }>;
 
+type Parts = Pick<CopiedData, 'names' | 'paths'>;
+
 /** These entries are next to the volumes. No volume can have such a name. */
 const copiesDirectory = '.copies';
-export const frozenList = '.frozen';
-/** The versions are kept with the copy, because the controller may be restored from an older backup. */
-const versionsFile = '.versions';
-const versionsBytesMax = 8 << 20;
+const frozenList = '.frozen';
 /** Some file systems round times to whole seconds. */
 const timeMarginMs = 1100;
 /** A longer pass is repeated before the pause, so that few changes are left. */
@@ -50,7 +47,6 @@ const shortPassMs = 2000;
 const livePassesMax = 3;
 /** With more mapped files, a pass compares all files. */
 const inodesMax = 5000;
-const spacePollMs = 100;
 
 export class VolumeCopies {
   readonly #deps: CopiesDeps;
@@ -70,56 +66,106 @@ export class VolumeCopies {
     return files.realPath();
   }
 
-  async run(job: CopyJob, streams: JobStreams, place: string): Promise<void> {
-    const { volumes } = this.#deps;
-    using _ = await volumes.lock([join(copiesDirectory, job.id)]);
-    streams.signal.throwIfAborted();
+  async #open(id: string): Promise<CopyDirectory> {
+    const { volumes, clock } = this.#deps;
     using all = await Directory.create(volumes.path, 0o711);
     // No job mounts this parent, so it keeps the setuid files of a copy from the machine's users.
     await all.makeDirectory(copiesDirectory, 0o700);
-    const path = join(copiesDirectory, job.id);
-    if (job.action !== 'snapshot' && job.action !== 'send') this.#passes.delete(job.id);
-    if (job.action === 'discard') return await all.removeTreeSafely(path);
-    await all.makeDirectory(path, 0o700);
-    using copy = all.openDirectory(path);
+    await all.makeDirectory(join(copiesDirectory, id), 0o700);
+    return new CopyDirectory(all.openDirectory(join(copiesDirectory, id)), clock);
+  }
+
+  /** Makes a generation of the files that `write` puts into a directory. */
+  async fill(
+    id: string,
+    signal: AbortSignal,
+    write: (path: string, signal: AbortSignal) => Promise<void>,
+  ): Promise<void> {
+    using _ = await this.#deps.volumes.lock([join(copiesDirectory, id)]);
+    using copy = await this.#open(id);
+    const path = await copy.emptied('incoming');
+    await copy.whileSpaceLasts('incoming', signal, (stop) => write(path, stop));
+    await copy.complete([]);
+  }
+
+  /** Returns the options that mount each part below `snapshotPaths.directory`, read-only. */
+  async mountData(data: CopiedData, place: string): Promise<string[]> {
+    const top = snapshotPaths.directory;
+    const { mounts } = await this.#mountSources(partsOf(data, 'live'), place, top);
+    const staged = partNamesOf(partsOf(data, 'staged')).flatMap((name) => [
+      '--ro-bind',
+      this.stagedFiles(data.id, name),
+      join(top, name),
+    ]);
+    return ['--dir', top, ...[...mounts.values()].flat(), ...staged];
+  }
+
+  async run(job: CopyJob, streams: JobStreams, place: string): Promise<void> {
+    if (job.action === 'unpack')
+      return await this.fill(job.id, streams.signal, (path, signal) =>
+        unpack(path, { ...streams, signal }),
+      );
+    const { volumes } = this.#deps;
+    using _ = await volumes.lock([join(copiesDirectory, job.id)]);
+    streams.signal.throwIfAborted();
+    if (['receive', 'activate', 'discard'].includes(job.action)) this.#passes.delete(job.id);
+    if (job.action === 'discard') {
+      using all = Directory.find(join(volumes.path, copiesDirectory));
+      return await all?.removeTreeSafely(job.id);
+    }
+    using copy = await this.#open(job.id);
     switch (job.action) {
       case 'snapshot':
-        try {
-          return await this.#snapshot(job, copy, streams, place);
-        } finally {
-          await volumes.close(job.names, place);
-        }
+        return await this.#snapshot(job, copy, streams, place);
       case 'send': {
-        using stage = copy.openDirectory('stage');
         const { changed_since: since } = job;
         const args = since === undefined ? [] : [this.#secondsBefore(since)];
-        const mounts = ['--ro-bind', stage.realPath(), '/stage'];
-        return await runSandboxed({ ...step('send', args), mounts }, streams);
+        return await runSandboxed(
+          copyStep('send', args, await this.mountData(job, place)),
+          streams,
+        );
+      }
+      case 'pack':
+        return await pack(await this.mountData(job, place), streams);
+      case 'fingerprint': {
+        const { mounts, files } = await this.#mountSources(
+          { names: [], paths: job.paths },
+          place,
+          '/source',
+        );
+        const args = job.paths.map(({ name }) => (files.includes(name) ? `${name}/file` : name));
+        return await runSandboxed(
+          copyStep('fingerprint', args, [...mounts.values()].flat()),
+          streams,
+        );
       }
       case 'receive':
-        return await this.#receive(job, copy, streams);
+        return await receive(job, copy, streams);
       case 'activate':
-        return await this.#activate(job, copy);
+        return await activate(job, { volumes, copy, place, streams });
       case 'copied-versions':
-        return await streams.output?.(Buffer.from(JSON.stringify(await copiedVersions(copy))));
+        return await streams.output?.(Buffer.from(JSON.stringify(await copy.versions())));
       case 'set-aside':
         return await this.#setAside(job, copy, streams);
     }
   }
 
-  async #setAside(job: Job<'set-aside'>, copy: Directory, { signal }: JobStreams) {
+  async #setAside(job: Job<'set-aside'>, copy: CopyDirectory, { signal }: JobStreams) {
     const { volumes } = this.#deps;
-    const part = join(String(await generationOf(copy)), job.part);
-    if (!copy.stat(part)?.isDirectory()) return volumes.assertExist([job.to]);
-    // An interrupted transfer has hard links to these files.
-    await copy.removeTreeSafely('incoming');
-    if (!job.is_duplicate) return await volumes.createFrom(job.to, copy, part);
+    const part = await copy.findPart(job.part);
+    if (part === undefined) return volumes.assertExist([job.to]);
+    if (job.duplicate === undefined) {
+      await volumes.createFrom(job.to, copy.entries, part);
+      return await copy.entries.removeTreeSafely('incoming');
+    }
     if (Directory.exists(volumes.filesOf(job.to))) return;
-    using files = copy.openDirectory(part);
-    const mounts = ['--ro-bind', files.realPath(), '/source', '--bind', copy.realPath(), '/copy'];
-    await this.#write(copy, 'incoming', { ...step('duplicate', []), mounts }, { signal });
-    await copy.syncFileSystem();
-    await volumes.createFrom(job.to, copy, 'incoming');
+    await copy.duplicate(
+      ['--ro-bind', copy.pathOf(part), '/source'],
+      'rotated',
+      signal,
+      job.duplicate,
+    );
+    await volumes.createFrom(job.to, copy.entries, 'rotated');
   }
 
   async reportVersions(
@@ -174,17 +220,36 @@ export class VolumeCopies {
 
   async #snapshot(
     job: Job<'snapshot'>,
-    copy: Directory,
+    copy: CopyDirectory,
     { output, warn, signal }: JobStreams,
     place: string,
   ) {
     const { volumes, clock } = this.#deps;
     const report = async (line: SnapshotReport) =>
       await output?.(Buffer.from(`${JSON.stringify(line)}\n`));
-    const { mounts, files } = await this.#mountSources(job, place);
-    await copy.makeDirectory('stage', 0o700);
-    using stage = copy.openDirectory('stage');
-    mounts.push('--bind', stage.realPath(), '/stage');
+    const { mounts: byPart, files } = await this.#mountSources(job, place, '/source');
+    const [writer] = job.must_be_idle ? await this.#writersOf(job) : [];
+    if (writer)
+      throw new MusterError('CONFLICT', `attempt ${writer.name} can still write to the data`);
+    if (!this.#passes.has(job.id))
+      for (const name of job.names)
+        await warnOfTrustedXattrs(volumes.filesOf(name), { warn, signal });
+    const staged = partsOf(job, 'staged');
+    const mounts = partNamesOf(staged).flatMap((name) => byPart.get(name) ?? []);
+    if (mounts.length === 0) {
+      if (job.must_be_idle) await warnOfDevices([...byPart.values()].flat(), { warn, signal });
+      await copy.entries.removeTreeSafely('stage');
+      return await report({ pausing: [], taken: { files, at: clock.wallNow(), pause_ms: 0 } });
+    }
+    await copy.entries.makeDirectory('stage', 0o700);
+    mounts.push(
+      '--bind',
+      copy.pathOf('stage'),
+      '/stage',
+      '--bind',
+      await copy.emptied('work'),
+      '/work',
+    );
     const pass = async (kind: 'live' | 'frozen', writers: readonly Writer[], stop: AbortSignal) => {
       const last = this.#passes.get(job.id);
       const next = { atMs: clock.wallNow(), inodes: await mappedInodes(writers) };
@@ -197,25 +262,19 @@ export class VolumeCopies {
               ...inodes.flatMap((it) => ['-o', '-inum', it]),
             ]
           : ['-true'];
-      await this.#write(copy, 'stage', { ...step(kind, changed), mounts }, { signal: stop });
+      await copy.write('stage', copyStep(kind, changed, mounts), { signal: stop });
       this.#passes.set(job.id, next);
     };
-    if (!this.#passes.has(job.id)) {
-      for (const name of job.names)
-        await warnOfTrustedXattrs(volumes.filesOf(name), { warn, signal });
-      const devices =
-        'find /source -type b,c -printf "%P: device omitted\\n" >&2 2>/dev/null; true';
-      await runSandboxed({ command: ['sh', '-c', devices], mounts }, { warn, signal });
-    }
+    if (!this.#passes.has(job.id)) await warnOfDevices(mounts, { warn, signal });
     for (let count = 0; count < livePassesMax; count++) {
       const startMs = clock.now();
-      await pass('live', await this.#writersOf(job), signal);
+      await pass('live', await this.#writersOf(staged), signal);
       if (clock.now() - startMs < shortPassMs) break;
     }
     await this.#thawed;
     // Take turns, because two copies can have a writer in common.
     using _ = await volumes.lock([frozenList]);
-    const writers = await this.#writersOf(job);
+    const writers = await this.#writersOf(staged);
     await report({ pausing: writers.map(({ name }) => name) });
     const startMs = clock.now();
     const limits = { listFile: join(volumes.path, frozenList), limitMs: job.pause_ms_max, clock };
@@ -229,12 +288,14 @@ export class VolumeCopies {
     });
   }
 
-  /** Returns the options that mount the sources, and the names of those that are single files. */
-  async #mountSources({ names, paths }: Job<'snapshot'>, place: string) {
+  /** Returns the options that mount each part below `top`, and the names of those that are single files. */
+  async #mountSources({ names, paths }: Parts, place: string, top: string) {
     const { volumes } = this.#deps;
     using _ = await volumes.lock(names);
     for (const name of names) await volumes.openForReading(name, place);
-    const mounts = names.flatMap((name) => ['--ro-bind', volumes.filesOf(name), `/source/${name}`]);
+    const mounts = new Map(
+      names.map((name) => [name, ['--ro-bind', volumes.filesOf(name), join(top, name)]]),
+    );
     const files: string[] = [];
     const stage =
       paths.length > 0 && process.getuid?.() === 0 ? MountStage.create(place, 0) : undefined;
@@ -248,18 +309,18 @@ export class VolumeCopies {
       const isFile = fstatSync(opened.fd).isFile();
       if (isFile) files.push(name);
       const path = stage?.add({ fd: opened.fd, isReadOnly: true }) ?? source;
-      mounts.push(
+      mounts.set(name, [
         '--dir',
-        `/source/${name}`,
+        join(top, name),
         '--ro-bind',
         path,
-        `/source/${name}${isFile ? '/file' : ''}`,
-      );
+        join(top, name, isFile ? 'file' : ''),
+      ]);
     }
     return { mounts, files };
   }
 
-  async #writersOf({ names, paths }: Job<'snapshot'>): Promise<readonly Writer[]> {
+  async #writersOf({ names, paths }: Parts): Promise<readonly Writer[]> {
     const { volumes, driver } = this.#deps;
     const sources = [
       ...names.map((name) => volumes.filesOf(name)),
@@ -270,99 +331,37 @@ export class VolumeCopies {
       .map(async (name) => ({ name, pids: (await driver.pidsOf?.(name)) ?? [] }));
     return (await Promise.all(writers)).filter(({ pids }) => pids.length > 0);
   }
-
-  async #receive(
-    { is_last: isLast, versions = [] }: Job<'receive'>,
-    copy: Directory,
-    streams: JobStreams,
-  ) {
-    const generation = await generationOf(copy);
-    if (!isLast) await copy.removeTreeSafely('incoming');
-    // After a promotion, the stage of the former source has most of the files.
-    const base = [String(generation), 'stage'].find((name) => copy.stat(name)?.isDirectory());
-    const args = isLast
-      ? ['--checksum', '--relative', '--dirs']
-      : ['--recursive', ...(base ? [`--link-dest=/copy/${base}`] : [])];
-    const mounts = ['--bind', copy.realPath(), '/copy'];
-    await this.#write(
-      copy,
-      'incoming',
-      { ...step('receive', args), mounts, endsBeforeInput: true },
-      streams,
-    );
-    if (!isLast) return;
-    if (process.getuid?.() !== 0)
-      streams.warn?.('the node does not run as root, so its user owns all files');
-    const next = String(generation + 1);
-    await copy.writeFile(join('incoming', versionsFile), JSON.stringify(versions), 0o600);
-    await copy.syncFileSystem();
-    await copy.rename('incoming', next);
-    await copy.syncEntries();
-    for (const name of await copy.list()) if (name !== next) await copy.removeTreeSafely(name);
-  }
-
-  /** Runs a step that writes to `entry`. Deletes that entry instead of filling the disk of the volumes. */
-  async #write(copy: Directory, entry: string, command: SandboxedCommand, streams: JobStreams) {
-    const full = new AbortController();
-    let cancel = () => {};
-    const watch = () => {
-      const { bavail, bsize } = copy.statfs();
-      if (bavail * bsize >= driverLimits.copyFreeBytesMin)
-        cancel = this.#deps.clock.after(spacePollMs, watch);
-      else
-        full.abort(
-          new MusterError('RESOURCE_EXHAUSTED', 'the node has no disk space for the copy'),
-        );
-    };
-    watch();
-    try {
-      const signal = AbortSignal.any([streams.signal, full.signal]);
-      await runSandboxed({ ...command, setsOwners: true }, { ...streams, signal });
-    } catch (error) {
-      cancel();
-      watch();
-      if (full.signal.aborted) await copy.removeTreeSafely(entry);
-      full.signal.throwIfAborted();
-      throw error;
-    } finally {
-      cancel();
-    }
-  }
-
-  async #activate({ names, is_check: isCheck }: Job<'activate'>, copy: Directory) {
-    const { volumes } = this.#deps;
-    const generation = String(await generationOf(copy));
-    for (const name of names) {
-      const path = join(generation, name);
-      const isPresent = copy.stat(path)?.isDirectory();
-      if (isCheck && !isPresent)
-        throw new MusterError('NOT_FOUND', `the copy of volume ${name} is missing on its node`);
-      // An interrupted activation has already moved some of the volumes.
-      if (!isPresent) volumes.assertExist([name]);
-      else if (!isCheck) await volumes.createFrom(name, copy, path);
-    }
-    if (!isCheck) for (const name of await copy.list()) await copy.removeTreeSafely(name);
-  }
 }
 
-/** The number of the newest complete generation, or 0. */
-async function generationOf(copy: Directory): Promise<number> {
-  return Math.max(0, ...(await copy.list()).filter((name) => /^\d{1,15}$/.test(name)).map(Number));
+function warnOfDevices(mounts: readonly string[], streams: JobStreams): Promise<void> {
+  const script = 'find /source -type b,c -printf "%P: device omitted\\n" >&2 2>/dev/null; true';
+  return runSandboxed({ command: ['sh', '-c', script], mounts }, streams);
 }
 
-/** The versions of the newest generation, without the parts that have been set aside. */
-async function copiedVersions(copy: Directory): Promise<readonly DataVersion[]> {
-  const generation = String(await generationOf(copy));
-  if (generation === '0') return [];
-  const file = join(generation, versionsFile);
-  const versions = parseVersions(String((await copy.read(file, versionsBytesMax))?.bytes));
-  if (versions) return versions.filter(({ part }) => copy.stat(join(generation, part)));
-  throw new MusterError('CONFLICT', `the copy is damaged: cannot read ${file}`, {
-    details: `to start a new copy, move ${copy.realPath()} away on its node`,
-  });
+function partsOf({ names, paths, live }: CopiedData, kind: 'live' | 'staged'): Parts {
+  const isOfKind = (name: string) => live.includes(name) === (kind === 'live');
+  return { names: names.filter(isOfKind), paths: paths.filter(({ name }) => isOfKind(name)) };
 }
 
-function step(name: string, args: readonly string[]) {
-  const env = { SUPER: process.getuid?.() === 0 ? '--super' : '' };
-  return { command: ['sh', '-c', copyScript, 'sh', name, ...args], program: 'rsync', env } as const;
+async function receive(
+  { is_last: isLast, prepares_next: preparesNext, versions }: Job<'receive'>,
+  copy: CopyDirectory,
+  streams: JobStreams,
+): Promise<void> {
+  if (!isLast) await copy.prepareIncoming(versions !== undefined, streams.signal);
+  // The sender never reaches the complete generation.
+  const step = copyStep(
+    'receive',
+    [isLast ? 'rest' : 'blocks'],
+    ['--bind', copy.pathOf('incoming'), '/incoming'],
+  );
+  await copy.write('incoming', { ...step, endsBeforeInput: true }, streams);
+  if (!isLast) return;
+  if (process.getuid?.() !== 0)
+    streams.warn?.('the node does not run as root, so its user owns all files');
+  await copy.complete(versions ?? []);
+  if (preparesNext)
+    await copy
+      .prepareIncoming(true, streams.signal)
+      .catch((error: unknown) => streams.warn?.(`the next copy may fail: ${errorText(error)}`));
 }

@@ -1,4 +1,6 @@
 # Runs one step of a consistent copy in a job's sandbox: `STEP ARGUMENT...`. See copies.ts.
+# Lists are sorted and NUL-terminated. Their paths begin with `./`, because rsync takes a leading `#` or `;`
+# for a comment. Never combine --inplace with --sparse: rsync 3.2.7 then keeps old data in place of new zeros.
 set -e
 step=$1
 shift
@@ -6,47 +8,138 @@ copy() {
   rsync -lptgoHAX --specials --numeric-ids --modify-window=-1 $SUPER --quiet \
     --filter='-x security.selinux' --filter='-x system.*' "$@"
 }
-# Paths in lists begin with `./`, because rsync takes a leading `#` or `;` for a comment.
 # Files can disappear or shrink while their writers run.
-tolerate() { "$@" || case $step$? in live1 | live23 | live24) ;; *) exit 1 ;; esac; }
+tolerate() { "$@" || case $step$? in live1 | live23 | live24 | send24 | receive24) ;; *) exit 1 ;; esac; }
 version=$(rsync --version)
 case $version in *' version 2.'* | *' version 3.'[01].*) echo 'rsync 3.2 is required' >&2 && exit 1 ;; esac
 
+# Walks the tree $1 once. Lists `SIZE TIME TYPE PATH` in $2, and the files with several names in $2.linked.
+# Further arguments are another expression for find.
+walk() {
+  tree=$1 list=$2
+  shift 2
+  tolerate find "$tree" -mindepth 1 -ignore_readdir_race ! -type b,c \( \
+    -type d -fprintf "$list.directories" '0 %T@ d ./%P\0' -o -fprintf "$list" '%s %T@ %y ./%P\0' , \
+    ! -type d -links +1 -fprintf "$list.linked" './%P\0' "$@" \)
+  sort -z -o "$list" "$list" "$list.directories"
+  sort -z -o "$list.linked" "$list.linked"
+}
+
+# Deletes from the tree $1 the files of the list $2 that are in /tmp/changed. An update in place would also
+# change their other names, which may no longer be links to them.
+unlink_changed() { comm -z -12 /tmp/changed "$2" | (cd "$1" && xargs -0 rm -f --); }
+
+# Prints a hash that changes with any file in $1. A version mark changes only a directory's ctime.
+fingerprint() {
+  find "$1" -type d -printf '%T@ %m %U %G %P\0' -o -printf '%s %T@ %C@ %P\0' >/tmp/entries
+  sort -z /tmp/entries | sha256sum | cut -c-64
+}
+
 case $step in
-# Updates /stage from /source. The arguments select files whose size and time may hide a change.
+# Updates /stage from /source. The arguments select entries whose size and time may hide a change.
+# A frozen step relies on the list of the stage that the preceding live step has left in /work.
 live | frozen)
   start=$(date +%s.%N)
-  tolerate find /source -type f \( "$@" \) -fprintf /tmp/changed './%P\0'
-  # An update in place would also change the other names of a file, which may no longer be links to it.
-  find /stage -type f -links +1 -printf './%P\0' | sort -z >/tmp/linked
-  sort -z /tmp/changed | comm -z -12 - /tmp/linked | (cd /stage && xargs -0 rm -f --)
-  set -- --force /source/ /stage/
-  # Never combine --inplace with --sparse: rsync 3.2.7 then keeps old data in place of new zeros.
-  tolerate copy --existing --inplace --no-whole-file --ignore-times --from0 --files-from=/tmp/changed "$@"
-  [ "$step" = frozen ] || set -- --ignore-existing "$@"
-  tolerate copy --recursive --delete --sparse "$@"
-  [ "$step" = frozen ] || exit 0
-  # Times in the future are from before a correction of the clock.
-  late=$(find /source -mindepth 1 -newerct "@$start" ! -newerct '1 minute' -printf %P -quit)
+  [ "$step" = frozen ] || walk /stage /work/staged
+  walk /source /tmp/source , \( "$@" \) -fprintf /tmp/recent './%P\0' , \
+    -type f -links 1 -size +1M -fprintf /tmp/large './%P\0'
+  comm -z -23 /tmp/source /work/staged | cut -zd' ' -f4- | sort -zu - /tmp/recent >/tmp/changed
+  cut -zd' ' -f3- /tmp/source | sort -z >/tmp/present
+  unlink_changed /stage /work/staged.linked
+  cut -zd' ' -f3- /work/staged | sort -z | comm -z -23 - /tmp/present | cut -zd' ' -f2- |
+    (cd /stage && xargs -0 rm -rf --)
+  # A reflink takes neither time nor space. After a failure, the other files of that part are left to rsync.
+  sort -z /tmp/large | comm -z -12 - /tmp/changed | xargs -0 sh -c '
+    for file; do
+      part=${file#./} && part=${part%%/*}
+      [ "$part" = "$failed" ] && continue
+      cp -a --reflink=always "/source/$file" /stage/.clone && mkdir -p "/stage/${file%/*}" &&
+        mv -fT /stage/.clone "/stage/$file" && printf "%s\0" "$file" && continue
+      failed=$part
+      rm -rf /stage/.clone
+    done' sh >/tmp/cloned 2>/tmp/errors
+  set -- --force --from0 --files-from=/tmp/list /source/ /stage/
+  comm -z -23 /tmp/changed /tmp/cloned >/tmp/list
+  tolerate copy --existing --inplace --no-whole-file --ignore-times "$@"
+  # rsync recognises a hard link only if all of its names are listed.
+  sort -zu /tmp/changed /tmp/source.linked >/tmp/list
+  if [ "$step" = live ]; then
+    tolerate copy --sparse --ignore-existing "$@"
+    walk /stage /work/staged
+    exit 0
+  fi
+  copy --sparse "$@"
+  # An entry that had changed before the walk reached it is listed, and a later change to any other entry is
+  # not in the stage. Times in the future are from before a correction of the clock.
+  cd /source
+  late=$(xargs -0r sh -c 'find "$@" -maxdepth 0 -newerct "@$0" ! -newerct "1 minute" -print -quit' "$start" </tmp/list)
   [ -z "$late" ] || { echo "a process outside the paused workloads changed $late" >&2 && exit 1; }
   ;;
-# Fills /copy/incoming from /source, without hard links between them.
-duplicate) copy --recursive --sparse /source/ /copy/incoming/ ;;
-# Sends /stage over stdin and stdout. With a time, it compares the content of the files changed since then.
+# Copies the path $1 of /source to the same path of /target, without hard links between the two.
+duplicate)
+  cd /source
+  sample=$(find . -type f -size +0 -print -quit)
+  [ "$1" = . ] && cp --reflink=always "$sample" /target/sample 2>/tmp/errors && rm /target/sample &&
+    cp -a --reflink=auto -T /source /target 2>/tmp/errors && exit 0
+  find /target -mindepth 1 -delete
+  copy --recursive --relative --sparse "./$1" /target/
+  ;;
+# Prints `PART HASH` for each part.
+fingerprint)
+  for part; do
+    hash=$(fingerprint "/source/$part")
+    echo "${part%/file} $hash"
+  done
+  ;;
+# Prints the fingerprint of /source$1, or nothing if /incoming$1 can replace it without a loss.
+compare)
+  [ -z "$(find "/source$1" -maxdepth 0 -empty)" ] || exit 0
+  walk /source /tmp/old
+  walk /incoming /tmp/new
+  cmp -s /tmp/old /tmp/new && diff -rq --no-dereference /source /incoming >/tmp/errors 2>&1 && exit 0
+  fingerprint "/source$1"
+  ;;
+# Makes /target$2 equal to /source$2, with further options for rsync.
+# The writers of a share may neither choose owners nor gain privileges.
+overwrite)
+  [ "$1" = project ] || copy() { rsync -lptH --specials --chmod=Fug-s --modify-window=-1 --quiet "$@"; }
+  file=$2
+  shift 2
+  if [ "$file" ]; then
+    copy "$@" --inplace --ignore-times "/source$file" "/target$file"
+  else
+    copy "$@" --recursive --checksum --sparse --delete --force /source/ /target/
+  fi
+  sync -f "/target$file"
+  ;;
+# Sends /data over stdin and stdout. With a time, it lists the files changed since then, and sends their
+# changed blocks. Without one, it sends all other differences.
 send)
   exec 3<&0 4>&1 >&2
   echo 'exec 5<&0; cat <&5 >&4 & exec cat <&3' >/tmp/relay
   if [ "$1" ]; then
-    find /stage -type f -newerct "@$1" -fprintf /tmp/changed './%P\0'
-    set -- --checksum --from0 --files-from=/tmp/changed
+    find /data -ignore_readdir_race -type f -newerct "@$1" -fprintf /tmp/changed './%P\0'
+    { wc -c </tmp/changed && cat /tmp/changed; } >&4
+    set -- --existing --inplace --ignore-times --ignore-missing-args --from0 --files-from=/tmp/changed
   else
-    set -- --recursive
+    set -- --recursive --sparse --delete
   fi
-  copy "$@" --sparse --blocking-io --rsh='sh /tmp/relay' /stage/ peer:
+  tolerate copy "$@" --force --blocking-io --rsh='sh /tmp/relay' /data/ peer:
   ;;
 # The sender chooses neither options nor paths. The letters after `e.` are protocol features of rsync 3.2.
 receive)
-  exec rsync --server -lptgoHAXSe.LsfxCIv --specials --numeric-ids --modify-window=-1 $SUPER \
-    --filter='-x security.selinux' --filter='-x system.*' "$@" . /copy/incoming/
+  if [ "$1" = blocks ]; then
+    read -r length
+    [ "$length" -ge 0 ] && [ "$length" -le 1073741824 ] || exit 1
+    head -c "$length" | sort -z >/tmp/changed
+    walk /incoming /tmp/present
+    unlink_changed /incoming /tmp/present.linked
+    # By default, rsync would rewrite 32 KiB of a 1 GiB file for each page that a database has changed.
+    set -- --existing --inplace --ignore-times --relative --dirs --block-size=8192
+  else
+    set -- --recursive --sparse --delete
+  fi
+  tolerate rsync --server -lptgoHAXe.LsfxCIv --specials --numeric-ids --modify-window=-1 $SUPER \
+    --filter='-x security.selinux' --filter='-x system.*' --force "$@" . /incoming/
   ;;
 esac

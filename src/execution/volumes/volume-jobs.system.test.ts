@@ -19,11 +19,18 @@ import { createSystemClock } from '../../lib/system/clock.ts';
 import { MountStage } from '../mounts/mount-stage.ts';
 import { runSandboxed } from './job-sandbox.ts';
 import { JobOutputDecoder } from './model/job-output.ts';
-import { type VolumeJob } from './model/jobs.ts';
+import type { VolumeJob } from './model/jobs.ts';
 import { SandboxedVolumeJobs } from './volume-jobs.ts';
 import { VolumeDirectories } from './volumes.ts';
 
 const noRestic = spawnSync('restic', ['version']).error !== undefined && 'restic is not installed';
+
+const local = {
+  set: '1',
+  content: 'directory',
+  data: { id: 'c', names: ['data'], paths: [], live: ['data'] },
+} as const;
+const streamed = { set: '2', content: 'archive' } as const;
 
 async function setUp(t: TestContext, hostNetwork: HostNetworkRule = 'operators') {
   const root = await mkdtemp(join(tmpdir(), 'volumes-'));
@@ -52,9 +59,9 @@ async function setUp(t: TestContext, hostNetwork: HostNetworkRule = 'operators')
 
 test('an import needs an idle volume, and a cancelled one leaves the files unchanged', async (t) => {
   const { volumes, jobs, run, content } = await setUp(t);
-  const archive = await run({ action: 'export', name: 'data', must_be_idle: true });
+  const archive = await run({ action: 'export', name: 'data' });
   await writeFile(join(volumes.filesOf('data'), 'file'), 'changed');
-  const job = { action: 'import', name: 'data', is_snapshot: false } as const;
+  const job = { action: 'import', name: 'data' } as const;
   volumes.adopt(['data'], 'a.1');
   await assert.rejects(run(job, archive), /still in use/);
   await volumes.close(['data'], 'a.1');
@@ -84,9 +91,11 @@ test('a volume is backed up to S3 and restored', {
     ...{ access_key_id: garage.accessKeyId, secret_access_key: garage.secretAccessKey },
     region: garage.region,
   } as const;
-  await run({ action: 'backup', name: 'data', repository, has_input: false, host: 'muster' });
-  const dump = { action: 'dump', repository, snapshot: 'latest', is_archive: false } as const;
-  await run({ action: 'import', name: 'restored', is_snapshot: true }, await run(dump));
+  await run({ action: 'backup', name: 'data', repository, ...local, host: 'muster' });
+  const dump = { action: 'dump', repository, snapshot: 'latest', content: 'directory' } as const;
+  await run({ action: 'unpack', id: 'c' }, await run(dump));
+  const volumes = [{ part: 'data', name: 'restored', aside: 'aside' }];
+  await run({ action: 'activate', id: 'c', phase: 'apply', volumes, targets: [] });
   assert.equal(await content('restored'), 'content');
   await assert.rejects(run({ ...dump, repository: { ...repository, password: 'other' } }), {
     details: /wrong password/,
@@ -120,7 +129,7 @@ test('disappearing files and the lock of an interrupted run prevent neither a ba
   const repository = { kind: 'managed', location: 'data', password: 'pw' } as const;
   const common = { name: 'data', repository, host: 'muster' };
   const interrupted = await jobs.run(
-    { action: 'backup', ...common, has_input: true },
+    { action: 'backup', ...common, ...streamed },
     new PassThrough(),
   );
   const locks = join(volumes.path, '.backups/data/locks');
@@ -132,11 +141,11 @@ test('disappearing files and the lock of an interrupted run prevent neither a ba
     cwd: volumes.filesOf('data'),
   });
   try {
-    await run({ action: 'backup', ...common, has_input: false });
+    await run({ action: 'backup', ...common, ...local });
   } finally {
     await Promise.all([once(churn, 'exit'), writeFile(join(volumes.filesOf('data'), 'stop'), '')]);
   }
-  await run({ action: 'forget', ...common, keep: 1 });
+  await run({ action: 'forget', repository, snapshots: ['latest'] });
 });
 
 test('in a bucket, only the node of an interrupted backup removes its lock', {
@@ -154,15 +163,17 @@ test('in a bucket, only the node of an interrupted backup removes its lock', {
   } as const;
   const common = { name: 'data', repository, host: 'muster' };
   const input = new PassThrough();
-  const interrupted = await node.jobs.run({ action: 'backup', ...common, has_input: true }, input);
+  const interrupted = await node.jobs.run({ action: 'backup', ...common, ...streamed }, input);
   // restic has its lock once it reads the input.
   for (let count = 0; count < 8; count++)
     if (!input.write(Buffer.alloc(1 << 20))) await once(input, 'drain');
   interrupted.destroy();
-  await other.run({ action: 'backup', ...common, has_input: false });
-  await assert.rejects(other.run({ action: 'forget', ...common, keep: 1 }), { details: /locked/ });
-  await node.run({ action: 'backup', ...common, has_input: false });
-  await node.run({ action: 'forget', ...common, keep: 1 });
+  await other.run({ action: 'backup', ...common, ...local });
+  await assert.rejects(other.run({ action: 'forget', repository, snapshots: ['latest'] }), {
+    details: /locked/,
+  });
+  await node.run({ action: 'backup', ...common, ...local });
+  await node.run({ action: 'forget', repository, snapshots: ['latest'] });
 });
 
 test('only its own node removes the mounts of a job', {
@@ -193,7 +204,7 @@ test('an export reports the trusted attributes that it omits', {
 }, async (t) => {
   const { volumes, jobs } = await setUp(t);
   assert.ok(setXattr(Buffer.from(join(volumes.filesOf('data'), 'file')), 'trusted.a', 'b'));
-  const job = { action: 'export', name: 'data', must_be_idle: true } as const;
+  const job = { action: 'export', name: 'data' } as const;
   const frames: Buffer[] = await (await jobs.run(job, Readable.from([]))).toArray();
   const decoder = new JobOutputDecoder();
   for (const frame of frames) decoder.push(frame);

@@ -13,6 +13,7 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import { openSharedPath } from '../mounts/bind-mounts.ts';
 import { MountStage } from '../mounts/mount-stage.ts';
 import type { VolumeJobs, WorkerDriver } from '../ports.ts';
+import { changedFile, omittedFile, pack, unpack } from './archives.ts';
 import { VolumeCopies } from './copies.ts';
 import {
   type JobStreams,
@@ -25,6 +26,7 @@ import {
   encodeFrame,
   frameBytesMax,
   keepAliveMs,
+  type Repository,
   snapshotPaths,
   type VolumeJob,
 } from './model/jobs.ts';
@@ -49,26 +51,8 @@ type Restic = (
 
 /** The directory of managed repositories, next to the volumes. No volume can have this name. */
 const repositoriesDirectory = '.backups';
-const tarOptions = [
-  '--numeric-owner',
-  '--acls',
-  '--xattrs',
-  '--xattrs-include=*',
-  '--xattrs-exclude=security.selinux',
-];
-/** The messages of tar and restic about files that a workload changes while they are read. */
-const changedFile =
-  /(changed as|removed before) we read it$|File shrank by|socket ignored$|\/volume\/.*no such file or directory$|^Warning: /;
-/** Their messages about devices, which no job may create, and about metadata that the node cannot store. */
-const omittedFile =
-  /^ignoring error for [^:]*: operation not permitted$|Cannot acl_|(mknod|xattr|lchown|acl_).*(not permitted|not supported|invalid argument)$|lost their holes$|^tar: Exiting|^Fatal: There were/i;
 const summaryLine = /^(tar: Exiting|Fatal: There were|Warning: |$)/;
 const warningsMax = 20;
-/**
- * The two blocks of zeros that end a tar archive. tar itself accepts an archive that is cut off between
- * files.
- */
-const tarEndBytes = 1024;
 
 export class SandboxedVolumeJobs implements VolumeJobs {
   readonly #deps: VolumeJobsDeps;
@@ -131,7 +115,8 @@ export class SandboxedVolumeJobs implements VolumeJobs {
       await this.#run(job, streams, place, share);
     } finally {
       this.#running -= 1;
-      await this.#deps.volumes.close('name' in job ? [job.name] : [], place);
+      await this.#deps.volumes.close(volumesOfJob(job), place);
+      if ('repository' in job) await this.#deps.volumes.close([], repositoryPlace(place));
     }
   }
 
@@ -141,11 +126,7 @@ export class SandboxedVolumeJobs implements VolumeJobs {
     if ('id' in job) return await this.#copies.run(job, streams, place);
     switch (job.action) {
       case 'source-versions':
-        try {
-          return await this.#copies.reportVersions(job, streams, place);
-        } finally {
-          await volumes.close(job.names, place);
-        }
+        return await this.#copies.reportVersions(job, streams, place);
       case 'rename':
         return await volumes.rename(job.name, job.to);
       case 'measure': {
@@ -171,12 +152,10 @@ export class SandboxedVolumeJobs implements VolumeJobs {
         ] as const;
         return await runSandboxed({ command, mounts }, reading);
       }
-      case 'export': {
-        const mounts = await this.#read(job, place, job.must_be_idle, streams);
-        return await pack(mounts, !job.must_be_idle, reading);
-      }
+      case 'export':
+        return await pack(await this.#read(job, place, streams), reading);
       case 'import':
-        return await this.#import(job, streams, place);
+        return await volumes.replace(job.name, place, (directory) => unpack(directory, streams));
       case 'exec': {
         const key = { taskId: job.task_id, attempt: job.attempt };
         const timeoutMs = driverLimits.preBackupCommandMsMax;
@@ -196,41 +175,30 @@ export class SandboxedVolumeJobs implements VolumeJobs {
     share: string | undefined,
   ): Promise<void> {
     // The jobs that lock a repository take turns, so any lock of this node is that of an interrupted job.
-    using _ = await this.#deps.volumes.lock('host' in job ? [this.#hostName(job)] : []);
+    const isLocking = job.action === 'backup' || job.action === 'forget';
+    using _ = await this.#deps.volumes.lock(isLocking ? [this.#hostName(job)] : []);
     const restic = await this.#openRepository(job, place, share);
     const { input, output, warn, signal } = streams;
     if (job.action === 'dump') {
-      if (!job.is_archive) return await this.#restore(job, restic, streams, place);
-      return await restic(['dump', '--no-lock', job.snapshot, snapshotPaths.archive], {
+      if (job.content === 'directory') return await this.#restore(job, restic, streams, place);
+      return await restic(['dump', '--no-lock', job.snapshot, snapshotPaths[job.content]], {
         output,
         signal,
       });
     }
-    const tag = ['--tag', `volume=${job.name}`];
+    if (job.action === 'forget')
+      return await restic(['forget', '--prune', ...job.snapshots], { signal });
+    const tag = ['--tag', `muster=${job.name}`];
     if (job.action === 'snapshots')
       return await restic(['snapshots', '--no-lock', '--json', ...tag], { output, signal });
-    const own = [...tag, '--host', job.host];
-    if (job.action === 'forget') {
-      const policy = ['--group-by', '', '--keep-last', String(job.keep), '--prune'];
-      return await restic(['forget', ...own, ...policy], { signal });
-    }
-    await restic(['cat', 'config', '--no-lock'], { signal }).catch(async (error: unknown) => {
-      if (!toMusterError(error).details?.includes('unable to open config file')) throw error;
-      await restic(['init'], { signal });
-    });
-    // restic removes a lock that has the local host name and a free pid. Every job has pid 2, which this
-    // one leaves free. Other machines may use any but a managed repository, so their locks must expire.
-    const unlock = `(:); exec restic --no-cache --quiet unlock ${job.repository.kind === 'managed' ? '--remove-all' : ''}`;
-    await restic(
-      [],
-      { signal },
-      { command: ['sh', '-c', unlock], program: 'restic', mounts: ['--as-pid-1'] },
-    );
-    if (job.has_input) {
-      const stdin = ['--stdin', '--stdin-filename', snapshotPaths.archive];
+    const own = [...tag, '--tag', `set=${job.set}`, '--host', job.host];
+    // The data is saved first, so the repository is ready for its manifest.
+    if (job.content !== 'manifest') await prepareRepository(restic, job.repository, signal);
+    if (job.data === undefined) {
+      const stdin = ['--stdin', '--stdin-filename', snapshotPaths[job.content]];
       return await restic(['backup', ...own, ...stdin], { input, signal });
     }
-    const mounts = await this.#read(job, place, false, streams);
+    const mounts = await this.#copies.mountData(job.data, place);
     const tolerated = { status: 3, lines: changedFile };
     await restic(
       ['backup', ...own, snapshotPaths.directory],
@@ -238,7 +206,7 @@ export class SandboxedVolumeJobs implements VolumeJobs {
       { mounts, tolerated },
     );
     // restic skips sockets without a message.
-    const sockets = 'find /volume -type s 2>/dev/null | sed "s/$/: socket ignored/" >&2';
+    const sockets = 'find /data -type s 2>/dev/null | sed "s/$/: socket ignored/" >&2';
     await runSandboxed({ command: ['sh', '-c', sockets], mounts }, { warn, signal });
   }
 
@@ -250,7 +218,7 @@ export class SandboxedVolumeJobs implements VolumeJobs {
     place: string,
   ) {
     const { volumes } = this.#deps;
-    const name = into ?? `_${basename(place)}.0`;
+    const name = `_${basename(place)}.0`;
     const command = ['sh', '-c', restoreScript, 'sh', snapshot] as const;
     const options = {
       command,
@@ -258,15 +226,19 @@ export class SandboxedVolumeJobs implements VolumeJobs {
       setsOwners: true,
       tolerated: { status: 1, lines: omittedFile },
     };
-    try {
-      await volumes.replace(name, place, (path) =>
-        restic([], { warn, signal }, { ...options, mounts: ['--bind', path, '/restore/volume'] }),
+    const fill = (path: string, stop = signal) =>
+      restic(
+        [],
+        { warn, signal: stop },
+        { ...options, mounts: ['--bind', path, `/restore${snapshotPaths.directory}`] },
       );
-      if (!into)
-        await pack(await this.#read({ name }, place, false, { signal }), false, { output, signal });
+    if (into) return await this.#copies.fill(into, signal, fill);
+    try {
+      await volumes.replace(name, place, fill);
+      await pack(await this.#read({ name }, place, { signal }), { output, signal });
     } finally {
       await volumes.close([name], place);
-      if (!into) await volumes.remove(name);
+      await volumes.remove(name);
     }
   }
 
@@ -274,57 +246,17 @@ export class SandboxedVolumeJobs implements VolumeJobs {
   async #read(
     { name, copy }: { name: string; copy?: string },
     place: string,
-    mustBeIdle: boolean,
     { warn, signal }: JobStreams,
   ) {
     const { volumes } = this.#deps;
     {
       using _ = await volumes.lock([name]);
-      if (mustBeIdle) volumes.assertIdle(name);
       await volumes.openForReading(name, place);
     }
     if (copy === undefined) await warnOfTrustedXattrs(volumes.filesOf(name), { warn, signal });
     const source =
       copy === undefined ? volumes.filesOf(name) : this.#copies.stagedFiles(copy, name);
     return ['--ro-bind', source, snapshotPaths.directory];
-  }
-
-  async #import(
-    { name, is_snapshot: isSnapshot }: Job<'import'>,
-    streams: JobStreams,
-    place: string,
-  ) {
-    const { input = [], warn, signal } = streams;
-    let tail = Buffer.alloc(0);
-    async function* checked() {
-      for await (const chunk of input) {
-        tail = Buffer.concat([tail, chunk.subarray(-tarEndBytes)]).subarray(-tarEndBytes);
-        yield chunk;
-      }
-      if (!tail.equals(Buffer.alloc(tarEndBytes)))
-        throw new MusterError('INVALID_ARGUMENT', 'the input is not a complete tar archive');
-    }
-    const rename = isSnapshot ? ['--transform', 's,^/\\?volume,.,S'] : [];
-    const owners = process.getuid?.() === 0 ? ['--same-owner'] : [];
-    if (owners.length === 0) warn?.('the node does not run as root, so its user owns all files');
-    const options = [
-      ...tarOptions,
-      ...owners,
-      '--same-permissions',
-      '--warning=no-timestamp',
-      ...rename,
-    ];
-    const command = ['tar', '--extract', ...options, '-C', snapshotPaths.directory] as const;
-    await this.#deps.volumes.replace(name, place, (directory) => {
-      const mounts = ['--bind', directory, snapshotPaths.directory];
-      const job = {
-        command,
-        mounts,
-        setsOwners: true,
-        tolerated: { status: 2, lines: omittedFile },
-      };
-      return runSandboxed(job, { input: checked(), warn, signal });
-    });
   }
 
   /** Identifies this node in the locks of a repository, also after a reboot. */
@@ -391,19 +323,41 @@ export class SandboxedVolumeJobs implements VolumeJobs {
     if (share === undefined) throw new MusterError('INVALID_ARGUMENT', `${location} is not shared`);
     using source = await openSharedPath(location, { share, create: action === 'backup' });
     if (process.getuid?.() !== 0) {
-      volumes.claims.add(basename(place), { writable: [], resolved: [location] });
+      volumes.claims.add(basename(repositoryPlace(place)), { writable: [], resolved: [location] });
       return { mounts: [bind, location, '/repository'] };
     }
     using root = Directory.open('/');
     using top = root.openDirectory(share.slice(1));
-    const staged = MountStage.create(place, 0).add({ fd: source.fd, isReadOnly: false });
+    const staged = MountStage.create(repositoryPlace(place), 0).add({
+      fd: source.fd,
+      isReadOnly: false,
+    });
     return { mounts: [bind, staged, '/repository'], user: fstatSync(top.fd) };
   }
 }
 
-/** Outputs the mounted volume as a tar archive. */
-function pack(mounts: readonly string[], mayChange: boolean, streams: JobStreams): Promise<void> {
-  const command = ['tar', '-cS', ...tarOptions, '-C', snapshotPaths.directory, '.'] as const;
-  const tolerance = mayChange && { tolerated: { status: 1, lines: changedFile } };
-  return runSandboxed({ command, mounts, ...tolerance }, streams);
+/** The host paths of a backup have the mount stage of `place` itself. */
+const repositoryPlace = (place: string) => `${place}-repository`;
+
+/** The volumes that a job may have opened. */
+function volumesOfJob(job: VolumeJob): readonly string[] {
+  if (job.action === 'backup') return job.data?.names ?? [];
+  if ('names' in job) return job.names;
+  return 'name' in job ? [job.name] : [];
+}
+
+/** Creates the repository if necessary, and removes the locks of this node's interrupted jobs. */
+async function prepareRepository(restic: Restic, { kind }: Repository, signal: AbortSignal) {
+  await restic(['cat', 'config', '--no-lock'], { signal }).catch(async (error: unknown) => {
+    if (!toMusterError(error).details?.includes('unable to open config file')) throw error;
+    await restic(['init'], { signal });
+  });
+  // restic removes a lock that has the local host name and a free pid. Every job has pid 2, which this
+  // one leaves free. Other machines may use any but a managed repository, so their locks must expire.
+  const unlock = `(:); exec restic --no-cache --quiet unlock ${kind === 'managed' ? '--remove-all' : ''}`;
+  await restic(
+    [],
+    { signal },
+    { command: ['sh', '-c', unlock], program: 'restic', mounts: ['--as-pid-1'] },
+  );
 }

@@ -18,6 +18,7 @@ import { containerRangeCount, rootIdOfRange } from '../../runtimes/runc/model/id
 const firstUid = 2_000_000_000;
 /** The highest uid for attempts. Some programs treat uids of 2^31 and above as negative. */
 const lastUid = 2 ** 31 - 1;
+export const attemptUids = { first: firstUid, last: lastUid } as const;
 
 /**
  * The number of sub-ranges for each kind of attempt. Each start of the daemon uses the next one, so that a

@@ -55,7 +55,7 @@ export function discontinuity(copied: DataVersion, current: DataVersion): string
 export interface RoundFacts {
   readonly copied: readonly DataVersion[];
   readonly current: readonly DataVersion[];
-  /** The volumes that a restore or an import has replaced since the copy. */
+  /** The volumes and paths that a restore or an import has replaced since the copy. */
   readonly restored: readonly string[];
   /** The owner has chosen the current files over the copy. */
   readonly acceptsSource: boolean;
@@ -67,11 +67,11 @@ export type RoundPlan =
       readonly type: 'copy';
       /** One version for each part that leaves the copy, and is kept until its owner removes it. */
       readonly setAside: readonly DataVersion[];
-      /** One version for each other part that is set aside, after a change that recurs in normal use. */
+      /** The other sources that are set aside, after a change that recurs in normal use. */
       readonly rotated: readonly DataVersion[];
     };
 
-const onePerPart = (versions: readonly DataVersion[]) => [
+export const onePerPart = (versions: readonly DataVersion[]) => [
   ...new Map(versions.map((version) => [version.part, version])).values(),
 ];
 
@@ -94,7 +94,7 @@ export function planRound(facts: RoundFacts): RoundPlan {
   const setAside: DataVersion[] = [];
   const rotated: DataVersion[] = [];
   for (const { copied, current } of pairs) {
-    if (!current || facts.restored.includes(copied.source)) {
+    if (!current || facts.restored.some((source) => `${copied.source}/`.startsWith(`${source}/`))) {
       setAside.push(copied);
       continue;
     }

@@ -1,7 +1,7 @@
 /** The jobs that a node runs on the files of its volumes, and the format of their output. */
 import { driverLimits } from '../../../domain/runtimes/limits.ts';
 import type { MusterError } from '../../../lib/errors.ts';
-import { optional, type Static, Type } from '../../../lib/schema.ts';
+import { optional, type Static, type TSchema, Type } from '../../../lib/schema.ts';
 import { DataVersions } from './data-versions.ts';
 
 const closed = { additionalProperties: false } as const;
@@ -29,13 +29,58 @@ const jobOf = <Action extends string, Fields extends Parameters<typeof Type.Obje
 
 const Names = Type.Unsafe<readonly string[]>(Type.Array(Name, { maxItems: 1000 }));
 
-/** A host path that is copied as the volume `name`. It is in a writable share, or confirmed for `project`. */
+const listOf = <Item extends TSchema>(item: Item) =>
+  Type.Unsafe<readonly Static<Item>[]>(Type.Array(item, { maxItems: 1000 }));
+
+/** A host path that is copied as the part `name`. It is in a writable share, or confirmed for `project`. */
 const CopiedPath = Type.Object(
   { name: Name, source: Text, ...optional({ project: Name, is_read_only: Type.Boolean() }) },
   closed,
 );
 export type CopiedPath = Static<typeof CopiedPath>;
-const Paths = Type.Unsafe<readonly CopiedPath[]>(Type.Array(CopiedPath, { maxItems: 1000 }));
+const Paths = listOf(CopiedPath);
+
+/** The parts of the copy `id` on its source. Those in `live` are read in place, and have no stage. */
+const CopiedData = Type.Object({ id: Name, names: Names, paths: Paths, live: Names }, closed);
+export type CopiedData = Static<typeof CopiedData>;
+
+export const partNamesOf = ({ names, paths }: Pick<CopiedData, 'names' | 'paths'>): string[] => [
+  ...names,
+  ...paths.map(({ name }) => name),
+];
+
+/** A volume that receives `part`. Its present files become the volume `aside`. */
+const VolumeTarget = Type.Object({ part: Name, name: Name, aside: Name }, closed);
+export type VolumeTarget = Static<typeof VolumeTarget>;
+
+/** Like `VolumeTarget`, for a host path. */
+const PathTarget = Type.Object(
+  {
+    part: Name,
+    source: Text,
+    aside: Name,
+    is_file: Type.Boolean(),
+    ...optional({
+      project: Name,
+      /** The path is written only if it is missing. */
+      is_read_only: Type.Boolean(),
+      /** The path is not set aside if it still has this fingerprint. */
+      fingerprint: Name,
+      /** The share, or the nearest existing directory. Only `withResolvedPaths` decides it. */
+      share: Text,
+    }),
+  },
+  closed,
+);
+export type PathTarget = Static<typeof PathTarget>;
+
+/** What a restic snapshot contains. Data that was sent from another node is one archive. */
+export const snapshotPaths = {
+  directory: '/data',
+  archive: '/data.tar',
+  manifest: '/manifest',
+} as const;
+const Content = Type.Enum(['directory', 'archive', 'manifest']);
 
 /** A line of JSON in the output of `snapshot`. */
 export const SnapshotReport = Type.Object(
@@ -55,21 +100,46 @@ export type SnapshotReport = Static<typeof SnapshotReport>;
 export const VolumeJob = Type.Union([
   /** Updates the stage of the copy `id` to the state of volumes and paths at one instant. */
   jobOf('snapshot', {
-    id: Name,
-    names: Names,
-    paths: Paths,
+    ...CopiedData.properties,
+    must_be_idle: Type.Boolean(),
     pause_ms_max: Type.Integer({ minimum: 1, maximum: driverLimits.copyPauseMsMax }),
   }),
-  /** Sends the stage to `receive`: first all files by size and time, then the changed ones by content. */
-  jobOf('send', { id: Name, changed_since: Type.Optional(Type.Number({ minimum: 0 })) }),
-  /** The last of the two transfers completes a generation, and stores `versions` with it. */
-  jobOf('receive', { id: Name, is_last: Type.Boolean(), versions: Type.Optional(DataVersions) }),
+  /** Sends the data to `receive`: first the blocks of the files changed since a time, and then the rest. */
+  jobOf('send', {
+    ...CopiedData.properties,
+    changed_since: Type.Optional(Type.Number({ minimum: 0 })),
+  }),
+  /**
+   * The last of the two transfers completes a generation, and stores `versions` with it. A copy without
+   * versions is temporary, and has only one generation.
+   */
+  jobOf('receive', {
+    id: Name,
+    is_last: Type.Boolean(),
+    /** Also create the older generation, so that the next round writes only its changes. */
+    prepares_next: Type.Optional(Type.Boolean()),
+    versions: Type.Optional(DataVersions),
+  }),
+  /** Outputs the data as a tar archive with one directory per part. */
+  jobOf('pack', CopiedData.properties),
+  /** Makes a generation of such an archive in the input. */
+  jobOf('unpack', { id: Name }),
+  /** Outputs a line `PART HASH` for each path. */
+  jobOf('fingerprint', { id: Name, paths: Paths }),
   /** Outputs the `DataVersions` of the newest generation. */
   jobOf('copied-versions', { id: Name }),
-  /** Turns one directory of the newest generation, or a duplicate of it, into the volume `to`. */
-  jobOf('set-aside', { id: Name, part: Name, to: Name, is_duplicate: Type.Boolean() }),
-  /** Turns the newest generation into volumes, or only checks that it has them. It can be repeated. */
-  jobOf('activate', { id: Name, names: Names, is_check: Type.Boolean() }),
+  /** Turns a part of the newest generation, or a duplicate of one path in it, into the volume `to`. */
+  jobOf('set-aside', { id: Name, part: Name, to: Name, duplicate: Type.Optional(Text) }),
+  /**
+   * Puts the newest generation into use. `check` and `prepare` change no target, and only `check` allows
+   * writers. `apply` can be repeated, and outputs the name of each volume that it has set aside.
+   */
+  jobOf('activate', {
+    id: Name,
+    phase: Type.Enum(['check', 'prepare', 'apply']),
+    volumes: listOf(VolumeTarget),
+    targets: listOf(PathTarget),
+  }),
   jobOf('discard', { id: Name }),
   /** Outputs the `DataVersions` of volumes and paths, in order. Fails with NOT_FOUND if one is missing. */
   jobOf('source-versions', {
@@ -85,32 +155,27 @@ export const VolumeJob = Type.Union([
   /** Outputs `empty` if the volume exists and contains nothing. */
   jobOf('test-empty', { name: Name }),
   /** Outputs a tar archive of the volume, or of its files in the stage of `copy`. */
-  jobOf('export', { name: Name, must_be_idle: Type.Boolean(), copy: Type.Optional(Name) }),
-  /** Replaces the volume's files with the tar archive in the input, which may come from `dump`. */
-  jobOf('import', { name: Name, is_snapshot: Type.Boolean() }),
-  /** Saves a snapshot of the local volume, or of the archive in the input. */
+  jobOf('export', { name: Name, copy: Type.Optional(Name) }),
+  /** Replaces the volume's files with the tar archive in the input. */
+  jobOf('import', { name: Name }),
+  /** Saves one of the two snapshots of the backup `set`: from local `data`, or else from the input. */
   jobOf('backup', {
     name: Name,
+    set: Name,
     repository: Repository,
-    has_input: Type.Boolean(),
-    copy: Type.Optional(Name),
+    content: Content,
+    data: Type.Optional(CopiedData),
     /** The host name of the snapshots, which identifies the cluster. */
     host: Name,
   }),
-  /** Deletes all but the newest snapshots of a volume. */
-  jobOf('forget', {
-    name: Name,
-    repository: Repository,
-    host: Name,
-    keep: Type.Integer({ minimum: 1 }),
-  }),
+  jobOf('forget', { repository: Repository, snapshots: Names }),
   /** Outputs the JSON of `restic snapshots`. */
   jobOf('snapshots', { name: Name, repository: Repository }),
-  /** Outputs a snapshot as a tar archive, or restores one that is no archive `into` a local volume. */
+  /** Outputs a manifest, or data in the format of `pack`. A directory can instead become the copy `into`. */
   jobOf('dump', {
     repository: Repository,
     snapshot: Name,
-    is_archive: Type.Boolean(),
+    content: Content,
     into: Type.Optional(Name),
   }),
   /** Runs a shell command in an attempt. */
@@ -126,7 +191,8 @@ export const freezerFeature = 'cgroup_freezer';
 
 export function hasInput(job: VolumeJob): boolean {
   return (
-    ['import', 'send', 'receive'].includes(job.action) || (job.action === 'backup' && job.has_input)
+    ['import', 'send', 'receive', 'unpack'].includes(job.action) ||
+    (job.action === 'backup' && !job.data)
   );
 }
 
@@ -140,27 +206,43 @@ export async function withResolvedPaths(
     create: boolean;
   }) => Promise<{ path: string; share?: string }>,
 ): Promise<{ readonly job: VolumeJob; readonly share?: string | undefined }> {
-  if ('paths' in job) {
-    // A job reads the files of all owners, which a read-only share does not allow.
-    const paths = job.paths.map(async ({ name, is_read_only = false, ...mount }) => {
-      const { path } = await find({ ...mount, writable: !mount.project, create: false });
-      return { ...mount, name, is_read_only, source: path };
+  const resolved = (paths: readonly CopiedPath[]) =>
+    Promise.all(
+      paths.map(async ({ name, is_read_only = false, ...mount }) => {
+        // A job reads the files of all owners, which a read-only share does not allow.
+        const { path } = await find({ ...mount, writable: !mount.project, create: false });
+        return { ...mount, name, is_read_only, source: path };
+      }),
+    );
+  if ('paths' in job) return { job: { ...job, paths: await resolved(job.paths) } };
+  if (job.action === 'activate') {
+    const targets = job.targets.map(async ({ share: _claimed, ...target }) => {
+      const { source, project } = target;
+      const writable = !project || !target.is_read_only;
+      const { path, share } = await find({
+        source,
+        writable,
+        create: true,
+        ...(project && { project }),
+      });
+      return { ...target, source: path, ...(share !== undefined && { share }) };
     });
-    return { job: { ...job, paths: await Promise.all(paths) } };
+    return { job: { ...job, targets: await Promise.all(targets) } };
   }
-  if (!('repository' in job) || job.repository.kind !== 'directory') return { job };
+  if (!('repository' in job)) return { job };
   const { repository, action } = job;
-  const mount = {
+  const own =
+    job.action === 'backup' && job.data
+      ? { ...job, data: { ...job.data, paths: await resolved(job.data.paths) } }
+      : job;
+  if (repository.kind !== 'directory') return { job: own };
+  const { path, share } = await find({
     source: repository.location,
     writable: true,
     create: action === 'backup',
-  } as const;
-  const { path, share } = await find(mount);
-  return { job: { ...job, repository: { ...repository, location: path } }, share };
+  });
+  return { job: { ...own, repository: { ...repository, location: path } }, share };
 }
-
-/** The path of a volume in a snapshot. A snapshot that was sent from another node has one archive. */
-export const snapshotPaths = { directory: '/volume', archive: '/volume.tar' } as const;
 
 /**
  * A job's output is a sequence of frames: a type byte, a 32-bit length and the content. The last frame

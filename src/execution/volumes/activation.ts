@@ -1,0 +1,184 @@
+/**
+ * Puts the parts of a copy into volumes and host paths, for a promotion, a move or a restore.
+ *
+ * Invariant: the present files of a target are on disk as another volume before the target changes, unless
+ * they are empty, equal to the new files, or unchanged since the application left them.
+ */
+
+import { randomUUID } from 'node:crypto';
+import { basename, dirname, join } from 'node:path';
+import { MusterError } from '../../lib/errors.ts';
+import { Directory } from '../../lib/linux/directory.ts';
+import { attemptUids } from '../exec-driver/host/uid-range.ts';
+import { openSharedPath } from '../mounts/bind-mounts.ts';
+import { MountStage } from '../mounts/mount-stage.ts';
+import { type CopyDirectory, copyStep } from './copy-directory.ts';
+import { type JobStreams, runSandboxed } from './job-sandbox.ts';
+import type { PathTarget, VolumeJob, VolumeTarget } from './model/jobs.ts';
+import type { VolumeDirectories } from './volumes.ts';
+
+interface Context {
+  readonly volumes: VolumeDirectories;
+  readonly copy: CopyDirectory;
+  /** The name of the job, as a key for mount stages. */
+  readonly place: string;
+  readonly streams: JobStreams;
+}
+
+/** Has a file for each part that has been activated, which distinguishes it from a part that is lost. */
+const activatedDirectory = 'activated';
+
+export async function activate(
+  job: Extract<VolumeJob, { action: 'activate' }>,
+  context: Context,
+): Promise<void> {
+  const { volumes, copy, streams } = context;
+  const all = [...job.volumes, ...job.targets];
+  const pending: { target: VolumeTarget | PathTarget; entry: string }[] = [];
+  for (const target of all) {
+    const entry = await copy.findPart(target.part);
+    const isActivated =
+      job.phase === 'apply' && copy.entries.stat(join(activatedDirectory, target.part));
+    // A volume is marked just before its part moves, and a path after it has been written.
+    if (isActivated && (entry === undefined || 'source' in target)) continue;
+    const lacksFile =
+      'source' in target && target.is_file && !copy.entries.stat(`${entry}/file`)?.isFile();
+    if (entry === undefined || lacksFile)
+      throw new MusterError('NOT_FOUND', `the copy of ${target.part} is missing on its node`);
+    pending.push({ target, entry });
+  }
+  if (job.phase === 'check') return;
+  for (const { target, entry } of pending) {
+    if ('source' in target) await preservePath(target, entry, context);
+    else volumes.assertIdle(target.name);
+  }
+  if (job.phase === 'prepare') return;
+  await copy.entries.makeDirectory(activatedDirectory, 0o700);
+  for (const { target, entry } of pending) {
+    if ('source' in target) await writePath(target, entry, context);
+    else if (volumes.exists(target.name)) await volumes.rename(target.name, target.aside);
+    await copy.entries.writeFile(join(activatedDirectory, target.part), '', 0o600);
+    await copy.entries.syncFileSystem();
+    if ('name' in target) await volumes.createFrom(target.name, copy.entries, entry);
+  }
+  // The older generation shortens the first snapshot, and deleting it would delay the services.
+  if (copy.entries.stat('incoming') && !copy.entries.stat('stage'))
+    await copy.entries.rename('incoming', 'stage');
+  await copy.keepOnly(activatedDirectory, 'stage');
+  const kept = all.flatMap(({ aside }) => (volumes.exists(aside) ? aside : []));
+  await streams.output?.(Buffer.from(kept.join('\n')));
+}
+
+function statOf(path: string) {
+  using root = Directory.open('/');
+  return root.stat(path.slice(1));
+}
+
+const suffixOf = ({ is_file: isFile }: PathTarget) => (isFile ? '/file' : '');
+const preservedEntry = ({ part }: PathTarget) => `preserved-${part}`;
+/** Exists once a write to the path has begun, after which its files are no longer the owner's. */
+const writingEntry = ({ aside }: PathTarget) => `writing-${aside}`;
+
+/** Runs `work` with the options that mount the path at `top`. */
+async function withMounted(
+  target: PathTarget,
+  top: '/source' | '/target',
+  { volumes, place }: Context,
+  work: (mounts: readonly string[]) => Promise<void>,
+): Promise<void> {
+  const { source } = target;
+  const [own, isReadOnly] = [`${place}-${randomUUID().slice(0, 8)}`, top === '/source'];
+  using opened = await openSharedPath(source, {});
+  try {
+    const isRoot = process.getuid?.() === 0;
+    if (!isRoot) volumes.claims.add(basename(own), { writable: [], resolved: [source] });
+    const path = isRoot ? MountStage.create(own, 0).add({ fd: opened.fd, isReadOnly }) : source;
+    await work(['--dir', top, isReadOnly ? '--ro-bind' : '--bind', path, top + suffixOf(target)]);
+  } finally {
+    await volumes.close([], own);
+  }
+}
+
+/** Duplicates the present files into the copy's directory, if they could otherwise be lost. */
+async function preservePath(target: PathTarget, entry: string, context: Context): Promise<void> {
+  const {
+    volumes,
+    copy,
+    streams: { signal },
+  } = context;
+  const { source, is_file: isFile } = target;
+  const present = statOf(source);
+  if (!present || target.is_read_only) return;
+  if (present.isFile() !== isFile)
+    throw new MusterError(
+      'CONFLICT',
+      `${source} is not a ${isFile ? 'file' : 'directory'}, unlike its copy`,
+      { details: 'move it away on its node, and try again' },
+    );
+  const [writer] = volumes.claims.writersOf([source]);
+  if (writer)
+    throw new MusterError('CONFLICT', `attempt ${writer} can still write to ${source}`, {
+      details: 'stop that task or service, and try again',
+    });
+  if (volumes.exists(target.aside) || copy.entries.stat(writingEntry(target))) return;
+  await withMounted(target, '/source', context, async (mounts) => {
+    let fingerprint = '';
+    const output = async (chunk: Buffer) => {
+      fingerprint += String(chunk).trim();
+    };
+    const both = [...mounts, '--ro-bind', copy.pathOf(entry), '/incoming'];
+    await runSandboxed(copyStep('compare', [suffixOf(target)], both), { output, signal });
+    if (fingerprint === '' || fingerprint === target.fingerprint) return;
+    const [preserved, mark] = [preservedEntry(target), `${target.aside}-${fingerprint}`];
+    if (copy.entries.stat(mark) && copy.entries.stat(preserved)) return;
+    await copy.duplicate(mounts, preserved, signal);
+    await copy.entries.writeFile(mark, '', 0o600);
+  });
+}
+
+async function writePath(target: PathTarget, entry: string, context: Context): Promise<void> {
+  const {
+    volumes,
+    copy,
+    streams: { warn, signal },
+  } = context;
+  const { source, share, project, is_file: isFile } = target;
+  const exists = statOf(source) !== undefined;
+  if (exists && target.is_read_only && !copy.entries.stat(writingEntry(target))) return;
+  const owner = share === undefined ? undefined : statOf(share);
+  if (share === undefined || owner === undefined)
+    throw new MusterError('INVALID_ARGUMENT', `${source} is not shared for writing`);
+  if (copy.entries.stat(preservedEntry(target)))
+    await volumes.createFrom(target.aside, copy.entries, preservedEntry(target));
+  await copy.entries.writeFile(writingEntry(target), '', 0o600);
+  await copy.entries.syncEntries();
+  if (!exists) {
+    using created = await openSharedPath(isFile ? dirname(source) : source, {
+      share,
+      create: true,
+    });
+    if (isFile) {
+      using parent = Directory.open(`/proc/self/fd/${created.fd}`);
+      await (await parent.createFile(basename(source), 0o600)).close();
+      if (process.getuid?.() === 0) await parent.chown(basename(source), owner.uid, owner.gid);
+    }
+  }
+  await withMounted(target, '/target', context, (mounts) => {
+    // A sandbox owns the files of a stand-in, but writes to a host path as the owner of that path.
+    const range = `${attemptUids.first}-${attemptUids.last}`;
+    const owners = project
+      ? [`--usermap=${range}:${owner.uid}`, `--groupmap=${range}:${owner.gid}`]
+      : [];
+    const args = [project ? 'project' : 'share', suffixOf(target), ...owners];
+    const step = copyStep('overwrite', args, [
+      ...mounts,
+      '--ro-bind',
+      copy.pathOf(entry),
+      '/source',
+    ]);
+    return runSandboxed(
+      { ...step, ...(project ? { setsOwners: true } : { user: owner }) },
+      { warn, signal },
+    );
+  });
+}
