@@ -84,15 +84,7 @@ export class ServiceOperations {
       const { access } = this.#deps;
       access.require(caller, 'service.readSpec', service);
       access.requireEntrust(caller, service, `the service ${id}`, 'sign in as its owner');
-      const { name: _name, lifetime: _lifetime, ...spec } = service.spec;
-      return {
-        name: service.name,
-        ...(service.isEach ? { each_node: true } : { replicas: service.replicas }),
-        ...(service.isStopped && { stopped: true }),
-        ...(service.hasPerReplicaVolumes && { per_replica_volumes: true }),
-        ...settingsOtherThan(gatewaySettingsOf(service)),
-        spec,
-      };
+      return definitionOf(service);
     },
     history: ({ id, show_values: wantsValues }, { caller }) => {
       const service = this.validation.findAuthorised(caller, id);
@@ -189,4 +181,17 @@ export class ServiceOperations {
     await this.#deps.services.save(awake, commit);
     return this.views.view(awake);
   }
+}
+
+/** The request that deploys the service again. */
+export function definitionOf(service: ServiceRecord) {
+  const { name: _name, lifetime: _lifetime, ...spec } = service.spec;
+  return {
+    name: service.name,
+    ...(service.isEach ? { each_node: true } : { replicas: service.replicas }),
+    ...(service.isStopped && { stopped: true }),
+    ...(service.hasPerReplicaVolumes && { per_replica_volumes: true }),
+    ...settingsOtherThan(gatewaySettingsOf(service)),
+    spec,
+  };
 }

@@ -14,7 +14,7 @@ import type {
 } from '../../../core/tasks/controller/reconciler.ts';
 import { derivedSpec } from '../../../domain/tasks/admitted-spec.ts';
 import { publicPortNames } from '../../../domain/tasks/port-spec.ts';
-import { blobsOf, mountedVolumesOf } from '../../../domain/tasks/storage-spec.ts';
+import { blobsOf, hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
 import { defaultTiming, type Moment } from '../../../domain/tasks/timing.ts';
 import { toHex } from '../../../lib/bytes.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
@@ -34,6 +34,7 @@ import {
   recordedChange,
 } from '../model/changes.ts';
 import { withCreatedPaths } from '../model/created-paths.ts';
+import { type DataLocation, standInFor } from '../model/data-location.ts';
 import { planEvictions } from '../model/gpu-eviction.ts';
 import { PlacedLinks } from '../model/placed-links.ts';
 import {
@@ -59,7 +60,12 @@ import {
   replicaNodesOf,
   withSleepers,
 } from '../model/routes.ts';
-import { gatewaySettingsOf, keptContainersOf, type ServiceRecord } from '../model/service.ts';
+import {
+  dataNodeOf,
+  gatewaySettingsOf,
+  keptContainersOf,
+  type ServiceRecord,
+} from '../model/service.ts';
 import type { DependencyWait } from '../projects/model/coordination.ts';
 import type { ProjectRecord } from '../projects/model/project.ts';
 import { planRelocation } from '../projects/model/relocation.ts';
@@ -288,22 +294,28 @@ export class Services implements Reconciler {
     this.#scheduleReconcile(service);
   }
 
-  /** Returns the steps that store the services, and put their projects on another node. */
-  stepsToMove(services: readonly ServiceRecord[], nodeId: string): readonly Step[] {
-    const projects = this.projects.flatMap((project) => {
-      const own = services.filter((service) => service.project?.name === project.name);
-      if (own.length === 0) return [];
-      const before = mountedVolumesOf(...this.inProject(project.name).map(({ spec }) => spec));
-      const added = mountedVolumesOf(...own.map(({ spec }) => spec)).filter(
-        (it) => !before.includes(it),
-      );
-      return this.#projects.put(project.name, {
-        ...project,
-        nodeId: project.nodeId && nodeId,
-        volumes: [...project.volumes, ...added],
-      });
+  /** Returns the steps that put the services and their projects on another node. No spec changes. */
+  stepsToMove(
+    services: readonly ServiceRecord[],
+    { nodeId, standIns }: DataLocation,
+  ): readonly Step[] {
+    const projects = this.projects.filter(({ name }) =>
+      services.some(({ project, member }) => project?.name === name && member?.isColocated),
+    );
+    const moved = services.map((service): ServiceRecord => {
+      const mounts = [service, ...service.earlier].flatMap(({ spec }) => hostMountsOf(spec));
+      const own = standIns.filter((it) => mounts.some(({ source }) => standInFor(source, [it])));
+      const dataNode = service.member?.isColocated ? undefined : dataNodeOf(service, nodeId);
+      return {
+        ...service,
+        ...(mounts.length > 0 && { location: { nodeId, standIns: own } }),
+        ...(dataNode && { dataNode: { ...dataNode, nodeId } }),
+      };
     });
-    return [...projects, ...services.map((service) => this.#services.put(service.name, service))];
+    return [
+      ...projects.map((project) => this.#projects.put(project.name, { ...project, nodeId })),
+      ...moved.map((service) => this.#services.put(service.name, service)),
+    ];
   }
 
   replan(): void {

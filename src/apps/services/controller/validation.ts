@@ -31,6 +31,7 @@ import { modelEndpointName } from '../../gateway/model/model-routing.ts';
 import { publishedPortKey } from '../../gateway/model/routes.ts';
 import type { services as endpoints } from '../api.ts';
 import { withoutRevokedVersions } from '../grants/controller.ts';
+import { type DataLocation, locatedSpec } from '../model/data-location.ts';
 import { inheritImageVolumes } from '../model/image-volumes.ts';
 import { checkProjectAddress } from '../model/project-routes.ts';
 import {
@@ -72,7 +73,11 @@ interface Planned {
   readonly isPlan?: boolean;
 }
 
-export type DeployRequest = Input<typeof endpoints.deploy> & Planned;
+export type DeployRequest = Input<typeof endpoints.deploy> &
+  Planned & {
+    /** The image with the digest that a backup has recorded. */
+    readonly restoredImage?: string | undefined;
+  };
 
 /** The deployment of a Compose project, whose services and secrets are stored in one transaction. */
 export interface ProjectBatch {
@@ -82,6 +87,8 @@ export interface ProjectBatch {
   /** Resolves with the value for `ServiceRecord.image`. */
   imageOf(spec: TaskSpec, fromRegistry: () => Promise<string | null>): Promise<string | null>;
   readonly externalVolumes: ReadonlySet<string>;
+  /** The spec with the storage that it will have on its node. */
+  asPlaced(spec: TaskSpec): TaskSpec;
   /** Whether the transaction creates the secret. */
   isNewSecret(name: string): boolean;
   /** The services that stay as they are, and those of the batch that are already validated. */
@@ -119,6 +126,7 @@ export class ServiceValidation {
     const fromRegistry = () =>
       this.#deps.imageByDigest(spec.image, this.#loginFor(caller, spec, find()));
     const image = await (batch?.imageOf(spec, fromRegistry) ??
+      request.restoredImage ??
       (isLookedUp ? fromRegistry() : null));
     const emptyVolumes = allows(request, 'storage-change')
       ? []
@@ -356,7 +364,7 @@ export class ServiceValidation {
     const image = batch ? resolvedImage : (resolvedImage ?? known);
     if (image === known && isDeepStrictEqual(withoutTimes(service.spec), withoutTimes(spec)))
       return service;
-    this.#deps.admission.check(placementStages, forPlacement(spec, batch), {
+    this.#deps.admission.check(placementStages, forPlacement(spec, batch, service.location), {
       caller,
       work: service,
     });
@@ -504,7 +512,7 @@ export class ServiceValidation {
       this.#deps.hosts.consoleHost,
     );
     checkSignInHolds(service, stored, (spec) =>
-      this.#deps.admission.check(placementStages, forPlacement(spec, batch), {
+      this.#deps.admission.check(placementStages, forPlacement(spec, batch, service.location), {
         caller,
         work: service,
       }),
@@ -534,8 +542,13 @@ export class ServiceValidation {
 }
 
 /** The plan of a project skips the scheduler's rejection, because it explains better why no node fits. */
-function forPlacement(spec: TaskSpec, batch: ProjectBatch | undefined): TaskSpec {
-  return batch?.isPlanOnly ? { ...spec, queue_if_unsatisfiable: true } : spec;
+function forPlacement(
+  spec: TaskSpec,
+  batch: ProjectBatch | undefined,
+  location?: DataLocation,
+): TaskSpec {
+  const placed = batch?.asPlaced(spec) ?? locatedSpec({ spec, location });
+  return batch?.isPlanOnly ? { ...placed, queue_if_unsatisfiable: true } : placed;
 }
 
 /** A spec that was admitted for one owner must not run with the role of another. */

@@ -76,7 +76,7 @@ async function errorOfRound(name: string): Promise<string> {
       createdAt: Date.now(),
     },
     ...{ fromId: main.nodeId, toId: nas.nodeId, everyMs: 60_000, pauseMsMax: 1000, startedAt: 0 },
-    ...{ copy: null, error: null, isFenced: false, activating: null, promotion: null },
+    ...{ copy: null, error: null, isFenced: false, promotion: null },
     anchor: { kind: 'volume', name },
     failover: 'manual',
   });

@@ -32,6 +32,7 @@ import { gatewayLimits } from '../../gateway/limits.ts';
 import { defaultGatewaySettings, type GatewaySettings } from '../../gateway/model/settings.ts';
 import { serviceLimits } from '../limits.ts';
 import type { ComposeProject, ProjectService } from '../projects/model/project.ts';
+import { type DataLocation, locatedSpec } from './data-location.ts';
 
 /** One version of a service's configuration. */
 export interface ServiceVersion {
@@ -95,6 +96,8 @@ export interface ServiceRecord extends ServiceVersion, Owned {
   readonly requestId?: string;
   /** The node that has the host directories to which the replicas write. See `dataNodeOf`. */
   readonly dataNode?: { readonly nodeId: string; readonly sources: readonly string[] };
+  /** Set once the service has moved with its host paths. See data-location.ts. */
+  readonly location?: DataLocation | undefined;
   /** The host directories that must not be created again. A deployment clears it. See created-paths.ts. */
   readonly createdPaths?: readonly string[];
   /** The volumes in the spec that Muster added for `VOLUME` paths of the image. */
@@ -142,7 +145,8 @@ export function replicaSpec(service: ServiceRecord): TaskSpec {
   // The node records which image a project's service runs under its tag, so the tag stays in the name.
   const tag = service.member && service.spec.image?.replace(/@.*/, '');
   const image = tag ? service.image?.replace(/^[^@]*/, tag) : service.image;
-  const spec = gatewaySettingsOf(service).idle_ms === null ? service.spec : wakeable(service.spec);
+  const located = locatedSpec(service);
+  const spec = gatewaySettingsOf(service).idle_ms === null ? located : wakeable(located);
   const fenced: TaskSpec = writesToShare(spec, 'named')
     ? { ...spec, on_disconnect: 'exclusive' }
     : spec;
@@ -276,8 +280,9 @@ export function replicaNumberOf(
 }
 
 /** Whether any replica uses the volume, in the current or the previous version. */
-export function usesVolume({ spec, earlier, replicas }: ServiceRecord, name: string): boolean {
-  const names = mountedVolumesOf(earlier[0]?.spec, spec);
+export function usesVolume(service: ServiceRecord, name: string): boolean {
+  const { earlier, replicas } = service;
+  const names = mountedVolumesOf(earlier[0]?.spec, locatedSpec(service));
   return names.some((volume) => (numberOf(volume, name) ?? Infinity) <= Math.max(1, replicas));
 }
 

@@ -25,6 +25,9 @@ export class VolumeLocations {
   /** Volume name → the operation that keeps all tasks from starting with it. */
   readonly locks = new Map<string, string>();
 
+  /** The volumes whose node has yet to put their new files in place. */
+  activating: ReadonlySet<string> = new Set();
+
   /** Node id → the names of volumes that have left that node, and whose files it has not yet deleted. */
   staleCopies: ReadonlyMap<string, readonly string[]> = new Map();
 
@@ -72,10 +75,15 @@ export class VolumeLocations {
     return names.find((name) => this.staleCopies.get(nodeId)?.includes(name));
   }
 
+  /** Describes the operation that keeps all tasks from starting with the volume. */
+  lockOf(name: string): string | undefined {
+    return this.locks.get(name) ?? (this.activating.has(name) ? 'a move or a restore' : undefined);
+  }
+
   /** Returns the first of the volumes that has a conflicting user, and describes that user. */
   inUse({ volumes, volumeAccess }: VolumeDemand) {
     for (const name of volumes) {
-      const lock = this.locks.get(name);
+      const lock = this.lockOf(name);
       if (lock !== undefined) return { name, user: lock };
       for (const [taskId, access] of this.#locations.get(name)?.users ?? [])
         if (accessConflicts(access, volumeAccess)) return { name, user: `task ${taskId}` };

@@ -2,6 +2,7 @@
 import { pinned } from '../../../../core/scheduler/placement/selector.ts';
 import type { TaskSpec } from '../../../../domain/tasks/spec.ts';
 import { volumesOf } from '../../../../domain/tasks/storage-spec.ts';
+import { locatedSpec } from '../../model/data-location.ts';
 import type { ServiceRecord } from '../../model/service.ts';
 
 /**
@@ -22,9 +23,11 @@ export function oneOffSpec(
     volumes: _volumes,
     project_network: network,
     ...spec
-  }: TaskSpec = service.spec;
+  } = locatedSpec(service);
   const name = `${service.name.slice(0, 48)}-run-${suffix}`;
-  const volumes = volumesOf(service.spec).filter((it) => !service.imageVolumes?.includes(it.name));
+  const volumes = volumesOf(locatedSpec(service)).filter(
+    (it) => !service.imageVolumes?.includes(it.name),
+  );
   return {
     ...spec,
     name,

@@ -1,0 +1,68 @@
+/**
+ * Resolves the host paths of a service that has moved with its data. A path means the owner's directory on
+ * its home node, and a volume, its stand-in, on any other node. The stored spec never changes.
+ */
+
+import { isInside } from '../../../domain/nodes/shares.ts';
+import type { HostMount, TaskSpec } from '../../../domain/tasks/spec.ts';
+import { hostMountsOf, volumesOf } from '../../../domain/tasks/storage-spec.ts';
+
+export interface StandIn {
+  /** The name of the volume. */
+  readonly name: string;
+  readonly source: string;
+  readonly homeId: string;
+  /** The volume has the path as its only entry, which is named `file`. */
+  readonly isFile: boolean;
+  readonly isWritten: boolean;
+  /** Set if the path is approved for this project, instead of being shared. */
+  readonly project?: string;
+  /** Identifies the state of the path at the final copy. Absent if the volume may lack some of its writes. */
+  readonly fingerprint?: string;
+}
+
+export interface DataLocation {
+  readonly nodeId: string;
+  readonly standIns: readonly StandIn[];
+}
+
+export const standInFor = (source: string, standIns: readonly StandIn[]): StandIn | undefined =>
+  standIns.find((it) => isInside(source, it.source));
+
+/** The spec with which a replica runs at the location. */
+export function locatedSpec({
+  spec,
+  location,
+}: {
+  readonly spec: TaskSpec;
+  readonly location?: DataLocation | undefined;
+}): TaskSpec {
+  if (location === undefined) return spec;
+  const { mounts: _mounts, ...rest } = spec;
+  const mounts: HostMount[] = [];
+  const volumes = volumesOf(spec);
+  for (const mount of hostMountsOf(spec)) {
+    const { source, target, writable } = mount;
+    const standIn = standInFor(source, location.standIns);
+    if (standIn === undefined) {
+      mounts.push(mount);
+      continue;
+    }
+    const subpath = standIn.isFile ? 'file' : source.slice(standIn.source.length + 1);
+    volumes.push({
+      name: standIn.name,
+      target,
+      no_copy: true,
+      ...(!writable && { read_only: true }),
+      ...(subpath && { subpath }),
+    });
+  }
+  return {
+    ...rest,
+    ...(mounts.length > 0 && { mounts }),
+    ...(volumes.length > 0 && { volumes }),
+    ...(spec.host_access?.node_id && {
+      host_access: { ...spec.host_access, node_id: location.nodeId },
+    }),
+  };
+}
