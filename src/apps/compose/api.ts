@@ -279,6 +279,12 @@ const ProjectSource = Type.Object({
 });
 export type ProjectSourceView = Wire<typeof ProjectSource>;
 
+/** A project in a backup. It has no field with which a deployment could approve itself. */
+export const SavedProject = Type.Object(
+  { ...projectOptions, ...pick(source, ['files', 'environment', 'image_volumes']) },
+  closed,
+);
+
 const change = actionEndpointsFor('project', refTo(Project));
 
 export const projects = defineEndpoints('services', {

@@ -1,6 +1,7 @@
 /** Controller module for the endpoints of Compose projects. */
 
 import type { ControllerContext, ControllerModule } from '../../platform/controller.ts';
+import type { Definitions } from '../volumes/controller/definitions.ts';
 import { projects } from './api.ts';
 import type { ProjectDeps } from './controller/project-deps.ts';
 import { ProjectOperations } from './controller/projects.ts';
@@ -9,10 +10,18 @@ import { ProjectOperations } from './controller/projects.ts';
 export function composeModule(
   { clock }: ControllerContext,
   later: () => Omit<ProjectDeps, 'clock'>,
-): ControllerModule {
-  return {
+) {
+  const deps = () => ({ ...later(), clock });
+  const module: ControllerModule = {
     addEndpoints(endpoints) {
-      endpoints.add(projects, new ProjectOperations({ ...later(), clock }).endpoints);
+      endpoints.add(projects, new ProjectOperations(deps()).endpoints);
     },
   };
+  // Like deployments, they load the YAML parser on first use.
+  const load = () => import('./controller/definitions.ts');
+  const definitions: Definitions = {
+    of: async (anchor) => (await load()).savedDefinition(deps(), anchor),
+    plan: async (...request) => await (await load()).planDefinition(deps(), ...request),
+  };
+  return { ...module, definitions };
 }

@@ -12,7 +12,7 @@ import type { ControllerContext, ControllerModule } from '../../platform/control
 import type { Links } from '../../platform/link/controller/links.ts';
 import type { Store, Write } from '../../platform/store/ports.ts';
 import type { Volumes } from '../volumes/controller.ts';
-import { hasLocalData } from '../volumes/model/replication.ts';
+import { hasLocalData } from '../volumes/model/application.ts';
 import { type SealedState, sealedLengthMax } from './model/link-messages.ts';
 import {
   isNewerState,

@@ -1,7 +1,9 @@
 /** API schema and endpoints for volumes and caches. */
 
+import { Allow } from '../../domain/changes/allow.ts';
 import { driverLimits } from '../../domain/runtimes/limits.ts';
 import { SecretName, VolumeName } from '../../domain/tasks/spec.ts';
+import { pick } from '../../lib/pick.ts';
 import { nullable, optional, Time, Type, type Wire } from '../../lib/schema.ts';
 import {
   defineEndpoints,
@@ -31,7 +33,11 @@ export type VolumeOperationView = Wire<typeof VolumeOperation>;
 const Snapshot = namedObject('VolumeSnapshot', { id: Type.String(), created_at: Time });
 export type SnapshotView = Wire<typeof Snapshot>;
 
-const Backup = Type.Object({
+const Backup = namedObject('VolumeBackup', {
+  name: Type.String(),
+  kind: Type.Enum(['project', 'service', 'volume']),
+  data: Type.Array(Type.String(), { description: 'the volumes and host paths that it covers' }),
+  snapshot: nullable(Type.String({ description: 'the id of the last complete backup' })),
   to: Type.String({ description: 'the repository' }),
   schedule: nullable(Type.String({ description: 'cron expression' })),
   state: Type.Enum([...backupStates]),
@@ -39,6 +45,7 @@ const Backup = Type.Object({
   succeeded_at: nullable(Time),
   next_at: nullable(Time),
 });
+export type DataBackupView = Wire<typeof Backup>;
 
 const failover = Type.Enum(['manual', 'auto'], {
   description:
@@ -50,6 +57,7 @@ export const Replication = namedObject('VolumeReplication', {
   from: nullable(
     Type.String({ description: 'node that runs the application; null if it was removed' }),
   ),
+  owner: Type.String(),
   is_source_online: Type.Boolean(),
   to: nullable(
     Type.String({ description: 'node that receives the copies; null if it was removed' }),
@@ -57,7 +65,15 @@ export const Replication = namedObject('VolumeReplication', {
   services: Type.Array(Type.String()),
   volumes: Type.Array(Type.String()),
   paths: Type.Array(Type.String(), {
-    description: 'host paths, which a promotion turns into volumes',
+    description: 'host paths, for which volumes stand in on the other node',
+  }),
+  is_away: Type.Boolean({
+    description: 'whether a promotion would return the files to their host paths',
+  }),
+  live: Type.Array(Type.String()),
+  max_pause_ms: Type.Integer(),
+  losses: Type.Array(Type.String(), {
+    description: 'possible losses of data, which raise an alert until they are acknowledged',
   }),
   every_ms: Type.Integer(),
   failover,
@@ -96,12 +112,19 @@ export const Volume = namedObject('Volume', {
   size_bytes: nullable(
     Type.Integer({ description: 'disk space at the last measurement; null for a cache' }),
   ),
-  backup: nullable(Backup),
+  backup: nullable(Type.Object(Backup.properties)),
   ...optional({
     replication: Type.Object(Replication.properties),
+    offered_by: Type.String({
+      description:
+        'for a volume of a removed node, a node that has files of this name; a move there adopts them',
+    }),
+    stands_in_for: Type.String({
+      description: 'the host path of another node whose files it holds',
+    }),
     set_aside_from: Type.String({
       description:
-        'the volume that had these files until a copy, which may be older, replaced them',
+        'the volume or path that had these files until a copy, which may be older, replaced them',
     }),
   }),
   operation: nullable(
@@ -129,7 +152,19 @@ export const copyOptions = optional({
   }),
 });
 
+export const ApplicationName = Type.String({
+  maxLength: 256,
+  pattern: '^[A-Za-z0-9][A-Za-z0-9._-]*$',
+});
 const application = text('a volume, a Compose project or a service', 256);
+const parts = (description: string) =>
+  Type.Array(text('a volume, a host path, a mount point, or `*` for all'), {
+    maxItems: 100,
+    description,
+  });
+const live = parts(
+  'the data that is read while it changes, which needs neither a pause nor disk space',
+);
 const ReplicateRequest = Type.Object({
   id: application,
   max_pause_ms: copyOptions.max_pause_ms,
@@ -141,12 +176,18 @@ const ReplicateRequest = Type.Object({
       description: 'default: five minutes',
     }),
     failover,
+    live,
     accept_source: Type.Boolean({
       description: 'if the source is new or older than the copy, set the copy aside and resume',
     }),
   }),
 });
 export type ReplicateRequest = Wire<typeof ReplicateRequest>;
+
+export const ReplicationSettings = Type.Object({
+  to: text('node that receives the copies', 256),
+  ...pick(ReplicateRequest.properties, ['every_ms', 'failover', 'max_pause_ms', 'live']),
+});
 
 const repositoryOptions = optional({
   password_secret: { ...SecretName, description: 'default: `RESTIC_PASSWORD`' },
@@ -164,10 +205,12 @@ export const replaceOptions = optional({
 });
 
 const BackupRequest = Type.Object({
-  id: VolumeName,
+  id: application,
   ...repositoryOptions,
-  ...copyOptions,
+  max_pause_ms: copyOptions.max_pause_ms,
   ...optional({
+    live,
+    exclude: parts('the data that is neither saved nor restored'),
     to: repository,
     schedule: text('cron expression', 256),
     time_zone: text('time zone of the schedule; default: UTC', 64),
@@ -187,13 +230,27 @@ const { id: _id, to: _to, ...backupOptions } = BackupRequest.properties;
 export const BackupSettings = Type.Object({ to: text('the repository'), ...backupOptions });
 export type BackupSettings = Wire<typeof BackupSettings>;
 
-const sourceOptions = { id: VolumeName, from: Type.Optional(repository), ...repositoryOptions };
+const sourceOptions = {
+  id: ApplicationName,
+  from: Type.Optional(repository),
+  ...repositoryOptions,
+};
 const RestoreRequest = Type.Object({
   ...sourceOptions,
-  ...replaceOptions,
   ...optional({
+    node: text('default: the current node, the node in the backup, or the only worker', 256),
+    node_directory: Type.String({
+      maxLength: 4096,
+      pattern: '^/[^\\u0000]*$',
+      description: 'the directory for relative bind mounts; default: the original one',
+    }),
+    allow: Allow,
+    confirm_losses: Type.Boolean({
+      description: 'accept the losses in the plan of the deployment',
+    }),
+    part: { ...VolumeName, description: 'the part for `into`, if the backup has several' },
     snapshot: text('snapshot id; default: the latest', 64),
-    into: { ...VolumeName, description: 'volume to restore to; default: the same name' },
+    into: { ...VolumeName, description: 'restore only files, to this volume' },
   }),
 });
 export type RestoreRequest = Wire<typeof RestoreRequest>;
@@ -218,11 +275,11 @@ export const volumes = defineEndpoints('services', {
   }),
   move: endpoint({
     route: 'POST /volumes/:id/move',
-    summary: 'Move a volume to another node',
+    summary: 'Move a project, service or volume to another node',
     description: polled,
     role: 'owner',
     input: {
-      id: VolumeName,
+      id: application,
       node: text('name or id of the new node', 256),
       stop: Type.Optional(stop),
     },
@@ -231,7 +288,7 @@ export const volumes = defineEndpoints('services', {
   }),
   backUp: endpoint({
     route: 'POST /volumes/:id/backup',
-    summary: 'Back up a volume, and save its backup settings',
+    summary: 'Back up a project, service or volume, and save its backup settings',
     description: `With \`to\`, replaces the saved settings. Without it, uses them. S3 requires the operator role. ${polled}`,
     role: 'owner',
     input: BackupRequest.properties,
@@ -242,41 +299,48 @@ export const volumes = defineEndpoints('services', {
       details: to?.replace(/\/\/.*@/, '//') ?? '',
     }),
   }),
+  backups: endpoint({
+    route: 'GET /volume-backups',
+    summary: 'List the projects, services and volumes that are backed up',
+    role: 'viewer',
+    output: Type.Array(refTo(Backup)),
+  }),
   backupSettings: endpoint({
     route: 'GET /volumes/:id/backup',
-    summary: 'Show the backup settings of a volume',
+    summary: 'Show the backup settings of a project, service or volume',
     role: 'owner',
-    input: { id: VolumeName },
+    input: { id: application },
     output: BackupSettings,
   }),
   configureBackup: endpoint({
     route: 'POST /volumes/:id/backup-settings',
-    summary: 'Replace the backup settings of a volume, without starting a backup',
+    summary:
+      'Replace the backup settings of a project, service or volume, without starting a backup',
     role: 'owner',
-    input: { id: VolumeName, ...BackupSettings.properties },
+    input: { id: application, ...BackupSettings.properties },
     output: Type.Object({}),
     audit: ({ id }) => ({ action: 'volume.backup.configure', subject: id }),
   }),
   forgetBackup: endpoint({
     route: 'DELETE /volumes/:id/backup',
-    summary: 'Delete the backup settings of a volume',
+    summary: 'Delete the backup settings of a project, service or volume',
     description: 'The repository and its snapshots are kept.',
     role: 'owner',
-    input: { id: VolumeName },
+    input: { id: application },
     output: Type.Object({}),
     audit: ({ id }) => ({ action: 'volume.backup.off', subject: id }),
   }),
   snapshots: endpoint({
     route: 'GET /volumes/:id/snapshots',
-    summary: 'List the snapshots of a volume, oldest first',
+    summary: 'List the snapshots of a project, service or volume, oldest first',
     role: 'owner',
     input: sourceOptions,
     output: Type.Array(refTo(Snapshot)),
   }),
   restore: endpoint({
     route: 'POST /volumes/:id/restore',
-    summary: 'Restore a volume from a snapshot',
-    description: polled,
+    summary: 'Restore a project, service or volume from a snapshot',
+    description: `Stops the services, and sets the present data aside. The backup needs the same approvals as a deployment. ${polled}`,
     role: 'owner',
     input: RestoreRequest.properties,
     output: refTo(VolumeOperation),
@@ -313,6 +377,14 @@ export const volumes = defineEndpoints('services', {
     output: Type.Object({ warnings: Type.Array(Type.String()) }),
     audit: ({ id }) => ({ action: 'volume.replicate.off', subject: id }),
   }),
+  acknowledge: endpoint({
+    route: 'POST /volumes/:id/acknowledge',
+    summary: 'End the alert about the possible losses of a replication',
+    role: 'owner',
+    input: { id: application },
+    output: Type.Object({}),
+    audit: ({ id }) => ({ action: 'volume.acknowledge', subject: id }),
+  }),
   promote: endpoint({
     route: 'POST /volumes/:id/promote',
     summary: 'Move a replicated application to the node that has its copy',
@@ -320,16 +392,10 @@ export const volumes = defineEndpoints('services', {
     role: 'owner',
     input: {
       id: application,
-      force: Type.Optional(
-        Type.Boolean({
-          description:
-            'the source is switched off, so do not wait for its lease; if it is running, there are two writers',
-        }),
-      ),
       last_copy: Type.Optional(
         Type.Boolean({
           description:
-            'take no final copy, and lose the writes since the last one; required if the source is offline',
+            'take no final copy, and lose the writes since the last one; required if the source is offline, which must then be switched off',
         }),
       ),
     },

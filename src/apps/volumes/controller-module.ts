@@ -26,14 +26,21 @@ import {
 } from '../services/controller/spec-references.ts';
 import type { GrantedAccess } from '../services/grants/controller.ts';
 import { type VolumeView, volumes as volumeEndpoints } from './api.ts';
-import { VolumeBackups } from './controller/backups.ts';
+import { Activations } from './controller/activations.ts';
+import { Applications } from './controller/applications.ts';
+import { type BackupDeps, VolumeBackups } from './controller/backups.ts';
 import { Copier } from './controller/copier.ts';
+import { holdingsOf } from './controller/holdings.ts';
+import { Moves } from './controller/moves.ts';
 import { NodeJobs } from './controller/node-jobs.ts';
 import { type ReplicationDeps, VolumeReplications } from './controller/replications.ts';
+import { Repositories, type RepositoryDeps } from './controller/repositories.ts';
+import { Restores } from './controller/restores.ts';
 import { VolumeSizes } from './controller/sizes.ts';
 import { StaleCopies } from './controller/stale-copies.ts';
 import { VolumeTransfers } from './controller/transfers.ts';
 import { type CacheRecord, type VolumeRecord, Volumes } from './controller.ts';
+import { lossAlertText } from './model/replication-text.ts';
 
 interface VolumesDeps {
   readonly accountOf: AccountOf;
@@ -53,7 +60,9 @@ export function volumesModule(
 
 interface TransfersModuleDeps
   extends TaskCreators,
-    Pick<ReplicationDeps, 'events' | 'accountOf' | 'controllerStates'> {
+    Pick<ReplicationDeps, 'events' | 'accountOf' | 'controllerStates' | 'daemonStartedAt'>,
+    Pick<BackupDeps, 'definitions' | 'identities'>,
+    Pick<RepositoryDeps, 'blobs' | 'files'> {
   readonly services: Services;
   readonly granted: GrantedAccess;
   readonly access: Authoriser;
@@ -77,33 +86,72 @@ export function volumeTransfersModule(context: ControllerContext, given: Transfe
   const copier = new Copier({ ...given, jobs, staleCopies, clock });
   const deps = { ...given, store, clock, log, jobs, staleCopies, copier, stopping: stopped.signal };
   const transfers = new VolumeTransfers(deps);
-  const backups = new VolumeBackups({ ...deps, transfers, clusterId: cluster.id });
-  const replications = new VolumeReplications({ ...deps, transfers });
+  const applications = new Applications({ ...deps, transfers });
+  const activations = new Activations({ ...deps, transfers });
+  const repositories = new Repositories({ ...deps, transfers });
+  const shared = {
+    ...deps,
+    transfers,
+    applications,
+    activations,
+    repositories,
+    clusterId: cluster.id,
+  };
+  const moves = new Moves(shared);
+  const backups = new VolumeBackups(shared);
+  const restores = new Restores({ ...shared, backups });
+  const replications = new VolumeReplications({ ...shared, moves });
   const sizes = new VolumeSizes(jobs, clock);
   const module: ControllerModule = {
     async start() {
       await backups.start();
       staleCopies.start(clock);
+      activations.start();
       replications.start();
     },
     async stop() {
       await staleCopies.stop();
+      await activations.stop();
       await replications.stop();
       backups.stop();
       stopped.abort(new MusterError('UNAVAILABLE', 'the controller is stopping'));
     },
-    onRegister(_nodeId, { writer_leases: count }) {
-      if (count) replications.wake();
+    linkHandlers: {
+      node_departure: async ({ hands_over: handsOver }, nodeId) => ({
+        is_done: await replications.onDeparture(nodeId, handsOver),
+      }),
+    },
+    onRegister(nodeId, { is_departing: isDeparting }) {
+      if (!isDeparting) replications.onReturn(nodeId);
       return [];
     },
     addEndpoints(endpoints) {
       endpoints.add(
         volumeEndpoints,
-        volumeOperations({ ...deps, transfers, backups, replications, sizes }),
+        volumeOperations({ ...deps, transfers, backups, restores, moves, replications, sizes }),
       );
     },
   };
-  return { ...module, transfers, backups, replications, sizes, jobs, audit: given.audit };
+  return {
+    ...module,
+    transfers,
+    backups,
+    replications,
+    sizes,
+    jobs,
+    applications,
+    audit: given.audit,
+    holdingsOf: (nodeId: string) => holdingsOf({ ...shared, backups }, nodeId),
+    /** For the alert `data_loss`. */
+    dataProblems: () => [
+      ...activations.problems,
+      ...replications
+        .list()
+        .flatMap(({ name, losses }) =>
+          losses.length > 0 ? { name, text: lossAlertText(name, losses) } : [],
+        ),
+    ],
+  };
 }
 
 interface VolumeDeps extends TaskCreators {
@@ -114,6 +162,8 @@ interface VolumeDeps extends TaskCreators {
   readonly access: Authoriser;
   readonly transfers: VolumeTransfers;
   readonly backups: VolumeBackups;
+  readonly restores: Restores;
+  readonly moves: Moves;
   readonly replications: VolumeReplications;
   readonly staleCopies: StaleCopies;
   readonly sizes: VolumeSizes;
@@ -123,11 +173,25 @@ interface VolumeDeps extends TaskCreators {
 /** Handlers for the volume endpoints. */
 export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndpoints, Call> {
   const { volumes, nodeDirectory, queue, links, access, transfers, backups, sizes } = deps;
-  const { replications, staleCopies } = deps;
+  const { replications, staleCopies, restores, moves } = deps;
   const usersOf = (name: string) =>
     listedUserIds(specUsers({ ...deps, tasks: queue.dispatcher }, 'volumes', name));
   const nodeOf = ({ nodeId }: VolumeRecord) => nodeDirectory.list().find(({ id }) => id === nodeId);
-  const view = (volume: VolumeRecord, replicated = replications.list()): VolumeView => {
+  /** A machine that joins again is a new node, which may still have the volumes of the removed one. */
+  const candidatesFor = (volume: VolumeRecord) =>
+    nodeOf(volume)
+      ? []
+      : nodeDirectory
+          .list()
+          .filter((it) => it.state === 'online' && !it.isUntrusted && it.roles.includes('worker'));
+  const view = (
+    volume: VolumeRecord,
+    replicated = replications.list(),
+    backedUp = backups.list(),
+  ): VolumeView => {
+    const offering = candidatesFor(volume).find(
+      ({ id }) => sizes.of({ ...volume, nodeId: id }) !== null,
+    );
     const replication = replicated.find((one) => one.volumes.includes(volume.name));
     const node = nodeOf(volume);
     return {
@@ -138,7 +202,9 @@ export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndp
       is_reachable: node?.state === 'online',
       used_by: usersOf(volume.name),
       size_bytes: sizes.of(volume),
-      backup: backups.viewOf(volume),
+      backup: backedUp.find(({ data }) => data.includes(volume.name)) ?? null,
+      ...(offering && { offered_by: offering.name }),
+      ...(volume.standIn && { stands_in_for: volume.standIn.source }),
       ...(replication && { replication }),
       ...(volume.setAsideFrom && { set_aside_from: volume.setAsideFrom }),
       operation: transfers.latest(volume.name),
@@ -149,14 +215,21 @@ export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndp
   return {
     async list() {
       const isReachable = (volume: VolumeRecord) => nodeOf(volume)?.state === 'online';
-      await sizes.refresh(volumes.all.filter(isReachable), deps.stopping);
-      const replicated = replications.list();
-      const all = [...volumes.all.map((volume) => view(volume, replicated)), ...caches.list()];
+      const sought = volumes.all.flatMap((volume) =>
+        candidatesFor(volume).map(({ id }) => ({ ...volume, nodeId: id })),
+      );
+      await sizes.refresh([...volumes.all.filter(isReachable), ...sought], deps.stopping);
+      const [replicated, backedUp] = [replications.list(), backups.list()];
+      const all = [
+        ...volumes.all.map((volume) => view(volume, replicated, backedUp)),
+        ...caches.list(),
+      ];
       return all.toSorted((a, b) => compareNames(a.name, b.name));
     },
-    move: ({ id, node, stop }, { caller }) => transfers.move(caller, id, node, stop).view,
+    move: ({ id, node, stop }, { caller }) => moves.move(caller, id, node, stop).view,
     backUp: async (request, { caller, commit }) =>
       (await backups.backUp(request, caller, commit)).view,
+    backups: () => backups.list(),
     backupSettings: ({ id }, { caller }) => backups.settingsOf(caller, id),
     async configureBackup({ id, ...settings }, { caller, commit }) {
       await backups.configure(caller, id, settings, commit);
@@ -166,16 +239,19 @@ export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndp
       await backups.forget(id, caller, commit);
       return {};
     },
-    snapshots: (request, { caller }) => backups.snapshots(caller, request),
-    restore: async (request, { caller }) => (await backups.restore(caller, request)).view,
+    snapshots: (request, { caller }) => restores.snapshots(caller, request),
+    restore: async (request, { caller }) => (await restores.restore(caller, request)).view,
     replications: () => replications.list(),
     replication: ({ id }) => replications.show(id),
     replicate: async (request, call) => (await replications.replicate(request, call)).view,
     async stopReplication({ id }, call) {
       return { warnings: await replications.turnOff(id, call) };
     },
-    promote: ({ id, last_copy, force }, { caller }) =>
-      replications.promote(caller, id, last_copy, force).view,
+    async acknowledge({ id }, call) {
+      await replications.acknowledge(id, call);
+      return {};
+    },
+    promote: ({ id, last_copy }, { caller }) => replications.promote(caller, id, last_copy).view,
     operation: ({ id }) => transfers.operation(id),
     remove: async ({ id: name }, call) => {
       const { caller, commit } = call;
@@ -183,7 +259,7 @@ export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndp
       if (volume === undefined) return await caches.remove(name, call);
       access.require(caller, 'volume.manage', volume);
       await staleCopies.clear(volume);
-      const [user] = usersOf(name);
+      const [user = volumes.locations.lockOf(name)] = usersOf(name);
       if (user !== undefined) throw inUse('volume', name, user);
       transfers.assertNotBusy(name);
       transfers.assertNotReplicated(name);

@@ -1,13 +1,14 @@
 /** The controller's records of volumes and caches. */
 
-import { randomUUID } from 'node:crypto';
+import { hash, randomUUID } from 'node:crypto';
 import type { AccountOf } from '../../core/scheduler/active-tasks.ts';
 import { VolumeLocations } from '../../core/scheduler/placement/volume-locations.ts';
 import { driverLimits } from '../../domain/runtimes/limits.ts';
 import type { TaskRecord } from '../../domain/tasks/records.ts';
 import { mountedVolumesOf } from '../../domain/tasks/storage-spec.ts';
+import type { PathTarget, VolumeTarget } from '../../execution/volumes/model/jobs.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
-import type { Owned } from '../../lib/principals.ts';
+import type { Owned, Ownership } from '../../lib/principals.ts';
 import {
   type AuditedCommit,
   Collection,
@@ -16,14 +17,11 @@ import {
 } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
 import { serviceLimits } from '../services/limits.ts';
+import type { StandIn } from '../services/model/data-location.ts';
 import type { ServiceRecord } from '../services/model/service.ts';
 import { type ComposeProject, inProject } from '../services/projects/model/project.ts';
-import {
-  applicationOf,
-  type MovedPath,
-  ownerKey,
-  type ReplicationRecord,
-} from './model/replication.ts';
+import { applicationOf, ownerKey } from './model/application.ts';
+import type { ReplicationRecord } from './model/replication.ts';
 
 /** A stored volume. */
 export interface VolumeRecord extends Owned {
@@ -45,10 +43,10 @@ export interface VolumeRecord extends Owned {
    * when a task mounts the volume.
    */
   readonly rotatedBy?: { readonly id: string; readonly source: string } | undefined;
-  /** When a restore, an import or a move last wrote all files, in wall-clock ms. */
+  /** When an import or a restore last wrote all files, in wall-clock ms. */
   readonly replacedAt?: number;
-  /** The writable host path that a promotion has replaced with this volume. */
-  readonly movedFrom?: MovedPath;
+  /** The host path of another node whose files the volume holds. */
+  readonly standIn?: StandIn | undefined;
 }
 
 /** A `--cache` directory, shared by one account's tasks on one node. */
@@ -69,9 +67,31 @@ export interface StaleCopy extends Pick<VolumeRecord, 'name' | 'nodeId'> {
    * consistent copy that is no longer needed. `surplus`: see `surplusOf`. All other files are set aside.
    */
   readonly disposal?: 'moved' | 'copy' | 'surplus';
+  /** For `moved`: the node that has received the files, and their owner. */
+  readonly moved?: Ownership & { readonly toId: string };
   /** The volume that the files become. Absent if they have a `disposal`. */
   readonly keepAs?: string;
 }
+
+/** A copy that its node has yet to put into use. Until then, its services and volumes are not started. */
+export interface Activation {
+  /** The id of the copy. */
+  readonly id: string;
+  /** The project, service or volume. */
+  readonly name: string;
+  readonly nodeId: string;
+  readonly services: readonly string[];
+  readonly volumes: readonly VolumeTarget[];
+  readonly targets: readonly PathTarget[];
+  /** See the message `volume_job`. */
+  readonly accounts: readonly string[];
+  /** The records for the files that the node may set aside. */
+  readonly asides: readonly VolumeRecord[];
+}
+
+/** A name for the files that an operation sets aside. */
+export const asideName = (name: string, token: string = randomUUID()): string =>
+  `${name.slice(0, 46)}-aside-${hash('sha256', `${token} ${name}`).slice(0, 8)}`;
 
 const staleCopyId = ({ name, nodeId }: StaleCopy) => `${name}@${nodeId}`;
 
@@ -102,8 +122,14 @@ export class Volumes {
   });
   /** By id. They are loaded here, because they must apply before the first replica is planned. */
   readonly replications = new Collection<ReplicationRecord>('volume_replications');
-  /** The ids of the replications whose services are stopped for a promotion. */
-  readonly promoting = new Set<string>();
+  /** By the id of the copy. */
+  readonly activations: Collection<Activation> = new Collection('volume_activations', () => {
+    this.locations.activating = new Set(
+      this.activations.all().flatMap(([, it]) => it.volumes.map(({ name }) => name)),
+    );
+  });
+  /** The names of the services that are stopped for an operation on their data. */
+  readonly stopped = new Set<string>();
   /** The node of each volume, for the scheduler. */
   readonly locations = new VolumeLocations();
 
@@ -117,6 +143,7 @@ export class Volumes {
   async start(): Promise<void> {
     await Promise.all([this.#volumes.load(this.#store), this.#caches.load(this.#store)]);
     await Promise.all([this.#staleCopies.load(this.#store), this.replications.load(this.#store)]);
+    await this.activations.load(this.#store);
     for (const { name, nodeId, isUnused } of this.all) {
       this.locations.put(name, nodeId);
       if (!isUnused) this.locations.markCreated(name);
@@ -264,11 +291,20 @@ export class Volumes {
     return this.#staleCopies.all().map(([, copy]) => copy);
   }
 
-  /** Whether replication keeps the service's replicas from starting, or requires a lease for them. */
+  /** Whether an operation on its data keeps the service's replicas from starting. */
+  isHeld(service: string): boolean {
+    return (
+      this.stopped.has(service) ||
+      this.activations.all().some(([, { services }]) => services.includes(service))
+    );
+  }
+
+  /** Whether an operation keeps the service's replicas from starting, or requires a lease for them. */
   replicaRule(
     service: ServiceRecord,
     all: readonly ServiceRecord[],
   ): 'held' | 'leased' | undefined {
+    if (this.isHeld(service.name)) return 'held';
     const records = this.replications
       .all()
       .flatMap(([, record]) =>
@@ -277,7 +313,6 @@ export class Volumes {
           ? record
           : [],
       );
-    if (records.some((it) => it.activating !== null || this.promoting.has(it.id))) return 'held';
     return records.some(({ failover }) => failover === 'auto') ? 'leased' : undefined;
   }
 
@@ -306,7 +341,7 @@ export class Volumes {
     owner,
     ownerId,
   }: Omit<VolumeRecord, 'createdAt'>): readonly Step[] {
-    const keepAs = `${name.slice(0, 48)}-aside-${randomUUID().slice(0, 6)}`;
+    const keepAs = asideName(name);
     const createdAt = this.#clock.wallNow();
     return [
       this.#locate({ name: keepAs, nodeId, owner, ownerId, createdAt, setAsideFrom: name }),
@@ -320,23 +355,39 @@ export class Volumes {
    */
   stepsToPlace(volume: VolumeRecord, isComplete: boolean): readonly Step[] {
     const left = this.find(volume.name) ?? volume;
-    const { name, nodeId } = left;
-    if (nodeId === volume.nodeId) return [this.#locate(volume)];
-    const disposal = isComplete
-      ? [this.stepToDispose({ name, nodeId, disposal: 'moved' })]
-      : this.stepsToSetAside(left);
-    return [this.#locate(volume), ...disposal];
+    const leaving =
+      left.nodeId === volume.nodeId ? [] : this.#stepsToLeave(left, volume.nodeId, isComplete);
+    return [this.#locate(volume), ...leaving];
   }
 
-  /** Records that the files of the volume are now on `volume.nodeId`. See `stepsToPlace`. */
-  async place(volume: VolumeRecord, isComplete = false): Promise<void> {
-    await this.commit(this.stepsToPlace({ ...volume, isUnused: false }, isComplete));
+  /** Like `stepsToPlace`, for a stand-in that a host path on the node `toId` replaces. */
+  stepsToRetire(volume: VolumeRecord, toId: string, isComplete: boolean): readonly Step[] {
+    const isUnchanged = volume.standIn?.isWritten === false && volume.standIn.homeId === toId;
+    return [
+      this.#following(volume.name, this.#volumes.delete(volume.name)),
+      ...this.#stepsToLeave(volume, toId, isComplete || isUnchanged),
+    ];
   }
 
-  /** Returns a step that stores a volume, and keeps the scheduler's location equal to the record. */
+  #stepsToLeave(left: VolumeRecord, toId: string, isComplete: boolean): readonly Step[] {
+    if (!isComplete) return this.stepsToSetAside(left);
+    const { name, nodeId, owner, ownerId } = left;
+    return [
+      this.stepToDispose({ name, nodeId, disposal: 'moved', moved: { toId, owner, ownerId } }),
+    ];
+  }
+
+  /** Records the volume on `volume.nodeId`, and sets aside its files on another node. */
+  async place(volume: VolumeRecord): Promise<void> {
+    await this.commit(this.stepsToPlace({ ...volume, isUnused: false }, false));
+  }
+
   #locate(volume: VolumeRecord): Step {
-    const { name } = volume;
-    const step = this.#volumes.put(name, volume);
+    return this.#following(volume.name, this.#volumes.put(volume.name, volume));
+  }
+
+  /** Extends a step, so that it keeps the scheduler's location equal to the volume's record. */
+  #following(name: string, step: Step): Step {
     const follow = () => {
       const stored = this.find(name);
       this.locations.delete(name);

@@ -305,7 +305,7 @@ const scenarios: Readonly<Record<Action, Scenario>> = {
   async 'backup.manage'() {
     const name = await newVolume();
     const repository = { to: 'first', password_secret: await newSecret() };
-    await ann.create(`POST volumes/${name}/backup`, repository);
+    await ann.create(`POST volumes/${name}/backup-settings`, repository);
     return [bob.tries(`DELETE volumes/${name}/backup`)];
   },
   async 'backup.useS3'() {

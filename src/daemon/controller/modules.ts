@@ -300,12 +300,26 @@ export function createControllerModules(
     receivedSha256: (spec) => tasks.pipelines.digest(spec),
     onLookup: (taskId, earlier) => queue.finishLookup(taskId, earlier),
   });
+  const compose = composeModule(context, () => ({
+    ...scheduling(),
+    services: services.services,
+    operations: services.operations(),
+    volumes: volumes.volumes,
+    secrets: secrets.secrets,
+    files: tasks.operations.files,
+    links,
+    ownNodeId: () => context.node().id,
+  }));
   const volumeTransfers = volumeTransfersModule(context, {
     ...{ ...taskCreators, ...scheduling(), audit, nodeDirectory, links },
     volumes: volumes.volumes,
     logs: tasks.logs,
     secrets: secrets.secrets,
-    ...{ events, accountOf, controllerStates },
+    ...{ events, accountOf, controllerStates, identities },
+    definitions: compose.definitions,
+    blobs: context.blobs,
+    files: tasks.operations.files,
+    daemonStartedAt: () => context.clock.wallNow() - process.uptime() * 1000,
   });
   const terminals = terminalsModule(context, {
     keepAwake: ({ group }) => services.services.keepAwake(group?.id),
@@ -340,6 +354,7 @@ export function createControllerModules(
     audit,
     nodeDirectory,
     links,
+    holdingsOf: (nodeId): readonly string[] => volumeTransfers.holdingsOf(nodeId),
     countRequiringTrust: (nodeId) => queue.countRequiringTrust(nodeId),
     controllerSet: () => controllerSet.controllers.set,
   });
@@ -379,6 +394,7 @@ export function createControllerModules(
   const alerts = alertsModule(context, {
     backup,
     replications: () => volumeTransfers.replications.list(),
+    dataProblems: () => volumeTransfers.dataProblems(),
     volumeBackups: () => volumeTransfers.backups.statuses,
     pools: () => pools.pools.failureStates(),
     events,
@@ -457,16 +473,7 @@ export function createControllerModules(
     arrays,
     schedules,
     secrets,
-    compose: composeModule(context, () => ({
-      ...scheduling(),
-      services: services.services,
-      operations: services.operations(),
-      volumes: volumes.volumes,
-      secrets: secrets.secrets,
-      files: tasks.operations.files,
-      links,
-      ownNodeId: () => context.node().id,
-    })),
+    compose,
     memory,
     // `policy` comes before `scheduler`, so that no task is placed without the policies.
     policy: policyModule(context, {
@@ -498,6 +505,7 @@ export function createControllerModules(
     usage: usageModule(context, { queue, enrolment }),
     failurePlan: failurePlanModule({
       replications: volumeTransfers.replications,
+      applications: volumeTransfers.applications,
       nodeDirectory,
       dispatcher,
       services: services.services,

@@ -196,6 +196,8 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['GET', '/api/v1/volumes/none/archive', 'submitter'],
   ['PUT', '/api/v1/volumes/none/archive?node=nothing', 'submitter'],
   ['GET', '/api/v1/volume-replications', 'viewer'],
+  ['GET', '/api/v1/volume-backups', 'viewer'],
+  ['POST', '/api/v1/volumes/none/acknowledge', 'submitter', {}],
   ['GET', '/api/v1/volumes/none/replication', 'viewer'],
   ['POST', '/api/v1/volumes/none/replication', 'submitter', {}],
   ['DELETE', '/api/v1/volumes/none/replication', 'submitter'],

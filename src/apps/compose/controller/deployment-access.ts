@@ -3,14 +3,16 @@
 import type { Candidate } from '../../../core/scheduler/placement/candidate.ts';
 import { parseNodeSelector } from '../../../core/scheduler/placement/selector.ts';
 import { type AccessItem, unapproved } from '../../../domain/changes/allow.ts';
-import { isBroadDirectory, isSystemPath } from '../../../domain/nodes/shares.ts';
+import { isBroadDirectory, isInside, isSystemPath } from '../../../domain/nodes/shares.ts';
 import { syntaxProblem } from '../../../domain/tasks/mount-points.ts';
-import type { TaskSpec } from '../../../domain/tasks/spec.ts';
+import type { HostMount, TaskSpec } from '../../../domain/tasks/spec.ts';
 import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
 import { succeeds } from '../../../lib/errors.ts';
+import { locatedSpec, standInFor } from '../../services/model/data-location.ts';
 import { resourceName } from '../../services/projects/model/names.ts';
 import {
   mayMount,
+  type ProjectHost,
   type ProjectRecord,
   unlockedPathsOf,
 } from '../../services/projects/model/project.ts';
@@ -114,7 +116,7 @@ function isOutside(
 
 const projectMountsOn = ({ placement }: PlacedDeployment, nodeId: string) =>
   placement.services
-    .flatMap(({ spec, node }) => (node.id === nodeId ? hostMountsOf(spec) : []))
+    .flatMap((it) => (it.node.id === nodeId ? hostMountsOf(locatedSpec(it)) : []))
     .filter(({ project }) => project);
 
 /** @param isBound False also lists the shares in the project's directory. */
@@ -153,6 +155,16 @@ const nodesOf = ({ placement }: PlacedDeployment) => [
   ...new Set(placement.services.map(({ node }) => node)),
 ];
 
+/** The read-only paths in the project's directory. A restore writes them, and so needs approval for that. */
+export function restoredPaths(input: PlacedDeployment, nodeId: string): readonly HostMount[] {
+  if (input.restored?.nodeId !== nodeId) return [];
+  const claimed = claimedDirectory(input);
+  const directory = input.hosts?.get(nodeId)?.facts.get(claimed)?.real ?? claimed;
+  return projectMountsOn(input, nodeId).filter(
+    ({ source, writable }) => !writable && isInside(source, directory),
+  );
+}
+
 /** Lists the access that no earlier deployment of the project has had approved. */
 export function newAccess(input: PlacedDeployment): AccessItem[] {
   const known = input.deps.services.findProject(input.project.name);
@@ -160,7 +172,11 @@ export function newAccess(input: PlacedDeployment): AccessItem[] {
     const mounts = projectMountsOn(input, node.id).filter(
       (it) => !mayMount(known?.hosts?.[node.id], it),
     );
-    return [...accessOf(input, { command: [], mounts }, node), ...lockConflicts(input, node)];
+    const written = restoredPaths(input, node.id).map((it) => ({ ...it, writable: true }));
+    return [
+      ...accessOf(input, { command: [], mounts: [...mounts, ...written] }, node),
+      ...lockConflicts(input, node),
+    ];
   });
   return unapproved([
     ...paths,
@@ -266,6 +282,19 @@ export function approvalsOf(
         Object.keys(paths).filter((path) => request.allow?.includes(`no-locks:${path}`)),
       ),
     };
+  }
+  // A project that was removed while it was away must still be able to return to its paths.
+  for (const { spec, location } of input.placement.services) {
+    for (const mount of hostMountsOf(spec)) {
+      const standIn = standInFor(mount.source, location?.standIns ?? []);
+      if (!standIn?.project || (mount.writable && !standIn.isWritten)) continue;
+      const stored: ProjectHost = hosts[standIn.homeId] ?? { paths: {}, links: {}, unlocked: [] };
+      if (!mayMount(stored, mount))
+        hosts[standIn.homeId] = {
+          ...stored,
+          paths: { ...stored.paths, [mount.source]: mount.writable ? 'write' : 'read' },
+        };
+    }
   }
   const own = union(known?.approvedByClient?.[caller.principal.id], namesOf(request.client_access));
   return {

@@ -167,7 +167,8 @@ export function sourceToStore(input: PlacedDeployment): StoredSource {
   const { name } = input.project;
   const { origin, ...withoutOrigin } = input.request;
   const usesOrigin = input.placement.services.some(
-    ({ node }) => node.id === origin?.node_id && input.hosts?.has(node.id),
+    ({ node, location }) =>
+      location !== undefined || (node.id === origin?.node_id && input.hosts?.has(node.id)),
   );
   const own = sourceOf(usesOrigin ? input.request : withoutOrigin, input.scope, input.declared);
   const earlier = openSource(input.deps, services.findProject(name));

@@ -2,12 +2,13 @@
 
 import { createHash } from 'node:crypto';
 import type { AccessItem } from '../../../domain/changes/allow.ts';
+import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import type { Input } from '../../../platform/http/api/endpoint.ts';
 import type { ComposeProject } from '../../services/projects/model/project.ts';
 import type { projects as endpoints } from '../api.ts';
 import { resolvePath } from '../model/loader/paths.ts';
-import { type Cluster, type Placement } from '../model/placement.ts';
+import type { Cluster, Placement } from '../model/placement.ts';
 import { shareNetworks } from '../model/shared-networks.ts';
 import type { Scope, ServiceOptions } from '../model/translate/draft.ts';
 import { applyGatewayOptions, reportGatewayGaps } from '../model/translate/gateway.ts';
@@ -17,7 +18,18 @@ import { type StoredSource, withStoredValues } from './source.ts';
 
 export type Request = Input<typeof endpoints.deploy>;
 
+/** What a deployment from a backup has besides its request. */
+export interface Restored {
+  readonly nodeId: string;
+  /** The name of the project was derived from its directory. */
+  readonly isNameDerived: boolean;
+  /** Returns the image of a service with the digest that it had. */
+  imageOf(spec: TaskSpec): string | undefined;
+  readonly secrets: readonly { readonly name: string; readonly value: string }[];
+}
+
 export interface DeploymentInput {
+  readonly restored?: Restored | undefined;
   readonly deps: ProjectDeps;
   readonly request: Request;
   readonly caller: AuthenticatedCaller;
@@ -44,6 +56,7 @@ export function translateDeployment(
   deps: ProjectDeps,
   received: Request,
   caller: AuthenticatedCaller,
+  restored?: Restored,
 ): DeploymentInput {
   const request = withStoredValues(deps, received, caller);
   const directory = resolvePath('/', request.directory ?? unnamedDirectory);
@@ -77,8 +90,17 @@ export function translateDeployment(
   const isEdit =
     request.withheld !== undefined &&
     deps.services.findProject(project.name)?.directory === directory;
-  const identity = { name: project.name, ...((project.isNameDerived || isEdit) && { directory }) };
+  const identity = {
+    name: project.name,
+    ...((project.isNameDerived || isEdit || restored?.isNameDerived) && { directory }),
+  };
   const drafts = [...scope.drafts.values()];
+  // Other work may use an existing external secret, so only missing ones are restored.
+  for (const { name: secret, value } of restored?.secrets ?? []) {
+    const isUsed = drafts.some(({ spec }) => Object.hasOwn(spec.secrets ?? {}, secret));
+    if (isUsed && (scope.secretOrigins.has(secret) || !deps.secrets.find(secret)))
+      scope.secrets.set(secret, value);
+  }
   const declared: StoredSource['declared'] = Object.fromEntries(
     drafts.map(({ key, options }) => [key, { ...options }]),
   );
@@ -100,5 +122,6 @@ export function translateDeployment(
     owner,
     joinedNetworks,
     declared,
+    restored,
   };
 }

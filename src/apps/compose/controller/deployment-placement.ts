@@ -7,12 +7,12 @@ import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { volumesOf, writesToShare } from '../../../domain/tasks/storage-spec.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { isWebPort } from '../../gateway/model/web-ports.ts';
+import { standInFor } from '../../services/model/data-location.ts';
 import { inheritImageVolumes } from '../../services/model/image-volumes.ts';
 import { anonymousVolumeName } from '../../services/projects/model/names.ts';
-import { isSameProject } from '../../services/projects/model/project.ts';
-import { movedMount } from '../../volumes/model/replication.ts';
-import { nodePathOf } from '../model/host-paths.ts';
+import { type HostPath, nodePathOf } from '../model/host-paths.ts';
 import { type Cluster, type Placement, placeProject } from '../model/placement.ts';
+import type { Bind } from '../model/translate/draft.ts';
 import { type DeploymentInput, hash } from './deployment-input.ts';
 
 export function placeDeployment(input: DeploymentInput, hosts: Cluster['hosts']): Placement {
@@ -35,27 +35,25 @@ export function placeDeployment(input: DeploymentInput, hosts: Cluster['hosts'])
   const current = services.inProject(project.name).flatMap(({ spec }) => volumesOf(spec));
   const known = services.findProject(project.name);
   const { origin, node_directory: nodeDirectory, copy: copies } = input.request;
-  const moved = volumes.all.flatMap((volume) => {
-    const isOwn = isSameProject(input.project, volume.project);
-    return isOwn && input.deps.access.may(input.caller, 'volume.manage', volume)
-      ? (volume.movedFrom ?? [])
-      : [];
-  });
+  const { restored } = input;
   return placeProject(input.scope, {
+    awayPath: awayPaths(input, hosts),
     hosts,
     originId: origin?.node_id,
     nodes: nodes.filter(({ online }) => online),
     demandFor: (service, spec) => demandFor(input, service, spec),
     // The load of the nodes must not move a project between its plan and its deployment.
-    currentNodeId: known?.nodeId ?? input.request.plan_id?.split('.')[1] ?? null,
+    currentNodeId:
+      restored?.nodeId ?? known?.nodeId ?? input.request.plan_id?.split('.')[1] ?? null,
     isTied:
-      selector === undefined &&
-      nodes.some(({ id }) => id === known?.nodeId) &&
-      // Keep a project that writes to a local shared directory on its node. The scheduler tracks
-      // where volumes are, but not where such data is.
-      services
-        .inProject(project.name)
-        .some(({ member, spec }) => member?.isColocated && writesToShare(spec, 'local')),
+      restored !== undefined ||
+      (selector === undefined &&
+        nodes.some(({ id }) => id === known?.nodeId) &&
+        // Keep a project that writes to a local shared directory on its node. The scheduler tracks
+        // where volumes are, but not where such data is.
+        services
+          .inProject(project.name)
+          .some(({ member, spec }) => member?.isColocated && writesToShare(spec, 'local'))),
     selector,
     keptNetworks: services.inProject(project.name).flatMap(({ name, member, spec }) => {
       const key = member?.key ?? name;
@@ -80,14 +78,6 @@ export function placeDeployment(input: DeploymentInput, hosts: Cluster['hosts'])
       ignoresEdits: allows(input.request, 'ignore-edits'),
       mountedVolume: (name, target) =>
         volumesOf(services.find(name)?.spec).find((mount) => mount.target === target)?.name,
-      movedMount: (bind) => {
-        if (bind.access === 'copied') return undefined;
-        const path = nodePathOf(bind, input.scope.source.directory, nodeDirectory);
-        // The node that had the path may be gone.
-        const [source = hosts?.get(origin?.node_id ?? '')?.facts.get(path)?.real ?? path] =
-          Object.values(known?.hosts ?? {}).flatMap(({ links }) => links[path] ?? []);
-        return movedMount({ source, target: bind.target, writable: !bind.isReadOnly }, moved);
-      },
       existingSeed(name) {
         if (volumes.findUsed(name) === undefined) return undefined;
         return current.find((mount) => mount.name === name)?.seed ?? [];
@@ -96,11 +86,49 @@ export function placeDeployment(input: DeploymentInput, hosts: Cluster['hosts'])
   });
 }
 
+/** See `Cluster.awayPath`. The volumes decide, because they outlive the removal of their project. */
+function awayPaths(
+  { deps, caller, project, request, scope, restored }: DeploymentInput,
+  hosts: Cluster['hosts'],
+) {
+  const known = deps.services.findProject(project.name);
+  const own = deps.volumes.all.filter(
+    (volume) =>
+      volume.standIn &&
+      volume.project?.name === project.name &&
+      deps.access.may(caller, 'volume.manage', volume) &&
+      (restored?.nodeId ?? known?.nodeId ?? volume.nodeId) === volume.nodeId,
+  );
+  // A stand-in that was not mounted during a move has stayed behind, and may have a successor.
+  const standIns = own
+    .toSorted((a, b) => b.createdAt - a.createdAt)
+    .flatMap(({ standIn }) => standIn ?? []);
+  return (bind: Bind): HostPath | undefined => {
+    const path = nodePathOf(bind, scope.source.directory, request.node_directory);
+    // The node that has the path may be gone.
+    const [source = hosts?.get(request.origin?.node_id ?? '')?.facts.get(path)?.real ?? path] =
+      Object.values(known?.hosts ?? {}).flatMap(({ links }) => links[path] ?? []);
+    const standIn = standInFor(source, standIns);
+    if (!standIn || bind.access === 'copied' || (request.copy && !standIn.isWritten))
+      return undefined;
+    return { source, permission: standIn.project ? 'project' : 'share', standIn };
+  };
+}
+
+/** A restore brings the volumes to the project's node, so their present nodes do not count. */
+export function forRestore({ restored }: DeploymentInput, spec: TaskSpec): TaskSpec {
+  const { volumes: _volumes, ...rest } = spec;
+  return restored ? rest : spec;
+}
+
 /** An existing service keeps its owner, whose role decides the runtime. */
 export function demandFor(input: DeploymentInput, service: string, spec: TaskSpec) {
   const { services, queue, admission } = input.deps;
   const request = { caller: input.caller, work: services.find(service) };
-  return queue.dispatcher.demandFor(admission.withDefaults(spec, request), ownerOf(request));
+  return queue.dispatcher.demandFor(
+    admission.withDefaults(forRestore(input, spec), request),
+    ownerOf(request),
+  );
 }
 
 /** The volumes of its image with which a new service starts, in the form of a stored service. */

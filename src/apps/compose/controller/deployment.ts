@@ -6,7 +6,11 @@ import { allows, unapproved } from '../../../domain/changes/allow.ts';
 import { stalePlan } from '../../../domain/changes/plan.ts';
 import { type ApiRole, hasRole, userOfActor } from '../../../domain/roles.ts';
 import { derivedSpec } from '../../../domain/tasks/admitted-spec.ts';
-import { hostMountsOf, writesToShare } from '../../../domain/tasks/storage-spec.ts';
+import {
+  hostMountsOf,
+  mountedVolumesOf,
+  writesToShare,
+} from '../../../domain/tasks/storage-spec.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { ownedBy } from '../../../lib/principals.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
@@ -17,6 +21,7 @@ import {
 import { gatewayLimits } from '../../gateway/limits.ts';
 import type { ProjectBatch } from '../../services/controller/validation.ts';
 import { serviceLimits } from '../../services/limits.ts';
+import { locatedSpec } from '../../services/model/data-location.ts';
 import { checkProjectAddress } from '../../services/model/project-routes.ts';
 import { type ServiceRecord, withNewVersion } from '../../services/model/service.ts';
 import { storageChangeError } from '../../services/model/storage-changes.ts';
@@ -27,6 +32,8 @@ import {
   volumeNamesOf,
 } from '../../services/projects/controller.ts';
 import type { ProjectService } from '../../services/projects/model/project.ts';
+import type { PlannedDefinition } from '../../volumes/controller/definitions.ts';
+import { isCopied } from '../../volumes/model/application.ts';
 import type { ProjectPlanView } from '../api.ts';
 import { approvalOf, confirmationOf } from '../model/access.ts';
 import { bindVolumeChanges } from '../model/bind-volumes.ts';
@@ -40,6 +47,7 @@ import {
   forgetMounts,
   inspectHosts,
   newAccess,
+  restoredPaths,
 } from './deployment-access.ts';
 import {
   changedSecrets,
@@ -56,9 +64,10 @@ import {
   hash,
   type PlacedDeployment,
   type Request,
+  type Restored,
   translateDeployment,
 } from './deployment-input.ts';
-import { importedVolumes, placeDeployment } from './deployment-placement.ts';
+import { forRestore, importedVolumes, placeDeployment } from './deployment-placement.ts';
 import type { ProjectDeps } from './project-deps.ts';
 import { sealSource } from './source.ts';
 
@@ -75,8 +84,9 @@ export class Deployment {
     deps: ProjectDeps,
     received: Request,
     caller: AuthenticatedCaller,
+    restored?: Restored,
   ): Promise<Deployment> {
-    const translated = translateDeployment(deps, received, caller);
+    const translated = translateDeployment(deps, received, caller, restored);
     const hosts = await inspectHosts(translated);
     return new Deployment({ ...translated, hosts, placement: placeDeployment(translated, hosts) });
   }
@@ -108,6 +118,30 @@ export class Deployment {
     return this.#view([...records, ...this.#reconnected(records)]);
   }
 
+  /** Rejects unless the project could be deployed now. */
+  async planRestore(): Promise<PlannedDefinition> {
+    const { placement, project, request, restored } = this.#input;
+    this.#throwIfRefused(await this.plan());
+    const approved = restoredPaths(this.#input, restored?.nodeId ?? '');
+    const elsewhere = placement.services.find(
+      (it) => it.node.id !== restored?.nodeId && hostMountsOf(locatedSpec(it)).some(isCopied),
+    );
+    if (elsewhere)
+      throw new MusterError(
+        'CONFLICT',
+        `${elsewhere.draft.name} would use the paths of ${elsewhere.node.name}`,
+        { suggestion: `repeat the command with: --on ${elsewhere.node.name}` },
+      );
+    return {
+      project,
+      specs: placement.services.map(locatedSpec),
+      mayWrite: (path) =>
+        approved.some(({ source }) => source === path) ||
+        request.allow?.includes(`write:${path}`) === true,
+      apply: (commit) => this.apply(commit),
+    };
+  }
+
   /** Stores the project, and returns the plan that was applied. */
   async apply(commit: AuditedCommit): Promise<ProjectPlanView> {
     const { services, secrets, files, clock } = this.#input.deps;
@@ -118,7 +152,8 @@ export class Deployment {
     )) {
       await files.storeBlob(this.#input.caller, hash(text), Readable.from([Buffer.from(text)]));
     }
-    if (allows(this.#input.request, 'storage-change')) await forgetMounts(this.#input);
+    if (allows(this.#input.request, 'storage-change') && !this.#input.restored)
+      await forgetMounts(this.#input);
     const finish = await this.#prepare(false);
     // Nothing is awaited from here until the commit, so the checks still hold when it is applied.
     this.#checkOwner();
@@ -234,6 +269,16 @@ export class Deployment {
     });
     if (allows(this.#input.request, 'storage-change')) return superseded;
     for (const { at, error } of conflicts) this.#report(at, error);
+    // A project that was removed while it was away has no spec left to compare with.
+    const mounted = mountedVolumesOf(...placed.map(locatedSpec));
+    for (const volume of services.findProject(project) ? [] : volumes.all) {
+      const { name, standIn } = volume;
+      if (!standIn?.isWritten || volume.project?.name !== project || mounted.includes(name))
+        continue;
+      if (!access.may(this.#input.caller, 'volume.manage', volume)) continue;
+      const details = `the newest files of ${standIn.source} are in the volume ${name}, which it would not use`;
+      this.#report(this.#input.scope.project.root, storageChangeError(project, details, name));
+    }
     const isMoved = node !== null && node.id !== services.findProject(project)?.nodeId;
     for (const { name, member, spec } of services.inProject(project)) {
       const leavesNode = isMoved || placed.some((it) => it.draft.name === name && !it.isColocated);
@@ -325,6 +370,8 @@ export class Deployment {
       project: this.#input.project,
       isPlanOnly,
       imageOf: async (spec, fromRegistry) => {
+        const recorded = this.#input.restored?.imageOf(spec);
+        if (recorded !== undefined) return recorded;
         if (mayLeak) return services.find(spec.name ?? '')?.image ?? null;
         const { image, renewal } = await chooseServiceImage(
           this.#input,
@@ -337,6 +384,10 @@ export class Deployment {
         return image;
       },
       externalVolumes: new Set(externalVolumes.keys()),
+      asPlaced: (spec) => {
+        const placed = this.#input.placement.services.find(({ draft }) => draft.name === spec.name);
+        return forRestore(this.#input, locatedSpec({ spec, location: placed?.location }));
+      },
       isNewSecret: (name) =>
         this.#input.scope.secrets.has(name) && secrets.find(name) === undefined,
       otherServices: () => {
@@ -396,6 +447,7 @@ export class Deployment {
           ...(imageVolumes && { imageVolumes }),
           ...next,
           member,
+          location: placed.location,
           isStopped: this.#input.request.service_settings?.[key]?.stopped ?? false,
         };
         records.push(service);

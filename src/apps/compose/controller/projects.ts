@@ -162,7 +162,7 @@ export class ProjectOperations {
     throw new MusterError(
       'CONFLICT',
       `the project ${name} runs on ${nameOf(nodeId)}, but its volume ${moved.name} is on ${nameOf(moved.nodeId)}`,
-      { suggestion: 'move all of its volumes to one node, and then run muster deploy -f again' },
+      { suggestion: `run: muster volumes move ${name} NODE` },
     );
   }
 
@@ -201,7 +201,8 @@ export class ProjectOperations {
         service.imageVolumes?.some((one) => volume.startsWith(one)),
       ),
     );
-    const own = [...new Set([...project.volumes, ...ofImages])].filter(
+    const standIns = volumes.all.flatMap(({ standIn }) => standIn?.name ?? []);
+    const own = [...new Set([...project.volumes, ...ofImages, ...standIns])].filter(
       (volume) => volumes.find(volume)?.project?.name === name,
     );
     const specs = records.map(({ spec }) => spec);

@@ -6,6 +6,7 @@ import {
   type PathFacts,
   type Shares,
 } from '../../../domain/nodes/shares.ts';
+import type { StandIn } from '../../services/model/data-location.ts';
 import { mayMount, type ProjectHost } from '../../services/projects/model/project.ts';
 import { directoryOf, pathWithin, resolvePath } from './loader/paths.ts';
 import type { Bind } from './translate/draft.ts';
@@ -34,6 +35,8 @@ export interface BindOptions {
 export interface HostPath {
   readonly source: string;
   readonly permission: 'share' | 'project' | 'privileged';
+  /** Set while the project is away from the node of the path. */
+  readonly standIn?: StandIn;
 }
 
 /** Returns the path that has the same position relative to `to` as `path` has relative to `from`. */

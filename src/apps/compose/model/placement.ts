@@ -10,9 +10,14 @@ import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
 import { privilegedReasons } from '../../../execution/runtimes/engine/model/privileges.ts';
 import { shellWords } from '../../../lib/command-text.ts';
 import { suggestionFor } from '../../../lib/suggestions.ts';
+import {
+  type DataLocation,
+  locatedSpec,
+  type StandIn,
+} from '../../services/model/data-location.ts';
 import { firewallWarnings } from '../../services/model/published-ports.ts';
 import { mayMount } from '../../services/projects/model/project.ts';
-import { type BindOptions, type Host, hostPathFor } from './host-paths.ts';
+import { type BindOptions, type Host, type HostPath, hostPathFor } from './host-paths.ts';
 import { directoryOf } from './loader/paths.ts';
 import { type Completed, completeSpec, type Surroundings } from './specs.ts';
 import type { Bind, Draft, Scope } from './translate/draft.ts';
@@ -47,6 +52,8 @@ export interface Cluster {
   readonly hosts: ReadonlyMap<string, Host> | null;
   /** The node on which the client runs. */
   readonly originId: string | undefined;
+  /** The host path of a bind mount, if a volume stands in for it. */
+  awayPath?(bind: Bind): HostPath | undefined;
   /** Applies the deployment's flags to a spec. */
   adjust(spec: TaskSpec): TaskSpec;
 }
@@ -57,6 +64,7 @@ export interface Placement {
   readonly services: readonly (Completed & {
     readonly isColocated: boolean;
     readonly node: Candidate;
+    readonly location: DataLocation | undefined;
   })[];
   readonly permissions: readonly Permission[];
 }
@@ -81,6 +89,12 @@ function usesEngineNetworks({ features }: Candidate, scope: Scope, cluster: Clus
   return isWanted && scope.drafts.values().every(fits);
 }
 
+/** A spec names the node of its paths, also while the project is away from it. */
+function hostAccessOf(project: string, nodeId: string | undefined, standIns: readonly StandIn[]) {
+  const id = nodeId ?? standIns.find((it) => it.project)?.homeId;
+  return id === undefined ? {} : { host_access: { project, node_id: id } };
+}
+
 /** How well a group of services fits one node. */
 function evaluate(
   node: Candidate,
@@ -97,6 +111,7 @@ function evaluate(
   const realPathOf = (path: string) => host?.facts.get(path)?.real ?? path;
   const ofImages = new Set(drafts.flatMap((draft) => (hasImage(draft) ? draft.binds : [])));
   const hostPath = (bind: Bind) =>
+    cluster.awayPath?.(bind) ??
     hostPathFor(bind, shares, scope.source.directory, {
       ...cluster.binds,
       host,
@@ -116,8 +131,14 @@ function evaluate(
     const completed = completeSpec(draft, scope, { ...cluster.surroundings, hostPath, realPathOf });
     const { project_network: network } = completed.spec;
     const onEngine = engine && network && { project_network: { ...network, engine } };
-    const hasPaths = hostMountsOf(completed.spec).some(({ project }) => project);
-    const onNode = hasPaths && { host_access: { project: scope.project.name, node_id: node.id } };
+    const standIns = [
+      ...new Set(draft.binds.flatMap((bind) => cluster.awayPath?.(bind)?.standIn ?? [])),
+    ];
+    const location = standIns.length > 0 ? { nodeId: node.id, standIns } : undefined;
+    const hasPaths = hostMountsOf(locatedSpec({ ...completed, location })).some(
+      ({ project }) => project,
+    );
+    const onNode = hostAccessOf(scope.project.name, hasPaths ? node.id : undefined, standIns);
     const adjusted = cluster.adjust({ ...completed.spec, ...onEngine, ...onNode });
     if (node.isLent && usesHost(adjusted)) obstacles.push({ draft, text: lentRule });
     else if (hasPaths && cluster.hosts && !host)
@@ -128,7 +149,7 @@ function evaluate(
     if (network && !engine && cluster.keptNetworks.some((it) => it.engine))
       obstacles.push({ draft, text: 'the other services use Docker’s networks: deploy them too' });
     const spec = withSelector(adjusted, selector);
-    const demand = cluster.demandFor(draft.name, spec);
+    const demand = cluster.demandFor(draft.name, locatedSpec({ spec, location }));
     preference += demand.policy?.preference(node) ?? 0;
     isHeld ||= Boolean(demand.policy?.refusal(node));
     const grant = (reason: string, command: string) =>
@@ -161,7 +182,7 @@ function evaluate(
     for (const text of demand.policy?.warnings ?? [])
       warnings.push({ draft, text: `policy warning: ${text}` });
     for (const text of firewallWarnings(spec, [node])) warnings.push({ draft, text });
-    if (draft.replicas === 0) return { ...completed, spec, node };
+    if (draft.replicas === 0) return { ...completed, spec, node, location };
     reserved.milliCpus += demand.resources.milliCpus;
     reserved.memoryBytes += demand.resources.memoryBytes;
     const { milliCpus, memoryBytes } = node.capacity;
@@ -174,11 +195,11 @@ function evaluate(
         text: 'together, the services reserve more CPUs or memory than the node has',
       });
     }
-    return { ...completed, spec, node };
+    return { ...completed, spec, node, location };
   });
   const directMounts = services.reduce((sum, { spec }) => sum + hostMountsOf(spec).length, 0);
   const isClosed = node.draining || node.closedReason !== null;
-  const specs = services.map(({ spec }) => spec);
+  const specs = services.map(locatedSpec);
   const newPaths = specs
     .flatMap(hostMountsOf)
     .filter((it) => it.project && !mayMount(host?.stored, it));
@@ -197,7 +218,8 @@ function evaluate(
     !node.draining &&
     cluster.binds.nodeDirectory === undefined &&
     (cluster.currentNodeId ?? node.id) === node.id &&
-    services.some(({ direct }) => direct.some(isOwnPath));
+    services.some(({ direct }) => direct.some(isOwnPath)) &&
+    services.every(({ location }) => location === undefined);
   // In order of importance; lower is better.
   const costs = [
     // Report the obstacles on the node that the user chose, even if another node has fewer.

@@ -33,8 +33,6 @@ export interface Surroundings {
   readonly ignoresEdits?: boolean | undefined;
   /** The volume that a stored service mounts at a path. */
   mountedVolume?(service: string, target: string): string | undefined;
-  /** The volume that has replaced the host path of a bind mount since a promotion. */
-  movedMount?(bind: Bind): VolumeMount | undefined;
   /** The uploaded build context of a service. */
   buildContext(key: string): Pick<FileRef, 'sha256' | 'size_bytes'> | undefined;
   /** The gateway settings that a service has from an earlier deployment. */
@@ -95,8 +93,7 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
   const shown = (path: string) => shownPath(source.directory, path);
   const isCopiedDirectory = (bind: Bind) => {
     const local = source.describe(bind.source);
-    const isCopied =
-      bind.access !== 'shared' && around.hostPath(bind) === undefined && !around.movedMount?.(bind);
+    const isCopied = bind.access !== 'shared' && around.hostPath(bind) === undefined;
     return isCopied && local?.type !== 'file' && !local?.is_too_large;
   };
   const allBinds = () => [...scope.drafts.values()].flatMap(({ binds }) => binds);
@@ -209,15 +206,15 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
   for (const bind of draft.binds) {
     const { access, source: path, mayCreate, at } = bind;
     const host = around.hostPath(bind);
-    const moved = around.movedMount?.(bind);
-    if (moved) {
-      volumes.push(moved);
+    if (host?.standIn) {
+      const { name, isWritten } = host.standIn;
       reports.push(() =>
         at.note(
-          `${shown(path)} is not used, because a promotion moved its files to the volume ${moved.name}`,
+          `the volume ${name} stands in for ${shown(path)} until the project returns to the node of that path${isWritten ? '' : '; --copy applies edits now'}`,
         ),
       );
-    } else if (access === 'shared' || host !== undefined) mountFromNode(bind, host);
+    }
+    if (access === 'shared' || host !== undefined) mountFromNode(bind, host);
     else if (source.describe(path)?.type === 'file' && !source.describe(path)?.is_too_large)
       mountFile(bind);
     else if (isCopiedDirectory(bind)) {

@@ -3,7 +3,7 @@ import type { TaskRecord } from '../../../domain/tasks/records.ts';
 import { mountedVolumesOf } from '../../../domain/tasks/storage-spec.ts';
 import { publishedPortsOf } from '../../services/model/published-ports.ts';
 import { gatewaySettingsOf, type ServiceRecord } from '../../services/model/service.ts';
-import { hasLocalData } from '../../volumes/model/replication.ts';
+import { hasLocalData } from '../../volumes/model/application.ts';
 
 export interface StateVersion {
   readonly generation: number;
@@ -21,6 +21,7 @@ const keptCollections = ['projects', 'secrets'];
 export const stateCollections = [
   ...keptCollections,
   ...['services', 'grants', 'volumes', 'stale-volumes', 'volume_replications', 'volume_backups'],
+  'volume_activations',
 ];
 
 export interface ServiceState {

@@ -1,17 +1,17 @@
-/** Backs up volumes with restic, on request and on their schedules, and restores them. */
-import { createHash } from 'node:crypto';
-import type { AccountOf } from '../../../core/scheduler/active-tasks.ts';
+/** Backs up projects, services and volumes with restic, on request and on their schedules. */
+
+import { randomUUID } from 'node:crypto';
+import type { Identities } from '../../../cluster/accounts/controller/identities.ts';
 import { nextRun } from '../../../core/tasks/schedules/model.ts';
-import { userRefusal } from '../../../domain/nodes/served-shares.ts';
-import { missingShare } from '../../../domain/nodes/shares.ts';
-import { type Repository, snapshotPaths } from '../../../execution/volumes/model/jobs.ts';
+import { isInside } from '../../../domain/nodes/shares.ts';
+import { blobsOf } from '../../../domain/tasks/storage-spec.ts';
+import { partNamesOf } from '../../../execution/volumes/model/jobs.ts';
+import { shellWords } from '../../../lib/command-text.ts';
 import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
-import { ownedBy } from '../../../lib/principals.ts';
+import { type Owned, ownedBy, ownedByCluster } from '../../../lib/principals.ts';
 import { printable } from '../../../lib/printable.ts';
-import { Type } from '../../../lib/schema.ts';
-import { matches } from '../../../lib/validate.ts';
-import { isoTime } from '../../../lib/wall-time.ts';
-import { type AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
+import { isoTimeOrNull } from '../../../lib/wall-time.ts';
+import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import {
   type AuditedCommit,
   Collection,
@@ -19,54 +19,41 @@ import {
 } from '../../../platform/store/controller/collection.ts';
 import type { Store } from '../../../platform/store/ports.ts';
 import type { Secrets } from '../../secrets/controller.ts';
-import type { GrantedAccess } from '../../services/grants/controller.ts';
 import { serviceLimits } from '../../services/limits.ts';
-import { usesVolume } from '../../services/model/service.ts';
-import { adminReason, checkSecretUse } from '../../services/projects/admission.ts';
-import type {
-  BackupRequest,
-  BackupSettings,
-  RepositoryOptions,
-  RestoreRequest,
-  SnapshotView,
-  VolumeView,
-} from '../api.ts';
-import type { VolumeRecord } from '../controller.ts';
+import { adminReason } from '../../services/projects/admission.ts';
+import type { BackupRequest, BackupSettings, DataBackupView } from '../api.ts';
 import {
-  type BackupRecord,
-  backupStatus,
-  dueAt,
-  parseDestination,
-  type RepositoryRef,
-  type SecretRef,
-} from '../model/backup.ts';
-import {
-  type Operation,
-  type TransferDeps,
-  type VolumeTransfers,
-  type Warnings,
-} from './transfers.ts';
+  type Anchor,
+  type Application,
+  checkSelection,
+  mountPointsOf,
+  ownDataOf,
+  ownerKey,
+  selectParts,
+  without,
+} from '../model/application.ts';
+import { type BackupRecord, backupStatus, dueAt } from '../model/backup.ts';
+import type { Manifest } from '../model/backup-format.ts';
+import type { Definitions } from './definitions.ts';
+import type { MoveDeps } from './moves.ts';
+import type { Repositories, SetPlace } from './repositories.ts';
+import type { Operation, Warnings } from './transfers.ts';
 
-interface BackupDeps extends TransferDeps {
+export interface BackupDeps extends MoveDeps {
   readonly store: Store;
   readonly clusterId: string;
-  readonly accountOf: AccountOf;
-  readonly granted: Pick<GrantedAccess, 'requireShare' | 'hostPathRefusal'>;
-  readonly transfers: VolumeTransfers;
-  readonly secrets: Pick<Secrets, 'find' | 'open'>;
+  readonly repositories: Repositories;
+  readonly definitions: Definitions;
+  readonly identities: Pick<Identities, 'lastingRoleOf'>;
+  readonly secrets: Pick<Secrets, 'find' | 'open' | 'holds'>;
 }
 
 const checkMs = 15_000;
 /** After a start of the controller, scheduled backups wait this long for the nodes to reconnect. */
 const firstCheckMs = 60_000;
 
-const ResticSnapshots = Type.Array(
-  Type.Object({
-    id: Type.String({ pattern: '^[0-9a-f]{64}$' }),
-    time: Type.String(),
-    paths: Type.Array(Type.String()),
-  }),
-);
+/** A consistent copy has exceeded the pause or the disk space. */
+class TooLarge extends MusterError {}
 
 export class VolumeBackups {
   readonly #deps: BackupDeps;
@@ -92,47 +79,94 @@ export class VolumeBackups {
   }
 
   #checkIn(delayMs: number): void {
-    const { clock, transfers, links } = this.#deps;
+    const { clock, transfers, links, applications } = this.#deps;
     this.#cancelCheck = clock.after(delayMs, () => {
       this.#checkIn(checkMs);
-      for (const { record, volume } of this.#active()) {
-        const isDue = (dueAt(record) ?? Infinity) <= clock.wallNow();
-        const isOnline = links.get(volume.nodeId) !== undefined;
-        if (isDue && isOnline && !transfers.isBusy(volume.name)) this.#start(record, volume);
+      for (const record of this.active) {
+        if ((dueAt(record) ?? Infinity) > clock.wallNow() || transfers.isBusy(record.name))
+          continue;
+        const application = this.#dataOf(record);
+        const isOnline = applications
+          .nodesOf(application)
+          .every((id) => links.get(id) !== undefined);
+        if (isOnline && !applications.isHeld(application)) this.#start(record);
       }
     });
   }
 
-  /** Backup settings whose volume exists and has not been recreated by another user. */
-  #active() {
-    return this.#records.all().flatMap(([name, record]) => {
-      const volume = this.#deps.volumes.find(name);
-      return volume?.owner === record.owner ? [{ record, volume }] : [];
+  #ownerOf({ kind, name }: Anchor): Owned | undefined {
+    const { volumes, services } = this.#deps;
+    if (kind === 'volume') return volumes.find(name);
+    return kind === 'project' ? services.findProject(name) : services.find(name);
+  }
+
+  #dataOf(record: Anchor & Pick<BackupRecord, 'exclude'>): Application {
+    return without(ownDataOf(record, this.#deps.services.all), record.exclude);
+  }
+
+  get all(): readonly BackupRecord[] {
+    return this.#records.all().map(([, record]) => record);
+  }
+
+  /** The settings whose application exists and has not been recreated by another user. */
+  get active(): readonly BackupRecord[] {
+    return this.all.filter((record) => this.#ownerOf(record)?.owner === record.owner);
+  }
+
+  #statusOf(record: BackupRecord) {
+    const { nodeDirectory, clock } = this.#deps;
+    const { nodeId } = record.repository;
+    return backupStatus(
+      record,
+      clock.wallNow(),
+      nodeId === undefined || nodeDirectory.live(nodeId)?.online === true,
+    );
+  }
+
+  /** The state of each backup, for alerts. */
+  get statuses() {
+    return this.active.map((record) => ({ name: record.name, ...this.#statusOf(record) }));
+  }
+
+  list(): readonly DataBackupView[] {
+    return this.active.map((record) => {
+      const {
+        name,
+        kind,
+        repository,
+        schedule,
+        succeededAt = null,
+        error = null,
+        snapshot = null,
+      } = record;
+      return {
+        name,
+        kind,
+        data: selectParts(this.#dataOf(record), ['*']),
+        to: this.#deps.repositories.describe(repository),
+        schedule: schedule?.cron ?? null,
+        state: this.#statusOf(record).state,
+        error,
+        snapshot,
+        succeeded_at: isoTimeOrNull(succeededAt),
+        next_at: isoTimeOrNull(dueAt(record)),
+      };
     });
   }
 
-  /** The state of each volume's backup, for alerts. */
-  get statuses() {
-    const wallMs = this.#deps.clock.wallNow();
-    return this.#active().map(({ record }) => ({
-      name: record.name,
-      ...backupStatus(record, wallMs),
-    }));
-  }
-
-  viewOf({ name, owner }: VolumeRecord): VolumeView['backup'] {
-    const record = this.#records.get(name);
-    if (record?.owner !== owner) return null;
-    const { repository, schedule, succeededAt, error = null } = record;
-    const nextAt = dueAt(record);
-    return {
-      to: this.#destinationOf(repository),
-      schedule: schedule?.cron ?? null,
-      state: backupStatus(record, this.#deps.clock.wallNow()).state,
-      error,
-      succeeded_at: succeededAt === undefined ? null : isoTime(succeededAt),
-      next_at: nextAt === null ? null : isoTime(nextAt),
-    };
+  /** Saved settings keep their meaning if another project, service or volume later takes the name. */
+  #anchorOf(caller: AuthenticatedCaller, name: string): Anchor {
+    const { applications, volumes, access } = this.#deps;
+    const saved = this.active.find((it) => it.name === name);
+    if (saved) return { kind: saved.kind, name };
+    const anchor = applications.require(name);
+    const [owned, volume] = [this.#ownerOf(anchor), volumes.find(name)];
+    // An operator may back up the volume of a service of the same name, but not its spec.
+    const isOnlyVolume =
+      volume &&
+      volume.ownerId === owned?.ownerId &&
+      !access.may(caller, 'service.readSpec', volume);
+    return isOnlyVolume ? { kind: 'volume', name } : anchor;
   }
 
   /** Saves the settings in the request, if it has any, and starts a backup. */
@@ -142,23 +176,26 @@ export class VolumeBackups {
     commit: AuditedCommit,
   ) {
     const { transfers, store } = this.#deps;
-    const volume = transfers.authorised(caller, name);
+    const anchor = this.#anchorOf(caller, name);
+    const owned = this.#ownerOf(anchor);
+    if (owned) this.#deps.access.require(caller, 'volume.manage', owned);
     transfers.assertNotBusy(name);
     const { to } = request;
     if (to === undefined) {
       if (Object.keys(request).length > 0) throw needsDestination('--to');
-      const record = this.#saved(caller, name);
-      if (record.owner !== volume.owner) throw needsDestination('--to');
-      return this.#start(record, volume);
+      const record = this.saved(caller, name);
+      if (record.owner !== owned?.owner) throw needsDestination('--to');
+      this.#deps.applications.authorise(caller, this.#dataOf(record));
+      return this.#start(record);
     }
-    const record = this.#recordOf(caller, volume, { ...request, to });
+    const record = this.#recordOf(caller, anchor, { ...request, to });
     const known = this.#records.get(name);
-    if (known?.schedule && known.owner === volume.owner && !record.schedule) {
+    if (known?.schedule && known.owner === record.owner && !record.schedule) {
       throw new MusterError(
         'CONFLICT',
         `the new settings would end the scheduled backups of ${name}`,
         {
-          suggestion: `pass --schedule too, or first run: muster volumes backup ${name} --off`,
+          suggestion: `pass --schedule too, or first run: muster backup ${name} --off`,
         },
       );
     }
@@ -169,20 +206,14 @@ export class VolumeBackups {
         [],
         [known ? this.#records.put(name, known) : this.#records.delete(name)],
       );
-    return this.#start(record, volume, undo);
-  }
-
-  #destinationOf({ kind, location, nodeId }: RepositoryRef): string {
-    const node =
-      this.#deps.nodeDirectory.list().find(({ id }) => id === nodeId)?.name ?? 'a removed node';
-    return { s3: `s3:${location}`, directory: `${node}:${location}`, managed: node }[kind];
+    return this.#start(record, undo);
   }
 
   async #store(record: BackupRecord, commit: AuditedCommit): Promise<void> {
     const hasRoom =
       this.#records.get(record.name) ?? this.#records.size < serviceLimits.volumeBackupsMax;
     const excess = hasRoom ? [] : this.#records.all();
-    const unused = excess.find(([other]) => this.#deps.volumes.find(other) === undefined);
+    const unused = excess.find(([, other]) => this.#ownerOf(other) === undefined);
     const evicted = unused ? [this.#records.delete(unused[0])] : [];
     await commit.commit(this.#deps.store, [], [...evicted, this.#records.put(record.name, record)]);
   }
@@ -194,25 +225,31 @@ export class VolumeBackups {
     settings: BackupSettings,
     commit: AuditedCommit,
   ) {
-    const volume = this.#deps.transfers.authorised(caller, name);
+    const record = this.#recordOf(caller, this.#anchorOf(caller, name), settings);
     this.#deps.transfers.assertNotBusy(name);
-    await this.#store(this.#recordOf(caller, volume, settings), commit);
+    await this.#store(record, commit);
   }
 
   settingsOf(caller: AuthenticatedCaller, name: string): BackupSettings {
     const { access, services } = this.#deps;
-    const record = this.#saved(caller, name);
+    const record = this.saved(caller, name);
     // The command may contain a password, and would run with the rights of the caller who applies it.
     access.require(caller, 'service.readSpec', record);
-    access.requireEntrust(caller, record, `the volume ${name}`, 'sign in as its owner');
-    const { repository, schedule, keep, stops, pauseMsMax, preCommand } = record;
+    access.requireEntrust(caller, record, `the backup of ${name}`, 'sign in as its owner');
+    const { repository, schedule, keep, stops, pauseMsMax, preCommand, live, exclude } = record;
     const { password, s3 } = repository;
     const service = services.all.find(({ id }) => id === preCommand?.serviceId);
     return {
-      to: this.#destinationOf(repository),
+      to: this.#deps.repositories.describe(repository),
       ...(schedule && { schedule: schedule.cron, time_zone: schedule.zone }),
-      ...{ keep, stop: stops, live: pauseMsMax === undefined, password_secret: password.name },
-      ...(pauseMsMax !== undefined && { max_pause_ms: pauseMsMax }),
+      ...{
+        keep,
+        stop: stops,
+        live,
+        exclude,
+        max_pause_ms: pauseMsMax,
+        password_secret: password.name,
+      },
       ...(s3 && { s3_key_id_secret: s3.keyId.name, s3_key_secret: s3.key.name }),
       ...(s3?.region !== undefined && { s3_region: s3.region }),
       ...(preCommand && { pre_command: preCommand.command }),
@@ -221,14 +258,14 @@ export class VolumeBackups {
   }
 
   async forget(name: string, caller: AuthenticatedCaller, commit: AuditedCommit): Promise<void> {
-    this.#saved(caller, name);
+    this.saved(caller, name);
     await commit.commit(this.#deps.store, [], [this.#records.delete(name)]);
   }
 
-  #saved(caller: AuthenticatedCaller, name: string): BackupRecord {
+  saved(caller: AuthenticatedCaller, name: string): BackupRecord {
     const record = this.#records.get(name);
     if (record === undefined) {
-      throw new MusterError('NOT_FOUND', `the volume ${name} has no backup settings`, {
+      throw new MusterError('NOT_FOUND', `${name} has no backup settings`, {
         suggestion:
           'name the repository: --to for a backup, or --from to list or restore snapshots',
       });
@@ -239,43 +276,82 @@ export class VolumeBackups {
 
   #recordOf(
     caller: AuthenticatedCaller,
-    volume: VolumeRecord,
+    anchor: Anchor,
     request: Omit<BackupRequest, 'id'> & { readonly to: string },
   ): BackupRecord {
-    const { clock, transfers } = this.#deps;
+    const { clock, applications, repositories, services, access } = this.#deps;
     const { to, schedule: cron, time_zone: zone = 'UTC', pre_command: command } = request;
     const { keep = serviceLimits.snapshotsDefault, stop: stops = false } = request;
-    const { name, owner, ownerId, createdAt } = volume;
+    const { live = [], exclude = [] } = request;
+    const { name, kind } = anchor;
+    const { owner, ownerId, createdAt } = this.#ownerOf(anchor) ?? {
+      ...ownedByCluster,
+      createdAt: 0,
+    };
+    const data = this.#dataOf({ ...anchor, exclude });
+    const affected = stops ? applications.withUsers(data) : data;
+    applications.authorise(caller, affected);
+    for (const owned of this.#definedBy(anchor)) access.require(caller, 'service.readSpec', owned);
+    checkSelection(ownDataOf(anchor, services.all), [...live, ...exclude]);
+    const [nodeId = to.startsWith('/') ? repositories.anyWorker(to) : undefined] =
+      applications.nodesOf(data);
+    const repository = repositories.resolve(caller, to, request, { name, owner, nodeId });
+    const around = data.paths.find(
+      ({ source }) => repository.nodeId === nodeId && isInside(repository.location, source),
+    );
+    if (around)
+      throw new MusterError(
+        'INVALID_ARGUMENT',
+        `the repository is inside ${around.source}, which a restore would replace`,
+        {
+          suggestion: `choose another directory, or pass ${shellWords(['--exclude', around.source])}`,
+        },
+      );
     const configuredAt = clock.wallNow();
     if (cron !== undefined) nextRun({ cron, zone }, configuredAt);
-    if (stops) transfers.checkStop(caller, name, true);
     if (request.service !== undefined && command === undefined)
       throw new MusterError('INVALID_ARGUMENT', '--service requires --pre-command');
     return {
-      ...{ name, owner, ownerId, createdAt, configuredAt, keep, stops },
-      ...(!request.live && {
-        pauseMsMax: request.max_pause_ms ?? serviceLimits.copyPauseMsDefault,
-      }),
-      repository: this.#repositoryOf(caller, to, request, volume),
+      ...{
+        name,
+        kind,
+        owner,
+        ownerId,
+        createdAt,
+        configuredAt,
+        keep,
+        stops,
+        live,
+        exclude,
+        repository,
+      },
+      owners: [...new Set([ownerId, ...applications.recordsOf(affected).map(ownerKey)])],
+      reader: {
+        ...ownedBy(caller.principal),
+        createdAt: configuredAt,
+        isAdmin: access.may(caller, 'workload.usePrivileges'),
+      },
+      pauseMsMax: request.max_pause_ms ?? serviceLimits.copyPauseMsDefault,
       ...(cron !== undefined && { schedule: { cron, zone } }),
       ...(command !== undefined && {
         preCommand: {
           command,
-          serviceId: this.#serviceOf(caller, name, request.service),
-          isByAdmin: this.#deps.access.may(caller, 'workload.usePrivileges'),
+          serviceId: this.#serviceOf(caller, data, request.service),
         },
       }),
     };
   }
 
   /** Returns the id of the service in which the pre-backup command runs. */
-  #serviceOf(caller: AuthenticatedCaller, volume: string, name: string | undefined): string {
-    const users = this.#deps.services.all.filter((service) => usesVolume(service, volume));
-    const [service, other] = users.filter((it) => name === undefined || it.name === name);
+  #serviceOf(caller: AuthenticatedCaller, data: Application, name: string | undefined): string {
+    const { services: users } = this.#deps.applications.withUsers(data);
+    const [service, other] = users.filter(
+      (it) => name === undefined || it.name === name || it.member?.key === name,
+    );
     if (service === undefined || other !== undefined) {
       throw new MusterError(
         'INVALID_ARGUMENT',
-        'the pre-backup command needs one service that uses the volume',
+        'the pre-backup command needs one service that uses the data',
         {
           details: `services that use it: ${users.map((it) => it.name).join(', ') || 'none'}`,
           suggestion: 'choose one with --service',
@@ -283,108 +359,22 @@ export class VolumeBackups {
       );
     }
     this.#deps.access.require(caller, 'service.manage', service);
-    const { nodeId = null } = this.#deps.volumes.find(volume) ?? {};
+    const [nodeId = null] = this.#deps.applications.nodesOf(data);
     this.#deps.tasks.checkCommandAccess(caller, { ...service, nodeId });
     return service.id;
   }
 
-  #repositoryOf(
-    caller: AuthenticatedCaller,
-    text: string,
-    options: RepositoryOptions,
-    volume: Pick<VolumeRecord, 'name' | 'owner'> & { readonly nodeId?: string | undefined },
-  ): RepositoryRef {
-    const { transfers, nodeDirectory } = this.#deps;
-    const destination = parseDestination(text);
-    const { kind } = destination;
-    const secretOf = (name: string) => this.#secretOf(caller, name, volume.owner);
-    const password = secretOf(options.password_secret ?? 'RESTIC_PASSWORD');
-    const { s3_region: region, s3_key_id_secret: keyId, s3_key_secret: key } = options;
-    if (kind === 's3') {
-      this.#deps.access.require(caller, 'backup.useS3');
-      const s3 = {
-        keyId: secretOf(keyId ?? 'AWS_ACCESS_KEY_ID'),
-        key: secretOf(key ?? 'AWS_SECRET_ACCESS_KEY'),
-        ...(region !== undefined && { region }),
-      };
-      return { kind, location: destination.url, password, s3 };
-    }
-    if ((region ?? keyId ?? key) !== undefined)
-      throw new MusterError('INVALID_ARGUMENT', 'the S3 options require an s3: repository');
-    const node = destination.node ?? volume.nodeId;
-    if (node === undefined)
-      throw new MusterError('INVALID_ARGUMENT', `name the node of the repository: NODE:${text}`);
-    const nodeId = transfers.storageNode(node);
-    if (kind === 'managed') {
-      const account = createHash('sha256').update(volume.owner).digest('hex').slice(0, 12);
-      return { kind, location: `${volume.name}-${account}`, nodeId, password };
-    }
-    const { name, lending } = nodeDirectory.find(nodeId);
-    const mount = { source: destination.path, writable: true };
-    this.#deps.granted.requireShare(mount, { caller });
-    const account = this.#deps.accountOf(caller.principal.actor);
-    const refusal = userRefusal(lending?.rules ?? {}, destination.path, account);
-    if (refusal !== null) throw new MusterError('PERMISSION_DENIED', refusal);
-    const command = missingShare(lending?.rules ?? {}, mount);
-    const chosenBy = { ...ownedBy(caller.principal), createdAt: this.#deps.clock.wallNow() };
-    if (command === undefined)
-      return { kind, location: destination.path, nodeId, password, account, chosenBy };
-    throw new MusterError(
-      'INVALID_ARGUMENT',
-      `${name} does not share ${destination.path} for writing`,
-      {
-        suggestion: `on ${name}: ${command}`,
-      },
-    );
-  }
-
-  #secretOf(caller: AuthenticatedCaller, name: string, volumeOwner: string): SecretRef {
-    const secret = this.#deps.secrets.find(name);
-    if (secret === undefined) {
-      throw new MusterError('NOT_FOUND', `the repository needs the secret ${name}`, {
-        suggestion: `run \`muster secrets set ${name}\`, and keep a copy of the value outside the cluster`,
-      });
-    }
-    this.#deps.access.require(caller, 'secret.manage', secret);
-    checkSecretUse(this.#deps, secret, { caller });
-    // Check a secret that belongs to another user. Any user can claim a default name such as
-    // RESTIC_PASSWORD, and could then read the backups.
-    if (secret.owner !== volumeOwner) {
-      const advice =
-        'set a secret of your own, and name it with an option such as --password-secret';
-      this.#deps.access.requireEntrust(caller, secret, `the secret ${name}`, advice);
-    }
-    return { name, createdAt: secret.createdAt };
-  }
-
-  #opened({ kind, location, password, s3, chosenBy }: RepositoryRef): Repository {
-    const { secrets, granted } = this.#deps;
-    const mount = { source: location, writable: true };
-    const refusal = chosenBy && granted.hostPathRefusal(chosenBy, { command: [] }, mount);
-    if (refusal) throw refusal;
-    const open = ({ name, createdAt }: SecretRef) => {
-      // Compare the creation time, because another user could have created a new secret with the same
-      // name.
-      if (secrets.find(name)?.createdAt === createdAt) return secrets.open(name);
-      throw new MusterError('NOT_FOUND', `the secret ${name} has been removed`, {
-        details: 'set it again, and name the repository again with --to or --from',
-      });
-    };
-    const keys = s3 && { access_key_id: open(s3.keyId), secret_access_key: open(s3.key) };
-    const region = s3?.region === undefined ? {} : { region: s3.region };
-    return { kind, location, password: open(password), ...keys, ...region };
-  }
-
   /** @param undo Restores the previous settings, if the new ones turn out to be unusable. */
-  #start(record: BackupRecord, volume: VolumeRecord, undo?: () => Promise<unknown>): Operation {
+  #start(record: BackupRecord, undo?: () => Promise<unknown>): Operation {
     const key = `${record.repository.nodeId} ${record.repository.location}`;
     return this.#deps.transfers.start('backup', record.name, async () => {
-      const work = Promise.resolve(this.#turns.get(key)).then(() => this.#run(record, volume));
+      const set = randomUUID().slice(0, 8);
+      const work = Promise.resolve(this.#turns.get(key)).then(() => this.#run(record, set));
       const turn = work.catch(() => undefined);
       this.#turns.set(key, turn);
       try {
         const warnings = await work;
-        await this.#recordEnd(record, undefined);
+        await this.#recordEnd(record, { snapshot: set });
         return warnings;
       } catch (error) {
         if (undo && isUnusable(error) && this.#records.get(record.name) === record) {
@@ -394,7 +384,10 @@ export class VolumeBackups {
           });
         }
         if (!this.#deps.stopping.aborted)
-          await this.#recordEnd(record, printable(errorText(error)));
+          await this.#recordEnd(record, {
+            error: printable(errorText(error)),
+            isTooLarge: error instanceof TooLarge,
+          });
         throw error;
       } finally {
         if (this.#turns.get(key) === turn) this.#turns.delete(key);
@@ -402,77 +395,182 @@ export class VolumeBackups {
     });
   }
 
-  async #recordEnd(record: BackupRecord, error: string | undefined): Promise<void> {
+  async #recordEnd(
+    record: BackupRecord,
+    end: Pick<BackupRecord, 'snapshot' | 'error' | 'isTooLarge'>,
+  ): Promise<void> {
     const { clock, store } = this.#deps;
     if (this.#records.get(record.name) !== record) return;
     const { error: _earlier, failures = 0, ...rest } = record;
     const endedAt = clock.wallNow();
-    const result =
-      error === undefined ? { succeededAt: endedAt } : { error, failures: failures + 1 };
+    const result = end.error === undefined ? { succeededAt: endedAt } : { failures: failures + 1 };
     await commitWith().commit(
       store,
       [],
-      [this.#records.put(record.name, { ...rest, endedAt, ...result })],
+      [this.#records.put(record.name, { ...rest, endedAt, ...end, ...result })],
     );
   }
 
-  async #run(record: BackupRecord, volume: VolumeRecord): Promise<Warnings> {
-    const { jobs, transfers, stopping, clusterId } = this.#deps;
+  async #run(record: BackupRecord, set: string): Promise<Warnings> {
+    const { applications, repositories, clusterId, stopping } = this.#deps;
     const { name, keep, stops, repository } = record;
-    const place = placeOf(repository, volume.nodeId);
-    const { nodeId } = place;
-    const common = {
-      name,
-      repository: this.#opened(repository),
-      host: `muster-${clusterId.slice(0, 8)}`,
-    };
-    const isRemote = nodeId !== volume.nodeId;
-    const backup = { action: 'backup', ...common, has_input: isRemote } as const;
-    const save = (source: { readonly copy?: string } = {}) => {
-      if (!isRemote) return jobs.run({ ...place, job: { ...backup, ...source } }, stopping);
-      const job = { action: 'export', name, must_be_idle: false, ...source } as const;
-      return jobs.pipe({ nodeId: volume.nodeId, job }, { ...place, job: backup }, stopping);
-    };
+    const [nodeId = repository.nodeId ?? repositories.anyWorker()] = applications.nodesOf(
+      this.#affectedBy(record),
+    );
+    const place = { name, repository, nodeId };
+    const host = `muster-${clusterId.slice(0, 8)}`;
     // Do not stop the services again while the repository is still unavailable.
     if (stops && record.error !== undefined)
-      await this.#listSnapshots(name, repository, nodeId).catch((error: unknown) => {
+      await repositories.list(place).catch((error: unknown) => {
         if (toMusterError(error).code === 'UNAVAILABLE' || isUnusable(error)) throw error;
       });
     const skipped = await this.#runPreCommand(record);
-    const options = { live: record.pauseMsMax === undefined, max_pause_ms: record.pauseMsMax };
-    const saveRunning = () =>
-      record.preCommand && options.live
-        ? save()
-        : transfers.readConsistently(volume, options, stopping, save);
-    const warnings = await (stops ? transfers.exclusively(name, save) : saveRunning());
-    await jobs
-      .run({ ...place, job: { action: 'forget', ...common, keep } }, stopping)
-      .catch((error: unknown) => {
-        throw new MusterError(
-          'CONFLICT',
-          'the snapshot was saved, but old ones could not be deleted',
-          {
-            details: errorText(error),
-          },
-        );
-      });
-    return [...skipped, ...warnings];
+    const save = () => this.#saveData(record, { ...place, host, set });
+    const { manifest, warnings } = await (stops
+      ? applications.whileStopped(this.#affectedBy(record), `the backup of ${name}`, stopping, save)
+      : save());
+    await repositories.saveManifest({ ...place, host, set }, manifest);
+    await repositories.prune({ ...place, host, set }, keep).catch((error: unknown) => {
+      throw new MusterError(
+        'CONFLICT',
+        'the snapshot was saved, but old ones could not be deleted',
+        { details: errorText(error) },
+      );
+    });
+    return [...new Set([...skipped, ...warnings])];
   }
 
-  async #runPreCommand({ name, preCommand }: BackupRecord): Promise<Warnings> {
-    const { services, volumes, queue, jobs, stopping } = this.#deps;
+  /** The data, and the services that the backup stops. Throws if the settings do not cover one of them. */
+  #affectedBy(record: BackupRecord): Application {
+    const { applications } = this.#deps;
+    const data = this.#dataOf(record);
+    const affected = record.stops ? applications.withUsers(data) : data;
+    const foreign = applications
+      .recordsOf(affected)
+      .find((it) => !record.owners.includes(ownerKey(it)));
+    if (foreign === undefined) return affected;
+    throw new MusterError('PERMISSION_DENIED', `${foreign.name} has another owner`, {
+      details: 'save the backup settings again with --to',
+    });
+  }
+
+  async #saveData(record: BackupRecord, place: SetPlace) {
+    const { applications, copier, repositories, volumes, nodeDirectory, stopping } = this.#deps;
+    using temporary = await copier.temporary(place.nodeId);
+    const { omitted, ...definition } = await this.#definitionOf(record);
+    this.#affectedBy(record);
+    const data = this.#dataOf(record);
+    const isInUse = () =>
+      applications.replicasOf(data).length > 0 ||
+      data.volumes.some((name) => volumes.locations.usersOf(name).length > 0);
+    // Idle data is read in place, which needs no disk space.
+    const content = applications.contentOf(
+      record,
+      data,
+      place.nodeId,
+      isInUse() ? record.live : ['*'],
+    );
+    const source = { ...content, id: temporary.id, pauseMsMax: record.pauseMsMax };
+    const copy = await copier.snapshot(source, stopping).catch((error: unknown) => {
+      const { code } = toMusterError(error);
+      if (code !== 'TIMEOUT' && code !== 'RESOURCE_EXHAUSTED') throw error;
+      throw new TooLarge(code, `cannot take a consistent copy of ${record.name}`, {
+        details: `${errorText(error)}; add --stop to stop its services for each backup, or --live or --exclude for large media${code === 'TIMEOUT' ? ', or raise --max-pause' : ''}`,
+      });
+    });
+    const versionsOf = ({ services }: Application) =>
+      services.map(({ id, generation }) => [id, generation]).join();
+    if (versionsOf(data) !== versionsOf(this.#dataOf(record)))
+      throw new MusterError('CONFLICT', `${record.name} was deployed during its backup; try again`);
+    const warnings = [
+      ...omitted,
+      ...copy.omissions,
+      ...(await repositories.saveData(place, source)),
+    ];
+    const isAllLive =
+      content.live.length > 0 && content.live.length === partNamesOf(content).length;
+    if (isAllLive && isInUse() && !record.preCommand)
+      warnings.push('a workload was using the data, so the copy of a database may be inconsistent');
+    const parts = [
+      ...copy.volumes.map((name) => ({
+        name,
+        source: name,
+        isFile: volumes.find(name)?.standIn?.isFile ?? false,
+      })),
+      ...copy.paths,
+    ];
+    const manifest: Manifest = {
+      format: 1,
+      kind: record.kind,
+      node: nodeDirectory.live(place.nodeId)?.name ?? '',
+      ...definition,
+      parts: parts.map(({ name, source: mounted, isFile }) => ({
+        name,
+        is_file: isFile,
+        mounts: mountPointsOf(data.services, mounted).map((it) =>
+          isFile ? { ...it, subpath: 'file' } : it,
+        ),
+      })),
+    };
+    return { manifest, warnings };
+  }
+
+  /** The project and services whose specs a backup contains. */
+  #definedBy(anchor: Anchor): readonly Owned[] {
+    const project = anchor.kind === 'project' ? this.#ownerOf(anchor) : undefined;
+    return [...(project ? [project] : []), ...ownDataOf(anchor, this.#deps.services.all).services];
+  }
+
+  async #definitionOf(record: BackupRecord) {
+    const { access, identities, secrets, definitions } = this.#deps;
+    const { reader, name } = record;
+    const definition = await definitions.of(record);
+    const actor = access.ownerOf(
+      reader,
+      reader.isAdmin ? identities.lastingRoleOf(reader) : 'submitter',
+    );
+    // A secret is at least as confidential as the variables in a spec. A grant allows only its use.
+    const mayRead = (owned: Owned | undefined) =>
+      owned !== undefined && access.may(actor, 'service.readSpec', owned);
+    if (!this.#definedBy(record).every(mayRead))
+      throw new MusterError(
+        'PERMISSION_DENIED',
+        `${reader.owner} may no longer read the specs of ${name}`,
+        {
+          details: 'its owner or an admin must save the backup settings again with --to',
+        },
+      );
+    const specs = definition === null ? [] : this.#dataOf(record).services.map(({ spec }) => spec);
+    const names = [...new Set(specs.flatMap((spec) => Object.keys(spec.secrets ?? {})))];
+    const readable = names.filter((it) => mayRead(secrets.find(it)));
+    const blobs = new Map(
+      specs.flatMap(blobsOf).map(({ sha256, size_bytes }) => [sha256, { sha256, size_bytes }]),
+    );
+    return {
+      definition,
+      blobs: [...blobs.values()],
+      secrets: readable.map((it) => ({ name: it, value: secrets.open(it) })),
+      omitted: names
+        .filter((it) => !readable.includes(it))
+        .map(
+          (it) => `the secret ${it} is not in the backup, because ${reader.owner} may not read it`,
+        ),
+    };
+  }
+
+  async #runPreCommand({ reader, preCommand }: BackupRecord): Promise<Warnings> {
+    const { services, queue, jobs, stopping } = this.#deps;
     const service = services.all.find(({ id }) => id === preCommand?.serviceId);
     if (preCommand === undefined || service === undefined) return [];
-    const users = volumes.locations.usersOf(name).map((id) => queue.dispatcher.task(id));
-    const replica = users.find(
-      (task) => task?.group?.id === service.id && task.state === 'running',
-    );
+    const replica = queue.dispatcher
+      .tasksInGroup(service.id)
+      .find(({ record }) => record.state === 'running')?.record;
     // A service that is stopped, asleep or waiting for a restart does not change its files.
     if (service.isStopped || !replica?.nodeId)
       return [`the pre-backup command was skipped, because ${service.name} has no running replica`];
     const privileges = adminReason({ ...this.#deps, tasks: queue.dispatcher }, replica.spec);
     const isInEngine = queue.dispatcher.mayRunInEngine(replica, replica.nodeId);
-    if (!preCommand.isByAdmin && (privileges !== undefined || isInEngine)) {
+    if (!reader.isAdmin && (privileges !== undefined || isInEngine)) {
       throw new MusterError('PERMISSION_DENIED', `${service.name} has become privileged`, {
         details: 'an admin must set the pre-backup command again',
       });
@@ -483,103 +581,6 @@ export class VolumeBackups {
       stopping,
     );
   }
-
-  /** Returns the repository that a request names, or else the one in the volume's settings. */
-  #sourceOf(
-    caller: AuthenticatedCaller,
-    request: RestoreRequest,
-    nodeId: string | undefined,
-  ): RepositoryRef {
-    const { id: name, from, password_secret, s3_region, s3_key_id_secret, s3_key_secret } = request;
-    if (from === undefined) {
-      if ((password_secret ?? s3_region ?? s3_key_id_secret ?? s3_key_secret) !== undefined)
-        throw needsDestination('--from');
-      const account = this.#deps.accountOf(caller.principal.actor);
-      return { ...this.#saved(caller, name).repository, account };
-    }
-    const known = this.#deps.volumes.find(name);
-    const { owner = caller.principal.actor } = known ?? this.#records.get(name) ?? {};
-    return this.#repositoryOf(caller, from, request, { name, owner, nodeId });
-  }
-
-  /** Lists a volume's snapshots, oldest first. */
-  async snapshots(
-    caller: AuthenticatedCaller,
-    request: RestoreRequest,
-  ): Promise<readonly SnapshotView[]> {
-    const { volumes, nodeDirectory } = this.#deps;
-    const workers = nodeDirectory
-      .list()
-      .filter((it) => it.state === 'online' && !it.isUntrusted && it.roles.includes('worker'));
-    const home = workers.find(({ id }) => id === volumes.find(request.id)?.nodeId) ?? workers[0];
-    const source = this.#sourceOf(caller, request, home?.id);
-    const found = await this.#listSnapshots(request.id, source, home?.id ?? '');
-    return found.map(({ id, atMs }) => ({ id: id.slice(0, 8), created_at: isoTime(atMs) }));
-  }
-
-  async #listSnapshots(name: string, source: RepositoryRef, defaultNodeId: string) {
-    const { jobs, stopping } = this.#deps;
-    const job = { action: 'snapshots', name, repository: this.#opened(source) } as const;
-    const text = await jobs.read({ ...placeOf(source, defaultNodeId), job }, stopping);
-    const parsed: unknown = await Promise.try((): unknown => JSON.parse(text) ?? []).catch(
-      () => undefined,
-    );
-    if (!matches(ResticSnapshots, parsed))
-      throw new MusterError('UNAVAILABLE', 'the node sent an invalid list of snapshots');
-    return parsed
-      .map(({ id, time, paths }) => ({
-        id,
-        atMs: Date.parse(time),
-        isArchive: paths.includes(snapshotPaths.archive),
-      }))
-      .filter(({ atMs }) => atMs >= 0)
-      .toSorted((a, b) => a.atMs - b.atMs);
-  }
-
-  /** Checks the request and the snapshot before it stops any service. */
-  async restore(caller: AuthenticatedCaller, request: RestoreRequest): Promise<Operation> {
-    const { transfers, jobs, stopping, volumes } = this.#deps;
-    const { id: original, into: name = original, snapshot: wanted = '' } = request;
-    const plan = () =>
-      transfers.planReplacement(caller, name, request, volumes.find(original)?.nodeId);
-    const { nodeId } = plan();
-    const source = this.#sourceOf(caller, request, volumes.find(original)?.nodeId ?? nodeId);
-    const all = await this.#listSnapshots(original, source, nodeId);
-    const snapshot = all.findLast(({ id }) => wanted === 'latest' || id.startsWith(wanted));
-    if (snapshot === undefined) {
-      throw new MusterError(
-        'NOT_FOUND',
-        `the repository has no such snapshot of volume ${original}`,
-        {
-          suggestion: `see: muster volumes snapshots ${original}`,
-        },
-      );
-    }
-    const repository = this.#opened(source);
-    const dump = {
-      action: 'dump',
-      repository,
-      snapshot: snapshot.id,
-      is_archive: snapshot.isArchive,
-    } as const;
-    // The volume may have changed while the snapshots were listed.
-    const volume = plan();
-    const from = { ...placeOf(source, volume.nodeId), job: dump };
-    if (from.nodeId === volume.nodeId && !snapshot.isArchive) {
-      const local = { ...from, job: { ...dump, into: name } };
-      return transfers.replace('restore', volume, () => jobs.run(local, stopping));
-    }
-    const to = {
-      nodeId: volume.nodeId,
-      job: { action: 'import', name, is_snapshot: true },
-    } as const;
-    return transfers.replace('restore', volume, () => jobs.pipe(from, to, stopping));
-  }
-}
-
-/** Where and on whose behalf the jobs of a repository run. */
-function placeOf({ nodeId, account }: RepositoryRef, defaultNodeId: string) {
-  return { nodeId: nodeId ?? defaultNodeId, accounts: account === undefined ? [] : [account] };
 }
 
 /** Whether a program is missing or the password is wrong. restic reports the latter only as text. */
@@ -588,7 +589,7 @@ function isUnusable(error: unknown): boolean {
   return code === 'UNSATISFIABLE' || details.includes('wrong password or no key found');
 }
 
-function needsDestination(flag: string): MusterError {
+export function needsDestination(flag: string): MusterError {
   return new MusterError('INVALID_ARGUMENT', `these backup options require ${flag}`, {
     details: `${flag} replaces all saved settings`,
   });

@@ -3,6 +3,7 @@ import { randomUUID } from 'node:crypto';
 import type { NodeDirectory } from '../../../core/nodes/controller/directory.ts';
 import { type DataVersion, parseVersions } from '../../../execution/volumes/model/data-versions.ts';
 import {
+  type CopiedData,
   type CopiedPath,
   copiesFeature,
   freezerFeature,
@@ -32,13 +33,15 @@ interface Versioned {
   readonly advance?: { readonly from: readonly DataVersion[]; readonly renewed: readonly string[] };
 }
 
-interface Source {
-  readonly id: string;
+/** The data that is read on one node. */
+export interface Content extends Omit<CopiedData, 'id'> {
   readonly fromId: string;
-  readonly names: readonly string[];
-  readonly paths?: readonly CopiedPath[];
   /** The accounts whose services mount `paths`. */
-  readonly accounts?: readonly string[];
+  readonly accounts: readonly string[];
+}
+
+interface Source extends Content {
+  readonly id: string;
   readonly pauseMsMax?: number | undefined;
   /** The source will be deleted, so no writer may be left. */
   readonly isFinal?: boolean;
@@ -128,10 +131,25 @@ export class Copier {
   }
 
   async snapshot(source: Source, signal: AbortSignal): Promise<Copy> {
-    const { id, fromId, names, paths = [], pauseMsMax = serviceLimits.copyPauseMsDefault } = source;
-    const { accounts = [] } = source;
+    const {
+      id,
+      fromId,
+      names,
+      paths,
+      live,
+      accounts,
+      pauseMsMax = serviceLimits.copyPauseMsDefault,
+    } = source;
     const { jobs, clock } = this.#deps;
-    const job = { action: 'snapshot', id, names, paths, pause_ms_max: pauseMsMax } as const;
+    const job = {
+      action: 'snapshot',
+      id,
+      names,
+      paths,
+      live,
+      must_be_idle: source.isFinal ?? false,
+      pause_ms_max: pauseMsMax,
+    } as const;
     const omissions: string[] = [];
     const startedAt = clock.wallNow();
     const { pausing, taken } = parseSnapshotReport(
@@ -139,11 +157,10 @@ export class Copier {
     );
     if (!pausing || !taken)
       throw new MusterError('UNAVAILABLE', 'the node sent an invalid response');
-    if (source.isFinal && pausing.length > 0)
-      throw new MusterError('CONFLICT', `attempt ${pausing[0]} can still write to the data`);
     return {
       at: startedAt,
       sourceTime: taken.at,
+      baseTime: 0,
       pauseMs: pausing.length > 0 ? taken.pause_ms : 0,
       omissions,
       volumes: names,
@@ -162,21 +179,42 @@ export class Copier {
     previous: Copy | null,
     signal: AbortSignal,
   ): Promise<Copy> {
-    const { id, fromId, versioned } = source;
+    const { id, fromId, names, paths, live, accounts, versioned } = source;
     const copy = await this.snapshot(source, signal);
     const omissions = [...copy.omissions];
     const versions = versioned
       ? await this.sourceVersions(fromId, versioned, signal, omissions)
       : [];
+    // A temporary copy has one generation, and a replication updates the older of two.
+    const since = { changed_since: (versioned ? previous?.baseTime : previous?.sourceTime) ?? 0 };
+    const generation = versioned && { versions, prepares_next: !source.isFinal };
     for (const isLast of [false, true]) {
-      const since = isLast && { changed_since: previous?.sourceTime ?? 0 };
       const warnings = await this.#deps.jobs.pipe(
-        { nodeId: fromId, job: { action: 'send', id, ...since } },
-        { nodeId: toId, job: { action: 'receive', id, is_last: isLast, versions } },
+        {
+          nodeId: fromId,
+          accounts,
+          job: { action: 'send', id, names, paths, live, ...(!isLast && since) },
+        },
+        { nodeId: toId, job: { action: 'receive', id, is_last: isLast, ...generation } },
         signal,
       );
       omissions.push(...warnings);
     }
-    return { ...copy, omissions, versions };
+    return { ...copy, omissions, versions, baseTime: previous?.sourceTime ?? 0 };
+  }
+
+  /** Returns the fingerprints of the host paths, by the names of their parts. */
+  async fingerprints(
+    { id, fromId, paths, accounts }: Source,
+    signal: AbortSignal,
+  ): Promise<ReadonlyMap<string, string>> {
+    const job = { action: 'fingerprint', id, paths } as const;
+    const text =
+      paths.length === 0
+        ? ''
+        : await this.#deps.jobs.read({ nodeId: fromId, accounts, job }, signal);
+    return new Map(
+      text.matchAll(/^(\S+) ([\da-f]{64})$/gm).map(([, part = '', hash = '']) => [part, hash]),
+    );
   }
 }

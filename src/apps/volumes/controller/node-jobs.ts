@@ -5,7 +5,7 @@ import type { Logs } from '../../../core/tasks/controller/logs/logs.ts';
 import { gossipSuspicionMs } from '../../../domain/nodes/liveness.ts';
 import { JobOutputDecoder } from '../../../execution/volumes/model/job-output.ts';
 import { hasInput, keepAliveMs, type VolumeJob } from '../../../execution/volumes/model/jobs.ts';
-import { MusterError } from '../../../lib/errors.ts';
+import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { unexpectedCallbackError } from '../../../platform/link/controller/links.ts';
 
@@ -98,6 +98,22 @@ export class NodeJobs {
     };
     warnings.push(...(await this.run(job, signal, { output })));
     return String(Buffer.concat(chunks));
+  }
+
+  /** Passes the output of a job to `read`, and cancels the job when that has ended. */
+  async consume<Result>(
+    job: PlacedJob,
+    signal: AbortSignal,
+    read: (output: AsyncIterable<Buffer>) => Promise<Result>,
+  ): Promise<Result> {
+    const ended = new AbortController();
+    const either = AbortSignal.any([signal, ended.signal]);
+    const { input, output } = channel(either);
+    void this.run(job, either, { output }).then(
+      () => input.end(),
+      (error: unknown) => input.destroy(toMusterError(error)),
+    );
+    return await read(input).finally(() => ended.abort());
   }
 
   /** Returns the sizes of volumes in bytes, by name. Missing volumes are omitted. */

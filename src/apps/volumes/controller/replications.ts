@@ -1,28 +1,24 @@
 /**
- * Copies the data of applications to a second node at intervals, and promotes those copies.
- *
- * A promotion stops the services, takes a final copy if it can, commits the new location, and then has the
- * new node turn its copy into volumes. That last step is repeated until it succeeds, also by another leader.
+ * Copies the data of applications to a second node at intervals, and promotes those copies. `planReplication`
+ * makes the decisions, and this class collects its facts and runs its plans.
  *
  * Invariants: a replication has at most one activity at a time. Its record names a copy only after that copy
- * is on disk. No replica starts between the stop and the activation. Unless it is forced, a promotion without
- * the source takes effect only after the lease of every replica has expired. No round replaces a copy
- * unless `planRound` allows it.
+ * is on disk. No round replaces a copy unless `planRound` allows it.
  */
 
-import { hash, randomUUID } from 'node:crypto';
+import { randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { Events } from '../../../cluster/events/controller.ts';
 import type { ControllersView } from '../../../core/high-availability/api.ts';
 import { isInside } from '../../../domain/nodes/shares.ts';
-import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
 import { defaultTiming } from '../../../domain/tasks/timing.ts';
 import {
   type DataVersion,
+  onePerPart,
   planRound,
   surplusOf,
 } from '../../../execution/volumes/model/data-versions.ts';
-import type { CopiedPath } from '../../../execution/volumes/model/jobs.ts';
+import { type CopiedPath, partNamesOf } from '../../../execution/volumes/model/jobs.ts';
 import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
 import { ownedByCluster } from '../../../lib/principals.ts';
 import { printable } from '../../../lib/printable.ts';
@@ -30,46 +26,46 @@ import { type Repeater, repeat } from '../../../lib/repeat.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
 import type { Call } from '../../../platform/controller.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
-import { noSuch } from '../../../platform/store/controller/collection.ts';
 import type { Store } from '../../../platform/store/ports.ts';
-import type { Services } from '../../services/controller/services.ts';
-import type { GrantedAccess } from '../../services/grants/controller.ts';
 import { serviceLimits } from '../../services/limits.ts';
 import { replicaSpec } from '../../services/model/service.ts';
-import { checkServiceRemoval } from '../../services/projects/admission.ts';
-import { pathVolumeName } from '../../services/projects/model/names.ts';
 import type { ReplicateRequest, ReplicationView } from '../api.ts';
-import type { VolumeRecord } from '../controller.ts';
+import { asideName } from '../controller.ts';
 import {
   type Anchor,
   type Application,
   applicationOf,
-  copyAgeMsMax,
-  failoverRefusal,
-  hasLocalData,
-  isCopied,
+  checkSelection,
   ownerKey,
+} from '../model/application.ts';
+import {
+  afterPromotion,
+  afterRound,
+  type Copy,
+  copyAgeMsMax,
+  isLate,
+  planReplication,
+  type ReplicationFacts,
   type ReplicationRecord,
   replicationState,
-  stopOrder,
-  withMovedPaths,
 } from '../model/replication.ts';
-import { holdText, roundedDuration, witnessWarning } from '../model/replication-text.ts';
+import { holdText, roundedDuration } from '../model/replication-text.ts';
+import type { Content } from './copier.ts';
+import type { MoveDeps, Moves } from './moves.ts';
 import { type ImageDeps, obstaclesTo, prepareImage } from './standby.ts';
-import type { Operation, TransferDeps, VolumeTransfers, Warnings } from './transfers.ts';
-import { WriterLeases } from './writer-leases.ts';
+import type { Operation, Warnings } from './transfers.ts';
 
-export interface ReplicationDeps extends TransferDeps, Omit<ImageDeps, 'queue'> {
+export interface ReplicationDeps extends MoveDeps, Omit<ImageDeps, 'queue'> {
   readonly store: Store;
-  readonly services: Services;
-  readonly transfers: VolumeTransfers;
-  readonly granted: Pick<GrantedAccess, 'hostPathRefusal'>;
+  readonly moves: Moves;
+  /** When this daemon started, in wall-clock ms. */
+  daemonStartedAt(this: void): number;
   readonly events: Pick<Events, 'record'>;
   controllerStates(this: void): ControllersView;
 }
 
 /** `complete` takes a final copy. The others use the last one. */
-type PromotionMode = 'complete' | 'last-copy' | 'forced' | 'automatic';
+type PromotionMode = 'complete' | 'last-copy' | 'automatic';
 
 interface Activity {
   readonly isRound: boolean;
@@ -82,7 +78,6 @@ interface Activity {
 
 const [checkMs, unusedCheckMs] = [1000, 3_600_000];
 const everyMsDefault = 300_000;
-/** A failed round is retried after this delay, unless it has paused the writers for the longest time. */
 const roundRetryMs = 30_000;
 const promotionRetryMs = 5000;
 /** A registry is contacted for an image without a digest, so a ready image is checked only this often. */
@@ -96,23 +91,14 @@ export class VolumeReplications {
     string,
     { round: number; promotion: number; images: number; versions: string }
   >();
-  readonly #leases: WriterLeases;
+  /** The nodes that have announced a stop. The set has the replications that have yet to try a hand-over. */
+  readonly #departing = new Map<string, Set<string>>();
   #updates = Promise.resolve();
   #startedMs = 0;
   #loop: Repeater | undefined;
 
   constructor(deps: ReplicationDeps) {
     this.#deps = deps;
-    this.#leases = new WriterLeases({
-      ...deps,
-      records: () => this.#all,
-      applicationOf: (record) => this.#applicationOf(record),
-      update: (id, change) => this.#update(id, change),
-      controllerIds: () =>
-        deps
-          .controllerStates()
-          .controllers.flatMap(({ id, voter, leader }) => (voter || leader ? id : [])),
-    });
   }
 
   wake(): void {
@@ -122,10 +108,11 @@ export class VolumeReplications {
   start(): void {
     this.#startedMs = this.#deps.clock.now();
     const step = async () => {
-      await this.#leases.sync();
       // The oldest copy is the first to get a turn.
       for (const { id } of this.#all.toSorted((a, b) => (a.copy?.at ?? 0) - (b.copy?.at ?? 0))) {
         await this.#fence(this.#get(id));
+        if (this.#node(this.#get(id).fromId)?.online)
+          await this.#update(id, { wasLate: isLate(this.#get(id), this.#deps.clock.wallNow()) });
         this.#advance(this.#get(id))?.catch(() => undefined);
       }
       return this.#all.length > 0 ? checkMs : unusedCheckMs;
@@ -149,10 +136,18 @@ export class VolumeReplications {
   }
 
   /** Updates take turns, because each one writes the whole record. */
-  #update(id: string, change: Partial<ReplicationRecord>): Promise<void> {
+  #update(
+    id: string,
+    change:
+      | Partial<ReplicationRecord>
+      | ((record: ReplicationRecord) => Partial<ReplicationRecord>),
+  ): Promise<void> {
     const { volumes } = this.#deps;
     const updated = this.#updates.then(async () => {
-      const next = { ...this.#get(id), ...change };
+      const next = {
+        ...this.#get(id),
+        ...(typeof change === 'function' ? change(this.#get(id)) : change),
+      };
       if (!isDeepStrictEqual(next, this.#get(id)))
         await volumes.commit([volumes.replications.put(id, next)]);
     });
@@ -174,59 +169,12 @@ export class VolumeReplications {
     return applicationOf(anchor, this.#deps.services.all);
   }
 
-  #replicasOf({ services }: Pick<Application, 'services'>) {
-    return services.flatMap(({ id }) => this.#deps.queue.dispatcher.tasksInGroup(id));
-  }
-
-  #anchorOf(name: string): Anchor {
-    const { volumes, services } = this.#deps;
-    const found = {
-      volume: volumes.find(name),
-      project: services.findProject(name),
-      service: services.find(name),
-    };
-    const [anchor, ...others] = (['volume', 'project', 'service'] as const).flatMap((kind) =>
-      found[kind] ? { kind, name } : [],
-    );
-    if (anchor) {
-      const covered = this.#applicationOf({ anchor }).services;
-      for (const other of others) {
-        const missed = this.#applicationOf({ anchor: other }).services.filter(
-          (it) => !covered.includes(it),
-        );
-        if (!missed.some(({ spec }) => hasLocalData(spec))) continue;
-        throw new MusterError(
-          'CONFLICT',
-          `${name} is both a ${anchor.kind} and a ${other.kind} with other data`,
-          {
-            suggestion: 'name another volume or service of the application that you mean',
-          },
-        );
-      }
-      return anchor;
-    }
-    throw noSuch(
-      'volume',
-      name,
-      [...volumes.all, ...services.projects].map((one) => one.name),
-    );
-  }
-
-  /** The replications that have a service or a volume of the application. */
-  #covering({ services, volumes }: Application): readonly ReplicationRecord[] {
-    return this.#all.filter((record) => {
-      const other = this.#applicationOf(record);
-      return (
-        services.some((one) => other.services.includes(one)) ||
-        volumes.some((one) => other.volumes.includes(one))
-      );
-    });
-  }
-
   #find(name: string): ReplicationRecord | undefined {
     return (
       this.#all.find(({ anchor }) => anchor.name === name) ??
-      this.#covering(this.#applicationOf({ anchor: this.#anchorOf(name) }))[0]
+      this.#deps.applications.replicationsOf(
+        this.#applicationOf({ anchor: this.#deps.applications.require(name) }),
+      )[0]
     );
   }
 
@@ -238,25 +186,56 @@ export class VolumeReplications {
     });
   }
 
-  #partsOf({ volumes, services }: Application) {
-    return [...volumes.flatMap((name) => this.#deps.volumes.find(name) ?? []), ...services];
+  #authorise(caller: AuthenticatedCaller, record: ReplicationRecord): void {
+    this.#deps.access.require(caller, 'volume.manage', record);
+    this.#deps.applications.authorise(caller, this.#applicationOf(record));
   }
 
-  #authorise(caller: AuthenticatedCaller, record: ReplicationRecord): void {
-    const { access, volumes, tasks } = this.#deps;
-    const application = this.#applicationOf(record);
-    for (const owned of [
-      record,
-      ...application.volumes.flatMap((name) => volumes.find(name) ?? []),
-    ])
-      access.require(caller, 'volume.manage', owned);
-    for (const service of application.services) {
-      access.require(caller, 'service.manage', service);
-      checkServiceRemoval(this.#deps, service.name, { caller });
-      // A promotion turns host paths into volumes, which their owner can export.
-      if (hostMountsOf(service.spec).length > 0)
-        tasks.checkCommandAccess(caller, { ...service, nodeId: record.fromId });
-    }
+  /** Handles `node_departure`. Resolves with whether no application is left to move. */
+  async onDeparture(nodeId: string, handsOver: boolean): Promise<boolean> {
+    const own = this.#all.filter(({ fromId }) => fromId === nodeId);
+    const automatic = own.filter(({ failover }) => handsOver && failover === 'auto');
+    const untried = this.#departing.get(nodeId) ?? new Set(automatic.map(({ id }) => id));
+    if (this.#all.some(({ fromId, toId }) => [fromId, toId].includes(nodeId)))
+      this.#departing.set(nodeId, untried);
+    for (const { id } of own)
+      await this.#update(id, ({ fromId }) => (fromId === nodeId ? { hasDeparted: true } : {}));
+    this.wake();
+    return !automatic.some(
+      ({ id, toId, hold }) =>
+        this.#activities.get(id)?.isRound === false ||
+        (untried.has(id) && !hold && this.#acceptsWork(toId)),
+    );
+  }
+
+  /** A daemon has registered that is not about to stop. */
+  onReturn(nodeId: string): void {
+    this.#departing.delete(nodeId);
+    for (const { id, fromId, hasDeparted } of this.#all)
+      if (fromId === nodeId && hasDeparted)
+        this.#update(id, { hasDeparted: false, error: null }).catch(() => undefined);
+  }
+
+  #acceptsWork(nodeId: string): boolean {
+    const node = this.#node(nodeId);
+    return (
+      node?.online === true &&
+      !node.draining &&
+      node.closedReason === null &&
+      !this.#departing.has(nodeId)
+    );
+  }
+
+  /** Ends the alert about possible losses. The data that was set aside stays. */
+  async acknowledge(name: string, { caller, commit }: Call): Promise<void> {
+    const { volumes, store } = this.#deps;
+    const record = this.#require(name);
+    this.#authorise(caller, record);
+    await commit.commit(
+      store,
+      [],
+      [volumes.replications.put(record.id, { ...record, losses: {} })],
+    );
   }
 
   list(): readonly ReplicationView[] {
@@ -274,6 +253,7 @@ export class VolumeReplications {
     return {
       name: anchor.name,
       from: this.#node(fromId)?.name ?? null,
+      owner: record.owner,
       is_source_online: this.#node(fromId)?.online ?? false,
       to: this.#node(toId)?.name ?? null,
       services: services.map(({ name }) => name),
@@ -281,7 +261,13 @@ export class VolumeReplications {
       paths: paths.map(({ source }) => source),
       every_ms: record.everyMs,
       failover,
-      state: replicationState(record, wallMs),
+      state: replicationState(record, wallMs, this.#node(toId)?.online ?? false),
+      live: record.live ?? [],
+      max_pause_ms: record.pauseMsMax,
+      losses: Object.values(record.losses ?? {}),
+      is_away: services.some(({ location }) =>
+        location?.standIns.some(({ homeId }) => homeId === toId),
+      ),
       error: hold ? holdText(anchor.name, hold) : error,
       copied_at: copy && isoTime(copy.at),
       age_ms: copy && Math.max(0, Math.round(wallMs - copy.at)),
@@ -291,34 +277,8 @@ export class VolumeReplications {
     };
   }
 
-  /** The nodes that have data of the application. */
-  homesOf(application: Application): readonly string[] {
-    const { volumes, services } = this.#deps;
-    const ofServices = application.services.flatMap((service) => {
-      const { member, project, dataNode, spec } = service;
-      if (member?.isColocated) return services.findProject(project?.name ?? '')?.nodeId ?? [];
-      const placed = this.#replicasOf({ services: [service] }).find(({ isPlaced }) => isPlaced);
-      return hasLocalData(spec) ? (dataNode?.nodeId ?? placed?.record.nodeId ?? []) : [];
-    });
-    return [
-      ...new Set([
-        ...application.volumes.flatMap((name) => volumes.find(name)?.nodeId ?? []),
-        ...ofServices,
-      ]),
-    ];
-  }
-
-  /** The mounts of the host paths that are copied, each with the error if its service may not use it now. */
   #mountsOf(record: ReplicationRecord) {
-    return this.#applicationOf(record).services.flatMap((service) =>
-      hostMountsOf(service.spec)
-        .filter(isCopied)
-        .map((mount) => ({
-          ...mount,
-          service,
-          refusal: this.#deps.granted.hostPathRefusal(service, service.spec, mount, record.fromId),
-        })),
-    );
+    return this.#deps.applications.mountsOf(this.#applicationOf(record), record.fromId);
   }
 
   /**
@@ -346,61 +306,25 @@ export class VolumeReplications {
    * What a round copies now. Throws CONFLICT if the application cannot be copied at one instant, and
    * PERMISSION_DENIED if a service may not use one of its host paths.
    */
-  #contentOf(record: ReplicationRecord) {
-    const { volumes } = this.#deps;
+  #contentOf(record: ReplicationRecord): Content {
     const { id, anchor, owners, fromId } = record;
     const application = this.#applicationOf(record);
     const refusal = (details: string) =>
       new MusterError('CONFLICT', `${anchor.name} cannot be replicated`, { details });
-    const foreign = this.#partsOf(application).find((part) => !owners.includes(ownerKey(part)));
+    const foreign = this.#deps.applications
+      .recordsOf(application)
+      .find((part) => !owners.includes(ownerKey(part)));
     if (foreign)
       throw refusal(
         `${foreign.name} has another owner; an operator must run muster volumes replicate ${anchor.name}`,
       );
-    const away = this.homesOf(application).find((nodeId) => nodeId !== fromId);
-    if (away)
-      throw refusal(
-        `a part of it is on ${this.#node(away)?.name ?? 'a removed node'}; move its data to one node`,
-      );
-    const other = this.#covering(application).find((one) => one.id !== id);
+    const other = this.#deps.applications.replicationsOf(application).find((one) => one.id !== id);
     if (other)
       throw refusal(`the replication of ${other.anchor.name} covers it too; turn off one of them`);
-    for (const mount of this.#mountsOf(record)) if (mount.refusal) throw mount.refusal;
-    const names = application.volumes.filter((name) => volumes.findUsed(name));
-    const paths = application.paths.map(({ source, project }) => {
-      let name = pathVolumeName(project ?? anchor.name, source);
-      for (let count = 2; volumes.find(name); count++)
-        name = pathVolumeName(project ?? anchor.name, `${source} ${count}`);
-      return { name, source, ...(project && { project }) };
-    });
-    if (names.length + paths.length === 0)
+    const content = this.#deps.applications.contentOf(anchor, application, fromId, record.live);
+    if (partNamesOf(content).length === 0)
       throw refusal('it has no volume or bind mount with data');
-    const accounts = application.services
-      .filter(({ spec }) => hostMountsOf(spec).length > 0)
-      .map(({ owner }) => this.#deps.accountOf(owner));
-    return { names, paths, accounts };
-  }
-
-  /** The volumes and paths of the application that the copy lacks. */
-  #uncopied(record: ReplicationRecord): readonly string[] {
-    const { volumes, paths } = this.#applicationOf(record);
-    return [
-      ...volumes.filter(
-        (name) => this.#deps.volumes.findUsed(name) && !record.copy?.volumes.includes(name),
-      ),
-      ...paths.flatMap(({ source }) =>
-        record.copy?.paths.some((it) => it.source === source) ? [] : source,
-      ),
-    ];
-  }
-
-  #assertMovable(record: ReplicationRecord): void {
-    const obstacles = obstaclesTo(this.#applicationOf(record), record, this.#deps.queue.dispatcher);
-    if (obstacles.length === 0) return;
-    throw new MusterError('CONFLICT', `${record.anchor.name} is tied to its node`, {
-      details: obstacles.join('; '),
-      suggestion: 'change that and deploy again, or protect the data with muster volumes backup',
-    });
+    return content;
   }
 
   /** Saves the settings, and starts a round. */
@@ -411,11 +335,11 @@ export class VolumeReplications {
     const { transfers, copier, volumes, store, clock, controllerStates } = this.#deps;
     const known = this.#find(name);
     // Reject an ambiguous name even if it has a replication, which may be that of another user.
-    const named = this.#anchorOf(name);
-    const anchor = known?.anchor ?? named;
+    const named = this.#deps.applications.require(name);
+    const anchor = known?.anchor ?? this.#lasting(named);
     const application = this.#applicationOf({ anchor });
-    const parts = this.#partsOf(application);
-    const [[first], [homeId]] = [parts, this.homesOf(application)];
+    const parts = this.#deps.applications.recordsOf(application);
+    const [[first], [homeId]] = [parts, this.#deps.applications.nodesOf(application)];
     if (!first || !homeId)
       throw new MusterError('CONFLICT', `${name} has no volume or bind mount with data`);
     const toId = to === undefined ? known?.toId : transfers.storageNode(to);
@@ -431,9 +355,10 @@ export class VolumeReplications {
         toId,
       },
       ...{ createdAt: clock.wallNow(), startedAt: clock.wallNow(), isFenced: false },
-      ...{ copy: null, error: null, activating: null, promotion: null },
+      ...{ copy: null, error: null, promotion: null },
       ...known,
       owners: [...new Set(parts.map(ownerKey))],
+      ...(settings.live && { live: settings.live }),
       everyMs: settings.every_ms ?? known?.everyMs ?? everyMsDefault,
       pauseMsMax: settings.max_pause_ms ?? known?.pauseMsMax ?? serviceLimits.copyPauseMsDefault,
       failover: settings.failover ?? known?.failover ?? 'manual',
@@ -463,33 +388,43 @@ export class VolumeReplications {
         'RESOURCE_EXHAUSTED',
         `a cluster can have ${serviceLimits.replicationsMax} replications`,
       );
+    checkSelection(application, settings.live);
     this.#contentOf(record);
     for (const nodeId of [fromId, toId]) copier.assertAble(nodeId, record.failover);
     for (const one of [anchor.name, ...application.volumes]) transfers.assertNotBusy(one);
     this.#assertNotPromoting(record);
-    this.#assertMovable(record);
+    this.#deps.moves.assertMovable(record);
     await commit.commit(store, [], [volumes.replications.put(id, record)]);
     this.#delays.delete(id);
     const operation = transfers.start('replication', anchor.name, () =>
       this.#run(id, true, [fromId, toId], async (signal) => {
         if (record.failover === 'manual') await this.#unfence(known);
-        const omissions = await this.#copy(id, signal, { acceptsSource });
+        const { warnings } = await this.#copy(id, signal, { acceptsSource });
         while (!(await this.#prepareImages(id))) signal.throwIfAborted();
         await this.#update(id, { error: null });
         while (!(await this.#fence(this.#get(id)))) {
           signal.throwIfAborted();
           await new Promise<void>((resolve) => clock.after(checkMs / 4, resolve));
         }
-        const isAlone = record.failover === 'manual' && this.#leases.dependsOnCopy(this.#get(id));
-        return isAlone ? [...omissions, witnessWarning] : omissions;
+        return warnings;
       }),
     );
     this.#loop?.wake();
     return operation;
   }
 
-  #assertNotPromoting({ id, anchor, activating, fromId }: ReplicationRecord): void {
-    if ((activating !== null && this.#node(fromId)) || this.#activities.get(id)?.isRound === false)
+  /** A stand-in disappears when its files return, so its replication is named after its user. */
+  #lasting(anchor: Anchor): Anchor {
+    const [user] = this.#applicationOf({ anchor }).services;
+    if (anchor.kind !== 'volume' || !user || !this.#deps.volumes.find(anchor.name)?.standIn)
+      return anchor;
+    return user.project
+      ? { kind: 'project', name: user.project.name }
+      : { kind: 'service', name: user.name };
+  }
+
+  #assertNotPromoting({ id, anchor }: ReplicationRecord): void {
+    if (this.#deps.volumes.activations.get(id) || this.#activities.get(id)?.isRound === false)
       throw new MusterError('CONFLICT', `the promotion of ${anchor.name} is still running`);
   }
 
@@ -501,7 +436,7 @@ export class VolumeReplications {
       'CONFLICT',
       `${anchor.name} has moved to ${from.name}, which went offline before its first copy`,
       {
-        suggestion: `start that node; if it is lost, run muster nodes remove ${from.name}, and muster volumes lists the earlier files as set aside`,
+        suggestion: `start that node; if it is lost, run muster nodes remove ${from.name} --accept-loss, and muster volumes lists the earlier files as set aside`,
       },
     );
   }
@@ -538,7 +473,7 @@ export class VolumeReplications {
       acceptsSource: false,
     });
     if (plan.type === 'hold') throw refusal(holdText(anchor.name, { ...plan, isMissing: false }));
-    const kept = [...plan.setAside, ...plan.rotated];
+    const kept = onePerPart([...plan.setAside, ...plan.rotated]);
     if (kept.length === 0) return [];
     if (!this.#node(toId)?.online)
       throw refusal(
@@ -573,17 +508,10 @@ export class VolumeReplications {
     staleCopies.wake();
     this.wake();
     await this.#unfence(record);
-    // A source that still had the lease would pause the services in the next outage.
-    await this.#leases.deliver(fromId);
     return warnings;
   }
 
-  promote(
-    caller: AuthenticatedCaller,
-    name: string,
-    usesLastCopy = false,
-    isForced = false,
-  ): Operation {
+  promote(caller: AuthenticatedCaller, name: string, usesLastCopy = false): Operation {
     const record = this.#require(name);
     this.#authorise(caller, record);
     this.#assertNotStranded(record);
@@ -593,12 +521,12 @@ export class VolumeReplications {
         'UNAVAILABLE',
         `the node of ${name} is not online, so no final copy is possible`,
         {
-          suggestion: 'pass --last-copy to lose the writes since the last copy',
+          suggestion:
+            'make sure that the node is switched off, and pass --last-copy to lose the writes since the last copy',
         },
       );
     }
-    if (!usesLastCopy) return this.#startPromotion(record, 'complete');
-    return this.#startPromotion(record, isForced ? 'forced' : 'last-copy');
+    return this.#startPromotion(record, usesLastCopy ? 'last-copy' : 'complete');
   }
 
   /** Replaces the replicas that need a lease and have none. Resolves with whether none of those is left. */
@@ -614,9 +542,9 @@ export class VolumeReplications {
     const services = this.#applicationOf(record).services.filter((it) =>
       record.owners.includes(ownerKey(it)),
     );
-    const unleased = this.#replicasOf({ services }).filter(
-      (it) => it.record.spec.on_disconnect !== 'exclusive',
-    );
+    const unleased = this.#deps.applications
+      .replicasOf({ services })
+      .filter((it) => it.record.spec.on_disconnect !== 'exclusive');
     await this.#update(id, { isFenced: unleased.length === 0, leaseMs: from.contact.leaseMs });
     for (const task of unleased.filter((it) => it.record.cancelReason === null))
       await this.#deps.queue
@@ -631,9 +559,9 @@ export class VolumeReplications {
     const services = this.#applicationOf(former).services.filter(
       (it) => replicaSpec(it).on_disconnect !== 'exclusive',
     );
-    const leased = this.#replicasOf({ services }).filter(
-      (it) => it.record.spec.on_disconnect === 'exclusive',
-    );
+    const leased = this.#deps.applications
+      .replicasOf({ services })
+      .filter((it) => it.record.spec.on_disconnect === 'exclusive');
     await Promise.allSettled(
       leased.map(({ id }) => this.#deps.queue.cancel(id, 'automatic failover was turned off')),
     );
@@ -641,8 +569,7 @@ export class VolumeReplications {
 
   /** Starts the activity that is due, if there is one. */
   #advance(record: ReplicationRecord): Promise<unknown> | undefined {
-    const { clock, volumes, transfers } = this.#deps;
-    const { id, anchor, fromId, toId, copy, everyMs } = record;
+    const { id, anchor, fromId, toId } = record;
     const activity = this.#activities.get(id);
     const lost = activity?.nodeIds.find((nodeId) => !this.#node(nodeId)?.online);
     if (lost)
@@ -650,58 +577,71 @@ export class VolumeReplications {
         new MusterError('UNAVAILABLE', `the node ${this.#node(lost)?.name ?? lost} is not online`),
       );
     if (activity) return undefined;
-    const [from, to, delays] = [this.#node(fromId), this.#node(toId), this.#delaysOf(id)];
-    const mayPromote = clock.now() >= delays.promotion && !transfers.isBusy(anchor.name);
-    if (record.activating !== null)
-      return from?.online && mayPromote
-        ? this.#run(id, false, [fromId], (signal) => this.#activate(id, signal))
-        : undefined;
-    if (!to?.online) return undefined;
-    const isOpen = mayPromote && !to.draining && to.closedReason === null;
-    if (!from?.online) {
-      // The scheduler does not know how long a previous leader's lease was, and assumes a longer one.
-      const scheduledMs =
-        from?.hasRegistered === false && record.leaseMs
-          ? from.contact.lastContactMs + record.leaseMs
-          : from?.contact.leaseUntilMs;
-      // The scheduler forgets a removed node only after the leases of its attempts have expired.
-      const untilMs = Math.max(scheduledMs ?? 0, this.#startedMs + (record.leaseMs ?? 0));
-      const hasExpired = clock.now() >= untilMs + defaultTiming.exclusiveMarginMs;
-      if (record.failover === 'manual' || !hasExpired || !isOpen) return undefined;
-      const refusal = failoverRefusal(record, clock.wallNow());
-      if (refusal === null) {
-        this.#deps.queue.leaseExpired(fromId, untilMs);
+    const plan = planReplication(record, this.#factsOf(record));
+    switch (plan.type) {
+      case 'wait':
+        return undefined;
+      case 'refuse':
+        return this.#update(id, {
+          error: `no automatic failover, because ${plan.reason}; to continue from the copy, run \`muster volumes promote ${anchor.name}\``,
+        });
+      case 'fail-over':
+        this.#deps.queue.leaseExpired(fromId, this.#leaseEndMs(record));
         return this.#startPromotion(record, 'automatic').ended;
-      }
-      return this.#update(id, {
-        error: `no automatic failover, because ${refusal}; see muster volumes promote ${anchor.name}`,
-      });
+      case 'hand-over':
+        this.#departing.get(fromId)?.delete(id);
+        return this.#startPromotion(record, 'complete').ended;
+      case 'copy':
+        return this.#run(id, true, [fromId, toId], async (signal) => {
+          await this.#copy(id, signal);
+          this.#deps.moves.assertMovable(this.#get(id));
+          await this.#prepareImages(id);
+          await this.#update(id, { error: null });
+        });
     }
-    if (from.draining && isOpen) return this.#startPromotion(record, 'complete').ended;
-    const isCurrent =
-      copy !== null &&
-      !record.hold &&
-      Math.abs(clock.wallNow() - copy.at) < everyMs &&
-      this.#uncopied(record).length === 0;
-    const isLocked = this.#applicationOf(record).volumes.some((name) =>
-      volumes.locations.locks.has(name),
-    );
-    const busy = [...this.#activities.values()].filter(
+  }
+
+  /** When the leases of the replicas on the source end, on the monotonic clock. */
+  #leaseEndMs({ fromId, leaseMs }: ReplicationRecord): number {
+    const from = this.#node(fromId);
+    // The scheduler does not know how long a previous leader's lease was, and assumes a longer one.
+    const scheduledMs =
+      from?.hasRegistered === false && leaseMs
+        ? from.contact.lastContactMs + leaseMs
+        : from?.contact.leaseUntilMs;
+    // The scheduler forgets a removed node only after the leases of its attempts have expired.
+    return Math.max(scheduledMs ?? 0, this.#startedMs + (leaseMs ?? 0));
+  }
+
+  #factsOf(record: ReplicationRecord): ReplicationFacts {
+    const { clock, transfers, applications, moves, daemonStartedAt } = this.#deps;
+    const { id, anchor, fromId, toId } = record;
+    const [from, delays, nowMs] = [this.#node(fromId), this.#delaysOf(id), clock.now()];
+    const isHeld = applications.isHeld(this.#applicationOf(record));
+    const rounds = [...this.#activities.values()].filter(
       ({ nodeIds }) => nodeIds.includes(fromId) || nodeIds.includes(toId),
     );
-    if (
-      isCurrent ||
-      isLocked ||
-      clock.now() < delays.round ||
-      busy.length >= serviceLimits.replicationRoundsMax
-    )
-      return undefined;
-    return this.#run(id, true, [fromId, toId], async (signal) => {
-      await this.#copy(id, signal);
-      this.#assertMovable(this.#get(id));
-      await this.#prepareImages(id);
-      await this.#update(id, { error: null });
-    });
+    return {
+      wallMs: clock.wallNow(),
+      startedAt: daemonStartedAt(),
+      source: {
+        isOnline: from?.online ?? false,
+        isLeaving: from?.draining === true || this.#departing.get(fromId)?.has(id) === true,
+        hasRegistered: from?.hasRegistered ?? true,
+        hasLeaseExpired: nowMs >= this.#leaseEndMs(record) + defaultTiming.exclusiveMarginMs,
+      },
+      standby: {
+        isOnline: this.#node(toId)?.online ?? false,
+        acceptsWork: this.#acceptsWork(toId),
+      },
+      isCovered: moves.uncopied(record).length === 0,
+      mayCopy:
+        !isHeld &&
+        nowMs >= delays.round &&
+        rounds.length < serviceLimits.replicationRoundsMax &&
+        !this.#departing.has(toId),
+      mayPromote: !isHeld && nowMs >= delays.promotion && !transfers.isBusy(anchor.name),
+    };
   }
 
   /** Runs `work` after the current activity, and records its failure. */
@@ -722,18 +662,24 @@ export class VolumeReplications {
       } catch (thrown) {
         stopping.throwIfAborted();
         const cause = toMusterError(abort.signal.aborted ? abort.signal.reason : thrown);
-        const { everyMs, anchor, fromId } = this.#get(id);
+        const { everyMs, anchor, fromId, overruns } = this.#get(id);
         const isSlow = isRound && cause.code === 'TIMEOUT';
         const delays = this.#delaysOf(id);
-        if (isRound)
-          delays.round = clock.now() + (isSlow ? everyMs : Math.min(everyMs, roundRetryMs));
+        if (isRound) delays.round = clock.now() + Math.min(everyMs, roundRetryMs);
         // A failed move from a drained node may have stopped the services, so it is repeated less often.
         else
           delays.promotion =
             clock.now() + (this.#node(fromId)?.draining ? 2 * roundRetryMs : promotionRetryMs);
-        const error = printable(errorText(cause)) + (isSlow ? '; raise --max-pause' : '');
+        const error =
+          printable(errorText(cause)) +
+          (isSlow
+            ? '; rounds are now less frequent: raise --max-pause, or copy large media with --live'
+            : '');
         log.warn('replication failed', { name: anchor.name, problem: error });
-        await this.#update(id, { error });
+        await this.#update(id, {
+          error,
+          ...(isSlow && { overruns: { count: (overruns?.count ?? 0) + 1, at: clock.wallNow() } }),
+        });
         throw new MusterError(cause.code, error);
       } finally {
         if (this.#activities.get(id)?.abort === abort) this.#activities.delete(id);
@@ -748,9 +694,11 @@ export class VolumeReplications {
     id: string,
     signal: AbortSignal,
     { isFinal = false, acceptsSource = false } = {},
-  ): Promise<Warnings> {
-    const { copier, transfers } = this.#deps;
+  ): Promise<{ readonly copy: Copy; readonly warnings: Warnings }> {
+    const { copier, transfers, applications } = this.#deps;
     const record = this.#get(id);
+    if (!isFinal && applications.isHeld(this.#applicationOf(record)))
+      throw new MusterError('CONFLICT', `another operation has stopped ${record.anchor.name}`);
     const content = this.#contentOf(record);
     for (const nodeId of [record.fromId, record.toId])
       copier.assertAble(transfers.storageNode(nodeId));
@@ -762,26 +710,24 @@ export class VolumeReplications {
         signal,
       );
       const source = { ...record, ...content, isFinal, versioned };
-      return { warnings, copy: await copier.round(source, record.toId, record.copy, signal) };
+      const copy = await copier.round(source, record.toId, record.copy, signal);
+      await this.#update(id, (current) => afterRound(current, copy));
+      return { copy, warnings: [...warnings, ...copy.omissions] };
     })();
-    for (const name of content.names)
-      transfers.rounds.set(
-        name,
-        round.catch(() => undefined),
-      );
-    const { copy, warnings } = await round.finally(() => {
-      for (const name of content.names) transfers.rounds.delete(name);
+    const sources = [...content.names, ...content.paths.map(({ source }) => source)];
+    const ended = round.catch(() => undefined);
+    for (const source of sources) transfers.rounds.set(source, ended);
+    return await round.finally(() => {
+      for (const source of sources) transfers.rounds.delete(source);
     });
-    await this.#leases.deliver(record.fromId);
-    await this.#update(id, { copy });
-    return [...warnings, ...copy.omissions];
   }
 
   #restoredOf(record: ReplicationRecord): readonly string[] {
     const copiedAt = record.copy?.at ?? record.startedAt;
-    return this.#applicationOf(record).volumes.filter(
+    const imported = this.#applicationOf(record).volumes.filter(
       (name) => (this.#deps.volumes.find(name)?.replacedAt ?? 0) > copiedAt,
     );
+    return [...imported, ...(record.restored ?? [])];
   }
 
   /** Applies `planRound`, so that the round that follows replaces only data that the source continues. */
@@ -806,14 +752,25 @@ export class VolumeReplications {
         const { code, message } = toMusterError(error);
         // A path that a deployment has just added is missing until its service starts.
         const isLost =
-          code === 'NOT_FOUND' && copied.length > 0 && this.#uncopied(record).length === 0;
+          code === 'NOT_FOUND' &&
+          copied.length > 0 &&
+          this.#deps.moves.uncopied(record).length === 0;
         throw isLost ? await held(message, true) : error;
       });
     const plan = planRound({ copied, current, restored: this.#restoredOf(record), acceptsSource });
     if (plan.type === 'hold') throw await held(plan.reason, false);
     const warnings = await Array.fromAsync(plan.setAside, (it) => this.#setAside(id, it, signal));
     for (const version of plan.rotated) {
-      warnings.push(await this.#setAside(id, version, signal, { isRotated: true }));
+      const kept = await this.#setAside(id, version, signal, { isRotated: true });
+      warnings.push(kept);
+      // An emptied inbox cannot be told from a wiped database, so the owner must decide.
+      if (!version.is_read_only)
+        await this.#update(id, ({ losses }) => ({
+          losses: {
+            ...losses,
+            [version.source]: printable(`${version.source} was emptied; ${kept}`),
+          },
+        }));
       await this.#discardSurplus(record, version, signal);
     }
     if (record.hold) await this.#update(id, { hold: undefined });
@@ -853,7 +810,7 @@ export class VolumeReplications {
       const users = [
         ...volumes.locations.usersOf(name),
         ...application.services,
-        ...this.#covering(application),
+        ...this.#deps.applications.replicationsOf(application),
       ];
       if (users.length === 0 && !transfers.isBusy(name) && volumes.find(name) === volume)
         await volumes.discard(volume);
@@ -876,8 +833,7 @@ export class VolumeReplications {
     const { copy, toId: nodeId } = record;
     const { part, source } = version;
     const key = [id, version, copy?.at ?? record.startedAt, isRotated];
-    const suffix = hash('sha256', JSON.stringify(key)).slice(0, 8);
-    const name = `${part.slice(0, 46)}-aside-${suffix}`;
+    const name = asideName(part, JSON.stringify(key));
     // Only operators may read data whose service, volume or grant is gone.
     const [user] = this.#mountsOf(record).filter(
       (mount) =>
@@ -901,11 +857,17 @@ export class VolumeReplications {
         'CONFLICT',
         `cannot set the copy aside, because the volume ${name} exists`,
       );
-    await volumes.place(volume);
-    await jobs.run(
-      { nodeId, job: { action: 'set-aside', id, part, to: name, is_duplicate: isRotated } },
-      signal,
-    );
+    const job = { action: 'set-aside', id, part, to: name } as const;
+    if (isRotated) {
+      const { source: top = source } = copy?.paths.find((it) => it.name === part) ?? {};
+      const duplicate = (isInside(source, top) && source.slice(top.length + 1)) || '.';
+      // The copy keeps its files until this succeeds, so the volume is recorded only once it has them.
+      await jobs.run({ nodeId, job: { ...job, duplicate } }, signal);
+      await volumes.place(volume);
+    } else {
+      await volumes.place(volume);
+      await jobs.run({ nodeId, job }, signal);
+    }
     if (!isRotated)
       await this.#update(id, {
         copy: copy && {
@@ -942,215 +904,94 @@ export class VolumeReplications {
     });
   }
 
-  /** Returns the volumes as they will be after a promotion. Throws if the copy cannot be promoted. */
-  #planPromotion(id: string) {
-    const { volumes, clock } = this.#deps;
-    const record = this.#get(id);
-    const { anchor, copy, toId: nodeId } = record;
-    const application = this.#applicationOf(record);
-    const content = this.#contentOf(record);
-    if (copy === null)
-      throw new MusterError('CONFLICT', `there is no complete copy of ${anchor.name} yet`);
-    const paths = copy.paths.filter(({ name }) => content.paths.some((one) => one.name === name));
-    if (this.#uncopied(record).length > 0 || paths.length < content.paths.length) {
+  /** Has the standby fetch the images and most of the changes, while the services still run. */
+  async #prepareHandOver(id: string, signal: AbortSignal): Promise<void> {
+    const { toId, overruns } = this.#get(id);
+    if (!this.#acceptsWork(toId))
       throw new MusterError(
         'CONFLICT',
-        `${anchor.name} has storage that was added after the last copy`,
-        {
-          details: `remove the services that use it, or wait for their node: ${this.#uncopied(record).join(', ')}`,
-        },
+        `the node ${this.#node(toId)?.name} is drained, stopping or not lent`,
       );
-    }
-    const ofPaths = paths.map((path): VolumeRecord => {
-      const user = application.services.find(({ spec }) =>
-        hostMountsOf(spec).some(({ source }) => source === path.source),
-      );
-      const { owner, ownerId } = user ?? record;
-      const isWritten = application.paths.some(
-        ({ source, writable }) => writable && source === path.source,
-      );
-      const about = { name: path.name, nodeId, owner, ownerId, createdAt: clock.wallNow() };
-      return {
-        ...about,
-        ...(user?.project && { project: user.project }),
-        ...(isWritten && { movedFrom: path }),
-      };
+    while (!(await this.#prepareImages(id))) signal.throwIfAborted();
+    if (overruns) return;
+    await this.#copy(id, signal).catch((error: unknown) => {
+      // The final round needs no pause.
+      if (toMusterError(error).code !== 'TIMEOUT') throw error;
     });
-    const moved = [
-      ...application.volumes
-        .flatMap((name) => volumes.find(name) ?? [])
-        .map((it) => ({ ...it, nodeId })),
-      ...ofPaths,
-    ];
-    const names = moved.flatMap(({ name, isUnused }) => (isUnused ? [] : name));
-    return { record, copy, application, paths, moved, names };
   }
 
   async #promote(id: string, mode: PromotionMode, signal: AbortSignal): Promise<Warnings> {
-    const { volumes, services, transfers, copier, jobs, staleCopies, queue, stopping } = this.#deps;
-    const { locations } = volumes;
-    const { anchor, fromId, toId } = this.#get(id);
-    this.#contentOf(this.#get(id));
+    const { volumes, transfers, copier, moves, queue, events, clock, log } = this.#deps;
+    const record = this.#get(id);
+    const { anchor, fromId, toId } = record;
+    const isComplete = mode === 'complete';
+    this.#contentOf(record);
     copier.assertAble(transfers.storageNode(toId));
     // On request, the last copy is promoted even if a service cannot start, because that recovers the data.
-    if (mode === 'complete' || mode === 'automatic') this.#assertMovable(this.#get(id));
-    if (mode === 'complete') {
-      const to = this.#node(toId);
-      if (to?.draining || to?.closedReason)
-        throw new MusterError('CONFLICT', `the node ${to.name} is drained or not lent`);
-      while (!(await this.#prepareImages(id))) signal.throwIfAborted();
-      // This round only shortens the final one, which needs no pause.
-      await this.#copy(id, signal).catch((error: unknown) => {
-        if (toMusterError(error).code !== 'TIMEOUT' || this.#get(id).copy === null) throw error;
-      });
-    }
-    const { moved, names, record } = this.#planPromotion(id);
-    using _ = this.#leases.revoke(id);
+    if (mode !== 'last-copy') moves.assertMovable(record);
+    if (isComplete) await this.#prepareHandOver(id, signal);
+    else if (record.copy === null)
+      throw new MusterError('CONFLICT', `there is no complete copy of ${anchor.name} yet`);
     const from = this.#node(fromId);
-    const [wasOnline, contactMs] = [
+    const [mayBeOnline, contactMs] = [
       mode !== 'automatic' && from?.online,
       from?.contact.lastContactWallMs,
     ];
-    const assertStillAway = () => {
-      if (
-        mode !== 'complete' &&
-        !wasOnline &&
-        (from?.online || from?.contact.lastContactWallMs !== contactMs)
-      )
+    const obstacles = obstaclesTo(this.#applicationOf(record), record, queue.dispatcher);
+    const confirm = (copy: Copy) => {
+      if (!mayBeOnline && (from?.online || from?.contact.lastContactWallMs !== contactMs))
         throw new MusterError('CONFLICT', 'the node has returned, so the failover was cancelled');
+      this.#contentOf(this.#get(id));
+      return [
+        volumes.replications.put(id, this.#promoted(this.#get(id), isComplete ? null : copy)),
+      ];
     };
-    const awaitLease = async () => {
-      const application = this.#applicationOf(record);
-      if (
-        mode !== 'last-copy' ||
-        record.isFenced ||
-        from?.online ||
-        application.services.length === 0
-      )
-        return;
-      await this.#leases.untilExpired(this.#get(id), signal);
-    };
-    await awaitLease();
-    assertStillAway();
-    await jobs.run(
-      { nodeId: toId, job: { action: 'activate', id, names, is_check: true } },
-      signal,
-    );
-    for (const volume of moved) await staleCopies.makeRoom(volume);
-    const replicas = () => this.#replicasOf(this.#applicationOf({ anchor })).map((task) => task.id);
-    for (const { name } of moved) {
-      const user =
-        locations.locks.get(name) ??
-        locations.usersOf(name).find((task) => !replicas().includes(task));
-      if (user)
-        throw new MusterError(
-          'CONFLICT',
-          `the volume ${name} is in use by ${user}; wait for it, or cancel it`,
-        );
-    }
-    volumes.promoting.add(id);
-    for (const { name } of moved) locations.locks.set(name, 'a promotion');
+    const finalCopy = async () => (await this.#copy(id, signal, { isFinal: true })).copy;
     try {
-      const reason = `stopped for the promotion of ${anchor.name}`;
-      const application = this.#applicationOf({ anchor });
-      // A service may write to its database while it stops, and the final copy must have those writes.
-      for (const group of mode === 'complete' ? stopOrder(application.services) : []) {
-        const remaining = () => this.#replicasOf({ services: group }).map((task) => task.id);
-        await transfers.stopAll(remaining, reason, signal);
-      }
-      await transfers.stopAll(replicas, reason, signal);
-      if (mode === 'complete') await this.#copy(id, signal, { isFinal: true });
-      // The source may have been cut off before it received the cancellations.
-      if (wasOnline) await awaitLease();
-      assertStillAway();
-      const warnings = await this.#commitPromotion(id, mode, names);
-      await this.#activate(id, signal);
-      return warnings;
+      const relocation = { ...this.#get(id), finalCopy: isComplete ? finalCopy : null, confirm };
+      return [...obstacles, ...(await moves.relocate(relocation, signal))];
     } finally {
-      volumes.promoting.delete(id);
-      for (const { name } of moved) locations.locks.delete(name);
-      if (!stopping.aborted) {
-        services.replan();
-        queue.volumesChanged();
+      // The promotion is in effect once it is stored, even if its activation must be repeated.
+      const { promotion: cause, fromId: nodeId } = this.#get(id);
+      if (nodeId === toId && cause !== null) {
+        this.#delays.delete(id);
+        log.warn('a copy was promoted', { promotion: cause });
+        const node = this.#node(nodeId)?.name ?? nodeId;
+        events.record([
+          {
+            kind: 'cluster',
+            what: 'volume_promoted',
+            node,
+            nodeId,
+            taskId: null,
+            cause,
+            at: clock.wallNow(),
+          },
+        ]);
       }
     }
   }
 
-  /** Moves the volumes and services, and reverses the direction of the replication. */
-  async #commitPromotion(
-    id: string,
-    mode: PromotionMode,
-    checked: readonly string[],
-  ): Promise<Warnings> {
-    const { volumes, services, transfers, events, clock, log, queue } = this.#deps;
-    const { record, copy, application, paths, moved, names } = this.#planPromotion(id);
-    const { anchor, fromId, toId } = record;
-    if (!isDeepStrictEqual(names, checked) || this.#replicasOf(application).length > 0)
-      throw new MusterError(
-        'CONFLICT',
-        `${anchor.name} was changed during its promotion; try again`,
-      );
-    const [from = 'a removed node', to = toId] = [fromId, toId].map(
-      (nodeId) => this.#node(nodeId)?.name,
+  /** @param outdated The promoted copy, unless it is a final one. */
+  #promoted(record: ReplicationRecord, outdated: Copy | null): ReplicationRecord {
+    const at = this.#deps.clock.wallNow();
+    const [from = 'a removed node', to = record.toId] = [record.fromId, record.toId].map(
+      (id) => this.#node(id)?.name,
     );
-    const at = clock.wallNow();
-    const loss =
-      mode === 'complete'
-        ? 'no writes were lost'
-        : `the writes after ${isoTime(copy.at)} were lost (at most ${roundedDuration(at - copy.at)})`;
-    const promotion = `${anchor.name} moved from ${from} to ${to}; ${loss}`;
-    const obstacles = obstaclesTo(application, record, queue.dispatcher);
-    const reversed = {
-      fromId: toId,
-      toId: fromId,
-      startedAt: at,
-      copy: null,
-      error: null,
-      hold: undefined,
-      witnessIds: undefined,
-    };
-    await volumes.commit([
-      volumes.replications.put(id, { ...record, ...reversed, activating: names, promotion }),
-      ...moved.flatMap((volume) =>
-        volumes.stepsToPlace(volume, mode === 'complete' && !volume.isUnused),
+    const moved = `${record.anchor.name} moved from ${from} to ${to}`;
+    if (outdated === null) return afterPromotion(record, at, `${moved}; no writes were lost`, null);
+    const promotion = `${moved}; the writes after ${isoTime(outdated.at)} were lost (at most ${roundedDuration(at - outdated.at)})`;
+    const places = [
+      ...this.#applicationOf(record).paths.flatMap(({ source, writable }) =>
+        writable ? source : [],
       ),
-      ...services.stepsToMove(
-        application.services.map((service) => withMovedPaths(service, paths)),
-        toId,
-      ),
-    ]);
-    this.#delays.delete(id);
-    log.warn('a copy was promoted', { promotion });
-    events.record([
-      {
-        kind: 'cluster',
-        what: 'volume_promoted',
-        node: to,
-        nodeId: toId,
-        taskId: null,
-        cause: promotion,
-        at,
-      },
-    ]);
-    return [
-      ...obstacles,
-      ...paths.map(
-        ({ name, source }) =>
-          `${source} on ${from} is no longer used; its files are now in the volume ${name}`,
-      ),
-      ...(mode === 'complete' ? [] : transfers.setAsideWarnings(names)),
+      'the volumes that muster volumes list shows as set aside',
     ];
-  }
-
-  async #activate(id: string, signal: AbortSignal): Promise<void> {
-    const { jobs, services, staleCopies } = this.#deps;
-    const { fromId, activating } = this.#get(id);
-    await jobs.run(
-      { nodeId: fromId, job: { action: 'activate', id, names: activating ?? [], is_check: false } },
-      signal,
+    return afterPromotion(
+      record,
+      at,
+      promotion,
+      `${promotion}. If the disk of ${from} is intact, look for them in ${places.join(', or in ')}`,
     );
-    await this.#update(id, { activating: null, error: null });
-    services.replan();
-    staleCopies.wake();
   }
 }

@@ -11,7 +11,6 @@ import type { Queue } from '../../../core/tasks/controller/queue.ts';
 import { copiesFeature } from '../../../execution/volumes/model/jobs.ts';
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
-import { ownedByCluster } from '../../../lib/principals.ts';
 import { type Repeater, repeat } from '../../../lib/repeat.ts';
 import type { Links } from '../../../platform/link/controller/links.ts';
 import type { StaleCopy, VolumeRecord, Volumes } from '../controller.ts';
@@ -52,17 +51,18 @@ export class StaleCopies {
   }
 
   /** After a promotion, the previous files stay until the new node has sent a copy back, or is removed. */
-  #isNeeded({ name, nodeId, disposal }: StaleCopy): boolean {
+  #isNeeded({ name, nodeId, moved }: StaleCopy): boolean {
     const { volumes, nodeDirectory } = this.#deps;
-    if (this.inUse.has(name)) return true;
-    return volumes.replications.all().some(([, { fromId, toId, activating, copy }]) => {
-      const isSecondCopy =
-        disposal === 'moved' &&
-        copy === null &&
-        toId === nodeId &&
-        volumes.find(name)?.nodeId === fromId;
-      return nodeDirectory.live(fromId) && (isSecondCopy || activating?.includes(name));
-    });
+    if (this.inUse.has(name) || volumes.activations.get(name)) return true;
+    if (!moved || !nodeDirectory.live(moved.toId)) return false;
+    return (
+      volumes.activations.all().some(([, it]) => it.nodeId === moved.toId) ||
+      volumes.replications
+        .all()
+        .some(
+          ([, { fromId, toId, copy }]) => copy === null && toId === nodeId && fromId === moved.toId,
+        )
+    );
   }
 
   async stop(): Promise<void> {
@@ -105,13 +105,9 @@ export class StaleCopies {
   async #request(copy: StaleCopy): Promise<void> {
     const { name, nodeId, disposal, keepAs } = copy;
     const { volumes, nodeDirectory, links, queue, jobs, stopping } = this.#deps;
-    const homeId = volumes.find(name)?.nodeId;
-    // If the new node has been removed meanwhile, the previous one has the only files.
-    const isOnlyCopy = homeId !== undefined && nodeDirectory.live(homeId) === undefined;
-    if (keepAs === undefined && isOnlyCopy) {
-      const { owner, ownerId } = volumes.find(name) ?? {
-        ...ownedByCluster,
-      };
+    // The previous node may have the only files if the new one was removed, or has not put them into use.
+    if (copy.moved && (!nodeDirectory.live(copy.moved.toId) || this.#isNeeded(copy))) {
+      const { owner, ownerId } = copy.moved;
       await volumes.commit(volumes.stepsToSetAside({ name, nodeId, owner, ownerId }));
       return await this.#request(this.#find(copy) ?? copy);
     }

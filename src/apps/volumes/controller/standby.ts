@@ -12,7 +12,7 @@ import { errorText, MusterError } from '../../../lib/errors.ts';
 import type { Links } from '../../../platform/link/controller/links.ts';
 import type { Secrets } from '../../secrets/controller.ts';
 import { replicaSpec, type ServiceRecord } from '../../services/model/service.ts';
-import { type Application, tieOf, withoutLocalData } from '../model/replication.ts';
+import { type Application, tieOf, withoutLocalData } from '../model/application.ts';
 
 /** Why the application could not run on the node `toId`, even with a copy of its data. */
 export function obstaclesTo(

@@ -1,5 +1,5 @@
 /**
- * Exports, imports and moves volumes, and tracks these operations and those of backups.
+ * Exports and imports volumes, and tracks all operations on data.
  *
  * Invariants: a volume has at most one operation at a time. An exclusive operation runs while no task is
  * placed with the volume. Operations exist only in memory, so a restart of the controller ends them, and
@@ -13,7 +13,7 @@ import type { NodeDirectory } from '../../../core/nodes/controller/directory.ts'
 import type { Admission } from '../../../core/tasks/admission/admission.ts';
 import type { Queue } from '../../../core/tasks/controller/queue.ts';
 import type { TaskOperations } from '../../../core/tasks/controller/tasks.ts';
-import { mountedVolumesOf, writtenVolumesOf } from '../../../domain/tasks/storage-spec.ts';
+import { writtenVolumesOf } from '../../../domain/tasks/storage-spec.ts';
 import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
@@ -28,7 +28,7 @@ import { serviceLimits } from '../../services/limits.ts';
 import { checkVolumeUse } from '../../services/projects/admission.ts';
 import type { VolumeOperationView } from '../api.ts';
 import type { VolumeRecord, Volumes } from '../controller.ts';
-import { applicationOf } from '../model/replication.ts';
+import { applicationOf } from '../model/application.ts';
 import type { Copier } from './copier.ts';
 import type { JobStreams, NodeJobs } from './node-jobs.ts';
 import type { StaleCopies } from './stale-copies.ts';
@@ -58,7 +58,7 @@ export interface ReplaceOptions {
   readonly project_directory?: string;
 }
 
-export interface CopyOptions {
+interface CopyOptions {
   /** Read the files while they change, instead of taking a consistent copy. */
   readonly live?: boolean | undefined;
   readonly max_pause_ms?: number | undefined;
@@ -84,7 +84,7 @@ export class VolumeTransfers {
   /** The volumes of the running exports and imports, whose speed a client controls. */
   readonly #streamed: VolumeRecord[] = [];
 
-  /** By volume, the end of the round of replication that is reading it. It never rejects. */
+  /** By volume or host path, the end of the round of replication that is reading it. It never rejects. */
   readonly rounds = new Map<string, Promise<unknown>>();
 
   constructor(deps: TransferDeps) {
@@ -114,7 +114,7 @@ export class VolumeTransfers {
   assertNotBusy(name: string): void {
     const running = this.#running.get(name);
     if (running === undefined) return;
-    throw new MusterError('CONFLICT', `the ${running.kind} of volume ${name} is still running`, {
+    throw new MusterError('CONFLICT', `the ${running.kind} of ${name} is still running`, {
       suggestion: 'wait for it to finish; see: muster volumes list',
     });
   }
@@ -183,12 +183,12 @@ export class VolumeTransfers {
   }
 
   /** Runs `work` while no task uses the volume. Replicas that it stops start again afterwards. */
-  async exclusively(name: string, work: () => Promise<Warnings>): Promise<Warnings> {
+  async #exclusively(name: string, work: () => Promise<Warnings>): Promise<Warnings> {
     const { volumes, queue, stopping } = this.#deps;
     const { locations } = volumes;
     const purpose = `the ${this.#running.get(name)?.kind} operation`;
-    if (locations.locks.has(name))
-      throw new MusterError('CONFLICT', `${locations.locks.get(name)} is using volume ${name}`);
+    if (locations.lockOf(name))
+      throw new MusterError('CONFLICT', `${locations.lockOf(name)} is using volume ${name}`);
     locations.locks.set(name, purpose);
     try {
       this.#assertStoppable(name, true);
@@ -223,7 +223,7 @@ export class VolumeTransfers {
   }
 
   /** Throws unless the volume is idle, or `stop` is set and the caller may stop its replicas. */
-  checkStop(caller: AuthenticatedCaller, name: string, stop = false): void {
+  #checkStop(caller: AuthenticatedCaller, name: string, stop = false): void {
     const { volumes, queue, access } = this.#deps;
     this.#assertStoppable(name, stop);
     for (const id of volumes.locations.usersOf(name)) {
@@ -262,7 +262,7 @@ export class VolumeTransfers {
   }
 
   /** Runs a job that reads the volume. If a workload writes to it, the job reads a consistent copy. */
-  async readConsistently(
+  async #readConsistently(
     { name, nodeId }: VolumeRecord,
     { live, max_pause_ms: pauseMsMax }: CopyOptions,
     signal: AbortSignal,
@@ -285,7 +285,18 @@ export class VolumeTransfers {
     };
     using copy = await copier.temporary(nodeId).catch(refuse);
     const { omissions } = await copier
-      .snapshot({ id: copy.id, fromId: nodeId, names: [name], pauseMsMax }, signal)
+      .snapshot(
+        {
+          id: copy.id,
+          fromId: nodeId,
+          names: [name],
+          paths: [],
+          live: [],
+          accounts: [],
+          pauseMsMax,
+        },
+        signal,
+      )
       .catch(refuse);
     return [...new Set([...omissions, ...(await read({ copy: copy.id }))])];
   }
@@ -326,9 +337,9 @@ export class VolumeTransfers {
     signal: AbortSignal,
   ) {
     const { name, nodeId } = volume;
-    const job = { action: 'export', name, must_be_idle: false } as const;
+    const job = { action: 'export', name } as const;
     const work = () =>
-      this.readConsistently(volume, options, signal, (source) =>
+      this.#readConsistently(volume, options, signal, (source) =>
         this.#deps.jobs.run({ nodeId, job: { ...job, ...source } }, signal, { output }),
       );
     using _ = this.#claimStream(volume);
@@ -342,24 +353,20 @@ export class VolumeTransfers {
     input: Readable,
     signal: AbortSignal,
   ): Promise<VolumeOperationView> {
-    const job = { action: 'import', name, is_snapshot: false } as const;
-    const volume = this.planReplacement(caller, name, options);
+    const job = { action: 'import', name } as const;
+    const volume = this.#planReplacement(caller, name, options);
     const work = () => this.#deps.jobs.run({ nodeId: volume.nodeId, job }, signal, { input });
     using _ = this.#claimStream(volume);
-    const { view, ended } = this.replace('import', volume, work);
+    const { view, ended } = this.start('import', name, () => this.#replace(volume, work));
     await ended;
     return this.operation(view.id);
   }
 
-  /**
-   * Checks a request to create or replace a volume, and returns the record that it will have.
-   * @param defaultNodeId The node of a new volume if the request names none.
-   */
-  planReplacement(
+  /** Checks a request to create or replace a volume, and returns the record that it will have. */
+  #planReplacement(
     caller: AuthenticatedCaller,
     name: string,
     options: ReplaceOptions,
-    defaultNodeId?: string,
   ): VolumeRecord {
     const { volumes, nodeDirectory, queue, admission, clock } = this.#deps;
     admission.check(
@@ -375,10 +382,10 @@ export class VolumeTransfers {
         suggestion: 'pass --replace to overwrite its files, or use another name',
       });
     }
-    this.checkStop(caller, name, options.stop);
-    const homeId = known?.nodeId ?? defaultNodeId;
+    this.#checkStop(caller, name, options.stop);
+    const homeId = known?.nodeId;
     const home = nodeDirectory.list().find(({ id, state }) => id === homeId && state !== 'removed');
-    const nodeId = this.#destination(options.node ?? home?.id, known);
+    const nodeId = this.destination(options.node ?? home?.id, known?.nodeId);
     if (known && nodeId !== known.nodeId) this.assertNotReplicated(name);
     // A service that names the volume has reserved it for its owner.
     const [user] = specUsers({ ...this.#deps, tasks: queue.dispatcher }, 'volumes', name);
@@ -391,7 +398,8 @@ export class VolumeTransfers {
     };
   }
 
-  #destination(node: string | undefined, known: VolumeRecord | undefined): string {
+  /** Returns the id of the named node, or of the only worker, if it can receive data. */
+  destination(node: string | undefined, currentId: string | undefined): string {
     const { nodeDirectory } = this.#deps;
     const workers = nodeDirectory
       .list()
@@ -405,29 +413,16 @@ export class VolumeTransfers {
     const nodeId = this.storageNode(chosen);
     this.#assertOnline(nodeId);
     const closed = nodeDirectory.live(nodeId)?.closedReason ?? null;
-    if (closed === null || nodeId === known?.nodeId) return nodeId;
+    if (closed === null || nodeId === currentId) return nodeId;
     throw new MusterError('UNAVAILABLE', 'the node accepts no new volumes', { details: closed });
   }
 
-  /** Starts an operation in which `work` writes the volume's files on `volume.nodeId`. */
-  replace(
-    kind: VolumeOperationView['kind'],
-    volume: VolumeRecord,
-    work: () => Promise<Warnings>,
-  ): Operation {
-    return this.start(kind, volume.name, () => this.#replace(volume, false, work));
-  }
-
-  /** @param isMove Whether `work` copies all files from the previous node, which can then delete them. */
-  #replace(
-    volume: VolumeRecord,
-    isMove: boolean,
-    work: () => Promise<Warnings>,
-  ): Promise<Warnings> {
+  /** @param work Writes the volume's files on `volume.nodeId`. */
+  #replace(volume: VolumeRecord, work: () => Promise<Warnings>): Promise<Warnings> {
     const { volumes, staleCopies } = this.#deps;
     const { name, nodeId } = volume;
     const previousId = volumes.find(name)?.nodeId ?? nodeId;
-    return this.exclusively(name, async () => {
+    return this.#exclusively(name, async () => {
       const earlier = this.setAsideWarnings([name]);
       const warnings: string[] = [];
       const isNew = volumes.find(name) === undefined;
@@ -438,7 +433,7 @@ export class VolumeTransfers {
       };
       await (isNew ? volumes.reserve(volume, write) : write());
       const replacedAt = this.#deps.clock.wallNow();
-      await volumes.place({ ...volume, ...volumes.find(name), nodeId, replacedAt }, isMove);
+      await volumes.place({ ...volume, ...volumes.find(name), nodeId, replacedAt });
       // The request is retried if it times out, or if the node is offline.
       await staleCopies.clear({ name, nodeId: previousId }).catch(() => staleCopies.wake());
       return [...warnings, ...this.setAsideWarnings([name]).filter((it) => !earlier.includes(it))];
@@ -453,79 +448,5 @@ export class VolumeTransfers {
         ? `the files of ${from} on ${nodeDirectory.live(nodeId)?.name ?? 'a removed node'} may be newer, so they are kept as the volume ${name}`
         : [],
     );
-  }
-
-  move(
-    caller: AuthenticatedCaller,
-    name: string,
-    node: string,
-    stop: boolean | undefined,
-  ): Operation {
-    const source = this.authorised(caller, name);
-    const volume = this.planReplacement(caller, name, { node, stop, replace: true });
-    if (volume.nodeId === source.nodeId)
-      throw new MusterError('CONFLICT', `the volume ${name} is already on ${node}`);
-    this.#assertOnline(source.nodeId);
-    this.#assertUsersCanFollow(volume, source.project?.name);
-    return this.start('move', name, () => this.#move(volume, source.nodeId));
-  }
-
-  /** Copies a volume in use twice, so that its services are stopped only for the changes in between. */
-  async #move(volume: VolumeRecord, fromId: string): Promise<Warnings> {
-    const { volumes, copier, jobs, stopping } = this.#deps;
-    const { name, nodeId } = volume;
-    const warnings: string[] = [];
-    const warn = (error: unknown) =>
-      void warnings.push(`the services were stopped for the whole transfer: ${errorText(error)}`);
-    if (volumes.locations.usersOf(name).length > 0) {
-      using copy = await copier.temporary(fromId, nodeId).catch(warn);
-      const source = copy && { id: copy.id, fromId, names: [name] };
-      const first = source && (await copier.round(source, nodeId, null, stopping).catch(warn));
-      if (first) {
-        return await this.#replace(volume, true, async () => {
-          await copier.round({ ...source, isFinal: true }, nodeId, first, stopping);
-          const job = {
-            action: 'activate',
-            id: source.id,
-            names: [name],
-            is_check: false,
-          } as const;
-          await jobs.run({ nodeId, job }, stopping);
-          return first.omissions;
-        });
-      }
-    }
-    for (const id of [fromId, nodeId]) this.#assertOnline(id);
-    const from = { nodeId: fromId, job: { action: 'export', name, must_be_idle: true } } as const;
-    const to = { nodeId, job: { action: 'import', name, is_snapshot: false } } as const;
-    return [
-      ...warnings,
-      ...(await this.#replace(volume, true, () => jobs.pipe(from, to, stopping))),
-    ];
-  }
-
-  /** Throws CONFLICT if a running replica could not start on the volume's new node. */
-  #assertUsersCanFollow({ name, nodeId }: VolumeRecord, project: string | undefined): void {
-    const { volumes, queue } = this.#deps;
-    for (const id of volumes.locations.usersOf(name)) {
-      const task = queue.dispatcher.task(id);
-      if (task === undefined) continue;
-      const { volumes: _volumes, ...spec } = task.spec;
-      const others = mountedVolumesOf(task.spec).filter((other) => other !== name);
-      const isLeftBehind = volumes.locations.findOnOtherNode(nodeId, others) !== undefined;
-      const eligible = queue.dispatcher.nodesFor(spec, task.owner);
-      if (!isLeftBehind && eligible.some((node) => node.id === nodeId)) continue;
-      if (project !== undefined) {
-        throw new MusterError('CONFLICT', `the volume ${name} cannot leave its running project`, {
-          suggestion: `run muster projects stop ${project}, move each of its volumes, and then run muster deploy -f again`,
-        });
-      }
-      throw new MusterError('CONFLICT', `the service ${spec.name} could not run on the new node`, {
-        details: isLeftBehind
-          ? `it also uses ${others.join(', ')}`
-          : 'its placement rules exclude that node',
-        suggestion: 'stop the service, move all of its volumes, and then deploy or start it again',
-      });
-    }
   }
 }

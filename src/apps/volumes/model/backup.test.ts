@@ -26,16 +26,21 @@ test('a scheduled backup becomes stale when it is overdue, and stays failed unti
       keep: 1,
       stops: false,
     },
+    kind: 'volume',
+    ...{ owners: [], exclude: [], live: [], pauseMsMax: 5000 },
+    reader: { owner: 'ann', ownerId: 'ann/0', createdAt: 0, isAdmin: false },
     repository: { kind: 'managed', location: 'data', password: { name: 'P', createdAt: 0 } },
     schedule: { cron: '0 3 * * *', zone: 'UTC' },
   };
   const states = (at: BackupRecord) =>
-    [4, 10, 34].map((hour) => backupStatus(at, hour * hourMs).state);
+    [4, 10, 34].map((hour) => backupStatus(at, hour * hourMs, true).state);
   assert.equal(dueAt(record), 3 * hourMs);
   assert.deepEqual(states(record), ['pending', 'stale', 'stale']);
   const done = { ...record, endedAt: 3.5 * hourMs, succeededAt: 3.5 * hourMs };
   assert.deepEqual(states(done), ['ok', 'ok', 'stale']);
   assert.deepEqual(states({ ...done, error: 'no space' }), ['failed', 'failed', 'failed']);
+  assert.equal(backupStatus(done, 4 * hourMs, false).state, 'unreachable');
+  assert.equal(dueAt({ ...done, error: 'too slow', isTooLarge: true }), 27 * hourMs);
   const retryMs = (failures: number) =>
     (dueAt({ ...done, error: 'no space', failures }) ?? 0) - done.endedAt;
   assert.deepEqual([1, 2, 5000].map(retryMs), [30_000, 60_000, hourMs]);

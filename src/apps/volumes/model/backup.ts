@@ -1,10 +1,11 @@
-/** The backup settings of a volume, and the rules for when a backup is due, stale or failed. */
+/** The backup settings of an application, and the rules for when a backup is due, stale or failed. */
 
 import { nextRun } from '../../../core/tasks/schedules/model.ts';
 import { backoffMs } from '../../../lib/backoff.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Owned } from '../../../lib/principals.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
+import type { Anchor } from './application.ts';
 
 export type Destination =
   | { readonly kind: 's3'; readonly url: string }
@@ -45,20 +46,23 @@ export interface RepositoryRef {
   readonly s3?: { readonly keyId: SecretRef; readonly key: SecretRef; readonly region?: string };
 }
 
-/** Stored per volume name. It outlives the volume, so that a lost volume can be restored. */
-export interface BackupRecord extends Owned {
-  /** The volume. The record has its owner and creation time, which decide who may use these settings. */
-  readonly name: string;
+/** Stored by name. It outlives the application, so that a lost one can be restored. */
+export interface BackupRecord extends Owned, Anchor {
+  /** See `ReplicationRecord.owners`. The record itself has the owner of its anchor. */
+  readonly owners: readonly string[];
+  /** The caller who saved the settings. Each backup has only the specs and secrets that they may read. */
+  readonly reader: Owned & { readonly isAdmin: boolean };
+  /** See `selectParts`. */
+  readonly exclude: readonly string[];
+  readonly live: readonly string[];
   readonly repository: RepositoryRef;
   readonly keep: number;
   readonly stops: boolean;
-  /** The limit for a consistent copy. Absent with `--live`. */
-  readonly pauseMsMax?: number;
+  /** The limit for a consistent copy. */
+  readonly pauseMsMax: number;
   readonly preCommand?: {
     readonly serviceId: string;
     readonly command: string;
-    /** Only an admin's command runs in a privileged service. */
-    readonly isByAdmin?: boolean;
   };
   readonly schedule?: { readonly cron: string; readonly zone: string };
   /** Wall-clock ms. */
@@ -67,6 +71,10 @@ export interface BackupRecord extends Owned {
   readonly succeededAt?: number;
   /** The error of the last backup, if it failed. */
   readonly error?: string;
+  /** The last backup exceeded the pause or the disk space, which a prompt retry would repeat. */
+  readonly isTooLarge?: boolean;
+  /** The id of the last complete backup. */
+  readonly snapshot?: string;
   /** The number of consecutive backups that have failed. */
   readonly failures?: number;
 }
@@ -74,7 +82,7 @@ export interface BackupRecord extends Owned {
 /** A backup is stale if it has not succeeded this long after it was due. */
 const staleAfterMs = 6 * 3_600_000;
 
-export const backupStates = ['pending', 'ok', 'failed', 'stale'] as const;
+export const backupStates = ['pending', 'ok', 'failed', 'stale', 'unreachable'] as const;
 
 const retryBackoff = { firstMs: 30_000, maxMs: 3_600_000 };
 /** Retry less often if each try interrupts the services. */
@@ -85,21 +93,23 @@ export function dueAt(record: BackupRecord): number | null {
   const { schedule, configuredAt, endedAt = 0, error, failures = 1, stops } = record;
   if (!schedule) return null;
   const scheduledAt = nextRun(schedule, Math.max(configuredAt, endedAt));
-  if (error === undefined) return scheduledAt;
+  if (error === undefined || record.isTooLarge) return scheduledAt;
   return Math.min(
     scheduledAt ?? Infinity,
     endedAt + backoffMs(stops ? stoppingRetryBackoff : retryBackoff, failures - 1),
   );
 }
 
-export function backupStatus(record: BackupRecord, wallMs: number) {
+/** @param isReachable Whether the node of the repository is online. */
+export function backupStatus(record: BackupRecord, wallMs: number, isReachable: boolean) {
   const { name, error, succeededAt } = record;
   const last =
     succeededAt === undefined ? 'never succeeded' : `last succeeded at ${isoTime(succeededAt)}`;
   const status = (state: (typeof backupStates)[number], text: string) => ({
     state,
-    summary: `the backup of volume ${name} ${text}`,
+    summary: `the backup of ${name} ${text}`,
   });
+  if (!isReachable) return status('unreachable', 'is on a node that is offline or was removed');
   if (error !== undefined) return status('failed', `failed: ${error}`);
   if (wallMs - (dueAt(record) ?? wallMs) > staleAfterMs)
     return status('stale', `is overdue and ${last}`);

@@ -1,7 +1,14 @@
 /** The states of a replication, and the texts with which the CLI and the console state the possible loss. */
 import { formatDuration } from '../../../lib/duration.ts';
 
-export const replicationStates = ['pending', 'ok', 'late', 'failed', 'held'] as const;
+export const replicationStates = [
+  'pending',
+  'ok',
+  'late',
+  'unreachable',
+  'failed',
+  'held',
+] as const;
 export type ReplicationState = (typeof replicationStates)[number];
 
 /** The fields of the API's `VolumeReplication` that these texts need. */
@@ -23,12 +30,9 @@ export const roundedDuration = (ms: number): string =>
 export const failoverWarning =
   'with automatic failover, the services restart once now. They also stop whenever their node has had no controller for 30 seconds, as during a router restart, and then start again by themselves.';
 
-export const witnessWarning =
-  'the copy is on the only controller, and no third node is online. If that controller fails, the services pause until it returns, so that there are never two writers. Add any third node to avoid this';
-
 const pathsText = ({ paths }: Described) =>
   paths.length > 0
-    ? ` A promotion replaces these host paths with volumes: ${paths.join(', ')}.`
+    ? ` On the other node, volumes stand in for these paths until the application returns: ${paths.join(', ')}.`
     : '';
 
 /** States why a copy is held, and both ways to continue. */
@@ -46,11 +50,11 @@ export function lossText(it: Described): string {
   const step =
     it.failover === 'auto'
       ? `${it.name} then starts on ${it.to}, unless the copy is more than ${roundedDuration(it.age_ms_max)} old.`
-      : `To continue on ${it.to}, run \`muster volumes promote ${it.name}\`. If ${it.from} is cut off from the cluster for 30 seconds, its replicated services pause until it reconnects.`;
+      : `To continue on ${it.to}, run \`muster volumes promote ${it.name}\`.`;
   return `If ${it.from} fails, the writes since the last copy are lost: up to ${roundedDuration(it.every_ms)}, plus the time that a copy takes. ${step}${pathsText(it)}`;
 }
 
-export function promotionText(it: Described, usesLastCopy: boolean, isForced = false): string {
+export function promotionText(it: Described, usesLastCopy: boolean): string {
   const from = it.from ?? 'the removed node';
   const age =
     it.age_ms === null
@@ -58,9 +62,11 @@ export function promotionText(it: Described, usesLastCopy: boolean, isForced = f
       : `The copy on ${it.to} is ${roundedDuration(it.age_ms)} old.`;
   if (!usesLastCopy)
     return `${age} The services stop for a final copy, so no writes are lost.${pathsText(it)}`;
-  const wait = isForced
-    ? ` Make sure that ${from} is switched off, or there will be two writers.`
-    : ' The promotion waits about 40 seconds, by which time a disconnected node has paused its services.';
-  const fence = it.is_source_online || it.failover === 'auto' ? '' : wait;
+  const fence = it.is_source_online
+    ? ''
+    : ` Make sure that ${from} is switched off, or there will be two writers until it reconnects.`;
   return `${age} All later writes are lost, but the files on ${from} are set aside.${fence}${pathsText(it)}`;
 }
+
+export const lossAlertText = (name: string, losses: readonly string[]): string =>
+  `${losses.join('. ')}. To end this alert, run \`muster volumes replicate ${name} --acknowledge\``;

@@ -3,14 +3,15 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { AdmittedSpec } from '../../../domain/tasks/admitted-spec.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
+import { locatedSpec } from '../../services/model/data-location.ts';
 import type { ServiceRecord } from '../../services/model/service.ts';
+import { applicationOf, checkSelection, ownDataOf, selectParts, tieOf } from './application.ts';
+import { planDataMove } from './relocation.ts';
 import {
-  applicationOf,
-  failoverRefusal,
+  planReplication,
+  type ReplicationFacts,
   type ReplicationRecord,
   replicationState,
-  tieOf,
-  withMovedPaths,
 } from './replication.ts';
 
 function service(name: string, storage: Partial<TaskSpec>, project?: string): ServiceRecord {
@@ -56,42 +57,114 @@ test('an application follows volumes and projects, and omits read-only shares', 
   );
 });
 
-test('nested bind mounts become subpaths of one volume, also for a rollback', () => {
-  const { spec, earlier } = withMovedPaths(app, [{ name: 'v', source: '/srv/app', isFile: false }]);
-  assert.deepEqual(spec.volumes, [
-    { name: 'v', target: '/db', no_copy: true, subpath: 'db' },
-    { name: 'v', target: '/app', no_copy: true, read_only: true },
-  ]);
-  assert.deepEqual([spec.mounts, earlier[0]?.spec], [[share], spec]);
+test('nested bind mounts use one stand-in away from home, and their paths after the return', () => {
+  const anchor = { kind: 'project', name: 'shop' } as const;
+  const facts = {
+    copy: { volumes: [], paths: [{ name: 'v', source: '/srv/app', isFile: false }] },
+    fingerprints: new Map([['v', 'f']]),
+    isTaken: () => false,
+  };
+  const move = (from: ServiceRecord, fromId: string, toId: string) =>
+    planDataMove({ ...facts, application: applicationOf(anchor, [from]), fromId, toId });
+  const away = { ...app, location: move(app, 'a', 'b').location };
+  assert.deepEqual(locatedSpec(away), {
+    command: ['x'],
+    mounts: [share],
+    volumes: [
+      { name: 'v', target: '/db', no_copy: true, subpath: 'db' },
+      { name: 'v', target: '/app', no_copy: true, read_only: true },
+    ],
+  });
+  assert.deepEqual(move(away, 'b', 'c').volumes, ['v']);
+  const { location, returning, volumes } = move(away, 'b', 'a');
+  assert.deepEqual(
+    [volumes, returning.map((it) => [it.source, it.fingerprint])],
+    [[], [['/srv/app', 'f']]],
+  );
+  assert.deepEqual(locatedSpec({ ...away, location }), app.spec);
 });
 
-test('an automatic failover needs leases and a copy that is not late', () => {
-  const record: ReplicationRecord = {
-    ...{
-      id: 'r',
-      owner: 'local',
-      ownerId: 'local/0',
-      owners: [],
-      createdAt: 0,
-      startedAt: 0,
-      fromId: 'a',
-      toId: 'b',
+test('a part is named as in the cluster, as in the Compose file or by its mount point', () => {
+  const data = ownDataOf({ kind: 'project', name: 'shop' }, [
+    app,
+    service('web', { volumes: { shop_media: '/m' } }, 'shop'),
+  ]);
+  for (const word of ['./app/', '/srv/app', '/app'])
+    assert.deepEqual(selectParts(data, [word]), ['/srv/app']);
+  for (const word of ['media', 'shop_media', '/m'])
+    assert.deepEqual(selectParts(data, [word]), ['shop_media']);
+  assert.throws(() => checkSelection(data, ['./app/db']), { code: 'INVALID_ARGUMENT' });
+});
+
+const copy = {
+  at: 1000,
+  sourceTime: 0,
+  baseTime: 0,
+  pauseMs: 0,
+  omissions: [],
+  volumes: [],
+  paths: [],
+};
+const record: ReplicationRecord = {
+  ...{ id: 'r', owner: 'local', ownerId: 'local/0', owners: [], createdAt: 0, startedAt: 0 },
+  ...{ fromId: 'a', toId: 'b', everyMs: 60_000, pauseMsMax: 1, isFenced: true },
+  ...{ error: null, promotion: null, copy },
+  anchor: { kind: 'volume', name: 'data' },
+  failover: 'auto',
+};
+
+function planAt(
+  wallMs: number,
+  change: Partial<ReplicationRecord>,
+  source: Partial<ReplicationFacts['source']> = {},
+) {
+  const plan = planReplication(
+    { ...record, ...change },
+    {
+      ...{ wallMs, startedAt: 2000, isCovered: true, mayCopy: true, mayPromote: true },
+      source: {
+        isOnline: false,
+        isLeaving: false,
+        hasRegistered: true,
+        hasLeaseExpired: true,
+        ...source,
+      },
+      standby: { isOnline: true, acceptsWork: true },
     },
-    ...{
-      everyMs: 60_000,
-      pauseMsMax: 1,
-      isFenced: true,
-      error: null,
-      activating: null,
-      promotion: null,
-    },
-    anchor: { kind: 'volume', name: 'data' },
-    failover: 'auto',
-    copy: { at: 1000, sourceTime: 0, pauseMs: 0, omissions: [], volumes: [], paths: [] },
-  };
-  assert.equal(failoverRefusal({ ...record, error: 'the last round was cut off' }, 301_000), null);
-  assert.equal(replicationState(record, 301_001), 'late');
-  assert.match(failoverRefusal(record, 301_001) ?? '', /more than 5m old/);
-  assert.match(failoverRefusal({ ...record, isFenced: false }, 2000) ?? '', /without a lease/);
-  assert.match(failoverRefusal({ ...record, copy: null }, 2000) ?? '', /no complete copy/);
+  );
+  return plan.type === 'refuse' ? plan.reason : plan.type;
+}
+
+test('an automatic failover needs an unannounced loss, leases and a copy that was not late', () => {
+  assert.equal(planAt(50_000, { error: 'the last round was cut off' }), 'fail-over');
+  assert.equal(planAt(50_000, {}, { hasLeaseExpired: false }), 'wait');
+  assert.equal(planAt(50_000, { failover: 'manual' }), 'wait');
+  assert.match(planAt(50_000, { wasLate: true }), /more than 5m old/);
+  assert.match(planAt(50_000, { isFenced: false }), /without a lease/);
+  assert.match(planAt(50_000, { copy: null }), /no complete copy/);
+  assert.match(planAt(1e9, { hasDeparted: true }), /stopped on purpose/);
+});
+
+test('after a cold start, a failover waits ten minutes', () => {
+  assert.match(planAt(601_999, {}, { hasRegistered: false }), /less than 10m ago/);
+  assert.equal(planAt(602_000, {}, { hasRegistered: false }), 'fail-over');
+  assert.equal(
+    planAt(50_000, { copy: { ...copy, at: 3000 } }, { hasRegistered: false }),
+    'fail-over',
+  );
+});
+
+test('data that exceeds the pause is frozen less and less often', () => {
+  const after = (minutes: number, count: number) =>
+    planAt(minutes * 60_000, { overruns: { count, at: 0 } }, { isOnline: true });
+  assert.deepEqual(
+    [after(7, 1), after(8, 1), after(63, 2), after(1440, 999)],
+    ['wait', 'copy', 'wait', 'copy'],
+  );
+});
+
+test('a copy is healthy only while it is recent and reachable', () => {
+  assert.equal(replicationState(record, 301_000, true), 'ok');
+  assert.equal(replicationState(record, 301_000, false), 'unreachable');
+  assert.equal(replicationState(record, 301_001, true), 'late');
 });

@@ -1,31 +1,14 @@
-/** The stored form of a replication, the data and services that it covers, and the rules for its failover. */
-import { isInside } from '../../../domain/nodes/shares.ts';
-import { derivedSpec } from '../../../domain/tasks/admitted-spec.ts';
-import type { HostMount, TaskSpec, VolumeMount } from '../../../domain/tasks/spec.ts';
-import {
-  hostMountsOf,
-  mountedVolumesOf,
-  volumesOf,
-  writtenVolumesOf,
-} from '../../../domain/tasks/storage-spec.ts';
+/**
+ * The stored form of a replication, and the planner that decides what it does next.
+ *
+ * Invariant: no automatic action destroys the newest data. A failover that may lose writes happens only after
+ * an unannounced loss of the source, and sets its files aside. A round also obeys `planRound`.
+ */
+
 import type { DataVersion } from '../../../execution/volumes/model/data-versions.ts';
 import type { Owned } from '../../../lib/principals.ts';
-import type { ServiceRecord, ServiceVersion } from '../../services/model/service.ts';
-import { storageOf } from '../../services/model/storage-changes.ts';
+import type { Anchor } from './application.ts';
 import { type ReplicationState, roundedDuration } from './replication-text.ts';
-
-/** What the user has named. The rest of the application follows from it. */
-export interface Anchor {
-  readonly kind: 'volume' | 'project' | 'service';
-  readonly name: string;
-}
-
-/** A host path whose files are in the volume `name`. */
-export interface MovedPath {
-  readonly name: string;
-  readonly source: string;
-  readonly isFile: boolean;
-}
 
 /** A copy that is complete and on the disk of its destination. */
 export interface Copy {
@@ -33,11 +16,17 @@ export interface Copy {
   readonly at: number;
   /** The end of the pause on the clock of the source. */
   readonly sourceTime: number;
+  /** The `sourceTime` of the older generation, which the next round updates. 0 if it is unknown. */
+  readonly baseTime: number;
   readonly pauseMs: number;
   /** Warnings about devices and metadata that the copy lacks. */
   readonly omissions: readonly string[];
   readonly volumes: readonly string[];
-  readonly paths: readonly MovedPath[];
+  readonly paths: readonly {
+    readonly name: string;
+    readonly source: string;
+    readonly isFile: boolean;
+  }[];
   /** Only for when the destination is offline. After a restore of the controller, it has newer ones. */
   readonly versions?: readonly DataVersion[];
 }
@@ -63,141 +52,146 @@ export interface ReplicationRecord extends Owned {
   readonly isFenced: boolean;
   /** The length of those leases, which a new leader cannot learn from a node that is offline. */
   readonly leaseMs?: number;
-  /** The nodes that may renew the writer lease of the source. Absent until the source has saved it. */
-  readonly witnessIds?: readonly string[] | undefined;
-  /** After a promotion, the volumes that `fromId` has yet to create from its copy. */
-  readonly activating: readonly string[] | null;
+  /** When the source was last online, the copy was late. */
+  readonly wasLate?: boolean;
+  /** The source has announced that it stops, and has not started since. */
+  readonly hasDeparted?: boolean;
+  /** The data that is copied without a pause. See `selectParts`. */
+  readonly live?: readonly string[];
+  /** The consecutive rounds that have exceeded the pause, and the wall-clock time of the last one. */
+  readonly overruns?: { readonly count: number; readonly at: number } | undefined;
+  /** The volumes and paths that a restore has replaced since the copy. */
+  readonly restored?: readonly string[];
+  /** The possible losses of data that the owner has not acknowledged, by their cause. */
+  readonly losses?: Readonly<Record<string, string>>;
   /** Describes the last promotion and what it lost. */
   readonly promotion: string | null;
-}
-
-export const ownerKey = ({ ownerId }: Owned): string => ownerId;
-
-/** The services and data that can only move together. */
-export interface Application {
-  readonly services: readonly ServiceRecord[];
-  readonly volumes: readonly string[];
-  /** The outermost host paths that are copied. */
-  readonly paths: readonly HostMount[];
-}
-
-/** A read-only share is not copied, because a job could read more of it than a workload can. */
-export const isCopied = ({ source, writable, project }: HostMount) =>
-  source.startsWith('/') && (writable === true || project !== undefined);
-
-export const hasLocalData = (spec: TaskSpec): boolean =>
-  mountedVolumesOf(spec).length > 0 || hostMountsOf(spec).some(isCopied);
-
-/** Follows common volumes and Compose projects from the anchor. */
-export function applicationOf({ kind, name }: Anchor, all: readonly ServiceRecord[]): Application {
-  const volumes = new Set(kind === 'volume' ? [name] : []);
-  const projects = new Set(kind === 'project' ? [name] : []);
-  const belongs = (service: ServiceRecord) =>
-    (kind === 'service' && service.name === name) ||
-    mountedVolumesOf(service.spec).some((volume) => volumes.has(volume)) ||
-    (projects.has(service.project?.name ?? '') &&
-      (service.member?.isColocated === true || hasLocalData(service.spec)));
-  let services: readonly ServiceRecord[] = [];
-  for (
-    let found = all.filter(belongs);
-    found.length > services.length;
-    found = all.filter(belongs)
-  ) {
-    services = found;
-    for (const { spec, project } of found) {
-      for (const volume of mountedVolumesOf(spec)) volumes.add(volume);
-      if (project) projects.add(project.name);
-    }
-  }
-  const mounts = services.flatMap(({ spec }) => hostMountsOf(spec).filter(isCopied));
-  const paths: HostMount[] = [];
-  for (const mount of mounts.toSorted((a, b) => a.source.length - b.source.length)) {
-    if (paths.some(({ source }) => isInside(mount.source, source))) continue;
-    const writable = mounts.some((one) => one.writable && isInside(one.source, mount.source));
-    paths.push({ ...mount, writable });
-  }
-  return { services, volumes: [...volumes].toSorted(), paths };
-}
-
-/** Why no copy would let the service run on another node, or null. */
-export function tieOf({ name, spec, replicas, isEach }: ServiceRecord): string | null {
-  const writes = writtenVolumesOf(spec).length > 0;
-  if (isEach || (writes && replicas > 1)) return `each replica of ${name} has its own data`;
-  if (spec.container?.devices?.length) return `${name} uses a device of its node`;
-  const path = spec.container?.host_paths?.find(
-    ({ target }) => storageOf(spec).get(target)?.isWritten,
-  );
-  return path ? `${name} writes to the privileged host path ${path.source}` : null;
-}
-
-/** Groups the services so that each one comes before those that it depends on. */
-export function stopOrder(
-  services: readonly ServiceRecord[],
-): readonly (readonly ServiceRecord[])[] {
-  const needed = new Set(
-    services.flatMap(({ member }) => member?.dependsOn.map(({ name }) => name) ?? []),
-  );
-  const later = services.filter(({ name }) => needed.has(name));
-  // Partial deployments can leave a cycle.
-  if (later.length === 0 || later.length === services.length) return [services];
-  return [services.filter(({ name }) => !needed.has(name)), ...stopOrder(later)];
-}
-
-/** The spec without the storage that a copy provides. */
-export function withoutLocalData({ volumes: _volumes, mounts, ...spec }: TaskSpec): TaskSpec {
-  const kept = hostMountsOf({ ...(mounts && { mounts }) }).filter((mount) => !isCopied(mount));
-  return { ...spec, ...(kept.length > 0 && { mounts: kept }) };
-}
-
-/** Returns the volume mount that replaces a mount of a host path, if that path has moved. */
-export function movedMount(
-  { source, target, writable }: HostMount,
-  paths: readonly MovedPath[],
-): VolumeMount | undefined {
-  const moved = paths.find((path) => isInside(source, path.source));
-  if (moved === undefined) return undefined;
-  const subpath = moved.isFile ? 'file' : source.slice(moved.source.length + 1);
-  return {
-    name: moved.name,
-    target,
-    no_copy: true,
-    ...(!writable && { read_only: true }),
-    ...(subpath && { subpath }),
-  };
-}
-
-/** Changes earlier versions too, so that a rollback does not return to the outdated host paths. */
-export function withMovedPaths(service: ServiceRecord, paths: readonly MovedPath[]): ServiceRecord {
-  const convert = <Version extends ServiceVersion>(version: Version): Version => {
-    const all = hostMountsOf(version.spec);
-    const mounts = all.filter((mount) => !movedMount(mount, paths));
-    if (mounts.length === all.length) return version;
-    const { mounts: _mounts, ...rest } = version.spec;
-    const volumes = [...volumesOf(rest), ...all.flatMap((mount) => movedMount(mount, paths) ?? [])];
-    return {
-      ...version,
-      spec: derivedSpec(version.spec, { ...rest, volumes, ...(mounts.length > 0 && { mounts }) }),
-    };
-  };
-  const { dataNode: _dataNode, ...moved } = convert(service);
-  return { ...moved, earlier: service.earlier.map(convert) };
 }
 
 /** An older copy is late, and is not promoted automatically. The margin covers a failover of the leader. */
 export const copyAgeMsMax = ({ everyMs }: Pick<ReplicationRecord, 'everyMs'>): number =>
   2 * everyMs + 180_000;
 
-export function replicationState(record: ReplicationRecord, wallMs: number): ReplicationState {
+export const isLate = (record: ReplicationRecord, wallMs: number): boolean =>
+  wallMs - (record.copy?.at ?? record.startedAt) > copyAgeMsMax(record);
+
+/** @param isReachable Whether the node of the copy is online. */
+export function replicationState(
+  record: ReplicationRecord,
+  wallMs: number,
+  isReachable: boolean,
+): ReplicationState {
   if (record.hold) return 'held';
-  if (wallMs - (record.copy?.at ?? record.startedAt) > copyAgeMsMax(record)) return 'late';
+  if (isLate(record, wallMs)) return 'late';
+  if (!isReachable) return 'unreachable';
   if (record.error !== null) return 'failed';
   return record.copy === null ? 'pending' : 'ok';
 }
 
-/** Why the copy must not be promoted automatically after the source's lease has expired, or null. */
-export function failoverRefusal(record: ReplicationRecord, wallMs: number): string | null {
-  if (record.copy === null) return 'there is no complete copy';
+/** After a blackout, the source may only be slower to boot than the controllers. */
+const coldStartMs = 600_000;
+const overrunDelayMsMax = 86_400_000;
+
+/** Everything apart from the record on which a plan depends. Times are wall-clock ms. */
+export interface ReplicationFacts {
+  readonly wallMs: number;
+  /** When the daemon of the leader started. */
+  readonly startedAt: number;
+  readonly source: {
+    readonly isOnline: boolean;
+    /** The node is drained, or waits for a final copy before it shuts down. */
+    readonly isLeaving: boolean;
+    /** The node has connected to this leader. */
+    readonly hasRegistered: boolean;
+    readonly hasLeaseExpired: boolean;
+  };
+  readonly standby: { readonly isOnline: boolean; readonly acceptsWork: boolean };
+  /** The copy has every volume and path that the application uses now. */
+  readonly isCovered: boolean;
+  /** False during another operation on the data, and shortly after a failure. */
+  readonly mayCopy: boolean;
+  readonly mayPromote: boolean;
+}
+
+export type ReplicationPlan =
+  /** `hand-over` promotes a final copy, and `fail-over` the last one. */
+  | { readonly type: 'wait' | 'copy' | 'hand-over' | 'fail-over' }
+  | { readonly type: 'refuse'; readonly reason: string };
+
+export function planReplication(
+  record: ReplicationRecord,
+  facts: ReplicationFacts,
+): ReplicationPlan {
+  const { source, standby } = facts;
+  if (!standby.isOnline) return { type: 'wait' };
+  const mayPromote = facts.mayPromote && standby.acceptsWork;
+  if (source.isOnline) {
+    if (source.isLeaving && mayPromote && !record.hold) return { type: 'hand-over' };
+    return { type: facts.mayCopy && isRoundDue(record, facts) ? 'copy' : 'wait' };
+  }
+  if (record.failover === 'manual' || !source.hasLeaseExpired || !mayPromote)
+    return { type: 'wait' };
+  const reason = failoverRefusal(record, facts);
+  return reason === null ? { type: 'fail-over' } : { type: 'refuse', reason };
+}
+
+function isRoundDue(
+  { copy, hold, everyMs, overruns, restored = [] }: ReplicationRecord,
+  { wallMs, isCovered }: ReplicationFacts,
+): boolean {
+  // Each such round freezes the application for nothing. The clock may have been set back.
+  if (overruns)
+    return (
+      Math.abs(wallMs - overruns.at) >=
+      Math.max(everyMs, Math.min(everyMs * 8 ** overruns.count, overrunDelayMsMax))
+    );
+  if (copy === null || hold || !isCovered || restored.length > 0) return true;
+  return Math.abs(wallMs - copy.at) >= everyMs;
+}
+
+function failoverRefusal(
+  record: ReplicationRecord,
+  { wallMs, startedAt, source, isCovered }: ReplicationFacts,
+): string | null {
+  const { copy } = record;
+  if (copy === null || !isCovered) return 'there is no complete copy';
+  if (record.hasDeparted) return 'the source was stopped on purpose, and may have newer data';
   if (!record.isFenced) return 'a replica without a lease may still be running';
-  if (wallMs - record.copy.at <= copyAgeMsMax(record)) return null;
-  return `the copy is more than ${roundedDuration(copyAgeMsMax(record))} old`;
+  if (record.hold || record.restored?.length) return 'the data was replaced after the last copy';
+  if (record.wasLate) return `the copy was more than ${roundedDuration(copyAgeMsMax(record))} old`;
+  const isColdStart = !source.hasRegistered && copy.at < startedAt;
+  return isColdStart && wallMs < startedAt + coldStartMs
+    ? `the cluster started less than ${roundedDuration(coldStartMs)} ago`
+    : null;
+}
+
+/** The record after a complete round. */
+export function afterRound(record: ReplicationRecord, copy: Copy): ReplicationRecord {
+  return { ...record, copy, hold: undefined, overruns: undefined, wasLate: false, restored: [] };
+}
+
+/**
+ * The record after a promotion, which reverses the direction.
+ * @param loss Describes the writes that the promoted copy lacks. Null after a final copy.
+ */
+export function afterPromotion(
+  record: ReplicationRecord,
+  wallMs: number,
+  promotion: string,
+  loss: string | null,
+): ReplicationRecord {
+  const { hold: _hold, overruns: _overruns, ...rest } = record;
+  return {
+    ...rest,
+    fromId: record.toId,
+    toId: record.fromId,
+    startedAt: wallMs,
+    copy: null,
+    error: null,
+    hasDeparted: false,
+    wasLate: false,
+    restored: [],
+    promotion,
+    ...(loss !== null && { losses: { ...record.losses, [`node ${record.fromId}`]: loss } }),
+  };
 }

@@ -1,4 +1,7 @@
 /** Node module that announces a deliberate stop, so that it causes no failover from an outdated copy. */
+
+import type { LinkClient } from '../../../platform/link/node.ts';
+import type { NodeContext } from '../../../platform/node/context.ts';
 import { serviceLimits } from '../../services/limits.ts';
 
 const pollMs = 500;

@@ -1,0 +1,194 @@
+/** Saves projects and services for backups, and deploys them again. See `Definitions`. */
+
+import { allowFlags, describeItem, unapproved } from '../../../domain/changes/allow.ts';
+import { withDigest } from '../../../domain/runtimes/image-reference.ts';
+import { TaskSpec } from '../../../domain/tasks/spec.ts';
+import { mountedVolumesOf, volumesOf } from '../../../domain/tasks/storage-spec.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import { ownedBy } from '../../../lib/principals.ts';
+import { type Static, Type } from '../../../lib/schema.ts';
+import { matches } from '../../../lib/validate.ts';
+import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
+import { closed } from '../../../platform/http/api/endpoint.ts';
+import { commitWith } from '../../../platform/store/controller/collection.ts';
+import { ServiceDefinition } from '../../services/api.ts';
+import { definitionOf } from '../../services/controller/operations.ts';
+import { locatedSpec } from '../../services/model/data-location.ts';
+import { dataNodeOf, type ServiceRecord } from '../../services/model/service.ts';
+import type { PlannedDefinition, RestoreTerms } from '../../volumes/controller/definitions.ts';
+import type { Anchor } from '../../volumes/model/application.ts';
+import { damagedBackup, type Manifest } from '../../volumes/model/backup-format.ts';
+import { SavedProject } from '../api.ts';
+import { type AccessContext, outsideAccessOf } from '../model/access.ts';
+import { Deployment } from './deployment.ts';
+import type { Restored } from './deployment-input.ts';
+import type { ProjectDeps } from './project-deps.ts';
+import { openSource, type StoredSource, serviceSettingsOf } from './source.ts';
+
+/** The name and digest of the image of each service. */
+const images = Type.Array(
+  Type.Object({
+    service: Type.String(),
+    name: Type.String(),
+    digest: Type.String({ pattern: '^sha256:[0-9a-f]{64}$' }),
+  }),
+);
+const OfProject = Type.Object({ project: SavedProject, is_name_derived: Type.Boolean(), images });
+const OfService = Type.Object({
+  service: Type.Object({ ...ServiceDefinition.properties, spec: TaskSpec }, closed),
+  images,
+});
+
+/** A restore supplies the data of the mounts that it changes, and deletes none. */
+const overrides = ['storage-change', 'ignore-edits'];
+
+const imagesOf = (services: readonly ServiceRecord[]) =>
+  services.flatMap(({ name: service, spec: { image: name }, image }) => {
+    const digest = image?.split('@')[1];
+    return name && digest ? { service, name, digest } : [];
+  });
+
+/** Takes only the digest from the backup, because policies have admitted the name in the spec. */
+function recordedImage(
+  recorded: Static<typeof images>,
+  { name, image }: TaskSpec,
+): string | undefined {
+  const found = recorded.find((it) => it.service === name && it.name === image);
+  return found && !found.name.includes('@') ? withDigest(found.name, found.digest) : undefined;
+}
+
+export function savedDefinition(deps: ProjectDeps, { kind, name }: Anchor): unknown {
+  const { services } = deps;
+  const service = kind === 'service' ? services.find(name) : undefined;
+  if (service && !service.project)
+    return { service: definitionOf(service), images: imagesOf([service]) };
+  if (kind !== 'project') return null;
+  const [project, members] = [services.findProject(name), services.inProject(name)];
+  const source = openSource(deps, project);
+  if (source === undefined)
+    throw new MusterError(
+      'NOT_FOUND',
+      `the cluster does not have the files of the project ${name}`,
+      { details: 'deploy it once more' },
+    );
+  const texts = (stored: StoredSource['files']) =>
+    Object.fromEntries(Object.entries(stored).map(([key, { text }]) => [key, text]));
+  const imageVolumes = members.flatMap(({ member, spec, imageVolumes: names = [] }) => {
+    const targets = volumesOf(spec).flatMap((it) => (names.includes(it.name) ? it.target : []));
+    return member && targets.length > 0 ? [[member.key, targets] as const] : [];
+  });
+  return {
+    project: {
+      ...source.options,
+      files: texts(source.files),
+      environment: texts(source.variables),
+      service_settings: serviceSettingsOf(source, members),
+      image_volumes: Object.fromEntries(imageVolumes),
+      withheld: { secrets: source.secrets },
+    },
+    is_name_derived: project?.directory !== undefined,
+    images: imagesOf(members),
+  };
+}
+
+export async function planDefinition(
+  deps: ProjectDeps,
+  caller: AuthenticatedCaller,
+  manifest: Manifest,
+  terms: RestoreTerms,
+): Promise<PlannedDefinition> {
+  if (manifest.kind === 'service') return await planService(deps, caller, manifest, terms);
+  const { definition, secrets } = manifest;
+  if (!matches(OfProject, definition)) throw damagedBackup();
+  const { name, nodeId, nodeDirectory } = terms;
+  const { origin, node, withheld } = definition.project;
+  const request = {
+    ...definition.project,
+    name,
+    ...(origin && { origin: { ...origin, node_id: nodeId } }),
+    ...(node !== undefined && terms.isNodeChosen && { node: nodeNameOf(deps, nodeId) }),
+    ...(nodeDirectory !== undefined && { node_directory: nodeDirectory }),
+    // As for an export, this also keeps the directory that the backup claims from approving its paths.
+    withheld: { secrets: withheld?.secrets ?? [] },
+    allow: [...terms.allow, ...overrides],
+  };
+  const restored: Restored = {
+    nodeId,
+    secrets,
+    isNameDerived: definition.is_name_derived,
+    imageOf: (spec) => recordedImage(definition.images, spec),
+  };
+  const of = (losses: readonly string[]) =>
+    Deployment.of(deps, { ...request, confirmed_losses: losses }, caller, restored);
+  const losses = terms.confirmsLosses ? (await (await of([])).plan()).losses : [];
+  return await (await of(losses)).planRestore();
+}
+
+const nodeNameOf = ({ queue }: ProjectDeps, id: string) => queue.dispatcher.node(id)?.name ?? id;
+
+async function planService(
+  deps: ProjectDeps,
+  caller: AuthenticatedCaller,
+  { definition, secrets: values }: Manifest,
+  terms: RestoreTerms,
+): Promise<PlannedDefinition> {
+  const { services, secrets, operations } = deps;
+  if (!matches(OfService, definition)) throw damagedBackup();
+  const { name, nodeId } = terms;
+  const { requirements } = definition.service.spec;
+  const spec: TaskSpec = {
+    ...definition.service.spec,
+    name,
+    ...(requirements?.node !== undefined &&
+      terms.isNodeChosen && { requirements: { ...requirements, node: nodeNameOf(deps, nodeId) } }),
+  };
+  const known = services.find(name);
+  const context: AccessContext = {
+    isOutside: (kind, other) => kind === 'secret' || deps[`${kind}s`].find(other) !== undefined,
+  };
+  const present = known ? outsideAccessOf(known.spec, context).map((it) => it.name) : [];
+  const access = unapproved(outsideAccessOf(spec, context), [...present, ...terms.allow]);
+  if (access.length > 0)
+    throw new MusterError('PERMISSION_DENIED', `the service ${name} in the backup needs approval`, {
+      details: `it uses ${access.map(describeItem).join('; ')}`,
+      suggestion: `repeat the command with: ${allowFlags(access)}`,
+    });
+  for (const secret of values.filter((it) => Object.hasOwn(spec.secrets ?? {}, it.name)))
+    if (!secrets.find(secret.name))
+      await secrets.set(secret.name, ownedBy(caller.principal), secret.value, commitWith());
+  // Its volumes are still on the previous node, which the selector may now exclude.
+  const isMoved = mountedVolumesOf(spec).some(
+    (it) => (deps.volumes.find(it)?.nodeId ?? nodeId) !== nodeId,
+  );
+  const request = {
+    ...definition.service,
+    name,
+    spec: isMoved ? { ...spec, queue_if_unsatisfiable: true } : spec,
+    pull: false,
+    allow: [...terms.allow, ...overrides],
+    restoredImage: recordedImage(definition.images, spec),
+  };
+  const finish = await operations.validation.prepare(request, caller);
+  const prepared = () => {
+    const {
+      service: { dataNode: _earlier, ...service },
+      related,
+    } = finish();
+    const plan = operations.views.planOf(caller, service, request);
+    if (plan.losses.length > 0 && !terms.confirmsLosses)
+      throw new MusterError('CONFLICT', `the restore drops ${plan.losses.join('; ')}`, {
+        suggestion: 'repeat the command with: --yes',
+      });
+    const dataNode = dataNodeOf(service, nodeId);
+    const location = service.location?.nodeId === nodeId ? service.location : undefined;
+    return { service: { ...service, location, ...(dataNode && { dataNode }) }, related };
+  };
+  return {
+    specs: [locatedSpec(prepared().service)],
+    mayWrite: () => false,
+    async apply(commit) {
+      const { service, related } = prepared();
+      await services.save(service, commit, related);
+    },
+  };
+}

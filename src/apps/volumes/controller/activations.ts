@@ -1,0 +1,106 @@
+/**
+ * Has nodes put copies into use. An activation is stored in the commit that gives the data its new location,
+ * and is repeated until it succeeds, also by another leader. No service starts with half of its data.
+ */
+import { errorText, MusterError } from '../../../lib/errors.ts';
+import { printable } from '../../../lib/printable.ts';
+import { type Repeater, repeat } from '../../../lib/repeat.ts';
+import type { Activation } from '../controller.ts';
+import type { ApplicationDeps } from './applications.ts';
+import type { Warnings } from './transfers.ts';
+
+const [retryMs, unusedRetryMs] = [5000, 3_600_000];
+
+export class Activations {
+  readonly #deps: ApplicationDeps;
+  readonly #running = new Map<string, Promise<Warnings>>();
+  readonly #errors = new WeakMap<Activation, string>();
+  #loop: Repeater | undefined;
+
+  constructor(deps: ApplicationDeps) {
+    this.#deps = deps;
+  }
+
+  start(): void {
+    const inherited = new Set(this.#deps.volumes.activations.all().map(([, it]) => it));
+    const step = async () => {
+      const all = this.#deps.volumes.activations.all();
+      // Any other record belongs to a running operation, whose commit may not be durable yet.
+      for (const [, activation] of all)
+        if (inherited.has(activation) || this.#errors.has(activation))
+          this.#once(activation).catch(() => undefined);
+      return all.length > 0 ? retryMs : unusedRetryMs;
+    };
+    this.#loop = repeat(this.#deps.clock, step, () => retryMs);
+  }
+
+  async stop(): Promise<void> {
+    await this.#loop?.stop();
+  }
+
+  /** Why services are waiting for their data, for alerts. */
+  get problems(): readonly { readonly name: string; readonly text: string }[] {
+    return this.#deps.volumes.activations.all().flatMap(([, activation]) => {
+      const [{ name }, error] = [activation, this.#errors.get(activation)];
+      return error ? { name, text: `${name} is stopped until its data is in place: ${error}` } : [];
+    });
+  }
+
+  /** Whether the last try has failed, and no other is running. */
+  hasFailed(activation: Activation): boolean {
+    return this.#errors.has(activation) && !this.#running.has(activation.id);
+  }
+
+  /** Runs a phase of the job `activate`, and returns its output. */
+  run(
+    { id, nodeId, volumes, targets, accounts }: Activation,
+    phase: 'check' | 'prepare' | 'apply',
+    signal: AbortSignal,
+  ): Promise<string> {
+    const job = { action: 'activate', id, phase, volumes, targets } as const;
+    return this.#deps.jobs.read({ nodeId, accounts, job }, signal);
+  }
+
+  /** Applies a stored activation, and names the files that were set aside. */
+  async apply(activation: Activation): Promise<Warnings> {
+    try {
+      return await this.#once(activation);
+    } catch (error) {
+      this.#loop?.wake();
+      throw new MusterError(
+        'UNAVAILABLE',
+        `${activation.name} stays stopped while Muster retries to write its data`,
+        { details: errorText(error) },
+      );
+    }
+  }
+
+  #once(activation: Activation): Promise<Warnings> {
+    const { id } = activation;
+    const running =
+      this.#running.get(id) ?? this.#apply(activation).finally(() => this.#running.delete(id));
+    this.#running.set(id, running);
+    running.catch((error: unknown) => this.#errors.set(activation, printable(errorText(error))));
+    return running;
+  }
+
+  async #apply(activation: Activation): Promise<Warnings> {
+    const { volumes, services, queue, staleCopies, nodeDirectory, stopping } = this.#deps;
+    const isMember = nodeDirectory
+      .list()
+      .some(({ id, state }) => id === activation.nodeId && state !== 'removed');
+    const names = isMember ? (await this.run(activation, 'apply', stopping)).split('\n') : [];
+    const kept = activation.asides.filter(({ name }) => names.includes(name));
+    await volumes.commit([
+      volumes.activations.delete(activation.id),
+      ...kept.flatMap((volume) => volumes.stepsToPlace(volume, false)),
+    ]);
+    services.replan();
+    queue.volumesChanged();
+    staleCopies.wake();
+    return kept.map(
+      ({ name, setAsideFrom }) =>
+        `the earlier files of ${setAsideFrom} are kept as the volume ${name}`,
+    );
+  }
+}

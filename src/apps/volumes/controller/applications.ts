@@ -1,0 +1,292 @@
+/** Finds applications and their data in the controller's records, and stops them for an operation. */
+
+import type { AccountOf } from '../../../core/scheduler/active-tasks.ts';
+import { isInside } from '../../../domain/nodes/shares.ts';
+import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
+import { partNamesOf } from '../../../execution/volumes/model/jobs.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import { suggestionFor } from '../../../lib/suggestions.ts';
+import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
+import type { Services } from '../../services/controller/services.ts';
+import type { GrantedAccess } from '../../services/grants/controller.ts';
+import { locatedSpec } from '../../services/model/data-location.ts';
+import { type ServiceRecord, usesVolume } from '../../services/model/service.ts';
+import { checkServiceRemoval } from '../../services/projects/admission.ts';
+import type { Activation } from '../controller.ts';
+import {
+  type Anchor,
+  type Application,
+  applicationOf,
+  isCopied,
+  ownDataOf,
+  partNameOf,
+  selectParts,
+  stopOrder,
+} from '../model/application.ts';
+import type { ReplicationRecord } from '../model/replication.ts';
+import type { Content } from './copier.ts';
+import type { TransferDeps, VolumeTransfers } from './transfers.ts';
+
+export interface ApplicationDeps extends TransferDeps {
+  readonly services: Services;
+  readonly transfers: VolumeTransfers;
+  readonly granted: Pick<GrantedAccess, 'requireShare' | 'hostPathRefusal'>;
+  readonly accountOf: AccountOf;
+}
+
+export class Applications {
+  readonly #deps: ApplicationDeps;
+
+  constructor(deps: ApplicationDeps) {
+    this.#deps = deps;
+  }
+
+  /** Returns the widest meaning of a name. Throws CONFLICT if another meaning has other data. */
+  find(name: string): Anchor | undefined {
+    const { volumes, services } = this.#deps;
+    const found = {
+      project: services.findProject(name),
+      service: services.find(name),
+      volume: volumes.find(name),
+    };
+    const anchors = (['project', 'service', 'volume'] as const).flatMap((kind) =>
+      found[kind] ? { kind, name } : [],
+    );
+    const dataOf = (anchor: Anchor) => new Set(selectParts(ownDataOf(anchor, services.all), ['*']));
+    const widest = anchors.find((one) =>
+      anchors.every((other) => dataOf(one).isSupersetOf(dataOf(other))),
+    );
+    if (widest || anchors.length === 0) return widest;
+    throw new MusterError(
+      'CONFLICT',
+      `${name} is both a ${anchors.at(-1)?.kind} and a ${anchors[0]?.kind} with other data`,
+      {
+        suggestion: 'name another volume or service of the application that you mean',
+      },
+    );
+  }
+
+  /** Like `find`, but throws NOT_FOUND. */
+  require(name: string): Anchor {
+    const { volumes, services } = this.#deps;
+    const anchor = this.find(name);
+    if (anchor) return anchor;
+    const names = [...services.projects, ...services.all, ...volumes.all].map((it) => it.name);
+    throw new MusterError('NOT_FOUND', `there is no project, service or volume named ${name}`, {
+      suggestion: name.includes('/')
+        ? 'for the state of the cluster, use muster admin backup or muster admin restore'
+        : suggestionFor(name, names, 'see muster status and muster volumes list'),
+    });
+  }
+
+  /** The scheduler still knows a removed node until its leases have expired. */
+  isMember(nodeId: string): boolean {
+    return this.#deps.nodeDirectory
+      .list()
+      .some(({ id, state }) => id === nodeId && state !== 'removed');
+  }
+
+  /** The records of the volumes and services. */
+  recordsOf({ volumes, services }: Application) {
+    return [...volumes.flatMap((name) => this.#deps.volumes.find(name) ?? []), ...services];
+  }
+
+  replicasOf({ services }: Pick<Application, 'services'>) {
+    return services.flatMap(({ id }) => this.#deps.queue.dispatcher.tasksInGroup(id));
+  }
+
+  /** The application with the other services that mount its volumes, which must stop with it. */
+  withUsers(application: Application): Application {
+    const services = this.#deps.services.all.filter(
+      (service) =>
+        application.services.some(({ id }) => id === service.id) ||
+        application.volumes.some((name) => usesVolume(service, name)),
+    );
+    return { ...application, services };
+  }
+
+  /** Throws unless the caller may stop the services, and read and replace their data. */
+  authorise(caller: AuthenticatedCaller, application: Application): void {
+    const { access, volumes, transfers, tasks } = this.#deps;
+    for (const name of application.volumes)
+      if (volumes.find(name)) transfers.authorised(caller, name);
+    const [nodeId = null] = this.nodesOf(application);
+    for (const service of application.services) {
+      access.require(caller, 'service.manage', service);
+      checkServiceRemoval(this.#deps, service.name, { caller });
+      // The copy of a host path can become a volume, which its owner can export.
+      if (hostMountsOf(service.spec).length > 0 && !access.may(caller, 'workload.usePrivileges'))
+        tasks.checkCommandAccess(caller, { ...service, nodeId });
+    }
+  }
+
+  /** The nodes that have data of the application. */
+  nodesOf(application: Application): readonly string[] {
+    const { volumes, services } = this.#deps;
+    const ofPaths = this.#pathMountsOf(application).flatMap(({ service }) => {
+      const { member, project, dataNode } = service;
+      if (member?.isColocated) return services.findProject(project?.name ?? '')?.nodeId ?? [];
+      const placed = this.replicasOf({ services: [service] }).flatMap(({ isPlaced, record }) =>
+        isPlaced ? (record.nodeId ?? []) : [],
+      );
+      return dataNode?.nodeId ?? locatedSpec(service).host_access?.node_id ?? placed;
+    });
+    return [
+      ...new Set([
+        ...application.volumes.flatMap((name) => volumes.find(name)?.nodeId ?? []),
+        ...ofPaths,
+      ]),
+    ];
+  }
+
+  #pathMountsOf({ services, paths }: Application) {
+    return services.flatMap((service) =>
+      hostMountsOf(locatedSpec(service))
+        .filter(
+          (mount) => isCopied(mount) && paths.some(({ source }) => isInside(mount.source, source)),
+        )
+        .map((mount) => ({ ...mount, service })),
+    );
+  }
+
+  /** The mounts of the host paths, each with the error if its service may not use it on the node. */
+  mountsOf(application: Application, nodeId: string) {
+    return this.#pathMountsOf(application).map((mount) => ({
+      ...mount,
+      refusal: this.#deps.granted.hostPathRefusal(
+        mount.service,
+        locatedSpec(mount.service),
+        mount,
+        nodeId,
+      ),
+    }));
+  }
+
+  accountsOf({ services }: Pick<Application, 'services'>): readonly string[] {
+    return services
+      .filter(({ spec }) => hostMountsOf(spec).length > 0)
+      .map(({ owner }) => this.#deps.accountOf(owner));
+  }
+
+  /** The activations that have yet to write data of the application. */
+  activationsOf({ services, volumes }: Application): readonly Activation[] {
+    return this.#deps.volumes.activations
+      .all()
+      .flatMap(([, it]) =>
+        services.some(({ name }) => it.services.includes(name)) ||
+        it.volumes.some(({ name }) => volumes.includes(name))
+          ? it
+          : [],
+      );
+  }
+
+  /** The replications that have a service or a volume of the application. */
+  replicationsOf({ services, volumes }: Application): readonly ReplicationRecord[] {
+    return this.#deps.volumes.replications.all().flatMap(([, record]) => {
+      const other = applicationOf(record.anchor, this.#deps.services.all);
+      const overlaps =
+        services.some(({ name }) => other.services.some((it) => it.name === name)) ||
+        volumes.some((name) => other.volumes.includes(name));
+      return overlaps ? record : [];
+    });
+  }
+
+  /** Whether an operation has stopped a part of the application. */
+  isHeld(application: Application): boolean {
+    const { volumes } = this.#deps;
+    return (
+      application.services.some(({ name }) => volumes.isHeld(name)) ||
+      application.volumes.some((name) => volumes.locations.lockOf(name) !== undefined)
+    );
+  }
+
+  /**
+   * What a copy reads now. Throws CONFLICT if the data cannot be copied at one instant, and
+   * PERMISSION_DENIED if a service may not use one of its host paths.
+   * @param live See `selectParts`.
+   */
+  contentOf(
+    anchor: Anchor,
+    application: Application,
+    fromId: string,
+    live?: readonly string[],
+  ): Content {
+    const { volumes, queue } = this.#deps;
+    const refusal = (details: string) =>
+      new MusterError('CONFLICT', `${anchor.name} cannot be copied at one instant`, { details });
+    const away = this.nodesOf(application).find((nodeId) => nodeId !== fromId);
+    if (away)
+      throw refusal(
+        `a part of it is on ${queue.dispatcher.node(away)?.name ?? 'a removed node'}; move its data to one node, or back up its services or volumes separately`,
+      );
+    if (this.activationsOf(application).length > 0)
+      throw refusal('a move or a restore is still writing its files');
+    for (const mount of this.mountsOf(application, fromId)) if (mount.refusal) throw mount.refusal;
+    const names = application.volumes.filter((name) => volumes.findUsed(name));
+    const paths = application.paths.map((mount) => ({
+      name: partNameOf(mount, anchor),
+      source: mount.source,
+      ...(mount.project && { project: mount.project }),
+    }));
+    const selected = selectParts(application, live);
+    return {
+      fromId,
+      names,
+      paths,
+      accounts: this.accountsOf(application),
+      live: partNamesOf({
+        names: names.filter((name) => selected.includes(name)),
+        paths: paths.filter(({ source }) => selected.includes(source)),
+      }),
+    };
+  }
+
+  /**
+   * Runs `work` while no task uses the data. The services start again afterwards.
+   * @param purpose Such as `the restore of shop`.
+   */
+  async whileStopped<Result>(
+    application: Application,
+    purpose: string,
+    signal: AbortSignal,
+    work: () => Promise<Result>,
+  ): Promise<Result> {
+    const { volumes, services, transfers, queue, stopping } = this.#deps;
+    const { locations, stopped } = volumes;
+    const idsOf = (group: readonly ServiceRecord[]) =>
+      this.replicasOf({ services: group }).map(({ id }) => id);
+    const replicas = idsOf(application.services);
+    for (const name of application.volumes) {
+      const user =
+        locations.locks.get(name) ?? locations.usersOf(name).find((id) => !replicas.includes(id));
+      if (user)
+        throw new MusterError(
+          'CONFLICT',
+          `the volume ${name} is in use by ${user}; wait for it, or cancel it`,
+        );
+    }
+    const busy = application.services.find(({ name }) => stopped.has(name));
+    if (busy)
+      throw new MusterError('CONFLICT', `another operation has stopped ${busy.name}; wait for it`);
+    for (const { name } of application.services) stopped.add(name);
+    for (const name of application.volumes) locations.locks.set(name, purpose);
+    try {
+      for (const source of selectParts(application, ['*'])) await transfers.rounds.get(source);
+      // A service may write to its database while it stops.
+      const isOnline = this.nodesOf(application).every((id) => queue.dispatcher.node(id)?.online);
+      for (const group of [
+        ...(isOnline ? stopOrder(application.services) : []),
+        application.services,
+      ])
+        await transfers.stopAll(() => idsOf(group), `stopped for ${purpose}`, signal);
+      return await work();
+    } finally {
+      for (const { name } of application.services) stopped.delete(name);
+      for (const name of application.volumes) locations.locks.delete(name);
+      if (!stopping.aborted) {
+        services.replan();
+        queue.volumesChanged();
+      }
+    }
+  }
+}

@@ -1,0 +1,40 @@
+/** The interface through which backups save and deploy projects and services. Compose implements it. */
+
+import type { TaskSpec } from '../../../domain/tasks/spec.ts';
+import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
+import type { AuditedCommit } from '../../../platform/store/controller/collection.ts';
+import type { ComposeProject } from '../../services/projects/model/project.ts';
+import type { Anchor } from '../model/application.ts';
+import type { Manifest } from '../model/backup-format.ts';
+
+export interface RestoreTerms {
+  readonly name: string;
+  readonly nodeId: string;
+  /** The user has chosen the node, which then replaces the selector in the backup. */
+  readonly isNodeChosen: boolean;
+  readonly nodeDirectory: string | undefined;
+  readonly allow: readonly string[];
+  readonly confirmsLosses: boolean;
+}
+
+/** A deployment that has passed admission and approval. */
+export interface PlannedDefinition {
+  /** As they will run on the node. */
+  readonly specs: readonly TaskSpec[];
+  readonly project?: ComposeProject;
+  /** Whether a path that no service mounts for writing may be restored. */
+  mayWrite(source: string): boolean;
+  /** Checks the deployment again, and stores it with `commit`. */
+  apply(commit: AuditedCommit): Promise<unknown>;
+}
+
+export interface Definitions {
+  /** Returns what a deployment needs, including passwords. The caller must have checked the access. */
+  of(anchor: Anchor): Promise<unknown>;
+  /** Rejects like a deployment. */
+  plan(
+    caller: AuthenticatedCaller,
+    manifest: Manifest,
+    terms: RestoreTerms,
+  ): Promise<PlannedDefinition>;
+}

@@ -1,0 +1,334 @@
+/**
+ * Moves an application to a node that has a copy of its data. A move stops the services, takes a final copy
+ * if it can, and commits the new location together with an activation.
+ */
+
+import { randomUUID } from 'node:crypto';
+import { isDeepStrictEqual } from 'node:util';
+import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
+import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
+import { ownedByCluster } from '../../../lib/principals.ts';
+import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
+import type { Step } from '../../../platform/store/controller/collection.ts';
+import { specUsers } from '../../services/controller/spec-references.ts';
+import { type Activation, asideName, type VolumeRecord } from '../controller.ts';
+import { type Anchor, type Application, applicationOf } from '../model/application.ts';
+import { planDataMove } from '../model/relocation.ts';
+import type { Copy } from '../model/replication.ts';
+import type { Activations } from './activations.ts';
+import type { ApplicationDeps, Applications } from './applications.ts';
+import { obstaclesTo } from './standby.ts';
+import type { Operation, Warnings } from './transfers.ts';
+
+export interface MoveDeps extends ApplicationDeps {
+  readonly applications: Applications;
+  readonly activations: Activations;
+}
+
+interface Relocation {
+  /** The id of the copy. */
+  readonly id: string;
+  readonly anchor: Anchor;
+  readonly fromId: string;
+  readonly toId: string;
+  /** Null if only the final copy will exist. */
+  readonly copy: Copy | null;
+  /** Runs while the services are stopped. Without it, the files on the source are set aside. */
+  readonly finalCopy: (() => Promise<Copy>) | null;
+  /** Returns further steps for the commit, or throws to cancel the move. */
+  confirm(copy: Copy): readonly Step[];
+}
+
+export class Moves {
+  readonly #deps: MoveDeps;
+
+  constructor(deps: MoveDeps) {
+    this.#deps = deps;
+  }
+
+  #applicationOf(anchor: Anchor): Application {
+    return applicationOf(anchor, this.#deps.services.all);
+  }
+
+  /** The volumes and paths of the application that a copy lacks. */
+  uncopied({ anchor, copy }: Pick<Relocation, 'anchor' | 'copy'>): readonly string[] {
+    const { volumes, paths } = this.#applicationOf(anchor);
+    return [
+      ...volumes.filter(
+        (name) => this.#deps.volumes.findUsed(name) && !copy?.volumes.includes(name),
+      ),
+      ...paths.flatMap(({ source }) =>
+        copy?.paths.some((it) => it.source === source) ? [] : source,
+      ),
+    ];
+  }
+
+  assertMovable(route: Pick<Relocation, 'anchor' | 'fromId' | 'toId'>): void {
+    const obstacles = obstaclesTo(
+      this.#applicationOf(route.anchor),
+      route,
+      this.#deps.queue.dispatcher,
+    );
+    if (obstacles.length === 0) return;
+    throw new MusterError('CONFLICT', `${route.anchor.name} is tied to its node`, {
+      details: obstacles.join('; '),
+      suggestion: 'change that and deploy again, or protect the data with muster backup',
+    });
+  }
+
+  /** Starts to move an application that is not replicated. */
+  move(caller: AuthenticatedCaller, name: string, node: string, mayStop = false): Operation {
+    const { applications, transfers, copier } = this.#deps;
+    const anchor = applications.require(name);
+    const application = this.#applicationOf(anchor);
+    applications.authorise(caller, application);
+    if (applications.replicationsOf(application).length > 0)
+      throw new MusterError('CONFLICT', `${name} is replicated`, {
+        suggestion: `move it with \`muster volumes promote ${name}\`, or first run \`muster volumes replicate ${name} --off\``,
+      });
+    const toId = transfers.destination(node, undefined);
+    const fromId = applications.nodesOf(application).find((id) => id !== toId);
+    if (fromId === undefined)
+      throw new MusterError('CONFLICT', `${name} has no data outside ${node}`);
+    if (!applications.isMember(fromId))
+      return transfers.start('move', name, () => this.#adopt(anchor, fromId, toId));
+    const running = application.services.filter(
+      (it) => applications.replicasOf({ services: [it] }).length > 0,
+    );
+    if (running.length > 0 && !mayStop)
+      throw new MusterError('CONFLICT', `${name} is in use`, {
+        details: `used by ${running.map((it) => it.name).join(', ')}`,
+        suggestion: 'pass --stop to stop its services, and start them on the new node',
+      });
+    for (const id of [fromId, toId]) copier.assertAble(id);
+    // A stopped service may be deployed again with other placement rules.
+    if (running.length > 0) this.assertMovable({ anchor, fromId, toId });
+    return transfers.start('move', name, () =>
+      this.#move(caller, { anchor, fromId, toId }, running.length > 0),
+    );
+  }
+
+  /** Copies data in use twice, so that its services are stopped only for the changes in between. */
+  async #move(
+    caller: AuthenticatedCaller,
+    route: Pick<Relocation, 'anchor' | 'fromId' | 'toId'>,
+    isInUse: boolean,
+  ): Promise<Warnings> {
+    const { applications, copier, staleCopies, stopping } = this.#deps;
+    const { anchor, fromId, toId } = route;
+    const left = this.#applicationOf(anchor).volumes;
+    using temporary = await copier.temporary(fromId, toId);
+    const { id } = temporary;
+    const warnings: string[] = [];
+    const round = async (previous: Copy | null, isFinal: boolean) => {
+      const application = this.#applicationOf(anchor);
+      applications.authorise(caller, application);
+      // A single round needs no stage, and so no space on the source.
+      const content = applications.contentOf(
+        anchor,
+        application,
+        fromId,
+        isFinal && !previous ? ['*'] : [],
+      );
+      const copy = await copier.round({ ...content, id, isFinal }, toId, previous, stopping);
+      warnings.push(...copy.omissions);
+      return copy;
+    };
+    const first = isInUse
+      ? await round(null, false).catch((error: unknown) => {
+          if (toMusterError(error).code === 'UNAVAILABLE') throw error;
+          warnings.push(`the services were stopped for the whole transfer: ${errorText(error)}`);
+          return null;
+        })
+      : null;
+    const notes = await this.relocate(
+      { ...route, id, copy: first, finalCopy: () => round(first, true), confirm: () => [] },
+      stopping,
+    );
+    // A request that fails is retried.
+    for (const name of left)
+      await staleCopies.clear({ name, nodeId: fromId }).catch(() => undefined);
+    return [...new Set([...warnings, ...notes])];
+  }
+
+  /** Takes over the volumes of a removed node from the node as which its machine has joined again. */
+  async #adopt(anchor: Anchor, fromId: string, nodeId: string): Promise<Warnings> {
+    const { applications, volumes, services, jobs, staleCopies, stopping } = this.#deps;
+    const application = this.#applicationOf(anchor);
+    const lost = application.volumes
+      .flatMap((name) => volumes.find(name) ?? [])
+      .filter((it) => it.nodeId === fromId);
+    const names = lost.flatMap(({ name, isUnused }) => (isUnused ? [] : name));
+    for (const name of names) await staleCopies.clear({ name, nodeId });
+    const found =
+      names.length > 0 ? await jobs.measure(nodeId, names, stopping) : new Map<string, number>();
+    const missing = names.filter((name) => !found.has(name));
+    if (missing.length > 0)
+      throw new MusterError(
+        'NOT_FOUND',
+        `the node of ${missing.join(', ')} was removed, and this node does not have the files`,
+        {
+          details: 'join that machine again, or use muster restore',
+        },
+      );
+    await applications.whileStopped(application, `the move of ${anchor.name}`, stopping, () => {
+      const current = this.#applicationOf(anchor).services;
+      const standIns = lost.flatMap(({ standIn }) => standIn ?? []);
+      return volumes.commit([
+        ...lost.flatMap((it) => volumes.stepsToPlace({ ...it, nodeId }, true)),
+        ...services.stepsToMove(current, { nodeId, standIns }),
+      ]);
+    });
+    staleCopies.wake();
+    return application.paths.flatMap(({ source, project }) =>
+      project ? `to approve ${source} on the new node, run muster deploy there` : [],
+    );
+  }
+
+  async relocate(relocation: Relocation, signal: AbortSignal): Promise<Warnings> {
+    const { applications, activations, volumes, copier, staleCopies, transfers } = this.#deps;
+    const { id, anchor, fromId, toId, finalCopy } = relocation;
+    const token = randomUUID();
+    // A final copy will add the parts that are missing.
+    if (relocation.copy && !(finalCopy && this.uncopied(relocation).length > 0))
+      await activations.run(
+        this.#plan(relocation, relocation.copy, token).activation,
+        'check',
+        signal,
+      );
+    const application = this.#applicationOf(anchor);
+    return await applications.whileStopped(
+      application,
+      `the move of ${anchor.name}`,
+      signal,
+      async () => {
+        const content = applications.contentOf(anchor, application, fromId);
+        const written = content.paths.filter(({ source }) =>
+          application.paths.some((it) => it.source === source && it.writable),
+        );
+        // They precede the final copy, so that any write that the copy lacks changes them.
+        const fingerprints = finalCopy
+          ? await copier.fingerprints({ ...content, id, paths: written }, signal)
+          : undefined;
+        const copy = finalCopy ? await finalCopy() : relocation.copy;
+        if (copy === null)
+          throw new MusterError('CONFLICT', `there is no complete copy of ${anchor.name} yet`);
+        const prepared = this.#plan(relocation, copy, token, fingerprints).activation;
+        for (const { name } of prepared.volumes) await staleCopies.clear({ name, nodeId: toId });
+        await activations.run(prepared, 'prepare', signal);
+        const earlier = transfers.setAsideWarnings(application.volumes);
+        // Nothing is awaited from here until the commit.
+        const { activation, steps, notes } = this.#plan(relocation, copy, token, fingerprints);
+        if (
+          !isDeepStrictEqual({ ...activation, asides: [] }, { ...prepared, asides: [] }) ||
+          applications.replicasOf(this.#applicationOf(anchor)).length > 0
+        )
+          throw new MusterError(
+            'CONFLICT',
+            `${anchor.name} was changed during its move; try again`,
+          );
+        await volumes.commit([...steps, ...relocation.confirm(copy)]);
+        const setAside = transfers
+          .setAsideWarnings(copy.volumes)
+          .filter((it) => !earlier.includes(it));
+        return [...notes, ...setAside, ...(await activations.apply(activation))];
+      },
+    );
+  }
+
+  /** Returns the changes that a move makes. Throws if the copy cannot be put into use. */
+  #plan(
+    { id, anchor, fromId, toId: nodeId, finalCopy }: Relocation,
+    copy: Copy,
+    token: string,
+    fingerprints: ReadonlyMap<string, string> = new Map(),
+  ) {
+    const { applications, volumes, services, queue, clock } = this.#deps;
+    const uncopied = this.uncopied({ anchor, copy });
+    if (uncopied.length > 0)
+      throw new MusterError(
+        'CONFLICT',
+        `${anchor.name} has storage that was added after the last copy`,
+        {
+          details: `remove the services that use it, or wait for their node: ${uncopied.join(', ')}`,
+        },
+      );
+    const application = this.#applicationOf(anchor);
+    const isTaken = (name: string) =>
+      volumes.find(name) !== undefined ||
+      specUsers({ ...this.#deps, tasks: queue.dispatcher }, 'volumes', name).some(() => true);
+    const plan = planDataMove({ application, copy, fromId, toId: nodeId, fingerprints, isTaken });
+    const { leaving, returning, location } = plan;
+    const arrived = {
+      services: application.services.map((it) => ({ ...it, location })),
+      volumes: [],
+      paths: returning.map(({ source }) => ({ source, target: source })),
+    };
+    for (const { refusal } of applications.mountsOf(arrived, nodeId)) if (refusal) throw refusal;
+
+    const createdAt = clock.wallNow();
+    const kept = plan.volumes.flatMap((name) => volumes.find(name) ?? []);
+    const retired = returning.flatMap((standIn) => {
+      const volume = volumes.find(standIn.name);
+      return volume ? { ...volume, standIn } : [];
+    });
+    const created = leaving.map(({ standIn }): VolumeRecord => {
+      const user = application.services.find(({ spec }) =>
+        hostMountsOf(spec).some(({ source }) => source === standIn.source),
+      );
+      const { owner, ownerId } = user ?? ownedByCluster;
+      return {
+        name: standIn.name,
+        nodeId,
+        owner,
+        ownerId,
+        createdAt,
+        standIn,
+        ...(user?.project && { project: user.project }),
+      };
+    });
+    const activation: Activation = {
+      id,
+      name: anchor.name,
+      nodeId,
+      services: application.services.map(({ name }) => name),
+      accounts: applications.accountsOf(application),
+      volumes: [
+        ...kept.flatMap(({ name, isUnused }) => (isUnused ? [] : { part: name, name })),
+        ...leaving.map(({ part, standIn: { name } }) => ({ part, name })),
+      ].map((it) => ({ ...it, aside: asideName(it.name, token) })),
+      targets: returning.map(({ name, source, isFile, isWritten, project, fingerprint }) => ({
+        part: name,
+        source,
+        aside: asideName(name, token),
+        is_file: isFile,
+        is_read_only: !isWritten,
+        ...(project && { project }),
+        ...(fingerprint && { fingerprint }),
+      })),
+      asides: [...kept, ...created, ...retired].map(({ name, owner, ownerId, standIn }) => ({
+        name: asideName(name, token),
+        nodeId,
+        owner,
+        ownerId,
+        createdAt,
+        setAsideFrom: standIn?.source ?? name,
+      })),
+    };
+    const isComplete = finalCopy !== null;
+    const steps = [
+      ...[...kept, ...created].flatMap((it) =>
+        volumes.stepsToPlace({ ...it, nodeId }, isComplete && !it.isUnused),
+      ),
+      ...retired.flatMap((it) => volumes.stepsToRetire(it, nodeId, isComplete)),
+      ...services.stepsToMove(application.services, location),
+      volumes.activations.put(id, activation),
+    ];
+    const from = queue.dispatcher.node(fromId)?.name ?? 'its node';
+    const notes = leaving.map(
+      ({ standIn: { name, source } }) =>
+        `until ${anchor.name} returns to ${from}, the volume ${name} stands in for ${source}`,
+    );
+    return { activation, steps, notes };
+  }
+}

@@ -1,0 +1,310 @@
+/** Authorises the use of restic repositories, and reads and writes the backups in them. */
+import { createHash } from 'node:crypto';
+import { Readable } from 'node:stream';
+import type { Blobs } from '../../../core/task-files/ports/blobs.ts';
+import type { FileOperations } from '../../../core/tasks/controller/files.ts';
+import { userRefusal } from '../../../domain/nodes/served-shares.ts';
+import { isInside, missingShare } from '../../../domain/nodes/shares.ts';
+import type { Repository, snapshotPaths } from '../../../execution/volumes/model/jobs.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import { ownedBy } from '../../../lib/principals.ts';
+import { matches } from '../../../lib/validate.ts';
+import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
+import type { Secrets } from '../../secrets/controller.ts';
+import { serviceLimits } from '../../services/limits.ts';
+import { checkSecretUse } from '../../services/projects/admission.ts';
+import type { RepositoryOptions } from '../api.ts';
+import type { VolumeRecord } from '../controller.ts';
+import { parseDestination, type RepositoryRef, type SecretRef } from '../model/backup.ts';
+import {
+  type BackupSet,
+  expiredSnapshots,
+  Manifest,
+  parseSnapshots,
+  type ResticSnapshots,
+  readManifest,
+} from '../model/backup-format.ts';
+import type { ApplicationDeps } from './applications.ts';
+import type { Content } from './copier.ts';
+import type { Warnings } from './transfers.ts';
+
+export interface RepositoryDeps extends ApplicationDeps {
+  readonly secrets: Pick<Secrets, 'find' | 'open'>;
+  readonly blobs: Pick<Blobs, 'get'>;
+  readonly files: Pick<FileOperations, 'storeBlob'>;
+}
+
+/** The backups of one application. */
+export interface BackupPlace {
+  readonly name: string;
+  readonly repository: RepositoryRef;
+  /** The node of the data, which also connects to S3. */
+  readonly nodeId: string;
+}
+
+/** A backup that is being saved. */
+export interface SetPlace extends BackupPlace {
+  readonly set: string;
+  readonly host: string;
+}
+
+/** The limit of the job `forget`. Later backups delete the remaining snapshots. */
+const prunedMax = 1000;
+
+export class Repositories {
+  readonly #deps: RepositoryDeps;
+
+  constructor(deps: RepositoryDeps) {
+    this.#deps = deps;
+  }
+
+  /** Returns the id of a node for data that has none yet. It prefers a node that shares the directory. */
+  anyWorker(directory = ''): string {
+    const workers = this.#deps.nodeDirectory
+      .list()
+      .filter((it) => it.state === 'online' && !it.isUntrusted && it.roles.includes('worker'));
+    const worker =
+      workers.find(({ lending }) =>
+        lending?.rules.directories?.some((it) => isInside(directory, it)),
+      ) ?? workers[0];
+    if (worker) return worker.id;
+    throw new MusterError('UNAVAILABLE', 'no trusted worker is online', {
+      suggestion: 'see: muster nodes list',
+    });
+  }
+
+  describe({ kind, location, nodeId }: RepositoryRef): string {
+    const node =
+      this.#deps.nodeDirectory.list().find(({ id }) => id === nodeId)?.name ?? 'a removed node';
+    return { s3: `s3:${location}`, directory: `${node}:${location}`, managed: node }[kind];
+  }
+
+  resolve(
+    caller: AuthenticatedCaller,
+    text: string,
+    options: RepositoryOptions,
+    volume: Pick<VolumeRecord, 'name' | 'owner'> & { readonly nodeId?: string | undefined },
+  ): RepositoryRef {
+    const { transfers, nodeDirectory } = this.#deps;
+    const destination = parseDestination(text);
+    const { kind } = destination;
+    const secretOf = (name: string) => this.#secretOf(caller, name, volume.owner);
+    const password = secretOf(options.password_secret ?? 'RESTIC_PASSWORD');
+    const { s3_region: region, s3_key_id_secret: keyId, s3_key_secret: key } = options;
+    if (kind === 's3') {
+      this.#deps.access.require(caller, 'backup.useS3');
+      const s3 = {
+        keyId: secretOf(keyId ?? 'AWS_ACCESS_KEY_ID'),
+        key: secretOf(key ?? 'AWS_SECRET_ACCESS_KEY'),
+        ...(region !== undefined && { region }),
+      };
+      return { kind, location: destination.url, password, s3 };
+    }
+    if ((region ?? keyId ?? key) !== undefined)
+      throw new MusterError('INVALID_ARGUMENT', 'the S3 options require an s3: repository');
+    const node = destination.node ?? volume.nodeId;
+    if (node === undefined)
+      throw new MusterError('INVALID_ARGUMENT', `name the node of the repository: NODE:${text}`);
+    const nodeId = transfers.storageNode(node);
+    if (kind === 'managed') {
+      const account = createHash('sha256').update(volume.owner).digest('hex').slice(0, 12);
+      return { kind, location: `${volume.name}-${account}`, nodeId, password };
+    }
+    const { name, lending } = nodeDirectory.find(nodeId);
+    const mount = { source: destination.path, writable: true };
+    this.#deps.granted.requireShare(mount, { caller });
+    const account = this.#deps.accountOf(caller.principal.actor);
+    const refusal = userRefusal(lending?.rules ?? {}, destination.path, account);
+    if (refusal !== null) throw new MusterError('PERMISSION_DENIED', refusal);
+    const command = missingShare(lending?.rules ?? {}, mount);
+    const chosenBy = { ...ownedBy(caller.principal), createdAt: this.#deps.clock.wallNow() };
+    if (command === undefined)
+      return { kind, location: destination.path, nodeId, password, account, chosenBy };
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      `${name} does not share ${destination.path} for writing`,
+      {
+        suggestion: `on ${name}: ${command}`,
+      },
+    );
+  }
+
+  #secretOf(caller: AuthenticatedCaller, name: string, volumeOwner: string): SecretRef {
+    const secret = this.#deps.secrets.find(name);
+    if (secret === undefined) {
+      throw new MusterError('NOT_FOUND', `the repository needs the secret ${name}`, {
+        suggestion: `run \`muster secrets set ${name}\`, and keep a copy of the value outside the cluster`,
+      });
+    }
+    this.#deps.access.require(caller, 'secret.manage', secret);
+    checkSecretUse(this.#deps, secret, { caller });
+    // Check a secret that belongs to another user. Any user can claim a default name such as
+    // RESTIC_PASSWORD, and could then read the backups.
+    if (secret.owner !== volumeOwner) {
+      const advice =
+        'set a secret of your own, and name it with an option such as --password-secret';
+      this.#deps.access.requireEntrust(caller, secret, `the secret ${name}`, advice);
+    }
+    return { name, createdAt: secret.createdAt };
+  }
+
+  #opened({ kind, location, password, s3, chosenBy }: RepositoryRef): Repository {
+    const { secrets, granted } = this.#deps;
+    const mount = { source: location, writable: true };
+    const refusal = chosenBy && granted.hostPathRefusal(chosenBy, { command: [] }, mount);
+    if (refusal) throw refusal;
+    const open = ({ name, createdAt }: SecretRef) => {
+      // Compare the creation time, because another user could have created a new secret with the same
+      // name.
+      if (secrets.find(name)?.createdAt === createdAt) return secrets.open(name);
+      throw new MusterError('NOT_FOUND', `the secret ${name} has been removed`, {
+        details: 'set it again, and name the repository again with --to or --from',
+      });
+    };
+    const keys = s3 && { access_key_id: open(s3.keyId), secret_access_key: open(s3.key) };
+    const region = s3?.region === undefined ? {} : { region: s3.region };
+    return { kind, location, password: open(password), ...keys, ...region };
+  }
+
+  async list(place: BackupPlace): Promise<ResticSnapshots> {
+    const { jobs, stopping } = this.#deps;
+    const job = {
+      action: 'snapshots',
+      name: place.name,
+      repository: this.#opened(place.repository),
+    } as const;
+    return parseSnapshots(await jobs.read({ ...placeOf(place), job }, stopping));
+  }
+
+  #backupJob({ name, set, host, repository }: SetPlace, content: keyof typeof snapshotPaths) {
+    return {
+      action: 'backup',
+      name,
+      set,
+      host,
+      content,
+      repository: this.#opened(repository),
+    } as const;
+  }
+
+  saveData(
+    place: SetPlace,
+    { id, names, paths, live, accounts }: Content & { readonly id: string },
+  ): Promise<Warnings> {
+    const { jobs, stopping } = this.#deps;
+    const [data, to] = [{ id, names, paths, live }, placeOf(place)];
+    // The job `snapshot` has checked `accounts`, which need no access to the repository.
+    if (to.nodeId === place.nodeId)
+      return jobs.run(
+        {
+          ...to,
+          accounts: to.accounts.length > 0 ? to.accounts : accounts,
+          job: { ...this.#backupJob(place, 'directory'), data },
+        },
+        stopping,
+      );
+    return jobs.pipe(
+      { nodeId: place.nodeId, accounts, job: { action: 'pack', ...data } },
+      { ...to, job: this.#backupJob(place, 'archive') },
+      stopping,
+    );
+  }
+
+  async saveManifest(place: SetPlace, manifest: Manifest): Promise<void> {
+    const { jobs, blobs, stopping } = this.#deps;
+    const line = Buffer.from(`${JSON.stringify(manifest)}\n`);
+    if (
+      line.length > serviceLimits.backupManifestBytesMax ||
+      !matches(Manifest, JSON.parse(String(line)))
+    )
+      throw new MusterError(
+        'PAYLOAD_TOO_LARGE',
+        `the definition of ${place.name} exceeds the limits of a backup`,
+      );
+    async function* content(): AsyncGenerator<Buffer> {
+      yield line;
+      for (const { sha256, size_bytes: sizeBytes } of manifest.blobs) {
+        if (sizeBytes === 0) continue;
+        const blob = await blobs.get(sha256);
+        if (blob === undefined)
+          throw new MusterError('NOT_FOUND', `the uploaded file ${sha256} is missing`, {
+            details: `deploy ${place.name} again`,
+          });
+        yield* blob.stream;
+      }
+    }
+    const input = Readable.from(content(), { objectMode: false }).on('error', () => {});
+    try {
+      await jobs.run({ ...placeOf(place), job: this.#backupJob(place, 'manifest') }, stopping, {
+        input,
+      });
+    } catch (error) {
+      throw input.errored ?? error;
+    } finally {
+      input.destroy();
+    }
+  }
+
+  async prune(place: SetPlace, keep: number): Promise<void> {
+    const { jobs, stopping } = this.#deps;
+    const snapshots = expiredSnapshots(await this.list(place), {
+      ...place,
+      keep,
+      latest: place.set,
+    }).slice(0, prunedMax);
+    const job = {
+      action: 'forget',
+      repository: this.#opened(place.repository),
+      snapshots,
+    } as const;
+    if (snapshots.length > 0) await jobs.run({ ...placeOf(place), job }, stopping);
+  }
+
+  /** Returns the manifest of a backup, and stores its blobs as uploads of the caller. */
+  async loadManifest(
+    caller: AuthenticatedCaller,
+    place: BackupPlace,
+    set: BackupSet,
+  ): Promise<Manifest> {
+    const { jobs, files, stopping } = this.#deps;
+    const job = {
+      action: 'dump',
+      repository: this.#opened(place.repository),
+      snapshot: set.manifest,
+      content: 'manifest',
+    } as const;
+    return await jobs.consume({ ...placeOf(place), job }, stopping, (output) =>
+      readManifest(output, (sha256, content) =>
+        files.storeBlob(caller, sha256, Readable.from(content, { objectMode: false })),
+      ),
+    );
+  }
+
+  /** Makes the data of a backup the copy `id` on the node of the place. */
+  loadData(
+    place: BackupPlace,
+    { data: snapshot, content }: BackupSet,
+    id: string,
+  ): Promise<Warnings> {
+    const { jobs, stopping } = this.#deps;
+    const job = {
+      action: 'dump',
+      repository: this.#opened(place.repository),
+      snapshot,
+      content,
+    } as const;
+    const from = placeOf(place);
+    if (from.nodeId === place.nodeId && content === 'directory')
+      return jobs.run({ ...from, job: { ...job, into: id } }, stopping);
+    return jobs.pipe(
+      { ...from, job },
+      { nodeId: place.nodeId, job: { action: 'unpack', id } },
+      stopping,
+    );
+  }
+}
+
+/** Where and on whose behalf the jobs of a repository run. */
+function placeOf({ repository: { nodeId, account }, nodeId: defaultNodeId }: BackupPlace) {
+  return { nodeId: nodeId ?? defaultNodeId, accounts: account === undefined ? [] : [account] };
+}

@@ -1,0 +1,482 @@
+/**
+ * Restores a project, service or volume from a backup.
+ *
+ * A restore plans the deployment in the backup like any other, fetches the data while the services still run,
+ * and stops them. One commit then stores the deployment and an activation, which sets the old data aside.
+ */
+
+import { isInside, overlaps } from '../../../domain/nodes/shares.ts';
+import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
+import { shellWords } from '../../../lib/command-text.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import { type Ownership, ownedBy, ownedByCluster } from '../../../lib/principals.ts';
+import { isoTime } from '../../../lib/wall-time.ts';
+import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
+import { commitWith, type Step } from '../../../platform/store/controller/collection.ts';
+import { specUsers } from '../../services/controller/spec-references.ts';
+import { locatedSpec } from '../../services/model/data-location.ts';
+import type { RestoreRequest, SnapshotView } from '../api.ts';
+import { type Activation, asideName } from '../controller.ts';
+import {
+  type Anchor,
+  type Application,
+  applicationOf,
+  ownDataOf,
+  selectParts,
+} from '../model/application.ts';
+import {
+  type BackupSet,
+  damagedBackup,
+  type Manifest,
+  type Receiver,
+  receiverOf,
+  setsOf,
+} from '../model/backup-format.ts';
+import { type BackupDeps, needsDestination, type VolumeBackups } from './backups.ts';
+import type { PlannedDefinition } from './definitions.ts';
+import type { BackupPlace } from './repositories.ts';
+import type { Operation, Warnings } from './transfers.ts';
+
+interface Deps extends BackupDeps {
+  readonly backups: VolumeBackups;
+}
+
+interface Plan {
+  readonly caller: AuthenticatedCaller;
+  readonly anchor: Anchor;
+  readonly nodeId: string;
+  /** Null if only data is restored. */
+  readonly definition: PlannedDefinition | null;
+  readonly receivers: readonly Receiver[];
+}
+
+export class Restores {
+  readonly #deps: Deps;
+
+  constructor(deps: Deps) {
+    this.#deps = deps;
+  }
+
+  /** The node that has the data, unless it was removed. */
+  #nodeOf(anchor: Anchor): string | undefined {
+    const { applications, services } = this.#deps;
+    const project = anchor.kind === 'project' ? services.findProject(anchor.name) : undefined;
+    return [project?.nodeId ?? [], applications.nodesOf(ownDataOf(anchor, services.all))]
+      .flat()
+      .find((id) => applications.isMember(id));
+  }
+
+  /** The repository that a request names, or else the one in the saved settings. */
+  #placeOf(caller: AuthenticatedCaller, request: RestoreRequest): BackupPlace {
+    const {
+      applications,
+      backups,
+      repositories,
+      services,
+      volumes,
+      nodeDirectory,
+      access,
+      accountOf,
+    } = this.#deps;
+    const { id: name, from, password_secret, s3_region, s3_key_id_secret, s3_key_secret } = request;
+    const saved =
+      from === undefined ? backups.saved(caller, name) : backups.all.find((it) => it.name === name);
+    const anchor = saved ?? applications.find(name);
+    const homeId = anchor && this.#nodeOf(anchor);
+    const nodeId =
+      homeId && nodeDirectory.live(homeId)?.online ? homeId : repositories.anyWorker(from);
+    const known =
+      saved ??
+      (anchor &&
+        {
+          project: services.findProject(name),
+          service: services.find(name),
+          volume: volumes.find(name),
+        }[anchor.kind]);
+    // The backups of a project or service contain its specs and secrets.
+    if (known)
+      access.require(
+        caller,
+        anchor?.kind === 'volume' ? 'backup.manage' : 'service.readSpec',
+        known,
+      );
+    if (from !== undefined) {
+      const owner = known?.owner ?? caller.principal.actor;
+      return {
+        name,
+        nodeId,
+        repository: repositories.resolve(caller, from, request, { name, owner, nodeId }),
+      };
+    }
+    if ((password_secret ?? s3_region ?? s3_key_id_secret ?? s3_key_secret) !== undefined)
+      throw needsDestination('--from');
+    return {
+      name,
+      nodeId,
+      repository: {
+        ...backups.saved(caller, name).repository,
+        account: accountOf(caller.principal.actor),
+      },
+    };
+  }
+
+  /** Oldest first. */
+  async snapshots(
+    caller: AuthenticatedCaller,
+    request: RestoreRequest,
+  ): Promise<readonly SnapshotView[]> {
+    const sets = setsOf(await this.#deps.repositories.list(this.#placeOf(caller, request)));
+    return sets.map(({ id, atMs }) => ({ id, created_at: isoTime(atMs) }));
+  }
+
+  /** Rejects, without stopping any service, if the backup or its deployment is not acceptable. */
+  async restore(caller: AuthenticatedCaller, request: RestoreRequest): Promise<Operation> {
+    const { repositories, definitions, transfers, secrets } = this.#deps;
+    const { id: name, into, snapshot: wanted = '' } = request;
+    if (request.part !== undefined && into === undefined)
+      throw new MusterError('INVALID_ARGUMENT', '--part requires --into');
+    const place = this.#placeOf(caller, request);
+    const set = setsOf(await repositories.list(place)).findLast(
+      ({ id }) => wanted === 'latest' || id.startsWith(wanted),
+    );
+    if (set === undefined)
+      throw new MusterError('NOT_FOUND', `the repository has no such snapshot of ${name}`, {
+        suggestion: `see: muster volumes snapshots ${name}`,
+      });
+    const manifest = await repositories.loadManifest(caller, place, set);
+    const original: Anchor = { kind: manifest.kind, name };
+    const anchor: Anchor = into === undefined ? original : { kind: 'volume', name: into };
+    const nodeId = this.#destinationOf(
+      request,
+      this.#nodeOf(anchor) ?? this.#nodeOf(original),
+      manifest,
+    );
+    this.#authorise({ caller, anchor, nodeId, definition: null, receivers: [] });
+    const terms = {
+      name,
+      nodeId,
+      isNodeChosen: request.node !== undefined,
+      nodeDirectory: request.node_directory,
+      allow: request.allow ?? [],
+      confirmsLosses: request.confirm_losses ?? false,
+    };
+    const definition =
+      anchor.kind === 'volume' || manifest.definition === null
+        ? null
+        : await definitions.plan(caller, manifest, terms);
+    const { receivers, skipped } =
+      anchor.kind === 'volume'
+        ? volumeReceiver(manifest, request)
+        : this.#receiversOf(manifest, anchor, nodeId, definition);
+    const plan = { caller, anchor, nodeId, definition, receivers };
+    this.#authorise(plan);
+    return transfers.start('restore', anchor.name, async () => {
+      const warnings = await this.#run(plan, { ...place, nodeId }, set);
+      // Comparing any other secret would let a forged backup test guesses of its value.
+      const differing = manifest.secrets.filter(
+        (it) =>
+          definition?.specs.some((spec) => spec.secrets?.[it.name]) &&
+          !secrets.holds(it.name, it.value),
+      );
+      return [
+        ...skipped,
+        ...warnings,
+        ...differing.map(
+          (it) => `the secret ${it.name} keeps its value, which differs from that in the backup`,
+        ),
+      ];
+    });
+  }
+
+  #destinationOf(
+    { id, node }: RestoreRequest,
+    currentId: string | undefined,
+    manifest: Manifest,
+  ): string {
+    const { transfers, nodeDirectory, repositories } = this.#deps;
+    const current = nodeDirectory.live(currentId ?? '');
+    if (node === undefined && current && !current.online)
+      throw new MusterError('UNAVAILABLE', `${id} is on ${current.name}, which is not online`, {
+        suggestion: `start that node, or switch it off and repeat the command with: --on ${nodeDirectory.find(repositories.anyWorker()).name}`,
+      });
+    const namesake = nodeDirectory
+      .list()
+      .find(({ name, state }) => name === manifest.node && state === 'online');
+    return transfers.destination(node ?? currentId ?? namesake?.id, currentId);
+  }
+
+  #receiversOf(
+    manifest: Manifest,
+    anchor: Anchor,
+    nodeId: string,
+    definition: PlannedDefinition | null,
+  ) {
+    const { services, applications } = this.#deps;
+    const present = ownDataOf(anchor, services.all);
+    if (definition === null) {
+      if (this.#nodeOf(anchor) !== nodeId)
+        throw new MusterError(
+          'CONFLICT',
+          `the backup has only the data of ${anchor.name}, and not its project`,
+          { suggestion: 'deploy the project on that node first' },
+        );
+      for (const { refusal } of applications.mountsOf(present, nodeId)) if (refusal) throw refusal;
+    }
+    const specs = definition?.specs ?? present.services.map(locatedSpec);
+    const written = specs.flatMap(hostMountsOf).filter(({ writable }) => writable);
+    const receivers: Receiver[] = [];
+    const skipped: string[] = [];
+    for (const part of manifest.parts) {
+      const receiver = receiverOf(part, specs);
+      if (receiver === undefined)
+        throw new MusterError(
+          'CONFLICT',
+          `the services in the backup would not mount its part ${part.name} on this node`,
+          {
+            suggestion: `as an admin, pass --node-directory; or recover the files with --part ${part.name} --into VOLUME`,
+          },
+        );
+      const source = sourceOf(receiver);
+      if (receivers.some((it) => it.part === part.name || overlaps(sourceOf(it), source)))
+        throw damagedBackup();
+      if (
+        'volume' in receiver ||
+        written.some((it) => it.source === source) ||
+        definition?.mayWrite(source)
+      ) {
+        receivers.push(receiver);
+        continue;
+      }
+      const flag = shellWords(['--allow', `write:${source}`]);
+      if (written.some((it) => isInside(it.source, source)))
+        throw new MusterError(
+          'PERMISSION_DENIED',
+          `the read-only path ${source} contains data of ${anchor.name}`,
+          { suggestion: `repeat the command with: ${flag}` },
+        );
+      skipped.push(
+        `the read-only path ${source} was left as it is; to restore it too, pass ${flag}`,
+      );
+    }
+    return { receivers, skipped };
+  }
+
+  /** Returns the present services and data that the restore affects. Throws unless the caller may do so. */
+  #authorise({ caller, anchor, nodeId, receivers }: Plan): Application {
+    const { applications, services, admission } = this.#deps;
+    const own = ownDataOf(anchor, services.all);
+    const written = receivers.flatMap((it) => ('volume' in it ? it.volume : []));
+    for (const name of written)
+      admission.check(
+        ['access', 'command'],
+        { command: [], volumes: [{ name, target: '/data' }] },
+        { caller },
+      );
+    const isMoved = applications.nodesOf(own).some((id) => id !== nodeId);
+    const affected = applications.withUsers({
+      ...own,
+      volumes: [...new Set([...written, ...(isMoved ? own.volumes : [])])],
+    });
+    applications.authorise(caller, affected);
+    const other = affected.services.find((it) => !own.services.includes(it));
+    if (isMoved && other && anchor.kind !== 'volume')
+      throw new MusterError(
+        'CONFLICT',
+        `${other.name} also uses a volume of ${anchor.name}, and would stay behind`,
+        {
+          suggestion: 'omit --on, or first remove that service',
+        },
+      );
+    const replication = applications
+      .replicationsOf(affected)
+      .find(({ fromId }) => fromId !== nodeId);
+    if (replication === undefined) return affected;
+    throw new MusterError('CONFLICT', `${anchor.name} is replicated from another node`, {
+      suggestion: `omit --on; if that node is lost, first run: muster volumes promote ${replication.anchor.name}`,
+    });
+  }
+
+  async #run(plan: Plan, place: BackupPlace, set: BackupSet): Promise<Warnings> {
+    const {
+      copier,
+      repositories,
+      applications,
+      activations,
+      staleCopies,
+      transfers,
+      store,
+      stopping,
+    } = this.#deps;
+    const { anchor, nodeId, definition } = plan;
+    using temporary = await copier.temporary(nodeId);
+    const warnings = await repositories.loadData(place, set, temporary.id);
+    const activation = this.#activationOf(plan, temporary.id);
+    await activations.run(activation, 'check', stopping);
+    const affected = this.#authorise(plan);
+    return await applications.whileStopped(
+      affected,
+      `the restore of ${anchor.name}`,
+      stopping,
+      async () => {
+        const earlier = transfers.setAsideWarnings(affected.volumes);
+        for (const { name } of activation.volumes) await staleCopies.clear({ name, nodeId });
+        await activations.run(activation, 'prepare', stopping);
+        const commit = commitWith().with(() => this.#stepsOf(plan, activation));
+        await (definition ? definition.apply(commit) : commit.commit(store, []));
+        const setAside = transfers
+          .setAsideWarnings(affected.volumes)
+          .filter((it) => !earlier.includes(it));
+        return [...warnings, ...setAside, ...(await activations.apply(activation))];
+      },
+    );
+  }
+
+  /** The owner of the data that a receiver has, or will have. */
+  #ownerOf({ caller }: Plan, receiver: Receiver): Ownership {
+    const { volumes, services, queue } = this.#deps;
+    const source = sourceOf(receiver);
+    // A service that names a volume has reserved it for its owner.
+    const [user] = specUsers({ ...this.#deps, tasks: queue.dispatcher }, 'volumes', source);
+    const { owner, ownerId } =
+      volumes.find(source) ?? services.find(receiver.service) ?? user ?? ownedBy(caller.principal);
+    return { owner, ownerId };
+  }
+
+  #activationOf(plan: Plan, id: string): Activation {
+    const { volumes, accountOf, clock } = this.#deps;
+    const { anchor, nodeId, definition, receivers } = plan;
+    const asideOf = (it: Receiver) => asideName('volume' in it ? it.volume : it.part, id);
+    const services = [...this.#authorise(plan).services, ...(definition?.specs ?? [])];
+    return {
+      id,
+      name: anchor.name,
+      nodeId,
+      services: [...new Set(services.flatMap(({ name }) => name ?? []))],
+      accounts: receivers.flatMap((it) =>
+        'mount' in it ? accountOf(this.#ownerOf(plan, it).owner) : [],
+      ),
+      volumes: receivers.flatMap((it) =>
+        'volume' in it ? { part: it.part, name: it.volume, aside: asideOf(it) } : [],
+      ),
+      targets: receivers.flatMap((it) => {
+        if ('volume' in it) return [];
+        const { source, project } = it.mount;
+        return {
+          part: it.part,
+          source,
+          aside: asideOf(it),
+          is_file: it.isFile,
+          ...(project && { project }),
+        };
+      }),
+      asides: receivers.map((it) => {
+        // Files without a record may be those of any user.
+        const isUnknown = 'volume' in it && volumes.find(it.volume)?.nodeId !== nodeId;
+        return {
+          ...(isUnknown ? ownedByCluster : this.#ownerOf(plan, it)),
+          name: asideOf(it),
+          nodeId,
+          createdAt: clock.wallNow(),
+          setAsideFrom: sourceOf(it),
+        };
+      }),
+    };
+  }
+
+  /** The changes that are stored with the deployment. */
+  #stepsOf(plan: Plan, activation: Activation): readonly Step[] {
+    const { volumes, services, applications, clock } = this.#deps;
+    const { anchor, nodeId, definition, receivers } = plan;
+    const affected = this.#authorise(plan);
+    if (applications.replicasOf(affected).length > 0)
+      throw new MusterError('CONFLICT', `${anchor.name} was changed during its restore; try again`);
+    const replacedAt = clock.wallNow();
+    const sources = receivers.map(sourceOf);
+    const restored = receivers.flatMap((it) => {
+      if (!('volume' in it)) return [];
+      const created = {
+        ...this.#ownerOf(plan, it),
+        name: it.volume,
+        createdAt: replacedAt,
+        ...(definition?.project && { project: definition.project }),
+      };
+      return volumes.stepsToPlace(
+        { ...(volumes.find(it.volume) ?? created), nodeId, isUnused: false, replacedAt },
+        false,
+      );
+    });
+    // Data that the backup lacks starts empty if the project has to leave the node that has it.
+    const leftId = this.#nodeOf(anchor);
+    const left = affected.volumes
+      .flatMap((name) => volumes.find(name) ?? [])
+      .filter(
+        (it) =>
+          !sources.includes(it.name) &&
+          it.nodeId !== nodeId &&
+          (it.nodeId === leftId || !applications.isMember(it.nodeId)),
+      );
+    const unit = applicationOf(anchor, services.all);
+    const followers =
+      definition === null && leftId !== nodeId && selectParts(unit, ['*']).length === 1
+        ? unit.services
+        : [];
+    const standIns = sources.flatMap((name) => volumes.find(name)?.standIn ?? []);
+    return [
+      ...restored,
+      ...left.flatMap((it) => volumes.stepsToRetire(it, nodeId, false)),
+      ...services.stepsToMove(followers, { nodeId, standIns }),
+      ...applications.replicationsOf(affected).map((record) =>
+        volumes.replications.put(record.id, {
+          ...record,
+          restored: [...new Set([...(record.restored ?? []), ...sources])],
+        }),
+      ),
+      ...applications
+        .activationsOf(affected)
+        .flatMap((it) => this.#stepsToSupersede(it, activation)),
+      volumes.activations.put(activation.id, activation),
+    ];
+  }
+
+  /** Abandons an activation that cannot finish, and keeps the files that its move has left behind. */
+  #stepsToSupersede(stuck: Activation, next: Activation): readonly Step[] {
+    const { volumes, activations } = this.#deps;
+    if (
+      !activations.hasFailed(stuck) ||
+      stuck.volumes.length + stuck.targets.length > next.volumes.length + next.targets.length
+    )
+      throw new MusterError(
+        'CONFLICT',
+        `a move or a restore is still writing the data of ${stuck.name}`,
+      );
+    return [
+      volumes.activations.delete(stuck.id),
+      ...volumes.staleCopies.flatMap(({ name, nodeId, moved }) =>
+        moved?.toId === stuck.nodeId
+          ? volumes.stepsToSetAside({ name, nodeId, owner: moved.owner, ownerId: moved.ownerId })
+          : [],
+      ),
+    ];
+  }
+}
+
+const sourceOf = (receiver: Receiver) =>
+  'volume' in receiver ? receiver.volume : receiver.mount.source;
+
+/** Selects the one part that becomes a volume. */
+function volumeReceiver({ parts }: Manifest, { id, into = id, part: wanted }: RestoreRequest) {
+  const part =
+    wanted === undefined && parts.length === 1
+      ? parts[0]
+      : parts.find(({ name }) => name === (wanted ?? id));
+  if (part === undefined)
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      `select the part of the backup that becomes the volume ${into}`,
+      {
+        suggestion: `pass --part with one of: ${parts.map(({ name }) => name).join(', ')}`,
+      },
+    );
+  const receivers: readonly Receiver[] = [{ part: part.name, service: '', volume: into }];
+  return { receivers, skipped: [] };
+}

@@ -1,0 +1,207 @@
+/**
+ * The format of a backup in a restic repository. A backup is two snapshots with the same tag `set=ID`: the
+ * data, and then a manifest. The manifest is a line of JSON, followed by the content of its `blobs`.
+ *
+ * A repository is untrusted input. A manifest therefore names no volume or host path to write to: each part
+ * goes wherever the admitted services mount it.
+ */
+
+import {
+  type HostMount,
+  SecretName,
+  Sha256,
+  type TaskSpec,
+  VolumeName,
+} from '../../../domain/tasks/spec.ts';
+import { hostMountsOf, volumesOf } from '../../../domain/tasks/storage-spec.ts';
+import { snapshotPaths } from '../../../execution/volumes/model/jobs.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import { type Static, Type } from '../../../lib/schema.ts';
+import { matches } from '../../../lib/validate.ts';
+import { serviceLimits } from '../../services/limits.ts';
+import { specForReplicaNumber } from '../../services/model/service.ts';
+import { isCopied } from './application.ts';
+
+const Text = Type.String({ maxLength: 4096 });
+
+export const Manifest = Type.Object({
+  format: Type.Literal(1),
+  kind: Type.Enum(['volume', 'project', 'service']),
+  /** The name of the node that had the data. */
+  node: Text,
+  parts: Type.Array(
+    Type.Object({
+      name: VolumeName,
+      is_file: Type.Boolean(),
+      mounts: Type.Array(
+        Type.Object({
+          service: Text,
+          replica: Type.Integer({ minimum: 0, maximum: 1000 }),
+          target: Text,
+          subpath: Text,
+        }),
+      ),
+    }),
+    { maxItems: 1000 },
+  ),
+  /** See `Definitions`. Null for a volume, and for one service of a project. */
+  definition: Type.Unknown(),
+  secrets: Type.Array(
+    Type.Object({
+      name: SecretName,
+      value: Type.String({ maxLength: serviceLimits.secretBytesMax, pattern: '^[^\\u0000]*$' }),
+    }),
+    { maxItems: serviceLimits.secretsMax },
+  ),
+  /** The uploaded files and build contexts that the definition refers to. */
+  blobs: Type.Array(Type.Object({ sha256: Sha256, size_bytes: Type.Integer({ minimum: 0 }) })),
+});
+export type Manifest = Static<typeof Manifest>;
+
+const ResticSnapshots = Type.Array(
+  Type.Object({
+    id: Type.String({ pattern: '^[0-9a-f]{64}$' }),
+    time: Type.String(),
+    hostname: Type.String(),
+    paths: Type.Array(Type.String()),
+    tags: Type.Array(Type.String()),
+  }),
+);
+export type ResticSnapshots = Static<typeof ResticSnapshots>;
+
+/** The error of `JSON.parse` would quote the text, which may contain secrets. */
+function parseJson(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return undefined;
+  }
+}
+
+/** Parses the output of `restic snapshots --json`. */
+export function parseSnapshots(text: string): ResticSnapshots {
+  const parsed = parseJson(text);
+  if (parsed === null) return [];
+  if (matches(ResticSnapshots, parsed)) return parsed;
+  throw new MusterError('UNAVAILABLE', 'the node sent an invalid list of snapshots');
+}
+
+export const damagedBackup = (): MusterError =>
+  new MusterError('INVALID_ARGUMENT', 'the backup is damaged, or has an unknown format', {
+    suggestion: 'select another one with --snapshot',
+  });
+
+/** Parses a manifest, and passes each of its blobs to `store`, which must verify the hash. */
+export async function readManifest(
+  input: AsyncIterable<Buffer>,
+  store: (sha256: string, content: AsyncIterable<Buffer>) => Promise<unknown>,
+): Promise<Manifest> {
+  const chunks = input[Symbol.asyncIterator]();
+  let rest: Buffer = Buffer.alloc(0);
+  const take = async (lengthOf: (available: Buffer) => number) => {
+    if (rest.length === 0) {
+      const next = await chunks.next();
+      if (next.done) throw damagedBackup();
+      rest = next.value;
+    }
+    const taken = rest.subarray(0, lengthOf(rest));
+    rest = rest.subarray(taken.length);
+    return taken;
+  };
+  const line: Buffer[] = [];
+  for (let bytes = 0; !line.at(-1)?.includes('\n'); ) {
+    const chunk = await take((available) => available.indexOf('\n') + 1 || available.length);
+    bytes += chunk.length;
+    if (bytes > serviceLimits.backupManifestBytesMax) throw damagedBackup();
+    line.push(chunk);
+  }
+  const manifest = parseJson(String(Buffer.concat(line)));
+  if (!matches(Manifest, manifest)) throw damagedBackup();
+  let remaining = 0;
+  const nextOfBlob = async () => {
+    const chunk = await take(() => remaining);
+    remaining -= chunk.length;
+    return chunk;
+  };
+  async function* blob() {
+    while (remaining > 0) yield await nextOfBlob();
+  }
+  for (const { sha256, size_bytes: sizeBytes } of manifest.blobs) {
+    remaining = sizeBytes;
+    await store(sha256, blob());
+    // A store that has the blob need not read it.
+    while (remaining > 0) await nextOfBlob();
+  }
+  return manifest;
+}
+
+export interface BackupSet {
+  readonly id: string;
+  readonly atMs: number;
+  /** The ids of the restic snapshots. */
+  readonly manifest: string;
+  readonly data: string;
+  readonly content: 'directory' | 'archive';
+}
+
+/** The complete backups, oldest first. */
+export function setsOf(snapshots: ResticSnapshots): readonly BackupSet[] {
+  const byTag = Map.groupBy(snapshots, ({ tags }) =>
+    tags.find((tag) => /^set=[\da-f]{8}$/.test(tag)),
+  );
+  const sets = [...byTag].flatMap(([tag, members]): BackupSet[] => {
+    const find = (content: keyof typeof snapshotPaths) =>
+      members.find(({ paths }) => paths.includes(snapshotPaths[content]));
+    const content = find('archive') ? 'archive' : 'directory';
+    const [manifest, data] = [find('manifest'), find(content)];
+    if (!tag || !manifest || !data) return [];
+    return [
+      {
+        id: tag.slice('set='.length),
+        atMs: Date.parse(data.time),
+        manifest: manifest.id,
+        data: data.id,
+        content,
+      },
+    ];
+  });
+  return sets.filter(({ atMs }) => atMs >= 0).toSorted((a, b) => a.atMs - b.atMs);
+}
+
+/**
+ * The snapshots of this cluster that are incomplete or beyond the retention.
+ * @param latest The backup that has just been saved. It stays even if a clock was wrong.
+ */
+export function expiredSnapshots(
+  snapshots: ResticSnapshots,
+  { host, keep, latest }: { readonly host: string; readonly keep: number; readonly latest: string },
+): readonly string[] {
+  const own = snapshots.filter(({ hostname }) => hostname === host);
+  const sets = setsOf(own).toSorted((a, b) => Number(a.id === latest) - Number(b.id === latest));
+  if (sets.at(-1)?.id !== latest) return [];
+  const kept = new Set(sets.slice(-keep).flatMap(({ manifest, data }) => [manifest, data]));
+  return own.flatMap(({ id }) => (kept.has(id) ? [] : id));
+}
+
+/** The volume or host path that receives a part. */
+export type Receiver = { readonly part: string; readonly service: string } & (
+  | { readonly volume: string }
+  | { readonly mount: HostMount; readonly isFile: boolean }
+);
+
+/** Finds where the services mount a part. Undefined if none does, or only with another layout. */
+export function receiverOf(
+  { name: part, is_file: isFile, mounts }: Manifest['parts'][number],
+  specs: readonly TaskSpec[],
+): Receiver | undefined {
+  for (const { service, replica, target, subpath } of mounts) {
+    const declared = specs.find(({ name }) => name === service);
+    if (declared === undefined) continue;
+    const spec = specForReplicaNumber(declared, replica + 1);
+    const volume = volumesOf(spec).find((it) => it.target === target);
+    if (volume && (volume.subpath ?? '') === subpath) return { part, service, volume: volume.name };
+    const mount = hostMountsOf(spec).find((it) => it.target === target && isCopied(it));
+    if (mount && subpath === (isFile ? 'file' : '')) return { part, service, mount, isFile };
+  }
+  return undefined;
+}

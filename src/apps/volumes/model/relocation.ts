@@ -1,0 +1,82 @@
+/** Decides what becomes of each part of a copy when its application moves to the node of that copy. */
+import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
+import { type DataLocation, type StandIn, standInFor } from '../../services/model/data-location.ts';
+import { pathVolumeName } from '../../services/projects/model/names.ts';
+import type { Application } from './application.ts';
+import type { Copy } from './replication.ts';
+
+export interface RelocationFacts {
+  readonly application: Application;
+  readonly copy: Pick<Copy, 'volumes' | 'paths'>;
+  readonly fromId: string;
+  readonly toId: string;
+  /** By part, the state of each host path at the final copy. */
+  readonly fingerprints: ReadonlyMap<string, string>;
+  /** Whether a new volume cannot have this name. */
+  isTaken(this: void, name: string): boolean;
+}
+
+export interface RelocationPlan {
+  /** The volumes that keep their names. */
+  readonly volumes: readonly string[];
+  /** The host paths that leave their home, with their parts in the copy. */
+  readonly leaving: readonly { readonly part: string; readonly standIn: StandIn }[];
+  /** The stand-ins whose files return to their paths. */
+  readonly returning: readonly StandIn[];
+  readonly location: DataLocation;
+}
+
+export function planDataMove({
+  application,
+  copy,
+  fromId,
+  toId,
+  fingerprints,
+  isTaken,
+}: RelocationFacts): RelocationPlan {
+  const { services, volumes, paths } = application;
+  const known = services.flatMap(({ location }) => location?.standIns ?? []);
+  const writes = services.flatMap(({ spec }) =>
+    hostMountsOf(spec).filter(({ writable }) => writable),
+  );
+  const present = volumes
+    .flatMap((name) => known.find((it) => it.name === name) ?? [])
+    .map((standIn) => ({
+      ...standIn,
+      // A deployment may have made the mount writable since the path left its home.
+      isWritten: standIn.isWritten || writes.some(({ source }) => standInFor(source, [standIn])),
+    }));
+  const returning = present.filter(({ homeId }) => homeId === toId);
+  const leaving = paths.flatMap(({ source, project, writable = false }) => {
+    const copied = copy.paths.find((it) => it.source === source);
+    if (copied === undefined) return [];
+    const { name: part, isFile } = copied;
+    let name = part;
+    for (let count = 2; isTaken(name); count++) name = pathVolumeName(part, String(count));
+    const fingerprint = fingerprints.get(part);
+    return {
+      part,
+      standIn: {
+        name,
+        source,
+        homeId: fromId,
+        isFile,
+        isWritten: writable,
+        ...(project && { project }),
+        ...(fingerprint && { fingerprint }),
+      },
+    };
+  });
+  return {
+    volumes: volumes.filter((name) => !returning.some((it) => it.name === name)),
+    leaving,
+    returning,
+    location: {
+      nodeId: toId,
+      standIns: [
+        ...present.filter((it) => !returning.includes(it)),
+        ...leaving.map((it) => it.standIn),
+      ],
+    },
+  };
+}
