@@ -278,7 +278,7 @@ test('a member can replicate regions only for owners who have accessed its memor
 test('the CLI can remove a hostile member regardless of what it reported', async () => {
   const random = new Random(seed);
   openLink(random).lines([hostileMessage(linkProtocol.schemas.register, random)]);
-  await muster('nodes', 'remove', hostile.nodeId, '--yes');
+  await muster('nodes', 'remove', hostile.nodeId, '--yes', '--accept-loss');
   const { text } = await client.call('GET', '/api/v1/nodes', { key: admin });
   assert.ok(!text.includes(hostile.nodeId), text);
 });

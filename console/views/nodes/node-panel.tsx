@@ -269,7 +269,18 @@ function NodeActions({
   readonly node: NodeView & { readonly dependent_keys?: readonly string[] };
   readonly onChanged: () => void;
 }) {
-  const { id, draining } = node;
+  const { id, draining, only_here: holdings = [] } = node;
+  const onlyHere = (heading: string) =>
+    holdings.length > 0 && (
+      <>
+        <p>{heading}</p>
+        <ul>
+          {holdings.map((line) => (
+            <li key={line}>{sanitise(line)}</li>
+          ))}
+        </ul>
+      </>
+    );
   const name = sanitise(node.name);
   return (
     <div class="buttons">
@@ -285,6 +296,7 @@ function NodeActions({
             ? 'New tasks will be scheduled on this node again.'
             : 'No new tasks will be scheduled on this node. Running tasks continue. You can undrain it at any time.'}
         </p>
+        {!draining && onlyHere('Only this node has:')}
       </ConfirmButton>
       <DialogButton label={node.trusted ? 'Untrust…' : 'Trust…'} onClosed={onChanged}>
         {(onClose) => <ChangeTrust {...{ node, onClose }} />}
@@ -303,7 +315,7 @@ function NodeActions({
         name={name}
         onClosed={onChanged}
         onConfirm={async () => {
-          await request('DELETE /nodes/:id', { id });
+          await request('DELETE /nodes/:id', { id, accept_loss: holdings.length > 0 });
           closePanel();
         }}
       >
@@ -311,6 +323,7 @@ function NodeActions({
           The node’s certificate is revoked immediately and its tasks are rescheduled. To return, it
           must join the cluster again. This cannot be undone.
         </p>
+        {onlyHere('The cluster loses this data, which only this node has:')}
         <p>
           Logins and API keys that are revoked:{' '}
           {sanitise(node.dependent_keys?.join(', ') || 'none')}

@@ -2,7 +2,7 @@
 
 import type { MusterClient } from '../../client/muster-client.ts';
 import type { JoinRequestView } from '../../cluster/membership/enrolment/api.ts';
-import type { NodeTrustView, NodeView } from '../../core/nodes/api/nodes.ts';
+import type { NodeDetailView, NodeTrustView, NodeView } from '../../core/nodes/api/nodes.ts';
 import { clusterLimits } from '../../domain/cluster/limits.ts';
 import type { NodeState } from '../../domain/nodes/liveness.ts';
 import type { NodeRole } from '../../domain/nodes/node-roles.ts';
@@ -140,8 +140,27 @@ export async function denyRequest(cli: Cli, [selected]: Arguments): Promise<void
 export const setDraining =
   (enabled: boolean) =>
   async (cli: Cli, [id = '']: Arguments): Promise<void> => {
-    await showChanged(cli, await cli.request('POST /nodes/:id/drain', { id, enabled }));
+    const node = await cli.request('POST /nodes/:id/drain', { id, enabled });
+    await showChanged(cli, node);
+    // A key with scopes may drain a node without being allowed to read these.
+    if (enabled)
+      return await noteHoldings(cli, await cli.request('GET /nodes/:id', { id }).catch(() => node));
+    for (const { name, to, is_away: isAway } of await cli
+      .request('GET /volume-replications')
+      .catch(() => []))
+      if (isAway && to === node.name)
+        await cli.note(
+          `to return ${name} to its directories, run \`muster volumes promote ${name}\``,
+        );
   };
+
+async function noteHoldings(
+  cli: Cli,
+  { name, only_here: holdings = [] }: Pick<NodeDetailView, 'name' | 'only_here'>,
+): Promise<void> {
+  if (holdings.length > 0)
+    await cli.note([`only ${name} has:`, ...holdings].map((line) => printable(line)).join('\n  '));
+}
 
 export const setTrust =
   (trusted: boolean) =>
@@ -196,16 +215,23 @@ export async function renameNode(cli: Cli, [oldName = '', name = '']: Arguments)
 export async function removeNode(
   cli: Cli,
   [name = '']: Arguments,
-  options: { yes?: boolean },
+  options: { yes?: boolean; acceptLoss?: boolean },
 ): Promise<number> {
   const node = await cli.request('GET /nodes/:id', { id: name });
+  const { acceptLoss = false } = options;
+  if (acceptLoss) await noteHoldings(cli, node);
+  // The controller's refusal lists the data.
+  const isRefused = !acceptLoss && Boolean(node.only_here?.length);
   if (node.dependent_keys?.length)
     await cli.note(
       `removing the node revokes these logins and API keys: ${printable(node.dependent_keys.join(', '))}`,
     );
   const question = `Remove ${printable(node.name)} from the cluster? It will have to join again to return.`;
-  if (!options.yes && !(await confirm(cli, question, true))) return 1;
-  await cli.showOne(nodeView, await cli.request('DELETE /nodes/:id', { id: node.id }));
+  if (!options.yes && !isRefused && !(await confirm(cli, question, true))) return 1;
+  await cli.showOne(
+    nodeView,
+    await cli.request('DELETE /nodes/:id', { id: node.id, accept_loss: acceptLoss }),
+  );
   return 0;
 }
 

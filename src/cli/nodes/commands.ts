@@ -79,6 +79,7 @@ export function define(program: MusterCommand, run: Run): void {
     ['muster nodes remove laptop', 'prompt for confirmation'],
     ['muster nodes remove laptop --yes', 'skip the prompt'],
   ])
+    .option('--accept-loss', 'remove the node although some data exists only there')
     .option('-y, --yes', 'skip the confirmation prompt')
     .remoteAction(run(async () => (await actions()).removeNode));
 }

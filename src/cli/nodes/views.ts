@@ -3,8 +3,7 @@
 import type { JoinRequestView } from '../../cluster/membership/enrolment/api.ts';
 import type { GpuView, LendingView, NodeDetailView, NodeView } from '../../core/nodes/api/nodes.ts';
 import { speedLabel } from '../../core/nodes/inventory/model/network-link.ts';
-import type { NodeState } from '../../domain/nodes/liveness.ts';
-import { asleepCause } from '../../domain/nodes/liveness.ts';
+import { asleepCause, type NodeState } from '../../domain/nodes/liveness.ts';
 import { gpuFailures } from '../../domain/runtimes/gpu-runtimes.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import { formatSize } from '../../lib/size.ts';
@@ -332,6 +331,7 @@ export const machineView = viewOf<NodeDetailView>('name', {
   ),
   addresses: {},
   dependent_keys: [],
+  only_here: [],
   signed_state: [],
   // Hidden here, because `muster nodes metrics` shows the load of each attempt.
   loads: [],

@@ -39,6 +39,7 @@ interface NodesDeps {
   readonly nodeDirectory: NodeDirectory;
   readonly links: Links;
   controllerSet(): ControllerSet;
+  readonly holdingsOf: NodeOperationsDeps['holdingsOf'];
   readonly countRequiringTrust: NodeOperationsDeps['countRequiringTrust'];
 }
 

@@ -180,6 +180,11 @@ export const NodeDetail = namedObject('NodeDetail', {
     }),
     state_verified_at: nullable(Time),
   }),
+  only_here: Type.Optional(
+    Type.Array(Type.String(), {
+      description: 'the data that exists only on this node; shown to operators',
+    }),
+  ),
   dependent_keys: Type.Optional(
     Type.Array(Type.String(), {
       description: 'logins and API keys that removing the node revokes; shown to admins',
@@ -387,7 +392,12 @@ export const nodes = defineEndpoints('nodes', {
     route: 'DELETE /nodes/:id',
     summary: 'Remove a node from the cluster permanently',
     role: 'admin',
-    input: { id: Id },
+    input: {
+      id: Id,
+      accept_loss: Type.Optional(
+        Type.Boolean({ description: 'required if the node has data that exists nowhere else' }),
+      ),
+    },
     output: refTo(Node),
     audit: ({ id }) => ({ action: 'node.remove', subject: id }),
   }),

@@ -12,6 +12,7 @@ import { clusterLimits } from '../../../domain/cluster/limits.ts';
 import { lentMachineError } from '../../../domain/nodes/lending-change.ts';
 import { cleanNodeName } from '../../../domain/nodes/node-id.ts';
 import type { NodeRecord } from '../../../domain/nodes/node-record.ts';
+import { hasRole } from '../../../domain/roles.ts';
 import { levelNumber } from '../../../domain/runtimes/isolation.ts';
 import { compareNames } from '../../../lib/compare-names.ts';
 import { MusterError } from '../../../lib/errors.ts';
@@ -45,6 +46,8 @@ export interface NodeOperationsDeps {
   readonly enrolment: Enrolment;
   readonly links: Links;
   readonly identities: Identities;
+  /** Describes the data that exists only on the node. */
+  readonly holdingsOf: (nodeId: string) => readonly string[];
   /** Counts the attempts on the node that may not run on an untrusted node. */
   readonly countRequiringTrust: (nodeId: string) => number;
 }
@@ -117,6 +120,9 @@ export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endp
           reliability,
           state_verified_at: isoTimeOrNull(signedState?.verifiedAt ?? null),
         },
+        ...(hasRole(caller.principal.role ?? 'viewer', 'operator') && {
+          only_here: deps.holdingsOf(node.id),
+        }),
         ...(caller.principal.role === 'admin' && {
           dependent_keys: identities
             .keysCreatedBy({ kind: 'node', id: node.id })
@@ -183,8 +189,14 @@ export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endp
       return lendingView(await links.request(find(id).id, 'lending_request', requested));
     },
     setTrust: ({ id, trusted }, { commit }) => setTrust(deps, find(id).id, trusted, commit),
-    async remove({ id: nameOrId }, { commit }) {
+    async remove({ id: nameOrId, accept_loss: acceptsLoss }, { commit }) {
       const node = find(nameOrId);
+      const holdings = acceptsLoss ? [] : deps.holdingsOf(node.id);
+      if (holdings.length > 0)
+        throw new MusterError('CONFLICT', `${node.name} has data that exists nowhere else`, {
+          details: holdings.join('\n  '),
+          suggestion: `move the data first, or run: muster nodes remove ${node.name} --accept-loss`,
+        });
       await enrolment.removeNode(node.id, withCredentialRevocation(identities, node.id, commit));
       return nodeView({ ...node, state: 'removed', cause: 'removed from the cluster' });
     },
