@@ -31,6 +31,7 @@ interface AlertsModuleDeps {
   controllerStates(): ControllersView;
   replications(this: void): NonNullable<ReadingInputs['replications']>;
   volumeBackups(this: void): NonNullable<ReadingInputs['volumeBackups']>;
+  dataProblems(this: void): NonNullable<ReadingInputs['dataProblems']>;
   pools(this: void): NonNullable<ReadingInputs['pools']>;
 }
 
@@ -44,6 +45,7 @@ export function alertsModule(
     certificates,
     backup,
     volumeBackups,
+    dataProblems,
     replications,
     pools,
     controllerStates,
@@ -63,6 +65,7 @@ export function alertsModule(
     backup,
     controllers: controllerStates,
     volumeBackups,
+    dataProblems,
     replications,
     pools,
     publishEvents: (all) => events.record(all),

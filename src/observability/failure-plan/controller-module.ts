@@ -4,13 +4,14 @@ import type { Services } from '../../apps/services/controller/services.ts';
 import type { ServiceRecord } from '../../apps/services/model/service.ts';
 import { isTiedToNode } from '../../apps/services/projects/model/coordination.ts';
 import type { ReplicationView } from '../../apps/volumes/api.ts';
+import type { Applications } from '../../apps/volumes/controller/applications.ts';
 import type { VolumeReplications } from '../../apps/volumes/controller/replications.ts';
 import { obstaclesTo } from '../../apps/volumes/controller/standby.ts';
 import {
   applicationOf,
   hasLocalData,
   withoutLocalData,
-} from '../../apps/volumes/model/replication.ts';
+} from '../../apps/volumes/model/application.ts';
 import type { ControllersView } from '../../core/high-availability/api.ts';
 import type { NodeDirectory } from '../../core/nodes/controller/directory.ts';
 import { tieToNode } from '../../core/scheduler/after-attempt.ts';
@@ -28,7 +29,8 @@ interface Deps {
   readonly nodeDirectory: NodeDirectory;
   readonly dispatcher: DispatcherView;
   readonly services: Pick<Services, 'all'>;
-  readonly replications: Pick<VolumeReplications, 'list' | 'homesOf'>;
+  readonly replications: Pick<VolumeReplications, 'list'>;
+  readonly applications: Pick<Applications, 'nodesOf'>;
   controllerStates(): ControllersView;
 }
 
@@ -37,6 +39,7 @@ export function failurePlanModule({
   dispatcher,
   services,
   replications,
+  applications,
   controllerStates,
 }: Deps): ControllerModule {
   function workloadOf(
@@ -119,7 +122,7 @@ export function failurePlanModule({
         const application =
           stateful && applicationOf({ kind: 'service', name: stateful.name }, services.all);
         const replication = replicated.find((one) => one.services.includes(stateful?.name ?? ''));
-        const [fromId] = application ? replications.homesOf(application) : [];
+        const [fromId] = application ? applications.nodesOf(application) : [];
         const [standby] = trusted
           .filter(
             (node) =>
@@ -157,6 +160,7 @@ export function failurePlanModule({
           ...{ ...cluster, name, replication },
           keepsController: [...byNode.keys(), fromId ?? ''].every((id) => outlasts(states, id)),
           obstacle: ofData ?? stuck[0] ?? null,
+          isSourceLost: fromId !== undefined && !dispatcher.node(fromId)?.online,
           nodeWithoutFreezer: [dispatcher.node(fromId ?? ''), standby?.node].find(
             (node) => node?.registration && !node.features.has(freezerFeature),
           )?.name,

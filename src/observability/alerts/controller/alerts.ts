@@ -79,6 +79,7 @@ interface AlertsDeps {
   controllers(): ReadingInputs['controllers'];
   replications?(): NonNullable<ReadingInputs['replications']>;
   volumeBackups?(): NonNullable<ReadingInputs['volumeBackups']>;
+  dataProblems?(): NonNullable<ReadingInputs['dataProblems']>;
   pools?(): NonNullable<ReadingInputs['pools']>;
   /** Called when alerts fire or resolve. */
   publishEvents(events: readonly ClusterEvent[]): void;
@@ -290,6 +291,7 @@ export class Alerts {
         backup: this.#deps.backup(),
         replications: this.#deps.replications?.() ?? [],
         volumeBackups: this.#deps.volumeBackups?.() ?? [],
+        dataProblems: this.#deps.dataProblems?.() ?? [],
         pools: this.#deps.pools?.() ?? [],
         failures: this.#failures.count(moment.nowMs),
         copy: copy && {

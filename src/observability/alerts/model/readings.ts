@@ -61,6 +61,7 @@ export interface ReadingInputs {
     readonly copied_at: string | null;
     readonly error: string | null;
   }[];
+  readonly dataProblems?: readonly { readonly name: string; readonly text: string }[];
   readonly pools?: readonly { readonly name: string; readonly hasFailed: boolean }[];
   /** The description of each node's last result that was outvoted recently, by node id. */
   readonly wrongResults?: ReadonlyMap<string, string>;
@@ -75,6 +76,10 @@ export function readingsOf(
 ): readonly Reading[] {
   const members = nodes.filter(({ state }) => state !== 'removed');
   const { wrongResults } = inputs;
+  const valueOfCopy = (state: string) =>
+    state === 'pending' || (state === 'unreachable' && inputs.isStarting)
+      ? null
+      : Number(state !== 'ok');
   return [
     ...members.flatMap((node) => nodeReadings(node, inputs.isStarting)),
     ...(wrongResults ? members.map((node) => wrongResultReading(node, wrongResults)) : []),
@@ -85,7 +90,7 @@ export function readingsOf(
     ...(inputs.failover ? [failoverReading(inputs.failover)] : []),
     redundancyReading(inputs.controllers),
     ...(inputs.volumeBackups ?? []).map(({ name, state, summary }): Reading => {
-      const value = state === 'pending' ? null : Number(state !== 'ok');
+      const value = valueOfCopy(state);
       return {
         rule: 'volume_backup',
         subject: name,
@@ -97,10 +102,21 @@ export function readingsOf(
     }),
     ...(inputs.replications ?? []).map(({ name, state, copied_at: at, error }): Reading => {
       const age = at === null ? `${name} has no copy` : `the copy of ${name} is from ${at}`;
-      const value = state === 'pending' ? null : Number(state !== 'ok');
+      // A reboot of the copy's node raises no alert. If it stays away, the copy becomes late.
+      const value = state === 'unreachable' ? null : valueOfCopy(state);
       const text = error === null ? age : `${age}: ${error}`;
       return { rule: 'volume_replication', subject: name, node: null, nodeId: null, value, text };
     }),
+    ...[...Map.groupBy(inputs.dataProblems ?? [], ({ name }) => name)].map(
+      ([subject, all]): Reading => ({
+        rule: 'data_loss',
+        subject,
+        node: null,
+        nodeId: null,
+        value: 1,
+        text: all.map(({ text }) => text).join('. '),
+      }),
+    ),
     ...(inputs.pools ?? []).map(poolReading),
     ...inputs.services.map((service) => serviceReading(service, inputs.isStarting)),
     ...inputs.certificates.map(certificateReading),

@@ -19,6 +19,7 @@ export const alertRuleNames = [
   'failover_at_risk',
   'volume_backup',
   'volume_replication',
+  'data_loss',
   'wrong_result',
   'pool_paused',
   'node_fault',
@@ -192,7 +193,7 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleDefinition>> = 
     recoveryMs: 0,
   },
   volume_backup: {
-    about: 'the backup of a volume has failed or is stale',
+    about: 'the backup of a project, service or volume has failed, is stale or is unreachable',
     unit: null,
     threshold: 0,
     thresholdMax: 0,
@@ -202,6 +203,15 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleDefinition>> = 
   },
   volume_replication: {
     about: 'the copy of a replicated volume is late, is held or has failed',
+    unit: null,
+    threshold: 0,
+    thresholdMax: 0,
+    margin: 0,
+    holdMs: 0,
+    recoveryMs: 0,
+  },
+  data_loss: {
+    about: 'an application may lack data after a failover, a restore or an emptied directory',
     unit: null,
     threshold: 0,
     thresholdMax: 0,

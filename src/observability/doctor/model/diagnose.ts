@@ -99,7 +99,7 @@ function outageFinding(details: readonly string[]): Finding {
     'blocker',
     'controller',
     'no controller is reachable: this node keeps its replicas running, but gets no new work',
-    'start Muster on the controller (muster up), or check the network; if its machine is lost, run muster promote on the worker that keeps the backups, or muster restore on a new machine',
+    'start Muster on the controller (muster up), or check the network; if its machine is lost, run muster promote on the worker that keeps the backups, or muster admin restore on a new machine',
     details,
   );
 }

@@ -15,6 +15,8 @@ export interface Survival {
 export interface SurvivalFacts {
   readonly name: string;
   readonly hasOtherWorker: boolean;
+  /** The node with the data is offline or was removed. */
+  readonly isSourceLost?: boolean;
   /** Whether a controller would be left after the loss of the application's machine, and of any machine. */
   readonly keepsController: boolean;
   readonly hasRedundantControllers: boolean;
@@ -51,6 +53,12 @@ export function survivalOf(facts: SurvivalFacts): Survival {
   const canFailOver = hasRedundantControllers && facts.nodeWithoutFreezer === undefined;
   const replicate = `muster volumes replicate ${name}`;
   if (replication?.state === 'held') return no(replication.error ?? 'its copy is held', null);
+  if (replication?.state === 'unreachable') return no('the node of its copy is not online', null);
+  if (facts.isSourceLost)
+    return no(
+      'the node with its data is not online',
+      replication && replication.state !== 'pending' ? `muster volumes promote ${name}` : null,
+    );
   if (!facts.hasOtherWorker) return no('the cluster has no other worker', 'muster nodes invite');
   if (obstacle !== null) return no(obstacle, null);
   if (data && !replication)
