@@ -2,11 +2,10 @@
 
 import { projectOptions } from '../../apps/compose/api.ts';
 import { ServiceDefinition } from '../../apps/services/api.ts';
-import { BackupSettings } from '../../apps/volumes/api.ts';
+import { ApplicationName, BackupSettings, ReplicationSettings } from '../../apps/volumes/api.ts';
 import { policies } from '../../core/policy/api.ts';
 import { pools } from '../../core/pools/api.ts';
 import { scheduleFields } from '../../core/tasks/schedules/api.ts';
-import { VolumeName } from '../../domain/tasks/spec.ts';
 import { optional, type TSchema, Type, target, type Wire } from '../../lib/schema.ts';
 import { alerts } from '../../observability/alerts/api.ts';
 import { closed, Id } from '../../platform/http/api/endpoint.ts';
@@ -40,6 +39,11 @@ export const documentSchemas = {
           'the files in the directory NAME beside this file to send besides `compose_files` and `.env`',
       }),
     ),
+    data_node: Type.Optional(
+      Type.String({
+        description: 'the node that has the project’s directories; a new project starts only there',
+      }),
+    ),
     ...projectOptions,
   }),
   service: documentOf('service', { ...ServiceDefinition.properties, withheld }),
@@ -48,7 +52,11 @@ export const documentSchemas = {
     ...scheduleFields,
     withheld,
   }),
-  backup: documentOf('backup', { name: VolumeName, ...BackupSettings.properties }),
+  backup: documentOf('backup', { name: ApplicationName, ...BackupSettings.properties }),
+  replication: documentOf('replication', {
+    name: ApplicationName,
+    ...ReplicationSettings.properties,
+  }),
 };
 
 export type KindName = keyof typeof documentSchemas;

@@ -2,7 +2,7 @@
 import type { Documents, KindName } from './documents.ts';
 import type { Kind } from './kind.ts';
 import { project } from './projects.ts';
-import { alert, backup, policy, pool } from './settings.ts';
+import { alert, backup, policy, pool, replication } from './settings.ts';
 import { schedule, service } from './workloads.ts';
 
 export const kinds: Readonly<Record<KindName, Kind<Documents[KindName]>>> = {
@@ -13,4 +13,5 @@ export const kinds: Readonly<Record<KindName, Kind<Documents[KindName]>>> = {
   service,
   schedule,
   backup,
+  replication,
 };

@@ -7,7 +7,7 @@ import { invalidProject, missingPermissions } from '../../apps/compose/model/ref
 import { deleteUnusedCopies, stopProjectAndWait } from '../../client/projects.ts';
 import { unapproved } from '../../domain/changes/allow.ts';
 import { isRegularFile } from '../../domain/tasks/file-tree.ts';
-import { MusterError } from '../../lib/errors.ts';
+import { MusterError, reworded } from '../../lib/errors.ts';
 import { valueFields } from '../plan.ts';
 import { credentialsIn } from './credentials.ts';
 import type { Documents } from './documents.ts';
@@ -67,6 +67,9 @@ function passwordNotes(files: ProjectSourceView['files']): string[] {
   });
 }
 
+const moveAdvice = (name: string) =>
+  `start that node; if the directories of ${name} are elsewhere now, change data_node in its file`;
+
 /** Builds the deployment request. Throws with all values that neither the files nor the cluster have. */
 async function requestOf(
   document: Documents['project'],
@@ -74,7 +77,14 @@ async function requestOf(
   context: PlanContext,
 ) {
   const { cli, path, flags } = context;
-  const { kind: _kind, files: listed = [], origin, withheld = {}, ...options } = document;
+  const {
+    kind: _kind,
+    files: listed = [],
+    data_node: dataNode,
+    origin,
+    withheld = {},
+    ...options
+  } = document;
   const { name: id, compose_files: composeFiles = ['compose.yaml'] } = options;
   const missing: string[] = [];
   const files: Record<string, string> = {};
@@ -99,13 +109,21 @@ async function requestOf(
     )),
   );
   await requireValues(cli, withheld.secrets ?? [], missing);
-  const hasOrigin = origin && origin.node_id === stored?.origin?.node_id;
+  const home =
+    stored || dataNode === undefined
+      ? undefined
+      : await cli.request('GET /nodes/:id', { id: dataNode }).catch((error: unknown) => {
+          throw reworded(error, { suggestion: moveAdvice(id) });
+        });
+  const hasOrigin = origin && origin.node_id === (stored?.origin?.node_id ?? home?.id);
   const { directory, copy } = options;
   return {
     // On another cluster, the directories of the original node must not turn into empty volumes.
     ...(hasOrigin
       ? { origin }
       : origin && !copy && directory !== undefined && { node_directory: directory }),
+    // The id of a plan ends with the node that the next plan prefers.
+    ...(home && { plan_id: `0.${home.id}` }),
     service_settings: {},
     ...options,
     files,
@@ -144,7 +162,7 @@ export const project: Kind<Documents['project']> = {
   async list(cli, skip) {
     const client = await cli.client();
     const found = [];
-    for (const { name: id, owner } of await client.all('GET /projects')) {
+    for (const { name: id, owner, node, access } of await client.all('GET /projects')) {
       const source = await client
         .request('GET /projects/:id/source', { id })
         .catch(skipping(id, skip));
@@ -162,6 +180,8 @@ export const project: Kind<Documents['project']> = {
           kind: 'project' as const,
           name,
           ...(others.length > 0 && { files: others }),
+          ...(node !== null &&
+            access.some((it) => it.startsWith('write:/')) && { data_node: node }),
           ...options,
         },
         files: Object.fromEntries(
@@ -190,6 +210,12 @@ export const project: Kind<Documents['project']> = {
     const request = await requestOf(document, stored, context);
     const plan = await cli.request('POST /projects/plan', { ...request, ...valueFields(cli) });
     const { plan_id, losses, access } = plan;
+    if (!stored && plan.node !== null && (document.data_node ?? plan.node) !== plan.node)
+      throw new MusterError(
+        'CONFLICT',
+        `the data of ${id} is on ${document.data_node}, which cannot run it now`,
+        { suggestion: moveAdvice(id) },
+      );
     const apply = async () => {
       const allow = [...request.allow, ...access.map(({ name }) => name)];
       // The controller may not look up images until the access is approved.

@@ -1,10 +1,11 @@
-/** Exports and applies policies, pools, alert rules and the backup settings of volumes. */
+/** Exports and applies policies, pools, alert rules, and the settings of backups and replications. */
 import { hash } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import { serviceLimits } from '../../apps/services/limits.ts';
+import type { ReplicationView } from '../../apps/volumes/api.ts';
 import type { PoolView } from '../../core/pools/api.ts';
 import { planChange, stalePlan } from '../../domain/changes/plan.ts';
-import { MusterError } from '../../lib/errors.ts';
+import { MusterError, reworded, toMusterError } from '../../lib/errors.ts';
 import type { AlertRuleView } from '../../observability/alerts/api.ts';
 import type { Documents } from './documents.ts';
 import { type Kind, type Planned, requireValues, skipping } from './kind.ts';
@@ -117,13 +118,29 @@ export const alert: Kind<Documents['alert']> = {
 const volumePolls = 20;
 const volumePollMs = 500;
 
+/** Repeats a request while the data that it names may still be about to appear. */
+async function onceDataExists(request: () => Promise<unknown>): Promise<unknown> {
+  for (let polls = 0; ; polls++) {
+    try {
+      return await request();
+    } catch (error) {
+      const { code, suggestion = 'restore it or start its service, and apply again' } =
+        toMusterError(error);
+      if (code !== 'NOT_FOUND' && code !== 'CONFLICT') throw error;
+      if (polls === volumePolls) throw reworded(error, { suggestion });
+    }
+    await delay(volumePollMs);
+  }
+}
+
 export const backup: Kind<Documents['backup']> = {
   directory: 'backups',
   async list(cli, skip) {
     const found = [];
-    for (const { name: id, backup: state } of await cli.request('GET /volumes')) {
-      const settings =
-        state && (await cli.request('GET /volumes/:id/backup', { id }).catch(skipping(id, skip)));
+    for (const { name: id } of await cli.request('GET /volume-backups')) {
+      const settings = await cli
+        .request('GET /volumes/:id/backup', { id })
+        .catch(skipping(id, skip));
       if (!settings) continue;
       found.push({
         document: { kind: 'backup' as const, name: id, ...settings },
@@ -139,8 +156,8 @@ export const backup: Kind<Documents['backup']> = {
         s3_key_id_secret: 'AWS_ACCESS_KEY_ID',
         s3_key_secret: 'AWS_SECRET_ACCESS_KEY',
       }),
-      ...{ keep: serviceLimits.snapshotsDefault, stop: false, live: false },
-      ...(!fields.live && { max_pause_ms: serviceLimits.copyPauseMsDefault }),
+      ...{ keep: serviceLimits.snapshotsDefault, stop: false, live: [], exclude: [] },
+      max_pause_ms: serviceLimits.copyPauseMsDefault,
       ...(fields.schedule !== undefined && { time_zone: 'UTC' }),
       ...fields,
     };
@@ -153,20 +170,9 @@ export const backup: Kind<Documents['backup']> = {
       ].flat(),
     );
     const read = () => cli.request('GET /volumes/:id/backup', { id }).catch(skipping(id));
-    const plan = await planLocally(id, settings, read, async () => {
-      for (
-        let polls = 0;
-        !(await cli.request('GET /volumes')).some(({ name }) => name === id);
-        polls++
-      ) {
-        if (polls === volumePolls)
-          throw new MusterError('NOT_FOUND', `the volume ${id} does not exist yet`, {
-            suggestion: 'restore it or start its service, and apply again',
-          });
-        await delay(volumePollMs);
-      }
-      await cli.request('POST /volumes/:id/backup-settings', { id, ...settings });
-    });
+    const plan = await planLocally(id, settings, read, () =>
+      onceDataExists(() => cli.request('POST /volumes/:id/backup-settings', { id, ...settings })),
+    );
     const changeOf = (field: string) => plan.changes.find((it) => it.field === field);
     const keepsFewer = settings.keep < Number(changeOf('keep')?.before ?? 0);
     return {
@@ -177,5 +183,45 @@ export const backup: Kind<Documents['backup']> = {
           ? [{ name: `repository:${settings.to}`, description: 'a destination of backups' }]
           : [],
     };
+  },
+};
+
+const replicationFields = ({ to, every_ms, failover, max_pause_ms, live }: ReplicationView) => ({
+  to: to ?? '',
+  every_ms,
+  failover,
+  max_pause_ms,
+  live,
+});
+
+export const replication: Kind<Documents['replication']> = {
+  directory: 'replications',
+  async list(cli, skip) {
+    const found = [];
+    for (const it of await cli.request('GET /volume-replications')) {
+      const { name: id, owner } = it;
+      if (it.to === null) skip(id, new MusterError('CONFLICT', 'the node of its copy was removed'));
+      else
+        found.push({
+          owner,
+          document: { kind: 'replication' as const, name: id, ...replicationFields(it) },
+          remove: () => cli.request('DELETE /volumes/:id/replication', { id }),
+        });
+    }
+    return found;
+  },
+  async plan({ kind: _kind, name: id, ...fields }, { cli }) {
+    const find = () => cli.request('GET /volumes/:id/replication', { id }).catch(skipping(id));
+    const read = () => find().then((it) => it && replicationFields(it));
+    const stored = await find();
+    const settings = {
+      ...(stored && replicationFields(stored)),
+      ...fields,
+      // A promotion has reversed the direction.
+      to: (stored?.from === fields.to && stored.to) || fields.to,
+    };
+    return await planLocally(id, settings, read, () =>
+      onceDataExists(() => cli.request('POST /volumes/:id/replication', { id, ...settings })),
+    );
   },
 };
