@@ -216,7 +216,7 @@ test('commands that need a node explain how to start one', async () => {
     'why 01hf3k',
     'run -- true',
     'audit',
-    'backup /x',
+    'admin backup /x',
   ];
   for (const line of lines) {
     const { code, stderr } = await runCliToCompletion(line.split(' '));

@@ -70,7 +70,7 @@ test('node names, task IDs and files are completed in the right positions', () =
   assert.equal(at('muster run --input ').files, true);
   assert.equal(at('muster run -- ').files, true);
   assert.equal(at('muster run python3 --o').files, true);
-  assert.equal(at('muster backup ').files, true);
+  assert.equal(at('muster admin backup ').files, true);
   assert.equal(at('muster nodes show nas ').live, undefined);
 });
 

@@ -21,10 +21,7 @@ export const files: readonly (readonly [commands: string, load: () => Promise<Co
   ['volumes', () => import('./volumes/commands.ts')],
   ['mem', () => import('./memory/commands.ts')],
   ['exec cp forward ssh shell', () => import('./terminals/commands.ts')],
-  [
-    'status network events logs doctor backup restore store config',
-    () => import('./cluster/commands.ts'),
-  ],
+  ['status network events logs doctor store config', () => import('./cluster/commands.ts')],
   ['nodes', () => import('./nodes/commands.ts')],
   ['pools', () => import('./pools/commands.ts')],
   ['df prune', () => import('./disks/commands.ts')],
@@ -43,12 +40,20 @@ export const files: readonly (readonly [commands: string, load: () => Promise<Co
   ['lend', () => import('./lending/commands.ts')],
   ['slurm', () => import('./slurm/commands.ts')],
   ['completion mcp version', () => import('./help-commands.ts')],
-  ['admin system', async () => ({ define: defineGroups })],
+  ['admin system', loadGroups],
 ];
 
-function defineGroups(program: MusterCommand): void {
-  group(program, 'admin', 'manage accounts, policies, alerts, controllers and backups');
-  group(program, 'system', 'manage this machine: upgrades, lending, shares and saved clusters');
+async function loadGroups(): Promise<CommandModule> {
+  const { defineStateBackups } = await import('./cluster/commands.ts');
+  return {
+    define(program, run) {
+      defineStateBackups(
+        group(program, 'admin', 'manage accounts, policies, alerts, controllers and backups'),
+        run,
+      );
+      group(program, 'system', 'manage this machine: upgrades, lending, shares and saved clusters');
+    },
+  };
 }
 
 /** The top-level commands, as `muster --help` lists them. */
@@ -66,10 +71,12 @@ Getting started:
   sudo muster setup            # install the helper programs, and start the node at boot
   muster run -- uname -a       # run a command on the cluster
   muster nodes invite          # add another machine
+  muster backup shop --to nas  # back up a project with its data; see also: muster restore
   muster lab                   # or try a three-node cluster on this machine
 
 Run 'muster COMMAND --help' for a command's flags and examples. The words admin and system are
-optional: 'muster keys' is short for 'muster admin keys'.
+optional: 'muster keys' is short for 'muster admin keys'. Only 'admin backup' and 'admin restore',
+which cover the state of the cluster, need the word.
 
 Environment variables:
   MUSTER_HOME      data directory of the local node

@@ -615,16 +615,20 @@ test('config show reports the origin of each setting', async () => {
 
 test('a backup can be restored only into an empty data directory', async () => {
   const backup = join(directory, 'backup');
-  assert.equal((await muster(`backup ${backup}`)).code, 0);
+  assert.equal((await muster(`admin backup ${backup}`)).code, 0);
   const empty = { home: join(directory, 'restored') };
-  assert.equal((await muster(`restore ${backup}`, empty)).code, 1, 'the cluster is still running');
-  const restored = await muster(`restore ${backup} --force`, empty);
+  assert.equal(
+    (await muster(`admin restore ${backup}`, empty)).code,
+    1,
+    'the cluster is still running',
+  );
+  const restored = await muster(`admin restore ${backup} --force`, empty);
   assert.equal(restored.code, 0);
   assert.match(
     restored.stderr,
     /taken at 20.* removed since then have been restored too\n.*muster up\n$/s,
   );
-  assert.equal((await muster(`restore ${backup} --force`, empty)).code, 1);
+  assert.equal((await muster(`admin restore ${backup} --force`, empty)).code, 1);
 });
 
 test('console prints a sign-in link', async () => {

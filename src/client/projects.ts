@@ -1,5 +1,6 @@
 /** The operations on Compose projects that take several requests. The CLI and the console share them. */
 import type { ProjectPlanView, ProjectView } from '../apps/compose/api.ts';
+import { MusterError } from '../lib/errors.ts';
 import type { MusterClient } from './muster-client.ts';
 import { stoppingReplicas, untilReplicasExit } from './services.ts';
 
@@ -31,6 +32,34 @@ export async function deleteProject(
     else if (withData) await client.request('DELETE /volumes/:id', { id: name });
   }
   return { ...removed, volumes: withData ? [] : removed.volumes.filter(({ is_copy }) => !is_copy) };
+}
+
+const backupPollMs = 250;
+
+/**
+ * Backs up a project before newer images can migrate its data. Resolves with the command that undoes the
+ * update, or with null if the project has no backup or the plan replaces no service.
+ */
+export async function backUpBeforeUpdate(
+  client: Client,
+  { name: id, services }: ProjectPlanView,
+): Promise<string | null> {
+  const find = async () =>
+    (await client.request('GET /volume-backups')).find(
+      ({ name, kind }) => name === id && kind === 'project',
+    );
+  if (!services.some(({ action }) => action === 'update') || !(await find())) return null;
+  let operation = await client.request('POST /volumes/:id/backup', { id });
+  while (operation.state === 'running') {
+    await new Promise((resolve) => setTimeout(resolve, backupPollMs));
+    operation = await client.request('GET /volume-operations/:id', { id: operation.id });
+  }
+  if (operation.error === null)
+    return `muster restore ${id} --snapshot ${(await find())?.snapshot ?? 'latest'}`;
+  throw new MusterError('CONFLICT', `${id} was not updated, because its backup failed`, {
+    details: operation.error,
+    suggestion: 'repair the backup, or update without one: muster deploy --pull --skip-backup',
+  });
 }
 
 /** Deletes the copies of directories that a deployment has replaced. */

@@ -20,7 +20,7 @@ const commands = [
   'join 127.0.0.1:1 --new-identity',
   'restart',
   'lend off',
-  'restore /usr',
+  'admin restore /usr',
   'store migrate sqlite',
   ...(process.getuid?.() === 0 ? ['setup --dry-run'] : []),
 ];

@@ -497,7 +497,7 @@ async function importController() {
 
 function notController(): MusterError {
   return new MusterError('CONFLICT', 'this node is not a controller', {
-    suggestion: 'run the command on a controller, or restore a backup: muster restore BACKUP',
+    suggestion: 'run the command on a controller, or restore a backup: muster admin restore BACKUP',
   });
 }
 

@@ -188,9 +188,11 @@ describe('muster store migrate', { skip: postgresSkipReason }, () => {
   test('a backup whose settings name PostgreSQL is restored as a SQLite store', async () => {
     await writeFile(join(home, 'muster.toml'), `store = "${url}"\n${settings}`);
     const backup = join(directory, 'backup');
-    await succeed('backup', backup);
+    await succeed('admin', 'backup', backup);
     const restored = join(directory, 'restored');
-    const { code, stderr } = await runCli(['restore', '--force', backup], { home: restored });
+    const { code, stderr } = await runCli(['admin', 'restore', '--force', backup], {
+      home: restored,
+    });
     assert.equal(code, 0, stderr);
     assert.match(stderr, /the restored store is SQLite/);
     assert.equal(

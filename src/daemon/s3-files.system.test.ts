@@ -45,7 +45,7 @@ test('a controller keeps task files in S3, and keeps running while S3 is down', 
   assert.equal(await readFile(join(directory, 'out'), 'utf8'), 'LOWER');
   assert.deepEqual(globSync('blobs/??/*', { cwd: home }), []);
   assert.match(
-    await succeed('backup', 'backup'),
+    await succeed('admin', 'backup', 'backup'),
     /s3:\/\/files\/muster are not part of the backup/,
   );
 

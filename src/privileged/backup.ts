@@ -1,5 +1,5 @@
 /**
- * Lets `muster backup` write to any directory that root can write to, although the daemon cannot.
+ * Lets `muster admin backup` write to any directory that root can write to, although the daemon cannot.
  *
  * Root trusts a backup when it restores one. The machine owner's settings in the backup are
  * therefore taken from root's own files, never from the daemon.

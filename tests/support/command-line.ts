@@ -9,12 +9,12 @@ const machineCommands = [
   'restart',
   'join',
   'leave',
-  'restore',
+  'admin restore',
   'store',
   'doctor',
   'config',
   'mem',
-  'backup',
+  'admin backup',
   'uninstall',
   'share',
   'shares',
@@ -26,7 +26,10 @@ const machineCommands = [
 /** Returns whether a command only calls the API and prints, and can therefore run in-process. */
 export function canRunInProcess([word = '', ...rest]: readonly string[]): boolean {
   const isInteractiveFlag = (flag: string) => ['-', '-t', '-it'].includes(flag);
-  return !machineCommands.includes(word) && !rest.some(isInteractiveFlag);
+  return (
+    ![word, `${word} ${rest[0]}`].some((name) => machineCommands.includes(name)) &&
+    !rest.some(isInteractiveFlag)
+  );
 }
 
 /**

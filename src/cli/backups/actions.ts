@@ -52,7 +52,8 @@ export async function runBackup(cli: Cli): Promise<void> {
   if (view.problem === null) return await cli.showOne(backupsView, view);
   throw new MusterError('UNAVAILABLE', 'the backup failed', {
     details: view.problem,
-    suggestion: 'fix the cause and try again, or run on the controller: muster backup DIRECTORY',
+    suggestion:
+      'fix the cause and try again, or run on the controller: muster admin backup DIRECTORY',
   });
 }
 

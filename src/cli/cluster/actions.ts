@@ -312,6 +312,7 @@ const statusView: View<StatusView> = {
     },
     {
       key: 'backup',
+      title: 'cluster backup',
       value: ({ backup: { state } }) => state,
       text: ({ backup: { summary } }) => summary,
       tone: ({ backup: { state } }) => (needsAttention(state) ? 'danger' : 'plain'),

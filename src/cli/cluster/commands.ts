@@ -4,7 +4,7 @@ import { logLevels } from '../../lib/log-line.ts';
 import { group, leaf, type MusterCommand, type Run } from '../command.ts';
 import { withLogFlags } from '../tasks/log-flags.ts';
 
-/** Defines `status`, `network`, `events`, `logs`, `doctor`, `backup`, `restore`, `store` and `config`. */
+/** Defines `status`, `network`, `events`, `logs`, `doctor`, `store` and `config`. */
 export function define(program: MusterCommand, run: Run): void {
   const actions = () => import('./actions.ts');
 
@@ -47,24 +47,6 @@ export function define(program: MusterCommand, run: Run): void {
   ])
     .option('--report', 'also write a redacted file for a bug report to the current directory')
     .action(run(async () => (await import('./doctor.ts')).runDoctorCommand));
-
-  leaf(program, 'backup <directory>', 'write a consistent backup of the cluster state', [
-    ['muster backup /mnt/usb/muster-today', 'runs online; the directory must not exist'],
-  ]).action(run(async () => (await actions()).backup));
-
-  leaf(program, 'restore <backup>', 'restore a backup into an empty data directory', [
-    [
-      'muster restore /mnt/usb/muster-today',
-      'on the same or another machine; prints how to start the node',
-    ],
-    ['muster restore muster-….tar.gz.age', 'an automatic backup; prompts for the recovery key'],
-  ])
-    .option('--key-file <file>', 'file with the recovery key (default: a prompt, or stdin)')
-    .option(
-      '--force',
-      'restore even if the cluster is running; its controllers then lose their role',
-    )
-    .action(run(async () => (await actions()).restore));
 
   defineStore(program, run);
 
@@ -119,4 +101,29 @@ function defineLogs(program: MusterCommand, run: Run): void {
     .option('--stderr', 'show only the task’s stderr')
     .number('--attempt <n>', 'show the output of this attempt of the task', { min: 1, max: 1e6 })
     .remoteAction(run(async () => (await import('../workloads.ts')).logs));
+}
+
+/** Defines `admin backup` and `admin restore`. Without `admin`, these names are for applications. */
+export function defineStateBackups(admin: MusterCommand, run: Run): void {
+  const actions = () => import('./actions.ts');
+  leaf(admin, 'backup <directory>', 'write a consistent backup of the cluster state', [
+    ['muster admin backup /mnt/usb/muster-today', 'runs online; the directory must not exist'],
+  ]).action(run(async () => (await actions()).backup));
+
+  leaf(admin, 'restore <backup>', 'restore a backup into an empty data directory', [
+    [
+      'muster admin restore /mnt/usb/muster-today',
+      'on the same or another machine; prints how to start the node',
+    ],
+    [
+      'muster admin restore muster-….tar.gz.age',
+      'an automatic backup; prompts for the recovery key',
+    ],
+  ])
+    .option('--key-file <file>', 'file with the recovery key (default: a prompt, or stdin)')
+    .option(
+      '--force',
+      'restore even if the cluster is running; its controllers then lose their role',
+    )
+    .action(run(async () => (await actions()).restore));
 }

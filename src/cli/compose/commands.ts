@@ -20,6 +20,7 @@ export interface ComposeOptions extends GatewayFlags {
   readonly copy?: boolean;
   readonly nodeDirectory?: string;
   readonly skipImport?: boolean;
+  readonly skipBackup?: boolean;
   readonly node?: string;
   readonly detach?: boolean;
   readonly allowUntrusted?: boolean;
@@ -44,6 +45,7 @@ export function defineComposeFlags(command: MusterCommand): void {
     .option('--force-recreate', 'discard the files that containers wrote outside their mounts')
     .option('--node-directory <path>', 'mount relative paths from this directory of the node')
     .option('--copy', 'mount copies of relative paths, even on this machine')
+    .option('--skip-backup', 'with --pull, take no snapshot of a project that has a backup')
     .option('--skip-import', 'create empty volumes instead of importing Docker’s');
 }
 
@@ -61,6 +63,7 @@ export function rejectComposeFlags(options: ComposeOptions): void {
       'copy',
       'nodeDirectory',
       'skipImport',
+      'skipBackup',
     ] as const
   ).find((name) => options[name] !== undefined);
   if (option === undefined) return;

@@ -15,7 +15,7 @@ import { translateProject } from '../../apps/compose/model/translate/translate.t
 import { describeGatewaySettings } from '../../apps/gateway/model/access-text.ts';
 import { describeFile, hashFile } from '../../client/files.ts';
 import { findLocalNode } from '../../client/local-node.ts';
-import { deleteUnusedCopies } from '../../client/projects.ts';
+import { backUpBeforeUpdate, deleteUnusedCopies } from '../../client/projects.ts';
 import type { Input } from '../../client/upload-files.ts';
 import { describeItem, unapproved } from '../../domain/changes/allow.ts';
 import { stalePlan } from '../../domain/changes/plan.ts';
@@ -54,7 +54,7 @@ const acceptedOptions = new Set([
     'detach',
     'allowUntrusted',
   ],
-  ...['pull', 'forceRecreate', 'copy', 'nodeDirectory', 'skipImport'],
+  ...['pull', 'forceRecreate', 'copy', 'nodeDirectory', 'skipImport', 'skipBackup'],
   ...['auth', 'authRole', 'authUser', 'authExempt', 'domain', 'model', 'idle', 'sticky'],
   ...['format', 'json', 'quiet', 'color', 'cluster'],
 ]);
@@ -155,6 +155,9 @@ export async function deployCompose(
     await uploadInputs(cli, client, inputs);
     for (const volume of await docker.find(options.skipImport ? [] : planned.new_volumes))
       await docker.import(volume);
+    const undo =
+      options.pull && !options.skipBackup && (await backUpBeforeUpdate(client, complete));
+    if (undo) await cli.note(`muster: to undo this update together with its data, run \`${undo}\``);
     const { plan, project } = await client.request('POST /projects', withAccess(request));
     await rm(scratch, { recursive: true });
     await cli.note(planText(cli, { ...plan, imports }));

@@ -17,7 +17,9 @@ const volumeFields: Fields<VolumeView> = {
     text: (it) => (it.is_cache ? 'cache' : it.set_aside_from ? 'set aside' : 'volume'),
   },
   set_aside_from: [],
-  node: {},
+  stands_in_for: [],
+  offered_by: [],
+  node: { text: (it) => it.node ?? (it.offered_by ? `offered by ${it.offered_by}` : '-') },
   is_reachable: {
     title: 'reachable',
     as: yesNo,
@@ -27,7 +29,8 @@ const volumeFields: Fields<VolumeView> = {
   used_by: { title: 'used by', value: (it) => it.used_by.join(', '), mayShrink: true },
   backup: {
     value: (it) => it.backup?.state ?? null,
-    tone: (it) => (['failed', 'stale'].includes(it.backup?.state ?? '') ? 'danger' : 'plain'),
+    tone: (it) =>
+      ['failed', 'stale', 'unreachable'].includes(it.backup?.state ?? '') ? 'danger' : 'plain',
   },
   replication: {
     title: 'copy',
@@ -36,7 +39,9 @@ const volumeFields: Fields<VolumeView> = {
         ? `${it.to ?? 'removed node'}: ${it.state}${it.age_ms === null ? '' : `, ${roundedDuration(it.age_ms)} old`}`
         : null,
     tone: (it) =>
-      ['failed', 'late', 'held'].includes(it.replication?.state ?? '') ? 'danger' : 'plain',
+      ['failed', 'late', 'held', 'unreachable'].includes(it.replication?.state ?? '')
+        ? 'danger'
+        : 'plain',
   },
   operation: {
     value: ({ operation }) => (operation?.state === 'running' ? operation.kind : null),
@@ -59,6 +64,7 @@ const volumeDetailView = sparseViewOf<VolumeView>('name', {
     { key: 'next_backup', value: (it) => it.backup?.next_at ?? null },
   ],
   set_aside_from: [{ key: 'set_aside_from', value: (it) => it.set_aside_from ?? null }],
+  stands_in_for: [{ key: 'stands_in_for', value: (it) => it.stands_in_for ?? null }],
   replication: [
     { key: 'replication', value: (it) => it.replication?.state ?? null },
     { key: 'replication_error', value: (it) => it.replication?.error ?? null },
@@ -85,7 +91,15 @@ export const showVolume = showing(volumeDetailView, async (cli, name) => {
 
 export const listVolumes = listing(
   volumeView,
-  (cli) => cli.request('GET /volumes'),
+  async (cli) => {
+    const volumes = await cli.request('GET /volumes');
+    for (const { name, offered_by: node } of volumes)
+      if (node)
+        await cli.note(
+          `${node} has files of ${name}; to use them, run: muster volumes move ${name} ${node}`,
+        );
+    return volumes;
+  },
   'no volumes; create one by running a task or service with --volume data:/data',
 );
 

@@ -7,7 +7,12 @@ import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { setTimeout as delay } from 'node:timers/promises';
 import { createGunzip, createGzip } from 'node:zlib';
-import type { ReplicationView, SnapshotView, VolumeOperationView } from '../../apps/volumes/api.ts';
+import type {
+  DataBackupView,
+  ReplicationView,
+  SnapshotView,
+  VolumeOperationView,
+} from '../../apps/volumes/api.ts';
 import {
   failoverWarning,
   lossText,
@@ -18,7 +23,7 @@ import { shellWords } from '../../lib/command-text.ts';
 import { errorText, MusterError } from '../../lib/errors.ts';
 import { definedFields } from '../../lib/pick.ts';
 import type { Cli } from '../cli.ts';
-import { requireConfirmation } from '../prompt.ts';
+import { confirm, requireConfirmation } from '../prompt.ts';
 import { viewOf } from '../render/column.ts';
 import { untilReady, withInterruptNote } from '../services/deployment.ts';
 
@@ -46,7 +51,7 @@ const pollMs = 250;
 
 const operationView = viewOf<VolumeOperationView>('id', {
   id: [],
-  volume: {},
+  volume: { title: 'name' },
   kind: { title: 'operation' },
   state: {},
   error: [],
@@ -75,7 +80,7 @@ async function untilEnded(cli: Cli, started: VolumeOperationView, suggestion?: s
   });
   const { kind, volume, error } = operation;
   if (error !== null)
-    throw new MusterError('CONFLICT', `the ${kind} of volume ${volume} failed`, {
+    throw new MusterError('CONFLICT', `the ${kind} of ${volume} failed`, {
       details: error,
       suggestion,
     });
@@ -99,13 +104,17 @@ async function printWarnings(cli: Cli, operation: VolumeOperationView | null | u
 /** Waits for the services that `--stop` interrupted. Their failure does not undo the operation. */
 async function untilServicesReady(cli: Cli, volume: string): Promise<void> {
   const volumes = await cli.request('GET /volumes');
-  await untilAllReady(cli, volumes.find(({ name }) => name === volume)?.used_by ?? []);
+  await untilAllReady(cli, [
+    volume,
+    ...(volumes.find(({ name }) => name === volume)?.used_by ?? []),
+  ]);
 }
 
 async function untilAllReady(cli: Cli, users: readonly string[]): Promise<void> {
   const client = await cli.client();
   for (const service of await client.all('GET /services')) {
-    if (!users.includes(service.name) || service.state !== 'starting') continue;
+    const isNamed = users.includes(service.name) || users.includes(service.project ?? '');
+    if (!isNamed || !['starting', 'updating'].includes(service.state)) continue;
     const { problem } = await untilReady(cli, client, service);
     await cli.note(
       problem === null ? `${service.name}: ready` : `muster: ${service.name}: ${problem}`,
@@ -204,7 +213,26 @@ export async function moveVolume(
   );
 }
 
-interface BackupFlags extends RepositoryFlags, CopyFlags {
+interface SelectionFlags {
+  readonly live?: readonly string[];
+  readonly maxPause?: number;
+}
+
+const backupView = viewOf<DataBackupView>('name', {
+  name: {},
+  kind: {},
+  to: { title: 'repository' },
+  state: { tone: ({ state }) => (state === 'ok' || state === 'pending' ? 'plain' : 'danger') },
+  snapshot: {},
+  succeeded_at: { title: 'last backup' },
+  schedule: {},
+  data: { value: ({ data }) => data.join(', '), mayShrink: true },
+  error: { mayShrink: true },
+  next_at: [],
+});
+
+interface BackupFlags extends RepositoryFlags, SelectionFlags {
+  readonly exclude?: readonly string[];
   readonly to?: string;
   readonly schedule?: string;
   readonly timeZone?: string;
@@ -227,8 +255,18 @@ export async function backUpVolume(
     time_zone: flags.timeZone ?? localZone,
     pre_command: preCommand,
     live: flags.live,
+    exclude: flags.exclude,
     max_pause_ms: flags.maxPause,
   });
+  if (!id) {
+    if (off || Object.keys(settings).length > 0)
+      throw new MusterError('INVALID_ARGUMENT', 'name the project, service or volume to back up');
+    return await cli.showList(
+      backupView,
+      await cli.request('GET /volume-backups'),
+      'no backups; start one with: muster backup NAME --to DESTINATION',
+    );
+  }
   if (!off)
     return await follow(
       cli,
@@ -238,7 +276,7 @@ export async function backUpVolume(
   if (Object.keys(settings).length > 0)
     throw new MusterError('INVALID_ARGUMENT', '--off cannot be combined with backup settings');
   await cli.request('DELETE /volumes/:id/backup', { id });
-  await cli.note(`muster: volume ${id} is no longer backed up; its snapshots are kept`);
+  await cli.note(`muster: ${id} is no longer backed up; its snapshots are kept`);
 }
 
 export async function listSnapshots(
@@ -249,31 +287,40 @@ export async function listSnapshots(
   const source = definedFields({ from: flags.from, ...repositoryFields(flags) });
   const view = viewOf<SnapshotView>('id', { id: {}, created_at: { title: 'created' } });
   const snapshots = await cli.request('GET /volumes/:id/snapshots', { id, ...source });
-  await cli.showList(view, snapshots, `the repository has no snapshots of volume ${id}`);
+  await cli.showList(view, snapshots, `the repository has no snapshots of ${id}`);
 }
 
-interface RestoreFlags extends RepositoryFlags, ReplaceFlags {
+interface RestoreFlags extends RepositoryFlags {
   readonly from?: string;
   readonly snapshot?: string;
   readonly into?: string;
+  readonly part?: string;
+  readonly on?: string;
+  readonly nodeDirectory?: string;
+  readonly allow?: readonly string[];
+  readonly yes?: boolean;
 }
 
 export async function restoreVolume(
   cli: Cli,
   [id = '']: Arguments,
   flags: RestoreFlags,
-): Promise<void> {
-  const { from, snapshot, into, on: node, replace, stop } = flags;
+): Promise<number> {
+  const { from, snapshot, into, part, on: node, allow, yes } = flags;
+  if (id.includes('/') || id.endsWith('.age'))
+    throw new MusterError('INVALID_ARGUMENT', 'muster restore takes a project, service or volume', {
+      suggestion: `for the state of the cluster, run: ${shellWords(['muster', 'admin', 'restore', id])}`,
+    });
+  const question = `Restore ${into ?? id}? Its services restart, and any present data is set aside.`;
+  if (!yes && !(await confirm(cli, question, true))) return 1;
   const options = definedFields({
-    from,
-    snapshot,
-    into,
-    node,
-    replace,
-    stop,
+    ...{ from, snapshot, into, part, node, allow },
+    node_directory: flags.nodeDirectory,
+    confirm_losses: yes,
     ...repositoryFields(flags),
   });
-  await follow(cli, await cli.request('POST /volumes/:id/restore', { id, ...options }), stop);
+  await follow(cli, await cli.request('POST /volumes/:id/restore', { id, ...options }), true);
+  return 0;
 }
 
 const replicationView = viewOf<ReplicationView>('name', {
@@ -297,9 +344,15 @@ const replicationView = viewOf<ReplicationView>('name', {
   copied_at: [],
   age_ms_max: [],
   last_promotion: [],
+  owner: [],
+  is_away: [],
+  live: [],
+  max_pause_ms: [],
+  losses: [],
 });
 
-interface ReplicateFlags extends CopyFlags {
+interface ReplicateFlags extends SelectionFlags {
+  readonly acknowledge?: boolean;
   readonly to?: string;
   readonly every?: number;
   readonly failover?: 'manual' | 'auto';
@@ -310,18 +363,19 @@ interface ReplicateFlags extends CopyFlags {
 export async function replicateVolume(
   cli: Cli,
   [id]: Arguments,
-  { to, every, failover, maxPause, acceptSource, off }: ReplicateFlags,
+  { to, every, failover, maxPause, live, acceptSource, acknowledge, off }: ReplicateFlags,
 ): Promise<void> {
   const settings = definedFields({
     to,
     failover,
+    live,
     every_ms: every,
     max_pause_ms: maxPause,
     accept_source: acceptSource,
   });
   const hasSettings = Object.keys(settings).length > 0;
   if (!id) {
-    if (hasSettings || off)
+    if (hasSettings || off || acknowledge)
       throw new MusterError('INVALID_ARGUMENT', 'name the volume, project or service to replicate');
     const empty = 'no replications; start one with: muster volumes replicate NAME --to NODE';
     return await cli.showList(
@@ -329,6 +383,11 @@ export async function replicateVolume(
       await cli.request('GET /volume-replications'),
       empty,
     );
+  }
+  if (acknowledge) {
+    await cli.request('POST /volumes/:id/acknowledge', { id });
+    if (!hasSettings && !off)
+      return await cli.note('muster: acknowledged; the data that was set aside is kept');
   }
   if (off) {
     if (hasSettings)
@@ -353,27 +412,22 @@ export async function replicateVolume(
 export async function promoteVolume(
   cli: Cli,
   [id = '']: Arguments,
-  {
-    yes,
-    lastCopy,
-    force,
-  }: { readonly force?: boolean; readonly yes?: boolean; readonly lastCopy?: boolean },
+  { yes, lastCopy }: { readonly yes?: boolean; readonly lastCopy?: boolean },
 ): Promise<number> {
   const before = await cli.request('GET /volumes/:id/replication', { id });
   const usesLastCopy = lastCopy === true || !before.is_source_online;
-  await cli.note(promotionText(before, usesLastCopy, force));
+  await cli.note(promotionText(before, usesLastCopy));
   if (!yes && !(await requireConfirmation(cli, 'a promotion needs confirmation'))) return 1;
   const started = await cli.request('POST /volumes/:id/promote', {
     id,
     last_copy: usesLastCopy,
-    ...(force && { force }),
   });
   await untilEnded(
     cli,
     started,
     usesLastCopy ? undefined : 'if the current files are lost, pass --last-copy',
   );
-  const after = await cli.request('GET /volumes/:id/replication', { id });
+  const after = await cli.request('GET /volumes/:id/replication', { id: before.name });
   await cli.showOne(replicationView, after);
   await cli.note(`muster: ${after.last_promotion}`);
   await untilAllReady(cli, after.services);

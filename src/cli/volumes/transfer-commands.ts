@@ -18,6 +18,11 @@ const live = [
   'read the files while they change, instead of taking a consistent copy',
 ] as const;
 
+const liveParts = [
+  '--live <data>',
+  "copy this volume or bind mount while it changes, without a pause; '*' for all",
+] as const;
+
 function withReplaceFlags(command: MusterCommand): MusterCommand {
   return command
     .option(
@@ -61,7 +66,8 @@ export function defineVolumeTransfers(volumes: MusterCommand, run: Run): void {
     ]),
   ).action(run(async () => (await actions()).importVolume));
 
-  leaf(volumes, 'move <name> <node>', 'move a volume to another node', [
+  leaf(volumes, 'move <name> <node>', 'move a project, service or volume to another node', [
+    ['muster volumes move shop nas --stop', 'a project with its volumes and bind mounts'],
     ['muster volumes move data nas --stop', 'its service starts again on nas'],
   ])
     .option(...stop)
@@ -84,6 +90,8 @@ export function defineVolumeTransfers(volumes: MusterCommand, run: Run): void {
       ]),
     )
     .duration(...maxPause)
+    .repeated(...liveParts)
+    .option('--acknowledge', 'end the alert about a possible loss of data')
     .option('--accept-source', 'resume from new or older files, and set the copy aside')
     .option('--off', 'end the replication, and delete the copy')
     .remoteAction(run(async () => (await actions()).replicateVolume));
@@ -92,18 +100,18 @@ export function defineVolumeTransfers(volumes: MusterCommand, run: Run): void {
     ['muster volumes promote shop_data', 'shows the age of the copy, and asks'],
   ])
     .option('--last-copy', 'take no final copy, even if the current node is online')
-    .option('--force', 'the current node is switched off: do not wait for its lease')
     .option('-y, --yes', 'skip the confirmation')
     .remoteAction(run(async () => (await actions()).promoteVolume));
 
   withRepositoryFlags(
-    leaf(volumes, 'backup <name>', 'back up a volume with restic, now and on a schedule', [
-      ['muster volumes backup data --to nas --schedule @daily', 'to another node, every night'],
+    leaf(volumes, 'backup [name]', 'back up a project, service or volume, now and on a schedule', [
       [
-        "muster volumes backup db --to /mnt/usb --pre-command 'pg_dumpall >$PGDATA/all.sql'",
-        'dump first',
+        'muster backup shop --to nas --schedule @daily',
+        'data, Compose files and secrets, every night',
       ],
-      ['muster volumes backup data', 'back up now, with the saved settings'],
+      ["muster backup db --to /mnt/usb --pre-command 'pg_dumpall >$PGDATA/all.sql'", 'dump first'],
+      ['muster backup data', 'back up now, with the saved settings'],
+      ['muster backup', 'list the backups and their states'],
     ])
       .option('--to <repository>', `${repository}; replaces the saved settings`)
       .option('--schedule <cron>', "also back up at these times, e.g. '0 3 * * *' or @daily")
@@ -116,24 +124,40 @@ export function defineVolumeTransfers(volumes: MusterCommand, run: Run): void {
       .option('--service <name>', 'service for --pre-command, if several use the volume')
       .option(...stop)
       .duration(...maxPause)
-      .option(...live)
+      .repeated(...liveParts)
+      .repeated('--exclude <data>', 'omit this volume or bind mount')
       .option('--off', 'delete the saved settings, and keep the snapshots'),
   ).remoteAction(run(async () => (await actions()).backUpVolume));
 
   withRepositoryFlags(
-    leaf(volumes, 'snapshots <name>', 'list the backups of a volume', [
+    leaf(volumes, 'snapshots <name>', 'list the backups of a project, service or volume', [
       ['muster volumes snapshots data', 'oldest first'],
     ]).option(...from),
   ).remoteAction(run(async () => (await actions()).listSnapshots));
 
-  const restore = leaf(volumes, 'restore <name>', 'restore a volume from a backup', [
-    ['muster volumes restore data --replace --stop', 'go back to the latest snapshot'],
-    ['muster volumes restore data --snapshot 4f1c09ab --into old', 'restore to a new volume'],
-  ])
+  const restore = leaf(
+    volumes,
+    'restore <name>',
+    'restore a project, service or volume from a backup',
+    [
+      ['muster restore shop', 'go back to the latest snapshot, and set the present data aside'],
+      ['muster restore shop --from /mnt/usb/restic', 'also on a new cluster'],
+      ['muster restore data --snapshot 4f1c09ab --into old', 'restore to a new volume'],
+    ],
+  )
     .option(...from)
     .option('--snapshot <id>', 'snapshot to restore (default: the latest)')
-    .option('--into <name>', 'restore to a volume with this name');
-  withRepositoryFlags(withReplaceFlags(restore)).remoteAction(
-    run(async () => (await actions()).restoreVolume),
-  );
+    .option('--into <name>', 'restore only files, to a volume with this name')
+    .option('--part <name>', 'the volume or bind mount for --into, if the backup has several')
+    .option(
+      '--on <node>',
+      'node for the data (default: its current or original node, or the only worker)',
+    )
+    .option(
+      '--node-directory <path>',
+      'directory for relative bind mounts (default: the original one)',
+    )
+    .repeated('--allow <item>', 'approve access that the backup needs, as for muster deploy')
+    .option('-y, --yes', 'skip the confirmations');
+  withRepositoryFlags(restore).remoteAction(run(async () => (await actions()).restoreVolume));
 }

@@ -732,7 +732,7 @@ function leaderIsRunning(details: string): MusterError {
 
 function noCopy(): MusterError {
   return new MusterError('CONFLICT', 'this controller has not received the cluster state yet', {
-    suggestion: 'start another controller, or restore a backup: muster restore BACKUP',
+    suggestion: 'start another controller, or restore a backup: muster admin restore BACKUP',
   });
 }
 

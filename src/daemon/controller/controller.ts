@@ -59,7 +59,7 @@ export async function openController(store: Store, deps: ControllerDeps): Promis
   if (!cluster || !authority) {
     throw new MusterError('INVALID_CONFIG', 'the cluster state of this controller is missing', {
       details: cluster ? 'the CA key is missing' : 'the store contains no cluster',
-      suggestion: 'restore a backup: muster restore DIRECTORY',
+      suggestion: 'restore a backup: muster admin restore DIRECTORY',
     });
   }
   const consoleOrigin = () => deps.consoleUrl ?? `https://${deps.address().https}`;

@@ -3,7 +3,7 @@
  *
  * The directory belongs to root, and the daemon's group can write to it. The sticky bit keeps the
  * daemon from renaming or deleting root's entries, so the privileged process can rely on their
- * paths. This module also divides a directory that root wrote entirely, as in `muster restore`.
+ * paths. This module also divides a directory that root wrote entirely, as in `muster admin restore`.
  *
  * The content of the directory is trusted only before it is first divided. Afterwards, even a new
  * entry that root owns may come from the daemon, which can create root-owned files by running a

@@ -88,7 +88,7 @@ test('an interrupted restore prevents startup until it is repeated', async (cont
   const { backup, home } = await setUp(context);
   await mkdir(join(home, 'restore.partial'), { recursive: true });
   await mkdir(join(home, 'identity'));
-  await assert.rejects(assertNoInterruptedRestore(home), { suggestion: /muster restore/ });
+  await assert.rejects(assertNoInterruptedRestore(home), { suggestion: /muster admin restore/ });
   await restoreBackup(backup, home);
   await assertNoInterruptedRestore(home);
 });

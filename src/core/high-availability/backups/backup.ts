@@ -230,7 +230,7 @@ export async function assertNoInterruptedRestore(home: string): Promise<void> {
   if (!(await succeeds(access(join(home, partialName))))) return;
   throw new MusterError('INVALID_CONFIG', 'a restore into this data directory was interrupted', {
     details: `${home} contains only part of the backup`,
-    suggestion: 'run the restore again: muster restore BACKUP',
+    suggestion: 'run the restore again: muster admin restore BACKUP',
   });
 }
 
@@ -434,6 +434,6 @@ export async function stateProblem(
 function lostStateError(what: string, details: string): MusterError {
   return new MusterError('INVALID_CONFIG', `this controller has lost ${what}`, {
     details,
-    suggestion: 'restore a backup into an empty MUSTER_HOME: muster restore BACKUP',
+    suggestion: 'restore a backup into an empty MUSTER_HOME: muster admin restore BACKUP',
   });
 }

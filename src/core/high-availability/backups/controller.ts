@@ -158,7 +158,7 @@ export class Backups {
     if (this.#inactiveState() !== null) {
       throw new MusterError('CONFLICT', 'this cluster has no automatic backups', {
         details: this.view().summary,
-        suggestion: 'for a manual backup, run on the controller: muster backup DIRECTORY',
+        suggestion: 'for a manual backup, run on the controller: muster admin backup DIRECTORY',
       });
     }
     await audit.commit(this.#deps.store, []);

@@ -163,7 +163,7 @@ function predatesRotation(): MusterError {
   return new MusterError('CONFLICT', 'this backup is from before a CA rotation', {
     details: 'it lacks the current CA key, so the other nodes would not accept this controller',
     suggestion:
-      'pass a newer backup with --from; if there is none, run `muster restore FILE` with an empty data directory, and join the other nodes again',
+      'pass a newer backup with --from; if there is none, run `muster admin restore FILE` with an empty data directory, and join the other nodes again',
   });
 }
 
@@ -171,6 +171,6 @@ function unsuitable(details: string): MusterError {
   return new MusterError('CONFLICT', 'this node cannot be promoted from this backup', {
     details,
     suggestion:
-      'use another backup or node, or restore it into an empty data directory: muster restore FILE',
+      'use another backup or node, or restore it into an empty data directory: muster admin restore FILE',
   });
 }

@@ -2,6 +2,7 @@
 
 import { projects } from '../../../apps/compose/api.ts';
 import { type ServiceView, services } from '../../../apps/services/api.ts';
+import { backUpBeforeUpdate } from '../../../client/projects.ts';
 import { specWithoutSecrets } from '../../../core/tasks/controller/task-views.ts';
 import { TaskSpec, VolumeMount, VolumeName } from '../../../domain/tasks/spec.ts';
 import { toMusterError } from '../../../lib/errors.ts';
@@ -163,7 +164,10 @@ const deployProject = tool({
     },
     closed,
   ),
-  run: async ({ callEndpoint }, { project: name, dry_run: isDryRun, files, ...fields }) => {
+  run: async (
+    { callEndpoint, connect },
+    { project: name, dry_run: isDryRun, files, ...fields },
+  ) => {
     const stored = await callEndpoint('GET /projects/:id/source', { id: name }).catch(
       (error: unknown) => {
         if (toMusterError(error).code !== 'NOT_FOUND') throw error;
@@ -176,9 +180,11 @@ const deployProject = tool({
       files: { ...stored?.files, ...files },
       ...fields,
     };
-    return await applyPlan(await callEndpoint('POST /projects/plan', request), isDryRun, (id) =>
-      callEndpoint('POST /projects', { ...id, ...request }),
-    );
+    const plan = await callEndpoint('POST /projects/plan', request);
+    return await applyPlan(plan, isDryRun, async (id) => {
+      if (request.pull) await backUpBeforeUpdate(await connect(), plan);
+      return await callEndpoint('POST /projects', { ...id, ...request });
+    });
   },
 });
 

@@ -12,7 +12,7 @@ function isDamaged(path: string) {
     name: 'MusterError',
     code: 'INTERNAL',
     message: `the database file ${path} is damaged`,
-    suggestion: /muster restore/,
+    suggestion: /muster admin restore/,
   };
 }
 

@@ -148,7 +148,7 @@ function damaged(path: string, extras: { details: string; cause?: unknown }): Mu
   return new MusterError('INTERNAL', `the database file ${path} is damaged`, {
     reason: { code: 'store_damaged' },
     ...extras,
-    suggestion: 'stop Muster and restore the latest backup: muster restore BACKUP',
+    suggestion: 'stop Muster and restore the latest backup: muster admin restore BACKUP',
   });
 }
 

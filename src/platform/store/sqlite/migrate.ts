@@ -26,7 +26,7 @@ export function checkMigrations(database: DatabaseSync, available: readonly Migr
   pendingMigrations(available, applied);
   if (applied.length === 0) {
     throw new MusterError('INVALID_ARGUMENT', 'the file is not a Muster database', {
-      suggestion: 'use a file written by muster backup',
+      suggestion: 'use a file written by muster admin backup',
     });
   }
 }

@@ -18,7 +18,7 @@ export function checkWalIntegrity(database: string): void {
     reason: { code: 'store_damaged' },
     details: `${database}-wal: at least ${lost} committed transactions follow the damaged part`,
     suggestion:
-      'restore the latest backup: muster restore BACKUP; or discard these transactions: muster up --accept-loss',
+      'restore the latest backup: muster admin restore BACKUP; or discard these transactions: muster up --accept-loss',
   });
 }
 

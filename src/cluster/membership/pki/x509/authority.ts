@@ -50,7 +50,7 @@ function readPair(files: AuthorityFiles): X509Certificate {
 function damaged(details: string, cause?: unknown): MusterError {
   return new MusterError('INVALID_CONFIG', 'the key or certificate of the cluster CA is damaged', {
     details,
-    suggestion: 'restore the `ca` directory in MUSTER_HOME from a backup: muster restore',
+    suggestion: 'restore the `ca` directory in MUSTER_HOME from a backup: muster admin restore',
     cause,
   });
 }
