@@ -9,7 +9,11 @@ import type {
   TaskView,
 } from '../../src/client/client.ts';
 import type { MusterClient } from '../../src/client/muster-client.ts';
-import { deleteProject, deleteUnusedCopies } from '../../src/client/projects.ts';
+import {
+  backUpBeforeUpdate,
+  deleteProject,
+  deleteUnusedCopies,
+} from '../../src/client/projects.ts';
 import { splitWords } from '../../src/lib/command-text.ts';
 import { MusterError } from '../../src/lib/errors.ts';
 import { pick } from '../../src/lib/pick.ts';
@@ -152,6 +156,7 @@ export async function planProject(
   return {
     plan,
     deploy: async () => {
+      if (source.pull) await backUpBeforeUpdate(client, plan);
       const deployed = await request('POST /projects', {
         ...source,
         plan_id: plan.plan_id,

@@ -48,6 +48,7 @@ const badges: Readonly<Record<string, readonly [level: Level, icon: LucideIcon]>
   ok: ['ok', CircleDot],
   stale: ['warning', TriangleAlert],
   late: ['warning', TriangleAlert],
+  unreachable: ['warning', TriangleAlert],
   held: ['danger', TriangleAlert],
   failing: ['danger', CircleX],
   unused: ['off', Circle],

@@ -112,6 +112,7 @@ test('the promotion of a copy states what is lost', async () => {
       failover: 'manual',
       state: 'ok',
     },
+    losses: [],
     ...{ volumes: ['shop_data'], paths: [], every_ms: 300_000, age_ms: 120_000, error: null },
   };
   await page.route('**/volume-replications', (route) =>

@@ -16,7 +16,7 @@ import { State } from '../../components/state.tsx';
 import { ago, escapeInvisible, sanitise, size } from '../../model/format.ts';
 import { History } from '../services/changes.tsx';
 import { ServiceLink, ServiceLog } from '../services/service-panel.tsx';
-import { BackUp, BackupState } from '../volumes/volumes.tsx';
+import { BackupState, DataButtons } from '../volumes/volume-backups.tsx';
 
 interface ProjectProps {
   readonly project: ProjectView;
@@ -257,13 +257,20 @@ function Logs({ project: { services } }: ProjectProps) {
 }
 
 function ProjectVolumes({ project }: ProjectProps) {
-  const { data, error, refresh } = useEndpoint('GET /volumes', {});
+  const { data, error } = useEndpoint('GET /volumes', {});
+  const backups = useEndpoint('GET /volume-backups');
   if (data.value === null) return <LoadingOrError error={error.value} />;
   const own = (name: string) => project.volumes.find((volume) => volume.name === name);
   const volumes = data.value.filter(({ name }) => own(name) ?? project.bind_volumes.includes(name));
-  if (volumes.length === 0) return <p class="muted">The project has no volumes.</p>;
+  const backup = backups.data.value?.find(({ name }) => name === project.name) ?? null;
   return (
     <>
+      <div>
+        Backup of the project, with its bind mounts: <BackupState backup={backup} />
+      </div>
+      <div class="buttons">
+        <DataButtons name={project.name} backup={backup} onClosed={backups.refresh} />
+      </div>
       <PlainTable
         label="Volumes of the project"
         rows={volumes}
@@ -276,19 +283,13 @@ function ProjectVolumes({ project }: ProjectProps) {
             title: 'Backup',
             isLong: true,
             cell: (it) =>
-              own(it.name)?.is_copy ? 'not needed for a copy' : <BackupState volume={it} />,
+              own(it.name)?.is_copy ? 'not needed for a copy' : <BackupState backup={it.backup} />,
           },
         ]}
-        actions={(volume) =>
-          own(volume.name)?.is_copy ? null : (
-            <DialogButton label="Back up…" onClosed={refresh}>
-              {(onClose) => <BackUp volume={volume} onClose={onClose} />}
-            </DialogButton>
-          )
-        }
+        empty={<p class="muted">The project has no volumes.</p>}
       />
       <p class="muted">
-        To export, restore or move a volume, open <a href="/volumes">Volumes</a>.
+        To export a volume or replicate the project, open <a href="/volumes">Volumes</a>.
       </p>
     </>
   );

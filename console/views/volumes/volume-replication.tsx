@@ -15,6 +15,7 @@ import { Checkbox, SelectField, TextField } from '../../components/form.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
 import { State } from '../../components/state.tsx';
 import { sanitise } from '../../model/format.ts';
+import { itemsOf } from './volume-backups.tsx';
 
 type Replication = NonNullable<VolumeView['replication']>;
 
@@ -25,11 +26,14 @@ interface DialogProps {
 
 export function Replications() {
   const { data, refresh } = useEndpoint('GET /volume-replications');
-  const dialogs = [
-    ['Promote…', Promote],
-    ['Change…', Replicate],
-    ['Turn off…', TurnOff],
-  ] as const;
+  const dialogsOf = ({ state, losses }: Replication) =>
+    [
+      ...(state === 'held' ? [['Accept source…', AcceptSource] as const] : []),
+      ...(losses.length > 0 ? [['Acknowledge loss…', Acknowledge] as const] : []),
+      ['Promote…', Promote],
+      ['Change…', Replicate],
+      ['Turn off…', TurnOff],
+    ] as const;
   return (
     <>
       <div class="title second">
@@ -70,7 +74,7 @@ export function Replications() {
           },
         ]}
         actions={(replication) =>
-          dialogs.map(([label, Content]) => (
+          dialogsOf(replication).map(([label, Content]) => (
             <DialogButton key={label} label={label} onClosed={refresh}>
               {(onClose) => <Content replication={replication} onClose={onClose} />}
             </DialogButton>
@@ -87,12 +91,14 @@ function Replicate({ replication, onClose }: Partial<DialogProps> & Pick<DialogP
   const to = useSignal(replication?.to ?? '');
   const every = useSignal(replication ? `${replication.every_ms / 1000}s` : '5m');
   const failover = useSignal(replication?.failover ?? 'manual');
+  const live = useSignal(replication?.live.join(', ') ?? '');
   const send = async () =>
     await request('POST /volumes/:id/replication', {
       id: name.value,
       to: to.value,
       every_ms: parseDuration(every.value),
       failover: failover.value,
+      live: itemsOf(live.value),
     });
   return (
     <Confirm title="Replicate" action="Replicate" onClose={onClose} onConfirm={send}>
@@ -108,6 +114,13 @@ function Replicate({ replication, onClose }: Partial<DialogProps> & Pick<DialogP
         name="every_ms"
         value={every}
         hint="A failover loses the writes since the last copy."
+      />
+      <TextField
+        label="Copy live"
+        name="live"
+        value={live}
+        required={false}
+        hint="Optional. Large media that is read without a pause, such as ./photos."
       />
       <SelectField
         label="Failover"
@@ -125,10 +138,8 @@ function Replicate({ replication, onClose }: Partial<DialogProps> & Pick<DialogP
 function Promote({ replication, onClose }: DialogProps) {
   const { name: id, is_source_online: isOnline } = replication;
   const skipsFinalCopy = useSignal(false);
-  const isForced = useSignal(false);
   const usesLastCopy = skipsFinalCopy.value || !isOnline;
-  const send = () =>
-    request('POST /volumes/:id/promote', { id, last_copy: usesLastCopy, force: isForced.value });
+  const send = () => request('POST /volumes/:id/promote', { id, last_copy: usesLastCopy });
   return (
     <Confirm
       title={`Promote the copy of ${id}?`}
@@ -137,14 +148,7 @@ function Promote({ replication, onClose }: DialogProps) {
       onClose={onClose}
       onConfirm={send}
     >
-      <p>{sanitise(promotionText(replication, usesLastCopy, isForced.value))}</p>
-      {!isOnline && (
-        <Checkbox
-          label="Force: the node is switched off"
-          isOn={isForced.value}
-          onChange={(isOn) => (isForced.value = isOn)}
-        />
-      )}
+      <p>{sanitise(promotionText(replication, usesLastCopy))}</p>
       {isOnline && (
         <Checkbox
           label="Take no final copy"
@@ -161,6 +165,40 @@ function TurnOff({ replication: { name: id }, onClose }: DialogProps) {
   return (
     <Confirm title={`Stop replicating ${id}?`} action="Turn off" onClose={onClose} onConfirm={send}>
       <p>The copy is deleted. Services with automatic failover restart once.</p>
+    </Confirm>
+  );
+}
+
+function AcceptSource({ replication: { name: id }, onClose }: DialogProps) {
+  const send = () => request('POST /volumes/:id/replication', { id, accept_source: true });
+  return (
+    <Confirm
+      title={`Keep the current files of ${id}?`}
+      action="Accept source"
+      onClose={onClose}
+      onConfirm={send}
+    >
+      <p>
+        The copy is set aside as a volume, and replication resumes. To continue from the copy
+        instead, promote it without a final copy.
+      </p>
+    </Confirm>
+  );
+}
+
+function Acknowledge({ replication: { name: id, losses }, onClose }: DialogProps) {
+  const send = () => request('POST /volumes/:id/acknowledge', { id });
+  return (
+    <Confirm
+      title={`End the alert for ${id}?`}
+      action="Acknowledge"
+      onClose={onClose}
+      onConfirm={send}
+    >
+      {losses.map((loss) => (
+        <p key={loss}>{sanitise(loss)}.</p>
+      ))}
+      <p>The data that was set aside is kept.</p>
     </Confirm>
   );
 }

@@ -1,0 +1,289 @@
+/** The backups on the Volumes page, and the dialogs that back up, restore and move an application. */
+
+import { useSignal } from '@preact/signals';
+import type { VolumeView } from '../../../src/client/client.ts';
+import { MusterError } from '../../../src/lib/errors.ts';
+import { request } from '../../api/api.ts';
+import { useEndpoint, useLive } from '../../api/live.ts';
+import { Confirm, DialogButton } from '../../components/dialog.tsx';
+import { Checkbox, SelectField, TextField } from '../../components/form.tsx';
+import { PlainTable } from '../../components/plain-table.tsx';
+import { State } from '../../components/state.tsx';
+import { ago, sanitise } from '../../model/format.ts';
+
+interface DialogProps {
+  /** A project, service or volume. */
+  readonly name: string;
+  readonly backup: VolumeView['backup'];
+  readonly onClose: () => void;
+}
+
+const stopLabel = 'Stop the services that use the data for the duration';
+const repositoryHint = '/DIRECTORY, NODE, NODE:/DIRECTORY or s3:URL';
+const pollMs = 500;
+
+/** Splits the text of a field at commas. */
+export const itemsOf = (text: string): string[] =>
+  text.split(',').flatMap((item) => item.trim() || []);
+
+/** Waits for an operation, so that its dialog shows a failure. It continues if the dialog is closed. */
+async function untilEnded(started: Promise<NonNullable<VolumeView['operation']>>): Promise<void> {
+  let operation = await started;
+  while (operation.state === 'running') {
+    await new Promise((resolve) => setTimeout(resolve, pollMs));
+    operation = await request('GET /volume-operations/:id', { id: operation.id });
+  }
+  if (operation.error !== null)
+    throw new MusterError('CONFLICT', `the ${operation.kind} failed`, { details: operation.error });
+}
+
+/** The state of a backup, with the time of the last success and any error. */
+export function BackupState({ backup }: Pick<DialogProps, 'backup'>) {
+  if (backup === null) return <>none</>;
+  const { state, error, succeeded_at: succeededAt } = backup;
+  return (
+    <div>
+      <State state={state} {...(succeededAt !== null && { note: ago(succeededAt, Date.now()) })} />
+      {error === null ? null : <div>{sanitise(error)}</div>}
+    </div>
+  );
+}
+
+export function DataButtons({
+  name,
+  backup,
+  onClosed,
+}: Omit<DialogProps, 'onClose'> & { readonly onClosed: () => void }) {
+  const dialogs = [
+    ['Back up…', BackUp],
+    ['Restore…', Restore],
+    ['Move…', Move],
+  ] as const;
+  return (
+    <>
+      {dialogs.map(([label, Content]) => (
+        <DialogButton key={label} label={label} onClosed={onClosed}>
+          {(onClose) => <Content {...{ name, backup, onClose }} />}
+        </DialogButton>
+      ))}
+    </>
+  );
+}
+
+export function Backups() {
+  const { data, refresh } = useEndpoint('GET /volume-backups');
+  return (
+    <>
+      <div class="title second">
+        <h2>Backups</h2>
+        <DialogButton label="New backup…" onClosed={refresh}>
+          {(onClose) => <BackUp name="" backup={null} onClose={onClose} />}
+        </DialogButton>
+        <DialogButton label="Restore from a repository…" onClosed={refresh}>
+          {(onClose) => <Restore name="" backup={null} onClose={onClose} />}
+        </DialogButton>
+      </div>
+      <PlainTable
+        label="Backups"
+        rows={data.value ?? []}
+        keyOf={({ name }) => name}
+        columns={[
+          { title: 'Name', isLong: true, cell: ({ name, kind }) => `${name} (${kind})` },
+          { title: 'Data', isLong: true, cell: (it) => sanitise(it.data.join(', ')) },
+          { title: 'State', isLong: true, cell: (backup) => <BackupState backup={backup} /> },
+          {
+            title: 'Repository',
+            isLong: true,
+            cell: ({ to, schedule }) => sanitise(schedule === null ? to : `${to} (${schedule})`),
+          },
+        ]}
+        actions={(backup) => <DataButtons name={backup.name} backup={backup} onClosed={refresh} />}
+        empty={<p class="muted">No project, service or volume is backed up.</p>}
+      />
+    </>
+  );
+}
+
+function Move({ name: id, onClose }: DialogProps) {
+  const node = useSignal('');
+  const stop = useSignal(false);
+  const send = () =>
+    untilEnded(request('POST /volumes/:id/move', { id, node: node.value, stop: stop.value }));
+  return (
+    <Confirm title={`Move ${id}`} action="Move" onClose={onClose} onConfirm={send}>
+      <TextField label="New node" name="node" value={node} />
+      <Checkbox label={stopLabel} isOn={stop.value} onChange={(isOn) => (stop.value = isOn)} />
+    </Confirm>
+  );
+}
+
+function BackUp({ name, backup, onClose }: DialogProps) {
+  const subject = useSignal(name);
+  const secret = useSignal('RESTIC_PASSWORD');
+  const exclude = useSignal('');
+  const choice = useSignal<'saved' | 'new' | 'off'>(backup === null ? 'new' : 'saved');
+  const to = useSignal(backup?.to ?? '');
+  const schedule = useSignal(backup?.schedule ?? '');
+  const command = useSignal('');
+  const live = useSignal('');
+  const stop = useSignal(false);
+  const send = () => {
+    const id = subject.value;
+    if (choice.value === 'off') return request('DELETE /volumes/:id/backup', { id });
+    if (choice.value === 'saved') return request('POST /volumes/:id/backup', { id });
+    const { timeZone } = Intl.DateTimeFormat().resolvedOptions();
+    return untilEnded(
+      request('POST /volumes/:id/backup', {
+        id,
+        to: to.value,
+        password_secret: secret.value,
+        exclude: itemsOf(exclude.value),
+        live: itemsOf(live.value),
+        stop: stop.value,
+        ...(schedule.value !== '' && { schedule: schedule.value, time_zone: timeZone }),
+        ...(command.value !== '' && { pre_command: command.value }),
+      }),
+    );
+  };
+  const action = choice.value === 'off' ? 'Turn off' : 'Back up';
+  return (
+    <Confirm
+      title={`Back up ${name || 'an application'}`}
+      action={action}
+      onClose={onClose}
+      onConfirm={send}
+    >
+      {name === '' && <TextField label="Project, service or volume" name="id" value={subject} />}
+      {backup !== null && (
+        <SelectField
+          label="Settings"
+          value={choice}
+          options={[
+            ['saved', 'Use the saved settings'],
+            ['new', 'Replace the settings'],
+            ['off', 'Turn off backups, and keep the snapshots'],
+          ]}
+        />
+      )}
+      {choice.value === 'new' && (
+        <>
+          <TextField label="Repository" name="to" value={to} hint={repositoryHint} />
+          <TextField label="Password secret" name="password_secret" value={secret} />
+          <TextField
+            label="Schedule"
+            name="schedule"
+            value={schedule}
+            required={false}
+            hint="Optional, e.g. @daily or 0 3 * * *"
+          />
+          <TextField
+            label="Pre-backup command"
+            name="pre_command"
+            value={command}
+            required={false}
+            hint="Optional. It runs in the service, e.g. to dump a database into the volume."
+          />
+          <TextField
+            label="Exclude"
+            name="exclude"
+            value={exclude}
+            required={false}
+            hint="Optional. Volumes or bind mounts, separated by commas."
+          />
+          <TextField
+            label="Copy live"
+            name="live"
+            value={live}
+            required={false}
+            hint="Optional. Large media that is read without a pause, such as ./photos."
+          />
+          <Checkbox label={stopLabel} isOn={stop.value} onChange={(isOn) => (stop.value = isOn)} />
+        </>
+      )}
+    </Confirm>
+  );
+}
+
+/** Listing snapshots runs restic, so the list is loaded only once. */
+const onceMs = 3_600_000;
+
+function Restore({ name, backup, onClose }: DialogProps) {
+  const load = async (signal: AbortSignal) =>
+    backup === null ? [] : await request('GET /volumes/:id/snapshots', { id: name }, { signal });
+  const { data } = useLive(`snapshots of ${name}`, load, onceMs);
+  const id = useSignal(name);
+  const from = useSignal('');
+  const secret = useSignal('RESTIC_PASSWORD');
+  const snapshot = useSignal('latest');
+  const node = useSignal('');
+  const directory = useSignal('');
+  const allow = useSignal('');
+  const confirmsLosses = useSignal(false);
+  const send = () =>
+    untilEnded(
+      request('POST /volumes/:id/restore', {
+        id: id.value,
+        snapshot: snapshot.value,
+        allow: itemsOf(allow.value),
+        confirm_losses: confirmsLosses.value,
+        ...(backup === null && { from: from.value, password_secret: secret.value }),
+        ...(node.value !== '' && { node: node.value }),
+        ...(directory.value !== '' && { node_directory: directory.value }),
+      }),
+    );
+  const known = (data.value ?? []).map((it) => [it.id, `${it.created_at} (${it.id})`] as const);
+  return (
+    <Confirm
+      title={`Restore ${name || 'from a repository'}?`}
+      action="Restore"
+      {...(name !== '' && { name })}
+      onClose={onClose}
+      onConfirm={send}
+    >
+      <p>
+        The services restart with the data and settings of the snapshot. The present data is set
+        aside.
+      </p>
+      {name === '' && <TextField label="Project, service or volume" name="id" value={id} />}
+      {backup === null ? (
+        <>
+          <TextField label="Repository" name="from" value={from} hint={repositoryHint} />
+          <TextField label="Password secret" name="password_secret" value={secret} />
+          <TextField label="Snapshot" name="snapshot" value={snapshot} />
+        </>
+      ) : (
+        <SelectField
+          label="Snapshot"
+          value={snapshot}
+          options={[['latest', 'The latest'], ...known.toReversed()]}
+        />
+      )}
+      <TextField
+        label="Node"
+        name="node"
+        value={node}
+        required={false}
+        hint="Optional. Default: the current or the original node."
+      />
+      <TextField
+        label="Directory"
+        name="node_directory"
+        value={directory}
+        required={false}
+        hint="Optional. For relative bind mounts; default: the original one."
+      />
+      <TextField
+        label="Approved access"
+        name="allow"
+        value={allow}
+        required={false}
+        hint="If the backup needs approval, enter the --allow items of the error, separated by commas."
+      />
+      <Checkbox
+        label="Drop settings that the snapshot lacks, such as a sign-in (--yes)"
+        isOn={confirmsLosses.value}
+        onChange={(isOn) => (confirmsLosses.value = isOn)}
+      />
+    </Confirm>
+  );
+}
