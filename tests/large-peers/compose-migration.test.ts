@@ -129,8 +129,7 @@ describe('applications that move from Docker', () => {
         await node.expect('volumes', 'backup', name, '--to', node.name, '--stop');
       await untilData('v2 docker moved updated');
       await append('mistake');
-      for (const { name } of volumes)
-        await node.expect('volumes', 'restore', name, '--replace', '--stop');
+      for (const { name } of volumes) await node.expect('volumes', 'restore', name);
       await untilData('v2 docker moved updated');
       await node.powerOff();
     });

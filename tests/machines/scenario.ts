@@ -256,9 +256,9 @@ async function query(owner: Owner, command: string): Promise<string> {
 
 async function backup(owner: Owner): Promise<void> {
   await owner.run('echo correct-horse | muster secrets set RESTIC_PASSWORD');
-  await owner.request('muster backup backup');
+  await owner.request('muster admin backup backup');
   // The restored controller is not started, because it would replace the running one.
-  await owner.run(`MUSTER_HOME=$PWD/restored muster restore backup --force
+  await owner.run(`MUSTER_HOME=$PWD/restored muster admin restore backup --force
     grep -q RESTIC_PASSWORD restored/store.sqlite
     for key in ca/ca.key secrets/key; do /usr/local/lib/busybox cmp restored/$key ${owner.home}/$key; done`);
 }
@@ -270,8 +270,8 @@ async function volumeBackup(owner: Owner): Promise<void> {
   await owner.request('muster volumes export files >files.tar');
   assert.notEqual(await owner.run('wc -c <files.tar'), '0', 'the exported archive is empty');
   assert.equal(await owner.run('tar -xOf files.tar'), 'precious');
-  await owner.request('muster volumes backup files --to box');
-  await owner.run('muster volumes restore files --into copy');
+  await owner.request('muster backup files --to box');
+  await owner.run('muster restore files --into copy');
   assert.match(await owner.run('muster run --volume copy:/data -- cat /data/file'), /^precious$/m);
 }
 

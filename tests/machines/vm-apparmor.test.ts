@@ -88,9 +88,9 @@ describe(kind.description, () => {
       owner.run(`stat -c '%u:%g %a' ${rows(volume)}; cat ${rows(volume)}`);
     await owner.run('echo correct-horse | muster secrets set RESTIC_PASSWORD');
     await until(`test -e ${rows('db')}`);
-    await owner.run('muster volumes backup db --to box');
+    await owner.run('muster backup db --to box');
     await owner.run(`muster tasks cancel ${id}`);
-    await owner.run('muster volumes restore db --into copy');
+    await owner.run('muster restore db --into copy');
     assert.equal(await inspect('copy'), await inspect('db'));
   });
 

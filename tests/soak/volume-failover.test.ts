@@ -16,9 +16,9 @@ import { until } from '../support/until.ts';
 const steps = {
   'the first pass': '\0sh\0live\0',
   'the pause': '\0sh\0frozen\0',
-  'the transfer': '\0--recursive\0--sparse\0--blocking-io\0',
-  'the comparison': '\0--checksum\0--from0\0',
-  'the flush': '\0--checksum\0--from0\0',
+  'the changed blocks': '\0--ignore-missing-args\0',
+  'the other changes': '\0--delete\0--force\0--blocking-io\0',
+  'the flush': '\0--delete\0--force\0--blocking-io\0',
 };
 const victims = [
   'the source',
@@ -99,7 +99,7 @@ describe('automatic failover', () => {
       test(`a power cut of ${victim} during ${step} keeps the last copy`, async (t) => {
         const acknowledged = await prepare(victim === 'the source and leader' ? source : third);
         const isInStep = watch(source, text);
-        const isReceiving = watch(standby, '\0--relative\0');
+        const isReceiving = watch(standby, '\0receive\0rest\0');
         await until(`${step} has begun`, async () => {
           await (await third.client()).request('POST /volumes/:id/replication', { id: 'shop' });
           for (let polls = 0; polls < 1000; polls++, await delay(2)) if (isInStep()) return true;
@@ -118,7 +118,14 @@ describe('automatic failover', () => {
           );
           await bed.cutPower(source);
         } else await bed.cutPower(source);
-        if (!victim.startsWith('the source')) await restart(standby);
+        if (!victim.startsWith('the source')) {
+          await restart(standby);
+          // A leader that has just booted waits ten minutes for the source.
+          if ((await untilLeader(third, bed.nodes)) === standby)
+            await until('the copy is promoted', () =>
+              third.expect('volumes', 'promote', 'shop', '--yes'),
+            );
+        }
         const { found } = await untilShop(standby, virtualIp);
         const elapsedMs = performance.now() - cutMs;
         await restart(source);

@@ -253,10 +253,10 @@ describe('a new user with a fresh clone', () => {
 
   test('a backup can be restored into another data directory', async () => {
     const before = await expect('tasks', 'list', '--quiet');
-    await expect('backup', join(directory, 'backup'));
+    await expect('admin', 'backup', join(directory, 'backup'));
     await expect('down');
     const env = restoredHome();
-    const restored = await muster(['restore', join(directory, 'backup')], { env });
+    const restored = await muster(['admin', 'restore', join(directory, 'backup')], { env });
     assert.equal(restored.exitCode, 0, restored.stderr);
     const up = await muster(['up', '--detach'], { env });
     assert.equal(up.exitCode, 0, up.stderr);

@@ -296,11 +296,11 @@ describe('a single controller that is lost', () => {
     const spare = await bed.node('spare');
     const path = join(directory, archivesIn(directory).toSorted().at(-1) ?? '');
     // The backup does not know that this worker has become the controller.
-    const refused = await spare.muster(['restore', path, '--key-file', keyFile]);
+    const refused = await spare.muster(['admin', 'restore', path, '--key-file', keyFile]);
     assert.match(refused.stderr, /still running[^]*has a leader[^]*--force/);
     assert.ok(!existsSync(membershipPath(spare.home)));
     await plain.powerOff();
-    await spare.expect('restore', path, '--key-file', keyFile);
+    await spare.expect('admin', 'restore', path, '--key-file', keyFile);
     const restored = controllersOf(spare);
     assert.deepEqual(
       restored.controllers.map(({ name }) => name),

@@ -133,11 +133,14 @@ describe('three controllers', () => {
   test('a backup is not restored while its cluster is running', async () => {
     const leader = await untilLeader(worker, all);
     const backup = join(leader.home, '..', 'running');
-    await leader.expect('backup', backup);
+    await leader.expect('admin', 'backup', backup);
     const env = { MUSTER_HOME: join(bed.directory, 'restored') };
-    const { stderr } = await worker.muster(['restore', backup], { env });
+    const { stderr } = await worker.muster(['admin', 'restore', backup], { env });
     assert.match(stderr, /the cluster in this backup is still running/);
-    assert.equal((await worker.muster(['restore', '--force', backup], { env })).exitCode, 0);
+    assert.equal(
+      (await worker.muster(['admin', 'restore', '--force', backup], { env })).exitCode,
+      0,
+    );
   });
 
   test('a follower that cannot reach the leader is not promoted while another one can', async () => {
@@ -185,7 +188,7 @@ describe('three controllers', () => {
     const [follower = worker] = except(await untilLeader(worker, all));
     const { stdout, exitCode } = await follower.muster(['doctor']);
     assert.equal(exitCode, 0, stdout);
-    const backup = await follower.muster(['backup', join(bed.directory, 'backup')]);
+    const backup = await follower.muster(['admin', 'backup', join(bed.directory, 'backup')]);
     assert.match(backup.stderr, /only the leader can write a backup/);
     assert.match((await follower.muster(['uninstall'])).stderr, /controllers remove/);
   });
@@ -239,7 +242,11 @@ describe('three controllers', () => {
     await successor.untilTask(taskId, 'the task completes', ({ state }) => state === 'completed');
     assert.equal(await successor.expect('tasks', 'logs', taskId), 'input and stdin');
     await successor.expect('nodes', 'rename', 'late', 'worker');
-    const backup = await successor.muster(['backup', join(successor.home, '..', 'backup')]);
+    const backup = await successor.muster([
+      'admin',
+      'backup',
+      join(successor.home, '..', 'backup'),
+    ]);
     assert.match(backup.stderr, new RegExp(`controller ${leader.name} is unreachable`));
 
     // The old leader misses a CA rotation, and must receive the new key when it returns.

@@ -70,7 +70,7 @@ describe('rotating the CA of a running cluster', () => {
       ({ nodes_pending: pending }) => pending.length === 0,
     );
     const backup = join(controller.machine.directory, 'backup');
-    await controller.expect('backup', backup);
+    await controller.expect('admin', 'backup', backup);
     await controller.expect('ca', 'retire', '--yes');
     assert.equal((await ca()).phase, 'settled');
     await untilOnline(controller, 3);
@@ -78,7 +78,7 @@ describe('rotating the CA of a running cluster', () => {
 
     await controller.kill();
     await rm(controller.home, { recursive: true });
-    await controller.expect('restore', backup);
+    await controller.expect('admin', 'restore', backup);
     await controller.up();
     assert.equal((await ca()).phase, 'overlap');
     await untilOnline(controller, 3);

@@ -55,14 +55,14 @@ describeForControllers('outages', (controllerCount) => {
   test('work that is newer than a restored backup keeps running until an admin stops it', async () => {
     const backup = join(bed.directory, 'backup');
     const marker = join(await bed.sharedDirectory('markers'), 'late');
-    await controller.expect('backup', backup);
+    await controller.expect('admin', 'backup', backup);
     const script = `trap ': >"$0.term"; exit' TERM; : >"$0"; while sleep 0.1; do :; done`;
     const flags = ['--name', 'late', '--on', first.name, '--isolation', 'limits', '--cpus', '0.1'];
     const id = await controller.submit(flags, 'sh', '-c', script, marker);
     await until('the task is running', () => existsSync(marker));
     for (const node of [...followers, controller]) await node.stop();
     await rename(controller.home, `${controller.home}.lost`);
-    await controller.expect('restore', backup);
+    await controller.expect('admin', 'restore', backup);
     await controller.up();
     const orphans = () => controller.json<OrphanView[]>('tasks', 'orphans');
     await until('the orphan is listed', async () => (await orphans())[0]?.title === 'late');

@@ -53,10 +53,10 @@ describe('a power cut of a single machine', { skip: testDiskSkipReason() }, () =
   test('a backup survives, and can be restored', async () => {
     const id = await node.submit([], 'true');
     await node.untilTask(id, 'has completed', ({ state }) => state === 'completed');
-    await node.expect('backup', onDisk('backup'));
+    await node.expect('admin', 'backup', onDisk('backup'));
     await reboot();
     await node.machine.expect('rm', '-r', node.home);
-    await node.expect('restore', onDisk('backup'));
+    await node.expect('admin', 'restore', onDisk('backup'));
     await node.up();
     assert.equal((await node.task(id)).state, 'completed');
   });

@@ -585,7 +585,10 @@ while True: client.sendto(b'x', ('192.0.2.1', 9)); time.sleep(0.2)`;
     const { stdout } = await machine.execute(program, ['run', '--', 'echo', 'hello'], { env });
     assert.equal(stdout, 'hello\n');
     const backup = join(machine.directory, 'backup');
-    assert.equal((await machine.execute(program, ['backup', backup], { env })).exitCode, 0);
+    assert.equal(
+      (await machine.execute(program, ['admin', 'backup', backup], { env })).exitCode,
+      0,
+    );
     assert.equal((await stat(join(backup, 'store.sqlite'))).uid, 0);
     assert.equal((await stat(machine.directory)).mode & 0o777, 0o700);
     await machine.execute(program, ['down'], { env });

@@ -114,10 +114,10 @@ describe('secrets', () => {
   test('secrets are restored from a backup', async () => {
     const directory = `${bed.directory}/backup`;
     await set('DB_PASSWORD', value);
-    await controller.expect('backup', directory);
+    await controller.expect('admin', 'backup', directory);
     await controller.stop();
     await rename(controller.home, `${controller.home}.lost`);
-    await controller.expect('restore', directory);
+    await controller.expect('admin', 'restore', directory);
     await controller.up();
     const flags = ['--on', 'controller', '--secret', 'DB_PASSWORD'];
     const { stdout, stderr } = await controller.muster([

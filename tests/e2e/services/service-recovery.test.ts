@@ -79,7 +79,7 @@ describeForControllers('services that are newer than the backup', (count) => {
     await old.expect('run', '--on=one', '--volume=moved:/data', '--', 'true');
     await deploy('moved', 'v1');
     key = await old.expect('recovery-key', 'show');
-    await old.expect('backup', join(bed.directory, 'backup'));
+    await old.expect('admin', 'backup', join(bed.directory, 'backup'));
     await old.expect('auto-backup', 'run');
     const { newest } = await (await old.client()).request('GET /backups');
     if (newest?.location === 'two') assert.fail('the first worker should keep the backups');
@@ -95,7 +95,7 @@ describeForControllers('services that are newer than the backup', (count) => {
   test('a restored controller adopts them without a restart', async () => {
     await stopControllers(old, followers);
     await rename(old.home, `${old.home}.lost`);
-    await old.expect('restore', join(bed.directory, 'backup'));
+    await old.expect('admin', 'restore', join(bed.directory, 'backup'));
     await old.up();
     await assertCurrent(old);
     await untilOnline(old, 3);
@@ -174,7 +174,7 @@ describeForControllers(
         'v1',
         ...[1, 2, 3, 4].map(() => randomBytes(85_000).toString('base64')),
       );
-      await main.expect('backup', `${main.home}.backup`);
+      await main.expect('admin', 'backup', `${main.home}.backup`);
       await deploy('db', 'v2');
       const deployedMs = Date.now();
       await deploy('later', 'v1');
@@ -186,7 +186,7 @@ describeForControllers(
       await stopControllers(main, followers);
       await worker.stop();
       await rename(main.home, `${main.home}.lost`);
-      await main.expect('restore', `${main.home}.backup`);
+      await main.expect('admin', 'restore', `${main.home}.backup`);
       await main.up({ env });
       await worker.up({ env });
       await untilOnline(main, 2);
@@ -226,7 +226,7 @@ describeForControllers('a worker that returns after a restore and a CA rotation'
     const file = join(bed.directory, 'migration');
     await writeFile(file, 'new');
     for (const name of ['db', 'app']) await deploy(name, 'v1');
-    await main.expect('backup', `${main.home}.backup`);
+    await main.expect('admin', 'backup', `${main.home}.backup`);
     await deploy('app', 'v2', '--detach', '--health=cmd:false', `--input=${file}`);
     await until('the update has started', async () => (await starts('app')) === 'v1v2');
     await deploy('db', 'v2');
@@ -234,7 +234,7 @@ describeForControllers('a worker that returns after a restore and a CA rotation'
     await stopControllers(main, followers);
     await worker.powerOff();
     await rename(main.home, `${main.home}.lost`);
-    await main.expect('restore', `${main.home}.backup`);
+    await main.expect('admin', 'restore', `${main.home}.backup`);
     await main.up();
     await main.expect('ca', 'regen', '--yes');
     await bed.powerOn(worker);

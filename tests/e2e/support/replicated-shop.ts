@@ -24,7 +24,8 @@ services:
 volumes: {data: }
 `;
 
-const db = `set -e
+/** Initialises and runs PostgreSQL. */
+export const postgresScript = `set -e
 as='/usr/bin/setpriv --reuid 999 --regid 999 --clear-groups'
 chown 999:999 "$PGDATA"; chmod 700 "$PGDATA"
 if [ ! -s "$PGDATA/PG_VERSION" ]; then
@@ -55,7 +56,7 @@ done`;
 export async function deployShop(node: MusterNode): Promise<string> {
   const directory = join(node.machine.directory, 'shop');
   await mkdir(join(directory, 'state'), { recursive: true });
-  for (const [name, text] of Object.entries({ 'compose.yaml': compose, db, app }))
+  for (const [name, text] of Object.entries({ 'compose.yaml': compose, db: postgresScript, app }))
     await writeFile(join(directory, name), text);
   const { exitCode, stderr } = await node.start(['deploy', '-f', directory, '--yes']).ended;
   assert.equal(exitCode, 0, stderr);

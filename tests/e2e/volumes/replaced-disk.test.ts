@@ -76,7 +76,7 @@ describe('a source that has lost its data', () => {
     await reboot(() => shell(mountDisk));
     await untilRows(/precious/);
     await main.expect('volumes', 'replicate', 'shop');
-    await main.expect('backup', join(bed.directory, 'backup'));
+    await main.expect('admin', 'backup', join(bed.directory, 'backup'));
   });
 
   test('a directory that is emptied and initialised between two rounds does not replace the copy', async () => {
@@ -98,7 +98,7 @@ describe('a source that has lost its data', () => {
   test('a controller that is restored on an empty machine does not create the directory', async () => {
     await reboot(async () => {
       await shell(`rm -rf ${main.home}; ${mountDisk}`);
-      await main.expect('restore', join(bed.directory, 'backup'));
+      await main.expect('admin', 'restore', join(bed.directory, 'backup'));
     });
     await serveImage(main.machine, archive);
     assert.match(await refusal('replicate', 'shop'), /is missing on its node, so the copy is kept/);
@@ -190,6 +190,7 @@ describe('a source that has lost its data', () => {
     await copyPapers();
     assert.deepEqual(await keptFiles('inbox'), ['scan']);
     assert.deepEqual(await keptFiles('tables'), ['precious', 'rows']);
+    await untilPrints(/firing +data_loss.*tables was emptied/, 'alerts', 'list');
   });
 
   test('turning replication off sets aside a read-only directory that is missing', async () => {

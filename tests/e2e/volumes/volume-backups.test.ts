@@ -147,7 +147,7 @@ describe('volume transfers and backups', () => {
       'sleep',
       '1000',
     );
-    const to = ['--password-secret', 'ANN', '--to', `${own}/restic`];
+    const to = ['--exclude', '/own', '--password-secret', 'ANN', '--to', `${own}/restic`];
     await controller.muster(['secrets', 'set', 'ANN'], { env, stdin: 'pw' });
     await asAnn('volumes', 'backup', 'notes', ...to);
     await asAnn('volumes', 'snapshots', 'notes');
@@ -205,9 +205,14 @@ describe('volume transfers and backups', () => {
       'nas',
     );
     assert.equal(snapshots.length, 1);
-    await volumes('restore', 'live', '--from', 'nas', '--replace', '--stop');
+    await volumes('restore', 'live', '--from', 'nas');
     await untilReady();
     assert.equal(existsSync(join(files, 'broken')), false);
+    const kept = (await controller.json<VolumeView[]>('volumes', 'list')).find(
+      (it) => it.set_aside_from === 'live',
+    );
+    assert.ok(kept && existsSync(join(files, '../..', kept.name, 'files/broken')));
+    await volumes('remove', kept.name, '--yes');
   });
 
   test('a node that was offline sets aside its copy of a replaced volume before the name is reused', async () => {
@@ -234,5 +239,26 @@ describe('volume transfers and backups', () => {
     const { stderr } = await nas.start(['uninstall', '--data', '--force']).ended;
     assert.match(stderr, /will be deleted permanently:\n(.*\n)* {2}volume data\n/);
     assert.ok(existsSync(filesOf(nas, 'data')));
+  });
+
+  test('a node with data is removed only if the loss is accepted, and offers it when it joins again', async () => {
+    for (const args of [
+      ['drain', 'nas'],
+      ['remove', 'nas', '--yes'],
+    ])
+      assert.match(
+        (await controller.muster(['nodes', ...args])).stderr,
+        /the volume data; move it/,
+      );
+    await controller.expect('nodes', 'remove', 'nas', '--yes', '--accept-loss');
+    await nas.expect('leave', '--force');
+    await until('the node has left', () => !nas.isRunning);
+    const { code } = await (await controller.client()).request('POST /join/codes');
+    await nas.up({ join: code });
+    await until('the volume is offered', async () => (await show('data'))?.offered_by === 'nas');
+    assert.notEqual((await show('data'))?.backup?.state, 'ok');
+    await volumes('move', 'data', 'nas');
+    assert.equal((await show('data'))?.is_reachable, true);
+    assert.equal(listing(filesOf(nas, 'data')), expected);
   });
 });

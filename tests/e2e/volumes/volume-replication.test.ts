@@ -99,7 +99,10 @@ describe('a replicated project', () => {
     const { stdout, stderr } = await main.muster(['logs', 'shop-app', '--tail', 'all']);
     assert.doesNotMatch(stdout + stderr, /psql:|FATAL/, 'the database stopped before its client');
     assert.deepEqual(await setAside(), []);
-    await main.expect('nodes', 'undrain', 'main');
+    assert.match(
+      (await main.muster(['nodes', 'undrain', 'main'])).stderr,
+      /muster volumes promote/,
+    );
     await deployShop(main);
     assert.ok((await untilShop(nas)).found >= acknowledged);
   });
@@ -180,7 +183,11 @@ describe('a node that is lost just after a promotion to it', () => {
     }
     await untilOnline(main, 1);
     const { stderr } = await main.muster(['volumes', 'replicate', 'notes', '--off']);
-    await main.expect('nodes', 'remove', 'nas', '--yes');
+    assert.match(
+      (await main.muster(['nodes', 'remove', 'nas', '--yes'])).stderr,
+      /exists nowhere else/,
+    );
+    await main.expect('nodes', 'remove', 'nas', '--yes', '--accept-loss');
     const { name } = await until('the files are listed', async () =>
       (await main.json<VolumeView[]>('volumes', 'list')).find((it) => it.set_aside_from),
     );
