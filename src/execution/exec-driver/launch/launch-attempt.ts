@@ -36,6 +36,7 @@ import {
   type RunnerJob,
   type RunnerNetwork,
   writeLease,
+  writeLeasedGroup,
 } from '../runner/runner.ts';
 import { homeOf, prepareJournal, writeScript } from '../runner/runner-homes.ts';
 import { overlayStageOf, releaseSandbox, resetSandboxDirectory } from '../shared-sandbox.ts';
@@ -112,7 +113,10 @@ export async function prepareAttempt(
     };
     const rlimits = await processLimits(host, limited, group !== undefined, uid);
     if (launch.stdin) stdin = await StdinStream.create(directory, host.programs.mkfifo, launched);
-    if (launch.leased) await writeLease(directory, leaseEnd(launch.leaseMs ?? firstLeaseMs));
+    if (launch.leased) {
+      await writeLease(directory, leaseEnd(launch.leaseMs ?? firstLeaseMs));
+      await writeLeasedGroup(directory, group?.freezer, uid);
+    }
     await writeStartFiles(host, place, launch, { ...invocation, record, rlimits });
     await output?.ready;
     await writeLaunchRecord(directory, record);

@@ -69,6 +69,9 @@ guard_lease() {
       sleep "0.$left" || sleep 1
     fi
   done
+# AppArmor can deny the signals below, but not this write.
+  [ -e "$1/leased-group" ] && read -r group <"$1/leased-group" && [ -w "$group/cgroup.kill" ] &&
+    echo 1 >"$group/cgroup.kill"
   end_leftovers
   end_marked "$2"
 }

@@ -1,8 +1,9 @@
 /** Starts and communicates with `runner.sh` processes. */
 
 import type { ChildProcess } from 'node:child_process';
-import { writeFileSync } from 'node:fs';
+import { chownSync, existsSync, writeFileSync } from 'node:fs';
 import { getPriority, setPriority, uptime } from 'node:os';
+import { join } from 'node:path';
 import type { Readable, Writable } from 'node:stream';
 import type { AttemptGroup, UidMeter } from '../../../lib/linux/cgroups.ts';
 import { Directory } from '../../../lib/linux/directory.ts';
@@ -270,6 +271,24 @@ export function leaseEnd(remainingMs: number): number {
 export async function writeLease(directory: string, endsAt: number): Promise<void> {
   using attempt = Directory.open(directory);
   await attempt.replaceFile('lease', `${endsAt}\n`, 0o640);
+}
+
+/**
+ * Names the cgroup v2 group that the lease guard kills. AppArmor can deny the guard's signals, and a
+ * container engine can hang.
+ * @param uid The guard's user, unless it is that of this process.
+ */
+export async function writeLeasedGroup(
+  directory: string,
+  group: string | undefined,
+  uid?: number,
+): Promise<void> {
+  if (group === undefined) return;
+  // Linux 5.14 added this file.
+  const control = join(group, 'cgroup.kill');
+  if (uid !== undefined && existsSync(control)) chownSync(control, uid, uid);
+  using attempt = Directory.open(directory);
+  await attempt.replaceFile('leased-group', `${group}\n`, 0o640);
 }
 
 /** Quotes text as a single POSIX shell word. The text may contain anything except NUL. */

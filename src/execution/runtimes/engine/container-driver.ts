@@ -5,6 +5,7 @@ import type { Readable, Writable } from 'node:stream';
 import { isAtLeast } from '../../../domain/runtimes/isolation.ts';
 import type { Usage } from '../../../domain/tasks/outcome.ts';
 import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
+import { freezerOf } from '../../../lib/linux/cgroup-freezer.ts';
 import { usageOfGroupOf } from '../../../lib/linux/cgroups.ts';
 import { Directory } from '../../../lib/linux/directory.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
@@ -20,7 +21,7 @@ import {
   largestLogBytes,
   logBytes,
 } from '../../exec-driver/output/oldest-output.ts';
-import { leaseEnd, writeLease } from '../../exec-driver/runner/runner.ts';
+import { leaseEnd, writeLease, writeLeasedGroup } from '../../exec-driver/runner/runner.ts';
 import { exitReport, outputReason } from '../../exec-driver/settle-attempt.ts';
 import { signalBelowWrapper } from '../../exec-driver/signal-attempt.ts';
 import { stdinDisconnected } from '../../exec-driver/stdin-stream.ts';
@@ -239,6 +240,13 @@ export class ContainerDriver implements Driver, RuntimeImages {
     engine.detachShell(leaseGuard, [directory, engine.program, record.name]);
   }
 
+  /** The engine creates the cgroup only when the container starts. */
+  async #showGroupToGuard({ directory, pid }: Attempt): Promise<void> {
+    using files = Directory.open(directory);
+    if (pid !== 0 && files.stat('lease') && !files.stat('leased-group'))
+      await writeLeasedGroup(directory, freezerOf(pid));
+  }
+
   async adopt(key: AttemptKey, directory: string): Promise<'running' | 'unknown'> {
     const record = await readRecord(directory);
     if (record === undefined) {
@@ -283,6 +291,9 @@ export class ContainerDriver implements Driver, RuntimeImages {
       if (state && state.Status !== 'created') this.#events?.started(key, startedAt, ageMs);
       attempt.pid = state?.Pid ?? 0;
       attempt.launched.resolve();
+      await this.#showGroupToGuard(attempt).catch((error: unknown) => {
+        attempt.interruptReason ??= `the node could not record it: ${toMusterError(error).message}`;
+      });
       if (attempt.interruptReason !== undefined) await this.signal(key, 'SIGKILL');
       do {
         while (isCopying()) {
