@@ -5,8 +5,19 @@ import { runProgram } from '../../lib/system/programs.ts';
 
 const flushMsMax = 10 * 60_000;
 
+/**
+ * Replaces each path with the nearest directory that can be opened. A task can delete a path, or replace it
+ * with a link to a device, and a file server can deny access to root.
+ */
+const syncScript = `for path; do
+  until [ -r "$path/." ] || [ "$path" = "\${path%/*}" ]; do path=\${path%/*}; done
+  shift
+  set -- "$@" "$path/."
+done
+exec sync -f "$@"`;
+
 const syncFileSystems = (paths: readonly string[]) =>
-  runProgram('sync', ['-f', ...paths], { timeoutMs: flushMsMax });
+  runProgram('sh', ['-c', syncScript, 'sh', ...paths], { timeoutMs: flushMsMax });
 
 /** Tasks with the same mounts that end during a flush share the next one. */
 export class MountFlusher {

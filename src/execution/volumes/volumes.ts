@@ -276,10 +276,15 @@ export class VolumeDirectories {
     });
   }
 
-  /** See `MountFlusher.flush`. Caches are not flushed, because a task must work without them. */
-  flush(writable: readonly string[] = []): Promise<string | undefined> {
+  /** The writable mounts without the caches, because a task must work without those. */
+  durableOf(writable: readonly string[] = []): readonly string[] {
     const caches = join(this.path, cachePrefix);
-    return this.#flusher.flush(writable.filter((path) => !path.startsWith(caches)));
+    return writable.filter((path) => !path.startsWith(caches));
+  }
+
+  /** See `MountFlusher.flush`. */
+  flush(writable?: readonly string[]): Promise<string | undefined> {
+    return this.#flusher.flush(this.durableOf(writable));
   }
 
   /** Releases the volumes and mounts of the attempt in this directory. Its processes must have exited. */

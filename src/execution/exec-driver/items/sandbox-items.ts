@@ -67,7 +67,9 @@ export class SandboxItems {
     if (writable.length > 0) volumes.claims.add(attemptName(key), { writable, resolved: [] });
     try {
       if (launch.leased) await setLease(host, runner, sandbox, launch.leaseMs ?? firstLeaseMs);
-      if (launch.trees || this.#verbose.has(runner)) items.giveDirectory(directory);
+      // Only an attempt with a directory has its mounts flushed when it ends.
+      const needsFlush = volumes.durableOf(writable).length > 0;
+      if (launch.trees || needsFlush || this.#verbose.has(runner)) items.giveDirectory(directory);
       if (items.isWaiting(directory) && !this.#spares.has(runner)) await this.#openSpare(runner);
       if (runner.sandbox !== sandbox) throw sandboxEnded();
       const usageBefore = group?.usage();
