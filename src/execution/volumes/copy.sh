@@ -13,6 +13,9 @@ tolerate() { "$@" || case $step$? in live1 | live23 | live24 | send24 | receive2
 version=$(rsync --version)
 case $version in *' version 2.'* | *' version 3.'[01].*) echo 'rsync 3.2 is required' >&2 && exit 1 ;; esac
 
+# Runs a command with the list in stdin. Without -a, xargs opens /dev/null, which the sandbox lacks.
+with_list() { cat >/tmp/arguments && xargs -0ra /tmp/arguments "$@"; }
+
 # Walks the tree $1 once. Lists `SIZE TIME TYPE PATH` in $2, and the files with several names in $2.linked.
 # Further arguments are another expression for find.
 walk() {
@@ -27,7 +30,7 @@ walk() {
 
 # Deletes from the tree $1 the files of the list $2 that are in /tmp/changed. An update in place would also
 # change their other names, which may no longer be links to them.
-unlink_changed() { comm -z -12 /tmp/changed "$2" | (cd "$1" && xargs -0 rm -f --); }
+unlink_changed() { comm -z -12 /tmp/changed "$2" | (cd "$1" && with_list rm -f --); }
 
 # Prints a hash that changes with any file in $1. A version mark changes only a directory's ctime.
 fingerprint() {
@@ -47,9 +50,9 @@ live | frozen)
   cut -zd' ' -f3- /tmp/source | sort -z >/tmp/present
   unlink_changed /stage /work/staged.linked
   cut -zd' ' -f3- /work/staged | sort -z | comm -z -23 - /tmp/present | cut -zd' ' -f2- |
-    (cd /stage && xargs -0 rm -rf --)
+    (cd /stage && with_list rm -rf --)
   # A reflink takes neither time nor space. After a failure, the other files of that part are left to rsync.
-  sort -z /tmp/large | comm -z -12 - /tmp/changed | xargs -0 sh -c '
+  sort -z /tmp/large | comm -z -12 - /tmp/changed | with_list sh -c '
     for file; do
       part=${file#./} && part=${part%%/*}
       [ "$part" = "$failed" ] && continue
@@ -72,7 +75,7 @@ live | frozen)
   # An entry that had changed before the walk reached it is listed, and a later change to any other entry is
   # not in the stage. Times in the future are from before a correction of the clock.
   cd /source
-  late=$(xargs -0r sh -c 'find "$@" -maxdepth 0 -newerct "@$0" ! -newerct "1 minute" -print -quit' "$start" </tmp/list)
+  late=$(with_list sh -c 'find "$@" -maxdepth 0 -newerct "@$0" ! -newerct "1 minute" -print -quit' "$start" </tmp/list)
   [ -z "$late" ] || { echo "a process outside the paused workloads changed $late" >&2 && exit 1; }
   ;;
 # Copies the path $1 of /source to the same path of /target, without hard links between the two.
@@ -105,6 +108,8 @@ overwrite)
   [ "$1" = project ] || copy() { rsync -lptH --specials --chmod=Fug-s --modify-window=-1 --quiet "$@"; }
   file=$2
   shift 2
+  # The file system of the path may have no extended attributes, unlike that of its stand-in.
+  set -- "$@" --filter='-x user.muster.version'
   if [ "$file" ]; then
     copy "$@" --inplace --ignore-times "/source$file" "/target$file"
   else

@@ -2,11 +2,14 @@
 
 import type { LinkClient } from '../../../platform/link/node.ts';
 import type { NodeContext } from '../../../platform/node/context.ts';
+import type { NodeModule } from '../../../platform/node/module.ts';
 import { serviceLimits } from '../../services/limits.ts';
 
 const pollMs = 500;
 /** A controller that does not respond must not delay the stop for long. */
 const responseMsMax = 3000;
+/** A hand-over outlasts a busy controller, but leaves time for a clean stop before the leases expire. */
+const silenceMsMax = 10_000;
 
 export function departureModule(
   { clock, log }: NodeContext,
@@ -14,6 +17,7 @@ export function departureModule(
 ) {
   let isDeparting = false;
   let isRecorded = false;
+  let respondedMs = -Infinity;
 
   /** Resolves with whether there is nothing to wait for. Never rejects. */
   async function send(handsOver: boolean): Promise<boolean> {
@@ -24,7 +28,8 @@ export function departureModule(
     const response = await Promise.race([request.catch(() => undefined), late.promise]);
     cancel();
     isRecorded ||= response !== undefined;
-    return response?.is_done ?? true;
+    if (response) respondedMs = clock.now();
+    return response?.is_done ?? clock.now() - respondedMs > silenceMsMax;
   }
 
   async function announce(): Promise<void> {
