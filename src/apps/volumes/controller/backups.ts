@@ -4,6 +4,7 @@ import { randomUUID } from 'node:crypto';
 import type { Identities } from '../../../cluster/accounts/controller/identities.ts';
 import { nextRun } from '../../../core/tasks/schedules/model.ts';
 import { isInside } from '../../../domain/nodes/shares.ts';
+import { parseImageName } from '../../../domain/runtimes/image-reference.ts';
 import { blobsOf } from '../../../domain/tasks/storage-spec.ts';
 import { partNamesOf } from '../../../execution/volumes/model/jobs.ts';
 import { shellWords } from '../../../lib/command-text.ts';
@@ -158,8 +159,10 @@ export class VolumeBackups {
   #anchorOf(caller: AuthenticatedCaller, name: string): Anchor {
     const { applications, volumes, access } = this.#deps;
     const saved = this.active.find((it) => it.name === name);
-    if (saved) return { kind: saved.kind, name };
+    if (saved && access.owns(caller, saved)) return { kind: saved.kind, name };
+    // This rejects an ambiguous name, with which another user could divert the backup of a project.
     const anchor = applications.require(name);
+    if (saved) return { kind: saved.kind, name };
     const [owned, volume] = [this.#ownerOf(anchor), volumes.find(name)];
     // An operator may back up the volume of a service of the same name, but not its spec.
     const isOnlyVolume =
@@ -463,12 +466,18 @@ export class VolumeBackups {
     const isInUse = () =>
       applications.replicasOf(data).length > 0 ||
       data.volumes.some((name) => volumes.locations.usersOf(name).length > 0);
+    // A service without a replica can wake or restart at any time.
+    const mayChange = () =>
+      isInUse() ||
+      (!record.stops &&
+        applications.withUsers(data).services.some((it) => !it.isStopped && it.replicas > 0));
     // Idle data is read in place, which needs no disk space.
+    const isIdle = !mayChange();
     const content = applications.contentOf(
       record,
       data,
       place.nodeId,
-      isInUse() ? record.live : ['*'],
+      isIdle ? ['*'] : record.live,
     );
     const source = { ...content, id: temporary.id, pauseMsMax: record.pauseMsMax };
     const copy = await copier.snapshot(source, stopping).catch((error: unknown) => {
@@ -487,6 +496,8 @@ export class VolumeBackups {
       ...copy.omissions,
       ...(await repositories.saveData(place, source)),
     ];
+    if (isIdle && mayChange() && selectParts(without(data, record.live), ['*']).length > 0)
+      throw new MusterError('CONFLICT', `${record.name} was started during its backup; try again`);
     const isAllLive =
       content.live.length > 0 && content.live.length === partNamesOf(content).length;
     if (isAllLive && isInUse() && !record.preCommand)
@@ -540,7 +551,13 @@ export class VolumeBackups {
           details: 'its owner or an admin must save the backup settings again with --to',
         },
       );
-    const specs = definition === null ? [] : this.#dataOf(record).services.map(({ spec }) => spec);
+    const services = definition === null ? [] : this.#dataOf(record).services;
+    const specs = services.map(({ spec }) => spec);
+    const unpinned = services.flatMap(({ spec, image }) =>
+      !image && spec.image && !spec.build && parseImageName(spec.image)?.digest === null
+        ? `the digest of ${spec.image} is not known, so a restore will not bring back that image`
+        : [],
+    );
     const names = [...new Set(specs.flatMap((spec) => Object.keys(spec.secrets ?? {})))];
     const readable = names.filter((it) => mayRead(secrets.find(it)));
     const blobs = new Map(
@@ -554,7 +571,8 @@ export class VolumeBackups {
         .filter((it) => !readable.includes(it))
         .map(
           (it) => `the secret ${it} is not in the backup, because ${reader.owner} may not read it`,
-        ),
+        )
+        .concat(unpinned),
     };
   }
 

@@ -42,7 +42,7 @@ export function holdingsOf(deps: Deps, nodeId: string): readonly string[] {
     const { name, kind } = anchor;
     const [replication] = applications.replicationsOf(application);
     if (replication)
-      return `the writes to ${name} since its last copy; a drain moves them, as does \`muster volumes promote ${name}\``;
+      return `${replication.copy ? `the writes to ${name} since its last copy` : `all files of ${name}, which has no copy yet`}; a drain moves them, as does \`muster volumes promote ${name}\``;
     const what =
       kind === 'volume' ? `the volume ${name}` : `the data of ${name} (${here.join(', ')})`;
     return `${what}; move it with \`muster volumes move ${name} ${other} --stop\``;

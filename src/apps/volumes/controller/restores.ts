@@ -423,7 +423,9 @@ export class Restores {
     const standIns = sources.flatMap((name) => volumes.find(name)?.standIn ?? []);
     return [
       ...restored,
-      ...left.flatMap((it) => volumes.stepsToRetire(it, nodeId, false)),
+      ...[...new Set([...left, ...this.#orphansOf(plan)])].flatMap((it) =>
+        volumes.stepsToRetire(it, nodeId, false),
+      ),
       ...services.stepsToMove(followers, { nodeId, standIns }),
       ...applications.replicationsOf(affected).map((record) =>
         volumes.replications.put(record.id, {
@@ -436,6 +438,18 @@ export class Restores {
         .flatMap((it) => this.#stepsToSupersede(it, activation)),
       volumes.activations.put(activation.id, activation),
     ];
+  }
+
+  /** The unused stand-ins of the restored paths, which a later deployment would take for the newest data. */
+  #orphansOf({ caller, nodeId, receivers }: Plan) {
+    const { volumes, access, queue } = this.#deps;
+    return volumes.all.filter(
+      (it) =>
+        it.standIn?.homeId === nodeId &&
+        receivers.map(sourceOf).includes(it.standIn.source) &&
+        access.may(caller, 'volume.manage', it) &&
+        !specUsers({ ...this.#deps, tasks: queue.dispatcher }, 'volumes', it.name).some(() => true),
+    );
   }
 
   /** Abandons an activation that cannot finish, and keeps the files that its move has left behind. */
@@ -451,6 +465,8 @@ export class Restores {
       );
     return [
       volumes.activations.delete(stuck.id),
+      // The node may already have set the earlier files aside, and will never report that.
+      ...stuck.asides.flatMap((volume) => volumes.stepsToPlace(volume, false)),
       ...volumes.staleCopies.flatMap(({ name, nodeId, moved }) =>
         moved?.toId === stuck.nodeId
           ? volumes.stepsToSetAside({ name, nodeId, owner: moved.owner, ownerId: moved.ownerId })
