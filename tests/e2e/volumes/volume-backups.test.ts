@@ -181,6 +181,23 @@ describe('volume transfers and backups', () => {
     assert.equal(log, `start ${from.name}\nstart ${to.name}\n`);
   });
 
+  test('a service that is removed and deployed again while away keeps its newest files', async () => {
+    const diary = await bed.sharedDirectory('diary');
+    await chown(diary, 12_345, 12_345);
+    await nas.expect('shares', 'create', diary, '--write');
+    const script = 'echo $MUSTER_NODE >>/d/log; exec sleep 1000';
+    const deploy = () =>
+      controller.expect('deploy', 'diary', `--mount=${diary}:/d:rw`, '--', 'sh', '-c', script);
+    const remove = () => controller.expect('services', 'remove', 'diary', '--yes');
+    await until('the share is usable', deploy);
+    await volumes('move', 'diary', 'controller', '--stop');
+    await remove();
+    await deploy();
+    await volumes('move', 'diary', 'nas', '--stop');
+    assert.match(await readFile(join(diary, 'log'), 'utf8'), /^nas\ncontroller\ncontroller\n/);
+    await remove();
+  });
+
   test('a backup runs its command and stops the service, and a failure raises an alert', {
     skip,
   }, async () => {

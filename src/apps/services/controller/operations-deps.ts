@@ -29,7 +29,7 @@ export interface ServiceOperationsDeps extends TaskCreators {
   readonly hosts: ServiceHosts;
   readonly acme: Pick<AcmeCertificates, 'problemOf'>;
   readonly services: Services;
-  readonly volumes: Pick<ServiceVolumes, 'find' | 'findUsed' | 'assign'>;
+  readonly volumes: Pick<ServiceVolumes, 'all' | 'find' | 'findUsed' | 'assign'>;
   readonly admission: Admission;
   readonly granted: GrantedAccess;
   readonly blobAccess: Pick<BlobAccess, 'sizesOf'>;

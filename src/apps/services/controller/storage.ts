@@ -2,6 +2,7 @@
 
 import type { Owned } from '../../../lib/principals.ts';
 import type { Step } from '../../../platform/store/controller/collection.ts';
+import type { StandIn } from '../model/data-location.ts';
 import type { ServiceRecord } from '../model/service.ts';
 import type { ComposeProject } from '../projects/model/project.ts';
 
@@ -10,6 +11,7 @@ export interface ServiceVolume extends Owned {
   readonly name: string;
   readonly nodeId: string;
   readonly project?: ComposeProject;
+  readonly standIn?: StandIn | undefined;
 }
 
 /** Implemented and documented by `Volumes`. */

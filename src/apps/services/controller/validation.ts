@@ -8,11 +8,13 @@ import {
 } from '../../../core/tasks/admission/admission.ts';
 import { allows } from '../../../domain/changes/allow.ts';
 import { droppedVolumes, volumeLoss } from '../../../domain/changes/spec-changes.ts';
+import { overlaps } from '../../../domain/nodes/shares.ts';
 import { type AdmittedSpec, derivedSpec } from '../../../domain/tasks/admitted-spec.ts';
 import { withoutTimes } from '../../../domain/tasks/file-tree.ts';
 import { registrySecretOf } from '../../../domain/tasks/registry-secret.ts';
-import type { TaskSpec } from '../../../domain/tasks/spec.ts';
+import type { HostMount, TaskSpec } from '../../../domain/tasks/spec.ts';
 import {
+  hostMountsOf,
   mountedVolumesOf,
   volumesOf,
   writtenVolumesOf,
@@ -31,7 +33,12 @@ import { modelEndpointName } from '../../gateway/model/model-routing.ts';
 import { publishedPortKey } from '../../gateway/model/routes.ts';
 import type { services as endpoints } from '../api.ts';
 import { withoutRevokedVersions } from '../grants/controller.ts';
-import { type DataLocation, locatedSpec } from '../model/data-location.ts';
+import {
+  type DataLocation,
+  locatedSpec,
+  type StandIn,
+  standInFor,
+} from '../model/data-location.ts';
 import { inheritImageVolumes } from '../model/image-volumes.ts';
 import { checkProjectAddress } from '../model/project-routes.ts';
 import {
@@ -46,12 +53,14 @@ import {
   rolledBack,
   type ServiceRecord,
   type ServiceVersion,
+  usesVolume,
   withNewVersion,
 } from '../model/service.ts';
 import {
   checkDataNotSplit,
   checkSingleWriter,
   checkStorageKept,
+  storageChangeError,
   swappedVolumes,
 } from '../model/storage-changes.ts';
 import { withoutFields } from '../model/unset-fields.ts';
@@ -139,9 +148,15 @@ export class ServiceValidation {
       // request.
       this.#checkReferences(caller, spec, known, batch);
       if (!known) this.#checkLinksToName(caller, name);
+      const location = known || batch ? undefined : this.#formerLocation(caller, request, spec);
       const next = known
         ? this.#relaunched(this.#withSpec(caller, known, spec, image, batch))
-        : this.#newRecord(caller, name, { spec, image, isEach: isEach ?? false }, batch);
+        : this.#newRecord(
+            caller,
+            name,
+            { spec, image, isEach: isEach ?? false, ...(location && { location }) },
+            batch,
+          );
       const routed = {
         ...withGatewaySettings(withoutRevokedVersions(this.#deps.granted, next), request),
         isAsleep: false,
@@ -169,6 +184,53 @@ export class ServiceValidation {
         related: volumes.assign(owned, project),
       };
     };
+  }
+
+  /**
+   * Finds the stand-ins of a service that was removed while it was away from its host paths. Throws CONFLICT
+   * if the new service cannot use one, and would write to the outdated directory instead.
+   */
+  #formerLocation(
+    caller: AuthenticatedCaller,
+    request: DeployRequest,
+    spec: TaskSpec,
+  ): DataLocation | undefined {
+    const { volumes, services, access, nodeDirectory } = this.#deps;
+    const mounts = hostMountsOf(spec);
+    // An unrelated service may mean the same path on another node.
+    const unrelated = services.all.filter(
+      (it) => !mountedVolumesOf(spec).some((name) => usesVolume(it, name)),
+    );
+    const isSingle = !request.each_node && (request.replicas ?? 1) <= 1;
+    let location: DataLocation | undefined;
+    for (const volume of volumes.all.toSorted((a, b) => b.createdAt - a.createdAt)) {
+      const { name, nodeId, standIn, project } = volume;
+      const standIns: readonly StandIn[] = location?.standIns ?? [];
+      if (!standIn || project || standInFor(standIn.source, standIns)) continue;
+      if (!nodeDirectory.list().some(({ id, state }) => id === nodeId && state !== 'removed'))
+        continue;
+      if (
+        !access.may(caller, 'volume.manage', volume) ||
+        unrelated.some((it) => usesVolume(it, name))
+      )
+        continue;
+      const written = mounts.filter((it) => it.writable && overlaps(it.source, standIn.source));
+      const isCovered = ({ source }: HostMount) => standInFor(source, [standIn]) !== undefined;
+      if (
+        isSingle &&
+        access.owns(caller, volume) &&
+        mounts.some(isCovered) &&
+        written.every(isCovered)
+      )
+        location = { nodeId, standIns: [...standIns, standIn] };
+      else if (written.length > 0 && !allows(request, 'storage-change'))
+        throw storageChangeError(
+          request.name,
+          `the newest files of ${standIn.source} are in the volume ${name}, which it would not use`,
+          name,
+        );
+    }
+    return location;
   }
 
   /** A deployment creates missing directories, so a replica that failed to launch skips its backoff. */
@@ -415,7 +477,7 @@ export class ServiceValidation {
   #newRecord(
     caller: AuthenticatedCaller,
     name: string,
-    version: Pick<ServiceRecord, 'spec' | 'image' | 'isEach'>,
+    version: Pick<ServiceRecord, 'spec' | 'image' | 'isEach' | 'location'>,
     batch: ProjectBatch | undefined,
   ): ServiceRecord {
     const { admission, services, nodeDirectory, clock } = this.#deps;
@@ -430,7 +492,9 @@ export class ServiceValidation {
     const { hosts } = this.#deps;
     if (hosts.isConsoleName(name))
       throw reservedName(name, `the console has the host name ${hosts.consoleHost} (console.url)`);
-    admission.check(placementStages, forPlacement(version.spec, batch), { caller });
+    admission.check(placementStages, forPlacement(version.spec, batch, version.location), {
+      caller,
+    });
     const about = {
       id: services.newId(),
       name,
