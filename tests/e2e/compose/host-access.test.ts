@@ -1,6 +1,15 @@
 /** End-to-end tests of the privileges and paths that an admin approves for one project. */
 import assert from 'node:assert/strict';
-import { mkdir, readdir, readFile, rename, symlink, utimes, writeFile } from 'node:fs/promises';
+import {
+  chown,
+  mkdir,
+  readdir,
+  readFile,
+  rename,
+  symlink,
+  utimes,
+  writeFile,
+} from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { connect } from '../../../src/client/connect.ts';
@@ -227,6 +236,28 @@ describe('host access of projects', () => {
     );
     assert.match(await run(admin, 'apply', '-f', git, '--yes'), /--allow read:\/srv/);
     assert.equal(await run(owner, 'projects', 'remove', 'wiki', '--yes'), 'done');
+  });
+
+  test('apply returns a removed project to its directory, although another node is less busy', async () => {
+    const { cwd, run } = await projectWith('ledger', []);
+    const app = { command: ['sleep', '600'], stop_grace_period: '1s', volumes: ['./data:/data'] };
+    await writeFile(join(cwd, 'compose.yaml'), JSON.stringify({ services: { app } }));
+    await chown(join(cwd, 'data'), 1500, 1500);
+    assert.equal(await run(owner, 'deploy', '--yes'), 'done');
+    const git = join(bed.directory, 'ledger-git');
+    await admin.expect('export', '--into', git);
+    await owner.expect('projects', 'remove', 'ledger', '--yes');
+    await owner.expect('deploy', 'busy', '--on=server', '--memory=512m', '--', 'sleep', '600');
+    await owner.expect('nodes', 'undrain', 'laptop');
+    // The approvals were removed with the project, and an export can claim any directory.
+    const apply = ['apply', '-f', git, '--yes'];
+    assert.match(await run(admin, ...apply), /--allow '?write:\S+ledger\/data/);
+    assert.equal(await run(admin, ...apply, `--allow=write:${cwd}/data`), 'done');
+    const { node } = await (await owner.client()).request('GET /projects/:id', { id: 'ledger' });
+    assert.equal(node, 'server');
+    await owner.expect('nodes', 'drain', 'laptop');
+    await owner.expect('services', 'remove', 'busy', '--yes');
+    await owner.expect('projects', 'remove', 'ledger', '--yes');
   });
 
   test('neither an operator nor another directory inherits approved paths', async () => {

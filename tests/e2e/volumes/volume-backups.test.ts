@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
-import { chown, mkdir, readFile, stat, writeFile } from 'node:fs/promises';
+import { chown, mkdir, readFile, stat, statfs, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import type { ServiceView } from '../../../src/apps/services/api.ts';
@@ -277,5 +277,44 @@ describe('volume transfers and backups', () => {
     await volumes('move', 'data', 'nas');
     assert.equal((await show('data'))?.is_reachable, true);
     assert.equal(listing(filesOf(nas, 'data')), expected);
+  });
+});
+
+describe('a disk that is 80% full', { skip }, () => {
+  let node: MusterNode;
+  let usb: string;
+
+  useTestBed(async (bed) => {
+    [node] = await bed.cluster(['pi'], { hasDisk: true, diskSizes: { pi: '1500M' } });
+    usb = await bed.sharedDirectory('usb');
+    await chown(usb, 12_345, 12_345);
+    await node.expect('shares', 'create', usb, '--write');
+    await (await node.client()).request('POST /secrets', { name: 'RESTIC_PASSWORD', value: 'pw' });
+  });
+
+  test('a backup stops the service only with consent, and then needs no space', async () => {
+    const script = 'echo start >>/v/log; exec sleep 1000';
+    await node.expect('deploy', 'db', '--volume', 'data:/v', '--', 'sh', '-c', script);
+    const files = filesOf(node, 'data');
+    const readLog = () => readFile(join(files, 'log'), 'utf8');
+    await writeFile(join(files, 'big'), Buffer.alloc(64 << 20, 'x'));
+    const { bavail, blocks, bsize } = await statfs(files);
+    const ballast = join(node.home, '..', 'ballast');
+    await node.machine.expect(
+      'fallocate',
+      '-l',
+      String(Math.ceil(bavail - blocks / 5) * bsize),
+      ballast,
+    );
+
+    const backUp = ['backup', 'db', '--to', usb];
+    assert.match((await node.muster(backUp)).stderr, /no disk space.*add --stop/);
+    assert.equal(await readLog(), 'start\n');
+    await node.expect(...backUp, '--stop');
+    await until('the service runs again', async () => (await readLog()) === 'start\nstart\n');
+
+    await node.machine.expect('rm', ballast);
+    await node.expect('restore', 'db', '--into', 'check');
+    assert.equal((await stat(join(filesOf(node, 'check'), 'big'))).size, 64 << 20);
   });
 });
