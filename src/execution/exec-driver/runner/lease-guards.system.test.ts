@@ -43,5 +43,8 @@ for (const [name, args] of Object.entries(guards))
     const guard = spawn('setpriv', [`--reuid=${uid}`, 'sh', '-c', ...args], { cwd });
     t.after(() => void guard.stdin.end());
     guard.stdin.on('error', () => {}).write('l . no-such-attempt .\n');
-    assert.equal(await until('the workload ends', () => workload.signalCode), 'SIGKILL');
+    assert.equal(
+      await until('the workload ends', () => workload.signalCode ?? undefined),
+      'SIGKILL',
+    );
   });
