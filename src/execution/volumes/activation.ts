@@ -7,6 +7,7 @@
 
 import { randomUUID } from 'node:crypto';
 import { basename, dirname, join } from 'node:path';
+import { Readable } from 'node:stream';
 import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { attemptUids } from '../exec-driver/host/uid-range.ts';
@@ -151,7 +152,10 @@ async function writePath(target: PathTarget, entry: string, context: Context): P
   if (copy.entries.stat(preservedEntry(target)))
     await volumes.createFrom(target.aside, copy.entries, preservedEntry(target));
   await copy.entries.writeFile(writingEntry(target), '', 0o600);
+  const creating = `creating-${target.aside}`;
+  if (!exists) await copy.entries.writeFile(creating, '', 0o600);
   await copy.entries.syncEntries();
+  const subpaths = copy.entries.stat(creating) ? undefined : target.subpaths;
   if (!exists) {
     using created = await openSharedPath(isFile ? dirname(source) : source, {
       share,
@@ -170,6 +174,9 @@ async function writePath(target: PathTarget, entry: string, context: Context): P
       ? [`--usermap=${range}:${owner.uid}`, `--groupmap=${range}:${owner.gid}`]
       : [];
     const args = [project ? 'project' : 'share', suffixOf(target), ...owners];
+    if (subpaths)
+      args.push('--from0', '--files-from=-', '--no-implied-dirs', '--ignore-missing-args');
+    const input = subpaths && Readable.from(subpaths.map((path) => Buffer.from(`./${path}\0`)));
     const step = copyStep('overwrite', args, [
       ...mounts,
       '--ro-bind',
@@ -178,7 +185,7 @@ async function writePath(target: PathTarget, entry: string, context: Context): P
     ]);
     return runSandboxed(
       { ...step, ...(project ? { setsOwners: true } : { user: owner }) },
-      { warn, signal },
+      { input, warn, signal },
     );
   });
 }

@@ -191,6 +191,21 @@ test('files that replace those of a share get its owner and no privileges, and t
   assert.deepEqual(fs.readdirSync(to.volumes.filesOf('kept')), ['old']);
 });
 
+test('a return changes only the writable mounts inside a read-only path', async (t) => {
+  const { to, round, files } = await setUp(t);
+  shell('mkdir data; touch data/new hook', files);
+  await round();
+  shell('mkdir -p home/data; touch home/edited home/data/old', to.root);
+  const source = join(to.root, 'home');
+  const target = { part: 'a', source, share: source, aside: 'kept', is_file: false };
+  await to.run({
+    ...activation,
+    volumes: [],
+    targets: [{ ...target, project: 'p', subpaths: ['data'] }],
+  });
+  assert.equal(shell('find . -type f | sort', source), './data/new\n./edited\n');
+});
+
 test('a workload that is paused during a snapshot stays frozen', {
   skip: unified === undefined && 'needs cgroup v2',
 }, async (t) => {

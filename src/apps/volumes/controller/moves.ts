@@ -258,7 +258,7 @@ export class Moves {
       volumes.find(name) !== undefined ||
       specUsers({ ...this.#deps, tasks: queue.dispatcher }, 'volumes', name).some(() => true);
     const plan = planDataMove({ application, copy, fromId, toId: nodeId, fingerprints, isTaken });
-    const { leaving, returning, location } = plan;
+    const { leaving, returning, subpaths, location } = plan;
     const arrived = {
       services: application.services.map((it) => ({ ...it, location })),
       volumes: [],
@@ -303,6 +303,7 @@ export class Moves {
         aside: asideName(name, token),
         is_file: isFile,
         is_read_only: !isWritten,
+        ...(subpaths.has(name) && { subpaths: subpaths.get(name) ?? [] }),
         ...(project && { project }),
         ...(fingerprint && { fingerprint }),
       })),
@@ -320,7 +321,10 @@ export class Moves {
       ...[...kept, ...created].flatMap((it) =>
         volumes.stepsToPlace({ ...it, nodeId }, isComplete && !it.isUnused),
       ),
-      ...retired.flatMap((it) => volumes.stepsToRetire(it, nodeId, isComplete)),
+      // A stand-in that returns only in part may have files of a mount that has since been dropped.
+      ...retired.flatMap((it) =>
+        volumes.stepsToRetire(it, nodeId, isComplete && !subpaths.has(it.name)),
+      ),
       ...services.stepsToMove(application.services, location),
       volumes.activations.put(id, activation),
     ];

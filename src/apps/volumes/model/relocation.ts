@@ -23,6 +23,8 @@ export interface RelocationPlan {
   readonly leaving: readonly { readonly part: string; readonly standIn: StandIn }[];
   /** The stand-ins whose files return to their paths. */
   readonly returning: readonly StandIn[];
+  /** By stand-in, the writable mounts inside a read-only one. Only they may change the owner's directory. */
+  readonly subpaths: ReadonlyMap<string, readonly string[]>;
   readonly location: DataLocation;
 }
 
@@ -47,6 +49,13 @@ export function planDataMove({
       isWritten: standIn.isWritten || writes.some(({ source }) => standInFor(source, [standIn])),
     }));
   const returning = present.filter(({ homeId }) => homeId === toId);
+  const subpaths = new Map<string, readonly string[]>();
+  for (const standIn of returning) {
+    const inside = writes.flatMap(({ source }) =>
+      standInFor(source, [standIn]) ? source.slice(standIn.source.length + 1) : [],
+    );
+    if (inside.length > 0 && !inside.includes('')) subpaths.set(standIn.name, inside);
+  }
   const leaving = paths.flatMap(({ source, project, writable = false }) => {
     const copied = copy.paths.find((it) => it.source === source);
     if (copied === undefined) return [];
@@ -71,6 +80,7 @@ export function planDataMove({
     volumes: volumes.filter((name) => !returning.some((it) => it.name === name)),
     leaving,
     returning,
+    subpaths,
     location: {
       nodeId: toId,
       standIns: [

@@ -64,6 +64,8 @@ const PathTarget = Type.Object(
       project: Name,
       /** The path is written only if it is missing. */
       is_read_only: Type.Boolean(),
+      /** Unless the path is missing, only these relative paths in it are written. */
+      subpaths: listOf(Text),
       /** The path is not set aside if it still has this fingerprint. */
       fingerprint: Name,
       /** The share, or the nearest existing directory. Only `withResolvedPaths` decides it. */
