@@ -36,7 +36,12 @@ export function departureModule(
     if (!isRecorded) await send(false);
   }
 
-  const module: NodeModule = { stop: announce };
+  const module: NodeModule = {
+    // A second wait for a silent controller would use up the deadline that all modules share.
+    async stop() {
+      if (!isDeparting) await announce();
+    },
+  };
   return {
     ...module,
     registration: (): { is_departing?: boolean } => (isDeparting ? { is_departing: true } : {}),
