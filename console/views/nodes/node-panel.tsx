@@ -266,7 +266,7 @@ function NodeActions({
   node,
   onChanged,
 }: {
-  readonly node: NodeView & { readonly dependent_keys?: readonly string[] };
+  readonly node: NodeView & Partial<Record<'dependent_keys' | 'only_here', readonly string[]>>;
   readonly onChanged: () => void;
 }) {
   const { id, draining, only_here: holdings = [] } = node;

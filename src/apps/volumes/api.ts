@@ -3,7 +3,6 @@
 import { Allow } from '../../domain/changes/allow.ts';
 import { driverLimits } from '../../domain/runtimes/limits.ts';
 import { SecretName, VolumeName } from '../../domain/tasks/spec.ts';
-import { pick } from '../../lib/pick.ts';
 import { nullable, optional, Time, Type, type Wire } from '../../lib/schema.ts';
 import {
   defineEndpoints,
@@ -184,9 +183,12 @@ const ReplicateRequest = Type.Object({
 });
 export type ReplicateRequest = Wire<typeof ReplicateRequest>;
 
+const { every_ms, max_pause_ms } = ReplicateRequest.properties;
 export const ReplicationSettings = Type.Object({
   to: text('node that receives the copies', 256),
-  ...pick(ReplicateRequest.properties, ['every_ms', 'failover', 'max_pause_ms', 'live']),
+  every_ms,
+  max_pause_ms,
+  ...optional({ failover, live }),
 });
 
 const repositoryOptions = optional({

@@ -4,7 +4,8 @@
  */
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { mountedVolumesOf, volumesOf } from '../../../domain/tasks/storage-spec.ts';
-import { storageChangeError, storageOf } from '../../services/model/storage-changes.ts';
+import { storageOf } from '../../services/model/storage.ts';
+import { storageChangeError } from '../../services/model/storage-changes.ts';
 import { pathVolumeName } from '../../services/projects/model/names.ts';
 import { directoryOf, shownPath } from './loader/paths.ts';
 import type { Completed } from './specs.ts';

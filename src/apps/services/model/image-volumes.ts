@@ -7,7 +7,7 @@ import { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { mountedVolumesOf, volumesOf } from '../../../domain/tasks/storage-spec.ts';
 import { findViolation } from '../../../lib/validate.ts';
 import type { ServiceRecord } from './service.ts';
-import { storageOf } from './storage-changes.ts';
+import { storageOf } from './storage.ts';
 
 /** Leaves room in a volume name for the random suffix and a replica number. */
 const prefixLengthMax = 46;

@@ -47,7 +47,7 @@ import {
   type ServiceRecord,
   specForReplicaNumber,
 } from './service.ts';
-import { storageOf } from './storage-changes.ts';
+import { storageOf } from './storage.ts';
 
 /** What the controller remembers about a service between plans. A restart discards it. */
 export interface ServiceMemory {

@@ -13,7 +13,7 @@ import { MusterError } from '../../../lib/errors.ts';
 import type { Owned } from '../../../lib/principals.ts';
 import { locatedSpec } from '../../services/model/data-location.ts';
 import { replicaSpecs, type ServiceRecord } from '../../services/model/service.ts';
-import { storageOf } from '../../services/model/storage-changes.ts';
+import { storageOf } from '../../services/model/storage.ts';
 import { pathVolumeName, resourceName } from '../../services/projects/model/names.ts';
 
 /** What the user has named. The rest of the application follows from it. */
