@@ -13,6 +13,7 @@ export const entryPoints = {
   __registry: () => import('./execution/images/registry-helper.ts'),
   __image: () => import('./execution/images/confined/helper.ts'),
   __mounts: () => import('./execution/runtimes/runc/mount-helper.ts'),
+  __share: () => import('./execution/mounts/nfs/main.ts'),
   __terminal: () => import('./execution/pty/helper.ts'),
   __accounts: () => import('./cluster/accounts/pam/helper.ts'),
   __upgrade: () => import('./daemon/upgrade/main.ts'),

@@ -16,6 +16,7 @@ import type { SeedAttributes } from '../domain/tasks/spec.ts';
 import type { HeldImage, SentImage } from '../platform/link/ports.ts';
 import type { GpuBind } from './gpu/model.ts';
 import type { SmallInput } from './model/small-files.ts';
+import type { EndedAttempts } from './mounts/nfs/model.ts';
 import type { NodeRoutes } from './network/projects/model/topology.ts';
 import type { EntryMode, Pty, TerminalCommand, TerminalSize } from './pty/ports.ts';
 import type { VolumeJob } from './volumes/model/jobs.ts';
@@ -203,27 +204,58 @@ export interface MountOptions {
   readonly project?: string;
   /** With `project`: see `HostPathTerms.unlocked`. */
   readonly unlocked?: readonly string[];
-  /** Set if another node serves the files. The host path is then ignored. */
+  /** Set if the files are mounted through NFS. The host path is then ignored. */
   readonly remote?: RemoteSource;
 }
 
-export interface RemoteSource {
-  /** Names the socket to which the gateway connects; see `shareSocketPath`. */
-  readonly socket: string;
+/** A path in an export of a served share. */
+export interface ExportedPath {
+  /** The export's id. */
+  readonly id: string;
+  /** Relative to the share, and without symbolic links. */
+  readonly subpath: string;
   readonly isFile: boolean;
+  /** Whether the served directory has the setgid bit, as that of a group does. */
+  readonly isSetgid: boolean;
+}
+
+export interface RemoteSource extends ExportedPath {
+  /** The serving node and the address of its gateway, or `localNode`. */
+  readonly nodeId: string;
+  readonly gateway: string;
   /** Names the share and its node in errors. */
   readonly title: string;
+  /** Set on the serving node, where a consistent copy of this path pauses the attempt. */
+  readonly hostPath?: string;
+}
+
+export interface ExportRequest {
+  /** The node that mounts the share, or `localNode`. */
+  readonly nodeId: string;
+  /** `TASK/ATTEMPT`. */
+  readonly attempt: string;
+  readonly account: string;
+  /** The served directory, and the host path in it. */
+  readonly directory: string;
+  readonly source: string;
+  readonly writable: boolean;
+  readonly create: boolean;
+}
+
+export interface ExportSummary {
+  readonly ids: readonly string[];
+  /** The attempts that use an export, as `TASK/ATTEMPT`. */
+  readonly attempts: readonly string[];
+  /** Whether this node has NFS mounts, which need its gateway. */
+  readonly hasMounts: boolean;
 }
 
 /** Serves this node's shares. Only a node that runs as root has one. */
 export interface ShareExports {
-  /** Runs an SFTP server for one host path, until the gateway closes its connection to the socket. */
-  serve(request: {
-    readonly socket: string;
-    readonly source: string;
-    readonly writable: boolean;
-    readonly create: boolean;
-  }): Promise<{ readonly isFile: boolean }>;
+  /** Adds an attempt to the export for its node, share and mode, which is created if necessary. */
+  add(request: ExportRequest): Promise<ExportedPath>;
+  /** Applies `reviewExport`. When it resolves, the clients of revoked exports can no longer write. */
+  review(ended: EndedAttempts): Promise<ExportSummary>;
 }
 
 /** A network namespace that was prepared for an attempt. Its DNS resolver is `projectResolver`. */
@@ -412,6 +444,8 @@ export interface DriverExit {
   readonly reason?: string;
   /** The command was never executed, because it does not exist or is not executable. */
   readonly neverRan?: boolean;
+  /** A mount of a served share was abandoned, so some writes may still be in transit. */
+  readonly hasLostShare?: boolean;
   /** The supervisor was killed or the machine restarted, so the real exit status is unknown. */
   readonly interrupted: boolean;
   /** Unix time in milliseconds. */

@@ -20,7 +20,8 @@ export interface SubprocessDeclaration {
     | 'memory'
     | 'files'
     | 'output'
-    | 'registry';
+    | 'registry'
+    | 'shares';
   /** The work that the process does as root despite `user`, apart from dropping its privileges. */
   readonly asRoot?: string;
   readonly purpose: string;
@@ -105,6 +106,13 @@ export const subprocesses = {
     user: 'root',
     purpose: "Prepares a container's mounts, in a private mount namespace",
     lifetime: 'One launch, or while items follow',
+  },
+  __share: {
+    title: 'Share helper',
+    entry: 'src/execution/mounts/nfs/main.ts',
+    user: 'shares',
+    purpose: 'Connects an NFS mount to the gateway, flushes it, or refuses its calls',
+    lifetime: 'One mount or flush; outlives the daemon',
   },
   __terminal: {
     title: 'Terminal helper',

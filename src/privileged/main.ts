@@ -7,12 +7,14 @@
 import { once } from 'node:events';
 import { createServer } from 'node:net';
 import { basename, dirname } from 'node:path';
+import { abandonAll } from '../execution/mounts/nfs/client.ts';
+import { shareSockets, stopServers } from '../execution/mounts/nfs/exports.ts';
 import { AttemptNetworks } from '../execution/network/network-namespaces.ts';
 import { serveNetworkSockets } from '../execution/network/socket-server.ts';
 import { Directory } from '../lib/linux/directory.ts';
 import { createSystemClock, pause } from '../lib/system/clock.ts';
 import { logUncaughtErrors, returnIdleMemory } from '../lib/system/current-process.ts';
-import { readProcessStat } from '../lib/system/process-table.ts';
+import { readBootId, readProcessStat } from '../lib/system/process-table.ts';
 import { serviceUids } from '../lib/system/service-users.ts';
 import { attemptsRoot } from '../lib/system/task-paths.ts';
 import { readConfigFile } from '../platform/config/config-file.ts';
@@ -44,6 +46,7 @@ export async function main(argv: readonly string[]): Promise<void> {
   const settings = { home, attemptsDirectory: await attemptsRoot(home), config, configFile, clock };
   process.chdir('/');
   const servers = await openServers(settings);
+  const bootId = await readBootId();
 
   let session: Session | undefined;
   const stopping = new AbortController();
@@ -67,7 +70,8 @@ export async function main(argv: readonly string[]): Promise<void> {
   await run.chown(basename(path), 0, serviceUids.daemon);
   await run.chmod(basename(path), 0o660);
 
-  const sockets = serveNetworkSockets(home, new AttemptNetworks(home));
+  const shares = shareSockets(runDirectory(home), bootId);
+  const sockets = serveNetworkSockets(home, new AttemptNetworks(home), shares);
   // If this process was restarted after a crash and no daemon is running, give a running gateway
   // time to reconnect before exiting.
   const graceEndMs = isDaemonAlive() ? 0 : clock.now() + reconnectMs;
@@ -86,6 +90,11 @@ export async function main(argv: readonly string[]): Promise<void> {
     if (stopping.signal.aborted) break;
     const hasServers = !isDaemonAlive() && (await servers.restartCrashed());
     if (!hasServers && !isNeeded()) break;
+  }
+  if (!stopping.signal.aborted) {
+    // No gateway is left to carry NFS.
+    await abandonAll(runDirectory(home));
+    stopServers(runDirectory(home), bootId);
   }
   process.exit(0);
 }

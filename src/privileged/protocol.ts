@@ -29,12 +29,14 @@ import { taskLimits } from '../domain/tasks/limits.ts';
 import { logNames } from '../domain/tasks/log-times.ts';
 import type { Usage } from '../domain/tasks/outcome.ts';
 import { Digest } from '../execution/images/model/documents.ts';
-import { shareSocketPattern } from '../execution/mounts/model.ts';
+import { exportIdPattern } from '../execution/mounts/model.ts';
 import type {
   AttemptKey,
   DriverCapabilities,
   DriverExit,
   DriverLoad,
+  ExportedPath,
+  ExportSummary,
   Launch,
 } from '../execution/ports.ts';
 import type { PtyExit } from '../execution/pty/ports.ts';
@@ -122,7 +124,16 @@ const launch = fields({
         ...optional({ seedAttributes: SeedAttributes, unlocked: Type.Array(AbsolutePath) }),
         ...optional({ writable: Flag, create: Flag, share: AbsolutePath, project: Name }),
         ...optional({
-          remote: fields({ socket: matching(shareSocketPattern), isFile: Flag, title: Text }),
+          remote: fields({
+            id: matching(exportIdPattern),
+            subpath: Text,
+            isFile: Flag,
+            isSetgid: Flag,
+            nodeId: Text,
+            gateway: Text,
+            title: Text,
+            ...optional({ hostPath: AbsolutePath }),
+          }),
         }),
       }),
     ),
@@ -377,7 +388,7 @@ export const privilegedOperations = {
   'shares.inspect': operation(
     fields({
       path: AbsolutePath,
-      ...optional({ share: fields({ isWritable: Flag, isServed: Flag }) }),
+      ...optional({ share: fields({ isWritable: Flag }) }),
     }),
   ).returns<PathFacts>(),
   /** Reads the shares itself. `source` must be a host path. */
@@ -390,15 +401,24 @@ export const privilegedOperations = {
       ...optional({ project: Name }),
     }),
   ).returns<SharedPath>(),
-  /** `ShareExports.serve`, for a path in a directory that root has shared with `--serve`. */
+  /** Both methods of `ShareExports`, for the directories that root has shared with `--serve`. */
   'shares.serve': operation(
     fields({
-      socket: matching(shareSocketPattern),
-      source: AbsolutePath,
-      writable: Flag,
-      create: Flag,
+      settled: Texts,
+      abandoned: Texts,
+      ...optional({
+        add: fields({
+          nodeId: Text,
+          attempt: Text,
+          account: Text,
+          directory: AbsolutePath,
+          source: AbsolutePath,
+          writable: Flag,
+          create: Flag,
+        }),
+      }),
     }),
-  ).returns<{ isFile: boolean }>(),
+  ).returns<ExportSummary & { added?: ExportedPath }>(),
 
   // `HostAccounts`
   'accounts.isLockedOrExpired': operation(fields({ account })).returns<boolean>(),

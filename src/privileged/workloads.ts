@@ -21,8 +21,8 @@ import { ItemLedger } from '../execution/exec-driver/items/item-ledger.ts';
 import { gpuStep } from '../execution/gpu/launch-step.ts';
 import { throwImageNotFound } from '../execution/images/model/image-errors.ts';
 import { type LaunchStep, withLaunchSteps } from '../execution/launch-steps.ts';
+import { ExportTable } from '../execution/mounts/nfs/exports.ts';
 import { remoteMountsStep } from '../execution/mounts/remote-mounts.ts';
-import { ShareServers } from '../execution/mounts/share-server.ts';
 import { AttemptNetworks } from '../execution/network/network-namespaces.ts';
 import { projectNetworksStep } from '../execution/network/projects/launch-step.ts';
 import { ProjectRecords } from '../execution/network/projects/records.ts';
@@ -66,7 +66,7 @@ export interface Workloads {
   readonly diskUsage: DiskUsage;
 }
 
-export type LocalWorkloads = Workloads & { readonly shareServers: ShareServers };
+export type LocalWorkloads = Workloads & { readonly exportTable: ExportTable };
 
 export interface WorkloadSettings {
   readonly home: string;
@@ -121,7 +121,7 @@ export function createWorkloads(settings: WorkloadSettings, checks?: RootChecks)
     ...(checks ? [checks.stepFor(sharedDirectories)] : []),
     // The outputs must be lent only after the steps below have finished with an exit.
     workDirectoriesStep(directories),
-    remoteMountsStep(routed, clock),
+    remoteMountsStep(routed, runDirectory(home), clock),
     projectNetworks,
     gpus,
   ]);
@@ -138,8 +138,7 @@ export function createWorkloads(settings: WorkloadSettings, checks?: RootChecks)
     },
     testGpu: gpus.testGpu,
     setProjectRoutes: projectNetworks.setProjectRoutes,
-    shareServers: new ShareServers({
-      attemptsDirectory,
+    exportTable: new ExportTable({
       runDirectory: runDirectory(home),
       claims: volumes.claims,
       clock,

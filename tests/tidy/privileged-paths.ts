@@ -30,9 +30,10 @@ export const pathExemptions: Readonly<Record<string, string>> = {
     'inspects a path in a shared directory, asynchronously because the file system may hang',
   'src/execution/mounts/mount-stage.ts':
     'creates mount points in a directory that only root can write',
-  'src/execution/mounts/share-sandbox.ts':
-    'creates sockets in a directory that only root can write',
-  'src/execution/mounts/remote-mounts.ts': 'opens /dev/fuse',
+  'src/execution/mounts/nfs/exports.ts':
+    'keeps a table and a socket in a directory that only root can write',
+  'src/execution/mounts/nfs/support.ts':
+    'reads the list of kernel modules, and the owner of a share',
   'src/execution/volumes/freezer.ts':
     'uses /proc, cgroups and a list that only the driver can write',
   'src/execution/exec-driver/host/uid-range.ts':

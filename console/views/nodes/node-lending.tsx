@@ -1,6 +1,8 @@
 /** The Lending section of the node panel. */
+
 import { useSignal } from '@preact/signals';
 import type { LendingChange, LendingView, NodeView } from '../../../src/client/client.ts';
+import { remoteAccessOf } from '../../../src/domain/nodes/served-shares.ts';
 import { request, unwrapForm } from '../../api/api.ts';
 import { Confirm, ConfirmButton, DialogButton } from '../../components/dialog.tsx';
 import { bindField, Checkbox, SelectField, TextField } from '../../components/form.tsx';
@@ -8,6 +10,12 @@ import { Verdict } from '../../components/state.tsx';
 import { sanitise, until } from '../../model/format.ts';
 import { lendingChangeOf, lendingFormOf, lendingSummary } from '../../model/lending-form.ts';
 import { GrantsButton } from '../services/grants.tsx';
+
+const servedTexts = {
+  no: 'not served',
+  read: 'served to other nodes, read-only',
+  write: 'served to other nodes, writable',
+};
 
 interface LendingProps {
   readonly node: NodeView;
@@ -41,7 +49,8 @@ export function NodeLending({
               Share <code>{sanitise(name)}</code>
               {serving ? (
                 <span class="muted">
-                  {` · served to other nodes, ${serving.no_locks ? 'writable without file locks' : 'read-only'}`}
+                  {` · ${servedTexts[remoteAccessOf(rules, directory)]}`}
+                  {serving.obstacle ? `, because ${sanitise(serving.obstacle.reason)}` : null}
                   {serving.users ? ` · only for ${sanitise(serving.users.join(', '))}` : null}
                 </span>
               ) : null}

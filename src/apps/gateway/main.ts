@@ -181,10 +181,8 @@ class RunningGateway {
       case 'relay':
         this.#relay = message.relay;
         break;
-      case 'share_export':
-      case 'share_mount':
-      case 'share_access':
-        return this.#gateway?.shares.handle(message);
+      case 'share_exports':
+        return this.#gateway?.shares.keepExports(message.ids);
       case 'ping':
         this.#send({ kind: 'pong' });
         break;
@@ -247,6 +245,7 @@ class RunningGateway {
       this.#ended.resolve();
       return;
     }
+    void gateway.shares.listen();
     if (!routes.is_tunnel_only) await this.#startMdns(gateway, place);
     this.#gateway = gateway;
     this.#listenAddress = place;

@@ -13,7 +13,7 @@ import {
 import { isValidAt, renewalDue } from '../../domain/cluster/certificates.ts';
 import type { TlsCredentials } from '../../domain/cluster/credentials.ts';
 import type { ProjectRoute } from '../../domain/runtimes/project-network.ts';
-import { MusterError, toMusterError } from '../../lib/errors.ts';
+import { toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
@@ -26,7 +26,6 @@ import {
   type ServingPort,
   withLocalReplicas,
 } from './model/routes.ts';
-import type { ShareAccess, ShareExport, ShareMount } from './model/share-tunnels.ts';
 import { sleepersOf, withoutController, withoutSleepers } from './model/sleeping.ts';
 import type {
   ConsoleRedirect,
@@ -120,6 +119,11 @@ export class NodeGateway {
   /** Whether the node has the gateway role, and so serves every service. */
   get hasRole(): boolean {
     return !this.#routes?.is_tunnel_only && !this.#routes?.gateway_only;
+  }
+
+  /** Whether the controller regards the node as untrusted. */
+  get isTunnelOnly(): boolean {
+    return this.#routes?.is_tunnel_only === true;
   }
 
   get isAlone(): boolean {
@@ -287,19 +291,10 @@ export class NodeGateway {
     });
   }
 
-  /** Call `carryShares` first. Throws UNAVAILABLE. */
-  openShare(message: ShareExport | ShareMount): void {
-    if (this.#current === null)
-      throw new MusterError(
-        'UNAVAILABLE',
-        'the gateway, which carries served shares, is not running',
-      );
-    this.#current.send(message);
-  }
-
-  restrictShares(access: Omit<ShareAccess, 'kind'>): void {
+  /** Disconnects the clients of all other exports. */
+  keepExports(ids: readonly string[]): void {
     // Include draining gateways, which keep their tunnels.
-    for (const gateway of this.#all) gateway.send({ kind: 'share_access', ...access });
+    for (const gateway of this.#all) gateway.send({ kind: 'share_exports', ids });
   }
 
   setRelay(relay: RelayRoute): void {

@@ -14,7 +14,6 @@ import type { AccessTable } from './model/access.ts';
 import type { GatewayReport } from './model/access-log.ts';
 import type { CustomCertificates } from './model/custom-certificates.ts';
 import type { ServiceRoutes } from './model/routes.ts';
-import type { ShareInstruction } from './model/share-tunnels.ts';
 
 /** A private key and its certificate chain, as PEM. */
 export interface ServiceCertificate {
@@ -110,7 +109,8 @@ export type ToGateway =
       readonly service: string;
       readonly certificate: ServiceCertificate | null;
     }
-  | ShareInstruction
+  /** Lists the exports of served shares whose tunnels stay open. */
+  | { readonly kind: 'share_exports'; readonly ids: readonly string[] }
   | { readonly kind: 'relay'; readonly relay: RelayRoute }
   /** Requests a `report` message. */
   | { readonly kind: 'report' }

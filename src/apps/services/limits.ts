@@ -9,8 +9,8 @@ export const serviceLimits = {
   serviceVersionsMax: 10,
   /** Size of the history of changes to one service or project. The oldest entries are deleted first. */
   changeHistoryBytesMax: 32 << 10,
-  /** Tunnels to served shares that one attempt can request from one node. One more fails the attempt. */
-  shareTicketsMax: 256,
+  /** Attempts whose state a node that serves shares requests at once. It sends further requests for more. */
+  shareAttemptsPerRequestMax: 256,
   /** Services per Compose project. */
   projectServicesMax: 100,
   /**

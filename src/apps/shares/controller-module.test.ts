@@ -1,11 +1,10 @@
-/** Tests of where tasks with served shares are placed, and of which tunnels the controller authorises. */
+/** Tests of where tasks with served shares are placed, and of which mounts the controller authorises. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { lendingWith, registration, TestCluster } from '../../core/scheduler/testing/cluster.ts';
+import { lendingWith, TestCluster } from '../../core/scheduler/testing/cluster.ts';
 import { remoteMountsFeature } from '../../domain/nodes/served-shares.ts';
 import { missingShare, type Serving } from '../../domain/nodes/shares.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
-import type { OutgoingMessage } from '../../platform/link/model/messages.ts';
 import { sharesModule } from './controller-module.ts';
 
 const features = ['mounts', 'files'];
@@ -47,15 +46,23 @@ test('the command that makes a served share writable keeps it served and restric
     );
 });
 
-test('tasks fill the serving node first, and write elsewhere only with --no-locks', () => {
-  assert.deepEqual(clusterWith().place(reader), ['nas', 'nas', 'rig']);
-  assert.deepEqual(clusterWith().place(writer), ['nas', 'nas', null]);
-  assert.deepEqual(clusterWith({ no_locks: true }).place(writer), ['nas', 'nas', 'rig']);
+test('tasks fill the serving node first', () => {
+  for (const spec of [reader, writer])
+    assert.deepEqual(clusterWith().place(spec), ['nas', 'nas', 'rig']);
+});
+
+test('work that cannot be served runs only on the serving node', () => {
+  const owned = { obstacle: { reason: 'it belongs to root', writes_only: true } };
+  assert.deepEqual(clusterWith(owned).place(reader), ['nas', 'nas', 'rig']);
+  assert.deepEqual(clusterWith(owned).place(writer), ['nas', 'nas', null]);
+  const { place, refusal } = clusterWith({ obstacle: { reason: 'no nfsd', writes_only: false } });
+  assert.deepEqual(place(reader), ['nas', 'nas', null]);
+  assert.match(refusal({ ...reader, ...onRig }), /cannot mount lab from name-nas: no nfsd/);
 });
 
 test('a mount that a node cannot have is refused with the next step', () => {
-  const { cluster, refusal } = clusterWith({ no_locks: true });
-  assert.match(refusal({ ...reader, requirements: { node: 'name-old' } }), /sshfs.*muster setup/);
+  const { cluster, refusal } = clusterWith();
+  assert.match(refusal({ ...reader, requirements: { node: 'name-old' } }), /nfsv4.*muster doctor/);
   assert.match(refusal({ ...writer, ...onRig, lifetime: 'service' }), /a service cannot write/);
   assert.match(
     refusal({ ...onRig, mounts: [mount, { source: 'lab/b', target: '/lab/b' }] }),
@@ -89,35 +96,47 @@ test('a task waits while the serving node is disconnected', () => {
   assert.equal(cluster.state(id), 'assigned');
 });
 
-test('only the node of the current attempt gets a ticket, for the mounts of its task', async () => {
-  const { cluster } = clusterWith({ no_locks: true });
-  const { view } = cluster.dispatcher;
-  const sent: unknown[] = [];
-  const links = {
-    get: () => ({ send: ({ data }: OutgoingMessage) => sent.push(data) }),
-    request: async () => ({ ticket: 'ticket' }),
-  };
-  // The module uses no other part of a link, and the reconciler ignores its last argument.
-  const module = sharesModule({
+function handlersOf(cluster: TestCluster) {
+  return sharesModule({
     nodeDirectory: { list: () => [], addressOf: () => '10.0.0.1' },
-    links: links as never,
-    tasks: () => view,
-  });
-  const reconcile = () => module.reconciler.reconcile(cluster.at, view, {} as never);
+    // The module passes on the response without reading it.
+    links: { request: async () => ({}) as never },
+    store: {
+      task: async (id) => cluster.stored.get(id),
+      attempts: async (id) => cluster.attempts.filter(({ taskId }) => taskId === id),
+    },
+    tasks: () => cluster.dispatcher.view,
+  }).linkHandlers;
+}
+
+test('only the node of the current attempt gets an export, for the mounts of its task', async () => {
+  const { cluster } = clusterWith();
   const id = cluster.add({ ...reader, ...onRig });
   const valid = { task_id: id, attempt: 1, source: 'lab/a', writable: false, create: false };
   const request = async (change = {}, node = 'rig') =>
-    await module.linkHandlers?.share_mount_request?.({ ...valid, ...change }, node);
+    await handlersOf(cluster)?.share_mount_request?.({ ...valid, ...change }, node);
   assert.equal((await request())?.gateway, '10.0.0.1:443');
   await assert.rejects(request({}, 'old'), { code: 'CONFLICT' });
   for (const change of [{ source: 'lab' }, { writable: true }, { create: true }])
     await assert.rejects(request(change), { code: 'PERMISSION_DENIED' });
-  assert.deepEqual(module.onRegister?.('nas', registration(server()))[0]?.data, {
-    attempts: [`${id}/1`],
-  });
-  reconcile();
   cluster.end(id, 'lost');
-  reconcile();
-  assert.deepEqual(sent, [{ attempts: [] }]);
   await assert.rejects(request(), { code: 'CONFLICT' });
+});
+
+test('an attempt is settled only if its node has reported a result with an intact mount', async () => {
+  const verdictAfter = async (end: (cluster: TestCluster, id: string) => void) => {
+    const { cluster } = clusterWith();
+    const id = cluster.add(writer);
+    cluster.start(id);
+    end(cluster, id);
+    const request = { attempts: [`${id}/1`] };
+    const ended = await handlersOf(cluster)?.share_attempts_request?.(request, 'nas');
+    return [ended?.settled.length, ended?.abandoned.length];
+  };
+  const lostShare = { exit_code: null, execution_ms: 1, reason_code: 'share_lost' };
+  assert.deepEqual(await verdictAfter(() => {}), [0, 0]);
+  assert.deepEqual(await verdictAfter((it, id) => it.end(id)), [1, 0]);
+  assert.deepEqual(await verdictAfter((it, id) => it.end(id, 'failed')), [1, 0]);
+  assert.deepEqual(await verdictAfter((it, id) => it.end(id, 'lost', lostShare)), [0, 1]);
+  assert.deepEqual(await verdictAfter((it) => it.advanceWith(['old', 'rig'], 300_000)), [0, 1]);
 });

@@ -1,4 +1,4 @@
-/** Controller module that lists shares, and authorises and revokes the tunnels to served ones. */
+/** Controller module that lists shares, authorises mounts of served ones, and reports their ends. */
 
 import type { NodeDirectory } from '../../core/nodes/controller/directory.ts';
 import {
@@ -7,46 +7,33 @@ import {
   serversOf,
 } from '../../core/scheduler/placement/remote-mounts.ts';
 import type { DispatcherView } from '../../core/scheduler/view.ts';
-import type { Reconciler } from '../../core/tasks/controller/reconciler.ts';
-import { servesShares, servingOf } from '../../domain/nodes/served-shares.ts';
+import { remoteAccessOf } from '../../domain/nodes/served-shares.ts';
 import type { Shares } from '../../domain/nodes/shares.ts';
+import type { AttemptReasonCode } from '../../domain/tasks/outcome.ts';
 import type { TaskRecord } from '../../domain/tasks/records.ts';
 import { hostMountsOf } from '../../domain/tasks/storage-spec.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { ControllerModule } from '../../platform/controller.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
-import type { DataOf, OutgoingMessage } from '../../platform/link/model/messages.ts';
-import { serviceLimits } from '../services/limits.ts';
+import type { DataOf } from '../../platform/link/model/messages.ts';
+import type { Store } from '../../platform/store/ports.ts';
 import { gatewayOf } from '../services/model/routes.ts';
 import { shares as endpoints, type ShareView } from './api.ts';
 
 interface SharesDeps {
   readonly nodeDirectory: Pick<NodeDirectory, 'list' | 'addressOf'>;
-  readonly links: Pick<Links, 'get' | 'request'>;
+  readonly links: Pick<Links, 'request'>;
+  readonly store: Pick<Store, 'task' | 'attempts'>;
   tasks(this: void): DispatcherView;
 }
 
-/** The attempts that may have tunnels to one node, by `TASK/ATTEMPT`. */
-type Clients = Map<string, { readonly taskId: string; tickets: number }>;
+const isCurrent = ({ state, attempt }: Readonly<TaskRecord>, number: number) =>
+  attempt === number && (state === 'assigned' || state === 'running');
 
-/** Returns `TASK/ATTEMPT` if the task has a current attempt. */
-function attemptOf(task: Readonly<TaskRecord> | undefined): string | undefined {
-  const isPlaced = task?.state === 'assigned' || task?.state === 'running';
-  return isPlaced ? `${task.id}/${task.attempt}` : undefined;
-}
-
-const listOf = (clients: Clients): OutgoingMessage => ({
-  message_type: 'share_attempts',
-  data: { attempts: [...clients.keys()] },
-});
-
-export function sharesModule({ nodeDirectory, links, tasks }: SharesDeps) {
-  const servers = new Map<string, Clients>();
-
+export function sharesModule({ nodeDirectory, links, store, tasks }: SharesDeps): ControllerModule {
   async function authorise(request: DataOf<'share_mount_request'>, nodeId: string) {
     const [task, node] = [tasks().task(request.task_id), tasks().node(nodeId)];
-    const attempt = `${request.task_id}/${request.attempt}`;
-    if (!task || !node || task.nodeId !== nodeId || attemptOf(task) !== attempt)
+    if (!task || !node || task.nodeId !== nodeId || !isCurrent(task, request.attempt))
       throw new MusterError('CONFLICT', 'the attempt is not assigned to this node');
     const mount = hostMountsOf(task.spec).find(
       ({ source, writable = false, create = false, project }) =>
@@ -71,38 +58,40 @@ export function sharesModule({ nodeDirectory, links, tasks }: SharesDeps) {
         'UNAVAILABLE',
         `the gateway of ${server.name} is not running: see the log of that node`,
       );
-    const clients: Clients = servers.get(server.id) ?? new Map<string, never>();
-    const client = clients.get(attempt) ?? { taskId: task.id, tickets: 0 };
-    servers.set(server.id, clients.set(attempt, client));
-    if (++client.tickets > serviceLimits.shareTicketsMax)
-      throw new MusterError('PERMISSION_DENIED', 'the attempt has requested too many tunnels');
     const exported = await links.request(server.id, 'share_export_request', {
       ...request,
       node_id: nodeId,
       account: demand.account,
     });
-    // The revocation may have reached the serving node before it had created the export.
-    if (attemptOf(tasks().task(task.id)) !== attempt)
+    // The serving node may have admitted a retry before it recorded this attempt.
+    const latest = tasks().task(task.id);
+    if (!latest || !isCurrent(latest, request.attempt))
       throw new MusterError('CONFLICT', 'the attempt has ended');
     return { ...exported, node_id: server.id, node: server.name, gateway };
   }
 
-  /** Runs before placement, so a revocation is sent before the assignment of the next attempt. */
-  const reconciler: Reconciler = {
-    wakeAt: () => Number.POSITIVE_INFINITY,
-    reconcile(_at, view) {
-      for (const [serverId, clients] of servers) {
-        const { size } = clients;
-        for (const [attempt, { taskId }] of clients)
-          if (attemptOf(view.task(taskId)) !== attempt) clients.delete(attempt);
-        if (clients.size < size) links.get(serverId)?.send(listOf(clients));
-        if (clients.size === 0) servers.delete(serverId);
-      }
-      return { start: [], stop: [], steps: [] };
-    },
-  };
+  /** Whether the attempt's node has reported a result, which it does only after flushing the writes. */
+  async function isSettled(task: TaskRecord, number: number): Promise<boolean> {
+    if (task.state === 'completed' && task.attempt === number) return true;
+    const { outcome } = (await store.attempts(task.id)).find((it) => it.attempt === number) ?? {};
+    return Boolean(outcome) && outcome?.reason_code !== ('share_lost' satisfies AttemptReasonCode);
+  }
 
-  const module: ControllerModule = {
+  /** Reads the store, which has the end of an attempt before any node receives its retry. */
+  async function findEnded({ attempts }: DataOf<'share_attempts_request'>) {
+    const ended: Record<'settled' | 'abandoned', string[]> = { settled: [], abandoned: [] };
+    for (const attempt of attempts) {
+      const [taskId = '', digits] = attempt.split('/');
+      const [active, number] = [tasks().task(taskId), Number(digits)];
+      if (active && isCurrent(active, number)) continue;
+      const task = await store.task(taskId);
+      if (task && isCurrent(task, number)) continue;
+      ended[task && (await isSettled(task, number)) ? 'settled' : 'abandoned'].push(attempt);
+    }
+    return ended;
+  }
+
+  return {
     addEndpoints: (handlers) =>
       handlers.add(endpoints, {
         list: () =>
@@ -110,30 +99,15 @@ export function sharesModule({ nodeDirectory, links, tasks }: SharesDeps) {
             .list()
             .flatMap(({ id, name, lending }) => viewsOf(id, name, lending?.rules ?? {})),
       }),
-    linkHandlers: { share_mount_request: authorise },
-    // Tunnels outlive a controller, so the list is derived from the tasks.
-    onRegister(nodeId, { lending }) {
-      if (!lending || !servesShares(lending.rules)) return [];
-      const clients: Clients = new Map();
-      for (const task of tasks().activeTasks()) {
-        const attempt = attemptOf(task);
-        if (
-          attempt &&
-          hostMountsOf(task.spec).some(({ source }) => servingOf(lending.rules, source))
-        )
-          clients.set(attempt, { taskId: task.id, tickets: 0 });
-      }
-      servers.set(nodeId, clients);
-      return [listOf(clients)];
-    },
+    linkHandlers: { share_mount_request: authorise, share_attempts_request: findEnded },
   };
-  return { ...module, reconciler };
 }
 
 function viewsOf(nodeId: string, node: string, shares: Shares): ShareView[] {
   const named = Object.entries(shares.named_directories ?? {});
   return (shares.directories ?? []).map((path) => {
     const serving = shares.served_directories?.[path];
+    const access = remoteAccessOf(shares, path);
     const isWritable = shares.writable_directories?.includes(path) === true;
     return {
       node_id: nodeId,
@@ -142,8 +116,8 @@ function viewsOf(nodeId: string, node: string, shares: Shares): ShareView[] {
       name: named.find(([, it]) => it === path)?.[0] ?? null,
       is_writable: isWritable,
       has_single_writer: shares.single_writer_directories?.includes(path) === true,
-      is_served: serving !== undefined,
-      is_remote_writable: isWritable && serving?.no_locks === true,
+      is_served: access !== 'no',
+      is_remote_writable: access === 'write',
       users: serving?.users ?? null,
     };
   });

@@ -1,19 +1,26 @@
 /** Node module that resolves the shares that attempts mount, and serves this node's shares to others. */
-import { randomBytes } from 'node:crypto';
 import type { SharedDirectories, SharedPathRequest } from '../../core/nodes/inventory/ports.ts';
+import { localMountsOf } from '../../core/scheduler/placement/demand.ts';
 import { isUnreachableError } from '../../core/worker/node/waiting.ts';
-import type { Worker } from '../../core/worker/node/worker.ts';
 import type { WorkerDeps } from '../../core/worker/node/worker-deps.ts';
-import { exportRefusal, servesShares, userRefusal } from '../../domain/nodes/served-shares.ts';
-import { hostPathOf, type Shares } from '../../domain/nodes/shares.ts';
+import {
+  exportRefusal,
+  remoteWritableShareOf,
+  servesShares,
+  userRefusal,
+} from '../../domain/nodes/served-shares.ts';
+import { hostPathOf, type Shares, shareNameOf } from '../../domain/nodes/shares.ts';
 import type { Assignment } from '../../domain/tasks/assignment.ts';
-import type { ShareExports } from '../../execution/ports.ts';
+import { localNode } from '../../execution/mounts/model.ts';
+import type { ExportRequest, ShareExports } from '../../execution/ports.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
+import { type Repeater, repeat } from '../../lib/repeat.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { LinkClient } from '../../platform/link/node.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
 import type { NodeGateway } from '../gateway/node.ts';
+import { serviceLimits } from '../services/limits.ts';
 
 export interface ShareAdapters {
   readonly sharedDirectories: SharedDirectories;
@@ -23,42 +30,26 @@ export interface ShareAdapters {
 interface SharesDeps {
   readonly link: Pick<LinkClient, 'request'>;
   readonly gateway: NodeGateway;
-  readonly worker: Pick<Worker, 'running'>;
   shares(this: void): Shares;
 }
 
-/** A request for a ticket is repeated, because a node reconnects when its gateway has started. */
+/** A request is repeated, because a node reconnects when its gateway has started. */
 const retry = { forMs: 20_000, afterMs: 500 };
-const newId = () => randomBytes(16).toString('hex');
+const reviewMs = { withExports: 2000, withoutExports: 3_600_000, afterError: 10_000 };
 
 export function sharesModule(
-  { clock }: NodeContext,
+  { clock, log }: NodeContext,
   { sharedDirectories, shareExports }: ShareAdapters,
-  { link, gateway, worker, shares }: SharesDeps,
+  { link, gateway, shares }: SharesDeps,
 ) {
-  let isStarted = false;
+  let reviews: Repeater | undefined;
+  let hasExports = false;
 
-  async function findLocal(mount: SharedPathRequest, isForEngine: boolean, account: string) {
-    const found = await sharedDirectories.find(mount, shares(), isForEngine);
-    const refusal = mount.project ? null : userRefusal(shares(), found.path, account);
-    if (refusal !== null) throw new MusterError('PERMISSION_DENIED', refusal);
-    return found;
-  }
-
-  async function requestTicket(
-    { source, writable, create }: SharedPathRequest,
-    { taskId, attempt }: Assignment,
-  ) {
+  async function withRetries<Result>(request: () => Promise<Result>): Promise<Result> {
     const deadlineMs = clock.now() + retry.forMs;
     for (;;) {
       try {
-        return await link.request('share_mount_request', {
-          task_id: taskId,
-          attempt,
-          source,
-          writable,
-          create,
-        });
+        return await request();
       } catch (thrown) {
         const error = toMusterError(thrown);
         // The controller has marked the attempt as lost, and could still adopt it with its result.
@@ -69,71 +60,129 @@ export function sharesModule(
     }
   }
 
-  const resolveMount: WorkerDeps['sharedDirectory'] = async (mount, isForEngine, assignment) => {
-    if (!shareExports || hostPathOf(shares(), mount.source) !== undefined)
-      return await findLocal(mount, isForEngine, assignment.account ?? '');
-    const server = await requestTicket(mount, assignment);
-    await gateway.carryShares();
-    const socket = newId();
-    gateway.openShare({
-      kind: 'share_mount',
-      socket,
-      ticket: server.ticket,
-      nodeId: server.node_id,
-      gateway: server.gateway,
-    });
-    const title = `the share ${mount.source} on ${server.node}`;
-    return { path: '/dev/null', remote: { socket, isFile: server.is_file, title } };
-  };
-
-  async function serve(request: DataOf<'share_export_request'>) {
-    const { source, writable, create, account, task_id: taskId } = request;
-    const mount = { source, writable, create };
-    const refusal = exportRefusal(shares(), mount, account);
-    if (refusal !== null || !shareExports)
-      throw new MusterError('UNAVAILABLE', refusal ?? 'the serving node does not run as root');
-    if (writable && worker.running().some((it) => it.taskId === taskId))
-      throw new MusterError(
-        'UNAVAILABLE',
-        'an earlier attempt is still stopping on the serving node',
-      );
-    const path = hostPathOf(shares(), source) ?? '';
-    const { path: realPath } = await findLocal(mount, false, account);
-    const [socket, ticket] = [newId(), newId()];
-    const attempt = `${taskId}/${request.attempt}`;
-    gateway.openShare({
-      kind: 'share_export',
-      socket,
-      ticket,
-      nodeId: request.node_id,
-      attempt,
-      account,
-      mount,
-      path,
-      realPath,
-    });
-    // The shares may have changed while the path was being resolved.
-    gateway.restrictShares({ shares: shares() });
-    const { isFile } = await shareExports.serve({ ...mount, source: realPath, socket });
-    return { ticket, is_file: isFile };
+  /** Resolves when no attempt that the controller has given up can write to this node's shares. */
+  async function review(): Promise<void> {
+    if (!shareExports) return;
+    // This first step needs no controller, so the owner's changes always apply.
+    const { ids, attempts, hasMounts } = await shareExports.review({ settled: [], abandoned: [] });
+    hasExports = ids.length > 0;
+    gateway.keepExports(ids);
+    if (hasMounts) await gateway.carryShares();
+    const { shareAttemptsPerRequestMax: count } = serviceLimits;
+    for (let start = 0; start < attempts.length; start += count) {
+      const { settled, abandoned } = await link.request('share_attempts_request', {
+        attempts: attempts.slice(start, start + count),
+      });
+      if (settled.length + abandoned.length > 0)
+        gateway.keepExports((await shareExports.review({ settled, abandoned })).ids);
+    }
   }
 
-  /** Applies the current shares to the gateway. Never rejects. */
+  async function addExport(request: ExportRequest) {
+    if (!shareExports)
+      throw new MusterError('UNAVAILABLE', 'the serving node does not run as root');
+    if (request.writable) await review();
+    const exported = await shareExports.add(request);
+    reviews?.wake();
+    return exported;
+  }
+
+  async function findLocal(mount: SharedPathRequest, isForEngine: boolean, account: string) {
+    const found = await sharedDirectories.find(mount, shares(), isForEngine);
+    const refusal = mount.project ? null : userRefusal(shares(), found.path, account);
+    if (refusal !== null) throw new MusterError('PERMISSION_DENIED', refusal);
+    return found;
+  }
+
+  /** A task that writes to a served share uses NFS here too, because a local flock(2) excludes no client. */
+  const resolveLocal: WorkerDeps['sharedDirectory'] = async (mount, isForEngine, assignment) => {
+    const { taskId, attempt, account = '', spec } = assignment;
+    const { source, writable, create, project } = mount;
+    const found = await findLocal(mount, isForEngine, account);
+    const directory = remoteWritableShareOf(shares(), found.path);
+    const isDirect = project !== undefined || localMountsOf(spec).some(([it]) => it === source);
+    // No other node mounts the shares of an untrusted one.
+    if (!writable || directory === undefined || isDirect || gateway.isTunnelOnly) return found;
+    const use = { nodeId: localNode, attempt: `${taskId}/${attempt}`, account };
+    const exported = await withRetries(() =>
+      addExport({ ...use, directory, source: found.path, writable, create }),
+    ).catch((error: unknown) => {
+      // The path cannot be served, so no client holds a lock in it.
+      if (toMusterError(error).code === 'UNSATISFIABLE') return null;
+      throw error;
+    });
+    if (exported === null) return found;
+    await gateway.carryShares();
+    const server = { nodeId: localNode, gateway: localNode, title: `the share ${source}` };
+    return { path: '/dev/null', remote: { ...exported, ...server, hostPath: found.path } };
+  };
+
+  async function resolveRemote(
+    { source, writable, create }: SharedPathRequest,
+    { taskId, attempt }: Assignment,
+  ) {
+    const server = await withRetries(() =>
+      link.request('share_mount_request', { task_id: taskId, attempt, source, writable, create }),
+    );
+    await gateway.carryShares();
+    const remote = {
+      id: server.export_id,
+      subpath: server.subpath,
+      isFile: server.is_file,
+      isSetgid: server.is_setgid,
+      nodeId: server.node_id,
+      gateway: server.gateway,
+      title: `the share ${source} on ${server.node}`,
+    };
+    return { path: '/dev/null', remote };
+  }
+
+  const resolveMount: WorkerDeps['sharedDirectory'] = (mount, isForEngine, assignment) =>
+    shareExports && hostPathOf(shares(), mount.source) === undefined
+      ? resolveRemote(mount, assignment)
+      : resolveLocal(mount, isForEngine, assignment);
+
+  async function serve(request: DataOf<'share_export_request'>) {
+    const { source, writable, create, account, node_id: nodeId } = request;
+    const mount = { source, writable, create };
+    const refusal = exportRefusal(shares(), mount, account);
+    if (refusal !== null) throw new MusterError('UNAVAILABLE', refusal);
+    const directory = hostPathOf(shares(), shareNameOf(source) ?? '') ?? '';
+    const { path } = await findLocal(mount, false, account);
+    const use = { nodeId, attempt: `${request.task_id}/${request.attempt}`, account };
+    const { id, subpath, isFile, isSetgid } = await addExport({
+      ...mount,
+      ...use,
+      directory,
+      source: path,
+    });
+    return { export_id: id, subpath, is_file: isFile, is_setgid: isSetgid };
+  }
+
+  /** Applies the current shares to the exports and the gateway. Never rejects. */
   async function applyShares(): Promise<void> {
-    if (!isStarted) return;
-    gateway.restrictShares({ shares: shares() });
-    if (servesShares(shares())) await gateway.carryShares();
+    if (hasExports) reviews?.wake();
+    if (reviews && servesShares(shares())) await gateway.carryShares();
   }
 
   const module: NodeModule = {
     async start() {
-      isStarted = true;
+      reviews = repeat(
+        clock,
+        () => review().then(() => (hasExports ? reviewMs.withExports : reviewMs.withoutExports)),
+        (thrown) => {
+          const error = toMusterError(thrown);
+          if (isUnreachableError(error)) return reviewMs.withExports;
+          log.warn('cannot review the exports of served shares', { problem: error.message });
+          return reviewMs.afterError;
+        },
+      );
       await applyShares();
     },
-    linkHandlers: {
-      share_export_request: serve,
-      share_attempts: ({ attempts }) => gateway.restrictShares({ attempts }),
+    async stop() {
+      await reviews?.stop();
     },
+    linkHandlers: { share_export_request: serve },
   };
   return { ...module, resolveMount, applyShares };
 }

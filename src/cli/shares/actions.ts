@@ -3,6 +3,7 @@
 import { realpath } from 'node:fs/promises';
 import { posix, resolve } from 'node:path';
 import type { ShareView } from '../../apps/shares/api.ts';
+import { remoteAccessOf } from '../../domain/nodes/served-shares.ts';
 import {
   namingFlagsOf,
   type Serving,
@@ -39,7 +40,7 @@ function servingOf({
   user = [],
   write,
   as: name,
-}: ShareFlags): Serving | undefined {
+}: ShareFlags): Pick<Serving, 'users'> | undefined {
   if (!locks && !write)
     throw invalid('--no-locks requires --write', 'add it, or remove --no-locks');
   if (!serve && user.length > 0)
@@ -54,22 +55,30 @@ function servingOf({
       `--user: invalid name ${JSON.stringify(wrong)}`,
       'use one user name, or key:NAME',
     );
-  return { ...(!locks && { no_locks: true }), ...(users.length > 0 && { users }) };
+  return users.length > 0 ? { users } : {};
 }
 
-function servingNotes(
-  name: string,
-  isWritable: boolean,
-  { no_locks: noLocks, users = [] }: Serving,
-) {
-  const writing = noLocks
-    ? 'file locks do not work in this share: SQLite and other databases lose data if two tasks write to them, and their appends to one file can be mixed'
-    : 'tasks that write to this share run only on this node; --no-locks lets other nodes write';
+function servingNotes(shares: Shares, path: string, name: string): readonly string[] {
+  const { obstacle, inner_mount: inner, users = [] } = shares.served_directories?.[path] ?? {};
+  const isWritable = shares.writable_directories?.includes(path);
+  const notes: string[] = [];
+  if (obstacle)
+    notes.push(
+      `warning: tasks that ${obstacle.writes_only ? 'write to' : 'mount'} ${name} run only on this node, because ${obstacle.reason}`,
+    );
+  else if (isWritable) {
+    notes.push(nfsNote);
+    if (!shares.open_directories?.includes(path)) notes.push(homeNote);
+  }
+  if (inner !== undefined)
+    notes.push(
+      `warning: file systems below the share, such as ${inner}, are not served with it and appear empty; serve each as a share of its own`,
+    );
   const grants = users.map(
     (user) =>
       `a submitter also needs a grant: muster shares grant ${name} ${user}${isWritable ? ' --write' : ''}`,
   );
-  return [...(isWritable ? [writing] : []), ...grants];
+  return [...notes, ...grants];
 }
 
 const accessText = (isWritable = false, hasSingleWriter = false) => {
@@ -143,10 +152,10 @@ export async function share(cli: Cli, [directory]: Arguments, flags: ShareFlags)
     await cli.note(
       `warning: ${path} no longer has ${dropped.join(' ')}; repeat the command with those flags to keep them`,
     );
-  for (const note of serving ? servingNotes(name ?? '', isWritable, serving) : [])
-    await cli.note(note);
+  for (const note of serving ? servingNotes(rules, path, name ?? '') : []) await cli.note(note);
   if (rules.single_writer_directories?.includes(path)) await cli.note(singleWriterNote);
-  else if (request.no_locks && !serving) await cli.note(unlockedNote);
+  else if (request.no_locks && remoteAccessOf(rules, path) !== 'write')
+    await cli.note(unlockedNote);
 }
 
 function onNode(directory: string): string {
@@ -154,6 +163,10 @@ function onNode(directory: string): string {
   throw invalid('with --node, the directory must be an absolute path', 'for example: /srv/data');
 }
 
+const nfsNote =
+  'as on any NFS server, file locks hold between nodes, but appends without a lock and SQLite in WAL mode lose data if several nodes write to one file';
+const homeNote =
+  'warning: in a served home directory, any managed node can read ~/.ssh and the Muster logins, and so become that user';
 const singleWriterNote =
   'file locks are unreliable between workloads on this file system, so only one at a time may mount a directory for writing; give each its own subdirectory, or add --no-locks';
 const unlockedNote =
@@ -194,7 +207,7 @@ async function showShares(cli: Cli, shares: Shares): Promise<void> {
       { key: 'name', value: (path: string) => named.find(([, it]) => it === path)?.[0] ?? '' },
       {
         key: 'served',
-        value: (path: string) => servedText(path in served, served[path]?.no_locks),
+        value: (path: string) => remoteAccessOf(shares, path),
       },
       { key: 'users', value: (path: string) => served[path]?.users?.join(' ') ?? '' },
     ],

@@ -22,7 +22,7 @@ export function define(program: MusterCommand, run: Run): void {
       'name of a served share, or of a file system that several nodes have mounted',
     )
     .option('--serve', 'let tasks on other nodes mount the directory by its name')
-    .option('--no-locks', 'with --write, allow writers that cannot lock each other out')
+    .option('--no-locks', 'with --write on NFS or FUSE, allow concurrent writers')
     .repeated('--user <name>', 'with --serve, admit only the work of this user, or of key:NAME')
     .option(...nodeFlag)
     .action(run(async () => (await actions()).share));

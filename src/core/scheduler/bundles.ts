@@ -13,7 +13,7 @@ import type { Moment } from '../../domain/tasks/timing.ts';
 import type { ActiveTask } from './active-task.ts';
 import { tieToNode } from './after-attempt.ts';
 import { firstFailedRule } from './placement/place.ts';
-import { isRemote } from './placement/remote-mounts.ts';
+import { usesNfs } from './placement/remote-mounts.ts';
 import { rules } from './placement/rules.ts';
 import { transientRules } from './reservation.ts';
 import type { SchedulerNode } from './scheduler-node.ts';
@@ -217,8 +217,8 @@ function mayBundle({ array, demand, record: { spec } }: ActiveTask): boolean {
 
 function mayLead(task: ActiveTask, node: SchedulerNode, nodes: Iterable<SchedulerNode>): boolean {
   const { demand } = task;
-  // Each attempt has its own tunnel to a remote share.
-  if (demand.mounts.some((mount) => isRemote(node, mount))) return false;
+  // The serving node accounts for each attempt, and would take one that is given back for a lost one.
+  if (demand.mounts.some((mount) => usesNfs(node, mount))) return false;
   const suits = (one: SchedulerNode) => firstFailedRule(one, demand, waitingRules) === null;
   // Such tasks would wait for an absent node indefinitely, although another could run them.
   if (tieToNode(node, task) !== null && [...nodes].some((one) => one !== node && suits(one)))

@@ -237,7 +237,12 @@ export function createControllerModules(
     attemptsOf: (task) => queue.attempts(task),
     nodeNameOf: (nodeId) => enrolment.node(nodeId)?.name ?? nodeId,
   });
-  const shares = sharesModule({ nodeDirectory, links, tasks: (): DispatcherView => dispatcher });
+  const shares = sharesModule({
+    nodeDirectory,
+    links,
+    store: context.store,
+    tasks: (): DispatcherView => dispatcher,
+  });
   const rememberedShares = rememberedSharesModule({
     store: context.store,
     queue: (): Queue => queue,
@@ -251,7 +256,6 @@ export function createControllerModules(
       arrays.arrays,
       schedules.schedules,
       notifications,
-      shares.reconciler,
       rememberedShares.reconciler,
     ],
     volumes: volumes.volumes,

@@ -115,7 +115,6 @@ export function createWorkerModules(
   const gateway = gatewayModule(context, adapters, { ...controlLink, worker });
   const shares: ReturnType<typeof sharesModule> = sharesModule(context, adapters, {
     link,
-    worker,
     gateway: gateway.gateway,
     shares: () => lending.lending.state.rules,
   });

@@ -114,8 +114,12 @@ export const ruleFields = {
     HostPath,
     Type.Unsafe<Serving>(
       Type.Object({
-        no_locks: Type.Optional(
-          Type.Boolean({ description: 'batch tasks on other nodes may write' }),
+        inner_mount: Type.Optional(HostPath),
+        obstacle: Type.Optional(
+          Type.Object(
+            { reason: Type.String({ maxLength: 512 }), writes_only: Type.Boolean() },
+            { description: 'why other nodes cannot mount it, or cannot write to it' },
+          ),
         ),
         users: Type.Optional(
           Type.Array(Type.String({ pattern: shareUserPattern }), {

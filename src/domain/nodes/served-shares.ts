@@ -1,12 +1,12 @@
-/** Decides who may mount a served share. The scheduler, the serving node and its gateway all use this. */
+/** Decides who may mount a served share. The scheduler and the serving node both use this. */
 import {
   hostPathOf,
+  isInside,
   type MountRequest,
   overlaps,
   type Serving,
   type Shares,
   shareNameOf,
-  writableShareOf,
 } from './shares.ts';
 
 /** The feature of a node that can mount the shares of other nodes. */
@@ -21,6 +21,20 @@ export function servingOf(shares: Shares, source: string): Serving | undefined {
   const name = shareNameOf(source);
   const path = name === undefined ? undefined : hostPathOf(shares, name);
   return path === undefined ? undefined : shares.served_directories?.[path];
+}
+
+/** What other nodes may do in a shared directory. */
+export function remoteAccessOf(shares: Shares, directory: string): 'no' | 'read' | 'write' {
+  const serving = shares.served_directories?.[directory];
+  if (serving === undefined || serving.obstacle?.writes_only === false) return 'no';
+  return !serving.obstacle && shares.writable_directories?.includes(directory) ? 'write' : 'read';
+}
+
+/** Returns the innermost directory around a host path to which other nodes can write. */
+export function remoteWritableShareOf(shares: Shares, path: string): string | undefined {
+  return Object.keys(shares.served_directories ?? {})
+    .filter((it) => isInside(path, it) && remoteAccessOf(shares, it) === 'write')
+    .toSorted((a, b) => b.length - a.length)[0];
 }
 
 /**
@@ -41,7 +55,9 @@ export function exportRefusal(shares: Shares, mount: MountRequest, account: stri
   const [serving, path] = [servingOf(shares, mount.source), hostPathOf(shares, mount.source)];
   const name = shareNameOf(mount.source) ?? mount.source;
   if (serving === undefined || path === undefined) return `the share ${name} is not served`;
-  if (mount.writable && !(serving.no_locks && writableShareOf(shares, path) !== undefined))
-    return `other nodes may not write to the share ${name}: if no program needs file locks in it, share it again with the same flags and --write --no-locks`;
+  const { obstacle } = serving;
+  if (obstacle && (mount.writable || !obstacle.writes_only)) return obstacle.reason;
+  if (mount.writable && remoteAccessOf(shares, hostPathOf(shares, name) ?? '') !== 'write')
+    return `the share ${name} is read-only: share it again with the same flags and --write`;
   return userRefusal(shares, path, account);
 }

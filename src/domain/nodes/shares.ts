@@ -17,9 +17,18 @@ export interface Shares {
   readonly served_directories?: Readonly<Record<string, Serving>>;
 }
 
+/** Why other nodes cannot mount a directory. Work on its own node is not affected. */
+export interface ServingObstacle {
+  readonly reason: string;
+  /** Whether they can still read it. */
+  readonly writes_only: boolean;
+}
+
 export interface Serving {
-  /** Whether batch tasks on other nodes may write, although file locks do not work between mounts. */
-  readonly no_locks?: boolean;
+  /** As it was found when the directory was shared. */
+  readonly obstacle?: ServingObstacle;
+  /** A mount point that was then below the directory. NFS clients do not see such file systems. */
+  readonly inner_mount?: string;
   /** The only owners whose work may mount the directory, as `user:NAME` or `key:NAME`. */
   readonly users?: readonly string[];
 }
@@ -35,6 +44,8 @@ export interface PathFacts {
   readonly is_home: boolean;
   /** Whether workloads would write to it through bindfs, where file locks are unreliable. */
   readonly needs_bindfs: boolean;
+  /** What would restrict `--serve`. Absent unless it is a directory. */
+  readonly serving?: Pick<Serving, 'obstacle' | 'inner_mount'>;
 }
 
 /** An entry of a spec's `mounts`. */
@@ -86,11 +97,7 @@ export type Writers = 'single' | 'concurrent';
 /** Undefined if the owner has made no choice, because the share's file system has changed since. */
 export function writersOf(shares: Shares, path: string): Writers | undefined {
   if (shares.single_writer_directories?.some((it) => overlaps(path, it))) return 'single';
-  const served = Object.entries(shares.served_directories ?? {});
-  const unlocked = served.flatMap(([directory, { no_locks }]) => (no_locks ? directory : []));
-  const isUnlocked = unlocked
-    .concat(shares.no_locks_directories ?? [])
-    .some((directory) => isInside(path, directory));
+  const isUnlocked = shares.no_locks_directories?.some((directory) => isInside(path, directory));
   return isUnlocked ? 'concurrent' : undefined;
 }
 
@@ -142,8 +149,3 @@ export function namingFlagsOf(shares: Shares, directory: string): readonly strin
     ...(serving ? ['--serve', ...(serving.users ?? []).map((user) => `--user ${user}`)] : []),
   ];
 }
-
-/** Where the sandbox of an SFTP server has the served path, and the server's /proc/self/fd. */
-export const [exportPath, descriptorsPath] = ['/share', '/fd'];
-/** The largest WRITE of sshfs: a prime below its limit of 64 KiB, so that few programs write a multiple. */
-export const sftpWriteBytesMax = 65_521;

@@ -71,12 +71,14 @@ export type Transfers = Static<typeof Transfers>;
  * - `image_volumes`: the node refused a replica, because a `VOLUME` of its image has no storage.
  * - `not_started`: the command could not be executed.
  * - `setup_failed`: the setup command failed, and the exit status and output are those of that command.
+ * - `share_lost`: the node abandoned a mount of a served share, whose export must now be revoked.
  */
 export const attemptReasonCodes = [
   'given_back',
   'image_volumes',
   'not_started',
   'setup_failed',
+  'share_lost',
 ] as const;
 export type AttemptReasonCode = (typeof attemptReasonCodes)[number];
 

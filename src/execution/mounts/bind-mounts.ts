@@ -181,7 +181,10 @@ export async function prepareBindMounts(
   for (const { kind, base, path } of sources.filter(({ isReadOnly }) => !isReadOnly))
     await markIfEmpty({ base, path: kind === 'volume' ? '' : path });
   for (const name of Object.values(launch.volumes ?? {})) await volumes.finishFill(name);
-  const writable = sources.filter(({ isReadOnly }) => !isReadOnly).map(hostPathOf);
+  const writable = [
+    ...sources.filter(({ isReadOnly }) => !isReadOnly).map(hostPathOf),
+    ...remote.flatMap(({ hostPath }) => hostPath ?? []),
+  ];
   const resolved = [
     ...(mounter.kind === 'sandbox' ? nestedMountPoints(sources, remote) : []),
     ...(canStage(mounter) ? [] : sources.map(hostPathOf)),
@@ -220,53 +223,12 @@ export async function prepareBindMounts(
 
 function mountRemote(launch: Launch, mounter: Mounter): Promise<readonly BindMount[]> {
   if (!canStage(mounter)) {
-    throw new MusterError(
-      'UNSATISFIABLE',
-      'the container engine cannot mount a share of another node',
-      {
-        details: 'the engine is in another mount namespace; use --isolation sandbox',
-      },
-    );
+    throw new MusterError('UNSATISFIABLE', 'the container engine cannot mount a served share', {
+      details: 'the engine is in another mount namespace; use --isolation sandbox',
+    });
   }
   if (mounter.kind === 'sandbox') return mountRemoteShares(launch, mounter.uid ?? 0, mounter.pid);
   return mountRemoteShares(launch, mounter.kind === 'oci' ? mounter.rootId : 0);
-}
-
-/**
- * Gives a user the access to a shared path that a sandbox would have. `place` identifies the stage.
- * If the result has an `owner`, the caller must use that user instead.
- */
-export async function stageSharedPath(
-  place: string,
-  path: string,
-  options: MountOptions,
-  uid: number,
-) {
-  const source: Source = {
-    kind: 'share',
-    base: '/',
-    path: path.slice(1),
-    target: path,
-    isReadOnly: !options.writable,
-    options,
-  };
-  using opened = await openSource(source);
-  const isFile = fstatSync(opened.fd).isFile();
-  if (options.share === undefined) return { source: path, isFile };
-  const [stage, owner] = [MountStage.create(place, uid), ownerOf(source)];
-  const staged = { fd: opened.fd, isReadOnly: source.isReadOnly };
-  const mapped = await stage.addMapped(staged, {
-    onDisk: owner,
-    shownAs: { uid, gid: uid },
-    count: 1,
-  });
-  if (mapped !== undefined) return { source: mapped, isFile };
-  // bindfs would take a replaced file for the same one.
-  if (owner.uid !== 0) return { source: stage.addLastFor(staged, owner.uid), isFile, owner };
-  throw new MusterError(
-    'UNSATISFIABLE',
-    `cannot serve ${options.share}, which belongs to root and has no ID-mapped mounts: give it another owner, or share it without --write`,
-  );
 }
 
 /** A mount whose source is `path` below the trusted directory `base`. */
@@ -336,7 +298,7 @@ function nestedMountPoints(
   });
 }
 
-/** Opens a path in a writable share without following links. */
+/** Opens a path in a share without following links. */
 export function openSharedPath(path: string, options: MountOptions): Promise<Descriptor> {
   const source = { base: '/', path: path.slice(1), target: path, isReadOnly: false, options };
   return openSource({ kind: 'share', ...source });

@@ -51,8 +51,14 @@ export class BindfsMounts {
     );
     if (mount === undefined) {
       const hasLocalLocks = this.#isService || (!isReadOnly && options.writers === 'single');
+      // The page cache mixes the versions of a file that another writer replaces. A service keeps it,
+      // because its database may need shared mappings.
+      const isUncached = !this.#isService && options.writers === 'concurrent';
       const lower = { fd: directory.fd, isReadOnly };
-      const staged = await this.#stageOf().addThroughFuse(lower, ids, hasLocalLocks);
+      const staged = await this.#stageOf().addThroughFuse(lower, ids, {
+        hasLocalLocks,
+        isUncached,
+      });
       mount = { path: directory.path, ids, staged };
       this.#mounts.push(mount);
       if (path === directory.path) return staged;

@@ -66,7 +66,7 @@ export async function checkNestedMounts(
     if (outer !== undefined) {
       const path = mountPoint.slice(outer.target.length + 1);
       if (outer.isFile) problem = `${outer.target} is a file`;
-      else if (outer.kind === 'remote') problem = `another node serves ${outer.target}`;
+      else if (outer.kind === 'remote') problem = `${outer.target} is a served share`;
       else if (outer.kind === 'share' && followsLinks)
         problem = await sharePathProblem(outer, join(outer.source, path), isFile);
       else problem = privatePathProblem(outer, path, isFile);

@@ -98,11 +98,9 @@ export class MountStage {
     return this.#attach(mount.fd);
   }
 
-  /** Like `add`, but then gives the stage to a user, who could tamper with any later entry. */
-  addLastFor(source: StagedSource, uid: number): string {
-    const path = this.add(source);
-    fs.chownSync(this.#path, uid, 0);
-    return path;
+  /** Replaces the group that may enter the stage. */
+  openTo(gid: number): void {
+    fs.chownSync(this.#path, 0, gid);
   }
 
   /**
@@ -146,7 +144,7 @@ export class MountStage {
   async addThroughFuse(
     { fd: directoryFd, isReadOnly }: StagedSource,
     { onDisk, shownAs, count }: IdMapping,
-    hasLocalLocks: boolean,
+    { hasLocalLocks, isUncached }: { hasLocalLocks: boolean; isUncached: boolean },
   ): Promise<string> {
     // bindfs works with paths. The kernel follows no symbolic link on this mount, so a task cannot
     // lead bindfs out of it.
@@ -174,7 +172,10 @@ export class MountStage {
             ...['--create-as-mounter', '--chown-ignore', '--chgrp-ignore'],
           ]
         : ['bindfs', `--uid-offset=${shownAs.uid}`, `--gid-offset=${shownAs.gid}`];
-    const options = await bindfsOptions(hasLocalLocks);
+    const options = [
+      ...(await bindfsOptions(hasLocalLocks)),
+      ...(isUncached ? await directIoOptions() : []),
+    ];
     const failure = await run([...command, ...options, source, target]);
     // bindfs keeps the source as its working directory.
     detachMount(source);
@@ -243,6 +244,12 @@ async function bindfsOptions(hasLocalLocks: boolean): Promise<readonly string[]>
   if (!version.includes('version 2.')) return hasLocalLocks ? options : forwarding;
   // Only libfuse 2 divides writes into pages by default, and can forward flock(2) alone.
   return [...forwarding, '-o', hasLocalLocks ? 'big_writes,no_remote_posix_lock' : 'big_writes'];
+}
+
+/** libfuse 3 has no such mount option, so later versions of bindfs have a flag. */
+async function directIoOptions(): Promise<readonly string[]> {
+  const help = await runProgram('bindfs', ['--help'], { cwd: '/' }).catch(() => '');
+  return help.includes('--direct-io') ? ['--direct-io'] : ['-o', 'direct_io'];
 }
 
 function pathOf(attemptDirectory: string): string {

@@ -1,18 +1,12 @@
 /**
- * Mounts the shares of other nodes with sshfs, and reports an attempt as interrupted if one of them fails.
- *
- * The mounts have a stage of their own, which outlasts the command. sshfs never reconnects, so a request that
- * succeeds after the command has exited proves that the tunnel was intact throughout. This process never
- * accesses such a mount, not even with stat(2).
+ * Gives attempts their paths in served shares, and decides whether their results count. An exit is reported
+ * only when the attempt's writes have reached the server, or when its mount has been abandoned.
  */
-import { once } from 'node:events';
-import { openSync } from 'node:fs';
 import { join } from 'node:path';
-import { exportPath, sftpWriteBytesMax } from '../../domain/nodes/shares.ts';
 import { MusterError, succeeds } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
-import { descriptor, mountFuse } from '../../lib/linux/mount-api.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import { KeyedSlots } from '../../lib/slots.ts';
 import { pause } from '../../lib/system/clock.ts';
 import {
   isAlive,
@@ -20,73 +14,52 @@ import {
   readBootId,
   sendSignal,
 } from '../../lib/system/process-table.ts';
-import {
-  describeFailure,
-  findProgram,
-  findSftpServer,
-  runProgram,
-} from '../../lib/system/programs.ts';
-import { serviceUids } from '../../lib/system/service-users.ts';
 import type { LaunchStep } from '../launch-steps.ts';
 import type { AttemptKey, Driver, DriverCapabilities, DriverExit, Launch } from '../ports.ts';
-import { systemPaths } from '../volumes/job-sandbox.ts';
 import { MountStage } from './mount-stage.ts';
-import { acceptGateway, asShareUser, startShareSandbox } from './share-sandbox.ts';
+import {
+  abandon,
+  abandonIfUnreachable,
+  bindSubpath,
+  flush,
+  isAbandoned,
+  isServed,
+  mountExport,
+  type NfsMount,
+  startFlusher,
+} from './nfs/client.ts';
+import { nfsProblem } from './nfs/support.ts';
 
 const recordName = 'remote-mounts.json';
-const connectMsMax = 30_000;
 const watchMs = 500;
-/** An idle tunnel carries a request at this interval, which detects a server that has rebooted. */
-const heartbeatMs = 20_000;
-/** A process that waits for sshfs ignores SIGKILL. After this time, its mounts are aborted. */
-const killMsMax = 2000;
-/** The largest request of sshfs. */
-const requestSize = 'max_read=65536';
+/** By attempt directory. The session of a previous daemon may still be waiting for a flush. */
+const settling = new KeyedSlots(1);
 
-/**
- * Kills sshfs before it could notice a closed connection, so that every request fails and no read is cut
- * short. The memory limit of 1 GiB bounds the listings of a hostile server.
- */
-const supervisor = 'ulimit -d 1048576; { cat; kill -9 0; } | sshfs "$@" | { cat; kill -9 0; }';
-
-interface Mounted {
+interface Mounted extends NfsMount {
+  /** The export's id. */
+  readonly id: string;
   readonly title: string;
-  readonly path: string;
-  /** The group that may enter the stage. */
-  readonly gid: number;
-  readonly sandbox: ProcessIdentity;
+  /** Set if the mount is writable. */
+  readonly flusher?: ProcessIdentity;
 }
 
 /** Why a result is void. An interrupted attempt runs again without using a retry. */
-type Failure = Required<Pick<DriverExit, 'reason' | 'interrupted'>>;
+type Failure = Pick<DriverExit, 'reason' | 'interrupted' | 'hasLostShare'>;
 
 interface MountRecord {
   readonly mounts: readonly Mounted[];
-  /** Set when the mounts have ended. */
+  /** Set when the attempt no longer uses the mounts. */
   readonly verdict?: Failure | null;
 }
 
+interface Tracked {
+  readonly directory: string;
+  readonly killed: AbortController;
+  readonly ended: AbortController;
+}
+
 const nameOf = ({ taskId, attempt }: AttemptKey) => `${taskId}.${attempt}`;
-const lost = (reason: string): Failure => ({ reason, interrupted: true });
-/** The errors of statfs(2) by which the gateway reports damaged data. See sftp-damage.ts. */
-const faults = [
-  [/Bad message/, 'an append to', 'could not be written: check the free space on the serving node'],
-  [
-    /not supported/i,
-    'an append to',
-    'may be mixed with that of another writer: give each task its own file',
-  ],
-  [
-    /not permitted/,
-    'a read from',
-    'failed, or the file shrank during it: check the disk of the serving node, and replace files by renaming them',
-  ],
-  [
-    /Permission denied/,
-    'a write to',
-    'could have been misplaced: open a file without O_APPEND to map it or to write at an offset',
-  ],
-] as const;
+const lost = (reason: string): Failure => ({ reason, interrupted: true, hasLostShare: true });
 
 export function remoteMountsOf({ mounts = {}, mountOptions = {} }: Launch) {
   return Object.keys(mounts).flatMap((target) => {
@@ -96,86 +69,24 @@ export function remoteMountsOf({ mounts = {}, mountOptions = {} }: Launch) {
 }
 
 /**
- * Mounts the launch's remote shares, and returns them with their host paths.
- * @param id The host user and group of the attempt, which the share's owner appears as.
+ * Stages the launch's paths in served shares, and returns them with their host paths.
+ * @param gid The host group of the attempt. Any process that reaches a mount has the share's permissions.
  * @param pid A process in whose mount namespace the mounts must be visible.
  */
-export async function mountRemoteShares(launch: Launch, id: number, pid?: number) {
-  const mounts: Mounted[] = [];
+export async function mountRemoteShares(launch: Launch, gid: number, pid?: number) {
+  const { mounts = [] } = (await readRecord(launch.directory)) ?? {};
+  const stage = MountStage.create(join(launch.directory, recordName), 0);
   const binds = [];
-  await saveRecord(launch.directory, { mounts });
-  const stage = MountStage.create(join(launch.directory, recordName), id);
-  const help = await runProgram('setpriv', [...asShareUser(), 'sshfs', '-h'], { cwd: '/' });
-  for (const { socket, title, target, isFile, isReadOnly } of remoteMountsOf(launch)) {
-    const options = [
-      ...[help.includes('-o passive') ? 'passive' : 'slave', 'no_check_root', 'idmap=user'],
-      // A size that is cached by path would cut short the reads of a file that another node replaces.
-      ...[requestSize, `max_write=${sftpWriteBytesMax}`, 'dir_cache=no', 'attr_timeout=0'],
-      // Without `sshfs_sync`, only close(2) reports a failed write, and many programs ignore its result.
-      'sshfs_sync',
-      // The kernel reads ahead by itself. sshfs would keep the old end of a growing file, followed by zeros.
-      'no_readahead',
-      // Two links would have different inode numbers, so `cp` would empty the file and `git clone` fail.
-      'disable_hardlink',
-      // Lets the gateway recognise rewinddir(3).
-      'sync_readdir',
-      // Links resolve in the attempt's sandbox. A virtual environment needs absolute ones.
-      ...(help.includes('no_contain_symlinks') ? ['no_contain_symlinks'] : []),
-    ];
-    const args = [
-      ...systemPaths.flatMap((it) => ['--ro-bind-try', it, it]),
-      ...[
-        '--dir',
-        '/dev/fd/5',
-        '--remount-ro',
-        '/',
-        '--uid',
-        String(id),
-        '--gid',
-        String(id),
-        '--',
-      ],
-      ...['sh', '-c', supervisor, 'sh', '-f', '-o', options.join(), `:${exportPath}`, '/dev/fd/5'],
-    ];
-    const path = stage.newEntry(!isFile);
-    const start = async () => {
-      using tunnel = await acceptGateway(socket);
-      using fuse = descriptor(openSync('/dev/fuse', 'r+'));
-      const owner = `user_id=${serviceUids.shares},group_id=${serviceUids.shares}`;
-      const root = `rootmode=${isFile ? '100000' : '40000'}`;
-      mountFuse(path, `fd=${fuse.fd},${root},${owner},allow_other,${requestSize}`, isReadOnly);
-      return await startShareSandbox(args, tunnel, [fuse.fd]);
-    };
-    const { identity: sandbox, errors } = await start();
-    const mounted = { title, path, gid: id, sandbox };
-    mounts.push(mounted);
-    await saveRecord(launch.directory, { mounts });
-    if (await probe(mounted, connectMsMax)) {
-      throw new MusterError('UNAVAILABLE', `cannot mount ${title}`, {
-        details:
-          errors() ||
-          'check that this node can reach the gateway port of that node, and see the logs of both',
-      });
-    }
-    binds.push({ source: path, target, isReadOnly, isFile, kind: 'remote' } as const);
+  for (const { id, title, subpath, target, isFile, isReadOnly } of remoteMountsOf(launch)) {
+    const mount = mounts.find((it) => it.id === id);
+    if (!mount) throw new MusterError('UNAVAILABLE', `${title} is not mounted`);
+    const source = stage.newEntry(!isFile);
+    await bindSubpath(mount, subpath, source);
+    binds.push({ source, target, isReadOnly, isFile, kind: 'remote' } as const);
   }
+  stage.openTo(gid);
   if (pid !== undefined) await stage.showTo(pid);
   return binds;
-}
-
-/** Sends a request that no cache can answer. During an outage, it waits like any other. Never rejects. */
-async function probe(
-  { title, path, gid }: Mounted,
-  timeoutMs: number | null = null,
-): Promise<Failure | null> {
-  try {
-    await runProgram('setpriv', [...asShareUser(gid), 'stat', '-f', path], { cwd: '/', timeoutMs });
-    return null;
-  } catch (error) {
-    const fault = faults.find(([text]) => text.test(describeFailure(error)));
-    if (fault === undefined) return lost(`the connection to ${title} was lost`);
-    return { reason: `${fault[1]} ${title} ${fault[2]}`, interrupted: false };
-  }
 }
 
 async function saveRecord(directory: string, record: MountRecord): Promise<void> {
@@ -192,116 +103,100 @@ async function readRecord(directory: string): Promise<MountRecord | undefined> {
   return { mounts: [], verdict: lost('the node lost power while it had mounted a share') };
 }
 
-/** Kills sshfs, which fails all requests to its mount. */
-async function unmount(directory: string): Promise<void> {
+async function acquire(runDirectory: string, launch: Launch): Promise<void> {
+  const mounts: Mounted[] = [];
+  for (const source of remoteMountsOf(launch)) {
+    const { id, title, isReadOnly } = source;
+    if (mounts.some((it) => it.id === id)) continue;
+    const mount = { ...(await mountExport(runDirectory, source)), id, title };
+    mounts.push(isReadOnly ? mount : { ...mount, flusher: await startFlusher(mount, title) });
+    await saveRecord(launch.directory, { mounts });
+  }
+}
+
+/** The mounts themselves stay until the serving node revokes them. */
+async function release(directory: string): Promise<void> {
   const bootId = await readBootId();
-  for (const { sandbox } of (await readRecord(directory))?.mounts ?? [])
-    if (isAlive(sandbox, bootId)) sendSignal(-sandbox.pid, 'SIGKILL');
+  for (const { flusher } of (await readRecord(directory))?.mounts ?? [])
+    if (flusher && isAlive(flusher, bootId)) sendSignal(-flusher.pid, 'SIGKILL');
   MountStage.remove(join(directory, recordName));
 }
 
-/** Ends the mounts of a command that has exited. Resolves with the reason if its result is void. */
-async function settle(directory: string): Promise<Failure | null> {
+/** A command can ignore an I/O error, so its exit status proves nothing about its files. */
+async function failureOf(mount: Mounted, killed: AbortSignal, clock: Clock) {
+  const { flusher, title } = mount;
+  const writes = flusher && (await flush(mount, flusher, clock));
+  const isIntact = flusher
+    ? writes !== 'unknown' && (await isServed(mount))
+    : (await isServed(mount, killed)) || killed.aborted;
+  if (!isIntact || (await isAbandoned(mount))) {
+    await abandon(mount);
+    return lost(`the connection to ${title} was lost`);
+  }
+  if (writes !== 'failed') return null;
+  const reason = `a write to ${title} failed, in this task or another on its node: check the free space and quota on the serving node`;
+  return { reason, interrupted: false };
+}
+
+/** Ends a command's use of its mounts. Resolves with the reason if its result is void. */
+async function settle({ directory, killed }: Tracked, clock: Clock): Promise<Failure | null> {
+  using _ = await settling.take(directory);
   try {
     const { mounts = [], verdict: known } = (await readRecord(directory)) ?? {};
     if (known !== undefined) return known;
-    let failure: Failure | null = null;
-    for (const mount of mounts) failure ??= await probe(mount);
+    const failures = await Promise.all(mounts.map((it) => failureOf(it, killed.signal, clock)));
+    const verdict = failures.find((it) => it?.interrupted) ?? failures.find(Boolean) ?? null;
     // A daemon that restarts before the result is acknowledged gets the exit again.
-    await succeeds(saveRecord(directory, { mounts, verdict: failure }));
-    return failure;
+    await succeeds(saveRecord(directory, { mounts: [], verdict }));
+    return verdict;
   } finally {
-    await unmount(directory);
+    await release(directory);
   }
-}
-
-/** Runs both ends of a served share in their sandbox. Rejects with the reason if one cannot work. */
-export async function tryShares(signal: AbortSignal): Promise<void> {
-  const [sshfs, server] = [findProgram('sshfs'), findSftpServer()];
-  if (!sshfs || !server)
-    throw new MusterError('UNSATISFIABLE', `${sshfs ? 'sftp-server' : 'sshfs'} is not installed`);
-  using _ = descriptor(openSync('/dev/fuse', 'r+'));
-  // The server exits at the end of its input.
-  using tunnel = descriptor(openSync('/dev/null', 'r+'));
-  const mounts = systemPaths.flatMap((it) => ['--ro-bind-try', it, it]);
-  const command = ['sh', '-c', '"$0" --version && "$1"', sshfs, server];
-  const { child, errors } = await startShareSandbox([...mounts, '--', ...command], tunnel);
-  await once(child, 'close', { signal }).finally(() => child.kill('SIGKILL'));
-  if (child.exitCode !== 0)
-    throw new MusterError('UNAVAILABLE', 'the sandbox of a share failed', { details: errors() });
 }
 
 function withSupport(capabilities: DriverCapabilities): DriverCapabilities {
-  if (!capabilities.isolationLevels.includes('sandbox') || !findProgram('sshfs'))
-    return capabilities;
-  try {
-    using _ = descriptor(openSync('/dev/fuse', 'r+'));
-    return { ...capabilities, hasRemoteMounts: true };
-  } catch {
-    return capabilities;
-  }
+  const isSupported = capabilities.isolationLevels.includes('sandbox') && !nfsProblem('client');
+  return isSupported ? { ...capabilities, hasRemoteMounts: true } : capabilities;
 }
 
-/** The launch step that watches and ends an attempt's remote mounts. It does nothing without root. */
-export function remoteMountsStep(driver: Pick<Driver, 'signal'>, clock: Clock): LaunchStep {
+/** The launch step that makes, watches and flushes an attempt's NFS mounts. It does nothing without root. */
+export function remoteMountsStep(
+  driver: Pick<Driver, 'signal'>,
+  runDirectory: string,
+  clock: Clock,
+): LaunchStep {
   if (process.getuid?.() !== 0) return {};
-  const attempts = new Map<
-    string,
-    { readonly directory: string; readonly ended: AbortController }
-  >();
+  const attempts = new Map<string, Tracked>();
 
-  function track(key: AttemptKey, directory: string): void {
-    attempts.set(nameOf(key), { directory, ended: new AbortController() });
+  function track(key: AttemptKey, directory: string): Tracked {
+    const attempt = { directory, killed: new AbortController(), ended: new AbortController() };
+    attempts.set(nameOf(key), attempt);
+    return attempt;
   }
 
-  async function abandon(key: AttemptKey, directory: string): Promise<void> {
-    if (attempts.delete(nameOf(key))) await unmount(directory);
-  }
-
-  /** Call with each SIGKILL. See `killMsMax`. */
-  function unmountIfStuck(key: AttemptKey): void {
-    const attempt = attempts.get(nameOf(key));
-    if (attempt === undefined) return;
-    clock.after(killMsMax, () => {
-      if (!attempt.ended.signal.aborted) void succeeds(unmount(attempt.directory));
-    });
-  }
-
-  /** Kills the attempt as soon as one of its mounts has failed. */
-  async function watch(key: AttemptKey): Promise<void> {
-    const attempt = attempts.get(nameOf(key));
-    if (attempt === undefined) return;
-    const { signal: ended } = attempt.ended;
-    const { mounts = [] } = (await readRecord(attempt.directory)) ?? {};
-    const bootId = await readBootId();
-    const sendHeartbeats = async (mount: Mounted) => {
-      await pause(clock, heartbeatMs, ended);
-      if (ended.aborted) return;
-      // The result is already void, and a service would keep running with a mount that rejects requests.
-      if ((await probe(mount))?.interrupted === false)
-        await succeeds(driver.signal(key, 'SIGKILL'));
-      void sendHeartbeats(mount);
-    };
-    for (const mount of mounts) void sendHeartbeats(mount);
-    while (!ended.aborted) {
-      if (!mounts.every(({ sandbox }) => isAlive(sandbox, bootId))) {
-        unmountIfStuck(key);
-        await succeeds(driver.signal(key, 'SIGKILL'));
+  /** Kills the attempt as soon as one of its mounts has been abandoned. */
+  async function watch(key: AttemptKey, { directory, killed, ended }: Tracked): Promise<void> {
+    const { mounts = [] } = (await readRecord(directory)) ?? {};
+    while (!ended.signal.aborted) {
+      for (const mount of mounts) {
+        if (await isAbandoned(mount)) {
+          killed.abort();
+          // The driver may wait for processes that only the abandonment of another mount releases.
+          void succeeds(driver.signal(key, 'SIGKILL'));
+        }
+        // A process with unsent writes ignores SIGKILL.
+        if (killed.signal.aborted && mount.flusher) await abandonIfUnreachable(mount);
       }
-      await pause(clock, watchMs, ended);
+      await pause(clock, watchMs, ended.signal);
     }
   }
 
   /** Never rejects. */
-  async function checked(
-    key: AttemptKey,
-    directory: string,
-    exit: DriverExit,
-  ): Promise<DriverExit> {
-    const failure = await settle(directory).catch((error: unknown) =>
+  async function checked(key: AttemptKey, attempt: Tracked, exit: DriverExit): Promise<DriverExit> {
+    const failure = await settle(attempt, clock).catch((error: unknown) =>
       lost(`cannot check a mounted share: ${String(error)}`),
     );
-    attempts.get(nameOf(key))?.ended.abort();
+    attempt.ended.abort();
     attempts.delete(nameOf(key));
     return failure === null ? exit : { ...exit, exitCode: null, ...failure };
   }
@@ -313,9 +208,9 @@ export function remoteMountsStep(driver: Pick<Driver, 'signal'>, clock: Clock): 
           ...events,
           changed: (capabilities) => events.changed?.(withSupport(capabilities)),
           exited(key, exit) {
-            const directory = attempts.get(nameOf(key))?.directory;
-            if (directory === undefined) events.exited(key, exit);
-            else void checked(key, directory, exit).then((it) => events.exited(key, it));
+            const attempt = attempts.get(nameOf(key));
+            if (attempt === undefined) events.exited(key, exit);
+            else void checked(key, attempt, exit).then((it) => events.exited(key, it));
           },
         }),
       ),
@@ -325,24 +220,34 @@ export function remoteMountsStep(driver: Pick<Driver, 'signal'>, clock: Clock): 
     },
     async launch(next, launch) {
       if (remoteMountsOf(launch).length === 0) return await next(launch);
-      // A tunnel belongs to one attempt, so its sandbox cannot be reused.
+      // An idle sandbox would keep a mount that has been abandoned.
       const { series: _, ...unshared } = launch;
-      track(launch.key, launch.directory);
-      await next(unshared).catch(async (error: unknown) => {
-        await abandon(launch.key, launch.directory);
+      const attempt = track(launch.key, launch.directory);
+      try {
+        await acquire(runDirectory, launch);
+        await next(unshared);
+      } catch (error) {
+        attempts.delete(nameOf(launch.key));
+        await release(launch.directory);
         throw error;
-      });
-      void succeeds(watch(launch.key));
+      }
+      // The driver did not know the attempt while its shares were being mounted.
+      if (attempt.killed.signal.aborted) void succeeds(driver.signal(launch.key, 'SIGKILL'));
+      void succeeds(watch(launch.key, attempt));
     },
     async adopt(next, key, directory) {
-      if (await readRecord(directory)) track(key, directory);
+      const attempt = (await readRecord(directory)) && track(key, directory);
       const state = await next(key, directory);
-      if (state === 'unknown') await abandon(key, directory);
-      else void succeeds(watch(key));
+      if (attempt === undefined) return state;
+      if (state === 'unknown') {
+        // The command never started.
+        attempts.delete(nameOf(key));
+        await release(directory);
+      } else void succeeds(watch(key, attempt));
       return state;
     },
     signal(next, key, signal) {
-      if (signal === 'SIGKILL') unmountIfStuck(key);
+      if (signal === 'SIGKILL') attempts.get(nameOf(key))?.killed.abort();
       return next(key, signal);
     },
   };

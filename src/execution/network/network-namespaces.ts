@@ -43,8 +43,16 @@ interface PortTarget {
   readonly address: string | undefined;
 }
 
+/** The gateway's sockets for served shares, as descriptors. The methods reject with UNAVAILABLE. */
+export interface ShareSockets {
+  listenForRelays(): Promise<number>;
+  connectToExport(id: string, nodeId: string): Promise<number | 'revoked'>;
+}
+
 /** Access to attempts' networks, either directly or through the privileged process. */
 export interface NetworkAccess extends LinkedNetworks, ProjectAccess {
+  /** Absent on a node without a privileged process. */
+  readonly shares?: ShareSockets;
   /** Whether the node port is mapped into an attempt's network. */
   has(number: number): boolean;
   /** See `AttemptNetworks.connect`. */

@@ -18,7 +18,12 @@ import {
   receiveMessage,
 } from '../../lib/system/descriptor-passing.ts';
 import { presentableAddress } from './model.ts';
-import { AttemptNetworks, type NetworkAccess, notListeningError } from './network-namespaces.ts';
+import {
+  AttemptNetworks,
+  type NetworkAccess,
+  notListeningError,
+  type ShareSockets,
+} from './network-namespaces.ts';
 import { noProjectSocket } from './projects/sockets.ts';
 import {
   networkSocketPath,
@@ -50,6 +55,14 @@ export class NetworkSocketClient implements NetworkAccess {
   #inFlight: Request[] = [];
   #connection: { readonly fd: number; readonly notifications: Socket } | null = null;
   #isClosed = false;
+
+  readonly shares: ShareSockets = {
+    listenForRelays: async () => shareSocketOf(await this.#request('relays')),
+    connectToExport: async (id, nodeId) => {
+      const reply = await this.#request(`export ${id} ${nodeId}`);
+      return reply.byte === replyStatus.revoked ? 'revoked' : shareSocketOf(reply);
+    },
+  };
 
   constructor(home: string, role: SocketClientRole, path = networkSocketPath(home, role)) {
     this.#path = path;
@@ -200,6 +213,11 @@ function tryWrite(fd: number, text: string): boolean {
   } catch {
     return false;
   }
+}
+
+function shareSocketOf({ fd }: DescriptorMessage): number {
+  if (fd !== undefined) return fd;
+  throw new MusterError('UNAVAILABLE', 'cannot open a socket for a served share');
 }
 
 function unavailableError(): MusterError {

@@ -1,9 +1,9 @@
 /**
  * The protocol with which the daemon and the gateway obtain sockets in attempts' network namespaces.
  *
- * The client sends one line per request: `connect PORT [udp] [CLIENT]`, `listen NETWORK SERVICE` or
- * `project KIND ID`. The daemon may send only `connect PORT`. The server replies in
- * order, with a status byte and, on success, the socket's descriptor.
+ * The client sends one line per request: `connect PORT [udp] [CLIENT]`, `listen NETWORK SERVICE`,
+ * `project KIND ID`, `relays` or `export ID NODE`. The daemon may send only `connect PORT`. The server
+ * replies in order, with a status byte and, on success, the socket's descriptor.
  *
  * The runtime discards descriptors when it reads from a socket, and cannot wait for a socket without
  * reading. The server's first message therefore carries a second socket, the notification socket, to which
@@ -19,6 +19,8 @@ export const replyStatus = {
   notMapped: 1,
   /** Nothing listens on the port, or the listening socket for a linked service cannot be opened. */
   failed: 2,
+  /** The node has no such export, and never will again. */
+  revoked: 3,
 } as const;
 
 /**

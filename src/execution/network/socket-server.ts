@@ -1,7 +1,7 @@
 /**
  * Runs as root and creates sockets in attempts' network namespaces for the daemon and the gateway.
  * Either client may be compromised, so a request can name only a port mapping, a linked service or
- * a project's namespace that a driver has recorded.
+ * a project's namespace that a driver has recorded, or an export of a served share.
  */
 import { chmodSync, chownSync, closeSync, mkdirSync, rmSync } from 'node:fs';
 import { dirname } from 'node:path';
@@ -33,6 +33,12 @@ export interface NetworkSocketServer {
   close(): void;
 }
 
+/** Opens the descriptors of `ShareSockets`. Undefined means a failure that may pass. */
+export interface ShareSocketSource {
+  listenForRelays(): number | undefined;
+  connectToExport(id: string, nodeId: string): number | 'revoked' | undefined;
+}
+
 interface Client {
   /** The server's end of the notification socket. */
   readonly notifications: number;
@@ -41,10 +47,14 @@ interface Client {
 }
 
 /** Listens on one Unix socket per role, to which only that role's user can connect. */
-export function serveNetworkSockets(home: string, networks: AttemptNetworks): NetworkSocketServer {
+export function serveNetworkSockets(
+  home: string,
+  networks: AttemptNetworks,
+  shares?: ShareSocketSource,
+): NetworkSocketServer {
   networks.shareWith(serviceUids.gateway);
   const servers = (['daemon', 'gateway'] as const).map((role) =>
-    serveRole(networkSocketPath(home, role), serviceUids[role], role, networks),
+    serveRole(networkSocketPath(home, role), serviceUids[role], role, networks, shares),
   );
   return {
     get clientCount() {
@@ -67,6 +77,7 @@ function serveRole(
   uid: number | undefined,
   role: SocketClientRole,
   networks: AttemptNetworks,
+  shares?: ShareSocketSource,
 ) {
   const clients = new Map<Bun.Socket<undefined>, Client>();
   const disconnect = (socket: Bun.Socket<undefined>) => socket.terminate();
@@ -89,7 +100,9 @@ function serveRole(
         return disconnect(socket);
       }
       for (const request of requests) {
-        const message = handleRequest(request, role, uid, networks);
+        const message =
+          handleRequest(request, role, uid, networks) ??
+          (role === 'gateway' && shares ? handleShareRequest(request, shares) : undefined);
         if (message === undefined || !reply(socket, message)) return disconnect(socket);
       }
       // Wake the client. A failed send is harmless: a full buffer means that the client has unread
@@ -133,6 +146,22 @@ function reply(socket: Bun.Socket<undefined>, message: DescriptorMessage): boole
   const isSent = sendMessage(socket.fd, message);
   if (message.fd !== undefined) closeSync(message.fd);
   return isSent;
+}
+
+/** Returns the reply, or undefined if the request does not concern served shares. */
+function handleShareRequest(
+  request: string,
+  shares: ShareSocketSource,
+): DescriptorMessage | undefined {
+  const [, id, nodeId = ''] = /^export (\w+) (\S+)$/.exec(request) ?? [];
+  if (id === undefined && request !== 'relays') return undefined;
+  try {
+    const fd = id === undefined ? shares.listenForRelays() : shares.connectToExport(id, nodeId);
+    if (fd === 'revoked') return { byte: replyStatus.revoked };
+    return fd === undefined ? { byte: replyStatus.failed } : { byte: replyStatus.ok, fd };
+  } catch {
+    return { byte: replyStatus.failed };
+  }
 }
 
 /** Returns the reply, or undefined if the request is malformed or not allowed for the role. */

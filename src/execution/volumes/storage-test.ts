@@ -1,8 +1,8 @@
-/** Tries the programs behind backups, replication and served shares, in the sandboxes in which they run. */
+/** Tries the programs behind backups and replication in their sandboxes, and checks the support for NFS. */
 import type { StorageTest } from '../../domain/runtimes/self-test.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { describeFailure } from '../../lib/system/programs.ts';
-import { tryShares } from '../mounts/remote-mounts.ts';
+import { nfsProblem } from '../mounts/nfs/support.ts';
 import { runSandboxed, type SandboxedCommand } from './job-sandbox.ts';
 
 const testMsMax = 30_000;
@@ -20,13 +20,14 @@ export async function testStorage(): Promise<StorageTest[]> {
       rsync,
     ],
     replication: [rsync],
-    ...(process.getuid?.() === 0 && { 'served shares': [tryShares(signal)] }),
   };
   const results = Object.entries(trials).map(async ([feature, steps]) => {
     const problems = await Promise.all(steps.map((step) => step.then(() => [], problemOf)));
     return { feature, problems: [...new Set(problems.flat())] };
   });
-  return await Promise.all(results);
+  const lacking = [...new Set([nfsProblem('server') ?? [], nfsProblem('client') ?? []].flat())];
+  const shares = process.getuid?.() === 0 ? [{ feature: 'served shares', problems: lacking }] : [];
+  return [...(await Promise.all(results)), ...shares];
 }
 
 function problemOf(error: unknown): string {

@@ -122,13 +122,6 @@ export function mountOverlay(path: string, options: string): void {
   checked('mount', libc().mount(type, cString(path), type, flags, cString(options)));
 }
 
-/** Mounts an open /dev/fuse, nosuid and nodev. The call does not wait for the file system's process. */
-export function mountFuse(path: string, options: string, isReadOnly: boolean): void {
-  const type = cString('fuse.sshfs');
-  const flags = attribute.noSetuid | attribute.noDevices | (isReadOnly ? attribute.readOnly : 0);
-  checked('mount', libc().mount(type, cString(path), type, flags, cString(options)));
-}
-
 /** Unmounts a tree lazily. Does nothing if the path is not a mount point. */
 export function detachMount(path: string): void {
   libc().umount2(cString(path), lazyUnmount);

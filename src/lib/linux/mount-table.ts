@@ -8,6 +8,9 @@ export interface Mount {
   /** The directory of the file system that is mounted. */
   readonly root: string;
   readonly mountPoint: string;
+  readonly type: string;
+  /** For NFS, the server and the path of the mounted file on it. */
+  readonly source: string;
 }
 
 export function readMounts(): readonly Mount[] {
@@ -16,15 +19,21 @@ export function readMounts(): readonly Mount[] {
   return lines.map((line) => {
     const fields = line.split(' ').map((field) => field.replace(/\\([0-7]{3})/g, decode));
     const [, , device = '', root = '', mountPoint = ''] = fields;
-    return { device, root, mountPoint };
+    const [type = '', source = ''] = fields.slice(fields.indexOf('-') + 1);
+    return { device, root, mountPoint, type, source };
   });
+}
+
+/** Returns the mount that contains a real path. */
+export function mountOf(mounts: readonly Mount[], path: string): Mount | undefined {
+  return mounts
+    .filter(({ mountPoint }) => join(path, '/').startsWith(join(mountPoint, '/')))
+    .toSorted((a, b) => a.mountPoint.length - b.mountPoint.length)
+    .at(-1);
 }
 
 /** Returns `/DEVICE/PATH` for a real path, which is the same for every mount point of its files. */
 export function locationOf(mounts: readonly Mount[], path: string): string {
-  const mount = mounts
-    .filter(({ mountPoint }) => join(path, '/').startsWith(join(mountPoint, '/')))
-    .toSorted((a, b) => a.mountPoint.length - b.mountPoint.length)
-    .at(-1);
+  const mount = mountOf(mounts, path);
   return mount ? join('/', mount.device, mount.root, relative(mount.mountPoint, path)) : path;
 }

@@ -13,34 +13,16 @@ export function splice(
   other: Socket,
   inspect: (bytes: Buffer) => boolean = () => true,
 ): () => void {
-  return spliceThrough(
-    one,
-    other,
-    (bytes) => (inspect(bytes) ? [bytes] : []),
-    (bytes) => [bytes],
-  );
-}
-
-/** Returns the data to send in place of the received data. If it throws, the sockets close. */
-type Filter = (bytes: Buffer) => readonly Buffer[];
-
-/** Like `splice`, with a filter for each direction. */
-export function spliceThrough(
-  one: Socket,
-  other: Socket,
-  fromOne: Filter,
-  fromOther: Filter,
-): () => void {
   for (const socket of [one, other]) socket.removeAllListeners('data').removeAllListeners('drain');
-  const detachers = [forward(one, other, fromOne), forward(other, one, fromOther)];
+  const detachers = [forward(one, other, inspect), forward(other, one, () => true)];
   return () => {
     for (const detach of detachers) detach();
   };
 }
 
-function forward(from: Socket, to: Socket, filter: Filter): () => void {
+function forward(from: Socket, to: Socket, inspect: (bytes: Buffer) => boolean): () => void {
   const data = closeOnError(from, (bytes) => {
-    for (const part of filter(bytes)) if (!to.write(part)) from.pause();
+    if (inspect(bytes) && !to.write(bytes)) from.pause();
   });
   const drain = () => from.resume();
   const end = () => to.end();

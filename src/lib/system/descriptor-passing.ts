@@ -116,17 +116,9 @@ export function listenUnixSocket(path: string, uid?: number): number | undefined
 }
 
 /** Returns the next waiting connection of a listening socket, or undefined if there is none. */
-export function acceptUnixSocket(
-  listener: number,
-  { isBlocking = false } = {},
-): number | undefined {
+export function acceptUnixSocket(listener: number): number | undefined {
   libc ??= openLibc();
-  const fd = libc.accept4(
-    listener,
-    null,
-    null,
-    (isBlocking ? 0 : linux.SOCK_NONBLOCK) | linux.SOCK_CLOEXEC,
-  );
+  const fd = libc.accept4(listener, null, null, linux.SOCK_NONBLOCK | linux.SOCK_CLOEXEC);
   return fd < 0 ? undefined : fd;
 }
 

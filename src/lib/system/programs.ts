@@ -58,15 +58,6 @@ export function findProgram(name: string, path = searchPath): string | undefined
     .find(isExecutableFile);
 }
 
-/** Finds OpenSSH's SFTP server, which distributions install outside the search path. */
-export function findSftpServer(path = searchPath): string | undefined {
-  const places = ['lib/openssh', 'lib/ssh', 'libexec/openssh', 'libexec/ssh', 'libexec'];
-  const directories = path
-    .split(delimiter)
-    .flatMap((bin) => [bin, ...places.map((it) => join(bin, '..', it))]);
-  return findProgram('sftp-server', directories.join(delimiter));
-}
-
 function isExecutableFile(path: string): boolean {
   try {
     if (!statSync(path, { throwIfNoEntry: false })?.isFile()) return false;

@@ -27,7 +27,7 @@ export const serviceUids = {
   output: firstUid + 6,
   /** keepalived, which moves the virtual IP. */
   vrrp: firstUid + 7,
-  /** sftp-server and sshfs, each in a sandbox of its own. */
+  /** The share helper, and the NFS clients of a read-only share. */
   shares: firstUid + 8,
 } as const;
 

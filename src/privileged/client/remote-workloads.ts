@@ -41,10 +41,22 @@ export function remoteWorkloads(connection: PrivilegedConnection, clock: Clock):
     volumeJobs: {
       run: async (job, body) => (await connection.call('driver.runVolumeJob', { job, body })).body,
     },
-    shareExports: { serve: (request) => connection.call('shares.serve', request) },
+    shareExports: {
+      review: ({ settled, abandoned }) =>
+        connection.call('shares.serve', { settled: [...settled], abandoned: [...abandoned] }),
+      async add(add) {
+        const { added } = await connection.call('shares.serve', {
+          settled: [],
+          abandoned: [],
+          add,
+        });
+        if (added) return added;
+        throw new MusterError('INTERNAL', 'the privileged process returned no export');
+      },
+    },
     sharedDirectories: {
-      shareable: async (path, isWritable, isServed = false) =>
-        (await connection.call('shares.inspect', { path, share: { isWritable, isServed } })).real,
+      shareable: async (path, isWritable) =>
+        (await connection.call('shares.inspect', { path, share: { isWritable } })).real,
       inspect: (path) => connection.call('shares.inspect', { path }),
       async find(mount, shares, isForEngine) {
         const source = hostPathOf(shares, mount.source);

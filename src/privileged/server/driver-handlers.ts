@@ -44,10 +44,7 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
   const { home, config, attemptsDirectory, workloads, daemon, notify } = context;
   const { driver, runtimeImages, housekeeping, sharedDirectories } = workloads;
   return {
-    async 'driver.start'() {
-      await workloads.shareServers.adopt();
-      return await driver.start(relayEvents(context));
-    },
+    'driver.start': () => driver.start(relayEvents(context)),
     'driver.stop': () => driver.stop(),
     async 'driver.launch'(launch) {
       assertOwnDirectory(attemptsDirectory, launch);

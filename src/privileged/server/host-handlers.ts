@@ -5,7 +5,6 @@ import { PamAccounts } from '../../cluster/accounts/pam/pam-accounts.ts';
 import { NodeFirewall } from '../../cluster/install/node-firewall.ts';
 import { readMachineIds } from '../../cluster/membership/identity/read-machine-ids.ts';
 import { runSuspendCommand } from '../../core/sleep/suspend.ts';
-import { isInside } from '../../domain/nodes/shares.ts';
 import { registryProcesses } from '../../execution/images/registry-process.ts';
 import { reclaimPorts } from '../../execution/network/reclaim-ports.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -79,7 +78,7 @@ export function hostHandlers(
     async 'shares.inspect'({ path, share }) {
       const { sharedDirectories: directories } = workloads;
       return await directories.inspect(
-        share ? await directories.shareable(path, share.isWritable, share.isServed) : path,
+        share ? await directories.shareable(path, share.isWritable) : path,
       );
     },
     'shares.find': async ({ isForEngine, ...mount }) =>
@@ -88,19 +87,15 @@ export function hostHandlers(
         await readLendingRules(home, config),
         isForEngine,
       ),
-    async 'shares.serve'({ socket, ...mount }) {
+    async 'shares.serve'({ add, ...ended }) {
       const rules = await readLendingRules(home, config);
-      const { path, ...share } = await workloads.sharedDirectories.find(mount, rules, false);
-      const isServed = Object.entries(rules.served_directories ?? {}).some(
-        ([directory, serving]) =>
-          isInside(path, directory) && (serving.no_locks || !mount.writable),
-      );
-      if (!isServed)
-        throw new MusterError(
-          'PERMISSION_DENIED',
-          `root has not allowed other nodes this access to ${path}`,
-        );
-      return await workloads.shareServers.serve(socket, path, { ...mount, ...share });
+      const summary = await workloads.exportTable.review(ended, rules);
+      if (add === undefined) return summary;
+      const { path } = await workloads.sharedDirectories.find(add, rules, false);
+      return {
+        ...summary,
+        added: await workloads.exportTable.add({ ...add, source: path }, rules),
+      };
     },
     'accounts.isLockedOrExpired': ({ account }) => accounts().isLockedOrExpired(account),
     'accounts.verify': ({ account, password, remoteHost }) =>

@@ -13,7 +13,7 @@ import {
 import type { SecureContext, Server, TLSSocket } from 'node:tls';
 import type { TlsCredentials } from '../../../domain/cluster/credentials.ts';
 import type { Protocol } from '../../../domain/runtimes/network-mode.ts';
-import { shareSocketPath } from '../../../execution/mounts/model.ts';
+import type { NetworkAccess } from '../../../execution/network/network-namespaces.ts';
 import type { ProjectAccess } from '../../../execution/network/projects/sockets.ts';
 import { toMusterError } from '../../../lib/errors.ts';
 import {
@@ -64,7 +64,7 @@ export interface GatewayDeps {
   readonly loopback: Loopback;
   /** Returns undefined until the node has connected to a controller. */
   readonly relay?: () => RelayRoute | undefined;
-  readonly networks: LinkedNetworks & ProjectAccess;
+  readonly networks: LinkedNetworks & ProjectAccess & Pick<NetworkAccess, 'shares'>;
   /** Called when the gateway cannot listen on a published port. */
   publishFailed(port: number, problem: string): void;
   /** Called when a client that is not a trusted node opens a tunnel, or sends an invalid API key. */
@@ -175,7 +175,7 @@ export class Gateway {
       clock,
       tunnels,
       trackConnection,
-      socketPathOf: shareSocketPath,
+      sockets: deps.networks.shares,
     });
     this.#udp = new UdpProxy({ ...shared, ownNodeId, loopback, tunnels });
     this.#projects = new ProjectProxy({ clock, ownNodeId, tunnels, networks: deps.networks });
@@ -394,6 +394,7 @@ export class Gateway {
     this.#linked.close();
     this.#udp.close();
     this.#projects.close();
+    this.shares.close();
     this.#server = null;
     this.#plainServer = null;
   }
@@ -622,7 +623,7 @@ export class Gateway {
         this.replicas,
         (kind, target) =>
           this.#udp.acceptTunnel(kind, target) ?? this.#projects.acceptTunnel(kind, target),
-        (ticket, nodeId) => this.shares.redeem(ticket, nodeId, socket),
+        (id, nodeId) => this.shares.serve(id, nodeId, socket),
       );
       if (!isAllowed) this.#deps.authFailed('tunnel', address);
       return isAllowed;

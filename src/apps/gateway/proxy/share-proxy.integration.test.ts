@@ -1,73 +1,69 @@
-/** Tests of the tickets with which a gateway admits tunnels to SFTP servers. */
+/** Tests the path from a mount's relay through the gateway, with an echo server in place of nfsd. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { mkdtemp, rm } from 'node:fs/promises';
-import { createServer, Socket } from 'node:net';
+import { connect, createServer, Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { localNode } from '../../../execution/mounts/model.ts';
+import { Relay } from '../../../execution/mounts/nfs/relay.ts';
 import { createSystemClock } from '../../../lib/system/clock.ts';
+import { createSocketPair, listenUnixSocket } from '../../../lib/system/descriptor-passing.ts';
 import { ShareProxy } from './share-proxy.ts';
 
-const sharesAt = (path: string) => ({
-  directories: [path],
-  named_directories: { lab: path },
-  served_directories: { [path]: {} },
-});
+const skip = process.platform !== 'linux';
 
-async function exporting(t: TestContext): Promise<ShareProxy> {
+function connectToEcho(): number {
+  const [near, far] = createSocketPair() ?? assert.fail('no sockets');
+  const server = new Socket({ fd: far, readable: true, writable: true }).on('error', () => {});
+  server.pipe(server);
+  return near;
+}
+
+async function startRelay(t: TestContext, silenceMsMax: number) {
   const directory = await mkdtemp(join(tmpdir(), 'muster-share-'));
-  const server = createServer((socket) => socket.resume()).listen(join(directory, 'sftp'));
-  await once(server, 'listening');
+  const [gatewayPath, relayPath] = [join(directory, 'gateway'), join(directory, 'relay')];
+  const [clock, state] = [createSystemClock(), { isRevoked: false }];
   const proxy = new ShareProxy({
-    clock: createSystemClock(),
-    tunnels: { open: () => assert.fail('no tunnel is opened') },
-    socketPathOf: (name) => join(directory, name),
+    clock,
+    tunnels: { open: () => assert.fail('a local export needs no tunnel') },
+    sockets: {
+      listenForRelays: async () => listenUnixSocket(gatewayPath) ?? assert.fail('no listener'),
+      connectToExport: async () => (state.isRevoked ? 'revoked' : connectToEcho()),
+    },
     trackConnection() {},
   });
+  const listener = createServer({ pauseOnConnect: true });
+  await once(listener.listen(relayPath), 'listening');
+  const target = `${'0'.repeat(32)} ${localNode} ${localNode}`;
+  const relay = new Relay({ clock, listener, gatewayPath, target, silenceMsMax });
   t.after(async () => {
-    proxy.handle({ kind: 'share_access', attempts: [] });
-    server.close();
+    relay.end();
+    proxy.close();
+    listener.close();
     await rm(directory, { recursive: true });
   });
-  proxy.handle({
-    kind: 'share_export',
-    socket: 'sftp',
-    ticket: 'ticket',
-    nodeId: 'rig',
-    attempt: 'task/1',
-    account: 'user:anna/1',
-    mount: { source: 'lab' },
-    path: '/lab',
-    realPath: '/lab',
-  });
-  return proxy;
+  return { proxy, state, relayPath, ended: relay.run() };
 }
 
-test('a ticket admits one tunnel from one node', async (t) => {
-  const proxy = await exporting(t);
-  assert.equal(await proxy.redeem('guess', 'rig', new Socket()), undefined);
-  assert.equal(await proxy.redeem('ticket', 'other', new Socket()), undefined);
-  assert.ok(await proxy.redeem('ticket', 'rig', new Socket()));
-  assert.equal(await proxy.redeem('ticket', 'rig', new Socket()), undefined);
+test('a relay waits for its gateway, and reconnects until its export is revoked', {
+  skip,
+}, async (t) => {
+  const { proxy, state, relayPath, ended } = await startRelay(t, Number.POSITIVE_INFINITY);
+  for (const call of ['first', 'second']) {
+    const kernel = connect(relayPath);
+    kernel.write(call);
+    if (call === 'first') await proxy.listen();
+    assert.equal(String(await once(kernel, 'data')), call);
+    state.isRevoked = call === 'second';
+    proxy.keepExports([]);
+    await once(kernel.resume(), 'close');
+  }
+  await ended;
 });
 
-const revocations = {
-  'its attempt is superseded': { attempts: ['task/2'] },
-  'the share is removed': { shares: {} },
-  'the name refers to another directory': { shares: sharesAt('/other') },
-  'its user is excluded': {
-    shares: { ...sharesAt('/lab'), served_directories: { '/lab': { users: ['user:ann'] } } },
-  },
-};
-for (const [event, access] of Object.entries(revocations)) {
-  test(`a tunnel closes when ${event}`, async (t) => {
-    const [proxy, tunnel] = [await exporting(t), new Socket()];
-    const server = (await proxy.redeem('ticket', 'rig', tunnel)) ?? assert.fail('not admitted');
-    proxy.handle({ kind: 'share_access', attempts: ['task/1'], shares: sharesAt('/lab') });
-    assert.equal(tunnel.destroyed, false);
-    proxy.handle({ kind: 'share_access', ...access });
-    assert.equal(tunnel.destroyed, true);
-    await once(server, 'close');
-  });
-}
+test('a relay ends when its server stays silent', { skip }, async (t) => {
+  const { relayPath, ended } = await startRelay(t, 1);
+  await Promise.all([ended, once(connect(relayPath).resume(), 'close')]);
+});

@@ -34,7 +34,7 @@ import { type LoadBalancer, ReplicaRefused, routeWaitMs } from './load-balancer.
  * is `KIND TARGET`, the tunnel carries datagrams instead; see `datagram-tunnel.ts`.
  */
 export const tunnelProtocol = 'muster-tunnel/1';
-/** The `KIND` of a tunnel that carries SFTP. Its target is a ticket; see `share-proxy.ts`. */
+/** The `KIND` of a tunnel that carries NFS. Its target is an export; see `share-proxy.ts`. */
 export const shareTunnelKind = 'share';
 const connectedLine = '+\n';
 /** Size limit for the first line of a tunnel. It is longer than any replica id or project name. */
@@ -49,8 +49,8 @@ export type DatagramTargets = (
   target: string,
 ) => ((socket: Socket) => void) | undefined;
 
-/** Resolves with the SFTP server to which a ticket admits a node, if there is one. */
-type RedeemTicket = (ticket: string, nodeId: string) => Promise<Socket | undefined>;
+/** Takes over the tunnel of a node to an export. Never rejects. */
+type ServeShare = (id: string, nodeId: string) => Promise<void>;
 
 /**
  * The tunnels of one gateway. A tunnel may lead to any member, but only a trusted node may open one,
@@ -124,11 +124,11 @@ export class Tunnels {
     socket: TLSSocket,
     replicas: LoadBalancer,
     datagrams: DatagramTargets,
-    redeem: RedeemTicket,
+    serveShare: ServeShare,
   ): boolean {
     this.#incoming.add(socket);
     if (!socket.authorized || !this.#admit(socket)) return false;
-    void serveTunnel(socket, replicas, datagrams, redeem, (target) =>
+    void serveTunnel(socket, replicas, datagrams, serveShare, (target) =>
       this.#authorise(socket, target),
     );
     return true;
@@ -236,17 +236,16 @@ async function serveTunnel(
   socket: TLSSocket,
   replicas: LoadBalancer,
   datagrams: DatagramTargets,
-  redeem: RedeemTicket,
+  serveShare: ServeShare,
   authorise: (target: string) => Promise<boolean>,
 ): Promise<void> {
   const greeting = await readHead(socket, '\n', lineBytesMax, gatewayLimits.gatewayHeadMsMax);
   const [kind = '', target] = greeting?.text.trimEnd().split(' ') ?? [];
   if (kind === shareTunnelKind && target !== undefined && !socket.destroyed) {
     const peer = readPeerCertificate(socket.getPeerCertificate(), ['gateway']);
-    const server = peer.ok ? await redeem(target, peer.value.nodeId) : undefined;
-    if (server === undefined) return void socket.destroy();
+    if (!peer.ok) return void socket.destroy();
     socket.write(connectedLine);
-    return void splice(socket, server);
+    return await serveShare(target, peer.value.nodeId);
   }
   const takeOver = target === undefined || socket.destroyed ? undefined : datagrams(kind, target);
   if (target !== undefined && takeOver !== undefined && (await authorise(target))) {

@@ -72,7 +72,7 @@ export interface SharedPath {
 /** Validates the host directories that the machine's owner shares with tasks. */
 export interface SharedDirectories {
   /** Returns the real path of a directory. Rejects with INVALID_ARGUMENT if it must not be shared. */
-  shareable(path: string, isWritable: boolean, isServed?: boolean): Promise<string>;
+  shareable(path: string, isWritable: boolean): Promise<string>;
   /** @param forgetsMounts Accept that the file system which held the path is no longer mounted. */
   inspect(path: string, forgetsMounts?: boolean): Promise<PathFacts>;
   /**

@@ -32,8 +32,8 @@ export function withMountCheck(
   }
 
   return {
-    async shareable(path, isWritable, isServed) {
-      const share = await directories.shareable(path, isWritable, isServed);
+    async shareable(path, isWritable) {
+      const share = await directories.shareable(path, isWritable);
       const mounted = await mountPoints();
       await update(share, () => mounted.filter((at) => isInside(share, at) || isInside(at, share)));
       return share;

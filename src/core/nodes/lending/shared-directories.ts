@@ -18,16 +18,12 @@ import {
   writersOf,
 } from '../../../domain/nodes/shares.ts';
 import { syntaxProblem } from '../../../domain/tasks/mount-points.ts';
+import { servingFacts } from '../../../execution/mounts/nfs/support.ts';
 import { shellWords } from '../../../lib/command-text.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { readMounts } from '../../../lib/linux/mount-table.ts';
 import { findPrivateDirectory } from '../../../lib/system/private-directory.ts';
-import {
-  findSftpServer,
-  ProgramError,
-  runProgram,
-  userEnvironment,
-} from '../../../lib/system/programs.ts';
+import { ProgramError, runProgram, userEnvironment } from '../../../lib/system/programs.ts';
 import type { SharedDirectories, SharedPath, SharedPathRequest } from '../inventory/ports.ts';
 import { needsBindfs } from './needs-bindfs.ts';
 
@@ -53,13 +49,8 @@ export class HostDirectories implements SharedDirectories {
     this.#timeoutMs = timeoutMs;
   }
 
-  async shareable(path: string, isWritable = false, isServed = false): Promise<string> {
+  async shareable(path: string, isWritable = false): Promise<string> {
     if (!isAbsolute(path)) throw notShared(path, 'the path must be absolute, such as /mnt/models');
-    if (isServed && findSftpServer() === undefined)
-      throw new MusterError('INVALID_ARGUMENT', '--serve requires OpenSSH’s sftp-server', {
-        suggestion:
-          'run on the node: sudo muster setup; on Fedora, RHEL and SUSE, install openssh-server',
-      });
     const { real, type } = await resolvePath(path, this.#timeoutMs);
     if (type !== 'directory') throw notShared(path, 'no such directory on this machine');
     await this.#assertOrdinary(real, isWritable);
@@ -79,6 +70,7 @@ export class HostDirectories implements SharedDirectories {
       is_node_data: (await this.#hiddenAt(real)) !== undefined,
       is_home: accounts.split('\n').some((line) => isInside(line.split(':')[5] ?? '', real)),
       needs_bindfs: isOrdinary && (await needsBindfs(found.real)),
+      ...(found.type === 'directory' && { serving: servingFacts(real) }),
     };
   }
 

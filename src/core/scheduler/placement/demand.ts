@@ -206,14 +206,15 @@ export function demandOf(
   };
 }
 
-function localMountsOf(spec: TaskSpec): Demand['localMounts'] {
+/** The mounts that cannot use NFS, each with the reason. */
+export function localMountsOf(spec: TaskSpec): Demand['localMounts'] {
   const all = [...hostMountsOf(spec), ...volumesOf(spec), ...(spec.files ?? [])];
   return hostMountsOf(spec).flatMap(({ source, target, writable }): Demand['localMounts'] => {
     if (writable && spec.lifetime === 'service')
       return [
         [
           source,
-          'a service cannot write without file locks; run it on that node, or see muster volumes replicate',
+          'a service cannot write to the share of another node; run it on that node, or see muster volumes replicate',
         ],
       ];
     if (spec.isolation === 'microvm')

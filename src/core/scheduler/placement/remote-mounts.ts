@@ -2,6 +2,7 @@
 import {
   exportRefusal,
   remoteMountsFeature,
+  remoteWritableShareOf,
   servingOf,
   userRefusal,
 } from '../../../domain/nodes/served-shares.ts';
@@ -39,7 +40,8 @@ export function servedShareRefusal(
   const obstacle =
     demand.localMounts.find(([source]) => source === mount.source)?.[1] ??
     exportRefusal(server.shares ?? {}, mount, demand.account) ??
-    nodeObstacle(node);
+    nodeObstacle(node) ??
+    homeObstacle(node, server, name ?? '');
   return obstacle && `cannot mount ${name} from ${server.name}: ${obstacle}`;
 }
 
@@ -47,7 +49,20 @@ function nodeObstacle({ isUntrusted, isEphemeral, features }: Candidate): string
   if (isEphemeral) return 'that needs a permanent node';
   if (isUntrusted) return 'the node is untrusted: see muster nodes trust';
   if (features.has(remoteMountsFeature)) return null;
-  return 'that needs a node that runs as root, with a sandbox, sshfs and /dev/fuse: run sudo muster setup and muster restart on it';
+  return 'that needs a node that runs as root, with a sandbox and the kernel module nfsv4: run sudo muster doctor on it';
+}
+
+/** A node that mounts a home directory can read the keys in it, and so become its user. */
+function homeObstacle({ isLent }: Candidate, { shares = {} }: ShareServer, name: string) {
+  const isOpen = shares.open_directories?.includes(hostPathOf(shares, name) ?? '');
+  return isLent && !isOpen ? 'a lent machine cannot mount a home directory or a hidden one' : null;
+}
+
+/** Whether the mount is remote, or writes to a share to which other nodes can write too. */
+export function usesNfs({ shares = {} }: Candidate, { source, writable }: MountRequest): boolean {
+  const path = hostPathOf(shares, source);
+  if (path === undefined) return true;
+  return writable === true && remoteWritableShareOf(shares, path) !== undefined;
 }
 
 /** Returns a node whose share the task would mount, and that is not connected. */

@@ -90,6 +90,7 @@ export async function readReport(
       ...(exit.signal === undefined ? {} : { signal: exit.signal }),
       ...(reason ? { reason: reason.slice(0, reasonLengthMax) } : {}),
       ...(exit.neverRan && { reason_code: 'not_started' satisfies AttemptReasonCode }),
+      ...(exit.hasLostShare && { reason_code: 'share_lost' satisfies AttemptReasonCode }),
     },
   };
 }

@@ -612,7 +612,7 @@ export class Worker {
     const assignment = { ...attempt.assignment, spec: { command: ['sh'], network: true } };
     const exited = { assignment, directory, exit, isUnfinished: false };
     const report = await readReport(this.#deps, exited);
-    const outcome = { ...report.outcome, reason_code: reasonCode };
+    const outcome = { ...report.outcome, ...(!exit.hasLostShare && { reason_code: reasonCode }) };
     await this.#ended(attempt, directory, { ...report, outcome }, exit);
   }
 

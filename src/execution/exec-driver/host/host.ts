@@ -230,6 +230,10 @@ async function prepareSandbox(
     seccompFilter(architecture, release(), { forbidSetuid: true, allowSetns });
   await replaceFile(join(driverDirectory, 'seccomp'), filter(false));
   await replaceFile(join(attemptsDirectory, enterFilterFile), filter(true));
+  await replaceFile(
+    join(driverDirectory, 'seccomp-setgid'),
+    seccompFilter(architecture, release(), { forbidSetuid: true, allowSetgid: true }),
+  );
   await replaceFile(join(driverDirectory, 'resolv.conf'), `nameserver ${egressResolver}\n`);
   await replaceFile(
     join(driverDirectory, 'project-resolv.conf'),

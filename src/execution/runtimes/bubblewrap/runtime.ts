@@ -18,7 +18,14 @@ import { secretFiles } from '../../exec-driver/launch/secret-files.ts';
 import { signalGracefully } from '../../exec-driver/signal-attempt.ts';
 import { writableCopiesDirectory } from '../../images/model/image-paths.ts';
 import { keepWorkdirFiles } from '../../images/workdir-files.ts';
-import { fileMountPoints, prepareBindMounts, seedVolumes } from '../../mounts/bind-mounts.ts';
+import {
+  type BindMount,
+  fileMountPoints,
+  prepareBindMounts,
+  seedVolumes,
+} from '../../mounts/bind-mounts.ts';
+import { nfsOwnerId } from '../../mounts/model.ts';
+import type { Launch } from '../../ports.ts';
 import type { Runtime, RuntimeContext } from '../runtime.ts';
 import { invokeSandbox, sandboxStartProblem } from './invocation.ts';
 import { prepareImage } from './prepare-image.ts';
@@ -67,8 +74,18 @@ export function bubblewrapRuntime(context: RuntimeContext): Runtime {
         filePaths: fileMountPoints(volumes, launch),
       });
       const { binds, writable } = await prepareBindMounts(volumes, launch, mounter);
+      // Programs such as Git require that the files appear to belong to their user.
+      const ids = binds.some(({ kind }) => kind === 'remote') && {
+        user: { uid: nfsOwnerId, gid: nfsOwnerId },
+      };
+      const invocation = await invokeSandbox(host, place, launch, { image, binds, ...ids });
+      const { sandbox } = invocation;
       return {
-        ...(await invokeSandbox(host, place, launch, { image, binds })),
+        ...invocation,
+        ...(sandbox &&
+          maySetGid(launch, binds) && {
+            sandbox: { ...sandbox, seccompFile: `${sandbox.seccompFile}-setgid` },
+          }),
         secretsFile: secretsDirectory && join(secretsDirectory, secretFiles.variables),
         record: {
           ...(writable.length > 0 && { writable }),
@@ -89,6 +106,15 @@ export function bubblewrapRuntime(context: RuntimeContext): Runtime {
     },
     startProblem: sandboxStartProblem,
   };
+}
+
+/**
+ * Directories in a group's share inherit the setgid bit, so `cp -a` fails unless it can set that bit. A
+ * filter cannot tell mounts apart, so the attempt must not write to the node's own shares or volumes.
+ */
+function maySetGid({ mountOptions = {} }: Launch, binds: readonly BindMount[]): boolean {
+  const written = binds.filter((it) => !it.isReadOnly).map((it) => mountOptions[it.target]?.remote);
+  return written.every(Boolean) && written.some((remote) => remote?.isSetgid);
 }
 
 async function testSandboxes(context: RuntimeContext): Promise<Support> {

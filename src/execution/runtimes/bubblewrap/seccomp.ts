@@ -57,12 +57,17 @@ const CLONE_NEWUSER = 0x1000_0000;
  * @param options `allowSetns` is for commands that load the filter before they join a sandbox.
  *   After they have joined, setns fails because they have no capabilities over any namespace that
  *   they could join. `forbidSetuid` is for everything but the jobs that restore a volume.
+ *   `allowSetgid` limits it to the setuid bit.
  * @returns The program in the format of bwrap's `--seccomp`: 8-byte little-endian instructions.
  */
 export function seccompFilter(
   architecture: SeccompArchitecture,
   kernel: string,
-  options: { readonly allowSetns?: boolean; readonly forbidSetuid?: boolean } = {},
+  options: {
+    readonly allowSetns?: boolean;
+    readonly forbidSetuid?: boolean;
+    readonly allowSetgid?: boolean;
+  } = {},
 ): Uint8Array {
   const tracing = canTracersEvade(kernel) ? [ptraceNumbers] : [];
   const denied = [...Object.values(deniedSyscalls), ...tracing]
@@ -88,7 +93,7 @@ export function seccompFilter(
   // On a match, each rule jumps over the remaining rules and the `allow` that follows them.
   const denyRules = denied.map((number, index) => skipIfEqual(number, denied.length - index));
   const tail = [returnValue(allow), returnValue(failWith(EPERM))];
-  const setuid = options.forbidSetuid ? setuidRules(architecture) : [];
+  const setuid = options.forbidSetuid ? setuidRules(architecture, options.allowSetgid) : [];
   return encode([...head, ...setuid, ...cloneRules, ...denyRules, ...tail]);
 }
 
@@ -114,14 +119,14 @@ export const modeSyscalls: Readonly<
 const openat2Number = 437;
 
 /** Rules that fail a call with EPERM if it sets the setuid or setgid bit. */
-function setuidRules(architecture: SeccompArchitecture): Instruction[] {
+function setuidRules(architecture: SeccompArchitecture, allowSetgid = false): Instruction[] {
   const loadArgument = (index: number) => loadWord(firstArgumentOffset + 8 * index);
   const rules = Object.values(modeSyscalls).flatMap(({ [architecture]: number, mode, flags }) => {
     if (number === null) return [];
     const checks = [
       ...(flags === undefined ? [] : [loadArgument(flags), skipUnlessAnyBit(creationFlags, 3)]),
       loadArgument(mode),
-      skipUnlessAnyBit(setuidBits.user | setuidBits.group, 1),
+      skipUnlessAnyBit(setuidBits.user | (allowSetgid ? 0 : setuidBits.group), 1),
       returnValue(failWith(EPERM)),
       returnValue(allow),
     ];

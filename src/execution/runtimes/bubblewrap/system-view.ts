@@ -113,7 +113,7 @@ export const sandboxUser = 'muster';
  * Generated files that let user and host names resolve in the sandbox, including its own host name.
  */
 const generatedFiles = () => ({
-  passwd: `root:x:0:0:root:/:/usr/sbin/nologin\n${sandboxUser}:x:${sandboxUid}:${sandboxUid}:muster:/work:/bin/sh\nnobody:x:65534:65534:nobody:/:/usr/sbin/nologin\n`,
+  passwd: `root:x:0:0:root:/:/usr/sbin/nologin\n${sandboxUser}:x:${sandboxUid}:${sandboxUid}:muster:/work:/bin/sh\nnobody:x:65534:65534:nobody:/work:/bin/sh\n`,
   group: `root:x:0:\n${sandboxUser}:x:${sandboxUid}:\nnogroup:x:65534:\n`,
   hosts: `127.0.0.1 localhost ${hostname()}\n::1 localhost ${hostname()}\n`,
   // `myhostname` is needed with network access, where the host's own `hosts` file is mounted and

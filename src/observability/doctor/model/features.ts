@@ -48,9 +48,16 @@ export function diagnoseFeatures(test: SelfTest | null, machine: MachineFacts): 
 }
 
 function storageFinding({ feature, problems }: StorageTest): Finding {
+  const [success, advice] =
+    feature === 'served shares'
+      ? [
+          'the kernel supports NFS',
+          'use a kernel with the modules nfsd and nfsv4, and install iproute2',
+        ]
+      : ['the programs run in their sandbox', setup];
   return problems.length === 0
-    ? ok(feature, `${feature}: the programs run in their sandbox`)
-    : issue('note', feature, `${feature} cannot work`, setup, problems);
+    ? ok(feature, `${feature}: ${success}`)
+    : issue('note', feature, `${feature} cannot work`, advice, problems);
 }
 
 function virtualIpFinding({ programs }: MachineFacts): Finding {

@@ -6,7 +6,7 @@ import { type PathFacts, type Shares } from '../../../../domain/nodes/shares.ts'
 import { MusterError } from '../../../../lib/errors.ts';
 
 interface Directories {
-  shareable(path: string, isWritable: boolean, isServed?: boolean): Promise<string>;
+  shareable(path: string, isWritable: boolean): Promise<string>;
   inspect(path: string): Promise<PathFacts>;
 }
 
@@ -25,10 +25,14 @@ export async function withShareChange<Rules extends Shares>(
     throw new MusterError('INVALID_ARGUMENT', '--user requires --serve', {
       suggestion: 'add it, or use: muster shares grant',
     });
-  const path = await directories.shareable(share.path, share.write === true, share.serve);
-  const { needs_bindfs: needsBindfs, is_home: isHome } = await directories.inspect(path);
+  const path = await directories.shareable(share.path, share.write === true);
+  const {
+    needs_bindfs: needsBindfs,
+    is_home: isHome,
+    serving: facts,
+  } = await directories.inspect(path);
   const isOpen = !isHome && !personalPath.test(path);
-  const shares = changedShares(rest, path, { ...share, needsBindfs, isOpen });
+  const shares = changedShares(rest, path, { ...share, needsBindfs, isOpen, facts });
   const { sharedDirectoriesMax: max } = clusterLimits;
   if ((shares.directories?.length ?? 0) <= max) return { ...rest, ...shares };
   throw new MusterError('INVALID_ARGUMENT', `a node can share at most ${max} directories`, {
@@ -46,6 +50,7 @@ function changedShares(
   settings?: Omit<ShareRequest, 'path'> & {
     readonly needsBindfs: boolean;
     readonly isOpen: boolean;
+    readonly facts: PathFacts['serving'];
   },
 ): Shares {
   const {
@@ -56,9 +61,16 @@ function changedShares(
     users,
     needsBindfs,
   } = settings ?? {};
-  const writers = isWritable && (noLocks ? 'concurrent' : needsBindfs && 'single');
+  const { obstacle, ...otherFacts } = settings?.facts ?? {};
+  // Through NFS, writers need no bindfs, and their locks hold.
+  const isSingle = needsBindfs && !(serve && !obstacle);
+  const writers = isWritable && (noLocks ? 'concurrent' : isSingle && 'single');
   const serving = serve
-    ? { ...(writers === 'concurrent' && { no_locks: true }), ...(users && { users }) }
+    ? {
+        ...otherFacts,
+        ...(obstacle && (isWritable || !obstacle.writes_only) && { obstacle }),
+        ...(users && { users }),
+      }
     : undefined;
   const { [path]: _serving, ...served } = before.served_directories ?? {};
   const listWith = (paths: readonly string[] = [], isListed = false) =>

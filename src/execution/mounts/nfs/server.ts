@@ -1,0 +1,104 @@
+/**
+ * Controls one instance of the kernel's NFS server, which has a network namespace with only loopback. Each
+ * export connects from an address of its own, by which the kernel decides what that client may do.
+ */
+import { fstatSync } from 'node:fs';
+import type { Directory } from '../../../lib/linux/directory.ts';
+import { mountOf, readMounts } from '../../../lib/linux/mount-table.ts';
+import type { ProcessIdentity } from '../../../lib/system/process-table.ts';
+import { ProgramError, runProgram } from '../../../lib/system/programs.ts';
+import { serviceUids } from '../../../lib/system/service-users.ts';
+import { socketFrom, within } from '../../network/namespace-sockets.ts';
+import { nfsLeaseMs, nfsOwnerId, stagesDirectory } from '../model.ts';
+import serverScript from './server.sh' with { type: 'text' };
+import { startScript } from './start-script.ts';
+import { isWholeFileSystem } from './support.ts';
+
+const port = 2050;
+/** The expiry of entries in the kernel's caches. Older kernels parse it as a 32-bit number. */
+const never = 2 ** 31 - 1;
+/** From linux/nfsd/export.h. */
+const NFSEXP = { INSECURE_PORT: 0x2, ROOTSQUASH: 0x4, NOSUBTREECHECK: 0x400, FSID: 0x2000 };
+
+/** What a server exports, and as which user. Exports with equal terms share a server. */
+export interface ServerTerms {
+  /** Distinguishes the directory from a replacement, or from the mount point of a missing disk. */
+  readonly inode: string;
+  readonly uid: number;
+  /** The first is the group of new files. */
+  readonly groups: readonly number[];
+}
+
+/** A client never gets root's user or group. */
+export async function termsOf(directory: Directory, actsAsOwner: boolean): Promise<ServerTerms> {
+  const { uid, gid, ino } = fstatSync(directory.fd);
+  const { source, mountPoint } = mountOf(readMounts(), directory.realPath()) ?? {};
+  const inode = [source, mountPoint, ino].join();
+  if (!actsAsOwner || uid === 0)
+    return { inode, uid: serviceUids.shares, groups: [serviceUids.shares] };
+  const listing = await runProgram('id', ['-G', String(uid)], { cwd: '/' }).catch(
+    (error: unknown) => {
+      // The owner has no account.
+      if (error instanceof ProgramError && error.failure === 'failed') return String(gid);
+      throw error;
+    },
+  );
+  const all = listing.trim().split(' ').map(Number);
+  const groups = [...new Set([gid, ...all])].filter((it) => it > 0 && all.includes(it));
+  return { inode, uid, groups: groups.length > 0 ? groups : [nfsOwnerId] };
+}
+
+/** @param table The server stops unless this JSON file contains its identity within a minute. */
+export function startServer(
+  directory: Directory,
+  { uid, groups }: ServerTerms,
+  table: string,
+): Promise<ProcessIdentity> {
+  const path = directory.realPath();
+  // Without the check, a client can forge the handle of any file in the file system.
+  const check = isWholeFileSystem(path, mountOf(readMounts(), path)) ? NFSEXP.NOSUBTREECHECK : 0;
+  return startScript(
+    `cannot start the NFS server for ${path}`,
+    ['unshare', '--net', '--mount', '--propagation=slave', 'sh', '-c', serverScript, 'muster-nfsd'],
+    {
+      table,
+      stage: stagesDirectory,
+      flags: String(NFSEXP.FSID | NFSEXP.INSECURE_PORT | NFSEXP.ROOTSQUASH | check),
+      uid: String(uid),
+      gid: String(groups[0]),
+      groups: [groups.length, ...groups].join(' '),
+      lease: String(nfsLeaseMs / 1000),
+      never: String(never),
+      port: String(port),
+    },
+    `/proc/${process.pid}/fd/${directory.fd}`,
+  );
+}
+
+async function runInside({ pid }: ProcessIdentity, script: string): Promise<void> {
+  const args = [`--target=${pid}`, '--net', '--mount', 'sh', '-ec', script];
+  await runProgram('nsenter', args, { cwd: '/' });
+}
+
+/** Without a domain, the kernel rejects the calls from the address, also on open connections. */
+const setDomain = (address: string, domain = '') =>
+  `echo 'nfsd ${address} ${never} ${domain}' >/proc/net/rpc/auth.unix.ip/channel`;
+
+export function admitClient(server: ProcessIdentity, address: string, isWritable: boolean) {
+  return runInside(server, setDomain(address, isWritable ? 'writers' : 'readers'));
+}
+
+/** Resolves when the client's calls in progress have ended, and its locks and delegations are released. */
+export function expelClient(server: ProcessIdentity, address: string): Promise<void> {
+  const script = `${setDomain(address)}
+    for client in ${stagesDirectory}/nfsd/clients/*; do
+      grep -qs '^address: "${address}:' "$client/info" || continue
+      echo expire >"$client/ctl" || [ ! -e "$client" ]
+    done`;
+  return runInside(server, script);
+}
+
+/** Returns a connection from a client's address, or undefined if the server has stopped. */
+export function connectAs({ pid, startTicks }: ProcessIdentity, address: string) {
+  return within(pid, startTicks, () => socketFrom(address, '127.0.0.1', port, 'tcp'));
+}

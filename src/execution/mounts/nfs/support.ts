@@ -1,0 +1,68 @@
+/** Predicts whether this machine can serve or mount a share, without loading a kernel module. */
+import { existsSync, readFileSync, statSync } from 'node:fs';
+import { release } from 'node:os';
+import type { Serving, ServingObstacle } from '../../../domain/nodes/shares.ts';
+import { type Mount, mountOf, readMounts } from '../../../lib/linux/mount-table.ts';
+import { findProgram } from '../../../lib/system/programs.ts';
+
+/** The file systems that can find the parent of a file handle, which `subtree_check` needs. */
+const checksSubtrees = ['ext2', 'ext3', 'ext4', 'xfs', 'btrfs'];
+
+const parts = {
+  client: { type: 'nfs4', module: 'nfsv4' },
+  server: { type: 'nfsd', module: 'nfsd' },
+};
+
+/** The kernel loads the module at the first mount. The second directory is that of NixOS. */
+function hasModule(name: string): boolean {
+  return ['', '/run/booted-system/kernel-modules']
+    .map((root) => `${root}/lib/modules/${release()}/modules.dep`)
+    .some((list) => existsSync(list) && readFileSync(list).includes(`/${name}.ko`));
+}
+
+/** Returns why this machine cannot run one end of a served share, or null. */
+export function nfsProblem(part: keyof typeof parts): string | null {
+  if (process.platform !== 'linux' || process.getuid?.() !== 0)
+    return 'the node does not run as root on Linux';
+  const { type, module } = parts[part];
+  if (!readFileSync('/proc/filesystems').includes(`\t${type}\n`) && !hasModule(module))
+    return `the kernel has no NFS ${part} (module ${module})`;
+  if (
+    existsSync('/proc/self/uid_map') &&
+    !readFileSync('/proc/self/uid_map').includes('4294967295')
+  )
+    return 'the node runs in an unprivileged container, which cannot use NFS';
+  return findProgram('ip') ? null : 'iproute2 is not installed';
+}
+
+export const isWholeFileSystem = (directory: string, mount: Mount | undefined) =>
+  mount?.root === '/' && mount.mountPoint === directory;
+
+/** Returns what restricts the serving of an existing directory, given by its real path. */
+export function servingObstacle(directory: string): ServingObstacle | undefined {
+  // The node's own writers mount the share too.
+  const reason = nfsProblem('server') ?? nfsProblem('client') ?? fileSystemProblem(directory);
+  if (reason !== null) return { reason, writes_only: false };
+  // A client could create setuid programs and device files for root.
+  if (statSync(directory).uid !== 0) return undefined;
+  return {
+    reason: 'the directory belongs to root; give it another owner, and share it again',
+    writes_only: true,
+  };
+}
+
+/** See `PathFacts.serving`. */
+export function servingFacts(directory: string): Pick<Serving, 'obstacle' | 'inner_mount'> {
+  const obstacle = servingObstacle(directory);
+  if (obstacle?.writes_only === false) return { obstacle };
+  const inner = readMounts().find(({ mountPoint }) => mountPoint.startsWith(`${directory}/`));
+  return { ...(obstacle && { obstacle }), ...(inner && { inner_mount: inner.mountPoint }) };
+}
+
+function fileSystemProblem(directory: string): string | null {
+  const mount = mountOf(readMounts(), directory);
+  const { type = 'unknown' } = mount ?? {};
+  if (checksSubtrees.includes(type)) return null;
+  if (type === 'zfs' && isWholeFileSystem(directory, mount)) return null;
+  return `its file system is ${type}, and only ext4, XFS, Btrfs and whole ZFS datasets can be served`;
+}
