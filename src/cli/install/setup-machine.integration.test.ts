@@ -15,17 +15,16 @@ const common = {
   tar: 'tar',
   'util-linux': 'setpriv unshare',
 };
-const enterprise = { ...common, iproute: 'ip', 'fuse-sshfs': 'sshfs', catatonit: 'catatonit' };
-const others = { ...common, restic: 'restic', iproute2: 'ip', sshfs: 'sshfs' };
+const enterprise = { ...common, iproute: 'ip', catatonit: 'catatonit' };
+const others = { ...common, restic: 'restic', iproute2: 'ip' };
 /** The programs in each package, by the command that installs it without a prompt. */
 const repositories = {
   'dnf install -y': { ...enterprise, restic: 'restic' },
-  'pacman -S --needed --noconfirm': { ...others, openssh: 'sftp-server', catatonit: 'catatonit' },
+  'pacman -S --needed --noconfirm': { ...others, catatonit: 'catatonit' },
   'zypper --non-interactive install': { ...others, catatonit: 'catatonit' },
   'apk add --no-cache': {
     ...others,
     'util-linux': 'unshare',
-    'openssh-sftp-server': 'sftp-server',
     setpriv: 'setpriv',
     'tini-static': 'tini-static',
   },

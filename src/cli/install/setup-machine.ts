@@ -24,7 +24,6 @@ import { isLoopback } from '../../lib/ip-address.ts';
 import {
   describeFailure,
   findProgram,
-  findSftpServer,
   helperEnvironment,
   runProgram,
 } from '../../lib/system/programs.ts';
@@ -43,8 +42,7 @@ export interface Change {
 
 /** The versions in BusyBox do not count, because they lack options that Muster needs. */
 function hasProgram(program: string, directories: string): boolean {
-  const path =
-    program === 'sftp-server' ? findSftpServer(directories) : findProgram(program, directories);
+  const path = findProgram(program, directories);
   return path !== undefined && basename(realpathSync(path)) !== 'busybox';
 }
 
@@ -75,14 +73,7 @@ export async function packageChanges(
   const isInstalled = (program: string) =>
     (program === 'keepalived' && !hasVirtualIp) || hasProgram(program, PATH);
   const manager = packageManagers.find(({ program }) => findProgram(program, PATH));
-  // A running node finds a new sftp-server. The Debian package cannot recommend it without pulling in an SSH
-  // server, and cannot install it while dpkg holds its lock.
-  const neededAtStart = () =>
-    missingPackages(manager, (program) => program === 'sftp-server' || isInstalled(program));
-  const needed = neededAtStart();
-  const packages = cli.env['DPKG_MAINTSCRIPT_NAME']
-    ? needed
-    : missingPackages(manager, isInstalled);
+  const packages = missingPackages(manager, isInstalled);
   if (packages.length === 0) return [];
   if (manager === undefined) {
     await cli.note(
@@ -113,7 +104,7 @@ export async function packageChanges(
   return [
     {
       description: `install with ${program}: ${packages.join(' ')}`,
-      needsRestart: () => neededAtStart().length < needed.length,
+      needsRestart: () => missingPackages(manager, isInstalled).length < packages.length,
       apply,
     },
   ];

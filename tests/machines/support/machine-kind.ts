@@ -23,12 +23,10 @@ export const helperPackages = [
   'bubblewrap',
   'iproute2',
   'nftables',
-  'openssh-sftp-server',
   'restic',
   'rsync',
   'runc',
   'slirp4netns',
-  'sshfs',
   'tini',
 ];
 

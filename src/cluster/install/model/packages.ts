@@ -7,7 +7,7 @@ interface PackageManager {
   /** The arguments that update the package index, if `install` does not. */
   readonly refresh?: readonly string[];
   /** The packages whose names differ from Debian's, by program. */
-  readonly packages: Readonly<Record<string, string | null>>;
+  readonly packages: Readonly<Record<string, string>>;
 }
 
 export const aptInstall = [
@@ -31,15 +31,13 @@ export const packageManagers: readonly PackageManager[] = [
     packages: {
       ip: 'iproute',
       'tini-static': 'catatonit',
-      sshfs: 'fuse-sshfs',
-      'sftp-server': null,
     },
   },
   // Arch Linux does not support updating the index without upgrading the whole system.
   {
     program: 'pacman',
     install: ['-S', '--needed', '--noconfirm'],
-    packages: { 'tini-static': 'catatonit', 'sftp-server': 'openssh' },
+    packages: { 'tini-static': 'catatonit' },
   },
   {
     program: 'apk',
@@ -49,7 +47,7 @@ export const packageManagers: readonly PackageManager[] = [
   {
     program: 'zypper',
     install: ['--non-interactive', 'install'],
-    packages: { 'tini-static': 'catatonit', 'sftp-server': null },
+    packages: { 'tini-static': 'catatonit' },
   },
 ];
 
@@ -59,12 +57,10 @@ const helpers = [
   ['iproute2', 'ip'],
   ['keepalived', 'keepalived'],
   ['nftables', 'nft'],
-  ['openssh-sftp-server', 'sftp-server'],
   ['restic', 'restic'],
   ['rsync', 'rsync'],
   ['runc', 'runc'],
   ['slirp4netns', 'slirp4netns'],
-  ['sshfs', 'sshfs'],
   ['tar', 'tar'],
   ['tini', 'tini-static', 'catatonit', 'docker-init'],
   ['util-linux', 'setpriv'],
@@ -75,17 +71,13 @@ export function missingPackages(
   manager: PackageManager | undefined,
   isInstalled: (program: string) => boolean,
 ): readonly string[] {
-  // Null marks a program that comes only with an SSH server, which its package could enable.
-  const missing = helpers
-    .filter(([, program]) => manager?.packages[program] !== null)
-    .filter(([, ...programs]) => !programs.some(isInstalled));
+  const missing = helpers.filter(([, ...programs]) => !programs.some(isInstalled));
   return [...new Set(missing.map(([name, program]) => manager?.packages[program] ?? name))];
 }
 
 /** A NixOS module that does the work of `muster setup`. It opens the ports only on the given interfaces. */
 export function nixosModule(interfaces: readonly string[], ports: readonly string[]): string {
   const names: Readonly<Record<string, string>> = {
-    'openssh-sftp-server': 'openssh',
     tar: 'gnutar',
     tini: 'catatonit',
   };
