@@ -1,117 +1,74 @@
 /** Benchmark of served shares. */
-import { randomBytes } from 'node:crypto';
-import { appendFileSync, mkdirSync } from 'node:fs';
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { serveShare, shareOwner } from '../tests/e2e/support/served-share.ts';
-import { TestBed } from '../tests/e2e/support/test-bed.ts';
+import { currentSuite } from '../tests/guest/support/disk.ts';
+import { type ServedShare, serveShare } from '../tests/guest/support/served-share.ts';
+import { unpackedPackages } from '../tests/machines/support/debian.ts';
 import { ensurePackages } from '../tests/setup/prepare.js';
+import { buildMuster } from './support/executable.ts';
 import { median, spread } from './support/median.ts';
 import { record } from './support/results.ts';
 
-const mebibytes = 128;
 const rounds = 3;
 
-const commands = {
-  'Sequential reads': 'dd if=large of=/dev/null bs=1M status=none',
-  'Sequential writes': 'dd if=/dev/zero of=written bs=1M count=32 status=none; rm written',
-  'The start of a Python environment': 'env/bin/python -c pass',
-};
+/** Exports the share on the LAN, read-only and as its owner. */
+const plainServer = `mount -t nfsd nfsd /proc/fs/nfsd; cd /proc/fs/nfsd; rpc=/proc/net/rpc never=2147483647
+  echo '-3 +4' >versions; echo 'tcp 2049' >portlist; echo 16 >threads; echo Y >v4_end_grace
+  echo "nfsd 10.45.0.3 $never rig" >$rpc/auth.unix.ip/channel
+  echo "rig /srv/lab $never 8203 1000 1000 0" >$rpc/nfsd.export/channel
+  printf '%s\\n' "rig 1 \\x00000000 $never /srv/lab" >$rpc/nfsd.fh/channel`;
 
-/**
- * Times a served share in turns with plain sshfs over SSH, between two network namespaces. Every measurement
- * has a new mount, so the client has nothing in its cache. It needs root.
- */
-export async function run(): Promise<void> {
-  await ensurePackages([
-    'bubblewrap',
-    'iproute2',
-    'nftables',
-    'openssh-server',
-    'python3',
-    'sshfs',
-  ]);
-  const bed = await TestBed.create();
-  try {
-    const { nas, rig, at } = await serveShare(bed);
-    for (let count = 0; count < mebibytes; count++)
-      appendFileSync(at('large'), randomBytes(1 << 20));
-    await nas.machine.expect(
-      '/usr/bin/python3',
-      '-m',
-      'venv',
-      '--without-pip',
-      '--copies',
-      at('env'),
-    );
-    await nas.machine.expect('chown', '-R', `${shareOwner}:${shareOwner}`, at('.'));
+async function countImport(lab: ServedShare): Promise<void> {
+  await lab.nas.expect(`cp -r /mnt/numpy/usr/lib/python3/dist-packages/numpy /srv/lab
+    chown -R user /srv/lab`);
+  await lab.rig.expect(`cd /mnt/numpy/usr/lib/x86_64-linux-gnu
+    cp -a --update=none blas/* lapack/* libgfortran* libstdc++* /usr/lib/x86_64-linux-gnu`);
+  const calls = `awk '/^rpc/ { print $2 }' /proc/$(pgrep -of 'muster-[n]fsd')/net/rpc/nfsd`;
+  const totalAfterImport = async () => {
+    await lab.run('rig', 'python3 -c "import numpy"');
+    return Number(await lab.nas.expect(calls));
+  };
+  // The first import compiles the modules.
+  await totalAfterImport();
+  const before = await totalAfterImport();
+  const count = (await totalAfterImport()) - before;
+  console.log(`a repeated import of numpy: ${count} round trips`);
+  record('Round trips of a repeated `import numpy` in a served share', count, 'calls', {
+    max: 250,
+  });
+}
 
-    const key = join(bed.directory, 'key');
-    await nas.machine.expect('ssh-keygen', '-q', '-t', 'ed25519', '-N', '', '-f', key);
-    mkdirSync('/run/sshd', { recursive: true });
-    const settings = [
-      `AuthorizedKeysFile ${key}.pub`,
-      'StrictModes no',
-      'PidFile none',
-      'Subsystem sftp internal-sftp',
-    ];
-    await nas.machine.expect(
-      '/usr/sbin/sshd',
-      '-f',
-      '/dev/null',
-      '-h',
-      key,
-      ...settings.flatMap((it) => ['-o', it]),
-    );
-    const address = (await nas.nodes()).find(({ name }) => name === nas.name)?.address;
-    const plain = await bed.sharedDirectory('plain');
-    const options = `IdentityFile=${key},StrictHostKeyChecking=no,UserKnownHostsFile=/dev/null`;
-
-    for (const [name, command] of Object.entries(commands)) {
-      const script = `cd "$0"; start=$(date +%s%N); ${command}; echo $(($(date +%s%N) - start))`;
-      const ratios = [];
-      for (let round = 0; round < rounds; round++) {
-        await rig.machine.expect(
-          'sh',
-          '-c',
-          'sshfs "$@" >/dev/null 2>&1',
-          'sh',
-          `root@${address}:${at('.')}`,
-          plain,
-          '-o',
-          options,
-        );
-        const plainMs = Number(await rig.machine.expect('sh', '-ec', script, plain)) / 1e6;
-        await rig.machine.expect('umount', plain);
-        const ms =
-          Number(
-            await nas.expect(
-              'run',
-              '--on',
-              rig.name,
-              '--mount',
-              'lab:/lab:rw',
-              '--',
-              'sh',
-              '-ec',
-              script,
-              '/lab',
-            ),
-          ) / 1e6;
-        console.log(`${name}: ${ms.toFixed(0)} ms; sshfs over SSH: ${plainMs.toFixed(0)} ms`);
-        ratios.push(plainMs / ms);
-      }
-      console.log(`${name}: ${spread(ratios)} × as fast as sshfs over SSH`);
-      const goal = name === 'Sequential reads' ? { min: 0.7 } : undefined;
-      record(
-        `${name} in a served share: speed relative to sshfs over SSH`,
-        median(ratios),
-        '×',
-        goal,
-      );
-    }
-  } finally {
-    await bed.destroy();
+async function timeReads(lab: ServedShare): Promise<void> {
+  await lab.nas.expect(plainServer);
+  await lab.rig.expect(`mkdir /plain
+    mount -i -t nfs4 -o ro,vers=4.2,addr=10.45.0.2,clientaddr=10.45.0.3 10.45.0.2:/ /plain`);
+  const ratios = [];
+  for (let round = 0; round < rounds; round++) {
+    // A new file is in neither client's cache.
+    await lab.nas.expect(`head -c 128M /dev/urandom >/srv/lab/large${round}; sync`);
+    const script = `exec <large${round}; start=$(date +%s%N); dd of=/dev/null bs=1M status=none
+      echo $(($(date +%s%N) - start))`;
+    const plainNs = Number(await lab.rig.expect(`cd /plain; ${script}`));
+    ratios.push(plainNs / Number(await lab.run('rig', script)));
   }
+  console.log(`sequential reads: ${spread(ratios)} × as fast as plain NFS`);
+  const name = 'Sequential reads in a served share: speed relative to plain NFS';
+  record(name, median(ratios), '×', { min: 0.7 });
+}
+
+/** Measures a served share between two guests, in turns with unencrypted NFS. It needs root. */
+export async function run(): Promise<void> {
+  await ensurePackages(['bubblewrap', 'busybox', 'e2fsprogs', 'iproute2', 'mmdebstrap']);
+  await using cleanup = new AsyncDisposableStack();
+  const directory = await mkdtemp(join(tmpdir(), 'muster-bench-'));
+  cleanup.defer(() => rm(directory, { recursive: true }));
+  const distribution = { suite: currentSuite, architecture: 'amd64' } as const;
+  const numpy = await unpackedPackages('numpy', distribution, ['python3-numpy']);
+  const lab = await serveShare({ current: buildMuster(directory), numpy });
+  cleanup.defer(lab.remove);
+  await countImport(lab);
+  await timeReads(lab);
 }
 
 if (import.meta.main) await run();

@@ -7,7 +7,7 @@ export interface Figure {
   readonly name: string;
   readonly value: number;
   /** `×` is a ratio to a peer that was measured in the same run. */
-  readonly unit: '×' | 'ms' | 's' | 'MB' | '% of a core' | '/s';
+  readonly unit: '×' | 'ms' | 's' | 'MB' | '% of a core' | '/s' | 'calls';
   readonly goal?: { readonly min: number } | { readonly max: number } | undefined;
 }
 

@@ -1,6 +1,6 @@
-/** Runs unchanged workflow tools through Slurm's commands, on machines without a common file system. */
+/** Runs unchanged workflow tools through Slurm's commands; tests/guest covers served shares. */
 import assert from 'node:assert/strict';
-import { mkdir, readdir, realpath, writeFile } from 'node:fs/promises';
+import { chown, mkdir, readdir, realpath, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import type { MusterNode } from '../e2e/support/muster-node.ts';
@@ -27,34 +27,13 @@ describe('workflow tools', () => {
     bed = testBed;
     home = join(bed.directory, 'lab');
     await mkdir(home);
-    [login] = await bed.cluster(['login', 'first', 'second'], start, async ({ name, machine }) => {
-      // Only this machine has the files.
-      if (name === 'login')
-        await machine.expect(
-          'mount',
-          '-t',
-          'tmpfs',
-          '-o',
-          'uid=4800,gid=4800,mode=755',
-          'tmpfs',
-          home,
-        );
-    });
+    await chown(home, 4800, 4800);
+    [login] = await bed.cluster(['login', 'first', 'second'], start);
     const [bin, conda] = [join(bed.directory, 'bin'), await realpath(condaPrefix)];
     await login.expect('nodes', 'drain', 'login');
     await login.expect('slurm', 'install', bin);
-    await login.expect(
-      'shares',
-      'create',
-      home,
-      '--as',
-      'lab',
-      '--serve',
-      '--write',
-      '--no-locks',
-      '--user',
-      'key:lab',
-    );
+    for (const node of bed.nodes)
+      await node.expect('shares', 'create', home, '--as', 'lab', '--write');
     // The tools count as installed on every machine.
     for (const node of bed.nodes) await node.expect('shares', 'create', conda, '--as', 'tools');
     const address = (await login.machine.expect('hostname', '-I')).split(' ')[0] ?? '';
@@ -83,7 +62,7 @@ describe('workflow tools', () => {
   for (const [name, command] of Object.entries(tools)) {
     test(`${name} finishes although a worker loses power`, { timeout: 600_000 }, async () => {
       await shell(home, `cp -r '${import.meta.dirname}/support/workflows' ${name}`);
-      const files = `/proc/${login.machine.firstPid}/root${home}/${name}`;
+      const files = join(home, name);
       const output = shell(join(home, name), command);
       const victim = await Promise.race([
         output.then((text) => assert.fail(`${name} ended early: ${text}`)),

@@ -185,7 +185,6 @@ export const stages = [
       'rsync',
       'openssh-client',
       'openssh-sftp-server',
-      'sshfs',
       'sqlite3',
       'strace',
       'keepalived',
@@ -342,7 +341,6 @@ export const stages = [
       'openssh-sftp-server',
       'parsl',
       'snakemake',
-      'sshfs',
       'submitit',
       // For kubernetes.test.ts.
       'busybox',
@@ -445,8 +443,6 @@ export const stages = [
       'slirp4netns',
       'sqlite3',
       'keepalived',
-      'openssh-sftp-server',
-      'sshfs',
     ],
     // A single test may use half of this, and the longest takes 30 minutes by design.
     minutesMax: 130,

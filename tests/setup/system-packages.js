@@ -106,7 +106,6 @@ export const systemPackages = /** @type {const} */ ({
   'openssh-client': 'ssh',
   'openssh-sftp-server': '/usr/lib/openssh/sftp-server',
   'openssh-server': 'sshd',
-  sshfs: 'sshfs',
   sqlite3: 'sqlite3',
   strace: 'strace',
   rsyslog: 'rsyslogd',

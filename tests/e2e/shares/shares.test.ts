@@ -239,6 +239,13 @@ else: os.wait()`;
       await controller.expect('deploy', 'rows', ...mount, '--', 'sh', '-c', script);
       t.after(() => controller.expect('services', 'remove', 'rows', '--yes'));
       assert.equal(await read('service'), '[(450,)]\n');
+      const reread =
+        'echo old >/data/f; exec </data/f; cat /data/f; echo >/data/opened; until [ -e /data/changed ]; do sleep 0.1; done; cat';
+      const output = controller.expect('run', ...mount, '--', 'sh', '-ec', reread);
+      await read('opened');
+      const change = 'cd /data; touch -r f time; echo new 1<>f; touch -r time f changed';
+      await controller.expect('run', ...mount, '--', 'sh', '-ec', change);
+      assert.equal(await output, 'old\nnew\n', 'a task read a cached page');
       for (const call of ['flock', 'lockf']) {
         const lock = (seconds: number) => [
           ...['/usr/bin/python3', '-c'],

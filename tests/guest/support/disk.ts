@@ -16,10 +16,10 @@ const packages = [
   ...['dbus', 'kmod', 'libpam-systemd', 'systemd'],
   ...['bubblewrap', 'busybox', 'iproute2', 'python3', 'runc', 'slirp4netns', 'tini'],
 ];
-/** The kernel, and programs that only the conformance suite uses. */
+/** The kernel, and programs that only the conformance suite and the tests of shares use. */
 const currentPackages = [
   'user-mode-linux',
-  ...['bindfs', 'bsdutils', 'openssl', 'perl-base', 'tini-static'],
+  ...['bindfs', 'bsdutils', 'e2fsprogs', 'openssl', 'perl-base', 'tini-static'],
 ];
 
 /** The packages are only unpacked, which takes a third of the time of an installation. */
