@@ -270,6 +270,17 @@ export interface JoinedNetwork {
   readonly userNamespace?: string;
 }
 
+/** Makes a sandbox resemble a login session. The account is only a name, and grants no access. */
+export interface Login {
+  readonly name: string;
+  readonly home: string;
+  /** Whether the sandbox sees the node's shell profiles and module configuration. */
+  readonly hasProfiles: boolean;
+  readonly hostname?: string;
+  /** Addresses by host name, which take precedence over the node's /etc/hosts. */
+  readonly hosts?: Readonly<Record<string, string>>;
+}
+
 export interface Launch {
   readonly key: AttemptKey;
   /**
@@ -321,6 +332,8 @@ export interface Launch {
   readonly privileged?: boolean;
   /** Set for a service of a Compose project that has privileges or paths of the host. */
   readonly hasHostAccess?: boolean;
+  /** Requires the level `sandbox`, and no image. */
+  readonly login?: Login;
   readonly env: Readonly<Record<string, string>>;
   /**
    * Secret values, keyed by environment variable name or by a file path under /run/secrets (which

@@ -106,6 +106,12 @@ const launch = fields({
     container: ContainerOptions,
     privileged: Flag,
     hasHostAccess: Flag,
+    login: fields({
+      name: Text,
+      home: Text,
+      hasProfiles: Flag,
+      ...optional({ hostname: Text, hosts: Type.Record(Name, Text) }),
+    }),
     image,
     secrets: Type.Record(
       matching('^([A-Za-z_][A-Za-z0-9_]*|/run/secrets/[A-Za-z0-9][A-Za-z0-9._-]*)$'),

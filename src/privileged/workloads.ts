@@ -100,6 +100,7 @@ export function createWorkloads(settings: WorkloadSettings, checks?: RootChecks)
     microvmKernel: config['worker.microvm_kernel'].text ?? undefined,
     hiddenDirectories: [home],
     optDirectories: listOf(config, 'worker.opt_directories'),
+    allowsUserNamespaces: textOf(config, 'worker.user_namespaces') === 'on',
   });
   const containers = { ...common, directory: join(home, 'containers'), env: process.env };
   const container = isAtLeast(levelMax, 'container') ? new ContainerDriver(containers) : undefined;

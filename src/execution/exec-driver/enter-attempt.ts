@@ -14,7 +14,7 @@ import {
 import { helperEnvironment } from '../../lib/system/programs.ts';
 import type { CommandDescriptor, EntryMode, TerminalCommand } from '../pty/ports.ts';
 import { type Attempt, directoryName, supervisorPid } from './attempt.ts';
-import { enterFilterFile } from './host/host.ts';
+import { enterFilterFile, namespacesFilterFile } from './host/host.ts';
 import type { ExecHost } from './host/host-types.ts';
 import {
   type Rlimits,
@@ -186,9 +186,11 @@ async function sandboxEntry(
   const nsenter = programOf(host, 'nsenter');
   const sh = programOf(host, 'sh');
   const others = await otherNamespaces(pid);
+  const hasNamespaces = attempt.facts.record.hasLogin && host.sandbox?.login.namespacesFilterFile;
+  const filterFile = hasNamespaces ? namespacesFilterFile : enterFilterFile;
   const descriptors: CommandDescriptor[] = [
     { kind: 'parent-user-namespace', pid },
-    { kind: 'file', path: join(host.attemptsDirectory, enterFilterFile) },
+    { kind: 'file', path: join(host.attemptsDirectory, filterFile) },
   ];
   // The sandbox has no capabilities over its runner's network namespace, so join that one first.
   const runner = supervisorPid(attempt, host.bootId) ?? pid;

@@ -117,6 +117,8 @@ export interface ExecDriverOptions {
   readonly hiddenDirectories?: readonly string[];
   /** Directories in /opt that sandboxes see, in addition to known toolchains. */
   readonly optDirectories?: readonly string[];
+  /** Whether a sandbox with `Launch.login` may create user namespaces. */
+  readonly allowsUserNamespaces?: boolean;
   /**
    * Stores the port mappings of attempts that have their own network. Absent: ports cannot be
    * mapped.
@@ -193,6 +195,7 @@ export class ExecDriver implements Driver, RuntimeImages {
       uidBase,
       hiddenDirectories,
       optDirectories: this.#options.optDirectories,
+      allowsUserNamespaces: this.#options.allowsUserNamespaces,
       programDirectories,
       usesOciRuntime: this.#options.usesOciRuntime ?? true,
       clock,

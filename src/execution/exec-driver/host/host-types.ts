@@ -2,6 +2,7 @@
 
 import type { Cgroups } from '../../../lib/linux/cgroups.ts';
 import type { ImageStore } from '../../images/image-store.ts';
+import type { LoginHost } from '../../runtimes/bubblewrap/login.ts';
 import type { SystemView } from '../../runtimes/bubblewrap/system-view.ts';
 import type { CpuPins } from '../launch/cpu-pins.ts';
 import type { UidRanges } from './uid-range.ts';
@@ -9,6 +10,7 @@ import type { UidRanges } from './uid-range.ts';
 export interface SandboxHost {
   readonly bwrap: string;
   readonly system: SystemView;
+  readonly login: LoginHost;
   /** The path of the seccomp filter, as runners see it. */
   readonly seccompFile: string;
   /** resolv.conf for attempts with their own network and outbound access, as runners see it. */

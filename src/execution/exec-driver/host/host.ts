@@ -12,6 +12,7 @@ import { ImageStore } from '../../images/image-store.ts';
 import { egressResolver, makeEmptyNetwork } from '../../network/isolated-network.ts';
 import { projectResolver } from '../../network/projects/model/topology.ts';
 import itemRunnerScript from '../../runtimes/bubblewrap/item-runner.sh' with { type: 'text' };
+import { prepareLoginEtc } from '../../runtimes/bubblewrap/login.ts';
 import { isSeccompArchitecture, seccompFilter } from '../../runtimes/bubblewrap/seccomp.ts';
 import { prepareSystemView } from '../../runtimes/bubblewrap/system-view.ts';
 import { findOciRuntime } from '../../runtimes/runc/support.ts';
@@ -30,6 +31,8 @@ export const driverDirectoryName = '.exec';
 
 /** The seccomp filter for commands that enter a sandbox, relative to the attempts directory. */
 export const enterFilterFile = `${driverDirectoryName}/seccomp-enter`;
+/** The filter for a sandbox that may create user namespaces, and for the commands that enter it. */
+export const namespacesFilterFile = `${driverDirectoryName}/seccomp-namespaces`;
 
 /** The item runner of shared sandboxes, relative to the attempts directory. */
 export const itemRunnerFiles = {
@@ -52,6 +55,7 @@ export interface HostSettings {
   readonly uidBase: number | undefined;
   readonly hiddenDirectories: readonly string[];
   readonly optDirectories?: readonly string[] | undefined;
+  readonly allowsUserNamespaces?: boolean | undefined;
   /** Directories to search for programs. Undefined: the standard locations. */
   readonly programDirectories: readonly string[] | undefined;
   /** False to run images in the sandbox even if the machine has an OCI runtime. */
@@ -212,7 +216,7 @@ function uidRunnerCommand({
 }
 
 async function prepareSandbox(
-  { attemptsDirectory, hiddenDirectories, optDirectories }: HostSettings,
+  { attemptsDirectory, hiddenDirectories, optDirectories, allowsUserNamespaces }: HostSettings,
   programs: Programs,
   visibleDirectory: string,
 ): Promise<{ sandbox: SandboxHost | undefined; notes: string[] }> {
@@ -234,6 +238,11 @@ async function prepareSandbox(
     join(driverDirectory, 'seccomp-setgid'),
     seccompFilter(architecture, release(), { forbidSetuid: true, allowSetgid: true }),
   );
+  if (allowsUserNamespaces)
+    await replaceFile(
+      join(attemptsDirectory, namespacesFilterFile),
+      seccompFilter(architecture, release(), { forbidSetuid: true, allowNamespaces: true }),
+    );
   await replaceFile(join(driverDirectory, 'resolv.conf'), `nameserver ${egressResolver}\n`);
   await replaceFile(
     join(driverDirectory, 'project-resolv.conf'),
@@ -246,6 +255,7 @@ async function prepareSandbox(
     .then((shell) => replaceFile(join(attemptsDirectory, itemRunnerFiles.shell), shell, 0o111))
     .catch(() => undefined);
   const view = await prepareSystemView(join(driverDirectory, 'etc'), optDirectories);
+  await prepareLoginEtc(join(driverDirectory, 'login-etc'));
   // The data directory may itself be one of the listed directories.
   const directories = view.directories.filter((path) => !hiddenDirectories.includes(path));
   const system = { ...view, directories };
@@ -260,6 +270,12 @@ async function prepareSandbox(
     sandbox: {
       bwrap,
       system: { ...system, etcDirectory: join(visibleDriverDirectory, 'etc') },
+      login: {
+        etcDirectory: join(visibleDriverDirectory, 'login-etc'),
+        namespacesFilterFile: allowsUserNamespaces
+          ? join(visibleDirectory, namespacesFilterFile)
+          : undefined,
+      },
       seccompFile: join(visibleDriverDirectory, 'seccomp'),
       resolverFile: join(visibleDriverDirectory, 'resolv.conf'),
       projectResolverFile: join(visibleDriverDirectory, 'project-resolv.conf'),

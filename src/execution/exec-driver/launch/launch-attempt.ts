@@ -390,6 +390,8 @@ export function checkLaunch(host: ExecHost, launch: Launch): void {
     }
     if (value.includes('\0')) reject('a secret cannot contain a NUL byte', target);
   }
+  if (launch.login && (launch.image !== undefined || launch.isolationLevel !== 'sandbox'))
+    reject('a login requires a sandbox without an image', launch.login.name);
   if ((launch.mounts ?? launch.files) && !isSandboxed(launch.isolationLevel))
     reject('mounts require a sandbox', `isolation level ${launch.isolationLevel}`);
   for (const [target, volume] of Object.entries(launch.volumes ?? {})) {

@@ -53,6 +53,8 @@ export interface SandboxSettings {
   readonly memoryBytes: number | undefined;
   /** Options for the command that is process 1 of a shared sandbox, instead of bwrap's own init. */
   readonly itemRunner?: { readonly messageQueuesPath: string } | undefined;
+  /** See `loginOptions`. */
+  readonly loginOptions?: readonly string[] | undefined;
   /** The command's working directory. */
   readonly workdir: string;
   /** Host directories that must stay hidden even if they are inside a mounted one. */
@@ -94,6 +96,7 @@ export function bubblewrapArguments(settings: SandboxSettings): string[] {
     ...(settings.supportsTmpfsSize
       ? ['--perms', '1777', ...tmpfsOptions('/dev/shm', settings)]
       : []),
+    ...(settings.loginOptions ?? []),
     ...['--bind', settings.temporaryDirectory, '/tmp'],
     ...groupDirectory.flatMap((path) => ['--ro-bind', path, '/sys/fs/cgroup']),
     ...Object.entries(settings.readOnlyMounts).flatMap(([mountPath, directory]) => [

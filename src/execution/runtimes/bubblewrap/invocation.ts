@@ -5,7 +5,7 @@ import { MusterError } from '../../../lib/errors.ts';
 import { Directory } from '../../../lib/linux/directory.ts';
 import { runProgram } from '../../../lib/system/programs.ts';
 import { deviceNumbers } from '../../exec-driver/host/device-numbers.ts';
-import type { ExecHost } from '../../exec-driver/host/host-types.ts';
+import type { ExecHost, SandboxHost } from '../../exec-driver/host/host-types.ts';
 import {
   renderLongCommand,
   sandboxFds,
@@ -18,8 +18,9 @@ import { gpuDirectory, gpuVariables } from '../../gpu/model.ts';
 import type { Launch } from '../../ports.ts';
 import type { Exited, Invocation, Place } from '../runtime.ts';
 import { bubblewrapArguments, commandRan, type SandboxSettings } from './bubblewrap.ts';
+import { loginFiles, loginOptions, loginVariables } from './login.ts';
 import type { PreparedImage } from './prepare-image.ts';
-import { sandboxUser } from './system-view.ts';
+import { sandboxUid, sandboxUser } from './system-view.ts';
 
 /** What a sandbox contains besides the attempt's own directories. */
 export interface SandboxContents {
@@ -47,7 +48,11 @@ export async function invokeSandbox(
     work,
     imageEnv: image?.env,
   });
-  const env = { ...ownEnv, ...gpuVariables(launch.gpuBinds, ownEnv) };
+  const env = {
+    ...ownEnv,
+    ...gpuVariables(launch.gpuBinds, ownEnv),
+    ...(launch.login && loginVariables(sandbox.login)),
+  };
   // The image is read-only, and has no mount points at the files' usual paths.
   const gpuBinds = (launch.gpuBinds ?? [])
     .filter(({ target }) => target.startsWith(gpuDirectory))
@@ -55,8 +60,10 @@ export async function invokeSandbox(
   const ownCommand = image?.command ?? launch.command;
   const command = launch.terminal ? terminalPlaceholder(ownCommand) : ownCommand;
   const hasLimits = (launch.memoryBytes ?? launch.cpus ?? launch.pids) !== undefined;
+  const login = await loginOf(sandbox, launch, visibleDirectory, user);
   const options = bubblewrapArguments({
-    system: sandbox.system,
+    system: login.sandbox.system,
+    loginOptions: login.options,
     image,
     user,
     workDirectory: workSource ?? join(visibleDirectory, 'work'),
@@ -88,11 +95,28 @@ export async function invokeSandbox(
     command,
     env,
     wrapper: [],
-    sandbox,
+    sandbox: login.sandbox,
     files: {
+      ...login.files,
       'sandbox-options': encodeOptions(options),
       ...(longCommand !== undefined && { command: longCommand }),
     },
+  };
+}
+
+/** Returns the sandbox for `Launch.login`, with its additional options and files. */
+async function loginOf(
+  sandbox: SandboxHost,
+  { login }: Launch,
+  directory: string,
+  user = { uid: sandboxUid, gid: sandboxUid },
+) {
+  if (!login) return { sandbox, options: [], files: {} };
+  const { etcDirectory, namespacesFilterFile: seccompFile = sandbox.seccompFile } = sandbox.login;
+  return {
+    sandbox: { ...sandbox, seccompFile, system: { ...sandbox.system, etcDirectory } },
+    options: loginOptions(sandbox.login, login, directory),
+    files: await loginFiles(login, user),
   };
 }
 

@@ -89,6 +89,7 @@ export function bubblewrapRuntime(context: RuntimeContext): Runtime {
         secretsFile: secretsDirectory && join(secretsDirectory, secretFiles.variables),
         record: {
           ...(writable.length > 0 && { writable }),
+          ...(launch.login && { hasLogin: true }),
           ...(image?.workdirCopy && { workdirCopy: image.workdirCopy }),
           ...(image && { stopSignal: image.stopSignal, imageCheck: image.imageCheck }),
         },

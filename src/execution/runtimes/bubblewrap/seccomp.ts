@@ -34,6 +34,7 @@ const killProcess = 0x8000_0000;
 const failWith = (errno: number) => 0x0005_0000 | errno;
 const EPERM = 1;
 const ENOSYS = 38;
+const EOPNOTSUPP = 95;
 
 // linux/audit.h
 const auditArchitecture = { x64: 0xc000_003e, arm64: 0xc000_00b7 } as const;
@@ -58,6 +59,7 @@ const CLONE_NEWUSER = 0x1000_0000;
  *   After they have joined, setns fails because they have no capabilities over any namespace that
  *   they could join. `forbidSetuid` is for everything but the jobs that restore a volume.
  *   `allowSetgid` limits it to the setuid bit.
+ *   `allowNamespaces` permits user namespaces, and mounts in them.
  * @returns The program in the format of bwrap's `--seccomp`: 8-byte little-endian instructions.
  */
 export function seccompFilter(
@@ -67,10 +69,13 @@ export function seccompFilter(
     readonly allowSetns?: boolean;
     readonly forbidSetuid?: boolean;
     readonly allowSetgid?: boolean;
+    readonly allowNamespaces?: boolean;
   } = {},
 ): Uint8Array {
   const tracing = canTracersEvade(kernel) ? [ptraceNumbers] : [];
+  const allowed = options.allowNamespaces ? namespaceSyscalls : [];
   const denied = [...Object.values(deniedSyscalls), ...tracing]
+    .filter((numbers) => !allowed.some((name) => deniedSyscalls[name] === numbers))
     .filter((numbers) => !(options.allowSetns && numbers === deniedSyscalls.setns))
     .map((numbers) => numbers[architecture])
     .filter((number) => number !== null);
@@ -94,7 +99,26 @@ export function seccompFilter(
   const denyRules = denied.map((number, index) => skipIfEqual(number, denied.length - index));
   const tail = [returnValue(allow), returnValue(failWith(EPERM))];
   const setuid = options.forbidSetuid ? setuidRules(architecture, options.allowSetgid) : [];
-  return encode([...head, ...setuid, ...cloneRules, ...denyRules, ...tail]);
+  const namespaces = options.allowNamespaces ? attributeRules(architecture) : cloneRules;
+  return encode([...head, ...setuid, ...namespaces, ...denyRules, ...tail]);
+}
+
+/** The kernel grants these only in a user namespace that the sandbox has created. */
+const namespaceSyscalls = [
+  ...['unshare', 'setns', 'mount', 'umount2', 'pivot_root', 'chroot', 'sethostname'],
+  ...['open_tree', 'move_mount', 'fsopen', 'fsconfig', 'fsmount', 'fspick', 'mount_setattr'],
+];
+
+/**
+ * Fails setxattr, lsetxattr, fsetxattr and setxattrat as a file system without extended attributes does. Root
+ * in a user namespace could otherwise give file capabilities to a program in a share.
+ */
+function attributeRules(architecture: SeccompArchitecture): Instruction[] {
+  const numbers = { x64: [188, 189, 190, 463], arm64: [5, 6, 7, 463] }[architecture];
+  return numbers.flatMap((number) => [
+    skipUnlessEqual(number, 1),
+    returnValue(failWith(EOPNOTSUPP)),
+  ]);
 }
 
 export const setuidBits = { user: 0o4000, group: 0o2000 } as const;

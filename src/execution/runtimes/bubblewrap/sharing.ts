@@ -15,6 +15,7 @@ import { identityOf } from '../../mounts/check-mounts.ts';
 import type { Launch } from '../../ports.ts';
 import type { SandboxSharing } from '../runtime.ts';
 import { invokeSandbox } from './invocation.ts';
+import { loginVariables } from './login.ts';
 import { sandboxUser } from './system-view.ts';
 
 /** The item runner's files in the sandbox. item-runner.sh also has some of these paths. */
@@ -43,6 +44,7 @@ const sandboxFields = [
   'mounts',
   'mountOptions',
   'leased',
+  'login',
 ] as const;
 /** The fields that can differ between the items in one sandbox. */
 const itemFields = [
@@ -143,7 +145,10 @@ export function bubblewrapSharing(host: ExecHost, works: () => boolean): Sandbox
       return renderItemScript({
         record,
         command: launch.command,
-        env: commandEnvironment(launch, defaults),
+        env: {
+          ...commandEnvironment(launch, defaults),
+          ...(launch.login && host.sandbox && loginVariables(host.sandbox.login)),
+        },
         outputs: [inside.stdout, inside.stderr],
         workdir: work,
         secretsFile: launch.secrets && inside.secrets,

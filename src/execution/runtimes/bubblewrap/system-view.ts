@@ -215,12 +215,12 @@ export async function copyPublicConfig(source: string, target: string, depth = 0
   }
 }
 
-async function ensureDirectory(path: string): Promise<void> {
+export async function ensureDirectory(path: string): Promise<void> {
   await mkdir(path, { recursive: true });
   await chmod(path, 0o755);
 }
 
-async function ensureFile(content: Uint8Array, path: string): Promise<void> {
+export async function ensureFile(content: Uint8Array, path: string): Promise<void> {
   const current = await readFile(path).catch(() => undefined);
   if (current && Buffer.compare(current, content) === 0) return;
   await writeFile(path, content);

@@ -437,6 +437,13 @@ const table = [
       'directories directly in /opt that sandboxes can read, in addition to known toolchains such as CUDA, ROCm and conda',
   },
   {
+    key: 'worker.user_namespaces',
+    kind: { oneOf: ['on', 'off'] },
+    default: 'off',
+    description:
+      'let Slurm jobs create user namespaces, mount file systems in them and use FUSE, as Apptainer does; this exposes more of the kernel to every submitter',
+  },
+  {
     key: 'worker.min_role',
     kind: { oneOf: ['submitter', 'operator', 'admin'] },
     description:
