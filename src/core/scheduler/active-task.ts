@@ -84,6 +84,8 @@ export class ActiveTask implements ReadyTask {
   isUnreachable = false;
   /** Why the current attempt is being preempted, or null if it is not. */
   preemptionReason: string | null = null;
+  /** Whether the task is queued again however the current attempt exits. */
+  isRequeued = false;
   /** Whether the current attempt is being killed because its node lost trust, even if only briefly. */
   isEvicted = false;
   /** Whether the task waits because this controller has seen its last attempt end by preemption. */

@@ -422,6 +422,7 @@ export class ActiveTasks {
     record.outcome = outcome;
     task.isUnreachable = false;
     task.preemptionReason = null;
+    task.isRequeued = false;
     task.isEvicted = false;
     task.wasPreempted = state === 'preempted';
     // After a long stable run, earlier failures should not affect the backoff.

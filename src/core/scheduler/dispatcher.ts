@@ -67,6 +67,8 @@ export type DispatcherInput =
   | NodeInput
   /** The tasks must be new, validated and created by `newTask`. */
   | { readonly type: 'submit'; readonly tasks: readonly TaskRecord[] }
+  /** Stops the current attempt like a preemption, and queues the task again. */
+  | { readonly type: 'requeue'; readonly taskId: string; readonly reason: string }
   | { readonly type: 'extend'; readonly taskId: string; readonly timeoutMs: number }
   | {
       readonly type: 'cancel';
@@ -248,6 +250,8 @@ export class Dispatcher {
         return;
       case 'cancel':
         return this.#cancel(at, input.taskId, input.reason, input.signal ?? 'SIGTERM');
+      case 'requeue':
+        return this.#requeue(input.taskId, input.reason);
       case 'extend':
         this.#isPlacementDue = true;
         return this.#tasks.extendTimeout(input.taskId, input.timeoutMs);
@@ -545,6 +549,17 @@ export class Dispatcher {
   #send(node: SchedulerNode, draft: OutgoingMessage): void {
     if (node.contact.session !== null)
       this.#outbox.send({ nodeId: node.id, session: node.contact.session, draft });
+  }
+
+  #requeue(taskId: string, reason: string): void {
+    const task = this.#tasks.get(taskId);
+    for (const rank of task ? this.#tasks.gangOf(task) : []) {
+      const node = this.#nodes.get(rank.record.nodeId ?? '');
+      if (!node || !rank.isPlaced) continue;
+      rank.isRequeued = true;
+      this.#tasks.preempting(rank, reason);
+      this.#send(node, preemptDraft(rank.ref, reason));
+    }
   }
 
   #cancel(at: Moment, taskId: string, reason: string, signal: Signal): void {
@@ -871,6 +886,9 @@ export class Dispatcher {
     reason: string | null,
     outcome: AttemptOutcome | null,
   ): void {
+    // A program that requeues itself often exits before the signal arrives.
+    if (task.isRequeued && (state === 'completed' || state === 'timeout'))
+      return this.#endAttempt(at, task, 'preempted', task.preemptionReason, outcome);
     // A daemon that restarted during the grace period does not know why the process has ended.
     if (task.preemptionReason !== null && (state === 'failed' || state === 'rejected'))
       return this.#endAttempt(at, task, 'preempted', task.preemptionReason, outcome);

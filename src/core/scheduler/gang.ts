@@ -106,11 +106,12 @@ export function rendezvousOf(
   // The step is coprime to `portCount`, so ports do not repeat, and large enough to skip a range in use.
   const port = firstPort + ((offset + leader.attempt * 1013) % portCount);
   const addresses = nodes.map(({ registration }) => registration?.addresses[0] ?? '127.0.0.1');
+  const names = nodes.map(({ name }) => name);
   return addresses.map((own, rank) => {
     const interfaces = nodes[rank]?.registration?.hardware_specs.network_interfaces ?? [];
     const isLoopback = own.startsWith('127.') || own === '::1';
     const device = isLoopback ? 'lo' : interfaces.find(({ address }) => address === own)?.name;
-    return { rank, addresses, port, ...(device !== undefined && { interface: device }) };
+    return { rank, addresses, names, port, ...(device !== undefined && { interface: device }) };
   });
 }
 

@@ -53,6 +53,18 @@ test('a preempted task is queued again without using up a retry', () => {
   assert.equal(cluster.task(victim).attempt, 2);
 });
 
+test('a requeued task runs again even if it exits before the signal, but only once', () => {
+  const { cluster, ids, preempted } = running([{}]);
+  const [id = ''] = ids;
+  cluster.handle({ type: 'requeue', taskId: id, reason: 'requeued' });
+  cluster.commit();
+  assert.deepEqual(preempted(), ids);
+  cluster.end(id);
+  assert.deepEqual([cluster.task(id).attempt, cluster.task(id).retries], [2, 0]);
+  cluster.end(id);
+  assert.equal(cluster.state(id), 'completed');
+});
+
 test('nothing is preempted for a task that is not urgent, or that would still not fit', () => {
   const { cluster, ids, preempted } = running([spot(2), { resources: { cpus: 2 } }]);
   cluster.add({ priority: 'high' });

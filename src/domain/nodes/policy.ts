@@ -19,6 +19,8 @@ export const NodePolicy = Type.Object({
   shares_private_images: Type.Optional(Type.Boolean()),
   /** Set if attempts run as the user who started the node. */
   is_rootless: Type.Optional(Type.Boolean()),
+  /** How many of the node's tags, from the first, come from `worker.tags`. The others were detected. */
+  configured_tags: Type.Optional(Type.Integer({ minimum: 1 })),
   /** The entries of /opt that sandboxes see. Absent: unknown. */
   opt_directories: Type.Optional(
     Type.Array(Type.String({ maxLength: 260 }), { maxItems: optDirectoriesMax }),

@@ -11,6 +11,8 @@ export const Rendezvous = Type.Object({
   rank: Type.Integer({ minimum: 0, maximum: taskLimits.jobNodesMax - 1 }),
   /** The IP address of each rank's node, in rank order. */
   addresses: Type.Array(Type.String({ maxLength: 64 }), { maxItems: taskLimits.jobNodesMax }),
+  /** The names of the same nodes. */
+  names: Type.Array(Type.String({ maxLength: 256 }), { maxItems: taskLimits.jobNodesMax }),
   /** The TCP port for rank 0 to listen on. */
   port: Type.Integer({ minimum: 1, maximum: 65_535 }),
   /** The network interface that has this rank's address. Absent if the node has not reported it. */
@@ -91,15 +93,20 @@ export function rankVariables(
     PET_MASTER_ADDR: master,
     PET_MASTER_PORT: String(port),
     PET_LOCAL_ADDR: addresses[rank] ?? '',
-    // By default, gloo uses the address of the host name, which is often 127.0.1.1.
-    ...(device !== undefined && {
-      GLOO_SOCKET_IFNAME: device,
-      TP_SOCKET_IFNAME: device,
-      // NCCL matches a prefix unless the name starts with `=`.
-      NCCL_SOCKET_IFNAME: `=${device}`,
-      UCX_NET_DEVICES: device,
-      FI_TCP_IFACE: device,
-    }),
+    ...interfaceVariables(device),
+  };
+}
+
+/** By default, gloo uses the address of the host name, which is often 127.0.1.1. */
+export function interfaceVariables(device: string | undefined): Readonly<Record<string, string>> {
+  if (device === undefined) return {};
+  return {
+    GLOO_SOCKET_IFNAME: device,
+    TP_SOCKET_IFNAME: device,
+    // NCCL matches a prefix unless the name starts with `=`.
+    NCCL_SOCKET_IFNAME: `=${device}`,
+    UCX_NET_DEVICES: device,
+    FI_TCP_IFACE: device,
   };
 }
 

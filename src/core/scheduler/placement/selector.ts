@@ -205,8 +205,9 @@ function parseWhere(text: string): NodeSelector {
  * id, name or label exactly, so `n2` does not match `n21`.
  */
 function nameTest({ value, isNegated }: Term): (node: Candidate) => boolean {
+  const names = value.split(',');
   return ({ id, name, labels }) =>
-    (value === id || value === name || labels?.has(value) === true) !== isNegated;
+    (value === id || names.includes(name) || labels?.has(value) === true) !== isNegated;
 }
 
 /** Returns the fields for a term. A field that is not built in is looked up as a label. */

@@ -357,6 +357,11 @@ export class Queue implements NodeTracker {
     this.#input({ type: 'extend', taskId, timeoutMs });
   }
 
+  /** Stops the task's current attempt, if it has one, and queues the task again without using up a retry. */
+  requeue(taskId: string, reason: string): Promise<void> {
+    return this.#inputDurably({ type: 'requeue', taskId, reason });
+  }
+
   /** Looks up a task in memory, then in the store. */
   async task(id: string): Promise<TaskRecord | undefined> {
     const live = this.dispatcher.task(id);

@@ -398,7 +398,11 @@ export class Executor {
       ...(task.existing_volumes && { existingVolumes: task.existing_volumes }),
       ...(task.request_id !== undefined && { requestId: task.request_id }),
       ...(task.rendezvous && {
-        rendezvous: { ...task.rendezvous, addresses: [...task.rendezvous.addresses] },
+        rendezvous: {
+          ...task.rendezvous,
+          addresses: [...task.rendezvous.addresses],
+          names: [...task.rendezvous.names],
+        },
       }),
       ...(trace && { trace }),
     };
@@ -856,7 +860,7 @@ export class Executor {
     const { setupMs = 0 } = tracked;
     const ending = (tracked.ending ??= { status, reason, ...(setupMs > 0 && { setupMs }) });
     const { taskId, attempt, spec } = tracked.assignment;
-    this.#commands.push({ type: 'signal', taskId, attempt, signal });
+    this.#commands.push({ type: 'signal', taskId, attempt, signal, ...(isFirst && { ending }) });
     if (isFirst && isUnfinished(spec, ending, Number.POSITIVE_INFINITY))
       this.#commands.push({ type: 'save_ending', taskId, attempt, ending });
     // A paused process reacts to no signal except SIGKILL, so resume it.
@@ -1068,6 +1072,8 @@ export type ExecutorCommand =
       readonly taskId: string;
       readonly attempt: number;
       readonly signal: Signal;
+      /** Present with the first signal. */
+      readonly ending?: Ending;
     }
   /** Persist why the attempt is stopping, so that a later daemon does not mistake its exit for a success. */
   | {

@@ -2,19 +2,21 @@
  * The interface through which features take part in an attempt on its node.
  *
  *     reserve ─► prepare ─► launched ─┐
- *                                     ├─► started ─► exited
+ *                                     ├─► started ─► (stopping) ─► exited
  *     adopt (after a daemon restart) ─┘
  *
  * At each step, the worker calls the hooks one at a time, in the order of `src/daemon/node/attempt-hooks.ts`.
  * An attempt outlives the daemon, so a later step must not rely on the memory of an earlier one.
  */
+
 import type { IsolationLevel } from '../../../domain/runtimes/isolation.ts';
 import type { NetworkMode } from '../../../domain/runtimes/network-mode.ts';
 import type { Assignment } from '../../../domain/tasks/assignment.ts';
 import type { AttemptReasonCode, Readiness } from '../../../domain/tasks/outcome.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import type { SmallInput } from '../../../execution/model/small-files.ts';
-import type { DriverExit } from '../../../execution/ports.ts';
+import type { DriverExit, Login } from '../../../execution/ports.ts';
+import type { Ending } from '../../scheduler/attempt-result.ts';
 import type { UnfinishedAttempt } from '../../task-files/ports/attempt-directories.ts';
 import type { Fetched } from '../model/local-restart.ts';
 import type { AttemptReport } from './attempt-report.ts';
@@ -37,6 +39,8 @@ export interface AttemptHook {
   adopt?(attempt: Attempt, found: UnfinishedAttempt): Promise<void>;
   /** The task's command is running. A command that exits immediately may skip this step. */
   started?(attempt: StartedAttempt): void;
+  /** The node is about to stop the command gracefully. The signal waits briefly for a returned promise. */
+  stopping?(attempt: Attempt, ending: Ending): Promise<unknown> | undefined;
   /** All processes have exited. Resolves with the report, to which the hook may have added. */
   exited?(attempt: ExitedAttempt, report: AttemptReport): Promise<AttemptReport>;
 }
@@ -56,6 +60,10 @@ export interface Prepared extends Fetched {
   readonly trees?: readonly string[];
   /** See `Launch.inputs`. */
   readonly inputs?: readonly SmallInput[];
+  /** See `Launch.login`. Such an attempt gets no rank variables, because it starts its own processes. */
+  readonly login?: Login;
+  /** Environment variables, which those of the spec override. */
+  readonly env?: Readonly<Record<string, string>>;
   /** Whether the directory is being filled for the setup command. */
   readonly isForSetup?: boolean;
 }

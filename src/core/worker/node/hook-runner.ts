@@ -3,6 +3,7 @@
 import type { Assignment } from '../../../domain/tasks/assignment.ts';
 import { toMusterError } from '../../../lib/errors.ts';
 import type { Log } from '../../../lib/ports/log.ts';
+import type { Ending } from '../../scheduler/attempt-result.ts';
 import type { UnfinishedAttempt } from '../../task-files/ports/attempt-directories.ts';
 import type {
   Attempt,
@@ -54,6 +55,16 @@ export class HookRunner {
 
   started(attempt: StartedAttempt): void {
     this.#notify(attempt, (hook) => hook.started?.(attempt));
+  }
+
+  /** Returns the work of the hooks that have any. None of the promises rejects. */
+  stopping(attempt: Attempt, ending: Ending): readonly Promise<unknown>[] {
+    return this.#hooks.flatMap(
+      (hook) =>
+        hook
+          .stopping?.(attempt, ending)
+          ?.catch((error: unknown) => this.#logFailure(hook, attempt, error)) ?? [],
+    );
   }
 
   /** Never rejects, because a failing hook must not lose the result. */

@@ -8,7 +8,11 @@ import type { NetworkMode } from '../../../domain/runtimes/network-mode.ts';
 import type { Assignment } from '../../../domain/tasks/assignment.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { progressFile } from '../../../domain/tasks/mount-points.ts';
-import { rankCommand, rankVariables } from '../../../domain/tasks/multi-node.ts';
+import {
+  interfaceVariables,
+  rankCommand,
+  rankVariables,
+} from '../../../domain/tasks/multi-node.ts';
 import { setupVariables } from '../../../domain/tasks/setup.ts';
 import type { Launch } from '../../../execution/ports.ts';
 import { privilegedReasons } from '../../../execution/runtimes/engine/model/privileges.ts';
@@ -37,7 +41,7 @@ interface LaunchRequest {
 export async function launchSpecOf(deps: WorkerDeps, request: LaunchRequest): Promise<Launch> {
   const { assignment, isolationLevel } = request;
   const { account = '', series, bundle, shareRights, spec, hostPaths } = assignment;
-  const { image, secrets, trees, inputs } = request.fetched;
+  const { image, secrets, trees, inputs, login } = request.fetched;
   if (assignment.gpus?.length)
     await deps.gpus.tests?.assertPassed(
       assignment.gpus,
@@ -56,6 +60,7 @@ export async function launchSpecOf(deps: WorkerDeps, request: LaunchRequest): Pr
     ...(inputs && { inputs }),
     ...(secrets && { secrets }),
     ...(trees && { trees }),
+    ...(login && { login }),
     ...mounts,
   };
 }
@@ -90,6 +95,11 @@ function cpuVariables(cpus: number | undefined): Readonly<Record<string, string>
     JULIA_NUM_THREADS: threads,
     PYTHON_CPU_COUNT: threads,
   };
+}
+
+function peerVariables({ assignment: { spec, rendezvous }, fetched }: LaunchRequest) {
+  if (!rendezvous) return {};
+  return fetched.login ? interfaceVariables(rendezvous.interface) : rankVariables(spec, rendezvous);
 }
 
 /** The environment variables from which OpenTelemetry SDKs read the parent span. */
@@ -144,7 +154,7 @@ function processSpecOf(
   const { directory, isolationLevel, network } = request;
   const hasOwnNetwork = network !== 'host';
   const { taskId, attempt, spec, gpus: reserved = [] } = request.assignment;
-  const { rendezvous, givenBack = 0 } = request.assignment;
+  const { givenBack = 0 } = request.assignment;
   const access = gpus.access(reserved, isSandboxed(isolationLevel) && !spec.container?.privileged);
   const { isEngine, guest } = runtimeFor(isolationLevel);
   // Only the build of an image is privileged, not the container that runs it.
@@ -198,7 +208,8 @@ function processSpecOf(
       ...cpuVariables(limits.cpus),
       ...traceVariables(request.assignment),
       ...portNames,
-      ...(rendezvous && rankVariables(spec, rendezvous)),
+      ...peerVariables(request),
+      ...request.fetched.env,
       ...spec.env,
       // The GPU variables come last, so that a task cannot override its GPU reservation.
       ...(isOpenContainer ? {} : access.env),

@@ -105,6 +105,8 @@ const retryableCodes: ReadonlySet<ErrorCode> = new Set([
  */
 const endAllTimeoutMs = 20_000;
 const stopAllPollMs = 50;
+/** How long `stopping` hooks can delay a signal. The time is part of the grace period. */
+const stoppingMsMax = 5000;
 /** Without a reason, each abort would create an exception with a stack trace. */
 const exitedReason = new DOMException('the attempt has exited', 'AbortError');
 /** A disk that takes this long to create the directory of an attempt is hung. */
@@ -394,6 +396,21 @@ export class Worker {
     this.#cancelTimer = this.#deps.clock.after(delayMs, () => this.#handle({ type: 'tick' }));
   }
 
+  async #signal(command: Extract<ExecutorCommand, { type: 'signal' }>): Promise<void> {
+    const { signal, ending } = command;
+    const attempt = this.#find(command);
+    const work =
+      ending && signal !== 'SIGKILL' && attempt?.directory && attempt.started === 'main'
+        ? this.#hooks.stopping(this.#viewOf(attempt, attempt.directory), ending)
+        : [];
+    if (work.length > 0) {
+      const timeout = Promise.withResolvers<void>();
+      const cancel = this.#deps.clock.after(stoppingMsMax, timeout.resolve);
+      await Promise.race([timeout.promise, Promise.all(work)]).finally(cancel);
+    }
+    await this.#deps.driver.signal(keyOf(command), signal);
+  }
+
   #perform(command: ExecutorCommand): void {
     const { driver, log, send } = this.#deps;
     const report = (error: unknown) => {
@@ -415,7 +432,7 @@ export class Worker {
         return this.#keepStopped(command);
       case 'signal':
         this.#attempts.get(command.taskId)?.abort.abort();
-        return void driver.signal(command, command.signal).catch(report);
+        return void this.#signal(command).catch(report);
       case 'save_ending': {
         const directory = this.#find(command)?.directory;
         if (directory) this.#deps.directories.saveEnding(directory, command.ending).catch(report);

@@ -139,6 +139,7 @@ export function policyOf(
 ): NodePolicy {
   const defaultRole = !ownUid && roles.includes('controller') ? 'admin' : 'submitter';
   const transferRate = transferRateOf(config);
+  const tagCount = new Set(listOf(config, 'worker.tags')).size;
   const inOpt = systemView?.directories
     .concat(systemView.links.map(({ path }) => path))
     .filter((path) => path.startsWith('/opt/'));
@@ -148,6 +149,7 @@ export function policyOf(
     allow_unisolated: allowsUnisolated(config),
     ...(textOf(config, 'worker.private_images') === 'everyone' && { shares_private_images: true }),
     ...(!ownUid && { is_rootless: true }),
+    ...(tagCount > 0 && { configured_tags: tagCount }),
     ...(inOpt && inOpt.length <= optDirectoriesMax && { opt_directories: inOpt }),
     network_features: [...networkFeatures],
     ...(ociFeatures && { oci_features: [...ociFeatures] }),
