@@ -5,6 +5,7 @@ import { memoryMessages } from '../apps/memory/model/link-messages.ts';
 import { recoveryMessages } from '../apps/recovery/model/link-messages.ts';
 import { secretMessages } from '../apps/secrets/link-messages.ts';
 import { shareMessages } from '../apps/shares/link-messages.ts';
+import { slurmMessages } from '../apps/slurm/link-messages.ts';
 import { volumeMessages } from '../apps/volumes/model/link-messages.ts';
 import { accountMessages } from '../cluster/accounts/model/link-messages.ts';
 import { upgradeMessages } from '../cluster/install/model/link-messages.ts';
@@ -49,6 +50,7 @@ const messageGroups = [
   secretMessages,
   shareMessages,
   sleepMessages,
+  slurmMessages,
   taskMessages,
   terminalMessages,
   upgradeMessages,
@@ -85,6 +87,7 @@ const sentToUntrusted: ReadonlySet<MessageType> = new Set([
     'task_cancel',
     'task_preempt',
     'timeout_request',
+    'job_signal_request',
     'attempt_deleted',
     'volume_deleted',
     'cache_deleted',

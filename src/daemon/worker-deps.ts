@@ -110,6 +110,8 @@ export async function createWorkerDeps(
     reserveMemoryPort: async (address) =>
       (await host.hasRegionFiles()) ? undefined : await reservePort(address),
     regionFiles: async () => (await import('../client/region-files.ts')).regionFiles,
+    homeOfListener: async (socket) =>
+      await (await import('../apps/slurm/peer-home.ts')).homeOfListener(socket),
     serviceKeys: serviceKeysIn(join(home, 'services')),
     gatewayStore: gatewayFilesIn(join(home, 'services'), identity.nodeId),
     replicaStore: replicaFilesIn(join(home, 'replicas'), identity.nodeId),

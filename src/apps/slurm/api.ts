@@ -1,7 +1,9 @@
 /** The endpoints behind Slurm's commands, which give tasks and job arrays a job number. */
 
+import { Node } from '../../core/nodes/api/nodes.ts';
 import { Spec } from '../../core/tasks/api/tasks.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
+import { pick } from '../../lib/pick.ts';
 import { Count, nullable, optional, Texts, Time, Type, type Wire } from '../../lib/schema.ts';
 import {
   closed,
@@ -11,6 +13,7 @@ import {
   refTo,
 } from '../../platform/http/api/endpoint.ts';
 import { slurmLimits } from './limits.ts';
+import { signalFields } from './link-messages.ts';
 import { jobStates } from './model/job-state.ts';
 
 const Path = Type.String({ maxLength: taskLimits.pathLengthMax, pattern: '^/' });
@@ -26,8 +29,9 @@ const Job = namedObject('SlurmJob', {
   user: Type.String({ description: 'the login name that the submitter reported' }),
   state: Type.Enum([...jobStates]),
   reason: Type.String(),
-  node: nullable(Type.String()),
-  cpus: Type.Number(),
+  node: nullable(Type.String({ description: 'the names of its nodes, separated by commas' })),
+  nodes: Count,
+  cpus: Type.Number({ description: 'on all nodes together; GPUs and memory are per node' }),
   gpus: Count,
   memory_bytes: nullable(Count),
   timeout_ms: nullable(Count),
@@ -45,12 +49,25 @@ const Job = namedObject('SlurmJob', {
 });
 export type JobView = Wire<typeof Job>;
 
+export const nodeFields = [
+  ...(['id', 'name', 'hostname', 'state', 'cause', 'draining', 'tags', 'gpu_count'] as const),
+  ...(['cpus', 'cpus_reserved', 'memory_bytes', 'memory_reserved_bytes'] as const),
+];
+const Worker = namedObject('SlurmNode', {
+  ...pick(Node.properties, nodeFields),
+  partitions: Texts,
+});
+export type WorkerView = Wire<typeof Worker>;
+
+const JobNumber = Type.String({ maxLength: 64 });
+const Work = Type.Object({ work_id: Type.String() });
+
 export const slurm = defineEndpoints('tasks', {
   submit: endpoint({
     route: 'POST /slurm/jobs',
     summary: 'Submit a task or job array with a Slurm job number',
     description:
-      'Used by `sbatch` and `srun`. Adds the mounts, the network and `SLURM_JOB_ID` to the spec.',
+      'Used by `sbatch` and `srun`. Reads only the fields of the spec that these commands set, and adds the mounts, the network and `SLURM_JOB_ID`.',
     role: 'submitter',
     input: {
       spec: refTo(Spec),
@@ -64,10 +81,8 @@ export const slurm = defineEndpoints('tasks', {
           {
             path: Path,
             real_path: Path,
-            need: Type.Enum(['write', 'read', 'optional', 'named', 'software', 'hint']),
-            variable: Type.Optional(
-              Type.String({ maxLength: 64, description: 'the search path that has the software' }),
-            ),
+            need: Type.Enum(['write', 'read', 'optional']),
+            exists: Type.Boolean(),
           },
           closed,
         ),
@@ -77,9 +92,11 @@ export const slurm = defineEndpoints('tasks', {
       ...optional({
         array: list('as for `--array`: indexes and ranges'),
         dependency: list('as for `--dependency`: conditions'),
-        locks: Type.Array(nullable(Path), {
-          maxItems: slurmLimits.slurmPathsMax,
-          description: 'real paths that the job locks; null for a path that is unknown',
+        partition: list('as for `--partition`: names'),
+        constraint: list('as for `--constraint`: features'),
+        exclude: list('names of nodes that the job must not use'),
+        notify: Type.Boolean({
+          description: 'send a notification at the end, if a channel exists',
         }),
         exclusive: Type.Boolean({ description: 'reserve all CPUs of a node' }),
       }),
@@ -88,6 +105,7 @@ export const slurm = defineEndpoints('tasks', {
       id: Count,
       work_id: Type.String({ description: 'id of the task or job array' }),
       invisible_paths: Texts,
+      is_notifying: Type.Boolean(),
       warnings: Texts,
     }),
     creates: true,
@@ -120,7 +138,7 @@ export const slurm = defineEndpoints('tasks', {
     summary: 'Cancel a job by its Slurm job number, unless it has ended',
     role: 'owner',
     input: {
-      id: Type.String({ maxLength: 64 }),
+      id: JobNumber,
       indexes: Type.Optional(
         Type.Array(Count, {
           maxItems: slurmLimits.slurmArrayElementsMax,
@@ -128,7 +146,42 @@ export const slurm = defineEndpoints('tasks', {
         }),
       ),
     },
-    output: Type.Object({ work_id: Type.String() }),
+    output: Work,
     audit: ({ id }) => ({ action: 'task.cancel', subject: id }),
+  }),
+  requeue: endpoint({
+    route: 'POST /slurm/jobs/:id/requeue',
+    summary: 'Stop a running job or element, and queue it again',
+    role: 'owner',
+    input: { id: JobNumber },
+    output: Work,
+    audit: ({ id }) => ({ action: 'task.requeue', subject: id }),
+  }),
+  signal: endpoint({
+    route: 'POST /slurm/jobs/:id/signal',
+    summary: 'Send a signal to a running job or element',
+    role: 'owner',
+    input: { id: JobNumber, ...signalFields },
+    output: Work,
+    audit: ({ id, signal }) => ({ action: 'task.signal', subject: id, details: signal }),
+  }),
+  nodes: endpoint({
+    route: 'GET /slurm/nodes',
+    summary: 'List the trusted workers with their Slurm partitions',
+    role: 'viewer',
+    output: Type.Array(refTo(Worker)),
+  }),
+  shareHome: endpoint({
+    route: 'POST /slurm/home',
+    summary: 'Share your home directory on a managed node with your own jobs',
+    description:
+      'The caller listens on the abstract Unix socket `muster-home-HASH` of that machine, where HASH is the SHA-256 of the secret. The node takes the account from the socket.',
+    role: 'submitter',
+    input: {
+      node_id: Type.String({ maxLength: 64 }),
+      secret: Type.String({ minLength: 32, maxLength: 128 }),
+    },
+    output: Type.Object({ name: Type.String(), path: Type.String() }),
+    audit: ({ node_id: id }) => ({ action: 'share.home', subject: id }),
   }),
 });

@@ -11,8 +11,4 @@ export const slurmLimits = {
   slurmArrayElementsMax: 100_000,
   /** Paths of one job that `sbatch` and `srun` check against the shares. */
   slurmPathsMax: 256,
-  /** Source and configuration files of one job that are searched for paths. Later ones are skipped. */
-  slurmSourceFilesMax: 8,
-  /** Size of such a file. A larger one is skipped. */
-  slurmSourceBytesMax: 256 << 10,
 } as const;

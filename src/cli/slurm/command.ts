@@ -2,21 +2,13 @@
 import { userInfo } from 'node:os';
 import type { Options } from '../../apps/slurm/model/options.ts';
 import type { Cli } from '../cli.ts';
-import type { CliContext } from '../environment.ts';
 
 export interface SlurmCommand {
-  /** See `declaredOptions`. */
-  readonly options: string;
   /** The operands in the usage line. Absent if the command has none. */
   readonly operands?: string;
   /** Text that follows the options in `--help`. */
   readonly epilogue?: string;
-  run(
-    cli: Cli,
-    options: Options,
-    operands: readonly string[],
-    context: CliContext,
-  ): Promise<number | void>;
+  run(cli: Cli, options: Options, operands: readonly string[]): Promise<number | void>;
 }
 
 /** The release whose behaviour the commands follow. Workflow tools parse it. */
@@ -32,6 +24,13 @@ export function usage<T>(parse: () => T): T {
   } catch (cause) {
     throw new UsageError('invalid options', { cause });
   }
+}
+
+export const isInJob = ({ env }: Cli): boolean => env['MUSTER_SLURM_BIN'] !== undefined;
+
+export async function warnOfIgnored(cli: Cli, program: string, options: readonly string[]) {
+  if (options.length > 0)
+    await cli.note(`${program}: warning: Muster ignores ${options.join(' ')}`);
 }
 
 export const loginName = ({ env }: Cli): string =>

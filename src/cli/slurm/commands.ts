@@ -12,8 +12,13 @@ export function define(program: MusterCommand, run: Run): void {
     'install <directory>',
     'create sbatch, srun, squeue, sacct, scancel, sinfo and others',
     [
-      ['muster slurm install ~/.local/bin', 'for yourself'],
+      [
+        'muster slurm install ~/.local/bin',
+        'for yourself; also shares your home directory with your jobs',
+      ],
       ['sudo muster slurm install /usr/local/bin', 'for all users of this machine'],
     ],
-  ).action(run(async () => (await import('./install.ts')).install));
+  )
+    .option('--no-home', 'do not share your home directory')
+    .action(run(async () => (await import('./install.ts')).install));
 }

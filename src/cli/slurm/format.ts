@@ -24,9 +24,10 @@ export function dateLine(): string {
   return `${weekday} ${month} ${day} ${time} ${year}\n`;
 }
 
-/** Uses the largest unit that divides the size. */
-export function size(bytes: number): string {
+/** @param unit One of `KMGTP`. By default, the largest that divides the size. */
+export function size(bytes: number, unit?: string): string {
   const kilobytes = Math.ceil(bytes / 1024);
+  if (unit) return (kilobytes / 1024 ** 'KMGTP'.indexOf(unit)).toFixed(2).replace('.00', '') + unit;
   const power = [3, 2, 1].find((one) => kilobytes % 1024 ** one === 0) ?? 0;
   return bytes === 0 ? '0' : `${kilobytes / 1024 ** power}${'KMGT'.charAt(power)}`;
 }

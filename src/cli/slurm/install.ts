@@ -1,4 +1,6 @@
 /** Handler for `muster slurm install`. */
+import { hash, randomUUID } from 'node:crypto';
+import { once } from 'node:events';
 import {
   existsSync,
   lstatSync,
@@ -7,24 +9,32 @@ import {
   realpathSync,
   writeFileSync,
 } from 'node:fs';
+import { createServer } from 'node:net';
 import { delimiter, join, resolve } from 'node:path';
+import { optionTables } from '../../apps/slurm/model/manual.ts';
+import { findLocalNode } from '../../client/local-node.ts';
 import { quoteWord } from '../../core/tasks/arrays/model/placeholders.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { subprocessArguments } from '../../lib/subprocess.ts';
 import type { Cli } from '../cli.ts';
+import { canPrompt, promptLine } from '../prompt.ts';
 
-const names = ['sbatch', 'srun', 'squeue', 'sacct', 'scancel', 'sinfo', 'scontrol', 'sacctmgr'];
-const header = '#!/bin/sh\n# Created by muster slurm install.\n';
+const names = Object.keys(optionTables);
+const marker = '# Created by muster slurm install.';
 
 function isForeign(path: string): boolean {
   try {
-    return !readFileSync(path, 'latin1').startsWith(header);
+    return readFileSync(path, 'latin1').split('\n', 2)[1] !== marker;
   } catch {
     return existsSync(path);
   }
 }
 
-export async function install(cli: Cli, [target = '']: readonly string[]): Promise<void> {
+export async function install(
+  cli: Cli,
+  [target = '']: readonly string[],
+  { home = true }: { readonly home?: boolean },
+): Promise<void> {
   if (process.platform !== 'linux')
     throw new MusterError('INVALID_ARGUMENT', 'Slurm’s commands require Linux');
   const real = (path: string) => (existsSync(path) ? realpathSync(path) : resolve(path));
@@ -47,13 +57,39 @@ export async function install(cli: Cli, [target = '']: readonly string[]): Promi
   const program = [process.execPath, ...subprocessArguments('__slurm', import.meta.url)]
     .map(quoteWord)
     .join(' ');
-  for (const name of names)
-    writeFileSync(join(directory, name), `${header}exec ${program} ${name} "$@"\n`, {
-      mode: 0o755,
-    });
+  // dash would drop exported functions such as `module`. With -p, Bash does not read BASH_ENV.
+  const shell = existsSync('/bin/bash') ? '/bin/bash -p' : '/bin/sh';
+  for (const name of names) {
+    // A profile in a job can put this directory before the job's own commands.
+    const inJob = `[ -z "$MUSTER_SLURM_BIN" ] || exec "$MUSTER_SLURM_BIN/${name}" "$@"`;
+    const script = `#!${shell}\n${marker}\n${inJob}\nexec ${program} ${name} "$@"\n`;
+    writeFileSync(join(directory, name), script, { mode: 0o755 });
+  }
   await cli.note(`installed ${names.join(', ')} in ${directory}`);
   if (!isOnPath)
     await cli.note(
       `to use them${other ? ` instead of ${other}` : ''}, run: export PATH=${quoteWord(directory)}:"$PATH"`,
     );
+  if (home && process.getuid?.() !== 0) await shareHome(cli);
+}
+
+async function shareHome(cli: Cli): Promise<void> {
+  const node = findLocalNode(cli.env, process.getuid?.());
+  if (!node || node.isOwn)
+    return await cli.note(
+      'your home directory is not shared, because that needs a node that runs as root on this machine; share a project with: muster shares create DIRECTORY --write',
+    );
+  await cli.note(
+    'Your jobs need your home directory. No other user can mount it, but every managed node can then read and change it, including ~/.ssh and your Muster login. A compromised node could therefore act as you.',
+  );
+  if (canPrompt(cli) && !/^y(es)?$/i.test(await promptLine('Share it with your jobs? [y/N] ')))
+    return;
+  const secret = randomUUID();
+  // The node connects to this socket, and learns the account from the kernel.
+  const server = createServer((socket) => socket.destroy());
+  await once(server.listen(`\0muster-home-${hash('sha256', secret)}`), 'listening');
+  const { name, path } = await cli
+    .request('POST /slurm/home', { node_id: node.node_id, secret })
+    .finally(() => server.close());
+  await cli.note(`shared ${path} as ${name}`);
 }

@@ -1,7 +1,9 @@
 /** Selects jobs with the filters that the commands share, and derives the values that they print. */
+
 import { constants } from 'node:os';
 import type { JobView } from '../../apps/slurm/api.ts';
-import { defaultPartition, stateCodes } from '../../apps/slurm/model/job-state.ts';
+import { defaultPartition } from '../../apps/slurm/model/job-state.ts';
+import { stateCodes } from '../../apps/slurm/model/manual.ts';
 import type { Options } from '../../apps/slurm/model/options.ts';
 import { expandHosts, formatRanges, invalid, splitList } from '../../apps/slurm/model/values.ts';
 import type { Cli } from '../cli.ts';
@@ -13,17 +15,12 @@ export type Job = JobView & { readonly indexes?: string };
 /** Keeps the URL of a request short. */
 const idsPerRequest = 200;
 
-/** States of Slurm that a filter may name although no job reaches them. */
-const unusedStates =
-  /^(S|SUSPENDED|CF|CONFIGURING|PR|PREEMPTED|BF|BOOT_FAIL|DL|DEADLINE|RQ|REQUEUED|RS|RESIZING|ST|STOPPED)$/;
-
 function statesOf(list: string): readonly string[] {
   return splitList(list.toUpperCase()).flatMap((word) => {
     const states = Object.entries(stateCodes).filter(
       (names) => word === 'ALL' || names.includes(word),
     );
-    if (states.length === 0 && !unusedStates.test(word))
-      throw invalid(`Invalid job state specified: ${word}`);
+    if (states.length === 0) throw invalid(`Invalid job state specified: ${word}`);
     return states.map(([state]) => state);
   });
 }
@@ -33,7 +30,7 @@ export async function findJobs(
   filters: Options,
   period: { readonly active?: boolean; readonly ended_since?: string } = {},
 ): Promise<readonly Job[]> {
-  const { jobs, name, user, states = 'all', partition, account, nodelist } = filters;
+  const { jobs, name, user, states = 'all', partition, account, qos, nodelist } = filters;
   const me = loginName(cli);
   const users = 'me' in filters || user === String(process.getuid?.()) ? me : user;
   const wanted = statesOf(states);
@@ -58,10 +55,12 @@ export async function findJobs(
     }
   } while (ids.length > 0);
   const nodes = nodelist && expandHosts(nodelist).join();
-  const has = (list: string | undefined, value = '?') => list?.split(',').includes(value) ?? true;
+  const has = (list: string | undefined, value = '?') =>
+    list?.split(',').some((one) => value.split(',').includes(one)) ?? true;
   return [...found.values()]
     .filter((job) => wanted.includes(job.state) && has(partition, partitionOf(job)))
     .filter((job) => has(account, job.details['account']) && has(nodes, job.node ?? undefined))
+    .filter((job) => has(qos, qosOf(job)))
     .sort((a, b) => a.id - b.id);
 }
 
@@ -86,6 +85,8 @@ export function idOf({ id, array, indexes }: Job): string {
 }
 
 export const partitionOf = ({ details }: Job): string => details['partition'] ?? defaultPartition;
+
+export const qosOf = ({ details }: Job): string => details['qos'] ?? 'normal';
 
 export function elapsedMs({ started_at: start, ended_at: end }: Job): number {
   return start === null

@@ -1,24 +1,26 @@
 /** Runs one of Slurm's commands. It bypasses Muster's command tree, because workflow tools start it often. */
 
-import { declaredOptions, parseOptions } from '../../apps/slurm/model/options.ts';
+import { type CommandName, optionTables } from '../../apps/slurm/model/manual.ts';
+import { declaredOptions, parseOptions, reviewOptions } from '../../apps/slurm/model/options.ts';
 import { invalid } from '../../apps/slurm/model/values.ts';
 import { errorText, toMusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
-import { Cli } from '../cli.ts';
 import { currentProcessContext } from '../environment.ts';
 import { OutputClosed } from '../output.ts';
-import { type SlurmCommand, slurmVersion, UsageError, usage } from './command.ts';
+import { type SlurmCommand, slurmVersion, UsageError, usage, warnOfIgnored } from './command.ts';
+import { SlurmCli } from './slurm-cli.ts';
 
-const commands = new Map<string, () => Promise<SlurmCommand>>([
-  ['sbatch', async () => (await import('./sbatch.ts')).sbatch],
-  ['srun', async () => (await import('./srun.ts')).srun],
-  ['squeue', async () => (await import('./squeue.ts')).squeue],
-  ['sacct', async () => (await import('./sacct.ts')).sacct],
-  ['sacctmgr', async () => (await import('./sacct.ts')).sacctmgr],
-  ['scancel', async () => (await import('./scancel.ts')).scancel],
-  ['sinfo', async () => (await import('./sinfo.ts')).sinfo],
-  ['scontrol', async () => (await import('./scontrol.ts')).scontrol],
-]);
+const commands: Readonly<Record<CommandName, () => Promise<SlurmCommand>>> = {
+  sbatch: async () => (await import('./sbatch.ts')).sbatch,
+  srun: async () => (await import('./srun.ts')).srun,
+  squeue: async () => (await import('./squeue.ts')).squeue,
+  sacct: async () => (await import('./sacct.ts')).sacct,
+  sacctmgr: async () => (await import('./sacct.ts')).sacctmgr,
+  scancel: async () => (await import('./scancel.ts')).scancel,
+  sinfo: async () => (await import('./sinfo.ts')).sinfo,
+  scontrol: async () => (await import('./scontrol.ts')).scontrol,
+};
+const isCommand = (name: string): name is CommandName => Object.hasOwn(commands, name);
 
 /** The end of the scheduler's suggestions, which names an option that only `muster run` has. */
 const queueAdvice = /[;,] or [^;,]*--queue-if-unsatisfiable.*/;
@@ -26,21 +28,22 @@ const queueAdvice = /[;,] or [^;,]*--queue-if-unsatisfiable.*/;
 /** Resolves with the exit code. */
 export async function main([name = '', ...args]: readonly string[]): Promise<number> {
   const context = currentProcessContext(null);
-  const cli = new Cli(context, { format: 'table', quiet: false, color: false });
+  const cli = new SlurmCli(context, { format: 'table', quiet: false, color: false });
   const submits = name === 'sbatch' || name === 'srun';
   try {
-    const command = await commands.get(name)?.();
-    if (!command) throw invalid('Muster does not provide this command');
-    const { options, operands } = usage(() =>
-      parseOptions(`${command.options} help/h usage version/V`, args, submits),
-    );
+    if (name === 'step') return await (await import('./steps.ts')).runStepCommand(cli, args);
+    if (!isCommand(name)) throw invalid('Muster does not provide this command');
+    const command = await commands[name]();
+    const { options, operands } = usage(() => parseOptions(optionTables[name], args, submits));
+    // `submit` reviews the options of a job together with its directives.
+    if (!submits) await warnOfIgnored(cli, name, reviewOptions(optionTables[name], options));
     if ('help' in options || 'usage' in options) await cli.out.write(helpOf(name, command));
     else if ('version' in options) await cli.out.write(`slurm ${slurmVersion}\n`);
     else if (!command.operands && operands.length > 0)
       throw invalid(`Unrecognized option: ${operands[0]}`);
-    else if (!/^(all|muster)$/.test(options['clusters'] ?? 'all'))
+    else if (!submits && !/^(all|muster)$/.test(options['clusters'] ?? 'all'))
       throw invalid('the only cluster is named muster');
-    else return (await command.run(cli, options, operands, context)) ?? 0;
+    else return (await command.run(cli, options, operands)) ?? 0;
     return 0;
   } catch (error) {
     if (error instanceof OutputClosed && !error.failure) return 0;
@@ -57,10 +60,16 @@ export async function main([name = '', ...args]: readonly string[]): Promise<num
   }
 }
 
-function helpOf(name: string, { options, operands = '', epilogue }: SlurmCommand): string {
-  const lines = declaredOptions(options).map(
-    ({ long, short, kind }) =>
-      `  ${short ? `-${short},` : '   '} --${long}${kind ? '=VALUE' : ''}\n`,
-  );
-  return `Usage: ${name} [OPTIONS] ${operands}\n\nThis is Muster's ${name}. It supports these options of Slurm, and rejects all others:\n\n${lines.join('')}${epilogue ? `\n${epilogue}` : ''}`;
+function helpOf(name: CommandName, { operands = '', epilogue }: SlurmCommand): string {
+  const titles = { applied: 'Applied', ignored: 'Ignored with a warning', refused: 'Refused' };
+  const groups = Map.groupBy(declaredOptions(optionTables[name]), ({ treatment }) => treatment);
+  const sections = [...groups].map(([treatment, options]) => {
+    const lines = options.map(({ long, short, kind }) => {
+      const value = kind === '?' ? '[=VALUE]' : '=VALUE';
+      return `  ${short ? `-${short},` : '   '} --${long}${kind ? value : ''}\n`;
+    });
+    return `${titles[treatment]}:\n${lines.join('')}`;
+  });
+  const header = `Usage: ${name} [OPTIONS] ${operands}\n\nThis is Muster's ${name}. Slurm's manual describes the options.\n`;
+  return [header, ...sections, epilogue ?? []].flat().join('\n');
 }

@@ -13,6 +13,7 @@ import {
   idOf,
   type Job,
   partitionOf,
+  qosOf,
 } from './jobs.ts';
 
 /** A negative width aligns to the left. An abbreviation selects the first field that it matches. */
@@ -23,14 +24,19 @@ type Field<Item> = readonly [
 ];
 
 /** A job, or with `step` the one step that holds all of its usage. */
-type Row = Job & { readonly step?: 'batch' | '0' };
+type Row = Job & { readonly step?: 'batch' | '0'; readonly unit?: string | undefined };
 
 const ofJob = (value: Field<Row>[2]) => (row: Row) => (row.step ? '' : value(row));
 const stepSuffix = ({ step }: Row) => (step ? `.${step}` : '');
 const seconds = (row: Row) => Math.floor(elapsedMs(row) / 1000);
 
-function resourcesOf({ cpus, gpus, memory_bytes: memory }: Row): string {
-  return [`cpu=${cpus}`, gpus && `gres/gpu=${gpus}`, memory && `mem=${size(memory)}`, 'node=1']
+function resourcesOf({ cpus, gpus, nodes, unit, memory_bytes: memory }: Row): string {
+  return [
+    `cpu=${cpus}`,
+    gpus && `gres/gpu=${gpus * nodes}`,
+    memory && `mem=${size(memory * nodes, unit)}`,
+    `node=${nodes}`,
+  ]
     .filter(Boolean)
     .join();
 }
@@ -47,10 +53,17 @@ function cpuTime({ cpu_ms: ms }: Row): string {
   return ms && ms < 3_600_000 ? new Date(ms).toISOString().slice(14, 23) : duration(ms ?? 0);
 }
 
+/** These are empty, as in a Slurm cluster that does not gather them. */
+const unmeasured =
+  `AveCPU AveCPUFreq AveDiskRead AveDiskWrite AvePages AveRSS AveVMSize ConsumedEnergy MaxDiskRead
+  MaxDiskWrite MaxPages MaxRSSNode MaxRSSTask MaxVMSize MaxVMSizeNode MinCPU Reservation SystemCPU UserCPU`.split(
+    /\s+/,
+  );
+
 const fields: readonly Field<Row>[] = [
   ['Account', 10, (row) => row.details['account']],
   ['AllocCPUS', 10, (row) => row.cpus],
-  ['AllocNodes', 10, (row) => Number(row.started_at !== null)],
+  ['AllocNodes', 10, (row) => (row.started_at === null ? 0 : row.nodes)],
   ['AllocTRES', 10, (row) => (row.started_at ? resourcesOf(row) : '')],
   ['Cluster', 10, () => 'muster'],
   ['Comment', 14, ofJob((row) => row.details['comment'])],
@@ -72,17 +85,21 @@ const fields: readonly Field<Row>[] = [
     'MaxRSS',
     10,
     (row) =>
-      row.step && row.memory_peak_bytes ? `${Math.ceil(row.memory_peak_bytes / 1024)}K` : '',
+      row.step && row.memory_peak_bytes ? size(row.memory_peak_bytes, row.unit ?? 'K') : '',
   ],
   ['NCPUS', 10, (row) => row.cpus],
-  ['NNodes', 8, () => 1],
+  ['NNodes', 8, (row) => row.nodes],
   ['NodeList', 15, (row) => row.node ?? 'None assigned'],
-  ['NTasks', 8, (row) => row.step && (row.step === 'batch' ? 1 : row.details['tasks'])],
+  [
+    'NTasks',
+    8,
+    (row) => row.step && (row.step === 'batch' ? 1 : (row.details['tasks'] ?? row.nodes)),
+  ],
   ['Partition', 10, ofJob(partitionOf)],
-  ['QOS', 10, ofJob(() => 'normal')],
+  ['QOS', 10, ofJob(qosOf)],
   ['Reason', 22, ofJob((row) => (row.state === 'PENDING' ? row.reason : 'None'))],
   ['ReqCPUS', 8, (row) => row.cpus],
-  ['ReqMem', 10, ofJob((row) => size(row.memory_bytes ?? 0))],
+  ['ReqMem', 10, ofJob((row) => size((row.memory_bytes ?? 0) * row.nodes, row.unit))],
   ['ReqTRES', 10, ofJob(resourcesOf)],
   ['Restarts', 8, ofJob((row) => row.restarts)],
   ['Start', 19, (row) => localTime(row.started_at, row.state === 'PENDING' ? 'Unknown' : 'None')],
@@ -92,6 +109,7 @@ const fields: readonly Field<Row>[] = [
   ['TotalCPU', 10, cpuTime],
   ['User', 9, ofJob((row) => row.user)],
   ['WorkDir', 20, ofJob((row) => row.details['directory'])],
+  ...unmeasured.map((title): Field<Row> => [title, 10, () => '']),
 ];
 
 function table<Item>(
@@ -129,12 +147,11 @@ function table<Item>(
   return ('noheader' in options ? '' : header) + body.join('');
 }
 
-const tableOptions = 'noheader/n parsable/p parsable2/P';
+const longFormat =
+  'JobID,JobIDRaw,JobName,Partition,MaxRSS,NTasks,AllocCPUS,Elapsed,State,ExitCode,ReqMem,AllocTRES';
 const defaultFormat = 'JobID,JobName,Partition,Account,AllocCPUS,State,ExitCode';
 
 export const sacct: SlurmCommand = {
-  options: `jobs/j+ user/u+ allusers/a name+ state/s+ partition/r+ accounts/A+ nodelist/N= clusters/M= starttime/S=
-    endtime/E= allocations/X duplicates/D array format/o+ brief/b helpformat/e delimiter= ${tableOptions}`,
   async run(cli, options) {
     if ('helpformat' in options)
       return await cli.out.write(fields.map(([title]) => `${title}\n`).join(''));
@@ -149,23 +166,33 @@ export const sacct: SlurmCommand = {
       { ...options, user, states: state, account: accounts },
       start ? { ended_since: timeOf(start) } : {},
     );
+    const unit = options['units']?.toUpperCase();
+    if (!/^[KMGTP]$/.test(unit ?? 'K')) throw invalid(`Invalid --units specification: ${unit}`);
     const jobs = found.filter((job) => !end || job.created_at <= end);
     const rows = ('array' in options ? jobs : collapseArrays(jobs)).flatMap((job): Row[] => {
       const step = job.details['command'] && !job.details['output'] ? '0' : 'batch';
       return 'allocations' in options || job.started_at === null ? [job] : [job, { ...job, step }];
     });
-    const requested = ['brief' in options ? 'JobID,State,ExitCode' : [], options['format'] ?? []]
+    const requested = [
+      'brief' in options ? 'JobID,State,ExitCode' : [],
+      'long' in options ? longFormat : [],
+      options['format'] ?? [],
+    ]
       .flat()
       .join();
     await cli.out.write(
-      table(fields, requested || (cli.env['SACCT_FORMAT'] ?? defaultFormat), rows, options),
+      table(
+        fields,
+        requested || (cli.env['SACCT_FORMAT'] ?? defaultFormat),
+        rows.map((row) => ({ ...row, unit })),
+        options,
+      ),
     );
   },
 };
 
 /** An account is only a label, so a user has the default account and those of their recent jobs. */
 export const sacctmgr: SlurmCommand = {
-  options: `associations/s ${tableOptions}`,
   operands: 'list user|associations [NAME] [format=FIELDS]',
   async run(cli, options, operands) {
     const [isQuery, user = loginName(cli), format = 'User,Account'] =

@@ -1,7 +1,10 @@
 /** `sbatch`: submits a script. */
+
 import { isUtf8 } from 'node:buffer';
 import { readFileSync } from 'node:fs';
 import { basename, resolve } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { optionTables, variableAliases } from '../../apps/slurm/model/manual.ts';
 import {
   declaredOptions,
   directivesOf,
@@ -13,13 +16,13 @@ import { retryWhileUnavailable } from '../../client/reconnecting.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { isArrayId } from '../../lib/ids.ts';
 import type { Cli } from '../cli.ts';
-import { type SlurmCommand, usage } from './command.ts';
-import { jobOptions, jobVariablesHelp, submit } from './submit.ts';
+import { isInJob, type SlurmCommand, usage } from './command.ts';
+import { jobVariablesHelp, submit } from './submit.ts';
 
-const declaration = `${jobOptions} array/a= wrap= parsable wait/W requeue no-requeue`;
+/** A job's token cannot use the endpoints that wait for a task, so `--wait` polls inside a job. */
+const pollMs = 2000;
 
 export const sbatch: SlurmCommand = {
-  options: declaration,
   operands: '[SCRIPT [ARGUMENT...]]',
   epilogue: jobVariablesHelp,
   async run(cli, given, [file, ...args]) {
@@ -28,7 +31,10 @@ export const sbatch: SlurmCommand = {
       throw invalid('Script arguments not permitted with --wrap option');
     const script = wrap === undefined ? readScript(file) : `#!/bin/sh\n${wrap}\n`;
     const options = usage(() => {
-      const directives = parseOptions(declaration, wrap === undefined ? directivesOf(script) : []);
+      const directives = parseOptions(
+        optionTables.sbatch,
+        wrap === undefined ? directivesOf(script) : [],
+      );
       if (directives.operands.length > 0)
         throw invalid(`Invalid directive found in batch script: ${directives.operands[0]}`);
       return override(override(directives.options, optionsFromVariables(cli.env)), given);
@@ -90,18 +96,16 @@ function override(earlier: Options, later: Options): Options {
   return { ...('requeue' in later ? others : earlier), ...later };
 }
 
-const variableAliases: Options = { timelimit: 'time', 'array-inx': 'array', 'mem-per-node': 'mem' };
-
 /** Reads variables such as `SBATCH_PARTITION`. */
 function optionsFromVariables(env: Options): Options {
   const names = Object.keys(env).filter((name) => name.startsWith('SBATCH_'));
   return Object.fromEntries(
     names.flatMap((variable) => {
       const name = variable.slice('SBATCH_'.length).toLowerCase().replaceAll('_', '-');
-      const option = declaredOptions(declaration).find(
+      const option = declaredOptions(optionTables.sbatch).find(
         ({ long }) => long === (variableAliases[name] ?? name),
       );
-      if (!option) throw invalid(`Muster does not support the variable ${variable}`, 'unset it');
+      if (!option) return [];
       return option.kind || !/^(0|no)$/i.test(env[variable] ?? '')
         ? [[option.long, env[variable]]]
         : [];
@@ -115,10 +119,14 @@ function optionsFromVariables(env: Options): Options {
  */
 async function waitFor(cli: Cli, id: number, workId: string): Promise<number> {
   const route = isArrayId(workId) ? 'GET /arrays/:id/wait' : 'GET /tasks/:id/wait';
-  const poll = () => cli.request(route, { id: workId });
-  for (let hasEnded = false; !hasEnded; )
-    hasEnded = (await retryWhileUnavailable(poll, `job ${id}`, Infinity)).ended_at !== null;
   const { exitOf, findJobs } = await import('./jobs.ts');
+  const poll = async () => {
+    if (!isInJob(cli)) return (await cli.request(route, { id: workId })).ended_at !== null;
+    await delay(pollMs);
+    return (await findJobs(cli, { jobs: String(id) }, { active: true })).length === 0;
+  };
+  for (let hasEnded = false; !hasEnded; )
+    hasEnded = await retryWhileUnavailable(poll, `job ${id}`, Infinity);
   const jobs = await findJobs(cli, { jobs: String(id) });
   return jobs.reduce((highest, job) => {
     const [code, signal] = exitOf(job);

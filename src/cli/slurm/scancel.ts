@@ -3,17 +3,15 @@
 import { parseSignal } from '../../apps/slurm/model/allocation.ts';
 import { invalid, splitList } from '../../apps/slurm/model/values.ts';
 import { errorText, toMusterError } from '../../lib/errors.ts';
-import type { CliContext } from '../environment.ts';
+import type { Cli } from '../cli.ts';
 import { loginName, type SlurmCommand } from './command.ts';
 import { findJobs, type Job } from './jobs.ts';
 
-const filters = ['user', 'me', 'name', 'jobname', 'state', 'partition', 'account', 'nodelist'];
+const filters = ['user', 'me', 'name', 'qos', 'state', 'partition', 'account', 'nodelist'];
 
 export const scancel: SlurmCommand = {
-  options: `user/u= me name/n= jobname= state/t= partition/p= account/A= nodelist/w= clusters/M= signal/s= batch/b
-    full/f quiet/Q`,
   operands: '[ID[_INDEX]...]',
-  async run(cli, options, operands, context) {
+  async run(cli, options, operands) {
     const ids = operands.flatMap(splitList);
     if (ids.length === 0 && (operands.length > 0 || !filters.some((name) => name in options)))
       throw invalid('No job identification provided');
@@ -22,23 +20,18 @@ export const scancel: SlurmCommand = {
     if (empty) throw invalid(`the value of --${empty} is empty`);
     const signal = parseSignal(options['signal'] ?? 'KILL');
     // Without an id or a user, even an operator cancels only their own jobs.
-    const {
-      state,
-      jobname,
-      name = jobname,
-      user = ids.length > 0 ? undefined : loginName(cli),
-    } = options;
+    const { state, user = ids.length > 0 ? undefined : loginName(cli) } = options;
     const jobs = await findJobs(
       cli,
-      { ...options, name, user, states: state, jobs: ids.join() || undefined },
+      { ...options, user, states: state, jobs: ids.join() || undefined },
       { active: true },
     );
     if (signal !== 'KILL' && signal !== '9')
       return await signalJobs(
-        context,
+        cli,
         jobs,
         signal,
-        ['full', 'batch'].find((one) => one in options) ?? 'steps',
+        (['full', 'batch'] as const).find((one) => one in options) ?? 'steps',
       );
     let exitCode = 0;
     // Newest first, so that no dependent job starts in between.
@@ -50,29 +43,33 @@ export const scancel: SlurmCommand = {
       try {
         await cli.request('POST /slurm/jobs/:id/cancel', { id, indexes });
       } catch (error) {
-        await cli.note(
-          `scancel: error: Kill job error on job id ${id}: ${errorText(toMusterError(error))}`,
-        );
-        exitCode = 1;
+        exitCode = await reportFailure(cli, id, error);
       }
     }
     return exitCode;
   },
 };
 
+async function reportFailure(cli: Cli, id: number | string, error: unknown): Promise<number> {
+  await cli.note(
+    `scancel: error: Kill job error on job id ${id}: ${errorText(toMusterError(error))}`,
+  );
+  return 1;
+}
+
 async function signalJobs(
-  context: CliContext,
+  cli: Cli,
   jobs: readonly Job[],
   signal: string,
-  target: string,
+  target: 'full' | 'batch' | 'steps',
 ): Promise<number> {
-  const { runCommandLine } = await import('../command-line.ts');
-  const command = ['/bin/sh', '/tmp/.slurm/signal.sh', signal, target, '0'];
   let exitCode = 0;
-  for (const { state, task_id: id } of jobs) {
-    if (state === 'PENDING' || id === null) continue;
-    if ((await runCommandLine(['exec', '--no-stdin', id, '--', ...command], context)) !== 0)
-      exitCode = 1;
+  for (const { id } of jobs.filter(({ state }) => state !== 'PENDING')) {
+    try {
+      await cli.request('POST /slurm/jobs/:id/signal', { id: String(id), signal, target });
+    } catch (error) {
+      exitCode = await reportFailure(cli, id, error);
+    }
   }
   const pending = jobs.find(({ state }) => state === 'PENDING');
   if (pending)

@@ -1,11 +1,11 @@
-/** `scontrol show`, with those of Slurm's fields that Muster has a value for. */
+/** `scontrol requeue`, and `scontrol show` with those of Slurm's fields that Muster has a value for. */
 
 import { resolve } from 'node:path';
+import type { WorkerView } from '../../apps/slurm/api.ts';
 import { slurmLimits } from '../../apps/slurm/limits.ts';
-import { defaultPartition } from '../../apps/slurm/model/job-state.ts';
-import { expandHosts, invalid } from '../../apps/slurm/model/values.ts';
-import type { NodeView } from '../../core/nodes/api/nodes.ts';
+import { expandHosts, formatHosts, invalid } from '../../apps/slurm/model/values.ts';
 import { printable } from '../../lib/printable.ts';
+import type { Cli } from '../cli.ts';
 import { type SlurmCommand, slurmVersion } from './command.ts';
 import { duration, localTime, size } from './format.ts';
 import {
@@ -18,7 +18,7 @@ import {
   partitionOf,
   recently,
 } from './jobs.ts';
-import { gresOf, nodeStateOf, workersOf } from './sinfo.ts';
+import { gresOf, nodeStateOf } from './sinfo.ts';
 
 const configuration = {
   AccountingStorageType: 'accounting_storage/slurmdbd',
@@ -33,14 +33,17 @@ const configuration = {
   SLURM_VERSION: slurmVersion,
 };
 
-const operands = 'show job [ID] | show node [NAME] | show hostnames LIST | show config';
+const operands =
+  'show job [ID] | show node [NAME] | show partition [NAME] | show hostnames [LIST] | show hostlist LIST | show config | requeue ID';
 
 export const scontrol: SlurmCommand = {
-  options: 'oneliner/o details/d',
   operands,
   async run(cli, options, words) {
+    if (words[0] === 'requeue') return await requeue(cli, words.slice(1).join());
     const [, entity, id] =
-      /^show (job|node|hostname|config)(?:id|s)?(?:[ =](\S+))?$/i.exec(words.join(' ')) ?? [];
+      /^show (job|node|partition|hostname|hostlist|config)(?:id|s)?(?:[ =](\S+))?$/i.exec(
+        words.join(' '),
+      ) ?? [];
     const [separator, end] = 'oneliner' in options ? [' ', ''] : ['\n   ', '\n'];
     const record = (lines: readonly string[]) =>
       lines.map((line) => printable(line)).join(separator) + end;
@@ -55,14 +58,22 @@ export const scontrol: SlurmCommand = {
         return 1;
       }
       case 'node': {
-        const nodes = (await workersOf(cli)).filter(
+        const nodes = (await cli.request('GET /slurm/nodes')).filter(
           ({ name }) => !id || expandHosts(id).includes(name),
         );
         if (id && nodes.length === 0) throw invalid(`Node ${id} not found`);
         return await print(nodes.map(nodeLines).map(record));
       }
       case 'hostname':
-        return await print(expandHosts(id ?? ''));
+        return await print(expandHosts(id ?? cli.env['SLURM_JOB_NODELIST'] ?? ''));
+      case 'hostlist':
+        return await print([formatHosts(expandHosts(id ?? ''))]);
+      case 'partition': {
+        const nodes = await cli.request('GET /slurm/nodes');
+        const names = [...new Set(nodes.flatMap((node) => node.partitions))];
+        if (id && !names.includes(id)) throw invalid(`Partition ${id} not found`);
+        return await print((id ? [id] : names).map((name) => record(partitionLines(name, nodes))));
+      }
       case 'config':
         return await print(
           Object.entries(configuration).map(([name, value]) => `${name.padEnd(23)} = ${value}`),
@@ -75,6 +86,29 @@ export const scontrol: SlurmCommand = {
     }
   },
 };
+
+async function requeue(cli: Cli, list: string): Promise<void> {
+  const ids = list.replace(/^job(id)?=/i, '');
+  if (ids === '') throw invalid('too few arguments for keyword:requeue');
+  const jobs = await findJobs(cli, { jobs: ids, states: 'RUNNING' }, { active: true });
+  // The first element has the number of its job array, and must not restart the others with itself.
+  const isSelf = ids === cli.env['SLURM_JOB_ID'];
+  const selected = jobs.filter(({ id }) => !isSelf || String(id) === ids);
+  if (selected.length === 0)
+    throw invalid(`job ${ids} is not running`, 'submit a job that has ended again with sbatch');
+  for (const { id } of selected)
+    await cli.request('POST /slurm/jobs/:id/requeue', { id: String(id) });
+}
+
+function partitionLines(name: string, all: readonly WorkerView[]): readonly string[] {
+  const nodes = all.filter(({ partitions }) => partitions.includes(name));
+  return [
+    `PartitionName=${name}`,
+    'MaxTime=UNLIMITED',
+    `Nodes=${formatHosts(nodes.map((node) => node.name))}`,
+    `State=UP TotalCPUs=${nodes.reduce((sum, { cpus }) => sum + cpus, 0)} TotalNodes=${nodes.length}`,
+  ];
+}
 
 function jobLines(job: Job): readonly string[] {
   const { array, details, reason } = job;
@@ -89,7 +123,7 @@ function jobLines(job: Job): readonly string[] {
     j: job.id,
     u: job.user,
     x: job.name,
-    N: job.node ?? undefined,
+    N: job.node?.split(',')[0],
     '%': '%',
   };
   const pathOf = (pattern = '') =>
@@ -111,7 +145,7 @@ function jobLines(job: Job): readonly string[] {
     `StartTime=${localTime(job.started_at, 'Unknown')} EndTime=${localTime(endOf(job), 'Unknown')}`,
     `Partition=${partitionOf(job)}`,
     `NodeList=${job.node ?? ''}`,
-    `NumNodes=1 NumCPUs=${job.cpus} NumTasks=${details['tasks'] ?? 1} CPUs/Task=${details['cpus_per_task'] ?? 1}`,
+    `NumNodes=${job.nodes} NumCPUs=${job.cpus} NumTasks=${details['tasks'] ?? job.nodes} CPUs/Task=${details['cpus_per_task'] ?? 1}`,
     `MinMemoryNode=${size(job.memory_bytes ?? 0)}`,
     ...(job.gpus > 0 ? [`TresPerNode=gres:gpu:${job.gpus}`] : []),
     `Command=${details['command'] ?? '(null)'}`,
@@ -124,7 +158,7 @@ function jobLines(job: Job): readonly string[] {
   ];
 }
 
-function nodeLines(node: NodeView): readonly string[] {
+function nodeLines(node: WorkerView): readonly string[] {
   const [memory, reserved] = [node.memory_bytes, node.memory_reserved_bytes].map((bytes) =>
     Math.floor(bytes / 2 ** 20),
   );
@@ -135,6 +169,6 @@ function nodeLines(node: NodeView): readonly string[] {
     `Gres=${gresOf(node)}`,
     `RealMemory=${memory} AllocMem=${reserved}`,
     `State=${nodeStateOf(node).toUpperCase()}`,
-    `Partitions=${[defaultPartition, ...node.tags].join()}`,
+    `Partitions=${node.partitions.join()}`,
   ];
 }

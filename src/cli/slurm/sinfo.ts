@@ -1,18 +1,18 @@
-/** `sinfo`: lists the workers by partition. Each node tag is a hidden partition, since most are detected. */
+/** `sinfo`: lists the workers by partition. */
 
+import type { WorkerView } from '../../apps/slurm/api.ts';
 import { defaultPartition } from '../../apps/slurm/model/job-state.ts';
+import { unusedNodeStates } from '../../apps/slurm/model/manual.ts';
 import { expandHosts, formatHosts, invalid, splitList } from '../../apps/slurm/model/values.ts';
-import type { NodeView } from '../../core/nodes/api/nodes.ts';
 import { compareNames } from '../../lib/compare-names.ts';
-import type { Cli } from '../cli.ts';
 import type { SlurmCommand } from './command.ts';
 import { dateLine, type Field, parseFormat, render } from './format.ts';
 
 /** Nodes for which the requested fields are equal. `node` is one of them. */
 interface Row {
   readonly partition: string;
-  readonly node: NodeView;
-  readonly nodes: readonly NodeView[];
+  readonly node: WorkerView;
+  readonly nodes: readonly WorkerView[];
 }
 
 const shortStates = {
@@ -24,28 +24,24 @@ const shortStates = {
   allocated: 'alloc',
 };
 
-export function nodeStateOf(node: NodeView): keyof typeof shortStates {
+export function nodeStateOf(node: WorkerView): keyof typeof shortStates {
   if (node.state !== 'online') return 'down';
   if (node.draining) return node.cpus_reserved > 0 ? 'draining' : 'drained';
   if (node.cpus_reserved === 0) return 'idle';
   return node.cpus_reserved < node.cpus ? 'mixed' : 'allocated';
 }
 
-export async function workersOf(cli: Cli): Promise<readonly NodeView[]> {
-  const nodes = await (await cli.client()).all('GET /nodes');
-  return nodes
-    .filter((node) => node.roles.includes('worker') && node.trusted)
-    .sort((a, b) => compareNames(a.name, b.name));
-}
-
-export const gresOf = ({ gpu_count: count }: NodeView): string =>
+export const gresOf = ({ gpu_count: count }: WorkerView): string =>
   count > 0 ? `gpu:${count}` : '(null)';
 
 /** Returns the allocated, idle, other and total amounts. */
-function usageOf(nodes: readonly NodeView[], total: (node: NodeView) => number): readonly number[] {
-  const sum = (value: (node: NodeView) => number) =>
+function usageOf(
+  nodes: readonly WorkerView[],
+  total: (node: WorkerView) => number,
+): readonly number[] {
+  const sum = (value: (node: WorkerView) => number) =>
     nodes.reduce((all, node) => all + value(node), 0);
-  const used = (node: NodeView) => Math.min(total(node), Math.ceil(node.cpus_reserved));
+  const used = (node: WorkerView) => Math.min(total(node), Math.ceil(node.cpus_reserved));
   const idle = sum((node) =>
     node.state === 'online' && !node.draining ? total(node) - used(node) : 0,
   );
@@ -62,7 +58,7 @@ const fields: readonly Field<Row>[] = [
   ['R', 'partitionname', 'PARTITION', ({ partition }) => partition],
   ['a', 'available', 'AVAIL', () => 'up'],
   ['l', 'time', 'TIMELIMIT', () => 'infinite'],
-  ['s', 'size', 'JOB_SIZE', () => 1],
+  ['s', 'size', 'JOB_SIZE', () => '1-infinite'],
   ['r', 'root', 'ROOT', () => 'no'],
   ['h', 'oversubscribe', 'OVERSUBSCRIBE', () => 'NO'],
   ['g', 'groups', 'GROUPS', () => 'all'],
@@ -95,36 +91,42 @@ const fields: readonly Field<Row>[] = [
 function defaultFormat(options: object, rows: readonly Row[]): string {
   const partition = Math.max(9, ...rows.map((row) => row.partition.length));
   const name = Math.max(9, ...rows.map(({ node }) => node.name.length));
+  if ('list-reasons' in options) return '%20E %N';
   if ('summarize' in options) return `%${partition}P %.5a %.10l %.16F %N`;
   if ('Node' in options)
     return `%${name}N %.6D %.${partition}P ${'long' in options ? '%.11T %4c %.8z %.6m %.8d %.6w %.8f %20E' : '%6t'}`;
   return `%${partition}P %.5a %.10l ${'long' in options ? '%.10s %.4r %.8h %.10g %.6D %.11T' : '%.6D %.6t'} %N`;
 }
 
+const impliedStates = {
+  dead: 'down',
+  'list-reasons': 'down,drain',
+  responding: 'idle,mix,alloc,drain',
+};
+
 export const sinfo: SlurmCommand = {
-  options:
-    'partition/p= nodes/n= states/t= clusters/M= all/a exact/e Node/N summarize/s long/l format/o= Format/O= noheader/h',
   async run(cli, options) {
     const names = options['nodes'] === undefined ? undefined : expandHosts(options['nodes']);
-    const states = splitList(options['states']?.toLowerCase() ?? 'all').flatMap((word) => {
+    const implied = Object.entries(impliedStates).find(([name]) => name in options)?.[1] ?? 'all';
+    const states = splitList(options['states']?.toLowerCase() ?? implied).flatMap((word) => {
       const found = Object.entries(shortStates).filter(
         ([long, short]) => word === 'all' || word === short || long.startsWith(word),
       );
-      if (found.length === 0)
+      if (found.length === 0 && !unusedNodeStates.includes(word))
         throw invalid(
           `Muster has no node state ${word}`,
           `use: ${Object.keys(shortStates).join(' ')}`,
         );
       return found.map(([long]) => long);
     });
-    const workers = (await workersOf(cli)).filter(
+    const workers = (await cli.request('GET /slurm/nodes')).filter(
       (node) => names?.includes(node.name) !== false && states.includes(nodeStateOf(node)),
     );
-    const hidden = 'all' in options ? workers.flatMap(({ tags }) => tags).sort() : [];
-    const partitions = options['partition']?.split(',') ?? new Set([defaultPartition, ...hidden]);
+    const partitions =
+      options['partition']?.split(',') ?? new Set(workers.flatMap((node) => node.partitions));
     const members = [...partitions].flatMap((partition) =>
       workers
-        .filter(({ tags }) => partition === defaultPartition || tags.includes(partition))
+        .filter((node) => node.partitions.includes(partition))
         .map((node): Row => ({ partition, node, nodes: [] })),
     );
     const columns = parseFormat(

@@ -1,6 +1,7 @@
 /** `squeue`: lists the jobs that wait or run. */
 
-import { stateCodes } from '../../apps/slurm/model/job-state.ts';
+import { stateCodes } from '../../apps/slurm/model/manual.ts';
+import type { Options } from '../../apps/slurm/model/options.ts';
 import { invalid, splitList } from '../../apps/slurm/model/values.ts';
 import { compareNames } from '../../lib/compare-names.ts';
 import type { SlurmCommand } from './command.ts';
@@ -21,6 +22,7 @@ import {
   idOf,
   type Job,
   partitionOf,
+  qosOf,
   recently,
 } from './jobs.ts';
 
@@ -45,8 +47,8 @@ const fields: readonly Field<Job>[] = [
     (job) => (job.reason === 'None' ? (job.node ?? '') : `(${job.reason})`),
   ],
   ['N', 'nodelist', 'NODELIST', (job) => job.node ?? ''],
-  ['B', 'batchhost', 'EXEC_HOST', (job) => job.node ?? 'n/a'],
-  ['D', 'numnodes', 'NODES', () => 1],
+  ['B', 'batchhost', 'EXEC_HOST', (job) => job.node?.split(',')[0] ?? 'n/a'],
+  ['D', 'numnodes', 'NODES', (job) => job.nodes],
   ['C', 'numcpus', 'CPUS', (job) => job.cpus],
   ['c', 'mincpus', 'MIN_CPUS', (job) => job.details['cpus_per_task'] ?? 1],
   ['m', 'minmemory', 'MIN_MEMORY', (job) => size(job.memory_bytes ?? 0)],
@@ -67,10 +69,15 @@ const fields: readonly Field<Job>[] = [
   ['o', 'command', 'COMMAND', detail('command')],
   ['a', 'account', 'ACCOUNT', detail('account')],
   ['k', 'comment', 'COMMENT', detail('comment')],
-  ['q', 'qos', 'QOS', () => 'normal'],
+  ['q', 'qos', 'QOS', qosOf],
+  ['Y', 'schednodes', 'SCHEDNODES', () => '(null)'],
+  ['v', 'reservation', 'RESERVATION', () => '(null)'],
+  ['Q', 'prioritylong', 'PRIORITY', () => 1],
+  ['y', 'nice', 'NICE', () => 0],
 ];
 
 const defaultFormat = '%.18i %.9P %.8j %.8u %.2t %.10M %.6D %R';
+const startFormat = '%.18i %.9P %.8j %.8u %.2t %.19S %.6D %20Y %R';
 const longFormat = '%.18i %.9P %.8j %.8u %.8T %.10M %.9l %.6D %R';
 
 /** The fields whose text does not sort like their value. */
@@ -93,9 +100,9 @@ function comparatorOf(list: string): (a: Job, b: Job) => number {
 }
 
 export const squeue: SlurmCommand = {
-  options: `jobs/j= user/u= me name/n= states/t= partition/p= account/A= nodelist/w= clusters/M= all/a
-    format/o= Format/O= long/l noheader/h array/r sort/S=`,
-  async run(cli, options) {
+  async run(cli, given) {
+    const options: Options =
+      'start' in given ? { states: 'PD', format: startFormat, ...given } : given;
     const { jobs: ids, states, sort = cli.env['SQUEUE_SORT'] ?? 'P,t' } = options;
     const format =
       options['format'] ??

@@ -1,14 +1,30 @@
 /** `srun` outside a job: submits a job that runs srun.sh, and follows it like `muster run`. */
+
 import { basename } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { allocationOf } from '../../apps/slurm/model/allocation.ts';
 import { invalid } from '../../apps/slurm/model/values.ts';
+import type { Cli } from '../cli.ts';
 import { sendStdin, stdinSource, TaskFollower } from '../tasks/follow-task.ts';
 import { endNotice, signalExitCode, taskExitCode } from '../tasks/notices.ts';
 import { stayAttachedToTask } from '../terminals/actions.ts';
-import type { SlurmCommand } from './command.ts';
-import { jobOptions, jobVariablesHelp, submit } from './submit.ts';
+import { type SlurmCommand, usage } from './command.ts';
+import { findJobs } from './jobs.ts';
+import { jobVariablesHelp, submit } from './submit.ts';
+
+const pollMs = 250;
+
+/** The ranks of a job get their tasks only when its dependencies have ended. */
+async function firstRankOf(cli: Cli, id: number): Promise<string> {
+  for (;;) {
+    const [job] = await findJobs(cli, { jobs: String(id) });
+    if (job?.task_id) return job.task_id;
+    if (job?.state !== 'PENDING') throw invalid(`job ${id} was cancelled`);
+    await delay(pollMs);
+  }
+}
 
 export const srun: SlurmCommand = {
-  options: `${jobOptions} pty label/l unbuffered/u kill-on-bad-exit/K`,
   operands: 'COMMAND [ARGUMENT...]',
   epilogue: jobVariablesHelp,
   async run(cli, options, command) {
@@ -16,10 +32,16 @@ export const srun: SlurmCommand = {
     if (program === undefined) throw invalid('No command given to execute.');
     const isTerminal = 'pty' in options;
     if (isTerminal && !process.stdin.isTTY) throw invalid('--pty requires stdin to be a terminal');
-    if (isTerminal && Number(options['ntasks'] ?? options['ntasks-per-node']) > 1)
-      throw invalid('--pty supports one task', 'request CPUs with --cpus-per-task');
-    const hasStdin = !isTerminal && !('input' in options) && stdinSource() !== 'other';
-    const stepOptions = ['input', 'output', 'error', 'label', 'kill-on-bad-exit']
+    if ('jobid' in options)
+      throw invalid(
+        'Muster cannot add a step to a running job',
+        'use muster exec with the task that scontrol show job prints',
+      );
+    const { nodes } = usage(() => allocationOf(options, Date.now()));
+    const hasStdin = !isTerminal && !nodes && !('input' in options) && stdinSource() !== 'other';
+    if (nodes && !('input' in options) && stdinSource() !== 'other')
+      await cli.note('srun: warning: a job on several nodes does not read stdin; use --input');
+    const stepOptions = ['input', 'output', 'error', 'label', 'kill-on-bad-exit', 'mpi']
       .filter((name) => name in options)
       .map((name) => (options[name] ? `--${name}=${options[name]}` : `--${name}`));
     const client = await cli.client();
@@ -28,13 +50,14 @@ export const srun: SlurmCommand = {
       client,
       isTerminal ? (id, signal) => stayAttachedToTask(cli, id, signal) : undefined,
     );
-    const { work_id: id } = await submit(cli, 'srun', options, {
+    const job = await submit(cli, 'srun', options, {
       name: basename(program),
-      script: '#!/bin/sh\nexec srun --overlap "$@"\n',
-      args: [...stepOptions, '--', ...command],
+      script: '#!/usr/bin/env bash\nexec srun --overlap "$@"\n',
+      args: [...stepOptions, ...(isTerminal ? ['--ntasks=1'] : []), '--', ...command],
       variables: { MUSTER_SLURM_COMMAND: program, MUSTER_SLURM_REQUEUE: '0' },
       fields: { ...(isTerminal && { terminal: true }), ...(hasStdin && { stdin: 'stream' }) },
     });
+    const id = nodes ? await firstRankOf(cli, job.id) : job.work_id;
     const end = await follower.untilEnd(
       id,
       hasStdin ? sendStdin(client, id, process.stdin) : undefined,

@@ -1,45 +1,27 @@
 /** Builds and submits the job of `sbatch` or `srun`. */
+import { generateKeyPairSync } from 'node:crypto';
 import { existsSync, readlinkSync, realpathSync } from 'node:fs';
 import { hostname } from 'node:os';
-import { dirname, join, normalize, resolve } from 'node:path';
-import { slurmLimits } from '../../apps/slurm/limits.ts';
+import { basename, dirname, join, normalize, resolve } from 'node:path';
 import {
   allocationOf,
   definedVariables,
-  exportedVariables,
+  ignoredValues,
+  isExclusive,
 } from '../../apps/slurm/model/allocation.ts';
+import { exportedVariables } from '../../apps/slurm/model/environment.ts';
+import { optionTables } from '../../apps/slurm/model/manual.ts';
 import type { JobPath } from '../../apps/slurm/model/mounts.ts';
-import type { Options } from '../../apps/slurm/model/options.ts';
-import {
-  commandsOf,
-  isShellScript,
-  lockPathsIn,
-  pathsIn,
-} from '../../apps/slurm/model/script-paths.ts';
-import { invalid } from '../../apps/slurm/model/values.ts';
-import { quoteWord } from '../../core/tasks/arrays/model/placeholders.ts';
-import { isInside } from '../../domain/nodes/shares.ts';
+import { type Options, reviewOptions } from '../../apps/slurm/model/options.ts';
+import { expandHosts, invalid } from '../../apps/slurm/model/values.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { printable } from '../../lib/printable.ts';
 import type { Cli } from '../cli.ts';
-import { defaultAccount, loginName, usage } from './command.ts';
-import { hintedDirectories, softwareDirectories, sourcesOf } from './implied-paths.ts';
-import jobScript from './job.sh' with { type: 'text' };
-import { linkTargetOf, namedPaths, realPathOf } from './named-paths.ts';
-import redirectScript from './redirect.sh' with { type: 'text' };
-import signalScript from './signal.sh' with { type: 'text' };
-import srunScript from './srun.sh' with { type: 'text' };
+import { defaultAccount, loginName, usage, warnOfIgnored } from './command.ts';
 
-export const jobOptions = `job-name/J= chdir/D= input/i= output/o= error/e= open-mode= export= time/t= begin/b= signal=
-  dependency/d= nodes/N= ntasks/n= ntasks-per-node= cpus-per-task/c= cpus-per-gpu= mem= mem-per-cpu= mem-per-gpu= tmp=
-  gres= gpus/G= gpus-per-node= gpus-per-task= exclusive partition/p= constraint/C= nodelist/w= exclude/x=
-  account/A= comment= wckey= quiet/Q`;
-
-export const jobVariablesHelp = `Environment variables (separate paths by colons):
-
-  MUSTER_SLURM_PATHS         Shared directories that the job reads, but that its script does not name
-  MUSTER_SLURM_IGNORE        Paths that the job does not need, and that must not cause a rejection
+export const jobVariablesHelp = `Environment variables:
+  MUSTER_SLURM_WRITABLE      Further shared directories that jobs write to, separated by colons
   MUSTER_SLURM_NODE_TIMEOUT  Seconds after which a job on an unreachable node is requeued; default 300
 `;
 
@@ -51,11 +33,13 @@ interface Job {
   readonly fields?: Partial<TaskSpec>;
 }
 
-/** Every job stores the scripts, so they are sent without comments and indentation. */
-const compact = (script: string) => script.replace(/^\s*(#.*\n)?/gm, '');
-
-export async function submit(cli: Cli, program: string, options: Options, job: Job) {
+export async function submit(cli: Cli, program: 'sbatch' | 'srun', options: Options, job: Job) {
   const { array, dependency, 'open-mode': openMode, 'job-name': name = job.name } = options;
+  const { partition, constraint, exclude, 'mail-type': mail = 'NONE' } = options;
+  const ignored = [
+    ...usage(() => reviewOptions(optionTables[program], options)),
+    ...ignoredValues(options),
+  ];
   const allocation = usage(() => {
     if (!/^(append|truncate)$/.test(openMode ?? 'append'))
       throw invalid('Invalid --open-mode specification');
@@ -66,6 +50,8 @@ export async function submit(cli: Cli, program: string, options: Options, job: J
   rejectBinary({ options, args: job.args, directory, exported });
   const [user, host] = [loginName(cli), hostname()];
   const env = definedVariables({
+    USER: user,
+    LOGNAME: user,
     ...exported,
     ...allocation.env,
     ...job.variables,
@@ -75,6 +61,7 @@ export async function submit(cli: Cli, program: string, options: Options, job: J
     SLURM_JOB_UID: process.getuid?.(),
     SLURM_JOB_GID: process.getgid?.(),
     SLURM_JOB_ACCOUNT: options['account'] ?? defaultAccount,
+    SLURM_JOB_QOS: options['qos'],
     SLURM_JOB_DEPENDENCY: dependency,
     SLURM_OPEN_MODE: openMode?.charAt(0),
     SLURM_SUBMIT_DIR: process.cwd(),
@@ -83,34 +70,12 @@ export async function submit(cli: Cli, program: string, options: Options, job: J
     MUSTER_SLURM_DIRECTORY: directory,
     MUSTER_SLURM_UMASK: process.umask(0o077).toString(8),
     MUSTER_SLURM_SCRIPT: job.script,
-    MUSTER_SLURM_JOB: compact(jobScript),
-    MUSTER_SLURM_REDIRECT: compact(redirectScript),
-    MUSTER_SLURM_SIGNAL: compact(signalScript),
-    MUSTER_SLURM_SRUN: compact(srunScript),
+    MUSTER_SLURM_KEY: allocation.nodes && newStepKey(),
   });
   const python = exported['PATH']
     ?.split(':')
     .find((entry) => entry.startsWith('/') && existsSync(join(entry, 'python3')));
-  const commands = commandsOf(job.script);
-  rejectModules(commands, cli.env);
-  const ignored = cli.env['MUSTER_SLURM_IGNORE']?.split(':').filter(Boolean) ?? [];
-  const isWanted = ({ path }: { readonly path: string }) =>
-    !ignored.some((one) => isInside(path, resolve(one)));
-  const words = [
-    ...pathsIn(commands, exported),
-    ...job.args.map((arg) => arg.replace(/^[\w.-]+=/, '')),
-  ];
-  const commandLines = commands.replaceAll('"$@"', () => job.args.map(quoteWord).join(' '));
-  const software = softwareDirectories(commandLines, directory, exported).filter(isWanted);
-  const sources = `${isShellScript(job.script) ? '' : job.script}\n${sourcesOf(words, directory)}`;
-  const hints = hintedDirectories(sources, directory, exported).filter(isWanted);
-  const locks = [
-    ...lockPathsIn(commandLines, exported),
-    ...(/\bflock\b/.test(sources) ? [null] : []),
-  ]
-    .map((path) => (path === null ? null : realPathOf(resolve(directory, path))))
-    .filter((path) => isWanted({ path: path ?? directory }))
-    .slice(0, slurmLimits.slurmPathsMax);
+  const writable = cli.env['MUSTER_SLURM_WRITABLE']?.split(':') ?? [];
   const [input, ...outputs] = ['input', 'output', 'error'].map((stream) =>
     parentsOf(directory, options[stream], { x: name, u: user }),
   );
@@ -120,43 +85,25 @@ export async function submit(cli: Cli, program: string, options: Options, job: J
       ...allocation,
       ...job.fields,
       name: name.slice(0, taskLimits.taskNameLengthMax),
-      command: ['/bin/sh', '-c', 'eval "$MUSTER_SLURM_JOB"', program, ...job.args],
-      isolation: 'sandbox',
+      command: ['/bin/sh', '-c', 'eval "${MUSTER_SLURM_JOB:?}"', program, ...job.args],
       env,
     },
     paths: [
-      ...jobPaths('write', [directory, ...outputs.flat()]),
-      ...jobPaths('read', [
-        ...(input ?? []),
-        ...environmentsOf(exported),
-        ...(cli.env['MUSTER_SLURM_PATHS']?.split(':') ?? []),
-      ]),
+      ...jobPaths('write', [directory, ...outputs.flat(), ...writable]),
+      ...jobPaths('read', [...(input ?? []), ...environmentsOf(exported)]),
       ...jobPaths('optional', [exported['HOME'], process.cwd(), python]),
-      ...namedPaths({ commands, words, directory }).filter(isWanted),
-      ...software.flatMap(({ path, variable }) =>
-        jobPaths('software', [path]).map((one) => ({ ...one, variable })),
-      ),
-      ...jobPaths(
-        'hint',
-        hints.map(({ path }) => path),
-      ),
-    ].slice(0, slurmLimits.slurmPathsMax),
-    ...{ user, host, array, dependency, exclusive: 'exclusive' in options },
-    ...(locks.length > 0 && { locks }),
+    ],
+    ...{ user, host, array, dependency, partition, constraint },
+    exclude: exclude && expandHosts(exclude).join(),
+    exclusive: isExclusive(options),
+    notify: /\b(all|end|fail|time_limit)\b/i.test(mail),
     idempotency_key: crypto.randomUUID(),
   });
   const warnings = [...submitted.warnings];
   if (python && submitted.invisible_paths.includes(resolve(python)))
     warnings.push(`${python} is not shared, so python3 in the job is that of the node`);
-  const lost = hints.find(
-    ({ path, referrer }) => referrer && submitted.invisible_paths.includes(path),
-  );
-  if (lost)
-    warnings.push(
-      `the job cannot see ${lost.path}, to which ${lost.referrer} refers; list it in MUSTER_SLURM_PATHS or MUSTER_SLURM_IGNORE`,
-    );
-  if (/(^|[;&|(`]|\bthen|\bdo)[ \t]*(sbatch|scancel|scontrol requeue) /m.test(commands))
-    warnings.push('the script submits or changes jobs, which fails inside a job; use --dependency');
+  if (!submitted.is_notifying && !/^none$/i.test(mail)) ignored.push('--mail-type');
+  await warnOfIgnored(cli, program, ignored);
   for (const warning of warnings) await cli.note(`${program}: warning: ${printable(warning)}`);
   return submitted;
 }
@@ -183,14 +130,28 @@ function rejectBinary(job: {
     );
 }
 
-/** Slurm exports the shell function. Without it, the script would continue with other software. */
-function rejectModules(commands: string, env: Options): void {
-  const isDefined = /\/init\/(ba|z|k)?sh\b/.test(commands);
-  if (env['MODULESHOME'] && !isDefined && /^[ \t]*(module (load|add)|ml) /m.test(commands))
-    throw invalid(
-      'the script loads a module, but a job has no module command',
-      'remove the line, load the module before you submit, and list its directory in MUSTER_SLURM_PATHS',
-    );
+/** The key with which the nodes of a job authenticate each other. See steps.ts. */
+function newStepKey(): string {
+  const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
+  return privateKey.export({ type: 'sec1', format: 'pem' }).toString();
+}
+
+/** The path need not exist, because an earlier job may create it. */
+function realPathOf(path: string): string {
+  try {
+    return realpathSync(path);
+  } catch {
+    return join(realPathOf(dirname(path)), basename(path));
+  }
+}
+
+/** Returns the target of a symbolic link, even if it does not exist yet, or else the path. */
+function linkTargetOf(path: string): string {
+  try {
+    return realPathOf(resolve(realPathOf(dirname(path)), readlinkSync(path)));
+  } catch {
+    return path;
+  }
 }
 
 /** Returns the directory of a file name pattern up to its first unknown placeholder, and that of its link. */
@@ -233,5 +194,5 @@ function jobPaths(
 ): readonly JobPath[] {
   return [...new Set(paths.flatMap((path) => (path ? resolve(path) : [])))]
     .filter((path) => need === 'write' || !installedSoftware.test(path))
-    .map((path) => ({ path, real_path: realPathOf(path), need }));
+    .map((path) => ({ path, real_path: realPathOf(path), need, exists: existsSync(path) }));
 }

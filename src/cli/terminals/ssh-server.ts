@@ -30,7 +30,7 @@ done
 echo "muster: the task has no sftp-server; use scp -O, rsync or muster cp" >&2
 exit 127`;
 
-async function loadLibrary() {
+export async function loadLibrary() {
   Bun.plugin(withoutNativeAddons);
   return (await import('ssh2')).default;
 }

@@ -494,7 +494,8 @@ export function createControllerModules(
     timeouts: timeoutsModule(context, { links, ...scheduling() }),
     slurm: slurmModule(context, {
       ...scheduling(),
-      nodeDirectory,
+      ...{ nodeDirectory, links, enrolment, identities, notifications },
+      grants: accounts.grants,
       arrays: arrays.arrays,
       arrayOperations: arrays.operations,
     }),

@@ -47,6 +47,7 @@ export interface HookDeps
   readonly sharesPrivateImages: boolean;
   readonly machineMode: { isLent(): boolean };
   readonly frozen?: FrozenAttempts;
+  readonly slurmHook?: AttemptHook;
   nodeName(): string;
 }
 
@@ -63,6 +64,7 @@ export function attemptHooks(deps: HookDeps): readonly AttemptHook[] {
     secretsHook(deps),
     setupHook(deps, fileHooks),
     ...fileHooks,
+    ...(deps.slurmHook ? [deps.slurmHook] : []),
     stdinHook(deps),
     healthHook(deps),
     progressHook(deps),

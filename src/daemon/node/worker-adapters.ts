@@ -5,6 +5,7 @@ import type { MemoryAdapters } from '../../apps/memory/node-module.ts';
 import type { RegionFiles } from '../../apps/memory/ports.ts';
 import type { StateFileAdapters } from '../../apps/recovery/node-module.ts';
 import type { ShareAdapters } from '../../apps/shares/node-module.ts';
+import type { SlurmAdapters } from '../../apps/slurm/node-module.ts';
 import type { VolumeAdapters } from '../../apps/volumes/node-module.ts';
 import type { ArchiveAdapters } from '../../core/high-availability/backups/node-module.ts';
 import type { InventoryAdapters } from '../../core/nodes/inventory/node-module.ts';
@@ -37,6 +38,7 @@ export interface NodeWorkerDeps
     ShareAdapters,
     VolumeAdapters,
     SleepModuleAdapters,
+    SlurmAdapters,
     WorkerModuleAdapters,
     TerminalAdapters {
   /**

@@ -4,6 +4,8 @@ import { gatewayModule } from '../../apps/gateway/node-module.ts';
 import { memoryModule } from '../../apps/memory/node-module.ts';
 import { recoveryModule } from '../../apps/recovery/node-module.ts';
 import { sharesModule } from '../../apps/shares/node-module.ts';
+import { slurmHook } from '../../apps/slurm/attempt-hook.ts';
+import { slurmModule } from '../../apps/slurm/node-module.ts';
 import { departureModule } from '../../apps/volumes/node/departure.ts';
 import { volumeJobsModule } from '../../apps/volumes/node-module.ts';
 import { backupsModule } from '../../core/high-availability/backups/node-module.ts';
@@ -90,6 +92,7 @@ export function createWorkerModules(
   const frozen = new FrozenAttempts();
   const hooks = attemptHooks({
     ...adapters,
+    slurmHook: slurmHook(context, adapters),
     frozen,
     clock: context.clock,
     log: context.log,
@@ -153,6 +156,7 @@ export function createWorkerModules(
     gateway,
     shares,
     memory,
+    slurm: slurmModule(adapters),
     disks: disksModule(context, adapters, tasks),
     nodeLog: nodeLogModule(context, { client }),
     backups: backupsModule(context, adapters, { client }),

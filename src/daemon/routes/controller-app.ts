@@ -145,7 +145,7 @@ export interface ControllerServerOptions extends ApiServerOptions {
 /** Prepares a controller's REST API and web pages for an `ApiServer`. */
 export function serveController(options: ControllerServerOptions): ServedApp {
   const { clock, timing = serverTiming } = options;
-  const { accounts, joining } = options.controller.modules;
+  const { accounts, joining, slurm } = options.controller.modules;
   const stopping = new AbortController();
   const bodies = new BodyDeadline(clock, timing);
   const failedSignins = new FailedSignins(clock);
@@ -156,6 +156,7 @@ export function serveController(options: ControllerServerOptions): ServedApp {
       failedSignins,
       peers: new Peers((certificate) => joining.enrolment.authenticateNode(certificate)),
       identities: accounts.identities,
+      findJob: slurm.findJob,
       refused: (source, what) => void accounts.signin.recordInvalidCredential(source, what),
     }),
     rateLimits: accounts.requestRates,

@@ -76,7 +76,7 @@ export interface TestCluster {
   /** Enrols a node that counts as a standby controller. */
   joinStandby(name: string): Promise<JoinedNode>;
   /** Enrols a new node. */
-  join(name: string, isUntrusted?: boolean): Promise<JoinedNode>;
+  join(name: string, isUntrusted?: boolean): Promise<JoinedNode & Pick<Applicant, 'identity'>>;
   /** Enrols a trusted ephemeral worker. */
   joinEphemeral(name: string): Promise<JoinedNode>;
   stop(): Promise<void>;
@@ -256,7 +256,7 @@ async function joined(
   controller: { enrolment: Enrolment; authority: Authority },
   applicant: Applicant,
   isUntrusted: boolean,
-): Promise<JoinedNode> {
+): Promise<JoinedNode & Pick<Applicant, 'identity'>> {
   const addresses = ['127.0.0.1:7443'];
   const { code } = await controller.enrolment.createJoinCode({ addresses, isUntrusted }, audit);
   const decoded = decodeJoinCode(code);
@@ -267,7 +267,7 @@ async function joined(
     certificatePem: membership.certificate_pem,
     caPem: membership.ca_pem,
   };
-  return { nodeId: membership.node.id, membership, credentials };
+  return { identity: applicant.identity, nodeId: membership.node.id, membership, credentials };
 }
 
 function raise(message: string): never {

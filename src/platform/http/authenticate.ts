@@ -24,6 +24,8 @@ interface AuthenticatorDeps {
   readonly failedSignins: FailedSignins;
   /** Null on a node that is not the leader, which can identify only the owner of its socket. */
   readonly identities: IdentitySource | null;
+  /** Identifies a running job by its token, if the token is valid for this URL. */
+  findJob?(token: string, url: string): NamedPrincipal | undefined;
   /** Called when a credential is rejected, for the audit log. */
   refused(source: string, what: CredentialKind): void;
 }
@@ -78,7 +80,8 @@ export class Authenticator {
     const session = sessionOf(request);
     if (forwarder?.isUntrusted && (key ?? session) !== undefined)
       throw untrustedForwarder(forwarder);
-    if (key !== undefined) return this.#byKey(identities, source, key);
+    if (key !== undefined)
+      return this.#deps.findJob?.(key, request.url ?? '') ?? this.#byKey(identities, source, key);
     const found = session === undefined ? undefined : identities.findBySession(session);
     if (found !== undefined) {
       requireSameOrigin(request);

@@ -1,5 +1,6 @@
-/** Lists Slurm jobs, with one row for each element of a job array. */
+/** Lists Slurm jobs, with one row for each element of a job array, and the nodes that run them. */
 
+import { nodeView } from '../../../core/nodes/controller/operations.ts';
 import {
   type ArrayRecord,
   indexOf,
@@ -10,20 +11,44 @@ import { timeOf } from '../../../core/tasks/controller/tasks.ts';
 import { timedSpec } from '../../../domain/tasks/assignment.ts';
 import { newTask, type TaskRecord } from '../../../domain/tasks/records.ts';
 import { isTerminal } from '../../../domain/tasks/states.ts';
+import { compareNames } from '../../../lib/compare-names.ts';
+import { pick } from '../../../lib/pick.ts';
 import { isoTime, isoTimeOrNull } from '../../../lib/wall-time.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import type { Input } from '../../../platform/http/api/endpoint.ts';
-import type { JobView, slurm } from '../api.ts';
+import { type JobView, nodeFields, type slurm, type WorkerView } from '../api.ts';
 import { definedVariables } from '../model/allocation.ts';
-import { activeJobStates, detailVariables, jobStateOf } from '../model/job-state.ts';
+import {
+  activeJobStates,
+  defaultPartition,
+  detailVariables,
+  jobStateOf,
+} from '../model/job-state.ts';
+import { partitionsOf } from '../model/partitions.ts';
 import { type JobReference, parseJobId, splitList } from '../model/values.ts';
 import type { SlurmDeps } from './deps.ts';
 import type { JobRecord } from './numbers.ts';
+import { callingTaskId } from './tokens.ts';
 
 type Query = Input<(typeof slurm)['list']>;
 
 /** Jobs and elements that one request examines. */
 const pageSize = 500;
+
+export function listNodes({ nodeDirectory, queue }: SlurmDeps): WorkerView[] {
+  return nodeDirectory
+    .list()
+    .map((node) => nodeView(node))
+    .filter(({ roles, trusted }) => roles.includes('worker') && trusted)
+    .map((view) => {
+      const node = queue.dispatcher.node(view.id);
+      return {
+        ...pick(view, nodeFields),
+        partitions: node ? partitionsOf(node) : [defaultPartition],
+      };
+    })
+    .sort((a, b) => compareNames(a.name, b.name));
+}
 
 export async function listJobs(deps: SlurmDeps, query: Query, caller: AuthenticatedCaller) {
   const { numbers } = deps;
@@ -41,10 +66,14 @@ export async function listJobs(deps: SlurmDeps, query: Query, caller: Authentica
     if (job.id + job.span <= from || references?.has(job) === false || !isWanted(job)) continue;
     if (left <= 0) return { jobs, next: job.id };
     const array = numbers.arrayOf(job);
-    const { rows, count, next } = array
-      ? await elementRows(deps, job, array, { from, left, active, duplicates })
-      : { rows: await taskRows(deps, job, duplicates), count: 1, next: null };
-    const mayRead = deps.access.mayRead(caller, job);
+    const { rows, count, next } =
+      array && !array.spec.nodes
+        ? await elementRows(deps, job, array, { from, left, active, duplicates })
+        : { rows: await jobRows(deps, job, array, duplicates), count: 1, next: null };
+    const mayRead =
+      callingTaskId(caller) === undefined
+        ? deps.access.mayRead(caller, job)
+        : deps.access.owns(caller, job);
     for (const row of rows) {
       if (active ? !activeJobStates.includes(row.state) : (row.ended_at ?? since) < since) continue;
       if (references?.get(job)?.some((one) => refersTo(one, row)) === false) continue;
@@ -77,7 +106,29 @@ function refersTo({ id, ranges }: JobReference, { id: own, array }: JobView): bo
   );
 }
 
-async function taskRows(deps: SlurmDeps, job: JobRecord, duplicates: boolean) {
+/** The ranks of a multi-node job become one row, which has the result of the rank that ended the job. */
+async function rankRows(
+  deps: SlurmDeps,
+  job: JobRecord,
+  array: ArrayRecord,
+): Promise<readonly JobView[]> {
+  const page = { from: job.id, left: array.count, active: false, duplicates: false };
+  const { rows } = await elementRows(deps, job, array, page);
+  const row =
+    rows.find(({ state }) => activeJobStates.includes(state)) ??
+    rows.find(({ state }) => state !== 'COMPLETED' && state !== 'CANCELLED') ??
+    rows[0];
+  const node = rows.flatMap((one) => one.node ?? []).join() || null;
+  return row ? [{ ...row, id: job.id, array: null, task_id: rows[0]?.task_id ?? null, node }] : [];
+}
+
+async function jobRows(
+  deps: SlurmDeps,
+  job: JobRecord,
+  array: ArrayRecord | undefined,
+  duplicates: boolean,
+) {
+  if (array) return await rankRows(deps, job, array);
   const task = await deps.queue.task(job.key);
   return task ? await runsOf(deps, job, task, duplicates) : [];
 }
@@ -95,7 +146,7 @@ async function runsOf(
   const earlier = (await deps.context.store.attempts(task.id))
     .filter(({ outcome }) => outcome?.reason_code !== 'given_back')
     .filter(({ attempt }) => attempt <= row.restarts + (task.givenBack ?? 0))
-    .map(({ attempt, nodeId, assignedAt, startedAt, endedAt, outcome }) => ({
+    .map(({ attempt, state, nodeId, assignedAt, startedAt, endedAt, outcome }) => ({
       ...rowOf(deps, job, {
         ...task,
         state: 'failed',
@@ -107,7 +158,9 @@ async function runsOf(
         endedAt,
         outcome,
       }),
-      ...({ state: 'NODE_FAIL', reason: 'NodeDown' } as const),
+      ...(state === 'preempted'
+        ? ({ state: 'REQUEUED', reason: 'None' } as const)
+        : ({ state: 'NODE_FAIL', reason: 'NodeDown' } as const)),
     }));
   return [...earlier, row];
 }
@@ -181,7 +234,7 @@ async function elementRows(
 }
 
 function rowOf({ tasks, queue, context }: SlurmDeps, job: JobRecord, task: TaskRecord): JobView {
-  const { resources = {}, env = {}, timeout_ms: timeoutMs = null } = timedSpec(task);
+  const { resources = {}, env = {}, nodes = 1, timeout_ms: timeoutMs = null } = timedSpec(task);
   const [state, usualReason] = jobStateOf(
     queue.dispatcher.waitsInBundle(task) ? { ...task, state: 'queued' } : task,
     context.clock.wallNow(),
@@ -197,7 +250,8 @@ function rowOf({ tasks, queue, context }: SlurmDeps, job: JobRecord, task: TaskR
     ...{ id: job.id, array: null, task_id: task.id || null, name: job.name, user: job.user },
     ...{ state, reason, exit_code, signal, ended_at },
     node: isPending ? null : node,
-    cpus: resources.cpus ?? 1,
+    nodes,
+    cpus: (resources.cpus ?? 1) * nodes,
     gpus: resources.gpus ?? 0,
     memory_bytes: resources.memory_bytes ?? null,
     timeout_ms: timeoutMs,

@@ -1,79 +1,105 @@
 /** Completes the spec of a Slurm job, and submits it as the caller's task or job array. */
 
-import { isDeepStrictEqual } from 'node:util';
 import { pinned } from '../../../core/scheduler/placement/selector.ts';
 import { indexesOf, parseArraySelection } from '../../../core/tasks/arrays/model/index-ranges.ts';
 import { quoteWord } from '../../../core/tasks/arrays/model/placeholders.ts';
-import { servingOf } from '../../../domain/nodes/served-shares.ts';
-import { isInside } from '../../../domain/nodes/shares.ts';
+import { userRefusal } from '../../../domain/nodes/served-shares.ts';
+import { hostPathOf, isInside } from '../../../domain/nodes/shares.ts';
 import type { DependencyCondition, HostMount, TaskSpec } from '../../../domain/tasks/spec.ts';
+import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { elementId } from '../../../lib/ids.ts';
+import { pick } from '../../../lib/pick.ts';
 import { ownedBy } from '../../../lib/principals.ts';
 import type { Call } from '../../../platform/controller.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import type { Input } from '../../../platform/http/api/endpoint.ts';
 import type { slurm } from '../api.ts';
 import { slurmLimits } from '../limits.ts';
-import { definedVariables } from '../model/allocation.ts';
+import { definedVariables, repeated } from '../model/allocation.ts';
 import { detailVariables } from '../model/job-state.ts';
 import {
   canMountAll,
-  ignoreAdvice,
+  isLocal,
   type JobPath,
+  notInherited,
+  notShared,
+  type Offer,
+  offersOf,
   planMounts,
   privateParentsOf,
 } from '../model/mounts.ts';
+import { withPartition } from '../model/partitions.ts';
 import { invalid, parseDependency, parseJobId } from '../model/values.ts';
 import type { SlurmDeps } from './deps.ts';
+import { callingTaskId } from './tokens.ts';
 
 type Submission = Input<(typeof slurm)['submit']>;
 
 /** The highest index that Slurm can be configured for. */
 const indexMax = 4_000_000;
 
+/** A job's token can submit too, so these must give no access to secrets, volumes or the host. */
+const jobFields = [
+  ...([
+    'name',
+    'command',
+    'env',
+    'resources',
+    'requirements',
+    'nodes',
+    'terminal',
+    'stdin',
+  ] as const),
+  ...(['timeout_ms', 'grace_ms', 'start_at', 'on_disconnect', 'replace_after_ms'] as const),
+  'queue_if_unsatisfiable' as const,
+];
+
 export async function submitJob(deps: SlurmDeps, input: Submission, call: Call) {
   const { numbers, tasks, queue, context } = deps;
   const { caller } = call;
-  const array = input.array === undefined ? undefined : elementsOf(input.array);
-  const origin = submittingNode(deps, caller, input.host);
-  const paths = input.paths.filter(({ need }) => need !== 'hint');
-  const hints = input.paths.filter(({ need }) => need === 'hint');
-  const plan = (extra: readonly JobPath[]) =>
-    planMounts(
-      origin.shares,
-      [...paths.filter((path) => !optDirectoryOf(path)), ...extra],
-      caller.principal.actor,
-      origin.policy.is_rootless !== true,
-    );
-  const required = plan([]);
   // The request type is a read-only TaskSpec, and it is not modified.
-  const requested = input.spec as TaskSpec;
+  const requested = pick(input.spec as TaskSpec, jobFields);
+  const array = input.array === undefined ? undefined : elementsOf(input.array);
+  if (array && requested.nodes)
+    throw invalid(
+      'an element of a job array can use only one node',
+      'submit one job for each index',
+    );
+  const isArray = (array ?? requested.nodes) !== undefined;
+  const { origin, offers } = originOf(deps, caller, input.host);
+  const required = planMounts(
+    offers,
+    input.paths.filter((path) => !optDirectoryOf(path)),
+    (mount) => isPermitted(deps, caller, mount, origin.id),
+  );
+  const unshared = required.missing.filter(({ need }) => need !== 'optional');
+  if (unshared.length > 0 && callingTaskId(caller) !== undefined) throw notInherited(unshared);
+  if (unshared.length > 0)
+    throw notShared(unshared, offers, {
+      owner: caller.principal.actor,
+      home: requested.env?.['HOME'],
+      canServe: origin.policy.is_rootless !== true,
+    });
+  const nodes = [...queue.dispatcher.nodes()].filter(({ removed }) => !removed);
+  const selected = withPartition(requested, nodes, input);
   const connected = withNetwork(deps, caller, {
-    ...requested,
-    mounts: required.mounts,
+    ...withMounts(selected, required.mounts, origin.id),
+    isolation: 'sandbox',
     ...(requested.env?.[detailVariables.requeue] === '0' && { restart: 'no' }),
-    ...(required.isLocal && { requirements: pinned(requested, origin.id) }),
+    ...(input.notify && notificationOf(deps)),
     ...(await dependenciesOf(deps, caller, input)),
   });
-  const { equipped, missing } = withSoftware(deps, caller, connected, paths);
-  const { mounted, mounts, omitted } = withHints(deps, caller, equipped, {
-    hints,
-    plan,
-    originId: origin.id,
-  });
+  const { equipped, missing } = withSoftware(deps, caller, connected, input.paths);
+  const mounted = withOtherShares(deps, caller, equipped, offers, origin.id);
+  const mounts = hostMountsOf(mounted);
   const placed = input.exclusive ? onWholeNode(deps, caller, mounted) : mounted;
-  const lockWarnings = checkLocks(deps, caller, placed, {
-    locks: input.locks ?? [],
-    mounts,
-    origin,
-  });
   const job = await numbers.assign({
     ...ownedBy(caller.principal),
     createdAt: context.clock.wallNow(),
     key: tasks.idFor(caller, input.idempotency_key),
     span: array?.span ?? 1,
-    isArray: array !== undefined,
+    isArray,
     name: placed.name ?? '',
     user: input.user,
   });
@@ -81,20 +107,21 @@ export async function submitJob(deps: SlurmDeps, input: Submission, call: Call) 
     ...array?.variables,
     SLURM_JOB_ID: job.id,
     SLURM_CPUS_ON_NODE: placed.resources?.cpus,
+    SLURM_JOB_CPUS_PER_NODE: repeated(placed.resources?.cpus ?? 1, placed.nodes ?? 1),
     MUSTER_SLURM_PARENTS: privateParentsOf(mounts.map(({ target }) => target))
       .map((path) => quoteWord(path))
       .join(' '),
   };
   const spec = {
-    ...withoutNeedlessLease(placed, mounts),
+    ...withoutNeedlessLease(placed, required.mounts),
     env: { ...placed.env, ...definedVariables(variables) },
   };
-  const work: { readonly id: string; readonly policy_warnings?: readonly string[] } = array
+  const work: { readonly id: string; readonly policy_warnings?: readonly string[] } = isArray
     ? await deps
         .arrayOperations()
-        .endpoints.submit({ ...array.fields, spec, idempotency_key: job.key }, call)
+        .endpoints.submit({ ...array?.fields, spec, idempotency_key: job.key }, call)
     : ((await queue.task(job.key)) ?? (await tasks.submit(caller, spec, input.idempotency_key)));
-  const warnings = [...(work.policy_warnings ?? []), ...lockWarnings];
+  const warnings = [...(work.policy_warnings ?? [])];
   for (const source of origin.shareWriters.exclusiveSources(origin, { mounts }))
     warnings.push(
       `jobs that write to ${source} run one at a time; if they need no file locks, share it again on each node with --write --no-locks`,
@@ -103,13 +130,85 @@ export async function submitJob(deps: SlurmDeps, input: Submission, call: Call) 
     warnings.push(
       'the job cannot accept connections, as Dask workers must; that requires the operator role, or worker.host_network = "everyone" on the nodes',
     );
-  const invisible = [...required.invisible, ...missing, ...omitted];
-  return { id: job.id, work_id: work.id, invisible_paths: invisible, warnings };
+  return {
+    id: job.id,
+    work_id: work.id,
+    invisible_paths: [...required.missing.map(({ path }) => path), ...missing],
+    is_notifying: spec.notify !== undefined,
+    warnings,
+  };
+}
+
+function passes(check: () => void): boolean {
+  try {
+    check();
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+function notificationOf({ notifications }: SlurmDeps): Pick<TaskSpec, 'notify'> {
+  const channel = (['email', 'all'] as const).find((name) =>
+    passes(() => notifications.checkChannels({ command: [], notify: [name] })),
+  );
+  return channel ? { notify: [channel] } : {};
+}
+
+/** Returns the node that has the caller's paths, and the shares. A job can pass on only its own mounts. */
+function originOf(deps: SlurmDeps, caller: AuthenticatedCaller, host: string) {
+  const { dispatcher } = deps.queue;
+  const parentId = callingTaskId(caller);
+  if (parentId === undefined) {
+    const origin = submittingNode(deps, caller, host);
+    // The owner of a lent machine must not be able to place files in every job.
+    const servers = [...dispatcher.nodes()].filter(
+      ({ id, online, isLent }) => id !== origin.id && online && !isLent,
+    );
+    const remote = servers.flatMap(({ shares }) => offersOf(shares, true));
+    return { origin, offers: [...offersOf(origin.shares, false), ...remote] };
+  }
+  const parent = dispatcher.task(parentId);
+  const origin = dispatcher.node(parent?.nodeId ?? '');
+  if (!parent || !origin) throw new MusterError('CONFLICT', 'the submitting job has ended');
+  const offers = hostMountsOf(parent.spec).map(
+    ({ source, target, writable = false }): Offer => ({
+      source,
+      target,
+      writable,
+      isRemote: false,
+    }),
+  );
+  return { origin, offers };
+}
+
+function isPermitted(
+  { granted, queue }: SlurmDeps,
+  caller: AuthenticatedCaller,
+  mount: HostMount,
+  originId: string,
+): boolean {
+  const isRestricted = [...queue.dispatcher.nodes()].some(({ id, isLent, shares }) => {
+    const isRelevant = id === originId || !(isLent || isLocal([mount]));
+    const path = isRelevant ? hostPathOf(shares, mount.source) : undefined;
+    return path !== undefined && userRefusal(shares, path, caller.principal.id) !== null;
+  });
+  return !isRestricted && passes(() => granted.requireShare(mount, { caller }));
+}
+
+function withMounts(spec: TaskSpec, added: readonly HostMount[], originId: string): TaskSpec {
+  const mounts = hostMountsOf(spec);
+  const needsPin = isLocal(added) && !isLocal(mounts);
+  return {
+    ...spec,
+    mounts: [...mounts, ...added],
+    ...(needsPin && { requirements: pinned(spec, originId) }),
+  };
 }
 
 /** A job with a directory of one node cannot start elsewhere, so no outage has to stop it. */
 function withoutNeedlessLease(spec: TaskSpec, mounts: readonly HostMount[]): TaskSpec {
-  if (!mounts.some(({ source }) => source.startsWith('/'))) return spec;
+  if (!isLocal(mounts)) return spec;
   const { replace_after_ms: _extension, ...unleased } = spec;
   return { ...unleased, on_disconnect: 'wait' };
 }
@@ -188,7 +287,7 @@ function withSoftware(
     if (excluded.size < nodes.length) continue;
     const advice = `install ${directory} on the nodes, add it to their worker.opt_directories, and run there: muster restart`;
     throw new MusterError('UNSATISFIABLE', `the job could not read ${one.path} on any node`, {
-      suggestion: one.need === 'read' ? advice : `${advice}\n${ignoreAdvice(one.path)}`,
+      suggestion: advice,
     });
   }
   const node = [spec.requirements?.node ?? '', ...excluded].join(' ').trim();
@@ -219,73 +318,24 @@ function isAffordable(
   return countNodes(deps, caller, wanted) >= countNodes(deps, caller, modest);
 }
 
-/** Mounts each hinted path whose share the job can afford. */
-function withHints(
+/** Mounts the submitter's other shares read-only, except those that would leave the job fewer nodes. */
+function withOtherShares(
   deps: SlurmDeps,
   caller: AuthenticatedCaller,
-  spec: TaskSpec,
-  job: {
-    readonly hints: readonly JobPath[];
-    readonly plan: (hints: readonly JobPath[]) => ReturnType<typeof planMounts>;
-    readonly originId: string;
-  },
-) {
-  const accepted: JobPath[] = [];
-  const omitted: string[] = [];
-  let [mounted, current] = [spec, job.plan([])];
-  for (const hint of job.hints) {
-    const next = job.plan([...accepted, hint]);
-    if (next.invisible.includes(hint.path)) omitted.push(hint.path);
-    if (isDeepStrictEqual(next.mounts, current.mounts)) continue;
-    const wanted = {
-      ...mounted,
-      mounts: next.mounts,
-      ...(next.isLocal && !current.isLocal && { requirements: pinned(spec, job.originId) }),
-    };
-    if (canMountAll(next.mounts) && isAffordable(deps, caller, wanted, mounted)) {
-      accepted.push(hint);
-      [mounted, current] = [wanted, next];
-    } else omitted.push(hint.path);
+  required: TaskSpec,
+  offers: readonly Offer[],
+  originId: string,
+): TaskSpec {
+  let spec = required;
+  for (const { source, target } of offers) {
+    const mount = { source, target, writable: false };
+    const isCovered = hostMountsOf(spec).some((other) => isInside(target, other.target));
+    if (isCovered || !isPermitted(deps, caller, mount, originId)) continue;
+    const wanted = withMounts(spec, [mount], originId);
+    if (canMountAll(hostMountsOf(wanted)) && isAffordable(deps, caller, wanted, spec))
+      spec = wanted;
   }
-  return { mounted, mounts: current.mounts, omitted };
-}
-
-/**
- * A lock on a remote mount succeeds, but excludes no other job. Throws UNSATISFIABLE if the job could take
- * such a lock, and returns a warning if that depends on an unknown path.
- */
-function checkLocks(
-  deps: SlurmDeps,
-  caller: AuthenticatedCaller,
-  spec: TaskSpec,
-  job: {
-    readonly locks: readonly (string | null)[];
-    readonly mounts: readonly HostMount[];
-    readonly origin: ReturnType<typeof submittingNode>;
-  },
-): readonly string[] {
-  const { locks, mounts, origin } = job;
-  const served = mounts.filter(
-    ({ source, writable }) => writable && servingOf(origin.shares, source)?.no_locks,
-  );
-  if (locks.length === 0 || served.length === 0) return [];
-  const local = { ...spec, requirements: pinned(spec, origin.id) };
-  if (countNodes(deps, caller, spec) === countNodes(deps, caller, local)) return [];
-  const advice = `run the job on the node that has the files: --nodelist ${origin.name}`;
-  const path = locks.find((lock) => lock && served.some(({ target }) => isInside(lock, target)));
-  if (path)
-    throw new MusterError(
-      'UNSATISFIABLE',
-      `the job locks ${path} with flock, which excludes no other job in a share with --no-locks`,
-      {
-        suggestion: `${advice}\nif no other job takes the lock: export MUSTER_SLURM_IGNORE=${quoteWord(path)}`,
-      },
-    );
-  return locks.includes(null)
-    ? [
-        `flock excludes no other job in ${served.map(({ target }) => target).join(', ')}; if that matters, ${advice}`,
-      ]
-    : [];
+  return spec;
 }
 
 /** Selects the host network, unless that leaves the caller fewer nodes. */
@@ -294,7 +344,7 @@ function withNetwork(deps: SlurmDeps, caller: AuthenticatedCaller, spec: TaskSpe
     { ...spec, host_network: true },
     { ...spec, network: true },
   ];
-  return isAffordable(deps, caller, host, isolated) ? host : isolated;
+  return spec.nodes || isAffordable(deps, caller, host, isolated) ? host : isolated;
 }
 
 /** A spec requests a fixed number of CPUs, so this selects the size of node that has the least work. */
@@ -308,16 +358,18 @@ function onWholeNode(
     dispatcher.nodesFor(spec, caller.principal.actor),
     ({ capacity }) => capacity.milliCpus,
   );
-  const loads = [...sizes].map(([milliCpus, nodes]) => {
-    const queued = waiting.reduce(
-      (sum, { demand, count }) => sum + (demand.resources.milliCpus === milliCpus ? count : 0),
-      0,
-    );
-    const busy = nodes.filter(
-      (node) => node.reserved.milliCpus > 0 || node.draining || node.closedReason !== null,
-    );
-    return { cpus: milliCpus / 1000, load: (queued + busy.length) / nodes.length };
-  });
+  const loads = [...sizes]
+    .filter(([, nodes]) => nodes.length >= (spec.nodes ?? 1))
+    .map(([milliCpus, nodes]) => {
+      const queued = waiting.reduce(
+        (sum, { demand, count }) => sum + (demand.resources.milliCpus === milliCpus ? count : 0),
+        0,
+      );
+      const busy = nodes.filter(
+        (node) => node.reserved.milliCpus > 0 || node.draining || node.closedReason !== null,
+      );
+      return { cpus: milliCpus / 1000, load: (queued + busy.length) / nodes.length };
+    });
   const cpus = loads.sort((a, b) => a.load - b.load || b.cpus - a.cpus)[0]?.cpus;
   if (cpus === undefined)
     throw new MusterError('UNSATISFIABLE', 'Requested node configuration is not available', {

@@ -12,6 +12,7 @@ import {
   parseMegabytes,
   parseMoment,
   parseTimeLimit,
+  splitList,
 } from './values.ts';
 
 /** Slurm's default `KillWait`. */
@@ -31,8 +32,61 @@ export function definedVariables(
   );
 }
 
-const severalNodes = () =>
-  invalid('a job can use only one node', 'for a multi-node job, use: muster run --nodes N');
+/** Formats a value that `count` nodes have, as in `4(x2)`. */
+export const repeated = (value: number, count: number): string =>
+  count > 1 ? `${value}(x${count})` : String(value);
+
+/** `--exclusive=user` only keeps other users off the node. */
+export const isExclusive = ({ exclusive }: Options): boolean =>
+  !/^(user|mcs|topo)$/.test(exclusive ?? 'user');
+
+const countOf = (options: Options, name: string) =>
+  options[name] === undefined ? undefined : parseCount(name, options[name]);
+
+/** A range of nodes gets the fewest that have room for the tasks. */
+function nodeCountOf(options: Options): number {
+  const [tasks, perNode] = [countOf(options, 'ntasks'), countOf(options, 'ntasks-per-node')];
+  const range = options['nodes']?.split('-').map((text) => parseCount('nodes', text));
+  const least = range?.[0] ?? expandHosts(options['nodelist'] ?? '').length;
+  const needed = tasks && perNode ? Math.ceil(tasks / perNode) : 1;
+  if (needed > (range?.at(-1) ?? needed))
+    throw invalid(`${tasks} tasks need ${needed} nodes with --ntasks-per-node=${perNode}`);
+  return Math.min(Math.max(least, needed), tasks ?? Infinity);
+}
+
+/** Spreads the tasks evenly. Every node reserves the CPUs and GPUs for the largest share. */
+function layoutOf(options: Options) {
+  const nodes = nodeCountOf(options);
+  const [ntasks, perNode, sharers, perTask, perGpu, least = 1] = [
+    'ntasks',
+    'ntasks-per-node',
+    'ntasks-per-gpu',
+    'cpus-per-task',
+    'cpus-per-gpu',
+    'mincpus',
+  ].map((name) => countOf(options, name));
+  const given = ntasks ?? (perNode && perNode * nodes);
+  const { gpus, model } = gpusOf(options, nodes, Math.ceil((given ?? nodes) / nodes));
+  const requested = given ?? (sharers && sharers * gpus * nodes);
+  const tasks = requested ?? nodes;
+  const [even, more] = [Math.floor(tasks / nodes), tasks % nodes];
+  const most = 'overcommit' in options ? 1 : Math.ceil(tasks / nodes);
+  const cpus = Math.max(most * (perTask ?? 1), gpus * (perGpu ?? 0), least);
+  const variables = {
+    SLURM_JOB_NUM_NODES: nodes,
+    SLURM_NNODES: nodes,
+    SLURM_NTASKS: requested,
+    SLURM_NPROCS: requested,
+    SLURM_NTASKS_PER_NODE: perNode,
+    SLURM_NTASKS_PER_GPU: sharers,
+    SLURM_TASKS_PER_NODE:
+      (more > 0 ? `${repeated(even + 1, more)},` : '') + repeated(even, nodes - more),
+    SLURM_CPUS_PER_TASK: perTask,
+    SLURM_CPUS_PER_GPU: perGpu,
+    SLURM_OVERCOMMIT: 'overcommit' in options ? 1 : undefined,
+  };
+  return { nodes, cpus, gpus, model, variables };
+}
 
 /** @param nodeTimeout Seconds that a job survives without a controller; by default, Slurm's SlurmdTimeout. */
 export function allocationOf(
@@ -46,19 +100,8 @@ export function allocationOf(
       `Invalid MUSTER_SLURM_NODE_TIMEOUT: ${nodeTimeout}`,
       `use a number of seconds from ${defaultTiming.leaseMs / 1000} to 999999`,
     );
-  const { nodes = '1', time = '0', begin, signal, tmp, partition = defaultPartition } = options;
-  const [ntasks, perNode, perTask, perGpu] = [
-    'ntasks',
-    'ntasks-per-node',
-    'cpus-per-task',
-    'cpus-per-gpu',
-  ].map((name) => (options[name] === undefined ? undefined : parseCount(name, options[name])));
-  const tasks = ntasks ?? perNode ?? 1;
-  if (!/^1(-\d+)?$/.test(nodes) || tasks > (perNode ?? tasks)) throw severalNodes();
-  const { gpus, model } = gpusOf(options, tasks);
-  if (perGpu && (perTask || gpus === 0))
-    throw invalid('--cpus-per-gpu requires GPUs, and excludes --cpus-per-task');
-  const cpus = Math.max(tasks * (perTask ?? 1), gpus * (perGpu ?? 0));
+  const { time = '0', begin, signal, tmp, partition } = options;
+  const { nodes, cpus, gpus, model, variables } = layoutOf(options);
   const memory = memoryOf(options, cpus, gpus);
   const seconds = parseTimeLimit(time);
   return {
@@ -68,7 +111,8 @@ export function allocationOf(
       ...(memory.megabytes > 0 && { memory_bytes: memory.megabytes * 2 ** 20 }),
       ...(tmp !== undefined && { disk_bytes: parseMegabytes('tmp', tmp) * 2 ** 20 }),
     },
-    requirements: requirementsOf(options, model),
+    ...(nodes > 1 && { nodes }),
+    requirements: requirementsOf(options, nodes, model),
     ...(seconds > 0 && { timeout_ms: seconds * 1000 }),
     ...(begin !== undefined && {
       start_at: isoTime(parseMoment(begin, nowMs, true)),
@@ -79,13 +123,9 @@ export function allocationOf(
     ...(extensionMs > 0 && { replace_after_ms: extensionMs }),
     env: definedVariables({
       ...memory.variables,
-      SLURM_JOB_PARTITION: partition,
-      SLURM_NTASKS: ntasks ?? perNode,
-      SLURM_NPROCS: ntasks ?? perNode,
-      SLURM_NTASKS_PER_NODE: perNode,
-      SLURM_TASKS_PER_NODE: tasks,
-      SLURM_CPUS_PER_TASK: perTask,
-      SLURM_CPUS_PER_GPU: perGpu,
+      ...variables,
+      SLURM_JOB_PARTITION: partition || defaultPartition,
+      SLURM_GPU_BIND: options['gpu-bind'],
       SLURM_GPUS: options['gpus'],
       SLURM_GPUS_PER_NODE: options['gpus-per-node'],
       SLURM_GPUS_PER_TASK: options['gpus-per-task'],
@@ -102,10 +142,8 @@ function memoryOf(options: Options, cpus: number, gpus: number) {
     options[name] === undefined ? undefined : parseMegabytes(name, options[name]),
   );
   if (gpu !== undefined && gpus === 0) throw invalid('--mem-per-gpu requires GPUs');
-  if ((node ?? cpu) === 0 && !('exclusive' in options))
-    throw invalid('all memory of a node can be requested only with --exclusive');
-  if (cpu && 'exclusive' in options)
-    throw invalid('--mem-per-cpu cannot be combined with --exclusive', 'use --mem');
+  // The CPUs of an exclusive job are not known yet. Like one with --mem=0, it gets no memory limit.
+  if (cpu && isExclusive(options)) return { megabytes: 0, variables: { SLURM_MEM_PER_CPU: cpu } };
   return {
     megabytes: node ?? (cpu ?? 0) * cpus + (gpu ?? 0) * gpus,
     variables: {
@@ -116,52 +154,57 @@ function memoryOf(options: Options, cpus: number, gpus: number) {
   };
 }
 
-function gpusOf({ gres = 'none', ...options }: Options, tasks: number) {
-  if (!/^(none|gpu(:[^,]+)?)$/.test(gres))
+const resourcesIn = ({ gres = '' }: Options) =>
+  splitList(gres).map((one) => one.replace(/^gres[:/]/, ''));
+
+/** Returns the requests that Muster ignores because of their value, such as a site's scratch space. */
+export function ignoredValues(options: Options): readonly string[] {
+  const others = resourcesIn(options).filter((one) => !/^(none|gpu)(:|$)/.test(one));
+  const { exclusive } = options;
+  return [
+    ...others.map((one) => `--gres=${one}`),
+    ...(exclusive && !isExclusive(options) ? [`--exclusive=${exclusive}`] : []),
+  ];
+}
+
+/** Returns the GPUs of one node, on which `tasks` tasks run. */
+function gpusOf(options: Options, nodes: number, tasks: number) {
+  const resources = resourcesIn(options);
+  const [gres, other] = resources.filter((one) => /^gpu(:|$)/.test(one));
+  if (other !== undefined || resources.some((one) => /^(mps|shard|gpus)(:|$)/.test(one)))
     throw invalid(
       'Invalid generic resource (gres) specification',
       'use gpu:COUNT or gpu:MODEL:COUNT',
     );
-  if (tasks > 1 && 'gpus-per-task' in options)
-    throw invalid(
-      'GPUs cannot be bound to the tasks of a job',
-      'use --gpus, and select a GPU by SLURM_LOCALID',
-    );
+  const parse = (text: string | undefined, perNode = (count: number) => count) => {
+    if (text === undefined) return [];
+    const [isValid, model, count = '1'] = /^(?:(?!\d+$)([\w.-]+)(?::|$))?(\d+)?$/.exec(text) ?? [];
+    if (!isValid) throw invalid(`Invalid GPU specification: ${text}`, 'use COUNT or MODEL:COUNT');
+    return [{ model, count: Math.ceil(perNode(Number(count))) }];
+  };
   const requests = [
-    gres === 'none' ? undefined : gres.slice(4) || '1',
-    options['gpus'],
-    options['gpus-per-node'],
-    options['gpus-per-task'],
+    ...parse(gres && (gres.slice(4) || '1')),
+    ...parse(options['gpus-per-node']),
+    ...parse(options['gpus'], (count) => count / nodes),
+    ...parse(options['gpus-per-task'], (count) => count * tasks),
   ];
-  const [request = '0', other] = new Set(requests.filter((text) => text !== undefined));
-  if (other !== undefined)
-    throw invalid(`the options request different GPUs: ${request} and ${other}`);
-  if (/^\d+$/.test(request)) return { gpus: Number(request), model: undefined };
-  const [, model, count = '1'] = /^([\w.-]+)(?::(\d+))?$/.exec(request) ?? [];
-  if (model === undefined)
-    throw invalid(`Invalid GPU specification: ${request}`, 'use COUNT or MODEL:COUNT');
-  return { gpus: Number(count), model };
+  const implied = Math.ceil(tasks / (countOf(options, 'ntasks-per-gpu') ?? Infinity));
+  return {
+    gpus: Math.max(implied, ...requests.map(({ count }) => count)),
+    model: requests.find(({ model }) => model)?.model,
+  };
 }
 
-function requirementsOf(
-  { nodelist = '', exclude = '', constraint, partition = defaultPartition }: Options,
-  model: string | undefined,
-) {
+/** As in Slurm 23, a job takes any of the listed nodes if it needs fewer. */
+function requirementsOf({ nodelist = '' }: Options, nodes: number, model: string | undefined) {
   const included = expandHosts(nodelist);
-  if (included.length > 1) throw severalNodes();
-  const tags = [
-    ...(partition === defaultPartition ? [] : [partition]),
-    ...(constraint ? constraint.split(/[&,]/) : []),
-  ];
-  const wrong = tags.find((tag) => !/^[\w.-]+$/.test(tag));
-  if (wrong !== undefined)
-    throw invalid(`"${wrong}" is not a node tag`, 'name one partition, and join features with &');
+  if (included.length > 0 && included.length < nodes)
+    throw invalid(`--nodelist must name all ${nodes} nodes of the job`);
   const terms = [
-    ...included,
-    ...expandHosts(exclude).map((name) => `-${name}`),
+    ...(included.length > 0 ? [included.join()] : []),
     ...(model ? [`model:${model}`] : []),
   ];
-  return { ...(terms.length > 0 && { node: terms.join(' ') }), ...(tags.length > 0 && { tags }) };
+  return terms.length > 0 ? { node: terms.join(' ') } : {};
 }
 
 /** Returns a signal's number, or its name without `SIG`. */
@@ -178,35 +221,10 @@ export function parseSignal(text: string): string {
 
 /** Returns the arguments of signal.sh for `--signal`. Without a time limit, no signal is due. */
 function timerOf(text: string, limitSeconds: number): string | undefined {
-  const [, batch, name, lead = '60'] = /^(B:)?(\w+)(?:@(\d{1,5}))?$/i.exec(text) ?? [];
+  const [, batch, name, lead = '60'] = /^(?:R:|(R?BR?:))?(\w+)(?:@(\d{1,5}))?$/i.exec(text) ?? [];
   if (name === undefined)
     throw invalid('Invalid --signal specification', 'use [B:]SIGNAL[@SECONDS]');
   const delay = Math.max(signalDelaySecondsMin, limitSeconds - Number(lead));
   const timer = `${parseSignal(name)} ${batch ? 'batch' : 'steps'} ${delay}`;
   return limitSeconds > 0 ? timer : undefined;
-}
-
-/** Variables that hold Muster's credentials, or that describe the submitting machine or another job. */
-const localVariable =
-  /^(MUSTER_.*|SLURMD?_.*|TMPDIR|PWD|OLDPWD|SHLVL|_|XDG_RUNTIME_DIR|\w+_VISIBLE_DEVICES|GPU_DEVICE_ORDINAL|ZE_AFFINITY_MASK)$/;
-
-/** Applies `--export` to the caller's environment. */
-export function exportedVariables(list: string, env: Options): Record<string, string> {
-  const entries = list.match(/(?:"[^"]*"|'[^']*'|[^,])+/g) ?? [];
-  const isAll = entries.some((entry) => /^all$/i.test(entry));
-  const names = isAll ? Object.keys(env) : ['HOME', 'USER', 'LOGNAME', 'SHELL'];
-  const key = env['MUSTER_API_KEY'];
-  const inherited = names.filter(
-    (name) =>
-      /^[A-Za-z_]\w*$/.test(name) &&
-      !localVariable.test(name) &&
-      !(key && env[name]?.includes(key)),
-  );
-  const variables = [...inherited, ...entries.filter((entry) => !/^(all|none)$/i.test(entry))].map(
-    (entry) => {
-      const [name = '', value = env[name]] = entry.replace(/^(["'])(.*)\1$/s, '$2').split(/=(.*)/s);
-      return [name, value] as const;
-    },
-  );
-  return definedVariables(Object.fromEntries(variables));
 }

@@ -1,4 +1,5 @@
 /** Translates the state of a task into Slurm's job states and reasons. */
+import { isHeld } from '../../../core/scheduler/gang.ts';
 import type { TaskRecord } from '../../../domain/tasks/records.ts';
 
 export const jobStates = [
@@ -11,20 +12,9 @@ export const jobStates = [
   'TIMEOUT',
   'OUT_OF_MEMORY',
   'NODE_FAIL',
+  'REQUEUED',
 ] as const;
 export type JobState = (typeof jobStates)[number];
-
-export const stateCodes: Readonly<Record<JobState, string>> = {
-  PENDING: 'PD',
-  RUNNING: 'R',
-  COMPLETING: 'CG',
-  COMPLETED: 'CD',
-  FAILED: 'F',
-  CANCELLED: 'CA',
-  TIMEOUT: 'TO',
-  OUT_OF_MEMORY: 'OOM',
-  NODE_FAIL: 'NF',
-};
 
 export const activeJobStates: readonly JobState[] = ['PENDING', 'RUNNING', 'COMPLETING'];
 
@@ -36,7 +26,8 @@ export const detailVariables = {
   partition: 'SLURM_JOB_PARTITION',
   account: 'SLURM_JOB_ACCOUNT',
   dependency: 'SLURM_JOB_DEPENDENCY',
-  tasks: 'SLURM_TASKS_PER_NODE',
+  qos: 'SLURM_JOB_QOS',
+  tasks: 'SLURM_NTASKS',
   cpus_per_task: 'SLURM_CPUS_PER_TASK',
   uid: 'SLURM_JOB_UID',
   comment: 'MUSTER_SLURM_COMMENT',
@@ -48,10 +39,10 @@ export const detailVariables = {
   requeue: 'MUSTER_SLURM_REQUEUE',
 } as const;
 
-export function jobStateOf(
-  { state, spec, attempt, losses, outcome, cancelReason, notBefore }: TaskRecord,
-  wallMs: number,
-): readonly [JobState, reason: string] {
+export function jobStateOf(task: TaskRecord, wallMs: number): readonly [JobState, reason: string] {
+  const { state, spec, attempt, losses, outcome, cancelReason, notBefore } = task;
+  // A rank that has ended waits for the others.
+  if (isHeld(task)) return [cancelReason === null ? 'RUNNING' : 'COMPLETING', 'None'];
   switch (state) {
     case 'pending':
       return ['PENDING', spec.after && (notBefore ?? 0) <= wallMs ? 'Dependency' : 'BeginTime'];

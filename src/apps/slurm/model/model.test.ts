@@ -1,21 +1,93 @@
 /** Tests of how Slurm's options become a task spec and its mounts. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { allocationOf, exportedVariables } from './allocation.ts';
-import { type JobPath, planMounts, privateParentsOf } from './mounts.ts';
-import { directivesOf, type Options, parseOptions } from './options.ts';
-import { commandsOf, literalPathsIn, lockPathsIn, pathsIn, programsIn } from './script-paths.ts';
+import { allocationOf, ignoredValues } from './allocation.ts';
+import { exportedVariables, isNodeVariable } from './environment.ts';
+import { optionTables } from './manual.ts';
+import { type JobPath, notShared, offersOf, planMounts, privateParentsOf } from './mounts.ts';
+import {
+  declaredOptions,
+  directivesOf,
+  type Options,
+  parseOptions,
+  reviewOptions,
+} from './options.ts';
+import { withPartition } from './partitions.ts';
 import { expandHosts, formatHosts, parseDependency, parseTimeLimit } from './values.ts';
 
 test('options can be abbreviated and bundled, and unknown ones are rejected', () => {
   const parse = (line: string) =>
-    parseOptions('jobs/j+ mem= mem-per-cpu= wait/W', line.split(' '), true);
+    parseOptions(
+      { applied: 'jobs/j+ mem= mem-per-cpu= wait/W', ignored: '', refused: '' },
+      line.split(' '),
+      true,
+    );
   assert.deepEqual(parse('-Wj1 --job 2 --mem=3 script --x'), {
     options: { wait: '', jobs: '1,2', mem: '3' },
     operands: ['script', '--x'],
   });
   for (const line of ['--qos=x', '-Wx', '--me=1', '--wait=1', '--mem'])
     assert.throws(() => parse(line), { code: 'INVALID_ARGUMENT' }, line);
+});
+
+const optionsIn = (line: string) => parseOptions(optionTables.sbatch, line.split(' ')).options;
+
+test('no command has two options with the same spelling', () => {
+  for (const [command, table] of Object.entries(optionTables)) {
+    const all = declaredOptions(table).flatMap(({ names, short }) => names.concat(short ?? []));
+    assert.deepEqual(all, [...new Set(all)], command);
+  }
+});
+
+test('options that cannot change a result are ignored, and the others are refused together', () => {
+  const review = (line: string) => reviewOptions(optionTables.sbatch, optionsIn(line));
+  assert.deepEqual(review('--nice -q long --mail-user=a --workdir /a'), [
+    '--mail-user',
+    '--nice',
+    '--qos',
+  ]);
+  assert.deepEqual(ignoredValues(optionsIn('--gres gpu:1,lscratch:9')), ['--gres=lscratch:9']);
+  assert.throws(() => review('-H --uid=1'), /does not support --hold, --uid/);
+});
+
+test('each node reserves the resources for the largest share of the tasks', () => {
+  for (const [line, ...expected] of [
+    ['-N2 --tasks-per-node=4 --gpus-per-task=1 -c2', 2, 8, 4, '4(x2)'],
+    ['-N3 -n4 --gpus=a100:6', 3, 2, 2, '2,1(x2)'],
+    ['-N1-4 -n4 --ntasks-per-node=2 --gres=gpu', 2, 2, 1, '2(x2)'],
+    ['-w a,b --gres=gpu:4090:2', 2, 1, 2, '1(x2)'],
+    ['-N2 -n1 --mem=0 --gres=gpu:v100', 1, 1, 1, '1'],
+    ['-G2 --ntasks-per-gpu=2', 1, 4, 2, '4'],
+  ] as const) {
+    const { nodes = 1, resources, env } = allocationOf(optionsIn(line), 0);
+    assert.deepEqual(
+      [nodes, resources?.cpus, resources?.gpus, env?.['SLURM_TASKS_PER_NODE']],
+      expected,
+      line,
+    );
+  }
+});
+
+test('partitions are all, gpu and the configured tags, and every tag is a feature', () => {
+  const nodes = [
+    {
+      name: 'a',
+      tags: new Set(['lab', 'tar']),
+      gpus: { count: 0 },
+      policy: { configured_tags: 1 },
+    },
+    { name: 'b', tags: new Set(['avx']), gpus: { count: 1 }, policy: {} },
+  ].map((node) => ({ ...node, hasRegistered: true }));
+  const select = (line: string) =>
+    withPartition({ command: [] }, nodes, optionsIn(line)).requirements?.node;
+  assert.deepEqual(['-p all', '-p gpu', '-p lab,gpu', '-C tar&(avx|lab)', '-x b,c'].map(select), [
+    undefined,
+    'gpus>0',
+    'a,b',
+    'tags=tar a,b',
+    '-b',
+  ]);
+  assert.throws(() => select('-p tar'), { suggestion: /the partitions are all, lab, gpu;/ });
 });
 
 test('directives end at the first command', () => {
@@ -45,12 +117,12 @@ test('resources are the totals of all tasks', () => {
     'cpus-per-task': '3',
     'mem-per-cpu': '1G',
     gres: 'gpu:a100:2',
-    partition: 'lab',
-    exclude: 'n[1-2]',
+    nodes: '1',
+    nodelist: 'n[1-2]',
   };
   const { resources, requirements } = allocationOf(options, 0);
   assert.deepEqual(resources, { cpus: 6, gpus: 2, memory_bytes: 6 * 2 ** 30 });
-  assert.deepEqual(requirements, { node: '-n1 -n2 model:a100', tags: ['lab'] });
+  assert.deepEqual(requirements, { node: 'n1,n2 model:a100' });
 });
 
 test('a job outlives an outage for as long as under Slurm, unless its submitter sets a time', () => {
@@ -62,13 +134,9 @@ test('a job outlives an outage for as long as under Slurm, unless its submitter 
 
 test('requests that would get another meaning than in Slurm are rejected', () => {
   const requests: readonly Options[] = [
-    ...[{ nodes: '2' }, { nodelist: 'a,b' }, { ntasks: '4', 'ntasks-per-node': '2' }, { mem: '0' }],
-    ...[
-      { gres: 'mps:1' },
-      { ntasks: '2', 'gpus-per-task': '1' },
-      { constraint: 'a|b' },
-      { partition: 'a,b' },
-    ],
+    { nodes: '2', nodelist: 'a' },
+    { nodes: '1', ntasks: '4', 'ntasks-per-node': '2' },
+    { gres: 'mps:1' },
   ];
   for (const options of requests)
     assert.throws(
@@ -92,13 +160,44 @@ test('credentials and the GPUs of the submitting machine are not exported', () =
   assert.deepEqual(exportedVariables('ALL,B=x=y', env), { A: '1', B: 'x=y' });
 });
 
+test('shell functions are exported, and the defaults of a submitting job are not', () => {
+  const env = {
+    'BASH_FUNC_ml%%': '() { :; }',
+    MUSTER_CPUS: '2',
+    OMP_NUM_THREADS: '2',
+    GOMAXPROCS: '1',
+  };
+  assert.deepEqual(exportedVariables('ALL', env), {
+    GOMAXPROCS: '1',
+    MUSTER_SLURM_FUNCTIONS: "'BASH_FUNC_ml%%=() { :; }'",
+  });
+});
+
+test('a network interface follows a step to another node only if the script has chosen it', () => {
+  const env = {
+    MUSTER_SLURM_INTERFACE: 'eth0',
+    GLOO_SOCKET_IFNAME: 'eth0',
+    NCCL_SOCKET_IFNAME: 'ib',
+  };
+  assert.deepEqual(
+    Object.keys(env).filter((name) => !isNodeVariable(name, env)),
+    ['NCCL_SOCKET_IFNAME'],
+  );
+});
+
 const shares = {
   directories: ['/home/ann', '/home/ann/project', '/srv/data'],
   writable_directories: ['/home/ann', '/home/ann/project'],
   named_directories: { ann: '/home/ann', project: '/home/ann/project' },
 };
-const at = (need: JobPath['need'], path: string, real = path) => ({ need, path, real_path: real });
-const plan = (...paths: readonly JobPath[]) => planMounts(shares, paths, 'user:ann');
+const at = (need: JobPath['need'], path: string, real = path) => ({
+  need,
+  path,
+  real_path: real,
+  exists: true,
+});
+const plan = (...paths: readonly JobPath[]) =>
+  planMounts(offersOf(shares, false), paths, () => true);
 
 test('nested shares become one mount', () => {
   assert.deepEqual(
@@ -109,8 +208,7 @@ test('nested shares become one mount', () => {
     ),
     {
       mounts: [{ source: 'ann', target: '/home/ann', writable: true }],
-      invisible: ['/mnt/x'],
-      isLocal: false,
+      missing: [at('optional', '/mnt/x')],
     },
   );
 });
@@ -123,80 +221,37 @@ test('a symbolic link into a share becomes a mount', () => {
   });
 });
 
-test('a share without a name is local, and a read-only share is no working directory', () => {
-  assert.equal(plan(at('read', '/srv/data')).isLocal, true);
-  assert.throws(() => plan(at('write', '/srv/data')), /could not write to \/srv\/data/);
+test('a read-only share is no working directory', () => {
+  assert.deepEqual(plan(at('write', '/srv/data')).mounts, []);
 });
 
-test('a node without root is not advised to serve a share', () => {
-  assert.throws(() => planMounts({}, [at('write', '/home/ann/p')], 'local', false), {
-    suggestion: 'share it: muster shares create /home/ann/p --write',
-  });
+test('a share that the submitter may use is preferred, and an optional path needs one', () => {
+  const paths = [at('write', '/home/ann/project'), at('optional', '/home/ann')];
+  const { mounts } = planMounts(offersOf(shares, false), paths, ({ source }) => source !== 'ann');
+  assert.deepEqual(mounts, [{ source: 'project', target: '/home/ann/project', writable: true }]);
 });
 
-test('the paths of a script are found, but not those in comments, messages and patterns', () => {
-  const script = `#!/bin/bash
-    source ~/venv/bin/activate # /comment
-    OUT=/srv/out; train --data="$DATA"/a/*.csv "/srv/a b" $OUT/x $(pwd)/y >/scratch/$USER/$SLURM_JOB_ID
-    echo "done in $HOME"; awk '/data/' https://host/data host:/data`;
-  const env = { HOME: '/home/ann', USER: 'ann', DATA: '/mnt', OUT: '/old' };
-  assert.deepEqual(
-    pathsIn(commandsOf(script), env).filter((word) => word.startsWith('/')),
-    [
-      '/bin/bash',
-      '/home/ann/venv/bin/activate',
-      '/srv/out',
-      '/mnt/a/',
-      '/srv/a b',
-      '/scratch/ann/',
-    ],
-  );
+test('the share of another node never stands for a directory of the submitting machine', () => {
+  const offers = offersOf({ ...shares, served_directories: { '/home/ann': {} } }, true);
+  const count = (exists: boolean) =>
+    planMounts(offers, [{ ...at('write', '/home/ann/a'), exists }], () => true).mounts.length;
+  assert.deepEqual([true, false].map(count), [0, 1]);
 });
 
-test('a path in the script mounts its share, and a link to it as a directory', () => {
-  assert.deepEqual(plan(at('named', '/sets/new/file', '/srv/data/new/file')).mounts, [
-    { source: '/srv/data', target: '/sets', writable: false },
-    { source: '/srv/data', target: '/srv/data', writable: false },
+test('one error has a working command for each path that is not shared', () => {
+  const paths = [at('write', '/srv/p'), at('write', '/srv/p/logs'), at('read', '/envs/p')];
+  const advice = (canServe: boolean) =>
+    notShared(paths, [], { owner: 'user:ann', home: '/home/ann', canServe }).suggestion?.match(
+      /(?<=create ).*/g,
+    );
+  assert.deepEqual(advice(true), [
+    '/srv/p --as p --serve --write --user ann',
+    '/envs/p --as p-2 --serve --user ann',
   ]);
-  assert.equal(
-    plan(at('read', '/home/ann'), at('named', '/home/ann/a')).mounts[0]?.writable,
-    false,
-  );
+  assert.deepEqual(advice(false), ['/srv/p --write', '/envs/p']);
 });
 
 test('the parents of mount points in /work are private, unless they are in a share', () => {
   const targets = ['/work/lab/ann/data', '/work/lab/ann/data/a/out', '/work/sets', '/srv/a/b'];
   assert.deepEqual(privateParentsOf(targets), ['/work/lab/ann', '/work/lab']);
-});
-
-test('every entry that a script adds to a search path is found', () => {
-  const paths = pathsIn('export PYTHONPATH="$PYTHONPATH:/srv/a:$HOME/b"', { HOME: '/home/ann' });
-  assert.deepEqual(paths.slice(2), ['/srv/a', '/home/ann/b']);
-});
-
-test('the programs of a script are found, but not their arguments or what follows a change of PATH', () => {
-  const script = `#!/usr/bin/env bash
-    A=1 first node | second "x; node"; if third; then x="$(fourth)"; fi
-    srun -n 1 sh -c 'fifth; sixth'; time ./run node
-    cat <<EOF
-    node = 1
-    EOF
-    . venv/bin/activate; pytest`;
-  assert.equal(
-    programsIn(commandsOf(script)).join(' '),
-    'first second third fourth fi 1,fifth sixth cat',
-  );
-});
-
-test('the absolute paths of a source file end before a wildcard', () => {
-  const source = `glob("/srv/a/part-*.csv"); [f'/srv/b/{name}', "https://host/c"]; x = y / 2`;
-  assert.deepEqual(literalPathsIn(source), ['/srv/a', '/srv/b']);
-});
-
-test('the files that flock locks are found, also behind a descriptor', () => {
-  const script = `flock -x -w 5 a.lock true; (flock -n 9; true) 9>>"$HOME/b"; echo no flock here
-    HOME2=/new; flock $HOME2/c true`;
-  const env = { HOME: '/home/ann', HOME2: '/old' };
-  assert.deepEqual(lockPathsIn(script, env), ['a.lock', '/home/ann/b', null]);
-  assert.deepEqual(lockPathsIn('cd sub; flock a true', env), [null]);
 });

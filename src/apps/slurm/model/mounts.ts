@@ -10,81 +10,87 @@ import { MusterError } from '../../../lib/errors.ts';
 export interface JobPath {
   readonly path: string;
   readonly real_path: string;
-  /**
-   * A `named` path appears in the script, which may read or write it. `software` is on a search path. A
-   * `hint` is read-only, and is left out if the job could not afford its mount.
-   */
-  readonly need: 'write' | 'read' | 'optional' | 'named' | 'software' | 'hint';
-  /** The search path that contains the software. */
-  readonly variable?: string;
+  /** An `optional` path is mounted, with as much access as the submitter has, if it is shared. */
+  readonly need: 'write' | 'read' | 'optional';
+  /** Whether the submitting machine has the path, which then never stands for the files of another node. */
+  readonly exists: boolean;
 }
 
-export const isMountPoint = (path: string) =>
+/** A share at its usual path. */
+export interface Offer {
+  readonly source: string;
+  readonly target: string;
+  readonly writable: boolean;
+  readonly isRemote: boolean;
+}
+
+const isMountPoint = (path: string) =>
   !checkMountPoints({ volumes: [], mounts: [path], hasImage: false });
 
 export const canMountAll = (mounts: readonly HostMount[]) =>
   mounts.length <= taskLimits.mountsPerTaskMax &&
   !checkMountPoints({ volumes: [], mounts: mounts.map(({ target }) => target), hasImage: false });
 
+/** On another node, the same path could be a different directory. Only a name identifies the same files. */
+export const isLocal = (mounts: readonly HostMount[]) =>
+  mounts.some(({ source }) => source.startsWith('/'));
+
 const outermostFirst = (a: HostMount, b: HostMount) =>
   a.target.length - b.target.length || Number(b.writable) - Number(a.writable);
 
-/** Returns the best share around a path: writable, named and outermost, in that order. */
-function mountAround(shares: Shares, path: string): HostMount | undefined {
-  const {
-    directories = [],
-    writable_directories: writable = [],
-    named_directories: named = {},
-  } = shares;
-  const rank = (mount: HostMount) =>
-    (mount.writable ? 0 : 2) + Number(mount.source === mount.target);
+/** Returns the shares of a node, outermost first. Another node offers only those that it serves. */
+export function offersOf(shares: Shares, isRemote: boolean): readonly Offer[] {
+  const { directories = [], named_directories: named = {} } = shares;
   return directories
-    .filter((target) => isInside(path, target) && isMountPoint(target))
+    .filter((target) => isMountPoint(target) && (!isRemote || shares.served_directories?.[target]))
     .map((target) => ({
       source: Object.keys(named).find((name) => named[name] === target) ?? target,
       target,
-      writable: writable.includes(target),
+      writable: shares.writable_directories?.includes(target) === true,
+      isRemote,
     }))
-    .toSorted((a, b) => rank(a) - rank(b) || outermostFirst(a, b))[0];
+    .toSorted(outermostFirst);
 }
 
 /**
- * Throws UNSATISFIABLE if a required path is not shared.
- * @param owner The submitter, for the suggested command.
- * @param canServe Whether the submitting node runs as root.
+ * Returns the best mount around a path: permitted, writable, named and outermost, in that order. A required
+ * mount is returned even if it is not permitted, so that admission reports the missing grant.
  */
+function mountAround(
+  offers: readonly Offer[],
+  { real_path: path, need, exists }: JobPath,
+  isPermitted: (mount: HostMount) => boolean,
+): HostMount | undefined {
+  const around = offers.filter(({ target }) => isInside(path, target));
+  const isOwn = exists || around.some(({ isRemote }) => !isRemote);
+  const modes = { write: [true], read: [false], optional: [true, false] }[need];
+  const rank = (mount: HostMount) => (mount.writable ? 0 : 2) + Number(isLocal([mount]));
+  const mounts = around
+    .filter(({ isRemote }) => isRemote !== isOwn)
+    .flatMap(({ source, target, writable: isWritable }) =>
+      modes.filter((mode) => isWritable || !mode).map((writable) => ({ source, target, writable })),
+    )
+    .toSorted((a, b) => rank(a) - rank(b) || outermostFirst(a, b));
+  return mounts.find(isPermitted) ?? (need === 'optional' ? undefined : mounts[0]);
+}
+
+/** Returns the mounts for a job's own paths, and the paths that no share contains. */
 export function planMounts(
-  shares: Shares,
+  offers: readonly Offer[],
   paths: readonly JobPath[],
-  owner: string,
-  canServe = true,
+  isPermitted: (mount: HostMount) => boolean,
 ) {
-  const invisible: string[] = [];
-  // The submitter may have a grant only for reading these shares.
-  const readOnly = paths
-    .filter(({ need }) => need === 'read')
-    .map(({ real_path: real }) => mountAround(shares, real)?.target);
+  const missing: JobPath[] = [];
   const all = paths.flatMap((wanted) => {
-    const { path, real_path: real, need } = wanted;
-    const around = mountAround(shares, real);
-    const isRead =
-      need === 'named'
-        ? readOnly.includes(around?.target)
-        : need !== 'write' && need !== 'optional';
-    const mount = around && isRead ? { ...around, writable: false } : around;
-    if (mount && (mount.writable || need !== 'write')) {
-      // A symbolic link outside the shares does not exist in the sandbox, so a mount takes its place.
-      const [from, to] = need === 'named' ? linkOf(path, real, mount.target) : [path, real];
-      const link = {
-        ...mount,
-        source: mount.source + to.slice(mount.target.length),
-        target: from,
-      };
-      return path === real ? [mount] : [mount, link];
-    }
-    if (need !== 'optional' && need !== 'hint') throw notShared(wanted, owner, canServe);
-    invisible.push(path);
-    return [];
+    const { path, real_path: real } = wanted;
+    const mount = mountAround(offers, wanted, isPermitted);
+    if (!mount) missing.push(wanted);
+    if (!mount || path === real) return mount ?? [];
+    // A symbolic link outside the shares does not exist in the sandbox, so a mount takes its place.
+    return [
+      mount,
+      { ...mount, source: mount.source + real.slice(mount.target.length), target: path },
+    ];
   });
   const mounts: HostMount[] = [];
   for (const mount of all.toSorted(outermostFirst)) {
@@ -92,8 +98,7 @@ export function planMounts(
       isInside(mount.target, target) && (writable || !mount.writable);
     if (!mounts.some(covers)) mounts.push(mount);
   }
-  // On another node, the same path could be a different directory. Only a name identifies the same files.
-  return { mounts, invisible, isLocal: mounts.some(({ source }) => source.startsWith('/')) };
+  return { mounts, missing };
 }
 
 const basename = (path: string) => path.slice(path.lastIndexOf('/') + 1);
@@ -108,50 +113,54 @@ export function privateParentsOf(targets: readonly string[]): readonly string[] 
   );
 }
 
-/** Removes the common end of a path and its real path, which may be a file or may not exist. */
-function linkOf(path: string, real: string, share: string): readonly [string, string] {
-  return real !== share && basename(path) === basename(real) && isMountPoint(dirname(path))
-    ? linkOf(dirname(path), dirname(real), share)
-    : [path, real];
+function unreachable(paths: readonly JobPath[], suggestion: string): MusterError {
+  const problems = paths.map(
+    ({ real_path: path, need }) => `${need === 'write' ? 'write to' : 'read'} ${path}`,
+  );
+  return new MusterError('UNSATISFIABLE', `the job could not ${problems.join(', or ')}`, {
+    suggestion,
+  });
 }
 
-export const ignoreAdvice = (path: string) =>
-  `if the job does not need it: export MUSTER_SLURM_IGNORE=${quoteWord(path)}`;
-
-function notShared(
-  { path: given, real_path: path, need, variable }: JobPath,
-  owner: string,
-  canServe: boolean,
-): MusterError {
-  const name =
-    basename(path)
-      .replace(/[^\w.-]/g, '-')
-      .replace(/^[._-]+/, '') || 'files';
-  const user = /^(user|key):/.test(owner)
-    ? ` --user ${quoteWord(owner.replace(/^user:/, ''))}`
-    : '';
-  const write = canServe ? ' --write --no-locks' : ' --write';
-  const access = need === 'write' ? write : need === 'named' ? ` [${write.trim()}]` : '';
-  const command = (directory: string, as: string) =>
-    canServe
-      ? `muster shares create ${directory} --as ${as} --serve${access}${user}`
-      : `muster shares create ${directory}${access}`;
-  if (need === 'named')
-    return new MusterError('UNSATISFIABLE', `the job uses ${path}, which is not shared`, {
-      suggestion: `use a path in the working directory, or share a directory that contains it: ${command('DIR', 'NAME')}\n${ignoreAdvice(given)}`,
-    });
-  const advice = isMountPoint(path)
-    ? `share it: ${command(quoteWord(path), name)}`
-    : 'a job has its own system directories; use a directory in /home or /srv';
-  if (need === 'software')
-    return new MusterError(
-      'UNSATISFIABLE',
-      `the job loads software from ${path} through ${variable}, but it is not shared`,
-      { suggestion: `${advice}\n${ignoreAdvice(given)}` },
-    );
-  return new MusterError(
-    'UNSATISFIABLE',
-    `the job could not ${need === 'write' ? 'write to' : 'read'} ${path}`,
-    { suggestion: advice },
+export const notInherited = (paths: readonly JobPath[]): MusterError =>
+  unreachable(
+    paths,
+    'a job passes on only its own shares; list the directory in MUSTER_SLURM_WRITABLE when you submit the first job',
   );
+
+interface Submitter {
+  readonly owner: string;
+  readonly home: string | undefined;
+  /** Whether the submitting node runs as root. */
+  readonly canServe: boolean;
+}
+
+/** Returns one error for all required paths that are not shared, with the commands that share them. */
+export function notShared(
+  missing: readonly JobPath[],
+  offers: readonly Offer[],
+  { owner, home, canServe }: Submitter,
+): MusterError {
+  const paths = missing.filter(
+    ({ real_path: path }, at) => !missing.slice(0, at).some((one) => isInside(path, one.real_path)),
+  );
+  const names = new Set(offers.map(({ source }) => source));
+  const advice = paths.map(({ real_path: path, need }) => {
+    if (!isMountPoint(path))
+      return 'a job has its own system directories; use a directory in /home or /srv';
+    const stem =
+      basename(path)
+        .replace(/[^\w.-]/g, '-')
+        .replace(/^[._-]+/, '') || 'files';
+    let name = stem;
+    for (let count = 2; names.has(name); count++) name = `${stem}-${count}`;
+    names.add(name);
+    const write = need === 'write' ? ' --write' : '';
+    const user = quoteWord(owner.replace(/^user:/, ''));
+    const flags = canServe ? ` --as ${name} --serve${write} --user ${user}` : write;
+    return `an admin can share it: muster shares create ${quoteWord(path)}${flags}`;
+  });
+  if (canServe && home && paths.some(({ path }) => isInside(path, home)))
+    advice.push('or share your home directory yourself: muster slurm install ~/.local/bin');
+  return unreachable(paths, advice.join('\n'));
 }

@@ -37,6 +37,8 @@ type Credential =
       readonly user: string | null;
       /** The API scopes that the key can access. Absent means all. */
       readonly scopes?: readonly Scope[] | undefined;
+      /** Set if the key is the token of this task's current attempt. */
+      readonly taskId?: string;
     }
   /** A console session. */
   | {

@@ -12,7 +12,7 @@ _expand() {
       A*) _value=${SLURM_ARRAY_JOB_ID:-$SLURM_JOB_ID} ;;
       a*) _value=${SLURM_ARRAY_TASK_ID:-4294967294} ;;
       j* | J*) _value=$SLURM_JOB_ID ;;
-      n*) _value=0 ;;
+      n*) _value=$SLURM_NODEID ;;
       t*) _value=$SLURM_PROCID ;;
       s*) _value=${SLURM_STEP_ID:-batch} ;;
       N*) _value=$SLURMD_NODENAME _width= ;;

@@ -7,6 +7,6 @@ case $2 in
 esac
 for file in $(command -p grep -lsz "^$marker=" /proc/[0-9]*/environ); do
   pid=${file#/proc/}
-  kill "-$1" "${pid%/*}" 2>/dev/null
+  [ "${pid%/*}" = $$ ] || kill "-$1" "${pid%/*}" 2>/dev/null
 done
 exit 0

@@ -1,0 +1,89 @@
+/** Gives a Slurm job its account, its commands and its token, and writes the reason when it is stopped. */
+import type { AttemptHook } from '../../core/worker/node/attempt-hook.ts';
+import { httpsAddressesOf } from '../../domain/cluster/controller-set.ts';
+import type { Assignment } from '../../domain/tasks/assignment.ts';
+import type { Driver } from '../../execution/ports.ts';
+import type { NodeContext } from '../../platform/node/context.ts';
+import { definedVariables } from './model/allocation.ts';
+import { causeText, enterTimeoutMs, type JobAccess, tokenMessage } from './model/job.ts';
+import { stepOptionVariables } from './model/options.ts';
+import jobScript from './scripts/job.sh' with { type: 'text' };
+import redirectScript from './scripts/redirect.sh' with { type: 'text' };
+import signalScript from './scripts/signal.sh' with { type: 'text' };
+import srunScript from './scripts/srun.sh' with { type: 'text' };
+import stoppingScript from './scripts/stopping.sh' with { type: 'text' };
+import tasksScript from './scripts/tasks.sh' with { type: 'text' };
+
+interface Deps {
+  readonly driver: Pick<Driver, 'check'>;
+  readonly machineMode: { isLent(): boolean };
+}
+
+const isJob = ({ spec }: Assignment) => spec.env?.['MUSTER_SLURM_SCRIPT'] !== undefined;
+
+/** Every launch copies the scripts, so they are sent without comments and indentation. */
+const compact = (script: string) => script.replace(/^\s*(#.*\n)?/gm, '');
+
+export const jobScripts = {
+  MUSTER_SLURM_JOB: compact(jobScript),
+  MUSTER_SLURM_REDIRECT: compact(redirectScript),
+  MUSTER_SLURM_SIGNAL: compact(signalScript),
+  MUSTER_SLURM_SRUN: stepOptionVariables() + compact(srunScript + tasksScript),
+};
+
+export function slurmHook(
+  context: Pick<NodeContext, 'identity' | 'membership'>,
+  { driver, machineMode }: Deps,
+): AttemptHook {
+  function accessOf({ taskId, attempt }: Assignment): JobAccess {
+    const membership = context.membership();
+    const signature = context.identity.sign(tokenMessage(membership.cluster.id, taskId, attempt));
+    return {
+      servers: membership.controllers
+        .flatMap(({ node_id: id }) => httpsAddressesOf(membership, id))
+        .map((address) => `https://${address}`),
+      ca: membership.ca_pem,
+      token: `mj1.${taskId}.${attempt}.${Buffer.from(signature).toString('hex')}`,
+    };
+  }
+
+  return {
+    name: 'slurm',
+    async prepare({ assignment }) {
+      if (!isJob(assignment)) return undefined;
+      const { spec, rendezvous } = assignment;
+      const { SLURM_JOB_USER: name = 'muster', HOME: home = '/work' } = spec.env ?? {};
+      const isManaged = !machineMode.isLent();
+      const { names = [], addresses = [], rank = 0 } = rendezvous ?? {};
+      const hosts = Object.fromEntries(names.map((one, at) => [one, addresses[at] ?? '']));
+      const hostname = names[rank];
+      return {
+        // A lender has not agreed to show the profiles, which can contain the password of a proxy.
+        login: { name, home, hasProfiles: isManaged, ...(hostname && { hostname, hosts }) },
+        env: definedVariables({
+          ...jobScripts,
+          MUSTER_SLURM_API: isManaged ? JSON.stringify(accessOf(assignment)) : undefined,
+          MUSTER_SLURM_RANK: rank,
+          MUSTER_SLURM_NODES: rendezvous?.names.join(),
+          MUSTER_SLURM_ADDRESSES: rendezvous?.addresses.join(),
+          MUSTER_SLURM_PORT: rendezvous?.port,
+          MUSTER_SLURM_INTERFACE: rendezvous?.interface,
+        }),
+      };
+    },
+    stopping({ assignment }, ending) {
+      if (!isJob(assignment)) return undefined;
+      const { taskId, attempt, rendezvous } = assignment;
+      // When another node stops first, the first node sees only a cancellation.
+      const isSilent = rendezvous?.rank && ['cancelled', 'preempted'].includes(ending.status);
+      const command = [
+        '/bin/sh',
+        '-c',
+        stoppingScript,
+        'sh',
+        ...(isSilent ? [] : [causeText(ending)]),
+      ];
+      return driver.check({ taskId, attempt }, command, enterTimeoutMs);
+    },
+  };
+}

@@ -1,0 +1,64 @@
+/** Tests what a hostile node can do with the tokens of Slurm jobs. */
+import assert from 'node:assert/strict';
+import { after, test } from 'node:test';
+import { until } from '../../../tests/support/until.ts';
+import { startCluster } from '../../daemon/testing/setup.ts';
+import { forServices, TestWorker } from '../../daemon/testing/worker.ts';
+import { commitWith } from '../../platform/store/controller/collection.ts';
+import { tokenMessage } from './model/job.ts';
+
+const { cluster, client } = await startCluster();
+const [node, other] = [await cluster.join('nas'), await cluster.join('other')];
+const worker = new TestWorker(cluster, node, { ...forServices, heartbeat_ms: 600_000 });
+after(() => worker.http.close());
+
+async function newAdmin(name: string): Promise<string> {
+  const request = { name, role: 'admin', expiresInMs: null } as const;
+  return (await cluster.modules.accounts.keys.create(request, commitWith())).key;
+}
+const [ann, bob] = [await newAdmin('ann'), await newAdmin('bob')];
+const statusOf = async (key: string, path: string) =>
+  (await client.call('GET', `/api/v1/${path}`, { key })).status;
+
+async function submit(key: string, fields: object = {}) {
+  const spec = { command: ['true'], ...fields };
+  const json = { spec, user: 'a', host: 'h', paths: [], idempotency_key: crypto.randomUUID() };
+  const response = await client.call('POST', '/api/v1/slurm/jobs', { key, json });
+  assert.equal(response.status, 201, response.text);
+  const job: { id: number; work_id: string } = response.json.data;
+  return job;
+}
+
+function tokenOf({ task_id: id, attempt }: { task_id: string; attempt: number }, signer = node) {
+  const signature = signer.identity.sign(tokenMessage(node.membership.cluster.id, id, attempt));
+  return `mj1.${id}.${attempt}.${Buffer.from(signature).toString('hex')}`;
+}
+
+test("a job's token opens only Slurm's endpoints, and only during its attempt", async () => {
+  await submit(ann);
+  const attempt = await worker.run();
+  const token = tokenOf(attempt);
+  assert.equal(await statusOf(token, 'slurm/jobs'), 200);
+  assert.equal(await statusOf(token, 'tasks'), 401);
+  assert.equal(await statusOf(tokenOf(attempt, other), 'slurm/jobs'), 401);
+  worker.end(attempt);
+  await until('the token is rejected', async () => (await statusOf(token, 'slurm/jobs')) === 401);
+});
+
+test('a job of an admin reaches no secret, host path or job of another owner', async () => {
+  await submit(ann);
+  const key = tokenOf(await worker.run());
+  const child = await submit(key, {
+    secrets: { S: 'S' },
+    mounts: { '/srv': '/srv' },
+    isolation: 'none',
+  });
+  const task = await client.call('GET', `/api/v1/tasks/${child.work_id}`, { key: ann });
+  const { secrets, mounts, isolation } = task.json.data.spec;
+  assert.deepEqual([secrets, mounts, isolation], [undefined, [], 'sandbox']);
+
+  const { id } = await submit(bob, { env: { MUSTER_SLURM_COMMENT: 's3cret' } });
+  const cancel = await client.call('POST', `/api/v1/slurm/jobs/${id}/cancel`, { key, json: {} });
+  assert.equal(cancel.status, 403);
+  assert.doesNotMatch((await client.call('GET', '/api/v1/slurm/jobs', { key })).text, /s3cret/);
+});

@@ -1,0 +1,37 @@
+/** The `Cli` of Slurm's commands. Inside a job, it uses the job's token instead of any login. */
+import { readFileSync } from 'node:fs';
+import { type JobAccess, jobDirectory } from '../../apps/slurm/model/job.ts';
+import { MusterClient } from '../../client/muster-client.ts';
+import { Transport } from '../../client/transport.ts';
+import { MusterError } from '../../lib/errors.ts';
+import { Cli } from '../cli.ts';
+import { isInJob } from './command.ts';
+
+export class SlurmCli extends Cli {
+  #ofJob: MusterClient | undefined;
+
+  override async client(): Promise<MusterClient> {
+    if (!isInJob(this)) return await super.client();
+    this.#ofJob ??= connectAsJob();
+    return this.#ofJob;
+  }
+
+  override async close(): Promise<void> {
+    await this.#ofJob?.close();
+    await super.close();
+  }
+}
+
+function connectAsJob(): MusterClient {
+  const text = readFileSync(`${jobDirectory}/api.json`, 'utf8');
+  if (text === '')
+    throw new MusterError('UNAUTHENTICATED', 'a job on a lent machine has no credentials', {
+      suggestion: 'keep the job off this machine with --exclude',
+    });
+  // The node's attempt hook has written this value.
+  const { servers, ca, token } = JSON.parse(text) as JobAccess;
+  const tls = { ca, skipHostnameCheck: true };
+  return new MusterClient(
+    new Transport({ origin: servers[0] ?? '', alternatives: servers, tls, apiKey: token }),
+  );
+}
