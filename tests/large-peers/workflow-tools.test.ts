@@ -14,7 +14,7 @@ const tools = {
   Parsl: 'python use_parsl.py',
   Snakemake: 'snakemake --slurm --jobs 2 --retries 1 --default-resources >&2 && cat squares',
 };
-const start = { env: { MUSTER_WORKER_CPUS: '4' } };
+const start = { env: { MUSTER_WORKER_CPUS: '4', MUSTER_WORKER_USER_NAMESPACES: 'on' } };
 const user = ['--reuid=4800', '--regid=4800', '--clear-groups'];
 
 describe('workflow tools', () => {
@@ -83,6 +83,21 @@ describe('workflow tools', () => {
       await until('the tool has left no job', async () => (await shell(home, 'squeue -h')) === '');
     });
   }
+
+  test('mpirun starts its processes on all nodes of a job', async () => {
+    const command = 'mpiexec.hydra printenv SLURMD_NODENAME PMI_SIZE | sort';
+    assert.equal(
+      await shell(home, `sbatch -QW -N 2 -o mpi.out --wrap '${command}'; cat mpi.out`),
+      '2\n2\nfirst\nsecond\n',
+    );
+  });
+
+  test('Apptainer runs a SIF file', async () => {
+    const script = `mkdir -p image/bin; cp /bin/busybox image/bin; ln -s busybox image/bin/sh; echo inside >image/note
+      apptainer --silent build image.sif image >&2
+      srun apptainer --silent exec image.sif /bin/busybox cat /note </dev/null`;
+    assert.equal(await shell(home, script), 'inside\n');
+  });
 
   test('a workflow of 2,000 separate jobs completes', { timeout: 1_200_000 }, async () => {
     const script = `mkdir many; cd many; unset CONDA_PREFIX

@@ -1,5 +1,6 @@
 /** The journeys of a cluster's owner, a colleague and a lender, as ordinary users on bare machines. */
 import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
 import { after, before, describe, test } from 'node:test';
 import { Household, lineIn, type Shell, shellOf } from './support/household.ts';
 import { image } from './support/image.ts';
@@ -115,6 +116,23 @@ describe('a colleague', () => {
     assert.match(output, /the password is set/);
     await ben.type('muster logout; muster login ben@10.45.0.2', ['Password of ben', password]);
     assert.match(await ben.run('muster whoami'), /ben \(submitter\)/);
+  });
+
+  test('shares the home directory without sudo, with only their own Slurm jobs', async () => {
+    const ben = shellOf('ben', mini);
+    const output = await ben.run('muster slurm install ~/.local/bin');
+    const [, share] = /act as you[^]*shared \/home\/ben as (\S+)/.exec(output) ?? [];
+    assert.ok(share, output);
+    const sbatch = (node: string) => `~/.local/bin/sbatch --wait -w ${node} --wrap 'id -un >~/me'`;
+    // The machines have the kernel of the host. Without NFS, jobs run only on the serving node.
+    const hasNfs = /\bnfsd$/m.test(readFileSync('/proc/filesystems', 'utf8'));
+    if (!hasNfs) assert.match(await ben.fail(sbatch('nas')), /cannot mount home-ben/);
+    await ben.run(sbatch(hasNfs ? 'nas' : 'mini'));
+    assert.equal(await ben.run('cat me; stat -c %U me'), 'ben\nben');
+    assert.match(
+      await annaOnNas.fail(`muster run --on mini --mount ${share}:/ben -- true`),
+      /only user:ben/,
+    );
   });
 
   test('reads the logs of a task, but not those of a service', async () => {

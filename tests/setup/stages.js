@@ -333,11 +333,14 @@ export const stages = [
       'slurmctld',
       'slurmd',
       // For slurm-commands.test.ts.
+      'environment-modules',
       'mariadb-client-core',
       'mariadb-server-core',
       'slurmdbd',
       // For workflow-tools.test.ts.
+      'apptainer',
       'dask-jobqueue',
+      'mpich',
       'openssh-sftp-server',
       'parsl',
       'snakemake',

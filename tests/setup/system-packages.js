@@ -21,6 +21,7 @@ export const systemPackages = /** @type {const} */ ({
   acl: 'setfacl',
   actionlint: 'actionlint',
   age: 'age',
+  apptainer: 'apptainer',
   attr: 'setfattr',
   bindfs: 'bindfs',
   binutils: 'ld',
@@ -42,6 +43,7 @@ export const systemPackages = /** @type {const} */ ({
   'docker-registry': 'docker-registry',
   'docker.io': 'dockerd',
   e2fsprogs: 'mkfs.ext4',
+  'environment-modules': '/usr/share/modules/init/bash',
   'etcd-server': 'etcd',
   faketime: 'faketime',
   file: 'file',
@@ -150,6 +152,7 @@ const pythonModules = new Set([
 /** The packages that Debian lacks. They come from conda-forge, if micromamba is installed. */
 export const condaPackages = new Set([
   'actionlint',
+  'apptainer',
   'cosign',
   'dask-jobqueue',
   'docker-compose',

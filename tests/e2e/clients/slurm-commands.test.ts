@@ -20,6 +20,9 @@ describe('Slurm’s commands', () => {
   useTestBed(async (testBed) => {
     bed = testBed;
     [controller, desk] = await bed.cluster(['controller', 'desk'], start);
+    await desk.down();
+    await desk.up({ env: { ...start.env, MUSTER_WORKER_USER_NAMESPACES: 'on' } });
+    await untilOnline(desk, 2);
     home = bed.directory;
     project = join(home, 'project');
     outside = join(home, 'srv');
@@ -45,7 +48,7 @@ describe('Slurm’s commands', () => {
   test('a directory or environment that the job would not see is rejected with the command that shares it', async () => {
     assert.match(
       await shell('sbatch --wrap true'),
-      /shares create \S+\/project --as project --serve --write --no-locks/,
+      /shares create \S+\/project --as project --serve --write --user/,
     );
     for (const node of [controller, desk])
       await node.expect('shares', 'create', project, '--write');
@@ -69,107 +72,94 @@ describe('Slurm’s commands', () => {
 
   test('a write outside the shares fails instead of being lost', async () => {
     assert.match(
-      await shell('HOME=/home/ann MUSTER_SLURM_IGNORE=/home srun mkdir -p /home/ann/results'),
+      await shell('HOME=/home/ann srun mkdir -p /home/ann/results'),
       /Read-only file system/,
     );
     await writeFile(join(project, 'save'), 'mkdir -p /work/ann/results || touch ~/result');
     assert.match(
-      await shell('srun --export NONE /bin/sh -c "unset HOME; bash save"; echo $?'),
+      await shell('srun --export NIL /bin/sh -c "HOME=/work bash save"; echo $?'),
       /Permission denied.*Permission denied.*\n1\n$/s,
     );
   });
 
-  test('a job that would complete without its software, data or output is rejected', async () => {
+  test('a job that would complete without its environment or output is rejected', async () => {
     for (const [script, expected] of [
-      ["HOME=/home/ann sbatch --wrap '. ~/venv/bin/activate; true'", /uses \/home\/ann\/venv/],
-      ['srun mkdir -p /work/ann/results', /uses \/work\/ann\/results/],
-      ["ln -s /home sets; sbatch --wrap 'cat sets/a | wc'; rm sets", /uses \/home\/a,/],
       ['ln -s /tmp/lost link; sbatch -o link --wrap true', /could not write to \/tmp$/m],
       ['sbatch -J ../lost -o %x.out --wrap true', /could not write to/],
       [
         'VIRTUAL_ENV=/opt/lab/venv sbatch --wrap true',
         /error: install \/opt\/lab .*opt_directories/,
       ],
-      ["MODULESHOME=/usr/share/modules sbatch --wrap 'module load R'", /no module command/],
     ] as const)
       assert.match(await shell(script), expected, script);
   });
 
-  test('a job does not run other software than its search paths select', async () => {
-    await shell(`mkdir ~/lib ~/tools; printf '#!/bin/sh\necho own' >~/tools/sort; chmod +x ~/tools/sort
-      cp ~/tools/sort ~/tools/python3`);
-    const [library, tools] = ['PYTHONPATH=~/lib:~/absent', 'PATH=~/tools:$PATH'];
-    assert.match(await shell(`${library} srun true`), /PYTHONPATH.*shares create \S+\/lib --as/s);
-    assert.equal(await shell(`${library} MUSTER_SLURM_IGNORE=~/lib srun echo ran`), 'ran\n');
-    assert.match(await shell(`${tools} srun sh -c sort`), /shares create \S+\/tools --as/);
-    assert.match(
-      await shell(`${tools} srun echo sort python3`),
-      /^srun: warning: .*\nsort python3\n$/,
+  /** Runs a Bash job in a directory that both nodes have, and resolves with all output. */
+  async function job(options: string, commands: string, prelude = ':'): Promise<string> {
+    await writeFile(join(outside, 'job.sh'), `#!/bin/bash\n${commands}\n`);
+    const submit = `${prelude}; sbatch -QW -o out ${options} ../job.sh; cat out; rm -f out`;
+    return await shell(`cd ${outside}/lab; exec bash -c "$SUBMIT"`, { SUBMIT: submit });
+  }
+
+  test('a job reads the other shares that its nodes can reach, and writes to those that its user lists', async () => {
+    await shell(
+      `cd ${outside}; mkdir lab sets local; echo rows | tee sets/a >local/a; chown -R 4800:4800 .`,
     );
-    await desk.expect('shares', 'create', join(home, 'tools'));
-    await shell('echo sort >indirect');
-    await until(
-      'the shared entry is mounted',
-      async () =>
-        (await shell(`rm ~/tools/python3 2>&-; ${tools} srun sh indirect </dev/null`)) === 'own\n',
+    await desk.expect('shares', 'create', join(outside, 'local'));
+    for (const node of [controller, desk])
+      for (const name of ['sets', 'lab'])
+        await node.expect('shares', 'create', join(outside, name), '--as', name, '--write');
+    await until('the shares are known', async () => (await job('-w controller', ':')) === '');
+    assert.match(
+      await job('', 'cat ../sets/a ../local/a; touch ../sets/b'),
+      /^rows\n.*No such file.*\n.*Read-only file system\n$/,
+    );
+    const setting = `export MUSTER_SLURM_WRITABLE=${outside}/sets`;
+    assert.equal(await job('-w desk', 'cat ../local/a; touch ../sets/b', setting), 'rows\n');
+  });
+
+  test('a job has the account name, the shell functions and the profile of its submitter', async () => {
+    const commands = `id -un; getent passwd ann | cut -d: -f6; module load R; srun bash -c 'module list'
+      test -s /etc/profile.node && bash -lc 'command -v srun' 2>&1 | tail -n 1`;
+    assert.equal(
+      await job(
+        '--qos long --mail-type END',
+        commands,
+        'module() { echo "$*"; }; export -f module',
+      ),
+      `sbatch: warning: Muster ignores --qos --mail-type\nann\n${home}\nload R\nlist\n/tmp/.slurm/srun\n`,
     );
   });
 
-  test('a job sees the shares to which its links, variables and source files point, if it can afford them', async () => {
-    const [lab, sets, local] = [
-      join(outside, 'lab'),
-      join(outside, 'sets'),
-      join(outside, 'local'),
-    ];
-    await shell(`cd ${outside}; mkdir lab sets local; echo rows | tee sets/a >local/a
-      echo 'cat "$(printenv CORPUS || echo data)/a"' >lab/read; echo 'cat ${sets}/a' >lab/read.sh
-      chown -R 4800:4800 .`);
-    await desk.expect('shares', 'create', local);
-    await desk.expect('shares', 'create', sets, '--as', 'sets', '--serve');
-    await desk.expect('shares', 'create', lab, '--as', 'lab', '--serve', '--write', '--no-locks');
-    const run = (script: string, env = {}) => shell(`cd ${lab}; ${script}`, env);
-    await until('the shares are known', async () => (await run('srun -w controller true')) === '');
-    assert.equal(await run(`CORPUS=${sets} srun -w controller sh read`), 'rows\n');
-    assert.equal(await run('srun sh read.sh'), 'rows\n');
-    assert.equal(await run(`ln -s ${sets} data; srun sh read; rm data`), 'rows\n');
-
-    // This share would keep the job on one node.
-    assert.equal(await run(`CORPUS=${local} srun -w desk sh read`), 'rows\n');
+  test('a job submits another job and requeues itself, which its output records', async () => {
+    const commands = `[ "$SLURM_RESTART_COUNT" ] || { scontrol requeue $SLURM_JOB_ID; sleep 600; }
+      sbatch -QW -o inner --wrap 'echo second'; cat inner; squeue -h -t R,SI,SO -o %j`;
     assert.match(
-      await run(`DATA_DIR=${local} INPUT=~/lib NVM_DIR=~/lib srun true`),
-      /^srun: warning: the job cannot see .*MUSTER_SLURM_PATHS.*\n$/,
+      await job('--open-mode append', commands),
+      /DUE TO JOB REQUEUE \*\*\*\n.*second\njob.sh\n$/s,
     );
-    assert.equal(await run(`NVM_DIR=~/lib OTHER=${local} srun -w controller true`), '');
-
-    const key = await controller.expect(
-      'keys',
-      'create',
-      '--name',
-      'eve',
-      '--role',
-      'submitter',
-      '--quiet',
-    );
-    await controller.expect('shares', 'grant', 'lab', 'key:eve', '--write');
-    assert.match(
-      await run(`DATA_DIR=${sets} srun echo ran`, {
-        MUSTER_SERVER: 'localhost',
-        MUSTER_API_KEY: key.trim(),
-      }),
-      /cannot see \S+\/sets, to which DATA_DIR refers.*\nran\n$/,
-    );
-    assert.match(await shell('sbatch --help'), /MUSTER_SLURM_PATHS/);
   });
 
-  test('a job that could lock a file on a remote mount is rejected', async () => {
-    const run = (script: string) => shell(`cd ${outside}/lab; ${script}`);
-    assert.match(
-      await run("sbatch --wrap 'flock lock true'"),
-      /error: the job locks \S+\/lab\/lock/,
+  test('a job cannot give another job more access to a share', async () => {
+    assert.match(await job('', 'sbatch -D ../sets --wrap true'), /could not write to \S+\/sets/);
+  });
+
+  test('srun starts tasks on all nodes of a job, which find each other by name', async () => {
+    const commands = `export FIRST=$(scontrol show hostnames | head -n 1)
+      srun -l sh -c 'getent hosts $FIRST | grep -qv ^127 && echo $SLURM_NODEID $SLURM_LOCALID$RANK' | sort
+      echo input | srun --ntasks-per-node 1 cat
+      srun -r 1 -n 1 sh -c 'exit 3' 2>/dev/null; echo $?`;
+    assert.equal(
+      await job('-J pair -N 2 -n 3', commands),
+      '0: 0 0\n1: 0 1\n2: 1 0\ninput\ninput\n3\n',
     );
-    assert.match(await run('srun -w controller flock lock true'), /--nodelist desk/);
-    assert.equal(await run('srun -w desk flock lock echo locked'), 'locked\n');
-    assert.match(await run("sbatch -QW --wrap 'L=lock; flock $L true'"), /^sbatch: warning: flock/);
+    assert.equal(await shell('sacct -nPX --name pair -o state,nnodes'), 'COMPLETED|2\n');
+  });
+
+  test('a job creates user namespaces only on a node that allows them', async () => {
+    const commands = "unshare -Urm sh -c 'mount -t tmpfs none /tmp && echo inside'";
+    assert.match(await job('-w controller', commands), /Operation not permitted/);
+    assert.equal(await job('-w desk', commands), 'inside\n');
   });
 
   test('another account neither reads nor cancels a job, and its own job gets no API key', async () => {
@@ -197,7 +187,7 @@ describe('Slurm’s commands', () => {
     await controller.expect('shares', 'grant', project, 'key:bob', '--write');
     const output = await shell('srun env', bob);
     assert.match(output, /cannot accept connections.*SLURM_JOB_ID/s);
-    assert.ok(!output.includes(bob.MUSTER_API_KEY));
+    assert.ok(!output.includes(bob.MUSTER_API_KEY) && !output.includes('mj1.'));
   });
 
   test('job numbers and cancelled elements survive a restart of the controller', async () => {
@@ -243,7 +233,7 @@ describe('Slurm’s commands', () => {
       await shell(`sbatch -QW -n2 --mem 200 -o steps --wrap '${step} & ${step} & wait'; cat steps`),
       'alone\nalone\n',
     );
-    for (const option of ['--gpus=1', '--bcast', '--mem=1G'])
+    for (const option of ['--mpi=pmi2 -O -n2', '--multi-prog', '--mem=1G'])
       assert.match(
         await shell(
           `sacct -nPX -o state -j $(sbatch -W --parsable --mem 200 -o steps --wrap 'srun ${option} true & wait'); cat steps`,
@@ -252,16 +242,15 @@ describe('Slurm’s commands', () => {
       );
   });
 
-  test('a step may request all GPUs of its job, but not some of them', async () => {
-    // srun learns of the job's GPUs only from this variable.
-    const run = (options: string) =>
-      shell(
-        `sbatch -QW -n2 -o steps --wrap 'SLURM_GPUS_ON_NODE=2 srun ${options} echo ran'; cat steps`,
-      );
-    for (const option of ['--gres=gpu:a100:2', '--gpus-per-node=2', '--gpus-per-task=2'])
-      assert.equal(await run(`-n1 ${option}`), 'ran\n', option);
-    for (const options of ['--gres=gpu:a100:1', '--gpus-per-node=1', '-n2 --gpus-per-task=2'])
-      assert.match(await run(options), /^srun: error.*the job is stopped\n$/, options);
+  test('the GPUs of a job are divided between tasks', async () => {
+    // srun learns of the job's GPUs only from these variables.
+    const commands = `export SLURM_GPUS_ON_NODE=2 CUDA_VISIBLE_DEVICES=0,1
+      srun -l --gpus-per-task=1 printenv CUDA_VISIBLE_DEVICES | sort
+      srun -n1 --gres=gpu:a100:2 printenv CUDA_VISIBLE_DEVICES; srun -G3 true`;
+    assert.match(
+      await job('-n2', commands),
+      /^0: 0\n1: 1\n0,1\nsrun: error: Unable to create step/,
+    );
   });
 
   test('an interrupted job runs again, unless it has --no-requeue', async () => {
@@ -279,18 +268,6 @@ describe('Slurm’s commands', () => {
       await shell('sacct -nPXD -o jobname,state,restarts,nodelist --name again,once'),
       'again|NODE_FAIL|0|desk\nagain|COMPLETED|1|desk\nonce|NODE_FAIL|0|desk\n',
     );
-  });
-
-  test('a job with --no-requeue still runs after its node could not mount its share', async () => {
-    const sshfs = '/usr/bin/sshfs';
-    await controller.machine.expect('mount', '--bind', '/bin/true', sshfs);
-    const job = "-J unmounted --no-requeue -w controller --wrap 'echo ran >>once'";
-    const submitted = shell(`cd ${outside}/lab; sbatch -QW ${job}; echo $?; cat once`);
-    await until('the launch has failed', () => controller.log().includes('cannot mount')).finally(
-      () => controller.machine.expect('umount', '--lazy', sshfs),
-    );
-    assert.equal(await submitted, '0\nran\n');
-    assert.equal(await shell('sacct -nPXD -o state --name unmounted'), 'COMPLETED\n');
   });
 
   test('a job with --no-requeue fails while its node is still down, which settles its dependents', async () => {

@@ -59,6 +59,16 @@ case_directives() {
   sbatch -QW -o out ./job.pl; cat out
 }
 
+case_environment() {
+  mkdir -p modules/solver; printf '#%%Module\nsetenv SOLVER 2\n' >modules/solver/2
+  # shellcheck source=/dev/null
+  . /usr/share/modules/init/bash; module use "$PWD/modules"
+  printf '%s\n' '#!/bin/bash' '#SBATCH --mail-type=NONE --nice --hint=compute_bound' 'module load solver/2' \
+    'echo "$SOLVER"; id -un; squeue -h -j $SLURM_JOB_ID -t R,S,CG,RS,SI,SO,ST -o %t' \
+    'sbatch -QW -o inner --wrap "printenv SOLVER"' >job
+  sbatch -QW -o out job 2>/dev/null; cat out inner
+}
+
 case_files() {
   both='echo out; echo error >&2'
   id=$(submit -W --wrap "$both"); cat "slurm-$id.out"
@@ -123,7 +133,7 @@ case_srun() {
 
 case_signals() {
   echo 'for s in USR1 USR2; do trap "echo $1 $s" $s; done; trap "echo $1 TERM; exit" TERM; touch $1; while :; do sleep 1 & wait $!; done' >traps
-  limited=$(submit -t 1 --signal B:USR1@25 -o limited.out -e /dev/null --wrap 'exec sh traps limited')
+  limited=$(submit -t 1 --signal B:USR1@25 -o limited.out -e limited.err --wrap 'exec sh traps limited')
   warned=$(submit -t 1 --signal USR2@25 -o warned.out -e /dev/null --wrap 'srun sleep 500; echo step ended with $?')
   timed=$(submit -o timed.out -e /dev/null --wrap 'srun -t 0:30 sleep 500; echo step ended with $?')
   id=$(submit -o out -e /dev/null --wrap 'srun sh traps step & exec sh traps batch')
@@ -132,6 +142,7 @@ case_signals() {
   scancel -b --signal=USR2 "$id"; await 'grep -q USR2 out'
   cat out; scancel "$id"
   results "$id" "$limited" "$warned" "$timed"
+  grep -o 'DUE TO TIME LIMIT' limited.err
   grep 'batch TERM' out; cat limited.out warned.out timed.out
 }
 
