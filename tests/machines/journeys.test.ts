@@ -120,7 +120,10 @@ describe('a colleague', () => {
 
   test('shares the home directory without sudo, with only their own Slurm jobs', async () => {
     const ben = shellOf('ben', mini);
-    const output = await ben.run('muster slurm install ~/.local/bin');
+    const install = 'muster slurm install ~/.local/bin';
+    assert.match(await ben.run(install), /no share was created.* --share-home/);
+    assert.doesNotMatch(await annaOnNas.run('muster shares list --all'), /home-ben/);
+    const output = await ben.type(install, ['[y/N]', 'y']);
     const [, share] = /act as you[^]*shared \/home\/ben as (\S+)/.exec(output) ?? [];
     assert.ok(share, output);
     const sbatch = (node: string) => `~/.local/bin/sbatch --wait -w ${node} --wrap 'id -un >~/me'`;

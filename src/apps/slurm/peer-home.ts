@@ -18,7 +18,7 @@ const libc = openCLibrary({
 const refusal = (details: string) =>
   new MusterError('PERMISSION_DENIED', 'cannot share the home directory', {
     details,
-    suggestion: 'add --no-home, and have an admin share a directory with: muster shares create',
+    suggestion: 'have an admin share a directory with: muster shares create',
   });
 
 export function uidOfListener(name: string): number {

@@ -12,13 +12,10 @@ export function define(program: MusterCommand, run: Run): void {
     'install <directory>',
     'create sbatch, srun, squeue, sacct, scancel, sinfo and others',
     [
-      [
-        'muster slurm install ~/.local/bin',
-        'for yourself; also shares your home directory with your jobs',
-      ],
+      ['muster slurm install ~/.local/bin', 'for yourself; offers to share your home directory'],
       ['sudo muster slurm install /usr/local/bin', 'for all users of this machine'],
     ],
   )
-    .option('--no-home', 'do not share your home directory')
+    .option('--share-home', 'share your home directory with your jobs without a prompt')
     .action(run(async () => (await import('./install.ts')).install));
 }

@@ -33,7 +33,7 @@ function isForeign(path: string): boolean {
 export async function install(
   cli: Cli,
   [target = '']: readonly string[],
-  { home = true }: { readonly home?: boolean },
+  { shareHome: hasConsent = false }: { readonly shareHome?: boolean },
 ): Promise<void> {
   if (process.platform !== 'linux')
     throw new MusterError('INVALID_ARGUMENT', 'Slurm’s commands require Linux');
@@ -70,20 +70,25 @@ export async function install(
     await cli.note(
       `to use them${other ? ` instead of ${other}` : ''}, run: export PATH=${quoteWord(directory)}:"$PATH"`,
     );
-  if (home && process.getuid?.() !== 0) await shareHome(cli);
+  if (hasConsent || process.getuid?.() !== 0) await shareHome(cli, directory, hasConsent);
 }
 
-async function shareHome(cli: Cli): Promise<void> {
+async function shareHome(cli: Cli, directory: string, hasConsent: boolean): Promise<void> {
   const node = findLocalNode(cli.env, process.getuid?.());
   if (!node || node.isOwn)
     return await cli.note(
       'your home directory is not shared, because that needs a node that runs as root on this machine; share a project with: muster shares create DIRECTORY --write',
     );
   await cli.note(
-    'Your jobs need your home directory. No other user can mount it, but every managed node can then read and change it, including ~/.ssh and your Muster login. A compromised node could therefore act as you.',
+    'Most jobs need your home directory. If you share it, your jobs, the operators who can enter them, and every managed node can read and change it, including ~/.ssh and your Muster login. Any of them could therefore act as you.',
   );
-  if (canPrompt(cli) && !/^y(es)?$/i.test(await promptLine('Share it with your jobs? [y/N] ')))
-    return;
+  const isApproved =
+    hasConsent ||
+    (canPrompt(cli) && /^y(es)?$/i.test(await promptLine('Share it with your jobs? [y/N] ')));
+  if (!isApproved)
+    return await cli.note(
+      `no share was created; to share it, run: muster slurm install ${quoteWord(directory)} --share-home`,
+    );
   const secret = randomUUID();
   // The node connects to this socket, and learns the account from the kernel.
   const server = createServer((socket) => socket.destroy());

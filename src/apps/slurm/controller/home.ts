@@ -13,7 +13,7 @@ import type { SlurmDeps } from './deps.ts';
 const refusal = (details: string) =>
   new MusterError('CONFLICT', 'cannot share the home directory', {
     details,
-    suggestion: 'add --no-home, and have an admin review: muster shares list --all',
+    suggestion: 'have an admin review: muster shares list --all',
   });
 
 export async function shareHome(
