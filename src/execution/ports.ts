@@ -215,8 +215,8 @@ export interface ExportedPath {
   /** Relative to the share, and without symbolic links. */
   readonly subpath: string;
   readonly isFile: boolean;
-  /** Whether the served directory has the setgid bit, as that of a group does. */
-  readonly isSetgid: boolean;
+  /** Whether the served directory has the setgid bit, or is the home of its only user. */
+  readonly allowsSetgid: boolean;
 }
 
 export interface RemoteSource extends ExportedPath {
@@ -276,6 +276,8 @@ export interface Login {
   readonly home: string;
   /** Whether the sandbox sees the node's shell profiles and module configuration. */
   readonly hasProfiles: boolean;
+  /** Whether the work belongs to an operator or admin of a managed node. See `namespacesOf`. */
+  readonly isTrusted: boolean;
   readonly hostname?: string;
   /** Addresses by host name, which take precedence over the node's /etc/hosts. */
   readonly hosts?: Readonly<Record<string, string>>;

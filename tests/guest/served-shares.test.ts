@@ -45,6 +45,9 @@ if sys.argv[1:]: os.mkdir("held"); time.sleep(9999)`);
       await lab.run(node, `echo ${node} >>team/table; cp -a team ${node}; ! chmod u+s own`);
     const copy = await lab.nas.expect('cd /srv/lab/nas; stat -c %a .; cat table');
     assert.equal(copy, '2775\nrig\nnas');
+    await lab.nas.expect('install -d -o user /srv/plain');
+    await serve('plain');
+    await lab.run('rig', 'touch a; ! chmod g+s a', '--mount plain:/lab:rw --mount lab:/team:rw');
   });
 
   test('a task mounts a new subdirectory or a single file', async () => {

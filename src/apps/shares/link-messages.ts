@@ -17,7 +17,7 @@ const exported = {
   /** The source's real path in the share. Empty for the whole share. */
   subpath: Type.String({ maxLength: 4096 }),
   is_file: Type.Boolean(),
-  is_setgid: Type.Boolean(),
+  allows_setgid: Type.Boolean(),
 };
 /** Each is `TASK/ATTEMPT`. */
 const Attempts = Type.Array(text(96), { maxItems: serviceLimits.shareAttemptsPerRequestMax });

@@ -129,7 +129,7 @@ export function sharesModule(
       id: server.export_id,
       subpath: server.subpath,
       isFile: server.is_file,
-      isSetgid: server.is_setgid,
+      allowsSetgid: server.allows_setgid,
       nodeId: server.node_id,
       gateway: server.gateway,
       title: `the share ${source} on ${server.node}`,
@@ -150,13 +150,13 @@ export function sharesModule(
     const directory = hostPathOf(shares(), shareNameOf(source) ?? '') ?? '';
     const { path } = await findLocal(mount, false, account);
     const use = { nodeId, attempt: `${request.task_id}/${request.attempt}`, account };
-    const { id, subpath, isFile, isSetgid } = await addExport({
+    const { id, subpath, isFile, allowsSetgid } = await addExport({
       ...mount,
       ...use,
       directory,
       source: path,
     });
-    return { export_id: id, subpath, is_file: isFile, is_setgid: isSetgid };
+    return { export_id: id, subpath, is_file: isFile, allows_setgid: allowsSetgid };
   }
 
   /** Applies the current shares to the exports and the gateway. Never rejects. */

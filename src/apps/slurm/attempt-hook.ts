@@ -1,6 +1,7 @@
 /** Gives a Slurm job its account, its commands and its token, and writes the reason when it is stopped. */
 import type { AttemptHook } from '../../core/worker/node/attempt-hook.ts';
 import { httpsAddressesOf } from '../../domain/cluster/controller-set.ts';
+import { hasRole } from '../../domain/roles.ts';
 import type { Assignment } from '../../domain/tasks/assignment.ts';
 import type { Driver } from '../../execution/ports.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
@@ -51,15 +52,21 @@ export function slurmHook(
     name: 'slurm',
     async prepare({ assignment }) {
       if (!isJob(assignment)) return undefined;
-      const { spec, rendezvous } = assignment;
+      const { spec, rendezvous, role = 'submitter' } = assignment;
       const { SLURM_JOB_USER: name = 'muster', HOME: home = '/work' } = spec.env ?? {};
       const isManaged = !machineMode.isLent();
       const { names = [], addresses = [], rank = 0 } = rendezvous ?? {};
       const hosts = Object.fromEntries(names.map((one, at) => [one, addresses[at] ?? '']));
       const hostname = names[rank];
       return {
-        // A lender has not agreed to show the profiles, which can contain the password of a proxy.
-        login: { name, home, hasProfiles: isManaged, ...(hostname && { hostname, hosts }) },
+        login: {
+          name,
+          home,
+          // A lender has not agreed to show the profiles, which can contain the password of a proxy.
+          hasProfiles: isManaged,
+          isTrusted: isManaged && hasRole(role, 'operator'),
+          ...(hostname && { hostname, hosts }),
+        },
         env: definedVariables({
           ...jobScripts,
           MUSTER_SLURM_API: isManaged ? JSON.stringify(accessOf(assignment)) : undefined,

@@ -186,7 +186,8 @@ async function sandboxEntry(
   const nsenter = programOf(host, 'nsenter');
   const sh = programOf(host, 'sh');
   const others = await otherNamespaces(pid);
-  const hasNamespaces = attempt.facts.record.hasLogin && host.sandbox?.login.namespacesFilterFile;
+  const hasNamespaces =
+    attempt.facts.record.hasNamespaces && host.sandbox?.login.namespacesFilterFile;
   const filterFile = hasNamespaces ? namespacesFilterFile : enterFilterFile;
   const descriptors: CommandDescriptor[] = [
     { kind: 'parent-user-namespace', pid },

@@ -111,7 +111,7 @@ export interface Invocation
   /** The runtime's part of the record from which a later daemon adopts the attempt. */
   readonly record: Pick<
     LaunchRecord,
-    'wrapper' | 'stopSignal' | 'imageCheck' | 'container' | 'writable' | 'hasLogin'
+    'wrapper' | 'stopSignal' | 'imageCheck' | 'container' | 'writable' | 'hasNamespaces'
   >;
   /** Releases the runtime's resources if the launch fails. */
   abandon?(): void;

@@ -188,6 +188,8 @@ describe('Slurm’s commands', () => {
     const output = await shell('srun env', bob);
     assert.match(output, /cannot accept connections.*SLURM_JOB_ID/s);
     assert.ok(!output.includes(bob.MUSTER_API_KEY) && !output.includes('mj1.'));
+    // With overlayfs, the job could leave a setuid program in the share.
+    assert.match(await shell('srun unshare -Ur true', bob), /Operation not permitted/);
   });
 
   test('job numbers and cancelled elements survive a restart of the controller', async () => {

@@ -31,10 +31,13 @@ for _name in $_commands; do
   printf '#!%s\nMUSTER_SLURM_BIN=%s exec %s __slurm %s "$@"\n' "$_bash" $_bin "$MUSTER_PROGRAM" "$_name" >"$_name"
 done
 for _name in apptainer singularity; do
-  [ "$MUSTER_USER_NAMESPACES" = off ] && command -v $_name >/dev/null || continue
+  [ "$MUSTER_USER_NAMESPACES" != on ] && command -v $_name >/dev/null || continue
+  _remedy='an admin can share each directory that the job writes to with --serve'
+  [ "$MUSTER_USER_NAMESPACES" != off ] ||
+    _remedy="an admin can set worker.user_namespaces = \"on\" on $MUSTER_NODE, and restart that node"
   _commands="$_commands $_name"
   printf '%s\n' "#!$_bash" "'$(command -v $_name)' \"\$@\" && exit; status=\$?" \
-    "echo '$_name needs user namespaces: an admin can set worker.user_namespaces = \"on\" on $MUSTER_NODE, and restart that node' >&2" \
+    "echo '$_name needs user namespaces: $_remedy' >&2" \
     'exit $status' >$_name
 done
 command -p chmod +x slurm_script srun $_commands

@@ -230,19 +230,15 @@ async function prepareSandbox(
     return none(`sandbox: there is no system call filter for ${architecture}`);
   }
   const driverDirectory = join(attemptsDirectory, driverDirectoryName);
-  const filter = (allowSetns: boolean) =>
-    seccompFilter(architecture, release(), { forbidSetuid: true, allowSetns });
-  await replaceFile(join(driverDirectory, 'seccomp'), filter(false));
-  await replaceFile(join(attemptsDirectory, enterFilterFile), filter(true));
-  await replaceFile(
-    join(driverDirectory, 'seccomp-setgid'),
-    seccompFilter(architecture, release(), { forbidSetuid: true, allowSetgid: true }),
-  );
-  if (allowsUserNamespaces)
-    await replaceFile(
-      join(attemptsDirectory, namespacesFilterFile),
-      seccompFilter(architecture, release(), { forbidSetuid: true, allowNamespaces: true }),
-    );
+  const filter = (options: Parameters<typeof seccompFilter>[2]) =>
+    seccompFilter(architecture, release(), { forbidSetuid: true, ...options });
+  const writeFilters = async (path: string, allowNamespaces: boolean) => {
+    await replaceFile(path, filter({ allowNamespaces }));
+    await replaceFile(`${path}-setgid`, filter({ allowNamespaces, allowSetgid: true }));
+  };
+  await replaceFile(join(attemptsDirectory, enterFilterFile), filter({ allowSetns: true }));
+  await writeFilters(join(driverDirectory, 'seccomp'), false);
+  if (allowsUserNamespaces) await writeFilters(join(attemptsDirectory, namespacesFilterFile), true);
   await replaceFile(join(driverDirectory, 'resolv.conf'), `nameserver ${egressResolver}\n`);
   await replaceFile(
     join(driverDirectory, 'project-resolv.conf'),

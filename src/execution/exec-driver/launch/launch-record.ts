@@ -27,8 +27,8 @@ export interface LaunchRecord {
   readonly fileSizeBytes?: number;
   /** Name of the program that executes the command, e.g. setsid; absent when the shell itself does. */
   readonly wrapper?: string;
-  /** See `Launch.login`. */
-  readonly hasLogin?: boolean;
+  /** Whether the sandbox may create user namespaces. */
+  readonly hasNamespaces?: boolean;
   /** See `Launch.terminal`. */
   readonly terminal?: boolean;
   /**

@@ -141,11 +141,14 @@ export class ExportTable {
     const { address, server } = existing ?? (await this.#admit(opened, wanted));
     const uses = [...(existing?.uses ?? []).filter((it) => !isDeepStrictEqual(it, use)), use];
     await this.#store(id, { ...wanted, id, address, server, uses, usedAt: clock.wallNow() });
+    const isOwnHome =
+      shares.served_directories?.[directory]?.users?.length === 1 &&
+      !shares.open_directories?.includes(directory);
     return {
       id,
       subpath: relative(directory, path),
       isFile: fstatSync(source.fd).isFile(),
-      isSetgid: (fstatSync(opened.fd).mode & S_ISGID) !== 0,
+      allowsSetgid: isOwnHome || (fstatSync(opened.fd).mode & S_ISGID) !== 0,
     };
   }
 

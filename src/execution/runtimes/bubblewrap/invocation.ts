@@ -18,7 +18,7 @@ import { gpuDirectory, gpuVariables } from '../../gpu/model.ts';
 import type { Launch } from '../../ports.ts';
 import type { Exited, Invocation, Place } from '../runtime.ts';
 import { bubblewrapArguments, commandRan, type SandboxSettings } from './bubblewrap.ts';
-import { loginFiles, loginOptions, loginVariables } from './login.ts';
+import { loginFiles, loginOptions, loginVariables, namespacesOf } from './login.ts';
 import type { PreparedImage } from './prepare-image.ts';
 import { sandboxUid, sandboxUser } from './system-view.ts';
 
@@ -51,7 +51,7 @@ export async function invokeSandbox(
   const env = {
     ...ownEnv,
     ...gpuVariables(launch.gpuBinds, ownEnv),
-    ...(launch.login && loginVariables(sandbox.login)),
+    ...(launch.login && loginVariables(sandbox.login, launch)),
   };
   // The image is read-only, and has no mount points at the files' usual paths.
   const gpuBinds = (launch.gpuBinds ?? [])
@@ -107,15 +107,18 @@ export async function invokeSandbox(
 /** Returns the sandbox for `Launch.login`, with its additional options and files. */
 async function loginOf(
   sandbox: SandboxHost,
-  { login }: Launch,
+  launch: Launch,
   directory: string,
   user = { uid: sandboxUid, gid: sandboxUid },
 ) {
+  const { login } = launch;
   if (!login) return { sandbox, options: [], files: {} };
-  const { etcDirectory, namespacesFilterFile: seccompFile = sandbox.seccompFile } = sandbox.login;
+  const { etcDirectory, namespacesFilterFile = '' } = sandbox.login;
+  const hasNamespaces = namespacesOf(sandbox.login, launch) === 'on';
+  const seccompFile = hasNamespaces ? namespacesFilterFile : sandbox.seccompFile;
   return {
     sandbox: { ...sandbox, seccompFile, system: { ...sandbox.system, etcDirectory } },
-    options: loginOptions(sandbox.login, login, directory),
+    options: loginOptions(login, directory, hasNamespaces),
     files: await loginFiles(login, user),
   };
 }

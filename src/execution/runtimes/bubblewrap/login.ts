@@ -3,7 +3,7 @@ import { readFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { isSingleExecutable, runtimeFlags } from '../../../lib/subprocess.ts';
-import type { Login } from '../../ports.ts';
+import type { Launch, Login } from '../../ports.ts';
 import { ensureDirectory, ensureFile, prepareSystemView } from './system-view.ts';
 
 export interface LoginHost {
@@ -22,6 +22,28 @@ const profileDirectories = [
 /** Debian's /etc/profile resets PATH, from which a job's own commands must not disappear. */
 const profile = '. /etc/profile.node\nPATH=${MUSTER_SLURM_BIN:+$MUSTER_SLURM_BIN:}$PATH\n';
 const programDirectory = '/run/muster-program';
+
+/**
+ * Whether a sandbox may create user namespaces. In one, overlayfs can copy a setuid file from FUSE to a
+ * writable mount, without a call that a filter could reject. The kernel refuses NFS as such an upper layer.
+ */
+export function namespacesOf(
+  { namespacesFilterFile }: LoginHost,
+  {
+    login,
+    mounts,
+    volumes,
+    mountOptions = {},
+  }: Pick<Launch, 'login' | 'mounts' | 'volumes' | 'mountOptions'>,
+): 'on' | 'off' | 'unserved' {
+  if (!login || namespacesFilterFile === undefined) return 'off';
+  const writesDirectly =
+    Object.keys(volumes ?? {}).some((target) => !mountOptions[target]?.readOnly) ||
+    Object.keys(mounts ?? {}).some(
+      (target) => mountOptions[target]?.writable && !mountOptions[target].remote,
+    );
+  return writesDirectly && !login.isTrusted ? 'unserved' : 'on';
+}
 
 /** Creates every mount point, so that software which is installed later needs no restart of the node. */
 export async function prepareLoginEtc(directory: string): Promise<void> {
@@ -56,7 +78,7 @@ async function withHosts(hosts: Readonly<Record<string, string>>): Promise<strin
  * Returns options for bwrap.
  * @param directory The attempt directory as the runner sees it.
  */
-export function loginOptions(host: LoginHost, login: Login, directory: string): string[] {
+export function loginOptions(login: Login, directory: string, hasNamespaces: boolean): string[] {
   const generated = ['passwd', 'group', ...(login.hosts ? ['hosts'] : [])];
   const profiles = [...profileFiles, ...profileDirectories].map((name) => `/etc/${name}`);
   return [
@@ -68,7 +90,7 @@ export function loginOptions(host: LoginHost, login: Login, directory: string): 
         ]
       : []),
     ...(login.hostname === undefined ? [] : ['--hostname', login.hostname]),
-    ...(host.namespacesFilterFile === undefined ? [] : apptainerOptions),
+    ...(hasNamespaces ? apptainerOptions : []),
     ...Object.entries(programFiles()).flatMap(([name, path]) => [
       '--ro-bind-try',
       path,
@@ -100,11 +122,11 @@ function programFiles(): Readonly<Record<string, string>> {
 }
 
 /** `MUSTER_PROGRAM` is the command that runs Muster in the sandbox. Its words are separated by spaces. */
-export function loginVariables(host: LoginHost): Readonly<Record<string, string>> {
+export function loginVariables(host: LoginHost, launch: Launch): Readonly<Record<string, string>> {
   return {
     MUSTER_PROGRAM: isSingleExecutable(import.meta.url)
       ? `${programDirectory}/muster`
       : `${programDirectory}/bun ${runtimeFlags.join(' ')} ${programDirectory}/package/src/main.ts`,
-    MUSTER_USER_NAMESPACES: host.namespacesFilterFile === undefined ? 'off' : 'on',
+    MUSTER_USER_NAMESPACES: namespacesOf(host, launch),
   };
 }

@@ -28,6 +28,7 @@ import { nfsOwnerId } from '../../mounts/model.ts';
 import type { Launch } from '../../ports.ts';
 import type { Runtime, RuntimeContext } from '../runtime.ts';
 import { invokeSandbox, sandboxStartProblem } from './invocation.ts';
+import { namespacesOf } from './login.ts';
 import { prepareImage } from './prepare-image.ts';
 import { bubblewrapSharing } from './sharing.ts';
 import { bubblewrapTraits } from './traits.ts';
@@ -89,7 +90,8 @@ export function bubblewrapRuntime(context: RuntimeContext): Runtime {
         secretsFile: secretsDirectory && join(secretsDirectory, secretFiles.variables),
         record: {
           ...(writable.length > 0 && { writable }),
-          ...(launch.login && { hasLogin: true }),
+          ...(host.sandbox &&
+            namespacesOf(host.sandbox.login, launch) === 'on' && { hasNamespaces: true }),
           ...(image?.workdirCopy && { workdirCopy: image.workdirCopy }),
           ...(image && { stopSignal: image.stopSignal, imageCheck: image.imageCheck }),
         },
@@ -111,11 +113,11 @@ export function bubblewrapRuntime(context: RuntimeContext): Runtime {
 
 /**
  * Directories in a group's share inherit the setgid bit, so `cp -a` fails unless it can set that bit. A
- * filter cannot tell mounts apart, so the attempt must not write to the node's own shares or volumes.
+ * filter cannot tell mounts apart, so every mount that the attempt writes to must allow it.
  */
 function maySetGid({ mountOptions = {} }: Launch, binds: readonly BindMount[]): boolean {
   const written = binds.filter((it) => !it.isReadOnly).map((it) => mountOptions[it.target]?.remote);
-  return written.every(Boolean) && written.some((remote) => remote?.isSetgid);
+  return written.length > 0 && written.every((remote) => remote?.allowsSetgid);
 }
 
 async function testSandboxes(context: RuntimeContext): Promise<Support> {

@@ -147,7 +147,7 @@ export function bubblewrapSharing(host: ExecHost, works: () => boolean): Sandbox
         command: launch.command,
         env: {
           ...commandEnvironment(launch, defaults),
-          ...(launch.login && host.sandbox && loginVariables(host.sandbox.login)),
+          ...(launch.login && host.sandbox && loginVariables(host.sandbox.login, launch)),
         },
         outputs: [inside.stdout, inside.stderr],
         workdir: work,
