@@ -147,7 +147,7 @@ describe('Slurm’s commands', () => {
   test('srun starts tasks on all nodes of a job, which find each other by name', async () => {
     const commands = `export FIRST=$(scontrol show hostnames | head -n 1)
       srun -l sh -c 'getent hosts $FIRST | grep -qv ^127 && echo $SLURM_NODEID $SLURM_LOCALID$RANK' | sort
-      echo input | srun --ntasks-per-node 1 cat
+      echo input | srun --ntasks-per-node 1 -o /tmp/common cat; cat /tmp/common
       srun -r 1 -n 1 sh -c 'exit 3' 2>/dev/null; echo $?`;
     assert.equal(
       await job('-J pair -N 2 -n 3', commands),

@@ -179,10 +179,12 @@ _reserve() {
 }
 
 # A part is the share of one node: its position in the step, its first task, its task count and its GPUs.
-_token=$$.$RANDOM$RANDOM _parts=()
+_token=$$.$RANDOM$RANDOM _parts=() _ownFile='%[0-9]*[tnN]'
 if [ -n "$MUSTER_SLURM_PART" ]; then
   _parts=("$MUSTER_SLURM_PART") _chosen=("$MUSTER_SLURM_RANK") _tasks=$SLURM_NTASKS _minutes=0
   unset MUSTER_SLURM_PART
+  [[ $_output =~ $_ownFile ]] || _output=''
+  [[ -z $_error || $_error =~ $_ownFile ]] || _error=${_output:+/dev/stderr}
   # The step server provides sockets, on which a program cannot open /dev/stdout.
   ((MUSTER_SLURM_RANK == 0)) || exec > >(trap '' TERM; exec cat) 2> >(trap '' TERM; exec cat >&2)
 else
@@ -192,4 +194,9 @@ else
     echo "srun: warning: Muster ignores ${_warned[*]}" >&2
   fi
   _distribute; _measure; _reserve
+  # Appends from several nodes overwrite each other on NFS, so the first node writes a common file.
+  if [ "${_chosen[*]}" != 0 ]; then
+    [[ $_output =~ $_ownFile ]] || _redirect '' "$_output" '' || exit 1
+    [[ $_error =~ $_ownFile ]] || _redirect '' '' "$_error" || exit 1
+  fi
 fi
