@@ -225,6 +225,8 @@ export interface RemoteSource extends ExportedPath {
   readonly gateway: string;
   /** Names the share and its node in errors. */
   readonly title: string;
+  /** Whether the attempt survives the loss of this read-only mount. */
+  readonly isOptional?: boolean;
   /** Set on the serving node, where a consistent copy of this path pauses the attempt. */
   readonly hostPath?: string;
 }

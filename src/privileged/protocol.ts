@@ -139,7 +139,7 @@ const launch = fields({
             nodeId: Text,
             gateway: Text,
             title: Text,
-            ...optional({ hostPath: AbsolutePath }),
+            ...optional({ isOptional: Flag, hostPath: AbsolutePath }),
           }),
         }),
       }),

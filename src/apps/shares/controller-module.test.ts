@@ -51,6 +51,14 @@ test('tasks fill the serving node first', () => {
     assert.deepEqual(clusterWith().place(spec), ['nas', 'nas', 'rig']);
 });
 
+test('an optional mount excludes no node', () => {
+  const { refusal } = clusterWith({ obstacle: { reason: 'no nfsd', writes_only: false } });
+  for (const source of ['lab', 'removed']) {
+    assert.notEqual(refusal({ mounts: [{ ...mount, source }], ...onRig }), '');
+    assert.equal(refusal({ mounts: [{ ...mount, source, optional: true }], ...onRig }), '');
+  }
+});
+
 test('work that cannot be served runs only on the serving node', () => {
   const owned = { obstacle: { reason: 'it belongs to root', writes_only: true } };
   assert.deepEqual(clusterWith(owned).place(reader), ['nas', 'nas', 'rig']);

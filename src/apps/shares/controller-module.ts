@@ -48,7 +48,10 @@ export function sharesModule({ nodeDirectory, links, store, tasks }: SharesDeps)
     const [server] = serversOf(node, mount);
     const refusal = servedShareRefusal(node, demand, mount);
     if (!server || refusal !== null)
-      throw new MusterError('UNAVAILABLE', refusal ?? `no node serves ${mount.source}`);
+      throw new MusterError(
+        mount.optional ? 'NOT_FOUND' : 'UNAVAILABLE',
+        refusal ?? `no node serves ${mount.source}`,
+      );
     const { gateway } = gatewayOf(
       { tasks: tasks(), addressOf: (id) => nodeDirectory.addressOf(id) },
       server.id,

@@ -53,6 +53,7 @@ export interface MountRequest {
   readonly source: string;
   readonly writable?: boolean;
   readonly create?: boolean;
+  readonly optional?: boolean;
   readonly project?: string;
 }
 

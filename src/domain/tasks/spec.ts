@@ -193,6 +193,10 @@ export const HostMount = Type.Object(
         description:
           'create a missing source directory; requires a directory that is shared with --write',
       }),
+      optional: Type.Boolean({
+        description:
+          'start without this read-only mount if its share is gone, and continue if the mount is lost',
+      }),
       project: name(
         128,
         'the source is not shared, but approved for this Compose project; requires `host_access`',

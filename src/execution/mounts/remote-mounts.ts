@@ -39,6 +39,8 @@ interface Mounted extends NfsMount {
   /** The export's id. */
   readonly id: string;
   readonly title: string;
+  /** See `RemoteSource.isOptional`. */
+  readonly isOptional: boolean;
   /** Set if the mount is writable. */
   readonly flusher?: ProcessIdentity;
 }
@@ -105,10 +107,12 @@ async function readRecord(directory: string): Promise<MountRecord | undefined> {
 
 async function acquire(runDirectory: string, launch: Launch): Promise<void> {
   const mounts: Mounted[] = [];
-  for (const source of remoteMountsOf(launch)) {
+  const sources = remoteMountsOf(launch);
+  for (const source of sources) {
     const { id, title, isReadOnly } = source;
     if (mounts.some((it) => it.id === id)) continue;
-    const mount = { ...(await mountExport(runDirectory, source)), id, title };
+    const isOptional = isReadOnly && sources.every((it) => it.id !== id || it.isOptional);
+    const mount = { ...(await mountExport(runDirectory, source)), id, title, isOptional };
     mounts.push(isReadOnly ? mount : { ...mount, flusher: await startFlusher(mount, title) });
     await saveRecord(launch.directory, { mounts });
   }
@@ -124,7 +128,8 @@ async function release(directory: string): Promise<void> {
 
 /** A command can ignore an I/O error, so its exit status proves nothing about its files. */
 async function failureOf(mount: Mounted, killed: AbortSignal, clock: Clock) {
-  const { flusher, title } = mount;
+  const { flusher, title, isOptional } = mount;
+  if (isOptional) return null;
   const writes = flusher && (await flush(mount, flusher, clock));
   const isIntact = flusher
     ? writes !== 'unknown' && (await isServed(mount))
@@ -179,7 +184,7 @@ export function remoteMountsStep(
     const { mounts = [] } = (await readRecord(directory)) ?? {};
     while (!ended.signal.aborted) {
       for (const mount of mounts) {
-        if (await isAbandoned(mount)) {
+        if (!mount.isOptional && (await isAbandoned(mount))) {
           killed.abort();
           // The driver may wait for processes that only the abandonment of another mount releases.
           void succeeds(driver.signal(key, 'SIGKILL'));

@@ -118,6 +118,17 @@ describe('Slurm’s commands', () => {
     assert.equal(await job('-w desk', 'cat ../local/a; touch ../sets/b', setting), 'rows\n');
   });
 
+  test('a queued job starts although one of its other shares has been removed', async () => {
+    const gate = (await shell('sbatch --parsable --begin tomorrow --wrap true')).trim();
+    await shell(`sbatch -d afterany:${gate} -o later --wrap 'cat ${outside}/*/a'`);
+    await desk.expect('shares', 'remove', join(outside, 'local'));
+    await shell(`scancel ${gate}`);
+    await until(
+      'the job has ended',
+      async () => (await shell('squeue -h; cat later')) === 'rows\n',
+    );
+  });
+
   test('a job has the account name, the shell functions and the profile of its submitter', async () => {
     const commands = `id -un; getent passwd ann | cut -d: -f6; module load R; srun bash -c 'module list'
       test -s /etc/profile.node && bash -lc 'command -v srun' 2>&1 | tail -n 1`;

@@ -4,7 +4,7 @@ import { pinned } from '../../../core/scheduler/placement/selector.ts';
 import { indexesOf, parseArraySelection } from '../../../core/tasks/arrays/model/index-ranges.ts';
 import { quoteWord } from '../../../core/tasks/arrays/model/placeholders.ts';
 import { userRefusal } from '../../../domain/nodes/served-shares.ts';
-import { hostPathOf, isInside } from '../../../domain/nodes/shares.ts';
+import { hostPathOf, overlaps } from '../../../domain/nodes/shares.ts';
 import type { DependencyCondition, HostMount, TaskSpec } from '../../../domain/tasks/spec.ts';
 import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
 import { MusterError } from '../../../lib/errors.ts';
@@ -329,13 +329,18 @@ function withOtherShares(
   let spec = required;
   for (const { source, target } of offers) {
     const mount = { source, target, writable: false };
-    const isCovered = hostMountsOf(spec).some((other) => isInside(target, other.target));
-    if (isCovered || !isPermitted(deps, caller, mount, originId)) continue;
+    // A node rejects a mount point in a share that another account or task can change.
+    const isNested = hostMountsOf(spec).some((other) => overlaps(target, other.target));
+    if (isNested || !isPermitted(deps, caller, mount, originId)) continue;
     const wanted = withMounts(spec, [mount], originId);
     if (canMountAll(hostMountsOf(wanted)) && isAffordable(deps, caller, wanted, spec))
       spec = wanted;
   }
-  return spec;
+  const own = hostMountsOf(required);
+  const mounts = hostMountsOf(spec).map((it) =>
+    own.includes(it) ? it : { ...it, optional: true },
+  );
+  return { ...spec, mounts };
 }
 
 /** Selects the host network, unless that leaves the caller fewer nodes. */

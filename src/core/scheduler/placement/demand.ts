@@ -330,7 +330,10 @@ export function demandKey(demand: Demand, priority: number): string {
     demand.volumes.join(),
     demand.volumeAccess,
     demand.mounts
-      .map(({ source, writable, project = '' }) => `${writable ? 'w' : 'r'}${project}:${source}`)
+      .map(
+        ({ source, writable, optional, project = '' }) =>
+          `${writable ? 'w' : 'r'}${optional ? '?' : ''}${project}:${source}`,
+      )
       .join('\u0000'),
     demand.mounts.length > 0 && JSON.stringify([demand.account, demand.localMounts]),
     demand.pathNodeId,

@@ -41,7 +41,8 @@ export function costOf(node: Candidate, demand: Demand): number {
   );
   const isCold = demand.caches.length > 0 && demand.caches.some((name) => !node.caches?.has(name));
   const penalties = riskOf(node, demand) + (isCold ? coldCacheCost : 0) + learnedCost(node, demand);
-  const isFar = demand.mounts.length > 0 && demand.mounts.some((mount) => isRemote(node, mount));
+  const isFar =
+    demand.mounts.length > 0 && demand.mounts.some((it) => !it.optional && isRemote(node, it));
   return (demand.isPacked ? 1 - load : load) + penalties + (isFar ? remoteShareCost : 0);
 }
 

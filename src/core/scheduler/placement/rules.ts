@@ -51,10 +51,19 @@ export const freeMemory = ({ capacity, reserved, memoryFreeBytes }: Candidate) =
 const firstMissingShare = (node: Candidate, { mounts, pathNodeId }: Demand) =>
   mounts.find((mount) =>
     mount.project === undefined
-      ? missingShare(node.shares ?? {}, mount) !== undefined &&
+      ? !mount.optional &&
+        missingShare(node.shares ?? {}, mount) !== undefined &&
         !(isRemote(node, mount) && serversOf(node, mount).length > 0)
       : node.isLent || node.id !== pathNodeId,
   );
+
+function firstShareRefusal(node: Candidate, demand: Demand): string | undefined {
+  for (const mount of demand.mounts) {
+    const refusal = mount.optional ? null : servedShareRefusal(node, demand, mount);
+    if (refusal !== null) return refusal;
+  }
+  return undefined;
+}
 
 const sourceOfSeveralRanks = (node: Candidate, demand: Demand) =>
   demand.nodeCount > 1 ? node.shareWriters?.sharedSources(node, demand)[0] : undefined;
@@ -319,11 +328,9 @@ export const rules: readonly Rule[] = [
   {
     name: 'served shares',
     isPermanent: true,
-    passes: (node, demand) =>
-      demand.mounts.every((it) => servedShareRefusal(node, demand, it) === null),
+    passes: (node, demand) => firstShareRefusal(node, demand) === undefined,
     describe: (node, demand) =>
-      demand.mounts.map((it) => servedShareRefusal(node, demand, it)).find(Boolean) ??
-      'no served share excludes the node',
+      firstShareRefusal(node, demand) ?? 'no served share excludes the node',
   },
   {
     name: 'single writer',

@@ -391,7 +391,9 @@ function checkVolumes(spec: TaskSpec): Violation | undefined {
     const problem = checkFiles({ command: [], inputs: seed })?.details;
     if (problem !== undefined) return violation('volumes', `in the seed, ${problem}`);
   }
-  for (const { source } of hostMountsOf(spec)) {
+  for (const { source, optional, writable, create, project } of hostMountsOf(spec)) {
+    if (optional && [writable, create, project].some(Boolean))
+      return violation('mounts', `the optional mount of ${quote(source)} can only read a share`);
     const name = shareNameOf(source);
     if (name !== undefined && !new RegExp(shareNamePattern).test(name))
       return violation('mounts', `${quote(source)} is neither an absolute path nor a share name`);

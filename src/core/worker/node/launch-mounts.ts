@@ -7,7 +7,8 @@ import type { TreeEntry } from '../../../domain/tasks/spec.ts';
 import { hostMountsOf, volumesOf } from '../../../domain/tasks/storage-spec.ts';
 import type { Launch, MountOptions } from '../../../execution/ports.ts';
 import { runtimeFor } from '../../../execution/runtimes/model/runtimes.ts';
-import { MusterError } from '../../../lib/errors.ts';
+import { MusterError, toMusterError } from '../../../lib/errors.ts';
+import { isUnreachableError } from './waiting.ts';
 import type { WorkerDeps } from './worker-deps.ts';
 
 /** The volumes of the spec. A seed is needed only until an attempt has started with the volume. */
@@ -30,6 +31,10 @@ export function uploadsOf(assignment: Assignment): readonly TreeEntry[] {
   );
   return [...files, ...seeds];
 }
+
+/** An outage must not count, because an attempt that needs the share would fail instead of waiting. */
+const isGone = (error: MusterError) =>
+  !isUnreachableError(error) || error.reason?.code === 'path_missing';
 
 export type LaunchMounts = Pick<Launch, 'volumes' | 'mounts' | 'mountOptions' | 'files'>;
 
@@ -54,18 +59,29 @@ export async function mountsOf(
       ...(mount.seedAttributes && { seedAttributes: mount.seedAttributes }),
     };
   }
-  for (const { target, source, writable = false, create = false, project } of hostMountsOf(
-    assignment.spec,
-  )) {
+  for (const mount of hostMountsOf(assignment.spec)) {
+    const { target, source, writable = false, create = false, optional, project } = mount;
     const { isEngine = false } = runtimeFor(isolationLevel);
     const options = {
       writable,
       create: create && !existing.includes(source),
       ...(project && { project }),
     };
-    const { path, ...share } = await sharedDirectory({ source, ...options }, isEngine, assignment);
+    const found = await sharedDirectory({ source, ...options }, isEngine, assignment).catch(
+      (error: unknown) => {
+        if (optional && isGone(toMusterError(error))) return null;
+        throw error;
+      },
+    );
+    if (found === null) continue;
+    const { path, ...share } = found;
     mounts[target] = path;
-    mountOptions[target] = { ...options, ...share, ...(project && unlocked && { unlocked }) };
+    mountOptions[target] = {
+      ...options,
+      ...share,
+      ...(optional && share.remote && { remote: { ...share.remote, isOptional: true } }),
+      ...(project && unlocked && { unlocked }),
+    };
   }
   const files = assignment.spec.files?.map(({ target }) => target) ?? [];
   return {
