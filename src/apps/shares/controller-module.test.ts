@@ -51,6 +51,16 @@ test('tasks fill the serving node first', () => {
     assert.deepEqual(clusterWith().place(spec), ['nas', 'nas', 'rig']);
 });
 
+test('only a writer that bypasses NFS is warned about its locks', () => {
+  const { view } = clusterWith().cluster.dispatcher;
+  const warnings = (spec: Partial<TaskSpec>) =>
+    view.lockWarnings({ command: ['true'], ...spec }, 'local').join();
+  const inner = { source: 'lab/b', target: '/lab/b' };
+  assert.match(warnings({ mounts: [...writer.mounts, inner] }), /file locks in lab\/a/);
+  assert.equal(warnings({ mounts: [mount, inner] }), '');
+  assert.equal(warnings(writer), '');
+});
+
 test('an optional mount excludes no node', () => {
   const { refusal } = clusterWith({ obstacle: { reason: 'no nfsd', writes_only: false } });
   for (const source of ['lab', 'removed']) {

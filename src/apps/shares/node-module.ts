@@ -102,7 +102,12 @@ export function sharesModule(
     const directory = remoteWritableShareOf(shares(), found.path);
     const isDirect = project !== undefined || localMountsOf(spec).some(([it]) => it === source);
     // No other node mounts the shares of an untrusted one.
-    if (!writable || directory === undefined || isDirect || gateway.isTunnelOnly) return found;
+    if (!writable || directory === undefined || gateway.isTunnelOnly) return found;
+    if (isDirect) {
+      // Earlier writers must lose their exports and path claims. A service starts without a controller.
+      if (spec.lifetime !== 'service') await withRetries(review);
+      return found;
+    }
     const use = { nodeId: localNode, attempt: `${taskId}/${attempt}`, account };
     const exported = await withRetries(() =>
       addExport({ ...use, directory, source: found.path, writable, create }),

@@ -24,6 +24,7 @@ import type { Explanation } from './placement/explanation.ts';
 import { gapText, gapWithoutConsent } from './placement/isolation-gap.ts';
 import { networkDemandOf } from './placement/node-policy.ts';
 import { couldEverFit, explain, nodesFor, place } from './placement/place.ts';
+import { unlockedWriterWarning } from './placement/remote-mounts.ts';
 import { permanentPolicyRefusal, policyRefusal } from './placement/rules.ts';
 import { type Estimate, kindOf } from './placement/run-history.ts';
 import { isTrustedFor } from './placement/trust.ts';
@@ -208,6 +209,16 @@ export class DispatcherView {
         return `your work runs ${gapText[gap]} on ${node.name}, which cannot isolate it; for the cause, run muster doctor there`;
     }
     return null;
+  }
+
+  /** See `unlockedWriterWarning`. */
+  lockWarnings(spec: TaskSpec, owner: string): readonly string[] {
+    if (spec.mounts === undefined) return [];
+    const demand = this.demandFor(spec, owner);
+    return [...this.nodes()].flatMap((node) => {
+      const warning = unlockedWriterWarning(node, demand);
+      return warning !== null && couldEverFit([node], demand) ? warning : [];
+    });
   }
 
   /** Estimates a task's run time and memory from similar tasks. Null if none has completed. */

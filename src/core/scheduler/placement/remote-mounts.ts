@@ -65,6 +65,21 @@ export function usesNfs({ shares = {} }: Candidate, { source, writable }: MountR
   return writable === true && remoteWritableShareOf(shares, path) !== undefined;
 }
 
+/** Returns a warning if the work would write to a served share on this node without NFS. */
+export function unlockedWriterWarning(
+  node: Candidate,
+  { mounts, localMounts }: Demand,
+): string | null {
+  const direct = mounts.find(
+    (it) =>
+      localMounts.some(([source]) => source === it.source) &&
+      !isRemote(node, it) &&
+      usesNfs(node, it),
+  );
+  if (direct === undefined) return null;
+  return `file locks in ${direct.source} may not exclude the tasks that write to this served share, because a service, a microVM or a task with a mount point inside the share bypasses NFS; give this work files of its own`;
+}
+
 /** Returns a node whose share the task would mount, and that is not connected. */
 export function offlineServer(node: Candidate, { mounts }: Demand): ShareServer | undefined {
   if (mounts.length === 0) return undefined;

@@ -583,6 +583,7 @@ export class Queue implements NodeTracker {
     // The first spec stands for a batch, so that the cost does not grow with its size.
     const notice = specs[0] && this.dispatcher.isolationNotice(specs[0], owner);
     if (notice) all.push(notice);
+    if (specs[0]) all.push(...this.dispatcher.lockWarnings(specs[0], owner));
     return all.length === 0 ? {} : { policy_warnings: [...new Set(all)] };
   }
 
