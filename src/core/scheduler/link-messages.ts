@@ -74,6 +74,7 @@ export const taskMessages = defineMessages({
           Type.Object({
             existing: Type.Array(Type.String()),
             unlocked: Type.Optional(Type.Unsafe<readonly string[]>(Type.Array(Type.String()))),
+            omitted: Type.Optional(Type.Unsafe<readonly string[]>(Type.Array(Type.String()))),
             refusal: Type.Optional(Type.String()),
           }),
         ),

@@ -59,6 +59,8 @@ export interface HostPathTerms {
   readonly existing: readonly string[];
   /** The paths of projects on this node that an admin has approved with `no-locks`. */
   readonly unlocked?: readonly string[];
+  /** The targets of the optional mounts that the task's owner may not use now. */
+  readonly omitted?: readonly string[];
   /** Why the task's owner may not use one of the sources now. The launch fails with this text. */
   readonly refusal?: string;
 }

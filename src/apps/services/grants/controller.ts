@@ -305,13 +305,17 @@ export function hostPathTerms(
   task: TaskRecord,
   nodeId: string,
 ): HostPathTerms {
-  const [error] = hostMountsOf(task.spec).flatMap(
-    (mount) => granted.hostPathRefusal(task, task.spec, mount, nodeId) ?? [],
-  );
+  const refused = hostMountsOf(task.spec).flatMap((mount) => {
+    const refusal = granted.hostPathRefusal(task, task.spec, mount, nodeId);
+    return refusal ? [{ ...mount, refusal }] : [];
+  });
+  const error = refused.find(({ optional }) => !optional)?.refusal;
+  const omitted = refused.flatMap(({ optional, target }) => (optional ? target : []));
   const unlocked = task.spec.host_access ? unlockedPathsOf(services.projects, nodeId) : [];
   return {
     existing: existingPathsOf(services.all, task, nodeId),
     ...(unlocked.length > 0 && { unlocked }),
+    ...(omitted.length > 0 && { omitted }),
     ...(error && { refusal: `${error.message}; ${error.suggestion}` }),
   };
 }

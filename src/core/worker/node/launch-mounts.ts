@@ -44,7 +44,7 @@ export async function mountsOf(
   assignment: Assignment,
   isolationLevel: IsolationLevel,
 ): Promise<LaunchMounts> {
-  const { existing = [], unlocked, refusal } = assignment.hostPaths ?? {};
+  const { existing = [], unlocked, omitted, refusal } = assignment.hostPaths ?? {};
   if (refusal !== undefined) throw new MusterError('PERMISSION_DENIED', refusal);
   const volumes: Record<string, string> = {};
   const mounts: Record<string, string> = {};
@@ -61,6 +61,7 @@ export async function mountsOf(
   }
   for (const mount of hostMountsOf(assignment.spec)) {
     const { target, source, writable = false, create = false, optional, project } = mount;
+    if (omitted?.includes(target)) continue;
     const { isEngine = false } = runtimeFor(isolationLevel);
     const options = {
       writable,

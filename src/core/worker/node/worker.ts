@@ -533,12 +533,16 @@ export class Worker {
         reused,
       );
       if (!attempt.isRestartable) return;
+      const omitted = attempt.assignment.hostPaths?.omitted;
       this.#saved.save({
         ...fetchedValues(prepared),
         assignment: {
           ...attempt.assignment,
           existingVolumes: mountedVolumesOf(spec),
-          hostPaths: { existing: hostMountsOf(spec).map(({ source }) => source) },
+          hostPaths: {
+            existing: hostMountsOf(spec).map(({ source }) => source),
+            ...(omitted && { omitted }),
+          },
         },
         isolationLevel,
         restarts,
