@@ -54,7 +54,8 @@ test('a job of an admin reaches no secret, host path or job of another owner', a
     isolation: 'none',
   });
   const task = await client.call('GET', `/api/v1/tasks/${child.work_id}`, { key: ann });
-  const { secrets, mounts, isolation } = task.json.data.spec;
+  const { spec }: { spec: Record<string, unknown> } = task.json.data;
+  const { secrets, mounts, isolation } = spec;
   assert.deepEqual([secrets, mounts, isolation], [undefined, [], 'sandbox']);
 
   const { id } = await submit(bob, { env: { MUSTER_SLURM_COMMENT: 's3cret' } });
