@@ -215,6 +215,7 @@ export const stages = [
       'pebble',
       'podman',
       'postgresql',
+      'libpython3.11-testsuite',
       'python3',
       'python3-cloudpickle',
       'python3-pandas',

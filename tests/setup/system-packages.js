@@ -100,6 +100,7 @@ export const systemPackages = /** @type {const} */ ({
   'pytorch-cpu': 'torchrun',
   'python3-pip': 'pip',
   'python3-sklearn': 'sklearn',
+  'libpython3.11-testsuite': 'test.test_concurrent_futures',
   'qemu-system-arm': 'qemu-system-aarch64',
   'qemu-system-x86': 'qemu-system-x86_64',
   'redis-server': 'redis-server',
@@ -142,6 +143,7 @@ export const systemPackages = /** @type {const} */ ({
 
 /** The packages that contain no program. Their entry in `systemPackages` is a Python module. */
 const pythonModules = new Set([
+  'libpython3.11-testsuite',
   'python3-cloudpickle',
   'python3-pandas',
   'python3-pip',

@@ -5,6 +5,7 @@ from __future__ import annotations
 import concurrent.futures
 from concurrent.futures import Future
 from functools import partial
+from itertools import islice
 from typing import Any, Callable, Iterable, Iterator, Optional, TypeVar
 
 from ._api import MusterError
@@ -101,6 +102,14 @@ class _Submissions(Dispatcher):
             self._finish(number, error=error or MusterError("CANCELLED", "the executor or the client was stopped"))
 
 
+def _flatten(chunks: Iterable[list[_Result]]) -> Iterator[_Result]:
+    """Keeps no reference to a result that it has yielded, so that the caller can free it."""
+    for chunk in chunks:
+        chunk.reverse()
+        while chunk:
+            yield chunk.pop()
+
+
 class Executor(concurrent.futures.Executor):
     """Runs calls on the cluster. Create one with ``Client.executor``."""
 
@@ -121,14 +130,15 @@ class Executor(concurrent.futures.Executor):
         *iterables: Iterable[Any],
         timeout: Optional[float] = None,
         chunksize: int = 1,
+        **options: Any,
     ) -> Iterator[_Result]:
-        """Like ``ProcessPoolExecutor.map``. For many short calls, ``Client.map`` is faster."""
+        """Like ``ProcessPoolExecutor.map``, with ``buffersize`` from Python 3.14. ``Client.map`` is faster."""
         if chunksize < 1:
             raise ValueError("chunksize must be >= 1")
-        calls: list[tuple[Any, Any, Any]] = [(fn, arguments, {}) for arguments in zip(*iterables)]
-        chunks = [calls[at : at + chunksize] for at in range(0, len(calls), chunksize)]
-        results = super().map(call_each, chunks, timeout=timeout)
-        return (result for chunk in results for result in chunk)
+        calls = ((fn, arguments, {}) for arguments in zip(*iterables))
+        # With `buffersize`, the input may be infinite.
+        chunks = iter(lambda: list(islice(calls, chunksize)), [])
+        return _flatten(super().map(call_each, chunks, timeout=timeout, **options))
 
     def abort(self) -> None:
         """Shuts down without waiting, and also stops the running calls. Their futures fail with MusterError."""

@@ -299,6 +299,8 @@ class Function:
         try:
             # The two lists are filled while the value is pickled.
             pickler.dump((value, pickler.members, pickler.definitions))
+        except MusterError:
+            raise
         except Exception as error:
             suggestion = "create that object inside the function, or define it in a module instead of the main program"
             raise MusterError("INVALID_ARGUMENT", f"cannot pickle {subject}", str(error), suggestion) from error

@@ -6,6 +6,7 @@ import multiprocessing
 import os
 import pathlib
 import sys
+import tempfile
 import unittest
 import uuid
 from concurrent.futures import ProcessPoolExecutor
@@ -16,6 +17,12 @@ import numpy
 import pool_model
 
 import muster
+
+try:
+    from test.test_concurrent_futures.executor import ExecutorTest
+except ModuleNotFoundError:
+    # Older releases have one module instead of a package.
+    from test.test_concurrent_futures import ExecutorTest
 
 pool_model.settings.rate = pool_model.Config.size = pool_model.config.level = 5
 pool_model.options = pool_model.Options(depth=7)
@@ -96,6 +103,22 @@ def joblib_outcomes():
     }
 
 
+class StandardExecutor(ExecutorTest, unittest.TestCase):
+    """CPython's own tests of the Executor interface. They share a client, which keeps its workers warm."""
+
+    worker_count = 2
+
+    @classmethod
+    def setUpClass(cls):
+        cluster = muster.connect()
+        cls.addClassCleanup(cluster.close)
+        cls.executor_type = cluster.executor
+
+    def setUp(self):
+        self.executor = self.executor_type(max_workers=self.worker_count)
+        self.addCleanup(self.executor.shutdown)
+
+
 class SameResults(unittest.TestCase):
     maxDiff = None
 
@@ -111,6 +134,14 @@ class SameResults(unittest.TestCase):
         with self.cluster.joblib_backend():
             remote = joblib_outcomes()
         self.assertEqual(remote, joblib_outcomes())
+
+    def test_backend_refuses_a_writable_memory_map(self):
+        with tempfile.NamedTemporaryFile() as file, self.cluster.joblib_backend():
+            writable = numpy.memmap(file.name, mode="w+", shape=4)
+            for argument in (writable, {"view": numpy.asarray(writable)[1:]}):
+                with self.assertRaisesRegex(muster.MusterError, "writable memory map"):
+                    joblib.Parallel(2)([joblib.delayed(len)(argument)])
+            self.assertEqual(joblib.Parallel(2)([joblib.delayed(len)(numpy.memmap(file.name, mode="r"))]), [4])
 
     def test_run_and_local_call(self):
         self.assertEqual(self.cluster.run(pool_model.describe), pool_model.describe())
