@@ -255,10 +255,12 @@ test('an environment follows whatever its setup command depends on', sandboxed, 
   };
   const other = `${project({ file: '3' })}/file`;
   assert.equal(await run(), '1 built');
-  writeTree(root, { code: '2' });
+  writeTree(root, { code: '2', 'NOTES.md': 'new', 'g1/1/score': '1' });
   assert.equal(await run('--input', `${other}:unrelated`), '1 reused');
   writeTree(root, { 'deps/base': '2' });
-  assert.equal(await run(), '2 built');
+  const rebuilt = await succeed(root, ...withSetup(setup), 'cat', 'env');
+  assert.equal(rebuilt.stdout, '2\n');
+  assert.match(rebuilt.stderr, /because deps\/base has changed\nbuilding/);
   assert.equal(await run('--input', `${other}:deps/base`), '3 built');
   writeTree(root, { extra: '' });
   assert.equal(await run('--env', 'V=x'), '2+x built');

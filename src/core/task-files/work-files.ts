@@ -229,8 +229,8 @@ export class ProcessWorkFiles implements WorkFiles {
     const found = await this.#use(user.assignment, ({ channel }) =>
       channel.call('findEnvironment', { ...query, nowMs: this.#clock.wallNow() }),
     );
-    const [name] = checked(workOutputs.trees, found);
-    return name && this.#pin(user, name);
+    const match = checked(workOutputs.environment, found);
+    return match.name === undefined ? match : { name: this.#pin(user, match.name) };
   }
 
   async buildEnvironment(

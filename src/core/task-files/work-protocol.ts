@@ -29,6 +29,7 @@ export const notLentMessage = 'the working directory is not available to the fil
 
 /** The daemon checks results against these schemas, because a task may have compromised the process. */
 export const workOutputs = {
+  environment: Type.Object(optional({ name: Name, changedPath: Text })),
   files: Type.Array(
     Type.Object({
       path: Text,
@@ -92,7 +93,7 @@ export const workProtocol = {
   /** Returns `workOutputs.texts`. */
   takenPaths: operation(Type.Object({ trees: Type.Array(Name), paths: Texts })).returns<unknown>(),
 
-  /** Returns `workOutputs.trees`. */
+  /** Returns `workOutputs.environment`. */
   findEnvironment: operation(
     Type.Object({ identity: Name, nowMs, ...optional({ syncTree: Name }) }),
   ).returns<unknown>(),

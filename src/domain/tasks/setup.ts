@@ -1,6 +1,8 @@
 /** The rules for a task's setup command: how it runs, and which tasks share its environment. */
 
 import { canonicalJson } from '../../lib/canonical-json.ts';
+import { shellWords } from '../../lib/command-text.ts';
+import { printable } from '../../lib/printable.ts';
 import { isInside } from '../nodes/shares.ts';
 import type { IsolationLevel } from '../runtimes/isolation.ts';
 import { withoutTimes } from './file-tree.ts';
@@ -88,13 +90,17 @@ export function hasSetupNetwork({ setup, network }: TaskSpec): boolean {
   return setup !== undefined && network !== false;
 }
 
-/** Returns the spec of the setup command. It writes to stderr, to keep the task's stdout clean. */
-export function setupSpecOf(spec: TaskSpec): TaskSpec {
+/**
+ * Returns the spec of the setup command. It writes to stderr, to keep the task's stdout clean.
+ * @param changedPath The synced file because of which an earlier environment cannot be used.
+ */
+export function setupSpecOf(spec: TaskSpec, changedPath?: string): TaskSpec {
   const { stdin: _, terminal: __, mpi: _mpi, setup, ...common } = spec;
-  const notice =
+  const cause =
     mountTargetsOf(spec).length > 0
-      ? 'echo "muster: this setup is not cached, because its command, --env or --workdir names a mount or volume"; '
-      : '';
+      ? 'this setup is not cached, because its command, --env or --workdir names a mount or volume'
+      : changedPath && `rebuilding the environment, because ${printable(changedPath)} has changed`;
+  const notice = cause ? `${shellWords(['printf', 'muster: %s\\n', cause])}; ` : '';
   return {
     ...common,
     command: ['/bin/sh', '-c', `exec >&2; ${notice}${setup}`],
@@ -142,8 +148,8 @@ export function setupIdentity(view: TaskSpec, facts: SetupFacts): string {
   } = withoutTimes(view);
   return canonicalJson({
     ...facts,
-    // Earlier environments lack the changes to synced files.
-    format: 2,
+    // The version of `dependencies.json`.
+    format: 3,
     ...{
       setup,
       workdir,

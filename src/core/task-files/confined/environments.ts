@@ -1,9 +1,9 @@
 /**
  * Saves and finds the environments that setup commands have built, inside the file process.
  *
- * An environment depends on the content of the synced files that its setup command opened. It also depends
- * on the list of all synced files, because a test for a file that does not exist cannot be observed.
+ * ../model/setup-dependencies.ts decides on which synced files an environment depends.
  */
+
 import { createHash } from 'node:crypto';
 import * as fs from 'node:fs';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
@@ -11,6 +11,8 @@ import { progressFile } from '../../../domain/tasks/mount-points.ts';
 import { isDependencyFile, isDownloadCache } from '../../../domain/tasks/setup.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { descriptor } from '../../../lib/linux/mount-api.ts';
+import { changedPaths, dependencyRule, directoryOf } from '../model/setup-dependencies.ts';
+import type { EnvironmentMatch } from '../ports/work-files.ts';
 import { chunksOf } from './file-content.ts';
 import { OpenedFiles } from './opened-files.ts';
 import { linux } from './system-calls.ts';
@@ -18,8 +20,9 @@ import { bytePath, type Entry, setTime, type TreeCache, tooManyEntries, walk } f
 
 /** The content of `dependencies.json`, next to an environment's files. */
 interface Dependencies {
-  readonly paths: readonly string[];
-  readonly digest: string;
+  /** See `dependencyRule`. */
+  readonly opened: readonly string[];
+  readonly digests: readonly (readonly [path: string, digest: string])[];
 }
 
 /** The entries of a sync tree. Without one, `root` is undefined and there are none. */
@@ -34,34 +37,56 @@ async function listSynced(root: string | undefined): Promise<SyncedFiles> {
   return { root, entries };
 }
 
-async function digestOf({ root = '', entries }: SyncedFiles, paths: readonly string[]) {
-  const opened = new Set(paths);
-  const hash = createHash('sha256');
+/**
+ * Returns a digest for each synced entry on which an environment depends.
+ * @param built The root of the environment's files.
+ */
+async function digestsOf(
+  { root = '', entries }: SyncedFiles,
+  opened: readonly string[],
+  built: string,
+): Promise<ReadonlyMap<string, string>> {
+  const dependencyOn = dependencyRule(opened);
+  const digests = new Map<string, string>();
+  /** The directories that both trees have. Only their entries can collide. */
+  const merged = new Set(['']);
   for (const { path, stats } of entries) {
+    const namesake = merged.has(directoryOf(path))
+      ? fs.lstatSync(bytePath(built, path), { throwIfNoEntry: false })
+      : undefined;
+    if (namesake?.isDirectory() && stats.isDirectory()) merged.add(`${path}/`);
+    const collides = namesake !== undefined && !merged.has(`${path}/`);
+    const dependency = collides ? 'content' : dependencyOn(path);
+    if (dependency === undefined) continue;
     const local = bytePath(root, path);
     const link = stats.isSymbolicLink() ? fs.readlinkSync(local, 'latin1') : '';
-    const isOpened = stats.isFile() && opened.has(path);
-    const size = isOpened ? stats.size : stats.isFile() && stats.size > 0;
-    hash.update(JSON.stringify([path, stats.mode, link, size]));
-    if (!isOpened) continue;
-    using file = descriptor(fs.openSync(local, 'r'));
-    for await (const chunk of chunksOf(file.fd)) hash.update(chunk);
+    // Programs copy an empty file without opening it.
+    const hash = createHash('sha256').update(
+      JSON.stringify([stats.mode, link, stats.isFile() && stats.size > 0]),
+    );
+    if (dependency === 'content' && stats.isFile()) {
+      using file = descriptor(fs.openSync(local, 'r'));
+      for await (const chunk of chunksOf(file.fd)) hash.update(chunk);
+    }
+    digests.set(path, hash.digest('hex'));
   }
-  return hash.digest('hex');
+  return digests;
 }
 
-/** Returns the name of an environment that starts with `identity` and is valid for the sync tree. */
+/** Looks for an environment whose name starts with `identity`, and that is valid for the sync tree. */
 export async function findEnvironment(
   cache: TreeCache,
   identity: string,
   syncTree: string | undefined,
   nowMs: number,
-): Promise<string | undefined> {
+): Promise<EnvironmentMatch> {
   const candidates = fs.readdirSync(cache.root).filter((name) => name.startsWith(`${identity}-`));
   /** An empty file that records a successful check, so that a warm start reads no tree. */
   const markOf = (name: string) => `${cache.root}${syncTree ?? name}/valid-${name}`;
   const known = candidates.find((name) => fs.existsSync(markOf(name)) && cache.use(name, nowMs));
-  if (known !== undefined || candidates.length === 0) return known;
+  if (known !== undefined) return { name: known };
+  if (candidates.length === 0) return {};
+  let fewest: readonly string[] = [];
   const synced = await listSynced(syncTree && cache.filesOf(syncTree));
   for (const name of candidates) {
     const path = `${cache.root}${name}/dependencies.json`;
@@ -69,12 +94,16 @@ export async function findEnvironment(
     // The environment has just been evicted.
     if (text === undefined) continue;
     // `SetupWatch.save` wrote and flushed this file.
-    const { paths, digest } = JSON.parse(text) as Dependencies;
-    if ((await digestOf(synced, paths)) !== digest || !cache.use(name, nowMs)) continue;
+    const { opened, digests } = JSON.parse(text) as Dependencies;
+    const now = await digestsOf(synced, opened, cache.filesOf(name));
+    const changed = changedPaths(new Map(digests), now);
+    if (fewest.length === 0 || changed.length < fewest.length) fewest = changed;
+    if (changed.length > 0 || !cache.use(name, nowMs)) continue;
     fs.writeFileSync(markOf(name), '');
-    return name;
+    return { name };
   }
-  return undefined;
+  const [first] = fewest;
+  return first === undefined ? {} : { changedPath: Buffer.from(first, 'latin1').toString() };
 }
 
 export function environmentRoots(cache: TreeCache): readonly string[] {
@@ -123,8 +152,15 @@ export class SetupWatch {
   async save(work: string, cache: TreeCache, draft: string): Promise<void> {
     const opened = this.#opened.stop();
     const unchanged = await this.#keepNewFiles(work);
-    const paths = this.#syncedFiles.filter((path) => opened.has(path) || !unchanged.has(path));
-    const dependencies: Dependencies = { paths, digest: await digestOf(this.#synced, paths) };
+    // Following a symbolic link causes no event.
+    const unobserved = this.#synced.entries
+      .filter(
+        ({ path, stats }) => stats.isSymbolicLink() || (stats.isFile() && !unchanged.has(path)),
+      )
+      .map(({ path }) => path);
+    const paths = [...opened, ...unobserved];
+    const digests = [...(await digestsOf(this.#synced, paths, work))];
+    const dependencies: Dependencies = { opened: paths, digests };
     const files = cache.filesOf(draft);
     for (const name of fs.readdirSync(work, { encoding: 'latin1' }))
       fs.renameSync(bytePath(work, name), bytePath(files, name));

@@ -1,6 +1,8 @@
-/** Records which files are opened in a set of directories, with inotify(7). */
+/** Records which of some files and their directories are opened, with inotify(7). */
+
 import { closeSync, constants, readSync } from 'node:fs';
 import { clearInterval, setInterval } from 'node:timers';
+import { directoryOf } from '../model/setup-dependencies.ts';
 import { linux } from './system-calls.ts';
 
 /** From linux/inotify.h. */
@@ -22,8 +24,10 @@ export class OpenedFiles {
 
   /** @param paths The files of interest, relative to `root`, with one character per byte. */
   constructor(root: string, paths: readonly string[]) {
-    this.#candidates = new Set(paths);
-    for (const prefix of new Set(paths.map((path) => path.slice(0, path.lastIndexOf('/') + 1)))) {
+    const prefixes = new Set(paths.map(directoryOf));
+    // An event for a watched directory itself has no name, so its path is the prefix.
+    this.#candidates = new Set([...paths, ...prefixes]);
+    for (const prefix of prefixes) {
       const directory = Buffer.concat([Buffer.from(root), Buffer.from(`${prefix}\0`, 'latin1')]);
       const mask = inotify.open | inotify.onlyDirectory;
       const watch = linux?.inotify_add_watch(this.#fd, directory, mask) ?? -1;
@@ -32,7 +36,7 @@ export class OpenedFiles {
     }
   }
 
-  /** Ends the watch. Returns the files that may have been opened, which is all of them in case of doubt. */
+  /** Ends the watch. Returns the paths that may have been opened, which is all of them in case of doubt. */
   stop(): ReadonlySet<string> {
     this.#drain();
     clearInterval(this.#timer);

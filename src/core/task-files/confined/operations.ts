@@ -48,10 +48,8 @@ export function workOperations(root: string, descriptors: Descriptors): Dispatch
     takenPaths: ({ trees, paths }) =>
       paths.filter((path) => trees.some((name) => isTaken(cache.filesOf(name), path))),
 
-    async findEnvironment({ identity, syncTree, nowMs }) {
-      const name = await findEnvironment(cache, identity, syncTree, nowMs);
-      return name === undefined ? [] : [name];
-    },
+    findEnvironment: ({ identity, syncTree, nowMs }) =>
+      findEnvironment(cache, identity, syncTree, nowMs),
     async watchSetup({ work, syncTree }) {
       const watch = await SetupWatch.start(lent(work), syncTree && cache.filesOf(syncTree));
       watches.get(work)?.stop();

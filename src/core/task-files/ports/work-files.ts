@@ -150,8 +150,7 @@ export interface WorkFiles {
   ): Promise<string>;
   /** Resolves with the tree that has only this file, and creates it if necessary. */
   inputTree(user: TreeUser, file: InputFile): Promise<string>;
-  /** Resolves with the tree of an environment whose dependencies are unchanged, if there is one. */
-  findEnvironment(user: TreeUser, query: EnvironmentQuery): Promise<string | undefined>;
+  findEnvironment(user: TreeUser, query: EnvironmentQuery): Promise<EnvironmentMatch>;
   /**
    * Calls `runSetup`, and resolves with a tree of the files that it added to the working directory. The
    * synced files that it opened become the dependencies of that environment.
@@ -225,4 +224,11 @@ export interface WorkFiles {
   /** Streams one file of a snapshot, or all of them as an archive if `index` is null. */
   readSnapshot(id: number, index: number | null): FileStream;
   closeSnapshot(id: number): void;
+}
+
+export interface EnvironmentMatch {
+  /** The tree of an environment whose dependencies are unchanged. */
+  readonly name?: string;
+  /** Otherwise, a synced file that differs from those of the most similar environment. */
+  readonly changedPath?: string;
 }

@@ -56,19 +56,19 @@ export function setupHook(
       const facts = { account, role, isolationLevel, imageId, secretValues, nonce };
       const identity = setupIdentity(view, facts);
       const query = { identity, syncTree };
-      const known = await workFiles.findEnvironment(attempt, query);
+      const { name: known } = await workFiles.findEnvironment(attempt, query);
       if (known !== undefined) return { environment: known };
 
       if (locks.isInUse(identity)) reportProgress('waiting for the setup command of another task');
       using _ = await locks.take(identity, abort);
-      const built = await workFiles.findEnvironment(attempt, query);
+      const { name: built, changedPath } = await workFiles.findEnvironment(attempt, query);
       if (built !== undefined) return { environment: built };
 
       const restricted = { ...attempt, assignment: { ...assignment, spec: view, received: [] } };
       for (const hook of fileHooks)
         await hook.prepare?.(restricted, { ...prepared, isForSetup: true });
       await directories.beginSetup(directory);
-      const run = () => runSetup(attempt, view, prepared);
+      const run = () => runSetup(attempt, view, prepared, changedPath);
       const environment = await workFiles.buildEnvironment(attempt, query, run);
       await directories.create(assignment);
       return { environment };
@@ -92,8 +92,13 @@ function inputPathsOf({
   ];
 }
 
-async function runSetup(attempt: PreparingAttempt, view: TaskSpec, prepared: Prepared) {
-  const exit = await attempt.runInit(setupSpecOf(view), prepared);
+async function runSetup(
+  attempt: PreparingAttempt,
+  view: TaskSpec,
+  prepared: Prepared,
+  changedPath?: string,
+) {
+  const exit = await attempt.runInit(setupSpecOf(view, changedPath), prepared);
   // Do not rely on the exit code alone, because a command that handles SIGTERM can exit with 0
   // before it has finished.
   const isComplete = !exit.interrupted && !attempt.abort.aborted;
