@@ -14,6 +14,29 @@ function isSatisfied(required: DependencyCondition, state: TaskState): boolean {
   return required === 'ok' ? state === 'completed' : state === 'failed' || state === 'timeout';
 }
 
+const unsatisfiedPrefix = 'dependency ';
+
+/** Whether `Dependents` gave this reason for a cancellation. A task without an attempt stores no code. */
+export function isUnsatisfiedDependency(reason: string | null): boolean {
+  return reason?.startsWith(unsatisfiedPrefix) ?? false;
+}
+
+/** Returns the work that depends on `id` directly or indirectly, each after its own dependencies. */
+export function dependentsOf<Work extends { readonly id: string; readonly spec: TaskSpec }>(
+  id: string,
+  candidates: readonly Work[],
+): readonly Work[] {
+  const reached = new Set([id]);
+  return topologicalOrder(candidates.map((work) => ({ ...work.spec, name: work.id }))).flatMap(
+    (at) => {
+      const work = candidates[at];
+      if (!work || !Object.keys(work.spec.after ?? {}).some((one) => reached.has(one))) return [];
+      reached.add(work.id);
+      return [work];
+    },
+  );
+}
+
 /** Tracks which tasks are waiting for which dependencies. */
 export class Dependents {
   /** Waiting tasks, by the id of the task or job array that they depend on. */
@@ -56,7 +79,7 @@ export class Dependents {
         if (!isSatisfied(required, state))
           yield [
             task,
-            `dependency ${name}:${required} is not satisfied: ${name} ended as ${state}`,
+            `${unsatisfiedPrefix}${name}:${required} is not satisfied: ${name} ended as ${state}`,
           ];
         else if (pendingDependencies.size === 0) yield [task, null];
       }

@@ -8,6 +8,7 @@ import type { Events } from '../../../cluster/events/controller.ts';
 import { taskEvent } from '../../../cluster/events/model/event-log.ts';
 import type { Enrolment } from '../../../cluster/membership/enrolment/controller/enrolment.ts';
 import type { AdmittedSpec } from '../../../domain/tasks/admitted-spec.ts';
+import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { isPrivateWork } from '../../../domain/tasks/privacy.ts';
 import type { TaskRecord } from '../../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
@@ -19,7 +20,7 @@ import {
   taskStates,
   taskTransitions,
 } from '../../../domain/tasks/states.ts';
-import { invalidField, MusterError, toMusterError } from '../../../lib/errors.ts';
+import { errorText, invalidField, MusterError, toMusterError } from '../../../lib/errors.ts';
 import { derivedTaskIds, isArrayId } from '../../../lib/ids.ts';
 import { sortRows } from '../../../lib/list-query.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
@@ -32,9 +33,12 @@ import {
 } from '../../../platform/http/api/caller.ts';
 import { type Operations, sliceOf } from '../../../platform/http/api/endpoint.ts';
 import type { Links } from '../../../platform/link/controller/links.ts';
+import { commitWith } from '../../../platform/store/controller/collection.ts';
 import type { Paged, Store, TaskFilter, TaskPage } from '../../../platform/store/ports.ts';
 import type { NodeDirectory } from '../../nodes/controller/directory.ts';
 import {
+  dependentsOf,
+  isUnsatisfiedDependency,
   resolveDependencyNames,
   withDependencyIds,
   withImpliedDependencies,
@@ -50,6 +54,7 @@ import {
 import { checkFields, roleCapOf } from '../admission/steps.ts';
 import { type tasks as endpoints, type TaskView, waitMsMax } from '../api/tasks.ts';
 import type { JobArrays } from '../arrays/controller/arrays.ts';
+import type { ArrayRecord } from '../arrays/model/array.ts';
 import type { Checkpoints } from '../checkpoints/controller.ts';
 import { type RetryChanges, withRetryChanges } from '../model/retry-changes.ts';
 import type { Pipelines } from '../pipelines/controller.ts';
@@ -68,6 +73,9 @@ import {
   withoutSecrets,
 } from './task-views.ts';
 import type { Uploads } from './uploads.ts';
+
+/** An upper bound on the time between the creation of two tasks of one batch. */
+const batchMsMax = 60_000;
 
 export interface TaskOperationsDeps {
   readonly admission: Admission;
@@ -88,7 +96,7 @@ export interface TaskOperationsDeps {
   readonly retention: Retention;
   readonly checkpoints: Pick<Checkpoints, 'isResumable' | 'view' | 'remove'>;
   readonly pipelines: Pick<Pipelines, 'assertUnneeded'>;
-  readonly arrays: Pick<JobArrays, 'all' | 'find'>;
+  readonly arrays: Pick<JobArrays, 'all' | 'find' | 'progressOf' | 'save'>;
   readonly schedules: Pick<Schedules, 'find' | 'progressOf'>;
 }
 
@@ -391,7 +399,7 @@ export class TaskOperations {
    * program does not gain access to the caller's caches and memory regions.
    * @param key An idempotency key, as for `submit`.
    * @param change A function derives the new spec from the task. Otherwise, the new task resumes from the
-   *   checkpoint of a task that has ended without completing.
+   *   checkpoint of a task that has ended without completing, and its pipeline continues.
    */
   async retry(
     caller: AuthenticatedCaller,
@@ -404,6 +412,84 @@ export class TaskOperations {
       typeof change === 'function'
         ? change(task)
         : withRetryChanges(await this.#resumedSpec(task), change);
+    const retried = await this.#resubmit(caller, task, spec, key);
+    if (typeof change !== 'function' && isTerminal(task.state) && task.state !== 'completed')
+      await this.continuePipeline(caller, task, retried.id);
+    return retried;
+  }
+
+  /**
+   * Resubmits the owner's tasks and job arrays that were cancelled because `failed` did not complete.
+   * @param retryId The id on which they depend instead. A job array keeps its id.
+   */
+  async continuePipeline(
+    caller: AuthenticatedCaller,
+    failed: Pick<TaskRecord, 'id' | 'owner' | 'createdAt'>,
+    retryId: string,
+  ): Promise<void> {
+    const { access, arrays, queue } = this.#deps;
+    const { owner } = failed;
+    // The tasks of a batch are created in any order, and each has its own time.
+    const createdSince = failed.createdAt - batchMsMax;
+    const { items } = await queue.tasks(
+      { owner, createdSince, states: ['cancelled'], group: null },
+      { offset: 0, limit: taskLimits.finishedTasksMax, order: 'oldest' },
+    );
+    const isBlocked = (array: ArrayRecord) =>
+      array.cancelReason === null &&
+      isUnsatisfiedDependency(arrays.progressOf(array).blockedBecause);
+    const blocked = [
+      ...items.filter(({ reason, group }) => !group && isUnsatisfiedDependency(reason)),
+      ...arrays.all.filter((array) => array.owner === owner && isBlocked(array)),
+    ];
+    const ids = new Map([[failed.id, retryId]]);
+    for (const work of dependentsOf(failed.id, blocked)) {
+      if (!Object.keys(work.spec.after ?? {}).some((id) => ids.has(id))) continue;
+      try {
+        access.require(caller, 'task.manage', work);
+        const spec = withDependencyIds(work.spec, (id) => ids.get(id));
+        const next = await ('state' in work
+          ? this.#continueTask(caller, work, spec)
+          : this.#continueArray(caller, work, spec));
+        if (next !== undefined) ids.set(work.id, next);
+      } catch (error) {
+        const message = `the retry ${retryId} was submitted, but not the later step ${work.spec.name ?? work.id}`;
+        throw new MusterError('CONFLICT', message, {
+          details: errorText(error),
+          suggestion: `submit the later steps again, with --after ${retryId}`,
+        });
+      }
+    }
+  }
+
+  /** Returns the new id, or undefined if the retry of another dependency has already replaced the task. */
+  async #continueTask(caller: AuthenticatedCaller, task: TaskRecord, spec: TaskSpec) {
+    const { identities, store } = this.#deps;
+    const key = `continue ${task.id}`;
+    // `#submit` derives one id for the owner, and another for an operator.
+    const ids = [identities.heldSince(task.owner) ?? 0, task.createdAt].flatMap((since) =>
+      idsOfKey(task.owner, key, since, 1),
+    );
+    if ((await store.tasksOf(ids)).length > 0) return undefined;
+    return (await this.#resubmit(caller, task, spec, key)).id;
+  }
+
+  async #continueArray(caller: AuthenticatedCaller, array: ArrayRecord, next: TaskSpec) {
+    const { admission, arrays, queue } = this.#deps;
+    const request = { caller, work: array };
+    const spec = admission.admit(next, request, ['defaults', 'validation', 'quota']);
+    admission.check(['restart'], spec, request);
+    queue.checkPolicies(spec, array.owner);
+    await arrays.save({ ...array, spec, repeats: array.repeats + 1 }, commitWith());
+    return array.id;
+  }
+
+  async #resubmit(
+    caller: AuthenticatedCaller,
+    task: TaskRecord,
+    spec: TaskSpec,
+    key: string | undefined,
+  ): Promise<TaskView> {
     if (spec.nodes !== undefined) {
       throw new MusterError('CONFLICT', 'one rank of a multi-node job cannot be retried alone', {
         suggestion: `retry the job: muster tasks retry ${task.group?.id}`,

@@ -58,6 +58,22 @@ test('the outputs of a failed task are passed only on request', async () => {
   assert.equal(await run('--input broken:log --after broken:any', 'cat log'), 'partial');
 });
 
+test('retries continue a pipeline once, through tasks and job arrays', async () => {
+  for (const name of ['left', 'right'])
+    await start(`--name ${name} --timeout 100ms -o ${name}`, `sleep 0.5; echo ${name} >${name}`);
+  await start('--name both --input left:. --input right:. -o both', 'cat left right >both');
+  const array = await start('--array 1-1 --input both:. -o copy', 'cp both copy');
+  await start(`--name final --input ${array}:copy`, 'cat 1/copy');
+  for (const name of ['left', 'right']) {
+    assert.notEqual((await muster(empty, 'wait', 'final', name)).code, 0);
+    await succeed(empty, 'retry', name, '--timeout', '1m');
+  }
+  await succeed(empty, 'wait', 'final');
+  assert.equal((await succeed(empty, 'logs', 'final')).stdout, 'left\nright\n');
+  const { stdout } = await succeed(empty, 'ps', '-q', '--name', 'both');
+  assert.equal(stdout.trim().split('\n').length, 3);
+});
+
 test('a task file passes outputs along, and --reuse repeats only the steps whose inputs changed', async () => {
   const submit = async (script: string) => {
     const tasks = {

@@ -196,6 +196,7 @@ export class ArrayOperations {
         repeats: array.repeats + 1,
       };
       await this.#deps.arrays.save(retried, commit);
+      await this.#deps.tasks.continuePipeline(caller, array, array.id);
       return this.#view(this.#find(id));
     },
   };
