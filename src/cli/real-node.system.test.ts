@@ -256,7 +256,7 @@ test('undeclared files are kept and can be fetched, also after a crash', async (
   }
   const array = idIn(await run('--array 1-2 -o a', 'touch a b'));
   assert.equal((await muster(`fetch ${array} --all --into items`, { cwd })).code, 0);
-  assert.deepEqual(await filesIn('items'), ['1', '1/a', '1/b', '2', '2/a', '2/b']);
+  assert.deepEqual(await filesIn(`items/${array}`), ['1', '1/a', '1/b', '2', '2/a', '2/b']);
 });
 
 test('fetch --all includes the undeclared files of a running task', async (t) => {

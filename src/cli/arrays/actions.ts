@@ -16,7 +16,7 @@ import { fetchHint, prepareDirectory } from '../tasks/outputs.ts';
 import { prepareSpec } from '../tasks/prepare-spec.ts';
 import type { RunOptions } from '../tasks/spec.ts';
 import type { TaskEnd } from '../tasks/views.ts';
-import { followArray, readArray } from './follow-array.ts';
+import { followArray, noteResults, readArray } from './follow-array.ts';
 import { decisiveRank, followRanks, printRanks, ranksOf } from './follow-ranks.ts';
 
 type Arguments = readonly string[];
@@ -176,7 +176,10 @@ export async function fetchArray(
   const files = { patterns, directory, onFiles, onMissing, all };
   const read = { files, isSilent: true, isOnce: !follow };
   const array = await readArray(cli, await cli.client(), id, read);
-  if (fetched > 0) return missing === 0 && (!follow || array.state === 'completed') ? 0 : 1;
+  if (fetched > 0) {
+    await noteResults(cli, array, directory);
+    return missing === 0 && (!follow || array.state === 'completed') ? 0 : 1;
+  }
   throw new MusterError('NOT_FOUND', `no matching output files in job array ${id}`, {
     details: `${array.done} of ${array.count} tasks completed; files that were not declared with --output need --all`,
     suggestion:

@@ -1,8 +1,10 @@
 /** Follows a job array: prints each task's output as it ends, fetches files and handles Ctrl-C. */
+import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { Readable } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
+import { fileError } from '../../client/errors.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import type { OutputStreamName } from '../../core/tasks/api/logs.ts';
 import type { TaskView } from '../../core/tasks/api/tasks.ts';
@@ -122,8 +124,8 @@ export async function readArray(
         const tag = options.tagOf?.(result.task.index ?? 0) ?? '';
         if (!isSilent)
           await printResult(cli, client, result, array.outputs_keyed_by === 'node', tag);
-        if (files) await fetchFilesOf(cli, client, result, array.outputs_keyed_by, files);
-        if (files?.all) await fetchUndeclared(cli, client, result.task, files);
+        if (files) await fetchFilesOf(cli, client, result, array, files);
+        if (files?.all) await fetchUndeclared(cli, client, result.task, array, files);
         options.onResult?.(result.task);
         after = keepOrder ? (result.task.index ?? 0) : result.rank;
         const isReported =
@@ -183,9 +185,11 @@ export async function followArray(
     void cancel();
   });
   let reusedCount = 0;
+  let outputCount = 0;
   let undeclared: string | undefined;
   const onResult = (task: TaskView) => {
     if (task.reused_from !== undefined) reusedCount += 1;
+    outputCount += task.outputs.length;
     undeclared ??= undeclaredNotice(task, id);
   };
   try {
@@ -204,6 +208,7 @@ export async function followArray(
       return signalExitCode('SIGINT');
     }
     if (reusedCount > 0) await cli.note(`muster: reused ${reusedCount} of ${array.count} results`);
+    if (options.files && outputCount > 0) await noteResults(cli, array, options.files.directory);
     if (undeclared) await cli.note(undeclared);
     const culprit = decisiveRank(ranks);
     if (culprit) await cli.note(rankNotice(id, culprit));
@@ -360,14 +365,30 @@ async function copy(content: Readable, output: Output, prefix: string): Promise<
   }
 }
 
+/** Every job array has the same indexes, so each one gets a directory of its own. */
+function resultsDirectory(
+  { id, outputs_keyed_by: keyedBy }: JobArrayView,
+  directory: string,
+): string {
+  return keyedBy === 'index' ? join(directory, id) : directory;
+}
+
+/** Prints where the files are, unless the user has chosen their paths. */
+export async function noteResults(cli: Cli, array: JobArrayView, directory: string): Promise<void> {
+  if (array.outputs_keyed_by !== 'index') return;
+  await cli.note(
+    `muster: the results are in ${resultsDirectory(array, directory)}, in one directory per task`,
+  );
+}
+
 /**
  * Fetches a task's files, into a subdirectory if their names could collide with other tasks' files.
  */
 async function fetchFilesOf(
   cli: Cli,
   client: MusterClient,
-  { task, declared_outputs: declared, files: included = [] }: JobArrayResultView,
-  filesBy: JobArrayView['outputs_keyed_by'],
+  { task, declared_outputs: declared, files: included = [], values }: JobArrayResultView,
+  array: JobArrayView,
   { patterns, directory, onFiles }: ArrayFetchOptions,
 ): Promise<void> {
   const outputs = await storedOutputs(cli, task);
@@ -384,8 +405,15 @@ async function fetchFilesOf(
     index: String(task.index ?? ''),
     rank: task.index ? `rank-${task.index}` : '',
   };
-  const into = join(directory, subdirectories[filesBy]);
+  const into = join(resultsDirectory(array, directory), subdirectories[array.outputs_keyed_by]);
   await prepareDirectory(into);
+  if (values && array.outputs_keyed_by === 'index') {
+    // Beside the directory, where no output can have the same name.
+    const path = `${into}.parameters.json`;
+    await writeFile(path, `${JSON.stringify(values)}\n`).catch((error: unknown) => {
+      throw fileError(error, path);
+    });
+  }
   const read = async (path: string) => {
     const content = included.find((file) => file.path === path)?.content_base64;
     if (content === undefined) return await client.readOutput(task.id, path, cli.openHandover);
@@ -399,10 +427,11 @@ async function fetchUndeclared(
   cli: Cli,
   client: MusterClient,
   task: TaskView,
+  { id }: JobArrayView,
   options: ArrayFetchOptions,
 ): Promise<void> {
   if (!task.undeclared_files?.examples.length && !task.outputs_missing) return;
-  const directory = join(options.directory, String(task.index));
+  const directory = join(options.directory, id, String(task.index));
   await prepareDirectory(directory);
   const except = (path: string) => task.outputs.some((file) => file.path === path);
   try {

@@ -160,6 +160,18 @@ test('a batch from standard input uploads and downloads one file per item', asyn
   }
 });
 
+test('each sweep has its own directory, with the parameters of its items', async () => {
+  const sweeps = new Map<string, string>();
+  for (const value of ['0.1', '0.3']) {
+    const { stderr } = await map(`-o score --into @results 'echo {} >score' ::: ${value}`);
+    sweeps.set(value, /results are in (\S+),/.exec(stderr)?.[1] ?? stderr);
+  }
+  for (const [value, path] of sweeps) {
+    assert.equal(await readFile(join(path, '1/score'), 'utf8'), `${value}\n`);
+    assert.equal(await readFile(join(path, '1.parameters.json'), 'utf8'), `["${value}"]\n`);
+  }
+});
+
 test('a failed task is reported with its item or index', async () => {
   const { code, stderr } = await map("'test {1} = fig' ::: fig 'ripe pear' ::: 7");
   assert.equal(code, 1);

@@ -62,6 +62,9 @@ export const JobArrayResult = namedObject('JobArrayResult', {
   stdout: Output,
   stderr: Output,
   ...optional({
+    values: Type.Array(Type.String(), {
+      description: 'with `files`: the values of the task’s item',
+    }),
     declared_outputs: Type.Array(Type.String(), {
       description: 'with `files`: the `outputs` of the task’s spec',
     }),

@@ -383,7 +383,9 @@ export class ArrayOperations {
       if (rank === null) continue;
       expected = indexAfter(index);
       const { stdout = noOutput, stderr = noOutput } = outcome ?? {};
-      const result = { rank, task: tasks.view(task), stdout, stderr };
+      const item = hasFiles ? array.items?.[positionOfIndex(array, index)] : undefined;
+      const values = item?.text === undefined ? item?.values : [item.text];
+      const result = { rank, task: tasks.view(task), stdout, stderr, ...(values && { values }) };
       results.push(readFiles(task).then((files) => ({ ...result, ...files })));
     }
     return await Promise.all(results);
