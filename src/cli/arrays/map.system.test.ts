@@ -179,3 +179,8 @@ test('a failed task is reported with its item or index', async () => {
   assert.doesNotMatch(stderr, /item fig/);
   assert.match((await map("--array 4-4 'exit 3'")).stderr, /index 4 .*: exit code 3/);
 });
+
+test('the script of sh -c stays in one piece, and its items are not code', async () => {
+  for (const command of ["sh -c 'echo got {}'", `sh -c 'echo got "$1"' _ {}`])
+    assert.equal((await map(`-- ${command} ::: 'a; exit 1'`)).stdout, 'got a; exit 1\n');
+});

@@ -34,8 +34,9 @@ interface MapOptions extends Omit<RunOptions, 'tag'>, ListOptions {
 
 /** Runs one task for each item of a list, or for each combination of the items of several lists. */
 export async function map(cli: Cli, words: Words, mapOptions: MapOptions): Promise<number> {
-  const { tag: isTagged = false, ...options } = mapOptions;
-  const { command, sources } = splitArguments(words, options);
+  const { command: typed, sources } = splitArguments(words, mapOptions);
+  const { command, ...implied } = mapOptions.quote ? { command: typed } : withWholeScript(typed);
+  const { tag: isTagged = false, ...options }: MapOptions = { ...mapOptions, ...implied };
   const { input = [], output = [], maxArgs = 1 } = options;
   rejectUnsupportedFlags(options);
   rejectUnsupportedSyntax([...command, command.join(' '), ...input, ...output]);
@@ -86,6 +87,32 @@ export async function map(cli: Cli, words: Words, mapOptions: MapOptions): Promi
     { spec: { ...spec, ...outputs }, items, shell: isShell },
     options,
     tagOf,
+  );
+}
+
+/**
+ * Keeps the script of `sh -c SCRIPT` or `python3 -c SCRIPT` in one piece. GNU parallel joins the words, which
+ * passes only the script's first word to the interpreter, unless the script has a second pair of quotes.
+ */
+function withWholeScript(command: Words): { command: Words } & Pick<MapOptions, 'shell' | 'quote'> {
+  const [program = '', flag = '', script = ''] = command;
+  const name = basename(program);
+  const isShell = shells.includes(name);
+  const takesScript =
+    isShell || /^python[\d.]*$/.test(name)
+      ? /^-[a-z]*c$/.test(flag)
+      : /^(perl|ruby|node|Rscript)$/.test(name) && /^-[a-z]*e$/.test(flag);
+  if (!takesScript || /^['"]/.test(script) || !/[\s(]/.test(script)) return { command };
+  if (!isShell || !hasPlaceholder(script)) return { command, quote: true };
+  // Only `map`'s own shell receives the items as data.
+  if (command.length === 3 && /^-[eux]*c$/.test(flag))
+    return {
+      command: [flag === '-c' ? script : `set ${flag.slice(0, -1)}; ${script}`],
+      shell: name,
+    };
+  throw invalid(
+    `a placeholder in the script of ${name} ${flag} would run the items as code`,
+    'write "$1" in the script, and pass _ {} after it',
   );
 }
 
