@@ -259,6 +259,20 @@ test('keys create --quiet prints only the key', async (t) => {
   });
 });
 
+test('stop --all cancels only the caller’s tasks, and no replica', async (t) => {
+  const tasks = [
+    { id: 'own', array: null },
+    { id: 'replica', array: null, is_replica: true },
+  ];
+  const requests: string[] = [];
+  const { home } = await setup(t, ({ url = '' }, response) => {
+    requests.push(url);
+    sendData(response, url.includes('/tasks?') ? tasks : { actor: 'ann', id: 'own' });
+  });
+  await runCliToCompletion(['stop', '--all', '--yes', '-q'], { home });
+  assert.match(requests.join(' '), /owner=ann\S* \S+\/own\/cancel$/);
+});
+
 test('a closed pipe is not an error', async (t) => {
   const many = Array.from({ length: 5000 }, (_, index) => ({ ...nas, id: `n${index}` }));
   const { home } = await setup(t, (_, response) => sendData(response, many));

@@ -12,6 +12,7 @@ import { estimateText } from '../../core/tasks/model/estimate-text.ts';
 import { isTerminal, type TaskState } from '../../domain/tasks/states.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import { type ErrorCode, MusterError } from '../../lib/errors.ts';
+import { isArrayId } from '../../lib/ids.ts';
 import { printable } from '../../lib/printable.ts';
 import { formatSize } from '../../lib/size.ts';
 import { endOfArray, showArray, showNewestArrays, waitForArray } from '../arrays/actions.ts';
@@ -263,15 +264,18 @@ export async function cancelTasks(
   const client = await cli.client();
   let selection = ids;
   if (options.all) {
-    const items = await client.all('GET /tasks', { state: [...running, ...waiting].join(',') });
-    selection = items.map((task) => task.id);
-    const question = `Cancel ${selection.length} tasks?`;
+    const { actor: owner } = await client.request('GET /session');
+    const state = [...running, ...waiting].join(',');
+    const items = (await client.all('GET /tasks', { owner, state })).filter((it) => !it.is_replica);
+    // A job array would replace its cancelled tasks with the next ones.
+    selection = [...new Set(items.map((task) => task.array ?? task.id))];
+    const question = `Cancel your ${selection.length} tasks and job arrays?`;
     if (!options.yes && selection.length > 0 && !(await confirm(cli, question, true))) return 1;
   }
   // With --all, ignore tasks that ended between listing and cancelling.
   const ignored = options.all ? 'CONFLICT' : undefined;
   const work = async (id: string): Promise<TaskEnd> => {
-    const array = options.all ? null : await resolveArrayId(client, id);
+    const array = options.all && !isArrayId(id) ? null : await resolveArrayId(client, id);
     if (array !== null)
       return endOfArray(await client.request('POST /arrays/:id/cancel', { id: array }));
     const task = await client.request('POST /tasks/:id/cancel', { id, signal: options.signal });

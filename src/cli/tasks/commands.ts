@@ -144,7 +144,7 @@ function defineCancel(tasks: MusterCommand, run: Run): void {
       'cancel tasks: SIGTERM, then SIGKILL after the grace period (default: 10s)',
       [
         ['muster tasks cancel train', 'cancel one task'],
-        ['muster tasks cancel --all', 'cancel all active tasks'],
+        ['muster tasks cancel --all', 'cancel all of your active tasks'],
         ['muster tasks cancel 01hf3k --signal SIGINT', 'send SIGINT instead of SIGTERM'],
       ],
     ),
@@ -153,7 +153,7 @@ function defineCancel(tasks: MusterCommand, run: Run): void {
 
 function withCancelFlags(command: MusterCommand): MusterCommand {
   return command
-    .option('--all', 'cancel all running and queued tasks')
+    .option('--all', 'cancel all of your own tasks and job arrays, but no services')
     .choice('--signal <signal>', 'signal to send first (default: SIGTERM)', signalNames)
     .option('-y, --yes', 'skip the confirmation prompt');
 }
