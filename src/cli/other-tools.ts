@@ -69,6 +69,5 @@ export const equivalentFlags = table(`
 /** Flags whose effect is the default, by command. */
 export const needlessFlags = table(`
   run/--rm: nothing of a container remains after its task
-  ps/-a ps/--all: the list includes tasks that have ended
   deploy/--build: an image is built whenever its context has changed
 `);

@@ -11,7 +11,6 @@ import * as tasks from './tasks/actions.ts';
 import { replicasWithoutController } from './tasks/local-logs.ts';
 import type { LogOptions } from './tasks/log-history.ts';
 import { showLocalLogs, showLogs, showLogsOf } from './tasks/logs.ts';
-import { taskListView } from './tasks/views.ts';
 
 type Arguments = readonly string[];
 
@@ -34,7 +33,7 @@ function replicasOf(cli: Cli, { tasks: replicas = [] }: ServiceView): Promise<Ta
 }
 
 export async function ps(cli: Cli, [text]: Arguments, options: tasks.ListOptions): Promise<void> {
-  if (text === undefined) return await tasks.listTasks(cli, [], options);
+  if (text === undefined) return await tasks.listTasks(cli, [], { all: false, ...options });
   const client = await cli.client();
   const workload = await findWorkload(client, text);
   const { kind, name } = workload;
@@ -57,11 +56,7 @@ export async function ps(cli: Cli, [text]: Arguments, options: tasks.ListOptions
       ? [await cli.request('GET /tasks/:id', { id: name })]
       : (await Promise.all(servicesOf(workload).map((one) => replicasOf(cli, one)))).flat();
   const rows = all.filter(({ state }) => options.state?.includes(state) ?? true);
-  await cli.showList(
-    taskListView(),
-    rows.slice(0, options.limit),
-    `no tasks; see: muster why ${text}`,
-  );
+  await tasks.showTasks(cli, rows.slice(0, options.limit), `no tasks; see: muster why ${text}`);
 }
 
 export async function show(cli: Cli, [text = '']: Arguments): Promise<void> {

@@ -43,6 +43,11 @@ export const Service = namedObject('Service', {
   models_url: Type.Optional(
     Type.String({ description: 'the base URL for OpenAI clients, if the service has models' }),
   ),
+  published_ports: Type.Optional(
+    Type.Array(Type.String(), {
+      description: 'each as [ADDRESS:]PORT[:TARGET][/udp]; absent in a summary',
+    }),
+  ),
   private_ports: Type.Array(Type.String(), {
     description: 'ports that are reachable only through a link, by number or else by name',
   }),

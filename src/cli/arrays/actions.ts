@@ -143,6 +143,19 @@ export async function showNewestArrays(
   return true;
 }
 
+/** Prints the job arrays that have ended among the newest ones, below a task list. */
+export async function showEndedArrays(
+  cli: Cli,
+  client: MusterClient,
+  limit: number,
+): Promise<void> {
+  const { items } = await client.first('GET /arrays', {}, limit);
+  const ended = items.filter((array) => array.ended_at !== null);
+  if (ended.length === 0) return;
+  await cli.out.write('\n');
+  await cli.showList(arrayListView, ended, '');
+}
+
 /**
  * Prints the output of a job array's tasks: what exists so far or, with `follow`, until they end.
  */

@@ -4,10 +4,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { AccessLogEntryView } from '../../apps/gateway/api.ts';
 import { describeAccess } from '../../apps/gateway/model/access-text.ts';
 import type { ServiceView } from '../../apps/services/api.ts';
-import {
-  publishedPortTexts,
-  withPublishedPorts,
-} from '../../apps/services/model/publish-option.ts';
+import { withPublishedPorts } from '../../apps/services/model/publish-option.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import { deleteService } from '../../client/services.ts';
 import { mountText, volumeText } from '../../domain/tasks/mount-options.ts';
@@ -404,8 +401,8 @@ const serviceView = sparseViewOf<ServiceView>('name', {
       ...volumesOf(it).map(volumeText),
       ...hostMountsOf(it).map(mountText),
     ]),
-    specRow('published', ({ ports }) => publishedPortTexts(ports)),
   ],
+  published_ports: { title: 'published', value: (it) => it.published_ports?.join(', ') || null },
   owner: {},
   project: {},
   created_at: { title: 'created', as: ago },

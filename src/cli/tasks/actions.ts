@@ -15,7 +15,13 @@ import { type ErrorCode, MusterError } from '../../lib/errors.ts';
 import { isArrayId } from '../../lib/ids.ts';
 import { printable } from '../../lib/printable.ts';
 import { formatSize } from '../../lib/size.ts';
-import { endOfArray, showArray, showNewestArrays, waitForArray } from '../arrays/actions.ts';
+import {
+  endOfArray,
+  showArray,
+  showEndedArrays,
+  showNewestArrays,
+  waitForArray,
+} from '../arrays/actions.ts';
 import { resolveArrayId } from '../arrays/find-array.ts';
 import type { Cli } from '../cli.ts';
 import { showProgress } from '../progress.ts';
@@ -27,6 +33,8 @@ import { attemptColumns, type TaskEnd, taskEndView, taskListView, taskView } fro
 
 type Arguments = readonly string[];
 const tableLimit = 50;
+/** The number of finished tasks that `ps` shows below the current work. */
+const recentLimit = 5;
 const running = ['running', 'assigned'] as const satisfies readonly TaskState[];
 const waiting = ['queued', 'pending'] as const satisfies readonly TaskState[];
 const finished = [
@@ -45,6 +53,8 @@ export interface ListOptions {
   readonly array?: string;
   readonly since?: Date;
   readonly limit?: number;
+  /** False shortens the finished part of an unfiltered table. */
+  readonly all?: boolean;
 }
 
 async function ownerOf(cli: Cli, { owner, mine }: ListOptions): Promise<string | undefined> {
@@ -64,12 +74,18 @@ export async function listTasks(cli: Cli, _: Arguments, options: ListOptions): P
   const isTable = cli.format === 'table' && !cli.quiet;
   const limit = options.limit ?? (isTable ? tableLimit : Infinity);
   const client = await cli.client();
+  const isFiltered = [state, node, owner, name, array, since].some((one) => one !== undefined);
+  const isBrief = options.all === false && options.limit === undefined && !isFiltered;
   // A table shows each job array as one row.
   const isGrouped = isTable && array === undefined;
   const hasArrays =
     isGrouped &&
     node === undefined &&
-    (await showNewestArrays(cli, client, { ...options, ...(owner !== undefined && { owner }) }));
+    (await showNewestArrays(cli, client, {
+      ...options,
+      ...(owner !== undefined && { owner }),
+      ...(isBrief && { state: [...running, ...waiting] }),
+    }));
   const query = { node, owner, name, since: from, array: isGrouped ? 'none' : array };
   // Show running tasks first, then waiting ones, however many tasks have ended since.
   const parts = isTable && state === undefined ? [running, waiting, finished] : [state];
@@ -77,17 +93,40 @@ export async function listTasks(cli: Cli, _: Arguments, options: ListOptions): P
   let total = 0;
   for (const part of parts) {
     const selection = { ...query, state: part?.join(',') };
-    const remaining = limit - items.length;
+    const remaining = Math.min(
+      limit - items.length,
+      isBrief && part === finished ? recentLimit : limit,
+    );
     const found = await client.first('GET /tasks', selection, Math.max(1, remaining));
     items.push(...found.items.slice(0, remaining));
     total += found.total;
   }
-  const isFiltered = [state, node, owner, name, array, since].some((one) => one !== undefined);
   const none = isFiltered ? 'no tasks match' : 'no tasks; try: muster run -- uname -a';
-  await cli.showList(taskListView(), items, hasArrays ? 'no other tasks' : none);
+  await showTasks(cli, items, hasArrays ? 'no other tasks' : none);
+  if (isBrief && isTable) await showEndedArrays(cli, client, recentLimit);
   if (isTable && items.length < total) {
     await cli.note(`showing ${items.length} of ${total} tasks; to see all, pass --limit ${total}`);
   }
+}
+
+/** Prints a list of tasks. In a table, replicas also have the published ports or the URL of their service. */
+export async function showTasks(
+  cli: Cli,
+  tasks: readonly TaskView[],
+  empty: string,
+): Promise<void> {
+  const view = taskListView();
+  const isServing = (task: TaskView) => task.is_replica && !isTerminal(task.state);
+  if (cli.format !== 'table' || cli.quiet || !tasks.some(isServing))
+    return await cli.showList(view, tasks, empty);
+  // The scopes of a key may exclude services.
+  const services = await (await cli.client()).all('GET /services').catch(() => []);
+  const value = (task: TaskView) => {
+    const service = services.find(({ name }) => isServing(task) && name === task.name);
+    return service?.published_ports?.join(', ') || (service?.url ?? null);
+  };
+  const columns = view.columns.toSpliced(-1, 0, { key: 'ports', value, mayShrink: true });
+  await cli.showList({ ...view, columns }, tasks, empty);
 }
 
 export async function showTask(cli: Cli, [id = '']: Arguments): Promise<void> {

@@ -49,10 +49,12 @@ function defineVerbs(program: MusterCommand, run: Run): void {
   const actions = () => import('../workloads.ts');
   withListFlags(
     leaf(program, 'ps [name]', 'list tasks, or those of a job array, service or project', [
-      ['muster ps', 'the latest 50, active tasks first'],
+      ['muster ps', 'current work, then the latest tasks that have ended'],
       ['muster ps shop', 'the replicas of a project'],
     ]),
-  ).remoteAction(run(async () => (await actions()).ps));
+  )
+    .option('-a, --all', 'show more of the tasks that have ended')
+    .remoteAction(run(async () => (await actions()).ps));
   leaf(program, 'show <name>', 'show a task, job array, service or project', [
     ['muster show train', 'by name, ID or ID prefix'],
     ['muster show service/web', 'if a task or project has the same name'],

@@ -13,6 +13,7 @@ import { modelEndpointName } from '../../gateway/model/model-routing.ts';
 import { portText } from '../../gateway/model/routes.ts';
 import type { HistoryView, ServiceView } from '../api.ts';
 import { comparedServices, type HistoryEntry, serviceLosses } from '../model/changes.ts';
+import { publishedPortTexts } from '../model/publish-option.ts';
 import { firewallWarnings, publishedPortsOf } from '../model/published-ports.ts';
 import { desiredReplicaCount, isExposed, type Replica, replicasOf } from '../model/replicas.ts';
 import { gatewaySettingsOf, type ServiceRecord, stateOf } from '../model/service.ts';
@@ -62,6 +63,7 @@ export class ServiceViews {
       ...(settings.models.length > 0 && {
         models_url: `${hosts.expectedUrlOf({ name: modelEndpointName, domains: [] })}/v1`,
       }),
+      published_ports: publishedPortTexts(spec.ports),
       private_ports: Object.entries(spec.ports ?? {}).flatMap(([name, port]) =>
         port.private ? String(port.number ?? name) : [],
       ),
