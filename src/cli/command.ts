@@ -1,9 +1,11 @@
 /** Helpers for defining commands and typed flags on top of commander. */
-import { Command, type HelpContext, Option } from 'commander';
+
+import { Command, type HelpContext, Option, type ParseOptionsResult } from 'commander';
 import { formatDuration, parseDuration } from '../lib/duration.ts';
 import { type ErrorExtras, MusterError, reworded } from '../lib/errors.ts';
 import { parseSize } from '../lib/size.ts';
 import { type Cli, type Format, formats, type GlobalOptions } from './cli.ts';
+import { translateFlags } from './flag-spellings.ts';
 
 /**
  * Runs one command. Resolves with the exit code (undefined means 0) or rejects with a MusterError.
@@ -134,6 +136,20 @@ export class MusterCommand extends Command {
 
   /** If set, `--help` lists only these flags. */
   commonFlags: readonly string[] | null = null;
+
+  #passesThrough = false;
+
+  override passThroughOptions(passThrough = true): this {
+    this.#passesThrough = passThrough;
+    return super.passThroughOptions(passThrough);
+  }
+
+  override parseOptions(args: string[]): ParseOptionsResult {
+    const endsAtArgument = this.#passesThrough || this.commands.length > 0;
+    return super.parseOptions(
+      translateFlags(args, { name: this.name(), options: this.options, endsAtArgument }),
+    );
+  }
 
   /** Limits `--help` to some flags, and adds `--help-all`. */
   withCommonFlags(flags: string): this {

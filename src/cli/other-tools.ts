@@ -34,24 +34,19 @@ export const equivalentCommands = table(`
   scp rsync: muster cp
 `);
 
-/** A suggestion applies only to commands that have the flag with which it starts. */
+/**
+ * Flags with several possible meanings, or with values that flag-spellings.ts cannot translate. A suggestion
+ * applies only to commands that have the flag with which it starts.
+ */
 export const equivalentFlags = table(`
-  --json: --format json
-  --env-file: --env-from
-  -v: --volume NAME:PATH, or --mount for a directory of the node
-  -w -D --chdir: --workdir
+  -v: --volume NAME:PATH
+  -w: --workdir PATH, or --on NODE
   -m --mem --mem-per-cpu: --memory
-  -c --cpus-per-task: --cpus
+  -c: --cpus
   -G --gres --gpu --gpus-per-node --gpus-per-task: --gpus N
   --net: --network, or --host-network
   --time: --timeout, as in 1h30m
-  --stop-timeout: --grace
-  --pids-limit: --pids
-  --health-cmd: --health cmd:COMMAND
-  -J --job-name: --name
-  -N: --nodes
-  -a: --array
-  --ntasks --ntasks-per-node: --processes-per-node
+  --ntasks: --processes-per-node
   -C --constraint --partition --nodelist --exclude: --on SELECTOR
   --dependency: --after TASK:ok
   --begin: --at
@@ -59,15 +54,7 @@ export const equivalentFlags = table(`
   --requeue: --retries
   --mail-type --mail-user: --notify
   --export: --env
-  --pty: --tty
-  --interactive: --stdin
   --force: --yes
   --previous: --attempt
   --scale: --replicas
-`);
-
-/** Flags whose effect is the default, by command. */
-export const needlessFlags = table(`
-  run/--rm: nothing of a container remains after its task
-  deploy/--build: an image is built whenever its context has changed
 `);

@@ -176,15 +176,28 @@ test('run and deploy list their common flags, and point to the rest', async () =
   }
 });
 
-test('the spellings of Docker and Slurm lead to the right suggestion', async () => {
+test('flags of Docker and Slurm with one meaning are accepted', async () => {
+  for (const line of [
+    'run --rm --time=1-00:10:00 --gres=gpu:1 --mem 4G -v a:/b -v /srv:/m:ro true',
+    'deploy web --build --pull always -p 8088:8080 true',
+    'services rm -f web',
+    'ps --json',
+  ])
+    assert.match(
+      (await runCliToCompletion(line.split(' '))).stderr,
+      /no Muster node is running/,
+      line,
+    );
+});
+
+test('ambiguous spellings of Docker and Slurm lead to the right suggestion', async () => {
   const suggestions = {
-    'run --time=10 true': /--timeout/,
-    'run --gres=gpu:1 true': /--gpus N/,
+    'run --time=soon true': /--timeout/,
+    'run --gres=gpu:a100:1 true': /--gpus N/,
     'run --gpus 3090:1 true': /--on model:3090/,
-    'run -v a:/b true': /--volume NAME:PATH/,
-    'run --rm true': /omit it/,
-    'deploy web -p 8088:8080 true': /--publish 8088:8080/,
-    'ps --json': /--format json/,
+    'run -v /b true': /--volume NAME:PATH/,
+    'run -w nas true': /--on NODE/,
+    'run -p 8088:8080 true': /--publish 8088:8080/,
     squeue: /muster ps/,
     keyz: /did you mean keys/,
     'ssh dev': /ssh dev\.muster/,

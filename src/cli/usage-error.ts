@@ -7,7 +7,7 @@ import { replacementForLegacyCommand } from '../lib/retire-cluster-names.ts';
 import { mostSimilar } from '../lib/suggestions.ts';
 import { aliases } from './aliases.ts';
 import { findCommand, listedCommands } from './command.ts';
-import { equivalentCommands, equivalentFlags, needlessFlags } from './other-tools.ts';
+import { equivalentCommands, equivalentFlags } from './other-tools.ts';
 import type { Paint } from './output.ts';
 
 /** The deepest command that the arguments name, its full name, and the word that follows it. */
@@ -34,8 +34,6 @@ function helpCommand(program: Command, argv: readonly string[]): string {
 /** Returns advice for a flag of another tool. */
 function adviceForFlag(command: Command, word: string): string | undefined {
   const [flag = ''] = word.split('=');
-  const needless = needlessFlags.get(`${command.name()}/${flag}`);
-  if (needless !== undefined) return `omit it: ${needless}`;
   const equivalent = equivalentFlags.get(flag);
   const [name] = /^[a-z-]+/.exec(equivalent ?? '') ?? [];
   const exists = command.options.some(({ short, long }) => [short, long].includes(name ?? ''));

@@ -46,7 +46,6 @@ test('arguments of docker compose up are not taken for a service and its command
   for (const [words, message] of [
     ['db web', /muster deploy -f \. db web;/],
     ['web', /muster deploy -f \. web;/],
-    ['--pull always', /--pull takes no value/],
     ['--copy web -- ./db', /needs a Compose file/],
   ] as const) {
     const { code, stderr } = await runCli(['deploy', '-d', ...words.split(' ')], { home, cwd });

@@ -59,15 +59,24 @@ interface DeployOptions extends RunOptions, StorageFlags, ComposeOptions, Gatewa
   readonly restart?: NonNullable<TaskSpec['restart']>;
 }
 
+/** As in Docker, `-p 8080:80` publishes a port. */
+function withDockerPorts(flags: DeployOptions): DeployOptions {
+  const { port = [], publish = [], ...others } = flags;
+  const own = port.filter((text) => !text.includes(':'));
+  const published = [...publish, ...port.filter((text) => text.includes(':'))];
+  return {
+    ...others,
+    ...(own.length > 0 && { port: own }),
+    ...(published.length > 0 && { publish: published }),
+  };
+}
+
 export async function deploy(
   cli: Cli,
   [name = '', ...command]: Arguments,
-  options: DeployOptions,
+  flags: DeployOptions,
 ): Promise<number> {
-  if (options.pull && name === 'always')
-    throw new MusterError('INVALID_ARGUMENT', '--pull takes no value', {
-      suggestion: 'omit always',
-    });
+  const options = withDockerPorts(flags);
   const hasWorkload = command.length > 0 || options.image !== undefined;
   if (options.file === undefined && !hasWorkload) rejectFileAsName(name);
   // The working directory of a remote command is on the node, and not the caller's.

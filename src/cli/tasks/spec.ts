@@ -257,6 +257,15 @@ export function portsOf(
   });
 }
 
+/** As in Docker, `--volume` with an absolute source is a mount that is writable unless it has `ro`. */
+function storageOf({ volume = [], mount = [] }: Pick<RunOptions, 'volume' | 'mount'>) {
+  const isBind = (text: string) => /^\/[^:]*:\//.test(text);
+  const binds = volume.filter(isBind).map((text) => (/:\/[^:]*$/.test(text) ? `${text}:rw` : text));
+  const volumes = volume.filter((text) => !isBind(text)).map(parseVolume);
+  const mounts = [...mount, ...binds].map(parseMount);
+  return { ...(volumes.length > 0 && { volumes }), ...(mounts.length > 0 && { mounts }) };
+}
+
 /** An image file is uploaded as an input: `../images/site.tar` becomes `./site.tar`. */
 export function imageFile(
   image = '',
@@ -280,8 +289,7 @@ export function taskSpec(
     name: options.name,
     env: givenFields(deps.env),
     secrets: options.secret && secretsOf(options.secret),
-    volumes: options.volume?.map(parseVolume),
-    mounts: options.mount?.map(parseMount),
+    ...storageOf(options),
     caches: options.cache && [...options.cache],
     workdir: options.workdir,
     setup: options.setup,

@@ -1,0 +1,23 @@
+/** Tests the translation of other tools' flags. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { translateFlags } from './flag-spellings.ts';
+
+const options = ['--memory', '--timeout', '--name', '--workdir', '--cpus'].map((long) => ({
+  long,
+  required: true,
+}));
+const translate = (line: string) =>
+  translateFlags(line.split(' '), { name: 'run', options, endsAtArgument: true }).join(' ');
+
+test('flags are translated with the units of their tool', () => {
+  assert.equal(
+    translate('--rm --mem 4000 --time=1:30:00 -c4 make'),
+    '--memory=4000m --timeout=1h30m00s --cpus=4 make',
+  );
+});
+
+test('values, the user’s command and ambiguous flags are left alone', () => {
+  for (const line of ['--name --rm x', 'docker run --rm -m 1g', '-- --rm', '-w nas x', '-N 2 x'])
+    assert.equal(translate(line), line);
+});

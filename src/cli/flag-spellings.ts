@@ -1,0 +1,106 @@
+/** Translates the flags of Docker, Slurm and GNU parallel that have exactly one meaning in Muster. */
+import type { Option } from 'commander';
+
+/** Without a pattern, the flag takes no value. `value` is the replacement for a match. */
+type Spelling = readonly [spellings: string, flag: string, pattern?: RegExp, value?: string];
+
+const any = /^.+$/s;
+const count = /^\d+$/;
+
+/** The first row applies whose flag the command has, and whose pattern matches. */
+const translations: readonly Spelling[] = [
+  ['--json', '--format=json'],
+  ['--pty', '--tty'],
+  ['--interactive', '--stdin'],
+  ['--env-file', '--env-from', any],
+  ['-v', '--volume', /^\S.*:\/.*$/s],
+  // In Slurm, `-w` names nodes.
+  ['-w', '--workdir', /^\/.*$/s],
+  ['-D --chdir', '--workdir', any],
+  ['--mem', '--memory', /^[1-9]\d*$/, '$&m'],
+  ['-m --mem', '--memory', /^[\d.]+[a-z]+$/i],
+  // In Docker, `-c` is a weight, such as 512.
+  ['-c', '--cpus', /^\d{1,2}$/],
+  ['--cpus-per-task', '--cpus', any],
+  ['-G --gpu --gpus-per-node --gpus-per-task', '--gpus', count],
+  ['--gres', '--gpus', /^gpu:(\d+)$/, '$1'],
+  ['--net', '--host-network', /^host$/, ''],
+  ['--net', '--no-network', /^none$/, ''],
+  ['--net', '--network', /^bridge$/, ''],
+  ['--time', '--timeout', /^[1-9]\d*$/, '$&m'],
+  ['--time', '--timeout', /^(\d+):(\d+)$/, '$1m$2s'],
+  ['--time', '--timeout', /^(\d+):(\d+):(\d+)$/, '$1h$2m$3s'],
+  ['--time', '--timeout', /^(\d+)-(\d+):(\d+):(\d+)$/, '$1d$2h$3m$4s'],
+  ['--time', '--timeout', /^(\d+[dhms])+$/],
+  ['--stop-timeout', '--grace', count, '$&s'],
+  ['--pids-limit', '--pids', any],
+  ['--health-cmd', '--health', any, 'cmd:$&'],
+  ['-J --job-name', '--name', any],
+  ['-N', '--nodes', count],
+  ['-a', '--array', /^\d.*$/],
+  ['--ntasks-per-node', '--processes-per-node', any],
+  ['--nodelist', '--node', /^[\w.-]+$/],
+  ['--exclude', '--node', /^[\w.-]+$/, '-$&'],
+  ['--dependency', '--after', /^after(ok|any):(\w+)$/, '$2:$1'],
+  ['--begin', '--at', /^\d\d:\d\d$/],
+  ['--cron', '--every', any],
+  ['--halt', '--fail-fast', /^(now,fail=1|2)$/, ''],
+  ['--jobs', '--max-running', count],
+  ['--export', '--env', /^\w+=[^,]*$/],
+  ['--scale', '--replicas', count],
+];
+
+/** Flags whose effect is the default, by command. */
+const needlessFlags: ReadonlyMap<string, readonly string[]> = new Map([
+  ['run', ['--rm']],
+  ['deploy', ['--build', '--wait', '--remove-orphans']],
+  ['down', ['--remove-orphans']],
+  ['cp', ['-r', '-L', '--follow-link']],
+]);
+
+interface Syntax {
+  readonly name: string;
+  readonly options: readonly Pick<Option, 'short' | 'long' | 'required'>[];
+  /** Whether the words after the first argument belong to a subcommand or to the user's program. */
+  readonly endsAtArgument: boolean;
+}
+
+/** Returns the arguments of one command in Muster's spelling. The command's own flags take precedence. */
+export function translateFlags(args: readonly string[], syntax: Syntax): string[] {
+  const optionOf = (flag: string) =>
+    syntax.options.find(({ short, long }) => flag === short || flag === long);
+  const rest = [...args];
+  const done: string[] = [];
+  for (let word = rest.shift(); word !== undefined; word = rest.shift()) {
+    if (word === '--' || (syntax.endsAtArgument && !word.startsWith('-')))
+      return [...done, word, ...rest];
+    const own = optionOf(word);
+    if (word === '--pull' && own && rest[0] === 'always') rest.shift();
+    if (own) {
+      done.push(word, ...rest.splice(0, own.required ? 1 : 0));
+      continue;
+    }
+    if (needlessFlags.get(syntax.name)?.includes(word)) continue;
+    // Elsewhere, `--yes` confirms losses that the user of `--force` may not have seen.
+    if (/^(rm|remove|prune)$/.test(syntax.name) && /^(-f|--force)$/.test(word)) {
+      done.push('--yes');
+      continue;
+    }
+    const [, spelling = word, attached] = /^(--[^=]+(?==)|-\w)=?(.+)$/s.exec(word) ?? [];
+    const value = attached ?? rest[0] ?? '';
+    const row = translations.find(
+      ([spellings, flag, pattern]) =>
+        spellings.split(' ').includes(spelling) &&
+        optionOf(flag.replace(/=.*/, '')) &&
+        (pattern ? pattern.test(value) : attached === undefined),
+    );
+    if (row === undefined || optionOf(spelling)) {
+      done.push(word);
+      continue;
+    }
+    const [, flag, pattern, replacement = '$&'] = row;
+    if (pattern && attached === undefined) rest.shift();
+    done.push(pattern && replacement ? `${flag}=${value.replace(pattern, replacement)}` : flag);
+  }
+  return done;
+}
