@@ -26,13 +26,29 @@ export const aliases: ReadonlyMap<string, string> = new Map([
   ['attach', 'exec'],
   ['backup', 'volumes backup'],
   ['cancel', 'stop'],
+  ...['delete', 'remove'].map((name) => [name, 'rm'] as const),
+  ['describe', 'show'],
+  ['get nodes', 'nodes'],
+  ['get pods', 'ps'],
+  ['get services', 'services'],
   ['groups', 'arrays'],
+  ...['images', 'image ls'].map((name) => [name, 'df --verbose'] as const),
+  ['info', 'status'],
   ['inspect', 'show'],
+  ['kill', 'stop'],
   ['ls', 'ps'],
   ['members', 'nodes network members'],
   ['metrics', 'nodes metrics'],
   ['restore', 'volumes restore'],
+  ['passwd', 'admin users passwd'],
+  ['pause', 'system lend off'],
+  ['port', 'ps'],
+  ['port-forward', 'forward'],
+  ...['resume', 'unpause'].map((name) => [name, 'system lend on'] as const),
   ['retry', 'tasks retry'],
+  ['scp', 'cp'],
+  ['stats', 'nodes top'],
+  ['users add', 'admin users create'],
   ['share', 'system shares create'],
   ...['submit', 'tasks submit'].map((name) => [name, 'apply --type=tasks'] as const),
   ...['policy apply', 'admin policy apply'].map((name) => [name, 'apply --type=policy'] as const),
@@ -41,14 +57,27 @@ export const aliases: ReadonlyMap<string, string> = new Map([
   ['unshare', 'system shares remove'],
 ]);
 
+const lendingRule =
+  /^--(hours|idle|sleep-after|mains|battery|temperature|cpus|memory|when-closed)\b/;
+
+/** The position of the first word that is neither a flag nor its value, or -1. */
+function firstArgument(argv: readonly string[]): number {
+  return argv.findIndex(
+    (word, index) =>
+      !word.startsWith('-') &&
+      !['--format', '--cluster', '--timeout'].includes(argv[index - 1] ?? ''),
+  );
+}
+
 /** Replaces an alias in the position of the command, which may follow global flags and `help`. */
 export function expandAlias(argv: readonly string[]): readonly string[] {
-  const at = argv.findIndex(
-    (word, index) =>
-      !word.startsWith('-') && !['--format', '--cluster'].includes(argv[index - 1] ?? ''),
-  );
+  const at = firstArgument(argv);
   if (argv[at] === 'help') return [...expandAlias(argv.toSpliced(at, 1)), '--help'];
   if (at < 0) return argv;
+  const [word, ...rest] = argv.slice(at);
+  if (word === 'restart' && firstArgument(rest) >= 0) return argv;
+  if (word === 'lend' && lendingRule.test(rest[0] ?? ''))
+    return argv.toSpliced(at, 1, 'system', 'lend', 'set');
   for (const count of [3, 2, 1]) {
     const words = aliases.get(argv.slice(at, at + count).join(' '))?.split(' ');
     if (words) return argv.toSpliced(at, count, ...words);

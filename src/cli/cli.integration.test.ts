@@ -139,7 +139,7 @@ test('an invalid command line exits with 2 and suggests a correction', async () 
     ['run', /missing required argument 'command'/],
     ['deploy shop.yml', /run muster deploy -f shop.yml/],
     ['compose up', /did you mean muster deploy -f compose.yaml\? see: muster --help/],
-    ['restart web', /did you mean muster services restart NAME/],
+    ['system restart web', /muster restart NAME/],
     ['secrets set TOKEN hunter2', /^(?![^]*hunter2)[^]*cannot be an argument/],
     ['services rm', /missing required argument/],
     ['run --gpu-memory 8000 -- x', /--gpu-memory: '8000' has no unit/],

@@ -16,22 +16,16 @@ function table(text: string): ReadonlyMap<string, string> {
 export const equivalentCommands = table(`
   compose: muster deploy -f compose.yaml
   build: muster deploy, with a build section in compose.yaml
-  pull: muster deploy --pull
-  kill scancel: muster stop
-  start: muster services start
-  rm delete remove: muster tasks remove, muster services remove or muster projects remove
-  describe scontrol: muster show
+  scancel: muster stop
+  scontrol: muster show
   get squeue sacct: muster ps
-  port port-forward: muster forward
-  stats: muster nodes top
-  info: muster status
-  images image: muster df --verbose
+  image: muster df --verbose
+  diff: muster deploy --dry-run, or muster apply --dry-run
   sinfo: muster nodes
   srun: muster run
   salloc: muster run -it
   sbatch: muster run --detach, or sbatch itself after muster slurm install ~/.local/bin
-  passwd: muster users passwd
-  scp rsync: muster cp
+  rsync: muster cp
 `);
 
 /**

@@ -146,6 +146,9 @@ test('an alias is expanded only in the position of the command', () => {
   const expand = (line: string) => expandAlias(line.split(' ')).join(' ');
   assert.equal(expand('--cluster lab -q keys list'), '--cluster lab -q admin keys list');
   assert.equal(expand('help groups list'), 'arrays list --help');
+  assert.equal(expand('restart web'), 'restart web');
+  assert.equal(expand('restart --timeout 1m'), 'system restart --timeout 1m');
+  assert.equal(expand('lend --idle 5m'), 'system lend set --idle 5m');
   assert.equal(expand('run -- top'), 'run -- top');
 });
 
@@ -200,7 +203,7 @@ test('ambiguous spellings of Docker and Slurm lead to the right suggestion', asy
     'run -p 8088:8080 true': /--publish 8088:8080/,
     squeue: /muster ps/,
     keyz: /did you mean keys/,
-    'ssh dev': /ssh dev\.muster/,
+    'pause web': /muster stop NAME/,
     'services rename a b': /Suggestion: see/,
   };
   for (const [line, suggestion] of Object.entries(suggestions))

@@ -65,6 +65,9 @@ const sections = {
   'This machine:': 'setup up join down login doctor system',
 };
 
+/** The commands of workload-commands.ts. */
+const unlistedVerbs = ['start', 'restart', 'rm', 'scale', 'rollback', 'pull'];
+
 const helpFooter = `
 Getting started:
   muster up                    # start a single-node cluster on this machine
@@ -117,13 +120,21 @@ export async function buildProgram(run: Run, argv: readonly string[] = []): Prom
     names.split(' ').map((name) => ({ heading, name })),
   );
   const named = all.find(({ name }) => name === word);
-  for (const { heading, name } of named ? [named] : all) {
+  const isVerb = unlistedVerbs.includes(word);
+  for (const { heading, name } of named ? [named] : isVerb ? [] : all) {
     const command = await load(name);
     program.commandsGroup(heading).addCommand(command);
     const members = groupedCommands[name] ?? [];
     const isKnown = named && (members.includes(next) || findCommand(command, next));
     for (const member of members)
       if (!isKnown || member === next) command.addCommand(await load(member));
+  }
+  if (!named) {
+    // These are defined apart from the others, because `system` has a `restart` too.
+    const verbs = new MusterCommand().copyInheritedSettings(program);
+    (await import('./workload-commands.ts')).define(verbs, run);
+    for (const verb of verbs.commands)
+      if (!isVerb || verb.name() === word) program.addCommand(verb, { hidden: true });
   }
   program.option('-V, --version', 'show the version');
   addGlobalOptions(program);

@@ -57,11 +57,6 @@ function unknownCommand(program: Command, argv: readonly string[]): MusterError 
   const { command, nextWord: word } = resolveCommand(program, argv);
   const names = listedCommands(command).map((one) => one.name());
   if (names.length === 0 || word === undefined || word.startsWith('-')) return undefined;
-  if (command.name() === 'ssh') {
-    return new MusterError('INVALID_ARGUMENT', `unknown command '${word}'`, {
-      suggestion: `run muster ssh config >> ~/.ssh/config once, and then: ssh ${word}.muster`,
-    });
-  }
   // Never lead from a harmless word, such as `rename`, to a deletion.
   const suggested = mostSimilar(
     word,
@@ -95,6 +90,15 @@ function mistakenArgument(path: string): MusterError | undefined {
         'run muster secrets set NAME and type the value, or pipe the value to that command',
     });
   }
+  if (path === 'muster system lend off') {
+    return new MusterError(
+      'INVALID_ARGUMENT',
+      'this command pauses lending, and takes no arguments',
+      {
+        suggestion: 'for another node, add --on NODE; for a workload, run: muster stop NAME',
+      },
+    );
+  }
   const verb = { 'muster up': 'start', 'muster down': 'stop', 'muster system restart': 'restart' }[
     path
   ];
@@ -103,7 +107,7 @@ function mistakenArgument(path: string): MusterError | undefined {
     'INVALID_ARGUMENT',
     `${path} ${verb}s the local node, and takes no arguments`,
     {
-      suggestion: `did you mean muster services ${verb} NAME, or muster projects ${verb} NAME?`,
+      suggestion: `for a service or a project, run: muster ${verb} NAME`,
     },
   );
 }
@@ -141,9 +145,6 @@ export function usageError(
       submittedCommand(argv);
     if (unknown) return unknown;
   }
-  const misplaced =
-    error.code === 'commander.unknownCommand' && argv[0] === 'ssh' && unknownCommand(program, argv);
-  if (misplaced) return misplaced;
   const [first = '', ...rest] = error.message.replace(/^error: /, '').split('\n');
   const word = error.code === 'commander.unknownCommand' ? unknownWord(first) : '';
   const replacement =

@@ -1,12 +1,16 @@
 /** Handlers for the verbs that accept the name of any task, job array, service or project. */
+
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ServiceView } from '../apps/services/api.ts';
-import { findWorkload, servicesOf, type Workload } from '../client/workloads.ts';
+import { findWorkload, onlyServiceOf, servicesOf, type Workload } from '../client/workloads.ts';
 import type { TaskView } from '../core/tasks/api/tasks.ts';
+import { isTerminal } from '../domain/tasks/states.ts';
 import { MusterError } from '../lib/errors.ts';
 import { printable } from '../lib/printable.ts';
 import { resolveArrayId } from './arrays/find-array.ts';
 import type { Cli } from './cli.ts';
+import type { PlanFlags } from './plan.ts';
+import { requireConfirmation } from './prompt.ts';
 import * as tasks from './tasks/actions.ts';
 import { replicasWithoutController } from './tasks/local-logs.ts';
 import type { LogOptions } from './tasks/log-history.ts';
@@ -20,6 +24,11 @@ const pollMs = 300;
 
 /** Resolves all names before anything is changed. */
 async function findAll(cli: Cli, names: Arguments, scope: 'all' | 'active') {
+  if (names.length === 0) {
+    throw new MusterError('INVALID_ARGUMENT', 'expected the name of a task, service or project', {
+      suggestion: 'to list them, run: muster ps',
+    });
+  }
   const found: Workload[] = [];
   for (const name of names) found.push(await findWorkload(await cli.client(), name, scope));
   return {
@@ -148,6 +157,142 @@ export async function stop(
     else status |= await (await services()).serviceActionHandler('stop')(cli, [name]);
   }
   return (taskNames.length > 0 && (await tasks.cancelTasks(cli, taskNames, options))) || status;
+}
+
+/** A task cannot start twice, so both verbs submit it again. `restart` first cancels it. */
+export function startHandler(verb: 'start' | 'restart') {
+  return async (cli: Cli, names: Arguments): Promise<number> => {
+    const { taskNames, others } = await findAll(cli, names, 'active');
+    const found = await Promise.all(taskNames.map((name) => taskOrArray(cli, name)));
+    const replica = found.find((one) => 'is_replica' in one && one.is_replica);
+    if (replica) {
+      throw new MusterError('CONFLICT', `${replica.id} is a replica of ${replica.name}`, {
+        suggestion: `if that service still exists, run: muster ${verb} service/${replica.name}`,
+      });
+    }
+    let status = 0;
+    for (const { kind, name } of others) {
+      status |=
+        kind === 'project'
+          ? await (await projects())[`${verb}Project`](cli, [name])
+          : await (await services()).serviceActionHandler(verb)(cli, [name]);
+    }
+    for (const { id, state } of found) {
+      if (!isTerminal(state) && verb === 'start') {
+        await cli.note(`${id} is already ${state}`);
+        continue;
+      }
+      if (!isTerminal(state)) {
+        await tasks.cancelTasks(cli, [id], {});
+        await tasks.waitTasks(cli, [id], {});
+      }
+      await tasks.retryTasks(cli, [id], {});
+    }
+    return status;
+  };
+}
+
+async function taskOrArray(cli: Cli, name: string) {
+  const array = await resolveArrayId(await cli.client(), name);
+  return await (array === null
+    ? cli.request('GET /tasks/:id', { id: name })
+    : cli.request('GET /arrays/:id', { id: array }));
+}
+
+export async function remove(
+  cli: Cli,
+  names: Arguments,
+  options: { readonly yes?: boolean; readonly volumes?: boolean },
+): Promise<number> {
+  const { taskNames, others } = await findAll(cli, names, 'all');
+  if (options.volumes && others.some(({ kind }) => kind === 'service')) {
+    throw new MusterError('INVALID_ARGUMENT', '--volumes applies only to projects', {
+      suggestion: 'omit it, and then delete each volume: muster volumes remove NAME',
+    });
+  }
+  const client = await cli.client();
+  let found: readonly TaskView[] = [];
+  for (const name of taskNames) {
+    const one = await taskOrArray(cli, name);
+    found = found.concat(
+      'outputs' in one ? one : await client.all('GET /tasks', { array: one.id }),
+    );
+  }
+  const active = found.find(({ state }) => !isTerminal(state));
+  if (active) {
+    const id = active.array ?? active.id;
+    throw new MusterError('CONFLICT', `cannot remove ${id}, which is ${active.state}`, {
+      suggestion: `first run: muster stop ${id}`,
+    });
+  }
+  const withFiles = found.filter(
+    (it) => it.outputs.length > 0 || it.checkpoint || it.undeclared_files?.count,
+  );
+  if (withFiles.length > 0 && !options.yes) {
+    const loss = `this deletes the result files of ${withFiles.length} tasks`;
+    await cli.note(loss);
+    if (!(await requireConfirmation(cli, loss))) return 1;
+  }
+  for (const { kind, name } of others) {
+    const handler =
+      kind === 'project' ? (await projects()).removeProject : (await services()).removeService;
+    if ((await handler(cli, [name], options)) !== 0) return 1;
+  }
+  await tasks.deleteTasks(
+    cli,
+    found.map(({ id }) => id),
+  );
+  return 0;
+}
+
+/** Like `findAll`, for the verbs that do not apply to tasks. */
+async function findDeployed(cli: Cli, names: Arguments): Promise<readonly Workload[]> {
+  const { taskNames, others } = await findAll(cli, names, 'active');
+  if (taskNames.length === 0) return others;
+  throw new MusterError('NOT_FOUND', `no service or project is named ${taskNames.join(' or ')}`, {
+    suggestion: 'see: muster services list',
+  });
+}
+
+export async function scale(
+  cli: Cli,
+  args: Arguments,
+  flags: { readonly perReplicaVolumes?: boolean },
+): Promise<number> {
+  const isPair = args.length === 2 && !args.join('').includes('=');
+  const pairs = isPair ? [args] : args.map((text) => text.split('='));
+  const found = await findDeployed(
+    cli,
+    pairs.map(([name = '']) => name),
+  );
+  let status = 0;
+  for (const [at, { name }] of found.map(onlyServiceOf).entries())
+    status |= await (await services()).scaleService(cli, [name, pairs[at]?.[1] ?? ''], flags);
+  return status;
+}
+
+export async function rollBack(cli: Cli, names: Arguments, flags: PlanFlags): Promise<number> {
+  const found = (await findDeployed(cli, names)).map((one) => onlyServiceOf(one).name);
+  return await (await services()).rollBack(cli, found, flags);
+}
+
+export async function pull(
+  cli: Cli,
+  names: Arguments,
+  flags: { readonly dryRun?: boolean; readonly yes?: boolean },
+): Promise<number> {
+  let status = 0;
+  for (const { name, image, state } of (await findDeployed(cli, names)).flatMap(servicesOf)) {
+    if (image === null || image.startsWith('.'))
+      await cli.note(`${name} has no image from a registry`);
+    // An update would start the service, or repeat a one-off job.
+    else if (state === 'stopped' || state === 'completed')
+      await cli.note(
+        `${name} is ${state}; to update and start it, run: muster services update ${name} --pull`,
+      );
+    else status |= await (await services()).updateService(cli, [name], { ...flags, pull: true });
+  }
+  return status;
 }
 
 export async function wait(

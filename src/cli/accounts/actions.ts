@@ -121,8 +121,14 @@ export async function createUser(
   await cli.showOne(userView, await client.request('POST /users', { name, role, password }));
 }
 
-export async function setPassword(cli: Cli, [name = '']: Arguments): Promise<void> {
+export async function setPassword(cli: Cli, [given]: Arguments): Promise<void> {
   const { user, has_password: hasPassword } = await cli.request('GET /session');
+  const name = given ?? user;
+  if (!name) {
+    throw new MusterError('INVALID_ARGUMENT', 'you are not signed in as a user', {
+      suggestion: 'name the user: muster users passwd NAME',
+    });
+  }
   // Require the current password, so that a stolen API key or session cannot lock out the owner.
   const { current, password } =
     user === name && hasPassword

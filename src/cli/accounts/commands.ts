@@ -91,7 +91,7 @@ function defineAccounts(program: MusterCommand, run: Run): void {
     run(async () => (await actions()).listUsers),
   );
 
-  leaf(users, 'passwd <name>', "change a user's password and end their sessions", [
+  leaf(users, 'passwd [name]', "change a user's password and end their sessions", [
     ['muster users passwd alice', 'changing your own password requires the current one'],
   ]).action(run(async () => (await actions()).setPassword));
 

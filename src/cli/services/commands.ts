@@ -19,7 +19,7 @@ import { defineInputs, definePlacementFlags, defineResources } from '../tasks/ru
 
 const replicasRange = { min: 0, max: gatewayLimits.serviceReplicasMax };
 
-const perReplicaVolumes = [
+export const perReplicaVolumes = [
   '--per-replica-volumes',
   'allow several replicas, each with separate volumes',
 ] as const;
@@ -113,16 +113,21 @@ export function define(program: MusterCommand, run: Run): void {
 }
 
 function defineRollback(services: MusterCommand, run: Run): void {
-  leaf(services, 'rollback <service>', 'roll a service back to its previous version', [
-    ['muster services rollback web', 'run it again to undo the rollback'],
-    ['muster services rollback web --to 3', 'for versions, see: muster services show web'],
-  ])
+  withRollbackFlags(
+    leaf(services, 'rollback <service>', 'roll a service back to its previous version', [
+      ['muster services rollback web', 'run it again to undo the rollback'],
+      ['muster services rollback web --to 3', 'for versions, see: muster services show web'],
+    ]),
+  ).remoteAction(run(async () => (await import('./actions.ts')).rollBack));
+}
+
+export function withRollbackFlags(command: MusterCommand): MusterCommand {
+  return command
     .number('--to <version>', 'version to roll back to', { min: 1, max: 1_000_000_000 })
     .repeated(...allowFlag)
     .option('--dry-run', 'print the plan, and change nothing')
     .option('--plan <id>', 'fail unless the plan is still the one that --dry-run printed')
-    .option('-y, --yes', 'confirm what the plan drops, without a prompt')
-    .remoteAction(run(async () => (await import('./actions.ts')).rollBack));
+    .option('-y, --yes', 'confirm what the plan drops, without a prompt');
 }
 
 function defineLogs(services: MusterCommand, run: Run): void {

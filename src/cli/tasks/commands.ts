@@ -72,7 +72,7 @@ function defineVerbs(program: MusterCommand, run: Run): void {
   withCancelFlags(
     leaf(program, 'stop [name...]', 'cancel tasks, or stop services and projects', [
       ['muster stop train', 'SIGTERM, then SIGKILL after the grace period'],
-      ['muster stop web', 'until: muster services start web'],
+      ['muster stop web', 'until: muster start web'],
     ]),
   ).remoteAction(run(async () => (await actions()).stop));
 }

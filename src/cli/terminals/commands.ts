@@ -49,6 +49,21 @@ export function define(program: MusterCommand, run: Run): void {
     'ssh',
     'reach tasks and services with ssh, scp, rsync, git and editors',
   );
+  leaf(
+    ssh,
+    'connect <name> [command...]',
+    'run ssh without a configuration; the word connect is optional',
+    [
+      ['muster ssh dev', 'a shell in a task or service, or else on the node of that name'],
+      ['muster ssh connect -L 8888:localhost:8888 dev', 'with a forwarded port'],
+    ],
+    { isDefault: true },
+  )
+    .option('-A, --forward-agent', 'let the task use your SSH agent')
+    .repeated('-L, --local-forward <ports>', 'forward a local port, as in ssh')
+    .option('-t, --tty', 'allocate a terminal for the command')
+    .passThroughOptions()
+    .action(run(async () => (await import('./ssh.ts')).connectSsh));
   leaf(ssh, 'config', 'print the configuration for OpenSSH', [
     ['muster ssh config >> ~/.ssh/config', 'then: ssh NAME.muster'],
     ['muster ssh config --cluster lab >> ~/.ssh/config', 'then: ssh NAME.lab-muster'],

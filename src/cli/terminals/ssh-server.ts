@@ -23,7 +23,12 @@ const failureStatus = 255;
 const loopbackHosts = new Set(['localhost', '127.0.0.1', '::1', '0.0.0.0']);
 
 /** Runs bash if the task has it, because remote commands are written for a login shell. */
-const shell = ['sh', '-c', 'command -v bash >/dev/null && exec bash "$@"; exec sh "$@"', 'sh'];
+export const shell = [
+  'sh',
+  '-c',
+  'command -v bash >/dev/null && exec bash "$@"; exec sh "$@"',
+  'sh',
+];
 const sftpServer = `for dir in /usr/lib/openssh /usr/libexec/openssh /usr/lib/ssh /usr/libexec; do
   [ -x $dir/sftp-server ] && exec $dir/sftp-server
 done

@@ -1,5 +1,7 @@
 /** Handlers for `muster ssh`: the client configuration, and the ProxyCommand that it names. */
+
 import { generateKeyPairSync, randomUUID } from 'node:crypto';
+import { once } from 'node:events';
 import { link, mkdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { Duplex } from 'node:stream';
@@ -7,10 +9,13 @@ import { fileError } from '../../client/errors.ts';
 import { loginsPath } from '../../client/logins.ts';
 import { findConnectableTask } from '../../client/workloads.ts';
 import { shellWords } from '../../lib/command-text.ts';
-import { MusterError } from '../../lib/errors.ts';
+import { MusterError, succeeds, toMusterError } from '../../lib/errors.ts';
 import { programArguments } from '../../lib/subprocess.ts';
+import { startProgram } from '../../lib/system/programs.ts';
 import type { Cli } from '../cli.ts';
-import { publicKeyOf, serveSsh } from './ssh-server.ts';
+import { signalExitCode } from '../tasks/notices.ts';
+import { commandOf, exec, openShell } from './actions.ts';
+import { publicKeyOf, serveSsh, shell } from './ssh-server.ts';
 
 /** All hosts share one key, because the server runs on this machine. */
 const hostKeyAlias = 'muster';
@@ -20,7 +25,8 @@ const suffixOf = ({ cluster }: Cli) => (cluster === undefined ? '.muster' : `.${
 const pathOf = ({ env }: Cli, name: string) => join(dirname(loginsPath(env)), name);
 const withoutTokens = (text: string) => text.replaceAll('%', '%%');
 
-export async function printSshConfig(cli: Cli): Promise<void> {
+/** Returns the lines of an ssh_config entry, and writes the list of known hosts that they name. */
+async function sshSettings(cli: Cli): Promise<readonly string[]> {
   const knownHosts = pathOf(cli, 'ssh_known_hosts');
   await writeFile(knownHosts, `${hostKeyAlias} ${await publicKeyOf(await hostKey(cli))}\n`);
   // An editor starts ssh without the variables and the PATH of the user's shell.
@@ -32,12 +38,54 @@ export async function printSshConfig(cli: Cli): Promise<void> {
     ...[process.execPath, ...programArguments(import.meta.url), 'ssh', 'proxy'],
     ...(cli.cluster === undefined ? [] : ['--cluster', cli.cluster]),
   ];
-  await cli.out.write(`
-Host *${suffixOf(cli)}
-  ProxyCommand ${withoutTokens(shellWords(command))} -- '%n'
-  HostKeyAlias ${hostKeyAlias}
-  UserKnownHostsFile "${withoutTokens(knownHosts)}"
-`);
+  return [
+    `ProxyCommand ${withoutTokens(shellWords(command))} -- '%n'`,
+    `HostKeyAlias ${hostKeyAlias}`,
+    `UserKnownHostsFile "${withoutTokens(knownHosts)}"`,
+  ];
+}
+
+export async function printSshConfig(cli: Cli): Promise<void> {
+  await cli.out.write(`\nHost *${suffixOf(cli)}\n  ${(await sshSettings(cli)).join('\n  ')}\n`);
+}
+
+interface ConnectOptions {
+  readonly forwardAgent?: boolean;
+  readonly localForward?: readonly string[];
+  readonly tty?: boolean;
+}
+
+/** Handles `muster ssh NAME`. Only forwarding needs OpenSSH on this machine. */
+export async function connectSsh(
+  cli: Cli,
+  [name = '', ...words]: readonly string[],
+  { forwardAgent, localForward = [], tty = false }: ConnectOptions,
+): Promise<number> {
+  const command = commandOf(words);
+  const flags = [...(forwardAgent ? ['-A'] : []), ...localForward.flatMap((it) => ['-L', it])];
+  const client = await cli.client();
+  const task = await findConnectableTask(client, name).catch(async (error: unknown) => {
+    const mayBeNode = flags.length === 0 && toMusterError(error).code === 'NOT_FOUND';
+    if (mayBeNode && (await succeeds(client.request('GET /nodes/:id', { id: name })))) return null;
+    throw error;
+  });
+  if (task === null || flags.length === 0) {
+    const open = task === null ? openShell : exec;
+    if (command.length === 0) return await open(cli, [task ?? name], tty ? { tty } : {});
+    return await open(cli, [task ?? name, ...shell, '-c', command.join(' ')], { tty });
+  }
+  const settings = (await sshSettings(cli)).flatMap((line) => ['-o', line]);
+  const args = [
+    ...settings,
+    ...flags,
+    ...(tty ? ['-t'] : []),
+    '--',
+    task + suffixOf(cli),
+    ...command,
+  ];
+  const ssh = startProgram('ssh', args, { stdio: 'inherit', env: cli.env });
+  await once(ssh, 'exit');
+  return ssh.exitCode ?? signalExitCode(ssh.signalCode ?? '');
 }
 
 /** Serves SSH on stdin and stdout until the client disconnects. */

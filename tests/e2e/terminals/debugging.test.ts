@@ -121,7 +121,7 @@ describe('debugging', { skip }, () => {
     await sh(`ssh -D 7180 dev.muster 'git init -q --bare r; busybox httpd -p 127.0.0.1:8123; sleep 8; until [ -e done ]; do sleep 1; done' &
       curl -fsS --noproxy '' --retry 40 --retry-delay 1 --retry-all-errors --socks5 127.0.0.1:7180 http://127.0.0.1:8123/r/HEAD
       git init -q; git -c user.name=t -c user.email=t@example.org commit -qm t --allow-empty
-      git push dev.muster:r HEAD; ssh dev.muster touch done; wait $!`);
+      git push dev.muster:r HEAD; muster ssh dev 'touch done'; wait $!`);
     await node.expect('services', 'update', 'dev', '--no-idle');
   });
 
@@ -210,7 +210,7 @@ describe('debugging', { skip }, () => {
       const follower = node.start(['logs', web, '--follow'], { isLongRunning: true });
       await sh(`echo touch /data/fixed | muster exec --debug ${web}`);
       await until('the service has recovered', () => follower.stdout.includes('serving'));
-      await node.expect('services', 'restart', web);
+      await node.expect('restart', web);
       await until('the new replica is followed', () =>
         follower.stdout.endsWith('serving\nserving\n'),
       );
@@ -254,6 +254,8 @@ describe('debugging', { skip }, () => {
       (await node.muster(['stop', 'dev'])).stderr,
       /ambiguous.*service\/dev and task\/dev/s,
     );
+    assert.match((await node.muster(['rm', '-f', 'dev'])).stderr, /ambiguous/);
+    await node.expect('scale', 'service/dev=1');
     await node.expect('wait', 'service/dev');
     await node.expect('stop', 'task/dev');
     await node.untilTask(id, 'is cancelled', ({ state }) => state === 'cancelled');
