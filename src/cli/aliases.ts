@@ -53,7 +53,9 @@ export const aliases: ReadonlyMap<string, string> = new Map([
   ...['submit', 'tasks submit'].map((name) => [name, 'apply --type=tasks'] as const),
   ...['policy apply', 'admin policy apply'].map((name) => [name, 'apply --type=policy'] as const),
   ['system df', 'df'],
+  ['system down', 'down'],
   ['system prune', 'prune'],
+  ['system up', 'up'],
   ['unshare', 'system shares remove'],
 ]);
 
@@ -69,12 +71,47 @@ function firstArgument(argv: readonly string[]): number {
   );
 }
 
-/** Replaces an alias in the position of the command, which may follow global flags and `help`. */
-export function expandAlias(argv: readonly string[]): readonly string[] {
+/** The flags that only the node's `up` and `down` have. */
+const nodeFlag =
+  /^--(bind|advertise|reach|name|\w+-port|(no-)?gossip-\w+|config|moved|accept-loss|welcome|(stop|kill)-tasks)(=|$)/;
+
+/** Returns the command line for a verb of Docker Compose that would otherwise act on the node. */
+function forProject([word, ...rest]: readonly string[]): readonly string[] | undefined {
+  if (rest.some((flag) => nodeFlag.test(flag))) return undefined;
+  if (word === 'up')
+    return [
+      'deploy',
+      ...(rest.some((flag) => /^(-f|--file)/.test(flag)) ? [] : ['--file=.']),
+      ...rest,
+    ];
+  if (word === 'down') return ['projects', 'down', ...rest];
+  return word === 'restart' ? [word, ...rest] : undefined;
+}
+
+/** Like `forProject`, for the words after `muster compose`. */
+function forCompose(words: readonly string[]): readonly string[] | undefined {
+  const [word = ''] = words;
+  if (word === 'run' || word === 'ls') return ['projects', ...words];
+  return /^(ps|logs|exec|cp|start|stop|rm|scale|pull)$/.test(word) ? words : forProject(words);
+}
+
+/** Makes the commands for the node in a suggestion keep their meaning in a project's directory. */
+export function withSystemCommands(text: string): string {
+  return text.replace(/\bmuster (?=(up|down)\b|restart(?! [\w/]))/g, 'muster system ');
+}
+
+/**
+ * Replaces an alias in the position of the command, which may follow global flags and `help`.
+ * @param isInProject Whether the working directory has a Compose file.
+ */
+export function expandAlias(argv: readonly string[], isInProject = false): readonly string[] {
   const at = firstArgument(argv);
   if (argv[at] === 'help') return [...expandAlias(argv.toSpliced(at, 1)), '--help'];
   if (at < 0) return argv;
   const [word, ...rest] = argv.slice(at);
+  const composed =
+    word === 'compose' ? forCompose(rest) : isInProject && forProject(argv.slice(at));
+  if (composed) return [...argv.slice(0, at), ...composed];
   if (word === 'restart' && firstArgument(rest) >= 0) return argv;
   if (word === 'lend' && lendingRule.test(rest[0] ?? ''))
     return argv.toSpliced(at, 1, 'system', 'lend', 'set');

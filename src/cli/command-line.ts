@@ -1,9 +1,11 @@
 /** Parses and runs one command line, and reports its errors. */
+
 import { type Command, CommanderError } from 'commander';
-import { MusterError, toMusterError } from '../lib/errors.ts';
-import { expandAlias } from './aliases.ts';
+import { MusterError, reworded, toMusterError } from '../lib/errors.ts';
+import { expandAlias, withSystemCommands } from './aliases.ts';
 import { Cli, type GlobalOptions } from './cli.ts';
 import { globalOptions, type Run, restrictToRemoteCommands } from './command.ts';
+import { isInProject } from './compose/compose-directory.ts';
 import type { CliContext } from './environment.ts';
 import { OutputClosed, painter } from './output.ts';
 import { buildProgram } from './program.ts';
@@ -16,7 +18,7 @@ export async function runCommandLine(
   words: readonly string[],
   context: CliContext,
 ): Promise<number> {
-  const argv = expandAlias(words);
+  const argv = expandAlias(words, isInProject(context));
   let cli = new Cli(context, guessOptions(argv));
   let exitCode = 0;
   let help = '';
@@ -96,8 +98,12 @@ async function reportFailure(
   const { errorExitCode, errorJson, errorLines } = await import('./usage-error.ts');
   const { usageError } = await import('./usage-error.ts');
   const failure = error instanceof OutputClosed ? error.failure : error;
-  const known =
+  const found =
     failure instanceof CommanderError ? usageError(program, argv, failure) : toMusterError(failure);
+  const known =
+    found.suggestion && isInProject(cli)
+      ? reworded(found, { suggestion: withSystemCommands(found.suggestion) })
+      : found;
   const text = cli.format === 'json' ? errorJson(known) : errorLines(known, painter(cli.err));
   await cli.err.write(`${text}\n`).catch(() => {});
   return errorExitCode(known);

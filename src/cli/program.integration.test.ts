@@ -152,6 +152,15 @@ test('an alias is expanded only in the position of the command', () => {
   assert.equal(expand('run -- top'), 'run -- top');
 });
 
+test('in a Compose directory, up, down and restart reach the node only on request', () => {
+  const expand = (line: string) => expandAlias(line.split(' '), true).join(' ');
+  assert.equal(expand('up -d web'), 'deploy --file=. -d web');
+  assert.equal(expand('down --timeout 1s'), 'projects down --timeout 1s');
+  assert.equal(expand('restart'), 'restart');
+  assert.equal(expand('system down'), 'down');
+  assert.equal(expand('down --stop-tasks'), 'down --stop-tasks');
+});
+
 test('commands share their flags', async () => {
   for (const command of await allCommands()) {
     const flags = command.options.flatMap(({ short, long }) => [short, long]);

@@ -9,6 +9,13 @@ import { MusterError } from '../lib/errors.ts';
 import { printable } from '../lib/printable.ts';
 import { resolveArrayId } from './arrays/find-array.ts';
 import type { Cli } from './cli.ts';
+import { isInProject } from './compose/compose-directory.ts';
+import {
+  currentProject,
+  deployedProject,
+  qualifiedName,
+  qualifiedNames,
+} from './compose/current-project.ts';
 import type { PlanFlags } from './plan.ts';
 import { requireConfirmation } from './prompt.ts';
 import * as tasks from './tasks/actions.ts';
@@ -22,8 +29,13 @@ const services = () => import('./services/actions.ts');
 const projects = () => import('./compose/actions.ts');
 const pollMs = 300;
 
+async function find(cli: Cli, text: string): Promise<Workload> {
+  return await findWorkload(await cli.client(), await qualifiedName(cli, text));
+}
+
 /** Resolves all names before anything is changed. */
-async function findAll(cli: Cli, names: Arguments, scope: 'all' | 'active') {
+async function findAll(cli: Cli, given: Arguments, scope: 'all' | 'active') {
+  const names = await qualifiedNames(cli, given);
   if (names.length === 0) {
     throw new MusterError('INVALID_ARGUMENT', 'expected the name of a task, service or project', {
       suggestion: 'to list them, run: muster ps',
@@ -41,16 +53,20 @@ function replicasOf(cli: Cli, { tasks: replicas = [] }: ServiceView): Promise<Ta
   return Promise.all(replicas.map(({ id }) => cli.request('GET /tasks/:id', { id })));
 }
 
-export async function ps(cli: Cli, [text]: Arguments, options: tasks.ListOptions): Promise<void> {
-  if (text === undefined) return await tasks.listTasks(cli, [], { all: false, ...options });
-  const client = await cli.client();
-  const workload = await findWorkload(client, text);
-  const { kind, name } = workload;
-  const array = kind === 'task' ? await resolveArrayId(client, name) : null;
-  if (array !== null) return await tasks.listTasks(cli, [], { ...options, array });
+export async function ps(cli: Cli, [given]: Arguments, options: tasks.ListOptions): Promise<void> {
   const filter = (['node', 'owner', 'mine', 'name', 'array', 'since'] as const).find(
     (key) => key in options,
   );
+  const project = (given ?? filter) === undefined ? await deployedProject(cli) : undefined;
+  if (project && cli.format === 'table')
+    await cli.note(`project ${project.name}; for all tasks, run: muster tasks list`);
+  const text = project ? `project/${project.name}` : given;
+  if (text === undefined) return await tasks.listTasks(cli, [], { all: false, ...options });
+  const client = await cli.client();
+  const workload = await find(cli, text);
+  const { kind, name } = workload;
+  const array = kind === 'task' ? await resolveArrayId(client, name) : null;
+  if (array !== null) return await tasks.listTasks(cli, [], { ...options, array });
   if (filter !== undefined) {
     throw new MusterError(
       'INVALID_ARGUMENT',
@@ -69,18 +85,26 @@ export async function ps(cli: Cli, [text]: Arguments, options: tasks.ListOptions
 }
 
 export async function show(cli: Cli, [text = '']: Arguments): Promise<void> {
-  const { kind, name } = await findWorkload(await cli.client(), text);
+  const { kind, name } = await find(cli, text);
   if (kind === 'task') await tasks.showTask(cli, [name]);
   else if (kind === 'service') await (await services()).showService(cli, [name]);
   else await (await projects()).showProject(cli, [name]);
 }
 
-export function logs(
+export async function logs(
   cli: Cli,
   args: Arguments,
   options: Readonly<Record<string, unknown>>,
 ): Promise<void> {
-  return showLogsOf(cli, args, options, showOutput);
+  const isForNode = ['node', 'level', 'request'].some((flag) => flag in options);
+  if (args.length > 1 && !isForNode)
+    return await (await projects()).projectLogs(
+      cli,
+      [(await currentProject(cli)).name, ...args],
+      options,
+    );
+  const names = isForNode || args.length > 0 ? args : await qualifiedNames(cli, []);
+  await showLogsOf(cli, names, options, showOutput);
 }
 
 async function showOutput(cli: Cli, [text = '']: Arguments, options: LogOptions): Promise<void> {
@@ -91,14 +115,14 @@ async function showOutput(cli: Cli, [text = '']: Arguments, options: LogOptions)
       (service === text || id.startsWith(text)) && (options.attempt ?? attempt) === attempt,
   );
   if (local.length > 0) return await showLocalLogs(cli, local, options);
-  const { kind, name } = await findWorkload(await cli.client(), text);
+  const { kind, name } = await find(cli, text);
   if (kind === 'task') await showLogs(cli, [name], options);
   else if (kind === 'service') await (await services()).serviceLogs(cli, [name], options);
   else await (await projects()).projectLogs(cli, [name], options);
 }
 
 export async function why(cli: Cli, [text = '']: Arguments): Promise<void> {
-  const workload = await findWorkload(await cli.client(), text);
+  const workload = await find(cli, text);
   if (workload.kind === 'task') return await tasks.why(cli, [workload.name]);
   const explanations = await Promise.all(servicesOf(workload).map((one) => explain(cli, one)));
   if (cli.format === 'json') return await cli.writeJson({ services: explanations });
@@ -144,7 +168,8 @@ export async function stop(
   names: Arguments,
   options: tasks.CancelOptions,
 ): Promise<number> {
-  if (options.all || names.length === 0) return await tasks.cancelTasks(cli, names, options);
+  if (options.all || (names.length === 0 && !isInProject(cli)))
+    return await tasks.cancelTasks(cli, names, options);
   const { taskNames, others } = await findAll(cli, names, 'active');
   if (others.length > 0 && options.signal !== undefined) {
     throw new MusterError('INVALID_ARGUMENT', '--signal applies only to tasks', {
@@ -205,6 +230,13 @@ export async function remove(
   options: { readonly yes?: boolean; readonly volumes?: boolean },
 ): Promise<number> {
   const { taskNames, others } = await findAll(cli, names, 'all');
+  // `docker compose rm` removes only what has stopped.
+  const isRunning = ({ state }: ServiceView) => !['stopped', 'completed', 'failed'].includes(state);
+  if (names.length === 0 && others.flatMap(servicesOf).some(isRunning)) {
+    throw new MusterError('CONFLICT', 'the project of this directory is running', {
+      suggestion: `to remove it anyway, run: muster rm project/${others[0]?.name}`,
+    });
+  }
   if (options.volumes && others.some(({ kind }) => kind === 'service')) {
     throw new MusterError('INVALID_ARGUMENT', '--volumes applies only to projects', {
       suggestion: 'omit it, and then delete each volume: muster volumes remove NAME',
@@ -243,6 +275,19 @@ export async function remove(
     found.map(({ id }) => id),
   );
   return 0;
+}
+
+/**
+ * Handles `muster down` in a project's directory. It keeps the definitions, because the next `up` would
+ * otherwise lack the settings that are not in the file, such as `--auth`.
+ */
+export async function down(
+  cli: Cli,
+  keys: Arguments,
+  options: { readonly yes?: boolean; readonly volumes?: boolean },
+): Promise<number> {
+  const names = keys.length > 0 ? keys : [`project/${(await currentProject(cli)).name}`];
+  return await (options.volumes ? remove(cli, names, options) : stop(cli, names, {}));
 }
 
 /** Like `findAll`, for the verbs that do not apply to tasks. */

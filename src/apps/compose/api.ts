@@ -298,7 +298,12 @@ export const projects = defineEndpoints('services', {
     route: 'GET /projects/:id',
     summary: 'Show a Compose project, by name',
     role: 'viewer',
-    input: { id: Id },
+    input: {
+      id: Id,
+      directory: Type.Optional(
+        absolutePath('fail if the project was deployed from another directory'),
+      ),
+    },
     output: refTo(Project),
   }),
   source: endpoint({

@@ -91,6 +91,8 @@ function defineLogs(program: MusterCommand, run: Run): void {
     ['muster logs --request 5f0c1e7a9b42-1c', 'everything that one API request caused'],
   ]);
   withLogFlags(logs, 'show only the last n lines (default for a daemon: 100)')
+    // Several services of the current project.
+    .allowExcessArguments()
     .option('--on, --node <node>', 'show this node’s daemon log (default: the local node)')
     .option(
       '--request <id>',

@@ -75,14 +75,6 @@ export function rejectComposeFlags(options: ComposeOptions): void {
   });
 }
 
-/** Rejects `muster deploy compose.yaml`, which would otherwise fail because it has no command. */
-export function rejectFileAsName(name: string): void {
-  if (name !== '.' && !/\.ya?ml$/.test(name)) return;
-  throw new MusterError('INVALID_ARGUMENT', 'expected a service name, or a Compose file after -f', {
-    suggestion: `run muster deploy -f ${name}, or muster deploy NAME -- COMMAND`,
-  });
-}
-
 export function defineProjects(program: MusterCommand, run: Run): void {
   const projects = group(program, 'projects', 'manage Compose projects');
   const actions = () => import('./actions.ts');
@@ -129,6 +121,16 @@ export function defineProjects(program: MusterCommand, run: Run): void {
   leaf(projects, 'stop <project>', 'stop a project’s services but keep their definitions', [
     ['muster projects stop shop', 'a service stops before those that it depends on'],
   ]).remoteAction(run(async () => (await actions()).stopProject));
+  leaf(
+    projects,
+    'down [services...]',
+    'stop the project of the current directory',
+    [['muster down', 'to stop the node instead, run: muster system down']],
+    { isHidden: true },
+  )
+    .option('-v, --volumes', 'remove the project, and delete its volumes')
+    .option('-y, --yes', 'skip the confirmation prompt')
+    .action(run(async () => (await import('../workloads.ts')).down));
   leaf(projects, 'start <project>', 'start a stopped project', [
     ['muster projects start shop', 'one-off services run again'],
   ]).remoteAction(run(async () => (await actions()).startProject));

@@ -1,4 +1,5 @@
 /** Gives the loader access to this machine, and records what it reads for the controller. */
+
 import { readdirSync, readFileSync, realpathSync, statSync } from 'node:fs';
 import { basename, dirname, join, resolve } from 'node:path';
 import { readEnvFile } from '../../apps/compose/model/loader/env-file.ts';
@@ -9,6 +10,7 @@ import { serviceLimits } from '../../apps/services/limits.ts';
 import { fileError } from '../../client/errors.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Environment } from '../environment.ts';
+import { composeFileNames } from './compose-directory.ts';
 
 /** Returns undefined for a path that is missing or that this user cannot see. */
 function statOf(path: string) {
@@ -91,11 +93,9 @@ function isSmall(directory: string): boolean {
   }
 }
 
-const defaultNames = ['compose.yaml', 'compose.yml', 'docker-compose.yml', 'docker-compose.yaml'];
-
 /** Returns the override file that Docker Compose applies to a file that it found by itself. */
 export function overrideOf(path: string): string | undefined {
-  if (!defaultNames.includes(basename(path))) return undefined;
+  if (!composeFileNames.includes(basename(path))) return undefined;
   const candidates = ['yml', 'yaml'].map((suffix) => path.replace(/ya?ml$/, `override.${suffix}`));
   return candidates.find((candidate) => statOf(candidate)?.isFile());
 }
@@ -117,12 +117,12 @@ export function findComposeFiles(
     readEnvFile({ file: '.env', text }, variables, (name) => env[name], new Diagnostics());
     const listed = env['COMPOSE_FILE'] ?? variables.get('COMPOSE_FILE');
     if (listed) return listed.split(':').map((name) => resolve(directory, name));
-    const found = defaultNames
+    const found = composeFileNames
       .map((name) => join(directory, name))
       .find((path) => statOf(path)?.isFile());
     if (found === undefined) {
       throw new MusterError('INVALID_ARGUMENT', `there is no Compose file in ${directory}`, {
-        details: `looked for ${defaultNames.join(', ')}`,
+        details: `looked for ${composeFileNames.join(', ')}`,
         suggestion,
       });
     }
@@ -143,7 +143,18 @@ export function rejectServiceKeys(words: readonly string[], env: Environment): v
   });
 }
 
-function areServiceKeys(words: readonly string[], env: Environment): boolean {
+/** Identifies the project of the working directory. `directory` is set if the name comes from it. */
+export function localProject(env: Environment) {
+  const { files, directory } = findComposeFiles(
+    ['.'],
+    env,
+    'name the project, or go to its directory',
+  );
+  const { name, isNameDerived } = loadProject(new LocalSource(directory, env), { files });
+  return { id: name, ...(isNameDerived && { directory }) };
+}
+
+export function areServiceKeys(words: readonly string[], env: Environment): boolean {
   try {
     const { files, directory } = findComposeFiles(['.'], env);
     const { services } = loadProject(new LocalSource(directory, env), { files, services: words });

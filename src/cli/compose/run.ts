@@ -1,6 +1,5 @@
 /** Handler for `muster projects run`, which runs a one-off container of a service. */
 
-import { loadProject } from '../../apps/compose/model/loader/load.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Cli } from '../cli.ts';
@@ -8,7 +7,7 @@ import { takesStdin } from '../tasks/follow-task.ts';
 import { runSpec } from '../tasks/run.ts';
 import { commandOf } from '../terminals/actions.ts';
 import { untilSettled } from './actions.ts';
-import { findComposeFiles, LocalSource } from './local-source.ts';
+import { localProject } from './local-source.ts';
 
 interface OneOffOptions {
   readonly project?: string;
@@ -25,7 +24,7 @@ export async function runOneOff(
   { project, env = [], user, entrypoint, deps = true, tty: mayUseTerminal = true }: OneOffOptions,
 ): Promise<number> {
   const command = commandOf(words);
-  const { id, ...where } = project === undefined ? currentProject(cli) : { id: project };
+  const { id, ...where } = project === undefined ? localProject(cli.env) : { id: project };
   const found = await cli.request('GET /projects/:id/one-off', { id, service, ...where });
   if (deps && found.dependencies.length > 0) await startServices(cli, id, found.dependencies);
   // Only this function holds the response, so it is safe to treat as mutable.
@@ -41,12 +40,6 @@ export async function runOneOff(
   if (tty) spec.terminal = true;
   else if (await takesStdin(cli, {})) spec.stdin = 'stream';
   return await runSpec(cli, spec, { tty });
-}
-
-function currentProject({ env }: Cli) {
-  const { files, directory } = findComposeFiles(['.'], env, 'name the project with --project');
-  const { name, isNameDerived } = loadProject(new LocalSource(directory, env), { files });
-  return { id: name, ...(isNameDerived && { directory }) };
 }
 
 async function startServices(cli: Cli, id: string, names: readonly string[]): Promise<void> {

@@ -1,4 +1,5 @@
 /** Handlers for `muster up`, `down`, `restart` and `leave`, and the welcome message. */
+
 import { existsSync } from 'node:fs';
 import { readFile, stat } from 'node:fs/promises';
 import { join as joinPath } from 'node:path';
@@ -18,6 +19,7 @@ import { errorText, MusterError, reworded, succeeds, toMusterError } from '../..
 import { printable } from '../../lib/printable.ts';
 import { runtimeFlags } from '../../lib/subprocess.ts';
 import { type Cli, commandName } from '../cli.ts';
+import { isInProject } from '../compose/compose-directory.ts';
 import { digitsText } from '../nodes/views.ts';
 import { confirm } from '../prompt.ts';
 import { fromNow } from '../render/column.ts';
@@ -67,6 +69,8 @@ function rejectSecondNode({ env, home }: Cli): void {
   });
 }
 
+const downCommand = (cli: Cli) => `${commandName()} ${isInProject(cli) ? 'system down' : 'down'}`;
+
 /** Makes `up --detach` idempotent for scripts: succeeds if the node is already running. */
 async function succeedIfRunning(cli: Cli, error: unknown): Promise<number> {
   if (toMusterError(error).code !== 'CONFLICT') throw error;
@@ -76,7 +80,7 @@ async function succeedIfRunning(cli: Cli, error: unknown): Promise<number> {
   const membership = await readLocalMembership(cli);
   // No node is running, so the CONFLICT error has another cause.
   if (!isUp || membership === null) throw error;
-  const hint = `to apply different flags, first run: ${commandName()} down`;
+  const hint = `to apply different flags, first run: ${downCommand(cli)}`;
   await cli.note(`node ${printable(membership.node.name)} is already running; ${hint}`);
   return 0;
 }
@@ -143,7 +147,7 @@ export async function startNode(
     const background = { args, timeoutMs, secrets, home, detached: true, onReport };
     const { child, logPath } = await startInBackground(cli, background);
     child.unref();
-    await welcome(`${commandName()} down`);
+    await welcome(downCommand(cli));
     await cli.note(`log: ${logPath}`);
     return 0;
   }

@@ -170,7 +170,10 @@ async function startChange(
       const [program, ...args] = command;
       const env = { ...cli.env, SUDO_USER: user?.name };
       const up = () =>
-        runProgram(program, [...args, 'up', '--detach', '--quiet'], { env, timeoutMs: null });
+        runProgram(program, [...args, 'system', 'up', '--detach', '--quiet'], {
+          env,
+          timeoutMs: null,
+        });
       // A cluster that the service creates would name its first admin root.
       if (isNew && user && !isActive && (hasSystemd || hasOpenRc)) {
         await up();

@@ -16,7 +16,8 @@ import { printable } from '../../lib/printable.ts';
 import { platformLimits } from '../../platform/limits.ts';
 import { type Cli, listing } from '../cli.ts';
 import { invalidFlagValue } from '../command.ts';
-import { type ComposeOptions, rejectComposeFlags, rejectFileAsName } from '../compose/commands.ts';
+import { type ComposeOptions, rejectComposeFlags } from '../compose/commands.ts';
+import { isInProject } from '../compose/compose-directory.ts';
 import { type PlanFlags, reviewPlan, valueFields } from '../plan.ts';
 import { confirm } from '../prompt.ts';
 import { ago, columnsOf, sparseViewOf } from '../render/column.ts';
@@ -78,9 +79,11 @@ export async function deploy(
 ): Promise<number> {
   const options = withDockerPorts(flags);
   const hasWorkload = command.length > 0 || options.image !== undefined;
-  if (options.file === undefined && !hasWorkload) rejectFileAsName(name);
   // The working directory of a remote command is on the node, and not the caller's.
-  const isImplied = name === '' && !hasWorkload && cli.remoteCaller === null;
+  const isLocal = options.file === undefined && !hasWorkload && cli.remoteCaller === null;
+  if (isLocal && /^\.$|\.ya?ml$/.test(name))
+    return await deploy(cli, [], { ...options, file: [name] });
+  const isImplied = isLocal && (name === '' || isInProject(cli));
   if (options.file !== undefined || isImplied) {
     const { deployCompose } = await import('../compose/deploy.ts');
     const names = [name, ...command].filter((one) => one !== '');

@@ -5,19 +5,21 @@ import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { volumeAccessOf } from '../../domain/tasks/storage-spec.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Cli } from '../cli.ts';
+import { qualifiedName } from '../compose/current-project.ts';
 import { takesStdin } from '../tasks/follow-task.ts';
 import { runSpec } from '../tasks/run.ts';
 import { commandOf, exec, type StreamOptions } from '../terminals/actions.ts';
 
-export function execOrDebug(
+export async function execOrDebug(
   cli: Cli,
   args: readonly string[],
   options: StreamOptions & { readonly debug?: boolean },
 ): Promise<number> {
-  const [name = '', ...words] = args;
+  const [text = '', ...words] = args;
+  const name = await qualifiedName(cli, text);
   return options.debug
-    ? debugService(cli, name, commandOf(words), options)
-    : exec(cli, args, options);
+    ? await debugService(cli, name, commandOf(words), options)
+    : await exec(cli, [name, ...words], options);
 }
 
 async function debugService(

@@ -2,6 +2,7 @@
  * Handler for `muster cp`, whose paths follow the rules of `docker cp`. Files move through a command in the
  * task, so the copy has exactly the task's view of its files, and its permissions.
  */
+
 import { once } from 'node:events';
 import { createReadStream, existsSync } from 'node:fs';
 import { lstat, mkdir, mkdtemp, readdir, realpath, stat } from 'node:fs/promises';
@@ -18,6 +19,7 @@ import { isWindows } from '../../lib/operating-system.ts';
 import { printable } from '../../lib/printable.ts';
 import { startProgram } from '../../lib/system/programs.ts';
 import type { Cli } from '../cli.ts';
+import { qualifiedName } from '../compose/current-project.ts';
 import { withInterruptCleanup } from '../environment.ts';
 import { fetchFromTask } from '../tasks/fetch.ts';
 import { fetchRetainedFiles } from '../tasks/outputs.ts';
@@ -93,7 +95,10 @@ export async function copy(
 
 async function findTask(cli: Cli, name: string, scope: 'all' | 'active'): Promise<TaskView> {
   const client = await cli.client();
-  const ids = await connectableTasks(client, await findWorkload(client, name, scope));
+  const ids = await connectableTasks(
+    client,
+    await findWorkload(client, await qualifiedName(cli, name), scope),
+  );
   if (ids.length === 1) return await client.request('GET /tasks/:id', { id: ids[0] });
   throw new MusterError('CONFLICT', `${name} has ${ids.length} replicas, each with its own files`, {
     suggestion: `name one of them: ${ids.join(', ')}`,

@@ -1,4 +1,5 @@
 /** Handler for `muster forward`, which forwards a local port to a service or task. */
+
 import { once } from 'node:events';
 import { createServer, type Socket } from 'node:net';
 import { Duplex } from 'node:stream';
@@ -11,6 +12,7 @@ import { isTerminal } from '../../domain/tasks/states.ts';
 import { errorText, MusterError, toMusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import type { Cli } from '../cli.ts';
+import { qualifiedName } from '../compose/current-project.ts';
 import { signalExitCode } from '../tasks/notices.ts';
 
 const host = '127.0.0.1';
@@ -41,7 +43,7 @@ export async function forward(
 ): Promise<number> {
   const mapping = parseMapping(ports, options.port);
   const client = await cli.client();
-  const workload = await findWorkload(client, name, 'active');
+  const workload = await findWorkload(client, await qualifiedName(cli, name), 'active');
   const [id] = await connectableTasks(client, workload);
   const port = await remotePort(cli, await client.request('GET /tasks/:id', { id }), mapping);
   let turn = 0;

@@ -13,6 +13,7 @@ import { MusterError, succeeds, toMusterError } from '../../lib/errors.ts';
 import { programArguments } from '../../lib/subprocess.ts';
 import { startProgram } from '../../lib/system/programs.ts';
 import type { Cli } from '../cli.ts';
+import { qualifiedName } from '../compose/current-project.ts';
 import { signalExitCode } from '../tasks/notices.ts';
 import { commandOf, exec, openShell } from './actions.ts';
 import { publicKeyOf, serveSsh, shell } from './ssh-server.ts';
@@ -64,11 +65,14 @@ export async function connectSsh(
   const command = commandOf(words);
   const flags = [...(forwardAgent ? ['-A'] : []), ...localForward.flatMap((it) => ['-L', it])];
   const client = await cli.client();
-  const task = await findConnectableTask(client, name).catch(async (error: unknown) => {
-    const mayBeNode = flags.length === 0 && toMusterError(error).code === 'NOT_FOUND';
-    if (mayBeNode && (await succeeds(client.request('GET /nodes/:id', { id: name })))) return null;
-    throw error;
-  });
+  const task = await findConnectableTask(client, await qualifiedName(cli, name)).catch(
+    async (error: unknown) => {
+      const mayBeNode = flags.length === 0 && toMusterError(error).code === 'NOT_FOUND';
+      if (mayBeNode && (await succeeds(client.request('GET /nodes/:id', { id: name }))))
+        return null;
+      throw error;
+    },
+  );
   if (task === null || flags.length === 0) {
     const open = task === null ? openShell : exec;
     if (command.length === 0) return await open(cli, [task ?? name], tty ? { tty } : {});

@@ -363,7 +363,7 @@ describe('debugging', { skip }, () => {
     };
     await sh(`docker tag "$(docker images -q | head -n 1)" tool
       echo '${JSON.stringify({ name: 'shop', services: { app: service, db: service } })}' >compose.yaml
-      muster deploy --on engine --detach --yes; muster wait shop`);
+      muster up -d --build --on engine --yes; muster wait shop; muster exec db true; cp compose.yaml ~`);
     assert.match(await node.expect('ps', 'shop'), /shop-app.*shop-db/s);
     assert.match(await node.expect('why', 'shop'), /shop-db is running/);
     await until('the log has a line', async () =>
@@ -373,7 +373,7 @@ describe('debugging', { skip }, () => {
       (await node.muster(['exec', 'shop', 'true'])).stderr,
       /name one of them: shop-app, shop-db/,
     );
-    await node.expect('stop', 'shop');
+    assert.match(await sh('cd; muster ps; muster logs; muster down'), /shop-app.*db {2}\| /s);
     assert.equal(await stateOf('shop-db'), 'stopped');
   });
 });

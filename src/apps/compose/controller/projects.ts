@@ -54,7 +54,15 @@ export class ProjectOperations {
         items: await Promise.all(items.map((project) => this.#view(caller, project))),
       };
     },
-    show: ({ id }, { caller }) => this.#view(caller, this.#find(id)),
+    show: ({ id, directory }, { caller }) => {
+      const project = this.#find(id);
+      if (directory !== undefined && directory !== (project.directory ?? directory)) {
+        throw new MusterError('CONFLICT', `the project ${id} was deployed from another directory`, {
+          suggestion: `if you mean that project, name it or one of its services; see: muster show project/${id}`,
+        });
+      }
+      return this.#view(caller, project);
+    },
     source: ({ id, show_values: showsValues = false }, { caller }) => {
       const project = this.#findAuthorised(caller, id);
       checkSourceAccess(this.#deps, caller, project);

@@ -1,0 +1,51 @@
+/** Gives names their meaning in the directory of a Compose project. */
+
+import type { ProjectView } from '../../apps/compose/api.ts';
+import { MusterError, reworded, toMusterError } from '../../lib/errors.ts';
+import type { Cli } from '../cli.ts';
+import { isInProject } from './compose-directory.ts';
+
+/** Rejects with NOT_FOUND if it is not deployed, or with CONFLICT if another directory has its name. */
+export async function currentProject(cli: Cli): Promise<ProjectView> {
+  const { localProject } = await import('./local-source.ts');
+  return await cli.request('GET /projects/:id', localProject(cli.env)).catch((error: unknown) => {
+    if (toMusterError(error).code !== 'NOT_FOUND') throw error;
+    throw reworded(error, {
+      suggestion:
+        'deploy this directory’s project with muster deploy; to refer to anything else, leave the directory',
+    });
+  });
+}
+
+/** Like `currentProject`, for a command that also has a meaning without a project. */
+export async function deployedProject(cli: Cli): Promise<ProjectView | undefined> {
+  if (!isInProject(cli)) return undefined;
+  return await currentProject(cli).catch((error: unknown) => {
+    if (toMusterError(error).code === 'UNAVAILABLE') throw error;
+    return undefined;
+  });
+}
+
+/** Returns the cluster's name for a service of the current project, and any other name unchanged. */
+export async function qualifiedName(cli: Cli, name: string): Promise<string> {
+  if (!isInProject(cli)) return name;
+  const { areServiceKeys } = await import('./local-source.ts');
+  if (!areServiceKeys([name], cli.env)) return name;
+  // Never fall back to another workload, which `rm db` would then remove.
+  const project = await currentProject(cli);
+  const member = project.services.find(({ key }) => key === name);
+  if (member) return `service/${member.service.name}`;
+  throw new MusterError('NOT_FOUND', `the service ${name} of ${project.name} is not deployed`, {
+    suggestion: `run: muster deploy -f . ${name}`,
+  });
+}
+
+/** Like `qualifiedName`. No names stand for the current project, if there is one. */
+export async function qualifiedNames(
+  cli: Cli,
+  names: readonly string[],
+): Promise<readonly string[]> {
+  if (names.length === 0 && isInProject(cli))
+    return [`project/${(await currentProject(cli)).name}`];
+  return await Promise.all(names.map((name) => qualifiedName(cli, name)));
+}
