@@ -113,6 +113,12 @@ export function expandAlias(argv: readonly string[], isInProject = false): reado
     word === 'compose' ? forCompose(rest) : isInProject && forProject(argv.slice(at));
   if (composed) return [...argv.slice(0, at), ...composed];
   if (word === 'restart' && firstArgument(rest) >= 0) return argv;
+  // As a default subcommand, it would print the help for `ssh dev df -h`.
+  if (
+    word === 'ssh' &&
+    !['config', 'proxy', 'connect', ''].includes(rest[firstArgument(rest)] ?? '')
+  )
+    return argv.toSpliced(at + 1, 0, 'connect');
   if (word === 'lend' && lendingRule.test(rest[0] ?? ''))
     return argv.toSpliced(at, 1, 'system', 'lend', 'set');
   for (const count of [3, 2, 1]) {

@@ -57,7 +57,6 @@ export function define(program: MusterCommand, run: Run): void {
       ['muster ssh dev', 'a shell in a task or service, or else on the node of that name'],
       ['muster ssh connect -L 8888:localhost:8888 dev', 'with a forwarded port'],
     ],
-    { isDefault: true },
   )
     .option('-A, --forward-agent', 'let the task use your SSH agent')
     .repeated('-L, --local-forward <ports>', 'forward a local port, as in ssh')
