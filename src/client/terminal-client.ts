@@ -1,4 +1,5 @@
 /** Opens terminals and runs commands in attempts and on nodes over a WebSocket. */
+
 import type { WebSocket } from 'ws';
 import {
   errorOfControl,
@@ -6,6 +7,7 @@ import {
   parseControl,
   type TerminalEnd,
 } from '../core/terminals/model/control.ts';
+import type { ExecSettings } from '../domain/tasks/exec-settings.ts';
 import { MusterError } from '../lib/errors.ts';
 import { FrameDecoder, type OutputChunk } from '../lib/output-frames.ts';
 import { apiPath, type Transport } from './transport.ts';
@@ -14,7 +16,7 @@ import { keepAlive, waitUntilOpen } from './websocket.ts';
 export interface TerminalTarget {
   /** `console` selects the serial console of the task's microVM. */
   readonly target:
-    | { readonly task: string; readonly console?: boolean }
+    | { readonly task: string; readonly console?: boolean; readonly settings?: ExecSettings }
     | { readonly node: string };
   /** Program and arguments. An empty list starts a shell. */
   readonly command: readonly string[];
@@ -26,7 +28,9 @@ export interface TerminalTarget {
 
 /** A command without a terminal, whose input and output arrive unchanged. */
 export interface ExecOptions {
-  readonly target: { readonly task: string } | { readonly node: string };
+  readonly target:
+    | { readonly task: string; readonly settings?: ExecSettings }
+    | { readonly node: string };
   /** Program and arguments. An empty list starts `sh`, which reads its commands from `stdin`. */
   readonly command: readonly string[];
   /** Default: no input. If it fails, the command is terminated before it sees the end of its input. */
@@ -61,7 +65,11 @@ export class TerminalClient {
    * `ended`.
    */
   async open({ target, command, columns, rows, shown }: TerminalTarget): Promise<RemoteTerminal> {
-    const { socket, ended } = await this.#connect({ ...target, columns, rows }, command, shown);
+    const { socket, ended } = await this.#connect(
+      { ...queryOf(target), columns, rows },
+      command,
+      shown,
+    );
     return {
       ended,
       type: (bytes) => sendData(socket, bytes),
@@ -86,7 +94,11 @@ export class TerminalClient {
     const receive = async (bytes: Uint8Array) => {
       for (const chunk of decoder.decode(bytes)) await output(chunk);
     };
-    const { socket, ended } = await this.#connect({ ...target, pipes: true }, command, receive);
+    const { socket, ended } = await this.#connect(
+      { ...queryOf(target), pipes: true },
+      command,
+      receive,
+    );
     const abort = () => socket.terminate();
     signal?.addEventListener('abort', abort);
     try {
@@ -113,6 +125,14 @@ export class TerminalClient {
     keepAlive(await open);
     return { socket, ended };
   }
+}
+
+function queryOf(target: TerminalTarget['target']): Readonly<Record<string, string | boolean>> {
+  if ('node' in target) return target;
+  const { settings = {}, ...query } = target;
+  return Object.keys(settings).length === 0
+    ? query
+    : { ...query, settings: JSON.stringify(settings) };
 }
 
 function endOf(

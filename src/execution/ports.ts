@@ -11,6 +11,7 @@ import type { NetworkFeature, NetworkMode } from '../domain/runtimes/network-mod
 import type { OciFeature } from '../domain/runtimes/oci-features.ts';
 import type { ProjectNetwork } from '../domain/runtimes/project-network.ts';
 import type { StorageTest } from '../domain/runtimes/self-test.ts';
+import type { ExecSettings } from '../domain/tasks/exec-settings.ts';
 import type { Usage } from '../domain/tasks/outcome.ts';
 import type { SeedAttributes } from '../domain/tasks/spec.ts';
 import type { HeldImage, SentImage } from '../platform/link/ports.ts';
@@ -536,7 +537,12 @@ export interface Driver {
    * @param command If empty, a shell, or the attempt's own command (see `Launch.terminal`).
    * @param mode Default: `terminal`.
    */
-  enter(key: AttemptKey, command: readonly string[], mode?: EntryMode): Promise<TerminalCommand>;
+  enter(
+    key: AttemptKey,
+    command: readonly string[],
+    mode?: EntryMode,
+    settings?: ExecSettings,
+  ): Promise<TerminalCommand>;
   /** Like `enter`, for the serial console of a microVM. Absent if the driver runs no microVMs. */
   enterConsole?(key: AttemptKey): Promise<TerminalCommand>;
   /** The pid of a process in the attempt's namespaces, or undefined if its command is not running. */
@@ -603,6 +609,7 @@ export interface TerminalRequest {
   readonly attempt?: AttemptKey;
   /** If empty, a shell, or the attempt's own command (see `Launch.terminal`). */
   readonly command: readonly string[];
+  readonly settings?: ExecSettings;
   /** Connect to the serial console of the attempt's microVM instead of running a command. */
   readonly isConsole?: boolean;
   /** See `TerminalCommand.hasPipes`. */

@@ -25,6 +25,7 @@ import { networkModes } from '../domain/runtimes/network-mode.ts';
 import { ProjectNetwork, ProjectRoutes } from '../domain/runtimes/project-network.ts';
 import type { StorageTest } from '../domain/runtimes/self-test.ts';
 import type { Assignment } from '../domain/tasks/assignment.ts';
+import { ExecSettings } from '../domain/tasks/exec-settings.ts';
 import { taskLimits } from '../domain/tasks/limits.ts';
 import { logNames } from '../domain/tasks/log-times.ts';
 import type { Usage } from '../domain/tasks/outcome.ts';
@@ -178,6 +179,7 @@ const terminalRequest = {
   /** Absent: a shell on the node itself. */
   attempt: Type.Optional(key),
   command: Texts,
+  settings: Type.Optional(ExecSettings),
   isConsole: Type.Optional(Flag),
   hasPipes: Type.Optional(Flag),
 };

@@ -7,26 +7,39 @@ import { MusterError } from '../../lib/errors.ts';
 import type { Cli } from '../cli.ts';
 import { qualifiedName } from '../compose/current-project.ts';
 import { takesStdin } from '../tasks/follow-task.ts';
+import { readEnvironment } from '../tasks/prepare-spec.ts';
 import { runSpec } from '../tasks/run.ts';
+import type { RunOptions } from '../tasks/spec.ts';
 import { commandOf, exec, type StreamOptions } from '../terminals/actions.ts';
+
+interface ExecFlags
+  extends StreamOptions,
+    Pick<RunOptions, 'user' | 'workdir' | 'env' | 'envFrom'> {
+  readonly debug?: boolean;
+}
 
 export async function execOrDebug(
   cli: Cli,
   args: readonly string[],
-  options: StreamOptions & { readonly debug?: boolean },
+  options: ExecFlags,
 ): Promise<number> {
   const [text = '', ...words] = args;
   const name = await qualifiedName(cli, text);
-  return options.debug
-    ? await debugService(cli, name, commandOf(words), options)
-    : await exec(cli, [name, ...words], options);
+  if (options.debug) return await debugService(cli, name, commandOf(words), options);
+  const { user, workdir } = options;
+  const env = Object.entries(await readEnvironment(cli, options)).map((entry) => entry.join('='));
+  return await exec(cli, [name, ...words], options, {
+    ...(user !== undefined && { user }),
+    ...(workdir !== undefined && { workdir }),
+    ...(env.length > 0 && { env }),
+  });
 }
 
 async function debugService(
   cli: Cli,
   name: string,
   command: readonly string[],
-  { tty: wantsTerminal = true, stdin = true }: StreamOptions,
+  { tty: wantsTerminal = true, stdin = true, user, workdir, ...flags }: ExecFlags,
 ): Promise<number> {
   const client = await cli.client();
   const workload = await findWorkload(client, name, 'active');
@@ -48,6 +61,10 @@ async function debugService(
     );
   }
   if (command.length > 0) spec.command = [...command];
+  if (user !== undefined) spec.container = { ...spec.container, user };
+  if (workdir !== undefined) spec.workdir = workdir;
+  if (flags.env ?? flags.envFrom)
+    spec.env = { ...spec.env, ...(await readEnvironment(cli, flags)) };
   const tty = wantsTerminal && stdin && process.stdin.isTTY && cli.out.isTty;
   if (tty) spec.terminal = true;
   else if (stdin && (await takesStdin(cli, {}))) spec.stdin = 'stream';

@@ -1,7 +1,9 @@
 /** Connects the user's standard streams to a remote command, for `exec`, `shell` and `run -t`. */
+
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ExecOptions, RemoteTerminal, TerminalTarget } from '../../client/terminal-client.ts';
 import { findConnectableTask } from '../../client/workloads.ts';
+import type { ExecSettings } from '../../domain/tasks/exec-settings.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Cli } from '../cli.ts';
 import { OutputClosed } from '../output.ts';
@@ -19,6 +21,9 @@ const endOfInput = Uint8Array.of(4);
  */
 const endOfInputRepeat = { intervalMs: 1000, countMax: 30 };
 
+const detachScript = `command -v "$1" >/dev/null || { echo "$1: not found" >&2; exit 127; }
+"$@" </dev/null >/dev/null 2>&1 &`;
+
 export interface StreamOptions {
   readonly tty?: boolean;
   readonly stdin?: boolean;
@@ -28,7 +33,8 @@ export interface StreamOptions {
 export async function exec(
   cli: Cli,
   [name = '', ...words]: readonly string[],
-  options: StreamOptions & { readonly console?: boolean } = {},
+  options: StreamOptions & { readonly console?: boolean; readonly detach?: boolean } = {},
+  settings: ExecSettings = {},
 ): Promise<number> {
   // commander passes everything after the name through, including options.
   const isLate = words[0] === '--console';
@@ -37,8 +43,15 @@ export async function exec(
   if (isConsole && command.length > 0)
     throw new MusterError('INVALID_ARGUMENT', '--console cannot be combined with a command');
   const task = await findConnectableTask(await cli.client(), name);
-  if (isConsole) return await runTerminal(cli, { task, console: true }, []);
-  return await connect(cli, { task }, command, options);
+  if (isConsole) return await runTerminal(cli, { task, settings, console: true }, []);
+  if (!options.detach) return await connect(cli, { task, settings }, command, options);
+  if (command.length === 0) throw new MusterError('INVALID_ARGUMENT', '--detach needs a command');
+  return await runWithPipes(
+    cli,
+    { task, settings },
+    ['sh', '-c', detachScript, 'sh', ...command],
+    false,
+  );
 }
 
 /** Runs a command on a node, and returns its exit code. */

@@ -18,11 +18,19 @@ export function define(program: MusterCommand, run: Run): void {
     ],
   );
   withStreamOptions(exec)
+    .option('-u, --user <user[:group]>', 'run as this user of the container')
+    .option('-w, --workdir <path>', 'directory to start in')
+    .repeated(
+      '-e, --env <name=value>',
+      'set an environment variable; NAME alone passes on your value',
+    )
+    .repeated('--env-from <file>', 'read environment variables from a file of NAME=VALUE lines')
+    .option('-d, --detach', 'run the command in the background, and discard its output')
     .addOption(
       new Option(
         '--debug',
         'run in a new task with the image, variables and mounts of the service',
-      ).conflicts('console'),
+      ).conflicts(['console', 'detach']),
     )
     .option('--console', 'connect to the serial console of the task’s microVM')
     .action(run(async () => (await import('../services/debug.ts')).execOrDebug));

@@ -88,7 +88,12 @@ function tooManyTerminals(): MusterError {
 export interface OpenTerminalOptions {
   readonly target:
     | { readonly kind: 'node'; readonly node: string }
-    | { readonly kind: 'task'; readonly task: string; readonly isConsole?: boolean };
+    | {
+        readonly kind: 'task';
+        readonly task: string;
+        readonly isConsole?: boolean;
+        readonly settings?: TerminalRequestData['settings'];
+      };
   /** The program and its arguments. Empty means a shell. */
   readonly command: readonly string[];
   /** Whether the command gets pipes instead of a terminal. */
@@ -217,8 +222,13 @@ export class TerminalOperations {
         suggestion: `to open a shell, run: muster exec ${id}`,
       });
     }
+    const { settings } = target;
     const device = target.isConsole && { console: true };
-    return { nodeId, task, params: { ...common, task_id: id, attempt, ...device } };
+    return {
+      nodeId,
+      task,
+      params: { ...common, task_id: id, attempt, ...device, ...(settings && { settings }) },
+    };
   }
 }
 
@@ -233,7 +243,8 @@ function changeOf(
 ): AuditLine {
   const fallback = target.kind === 'task' && target.isConsole ? 'the serial console' : 'a shell';
   const details = command.length === 0 ? fallback : command.join(' ').slice(0, 200);
-  return { action, subject, details };
+  const user = target.kind === 'task' ? target.settings?.user : undefined;
+  return { action, subject, details: user === undefined ? details : `as ${user}: ${details}` };
 }
 
 /** How a terminal ended. */

@@ -1,7 +1,9 @@
 /** WebSocket routes for terminals and for connections to the ports of tasks. */
 
 import type { FastifyRequest } from 'fastify';
+import { ExecSettings } from '../../domain/tasks/exec-settings.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
+import { assertBody } from '../../interfaces/compat/routes/request-body.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { ChannelAcceptor } from '../../lib/ports/network.ts';
 import { optional, type Static, Type } from '../../lib/schema.ts';
@@ -40,6 +42,11 @@ const AttachQuery = Type.Object(
       command: Type.String({
         maxLength: taskLimits.terminalCommandLengthMax,
         description: 'The command and its arguments as a JSON array. Defaults to a shell',
+      }),
+      settings: Type.String({
+        maxLength: taskLimits.terminalCommandLengthMax,
+        description:
+          'For a task, a JSON object with any of `user`, `workdir` and `env`, a list of `NAME=VALUE`',
       }),
       pipes: Type.Boolean({ description: 'Run the command with pipes instead of a terminal' }),
       console: Type.Boolean({
@@ -127,6 +134,7 @@ function terminalOptionsOf({
   task,
   node,
   command,
+  settings,
   console: isConsole,
   pipes = false,
   columns,
@@ -137,12 +145,35 @@ function terminalOptionsOf({
       'INVALID_ARGUMENT',
       'console requires a task, and cannot have a command or pipes',
     );
+  if (settings !== undefined && (task === undefined || isConsole))
+    throw new MusterError('INVALID_ARGUMENT', 'settings apply only to a command in a task');
   const common = { command: command === undefined ? [] : parseArgv(command), pipes, columns, rows };
   if (task !== undefined && node === undefined)
-    return { ...common, target: { kind: 'task', task, ...(isConsole && { isConsole }) } };
+    return {
+      ...common,
+      target: {
+        kind: 'task',
+        task,
+        ...(isConsole && { isConsole }),
+        ...(settings !== undefined && { settings: parseSettings(settings) }),
+      },
+    };
   if (node !== undefined && task === undefined)
     return { ...common, target: { kind: 'node', node } };
   throw new MusterError('INVALID_ARGUMENT', 'specify exactly one of task and node');
+}
+
+function parseSettings(json: string): Static<typeof ExecSettings> {
+  try {
+    const settings: unknown = JSON.parse(json);
+    assertBody(ExecSettings, settings);
+    return settings;
+  } catch {
+    // The validator's message could contain the value of a variable.
+    throw new MusterError('INVALID_ARGUMENT', 'invalid user, working directory or variable', {
+      suggestion: 'use USER[:GROUP], an absolute path, and NAME=VALUE without line breaks',
+    });
+  }
 }
 
 function parseArgv(json: string): readonly string[] {

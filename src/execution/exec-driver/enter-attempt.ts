@@ -3,6 +3,7 @@
 import { readFile, readlink } from 'node:fs/promises';
 import { join } from 'node:path';
 import { isSandboxed } from '../../domain/runtimes/isolation.ts';
+import type { ExecSettings } from '../../domain/tasks/exec-settings.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { pause } from '../../lib/system/clock.ts';
@@ -12,7 +13,7 @@ import {
   readProcessTable,
 } from '../../lib/system/process-table.ts';
 import { helperEnvironment } from '../../lib/system/programs.ts';
-import type { CommandDescriptor, EntryMode, TerminalCommand } from '../pty/ports.ts';
+import type { CommandDescriptor, Entry, EntryMode, TerminalCommand } from '../pty/ports.ts';
 import { type Attempt, directoryName, supervisorPid } from './attempt.ts';
 import { enterFilterFile, namespacesFilterFile } from './host/host.ts';
 import type { ExecHost } from './host/host-types.ts';
@@ -44,17 +45,16 @@ const defaultShell = '[ -x /bin/bash ] && exec /bin/bash -i\nexec sh -i';
  * sandboxed attempt, the command also joins its namespaces, has no capabilities and is subject to
  * its seccomp filter. `sandboxEntry` describes how a sandbox is entered safely.
  *
- * @param command If empty, a shell, or the attempt's own command (see `Launch.terminal`).
  * @throws NOT_FOUND if the attempt's command is not running, or UNSATISFIABLE if a program is
  *   missing or the task is root in its sandbox
  */
 export async function enterAttempt(
   host: ExecHost,
   attempt: Attempt,
-  command: readonly string[],
-  mode: EntryMode,
+  { command, mode, ...settings }: Entry,
   clock: Clock,
 ): Promise<TerminalCommand> {
+  const overrides = settingsScript(settings);
   const pid = await runningCommand(host, attempt, clock);
   const hasSandbox = isSandboxed(attempt.facts.record.isolationLevel);
   // If the sandbox has its own process count, do not copy its process limit. The entering command
@@ -83,6 +83,7 @@ export async function enterAttempt(
     // An image may specify a different working directory.
     directory: hasSandbox ? (new Map(env).get('PWD') ?? '/work') : work,
     command: isMainCommand ? await readTerminalCommand(pid) : command,
+    overrides,
     hasSandbox,
     mode,
   });
@@ -98,6 +99,19 @@ export async function enterAttempt(
     ...(isMainCommand && { isMainCommand }),
     descriptors: [{ kind: 'text', text: inside }, ...entry.descriptors],
   };
+}
+
+/** Returns the shell commands that apply the settings. Throws UNSATISFIABLE if they name a user. */
+function settingsScript({ user, workdir, env = [] }: ExecSettings): readonly string[] {
+  if (user !== undefined) {
+    throw new MusterError('UNSATISFIABLE', `cannot run as ${user}: this task has only one user`, {
+      suggestion: 'omit --user; it needs an image that runs under runc, Docker or Podman',
+    });
+  }
+  return [
+    ...(workdir === undefined ? [] : [`cd ${shellQuote(workdir)} || exit 126`]),
+    ...env.map((variable) => `export ${shellQuote(variable)}`),
+  ];
 }
 
 /**
@@ -320,6 +334,7 @@ function renderInside(settings: {
   readonly env: readonly (readonly [string, string])[];
   readonly directory: string;
   readonly command: readonly string[];
+  readonly overrides: readonly string[];
   readonly hasSandbox: boolean;
   readonly mode: EntryMode;
 }): string {
@@ -330,9 +345,9 @@ function renderInside(settings: {
     ...(hasSandbox ? ['cd /work'] : []),
     `cd ${shellQuote(directory)}`,
     ...env.map(([name, value]) => `export ${name}=${shellQuote(value)}`),
-    ...(mode === 'pipes'
-      ? [`exec ${command || '/bin/sh'}`]
-      : ['export TERM=xterm-256color', ...commandLines(command, hasSandbox)]),
+    ...(mode === 'pipes' ? [] : ['export TERM=xterm-256color']),
+    ...settings.overrides,
+    ...(mode === 'pipes' ? [`exec ${command || '/bin/sh'}`] : commandLines(command, hasSandbox)),
     '',
   ].join('\n');
 }

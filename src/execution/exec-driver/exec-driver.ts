@@ -3,6 +3,7 @@
 import { resolve } from 'node:path';
 import type { Writable } from 'node:stream';
 import type { IsolationLevel } from '../../domain/runtimes/isolation.ts';
+import type { ExecSettings } from '../../domain/tasks/exec-settings.ts';
 import type { Usage } from '../../domain/tasks/outcome.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -863,13 +864,15 @@ export class ExecDriver implements Driver, RuntimeImages {
     key: AttemptKey,
     command: readonly string[],
     mode: EntryMode = 'terminal',
+    settings: ExecSettings = {},
   ): Promise<TerminalCommand> {
     const attempt = this.#attempts.get(attemptName(key));
     if (attempt?.frozenGroup !== undefined)
       throw new MusterError('CONFLICT', 'cannot run a command in an attempt that is paused', {
         suggestion: `see: muster tasks show ${key.taskId}`,
       });
-    if (attempt) return await this.#runtimeOf(attempt).enter(attempt, command, mode);
+    if (attempt)
+      return await this.#runtimeOf(attempt).enter(attempt, { ...settings, command, mode });
     throw new MusterError('NOT_FOUND', 'this attempt is not running on this node', {
       details: attemptName(key),
     });

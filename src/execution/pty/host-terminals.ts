@@ -57,6 +57,7 @@ export class HostTerminals implements Terminals {
   async #commandFor({
     attempt,
     command,
+    settings,
     isConsole,
     hasPipes,
   }: TerminalRequest): Promise<TerminalCommand> {
@@ -66,7 +67,12 @@ export class HostTerminals implements Terminals {
       throw new MusterError('INVALID_ARGUMENT', 'only a task in a microVM has a serial console');
     }
     if (attempt !== undefined)
-      return await this.#deps.driver.enter(attempt, command, hasPipes ? 'pipes' : 'terminal');
+      return await this.#deps.driver.enter(
+        attempt,
+        command,
+        hasPipes ? 'pipes' : 'terminal',
+        settings,
+      );
     const allowed = this.#deps.nodeCommand(command);
     if (allowed !== null) return allowed;
     throw new MusterError('PERMISSION_DENIED', 'a lent machine offers no shell', {

@@ -1,5 +1,7 @@
 /** Interfaces for running commands on pseudo-terminals. */
+
 import type { Readable, Writable } from 'node:stream';
+import type { ExecSettings } from '../../domain/tasks/exec-settings.ts';
 
 /** Size of a terminal in characters. */
 export interface TerminalSize {
@@ -17,6 +19,12 @@ export type CommandDescriptor =
 
 /** What the standard streams of a command in an attempt are connected to. `check` is a health check. */
 export type EntryMode = 'terminal' | 'pipes' | 'check';
+
+/** A request to run a command in an attempt. See `Driver.enter`. */
+export interface Entry extends ExecSettings {
+  readonly command: readonly string[];
+  readonly mode: EntryMode;
+}
 
 /** A program to run on a terminal of its own, or with pipes. */
 export interface TerminalCommand {

@@ -92,3 +92,9 @@ export async function runCommand(
     child.stderr?.destroy();
   });
 }
+
+/**
+ * A script that executes its arguments with the text of descriptor 3 available as `/dev/fd/3`. The
+ * descriptor itself is a socket, which a program cannot open by name.
+ */
+export const reopenableTextScript = 'text=$(cat <&3) && exec "$@" 3<<END\n$text\nEND';

@@ -22,7 +22,7 @@ import type { Runner } from '../exec-driver/runner/runner.ts';
 import type { AttemptSignal } from '../exec-driver/signal-attempt.ts';
 import type { ImageStore } from '../images/image-store.ts';
 import type { Launch } from '../ports.ts';
-import type { EntryMode, TerminalCommand } from '../pty/ports.ts';
+import type { Entry, TerminalCommand } from '../pty/ports.ts';
 import type { VolumeDirectories } from '../volumes/volumes.ts';
 import type { RuntimeTraits } from './model/runtime-traits.ts';
 
@@ -66,7 +66,7 @@ export interface Runtime {
    */
   ownCgroup?(attempt: Attempt, when: 'now' | 'wait'): Promise<string | undefined> | undefined;
   /** See `Driver.enter`. */
-  enter(attempt: Attempt, command: readonly string[], mode: EntryMode): Promise<TerminalCommand>;
+  enter(attempt: Attempt, entry: Entry): Promise<TerminalCommand>;
   enterConsole?(attempt: Attempt): Promise<TerminalCommand>;
   /** Runs when all processes have exited, before the exit is reported. */
   settle?(files: Directory, record: LaunchRecord): Promise<GuestResult | undefined>;

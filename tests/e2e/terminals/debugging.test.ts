@@ -96,6 +96,14 @@ describe('debugging', { skip }, () => {
       await sh(`${tree}; ${upload} tree/big ${host}:; rsync -e "$GIT_SSH_COMMAND" ${host}:big .; cmp big tree/big
         muster cp tree ${name}:; muster cp ${name}:tree back
         test -z "$(rsync -nrlpHci --delete tree/ back)"; test ! back/big -nt tree/big`);
+      const user = flags().includes('--image') ? ['-u', '500:7'] : [];
+      const report = ['sh', '-c', 'echo $PWD $COLOUR $A $(id -u):$(id -g)'];
+      assert.match(
+        await sh(
+          `muster exec ${shellWords([...user, '-w', '/dev', '-e', 'A=$b c', name, ...report])}`,
+        ),
+        user.length > 0 ? /^\/dev red \$b c 500:7\n$/ : /^\/dev red \$b c /,
+      );
       // The server must survive the terminal in which it was started.
       assert.match(
         await sh(`ssh -tt ${host} 'tty; trap "" HUP; busybox httpd -p 127.0.0.1:6006'`),

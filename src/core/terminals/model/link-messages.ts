@@ -1,5 +1,6 @@
 /** Control link messages for terminals and port forwarding. */
 
+import { ExecSettings } from '../../../domain/tasks/exec-settings.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { Type } from '../../../lib/schema.ts';
 import {
@@ -25,6 +26,7 @@ export const terminalMessages = defineMessages({
       command: Type.Array(text(taskLimits.terminalCommandLengthMax), {
         maxItems: taskLimits.terminalArgumentsMax,
       }),
+      settings: Type.Optional(ExecSettings),
       /** Connect to the serial console of the attempt's microVM. */
       console: Type.Optional(Type.Boolean()),
       /** Run the command with pipes instead of a terminal. */

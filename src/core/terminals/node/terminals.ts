@@ -93,11 +93,12 @@ export class NodeTerminals {
     const target = {
       command: request.command,
       ...(key && { attempt: key }),
+      ...(request.settings && { settings: request.settings }),
       ...(request.console && { isConsole: true }),
       ...(request.pipes && { hasPipes: true }),
     };
     if (key && target.command.length === 0 && (await this.#deps.terminals.isMainCommand(target))) {
-      if (request.pipes) throw needsTerminal(key);
+      if (request.pipes || request.settings) throw needsTerminal(key);
       const terminal = await this.#taskTerminal(key, () => this.#openPty(request, target));
       return await terminal.serve(channel, request);
     }

@@ -99,7 +99,7 @@ export function bubblewrapRuntime(context: RuntimeContext): Runtime {
     },
     processes,
     signal: (attempt, signal) => signalGracefully(host, clock, attempt, signal, processes),
-    enter: (attempt, command, mode) => enterAttempt(host, attempt, command, mode, clock),
+    enter: (attempt, entry) => enterAttempt(host, attempt, entry, clock),
     async settle(files, { workdirCopy: path }) {
       // Without root, a task can make its files inaccessible, which must not hide its exit.
       if (path)

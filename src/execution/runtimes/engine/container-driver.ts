@@ -3,6 +3,7 @@
 import { basename } from 'node:path';
 import type { Readable, Writable } from 'node:stream';
 import { isAtLeast } from '../../../domain/runtimes/isolation.ts';
+import type { ExecSettings } from '../../../domain/tasks/exec-settings.ts';
 import type { Usage } from '../../../domain/tasks/outcome.ts';
 import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
 import { freezerOf } from '../../../lib/linux/cgroup-freezer.ts';
@@ -41,7 +42,7 @@ import type {
   RuntimeImages,
 } from '../../ports.ts';
 import type { EntryMode, TerminalCommand } from '../../pty/ports.ts';
-import { runCommand } from '../../pty/run-command.ts';
+import { reopenableTextScript, runCommand } from '../../pty/run-command.ts';
 import type { VolumeDirectories } from '../../volumes/volumes.ts';
 import { readClientStatus, startClient } from './container-client.ts';
 import {
@@ -583,6 +584,7 @@ export class ContainerDriver implements Driver, RuntimeImages {
     key: AttemptKey,
     command: readonly string[],
     mode: EntryMode = 'terminal',
+    { user, workdir, env }: ExecSettings = {},
   ): Promise<TerminalCommand> {
     const attempt = this.#find(key);
     if (!attempt) throw new MusterError('NOT_FOUND', 'this attempt is not running on this node');
@@ -594,9 +596,25 @@ export class ContainerDriver implements Driver, RuntimeImages {
       : requested;
     const args = record.secretsDirectory === undefined ? plain : withSecretVariables(plain);
     const { program } = this.#host.engine ?? noEngine();
-    const tty = mode === 'terminal' ? ['--tty'] : [];
+    if (user !== undefined && record.hasFixedUser) {
+      throw new MusterError(
+        'PERMISSION_DENIED',
+        `cannot run as ${user}, because the container mounts a shared directory`,
+        {
+          suggestion: 'omit --user',
+        },
+      );
+    }
+    const flags = [
+      ...(mode === 'terminal' ? ['--tty'] : []),
+      ...(user === undefined ? [] : [`--user=${user}`]),
+      ...(workdir === undefined ? [] : [`--workdir=${workdir}`]),
+      ...(env ? ['--env-file=/dev/fd/3'] : []),
+    ];
+    const client = env ? ['sh', '-c', reopenableTextScript, 'sh', program] : [program];
     return {
-      argv: ['/usr/bin/env', program, 'exec', '--interactive', ...tty, record.name, ...args],
+      argv: ['/usr/bin/env', ...client, 'exec', '--interactive', ...flags, record.name, ...args],
+      ...(env && { descriptors: [{ kind: 'text', text: env.join('\n') }] }),
       env: Object.fromEntries(
         Object.entries(this.#options.env).flatMap(([name, value]) =>
           value === undefined ? [] : [[name, value]],

@@ -37,6 +37,8 @@ export interface ContainerRecord
    * The image's architecture, if it differs from the host's. Some hosts can run it under emulation.
    */
   readonly madeFor?: string;
+  /** Whether every command in the container must run as `readerId`. */
+  readonly hasFixedUser?: boolean;
   /** See `workdirToKeep`. */
   readonly workdir?: string;
   /** Names of volumes. */

@@ -62,6 +62,7 @@ export class ContainerCreator {
       | 'imageCheck'
       | 'madeFor'
       | 'workdir'
+      | 'hasFixedUser'
     >
   > {
     const { directory, image, secrets, containerId, volumes = {} } = launch;
@@ -89,6 +90,7 @@ export class ContainerCreator {
     }
     const secretsDirectory = secrets && (await writeSecrets(launch, 'image', undefined));
     let writable: readonly string[];
+    let hasFixedUser = false;
     let kept: { readonly layer: string; readonly image: string } | undefined;
     try {
       const layer = containerId && (await directories.layers.claim(containerId, user));
@@ -132,6 +134,7 @@ export class ContainerCreator {
         };
         await engine.request(createArguments(launch, place, config));
         await engine.addVariables(name, variables);
+        hasFixedUser = mounts.exposesPrivateFiles;
         return mounts.writable;
       };
       writable = await create(mounter.seesStage).catch((error: unknown) => {
@@ -158,6 +161,7 @@ export class ContainerCreator {
       ...(kept && { layer: kept.layer }),
       volumes: volumeNames,
       writable,
+      hasFixedUser,
       stopSignal: stopSignalOf(launch.container?.stop_signal ?? config.StopSignal),
       imageCheck,
       ...(workdir && { workdir }),

@@ -82,7 +82,7 @@ export function routedDriver(exec: Driver, container: ContainerDriver): Driver {
     renewLease: (key, remainingMs) => driverOf(key).renewLease(key, remainingMs),
     usage: (key) => driverOf(key).usage(key),
     load: (key) => driverOf(key).load(key),
-    enter: (key, command, mode) => driverOf(key).enter(key, command, mode),
+    enter: (key, ...args) => driverOf(key).enter(key, ...args),
     commandPid: async (key) => await driverOf(key).commandPid?.(key),
     ...(exec.enterConsole && { enterConsole: exec.enterConsole.bind(exec) }),
     check: (key, command, timeoutMs) => driverOf(key).check(key, command, timeoutMs),

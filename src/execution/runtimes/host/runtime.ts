@@ -62,7 +62,7 @@ export function hostProcessRuntime(context: RuntimeContext): Runtime {
     },
     processes,
     signal: (attempt, signal) => signalGracefully(host, clock, attempt, signal, processes),
-    enter: (attempt, command, mode) => enterAttempt(host, attempt, command, mode, clock),
+    enter: (attempt, entry) => enterAttempt(host, attempt, entry, clock),
     startProblem: execError,
   };
 }

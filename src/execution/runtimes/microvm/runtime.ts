@@ -40,15 +40,13 @@ export function microvmRuntime(context: RuntimeContext): Runtime {
       return enterAttempt(
         host,
         attempt,
-        [busybox, 'sh', '/vm/scripts/pipes.sh', quoted],
-        mode,
+        { command: [busybox, 'sh', '/vm/scripts/pipes.sh', quoted], mode },
         clock,
       );
     return enterAttempt(
       host,
       attempt,
-      [busybox, 'sh', '/vm/scripts/session.sh', mode, quoted],
-      'terminal',
+      { command: [busybox, 'sh', '/vm/scripts/session.sh', mode, quoted], mode: 'terminal' },
       clock,
     );
   }
@@ -96,7 +94,17 @@ export function microvmRuntime(context: RuntimeContext): Runtime {
     processes: (attempt) => sandboxProcesses(host, attempt),
     // QEMU would exit at once, so only the launcher receives the signal, and forwards it to the guest.
     signal: (attempt, signal) => signalAttempt(host, clock, attempt, signal, oldestOf),
-    async enter(attempt, command, mode) {
+    async enter(attempt, { command, mode, ...settings }) {
+      // The relay takes its request from the command line, which must not contain the values of variables.
+      if (Object.keys(settings).length > 0) {
+        throw new MusterError(
+          'UNSATISFIABLE',
+          'a microVM supports none of --user, --workdir and --env',
+          {
+            suggestion: 'open a shell, and change these there',
+          },
+        );
+      }
       const isMain = command.length === 0 && attempt.facts.record.terminal === true;
       if (isMain) return { ...(await relay(attempt, 'main')), isMainCommand: true };
       return await relay(attempt, mode, command);

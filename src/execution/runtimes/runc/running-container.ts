@@ -22,7 +22,9 @@ import { attemptOomScore, shellQuote } from '../../exec-driver/runner/runner.ts'
 import { signalBelowWrapper } from '../../exec-driver/signal-attempt.ts';
 import { type StopSignal, signalNumber } from '../../images/model/documents.ts';
 import { writableCopiesDirectory } from '../../images/model/image-paths.ts';
-import type { EntryMode, TerminalCommand } from '../../pty/ports.ts';
+import type { Entry, TerminalCommand } from '../../pty/ports.ts';
+import { reopenableTextScript } from '../../pty/run-command.ts';
+import { execProcess } from './exec-process.ts';
 import { bundleDirectory } from './model/mount-plan.ts';
 import { enterNamespaces } from './namespaces.ts';
 
@@ -162,8 +164,7 @@ export async function enterContainer(
   host: ExecHost,
   clock: Clock,
   attempt: Attempt,
-  command: readonly string[],
-  mode: EntryMode,
+  { command, mode, ...settings }: Entry,
 ): Promise<TerminalCommand> {
   const { record, group, key } = attempt.facts;
   const first = await startedProcess(host, attempt, clock);
@@ -177,6 +178,9 @@ export async function enterContainer(
   const hasTerminal = mode === 'terminal';
   const shell = hasTerminal ? defaultShell : ['/bin/sh'];
   const requested = command.length > 0 ? command : shell;
+  const args = isMainCommand ? await readTerminalCommand(first.pid) : requested;
+  const text =
+    Object.keys(settings).length > 0 && (await execProcess(first, args, hasTerminal, settings));
   const isPrivileged = record.container?.launcher !== undefined;
   const enter = enterNamespaces(programs, first.parentPid, !isPrivileged);
   const log =
@@ -205,11 +209,13 @@ export async function enterContainer(
       // runc joins only the namespaces that it created, which leaves out the runner's network.
       ...[programs.nsenter, '--target', String(first.parentPid), '--net', '--'],
       ...enter,
+      ...(text ? [programs.sh, '-c', reopenableTextScript, 'sh'] : []),
       ...[programs.setpriv, '--pdeathsig', 'TERM', '--'],
       ...[...runcCommand(programs, isPrivileged, log), 'exec'],
       ...(hasTerminal ? ['--tty', '--env', 'TERM=xterm-256color'] : []),
-      ...[containerName, ...(isMainCommand ? await readTerminalCommand(first.pid) : requested)],
+      ...(text ? ['--process', '/dev/fd/3', containerName] : [containerName, ...args]),
     ],
+    ...(text && { descriptors: [{ kind: 'text', text }] }),
     env: helperEnvironment,
     directory: '/',
     ...(isMainCommand && { isMainCommand }),

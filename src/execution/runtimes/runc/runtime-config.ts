@@ -123,8 +123,17 @@ export function runtimeConfig(settings: ContainerSettings) {
 /** Stands for RLIM_INFINITY, which a JavaScript number cannot represent. */
 const unlimited = -1;
 
-/** Serialises the result of `runtimeConfig`. */
-export function encodeRuntimeConfig(config: ReturnType<typeof runtimeConfig>): string {
+type RuntimeConfig = ReturnType<typeof runtimeConfig>;
+
+export function decodeRuntimeConfig(text: string): RuntimeConfig {
+  // `encodeRuntimeConfig` wrote the text, and only the runc that receives the result can change it.
+  return JSON.parse(
+    text.replace(/([{,]"(?:soft|hard)"):18446744073709551615\b/g, '$1:-1'),
+  ) as RuntimeConfig;
+}
+
+/** Serialises the result of `runtimeConfig`, or its `process`. */
+export function encodeRuntimeConfig(config: RuntimeConfig | RuntimeConfig['process']): string {
   // A quote inside a string is escaped, so the pattern matches only keys.
   return JSON.stringify(config).replace(/([{,]"(?:soft|hard)"):-1\b/g, '$1:18446744073709551615');
 }

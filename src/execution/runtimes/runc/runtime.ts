@@ -79,7 +79,7 @@ export function runcRuntime({ host, clock }: RuntimeContext): Runtime {
       const isSent = await signalContainer(host, clock, attempt, signal, () => processes(attempt));
       if (!isSent && signal === 'SIGKILL') await signalAttempt(host, clock, attempt, signal);
     },
-    enter: (attempt, command, mode) => enterContainer(host, clock, attempt, command, mode),
+    enter: (attempt, entry) => enterContainer(host, clock, attempt, entry),
     async settle(files, { container }) {
       const { workdir } = container ?? {};
       if (workdir)
