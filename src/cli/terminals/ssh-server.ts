@@ -2,6 +2,7 @@
  * An SSH server for one connection from this process's parent, which translates its channels into API calls.
  * It authenticates nobody, because the controller authorises each of those calls.
  */
+
 import type { Socket } from 'node:net';
 import { Duplex, type Writable } from 'node:stream';
 import type { ServerChannel, Session } from 'ssh2';
@@ -12,6 +13,7 @@ import { errorText, MusterError } from '../../lib/errors.ts';
 import { withoutNativeAddons } from '../../lib/native-addons.ts';
 import { printable } from '../../lib/printable.ts';
 import { signalExitCode } from '../tasks/notices.ts';
+import { forwardAgent, openAgentChannel } from './ssh-agent.ts';
 
 interface Target {
   readonly client: MusterClient;
@@ -53,12 +55,25 @@ export async function publicKeyOf(privateKey: string): Promise<string> {
 export async function serveSsh(socket: Duplex, hostKey: string, target: Target): Promise<void> {
   const { Server } = await loadLibrary();
   const { promise, resolve, reject } = Promise.withResolvers<void>();
+  const ended = new AbortController();
   // The runtime implements these ciphers natively.
   const cipher = ['aes128-gcm@openssh.com', 'aes256-gcm@openssh.com', 'aes128-ctr'] as const;
   const algorithms = { cipher: [...cipher], compress: ['none' as const] };
   const server = new Server({ hostKeys: [hostKey], algorithms }, (connection) => {
     connection.on('authentication', (request) => request.accept());
-    connection.on('session', (accept) => serveSession(accept(), target));
+    let agent: Promise<string> | undefined;
+    // As under sshd, the sessions of a connection share one socket.
+    const agentSocket = () =>
+      (agent ??= forwardAgent(
+        (options) =>
+          target.client.terminals.exec({
+            ...options,
+            target: { task: target.task },
+            signal: ended.signal,
+          }),
+        () => openAgentChannel(connection),
+      ));
+    connection.on('session', (accept) => serveSession(accept(), target, agentSocket));
     connection.on('tcpip', (accept, refuse, { destIP, destPort }) => {
       if (loopbackHosts.has(destIP)) void forwardPort(destPort, accept, refuse, target);
       else refuse();
@@ -67,11 +82,19 @@ export async function serveSsh(socket: Duplex, hostKey: string, target: Target):
   });
   // The library uses only the stream interface of the socket.
   server.injectSocket(socket.once('close', resolve) as Socket);
-  await promise.finally(() => socket.destroy());
+  await promise.finally(() => {
+    ended.abort();
+    socket.destroy();
+  });
 }
 
-function serveSession(session: Session, { client, task }: Target): void {
+function serveSession(
+  session: Session,
+  { client, task }: Target,
+  agentSocket: () => Promise<string>,
+): void {
   const closed = new AbortController();
+  let wantsAgent = false;
   let size: { columns: number; rows: number } | undefined;
   let terminal: RemoteTerminal | undefined;
   const resize = (
@@ -104,11 +127,23 @@ function serveSession(session: Session, { client, task }: Target): void {
     return await Promise.race([opened.ended, type()]).finally(() => opened.close());
   }
 
+  async function agentPrefix(channel: ServerChannel): Promise<readonly string[]> {
+    try {
+      return ['env', `SSH_AUTH_SOCK=${await agentSocket()}`];
+    } catch (error) {
+      channel.stderr.write(
+        `muster: the agent is not forwarded: ${printable(errorText(error))}\r\n`,
+      );
+      return [];
+    }
+  }
+
   /** Never rejects. */
   async function serve(channel: ServerChannel, script?: string): Promise<void> {
     channel.on('error', () => {});
     try {
-      const exit = await run(channel, script === undefined ? shell : [...shell, '-c', script]);
+      const login = [...(wantsAgent ? await agentPrefix(channel) : []), ...shell];
+      const exit = await run(channel, script === undefined ? login : [...login, '-c', script]);
       channel.exit(exit.exit_code ?? signalExitCode(exit.signal ?? ''));
     } catch (error) {
       channel.stderr.write(`muster: ${printable(errorText(error))}\r\n`);
@@ -117,6 +152,10 @@ function serveSession(session: Session, { client, task }: Target): void {
     channel.end();
   }
 
+  session.on('auth-agent', (accept: (() => void) | undefined) => {
+    wantsAgent = true;
+    accept?.();
+  });
   session.on('pty', (accept, _refuse, info) => resize(accept, info));
   session.on('window-change', (accept, _refuse, info) => size && resize(accept, info));
   session.on('shell', (accept) => void serve(accept()));

@@ -133,6 +133,11 @@ describe('debugging', { skip }, () => {
     await node.expect('services', 'update', 'dev', '--no-idle');
   });
 
+  test('the agent is forwarded only on request', async () => {
+    await sh(`eval "$(ssh-agent)"; trap 'ssh-agent -k' EXIT; ssh-keygen -qt ed25519 -N '' -f key; ssh-add key
+      test "$(muster ssh -A dev ssh-add -l)" = "$(ssh-add -l)"; ! ssh dev.muster ssh-add -l`);
+  });
+
   test('an aborted download closes its connection in the task', async () => {
     await sh(`muster exec dev -- truncate -s 1G endless; muster forward dev 8123 >out &
       until [ -s out ]; do sleep 0.1; done; curl -s http://127.0.0.1:8123/endless | head -c 1M >/dev/null
