@@ -10,7 +10,6 @@ import { basename, dirname, join, posix, resolve } from 'node:path';
 import { PassThrough } from 'node:stream';
 import { fileError } from '../../client/errors.ts';
 import type { ExecOptions } from '../../client/terminal-client.ts';
-import { connectableTasks, findWorkload } from '../../client/workloads.ts';
 import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import { isTerminal } from '../../domain/tasks/states.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
@@ -19,10 +18,9 @@ import { isWindows } from '../../lib/operating-system.ts';
 import { printable } from '../../lib/printable.ts';
 import { startProgram } from '../../lib/system/programs.ts';
 import type { Cli } from '../cli.ts';
-import { qualifiedName } from '../compose/current-project.ts';
-import { withInterruptCleanup } from '../environment.ts';
 import { fetchFromTask } from '../tasks/fetch.ts';
 import { fetchRetainedFiles } from '../tasks/outputs.ts';
+import { type CopyTarget, type RemotePath, withCopyTarget } from './copy-target.ts';
 import { extractArchive, mergeInto, removeTree } from './local-tree.ts';
 
 /** The status with which the scripts report a missing path. */
@@ -54,12 +52,6 @@ if [ -e "$to" ]; then cat "$part" >"$to"; else mv "$part" "$to"; fi || exit
 [ -f "$to" ] && [ -O "$to" ] || exit 0
 chmod "$3" "$to" && TZ=UTC0 touch -m -t "$4" "$to"`;
 
-interface RemotePath {
-  readonly name: string;
-  /** Starts with `/` or `./`, so that no program takes it for an option. */
-  readonly path: string;
-}
-
 function parseRemote(text: string): RemotePath | undefined {
   const [, name, path = ''] = /^([^./:][^:]*):(.*)$/s.exec(text) ?? [];
   if (name === undefined || (isWindows && name.length === 1)) return undefined;
@@ -82,8 +74,14 @@ export async function copy(
       suggestion: 'for a stream, use: muster exec NAME -- tar -cf - PATH',
     });
   }
-  if (from && !to) return await download(cli, from, destination);
-  if (to && !from) return await upload(cli, source, to);
+  if (from && !to)
+    return await withCopyTarget(cli, from, 'all', (target) =>
+      download(cli, target, from.path, destination),
+    );
+  if (to && !from)
+    return await withCopyTarget(cli, to, 'active', (target) =>
+      upload(cli, source, target, to.path),
+    );
   throw new MusterError(
     'INVALID_ARGUMENT',
     'exactly one of the paths must have the form NAME:PATH',
@@ -93,28 +91,16 @@ export async function copy(
   );
 }
 
-async function findTask(cli: Cli, name: string, scope: 'all' | 'active'): Promise<TaskView> {
-  const client = await cli.client();
-  const ids = await connectableTasks(
-    client,
-    await findWorkload(client, await qualifiedName(cli, name), scope),
-  );
-  if (ids.length === 1) return await client.request('GET /tasks/:id', { id: ids[0] });
-  throw new MusterError('CONFLICT', `${name} has ${ids.length} replicas, each with its own files`, {
-    suggestion: `name one of them: ${ids.join(', ')}`,
-  });
-}
-
-async function upload(cli: Cli, source: string, { name, path }: RemotePath): Promise<void> {
+async function upload(cli: Cli, source: string, target: CopyTarget, path: string): Promise<void> {
   const stats = await stat(source).catch((error: unknown) => {
     throw fileError(error, source);
   });
-  const { id, state } = await findTask(cli, name, 'active');
+  const { state } = target.task;
   if (state !== 'running')
     throw new MusterError('CONFLICT', `cannot copy into the task: it is ${state}`);
   if (stats.isDirectory()) {
     const stdin = archiveOf(source);
-    return await runScript(cli, id, [receiveDirectoryScript, path, nameOf(source)], { stdin });
+    return await runScript(cli, target, [receiveDirectoryScript, path, nameOf(source)], { stdin });
   }
   const mode = (stats.mode & 0o777).toString(8);
   const time = stats.mtime
@@ -122,7 +108,7 @@ async function upload(cli: Cli, source: string, { name, path }: RemotePath): Pro
     .replace(/\D/g, '')
     .replace(/(..)...$/, '.$1');
   const stdin = contentOf(source);
-  await runScript(cli, id, [receiveFileScript, path, nameOf(source), mode, time], { stdin });
+  await runScript(cli, target, [receiveFileScript, path, nameOf(source), mode, time], { stdin });
 }
 
 async function* contentOf(path: string): AsyncGenerator<Buffer> {
@@ -165,43 +151,46 @@ async function* archiveOf(directory: string): AsyncGenerator<Buffer> {
 }
 
 /** Downloads into a private directory first, so that a failed transfer changes nothing. */
-async function download(cli: Cli, { name, path }: RemotePath, destination: string): Promise<void> {
-  const task = await findTask(cli, name, 'all');
+async function download(
+  cli: Cli,
+  target: CopyTarget,
+  path: string,
+  destination: string,
+): Promise<void> {
+  const { task } = target;
   const isIntoDirectory = (await stat(destination).catch(() => undefined))?.isDirectory() ?? false;
   const parent = isIntoDirectory ? destination : dirname(destination);
-  await withInterruptCleanup(null, async (signal) => {
-    const staging = await mkdtemp(join(parent, '.muster-cp-')).catch((error: unknown) => {
-      throw fileError(error, parent);
-    });
-    try {
-      const directory = join(staging, 'files');
-      await mkdir(directory);
-      const received = isTerminal(task.state)
-        ? await receiveRetained(cli, task, path, directory)
-        : await receiveLive(cli, task.id, path, { directory, signal });
-      if (!isIntoDirectory && destination.endsWith('/') && !(await lstat(received)).isDirectory())
-        throw new MusterError('NOT_FOUND', `the directory ${destination} does not exist`);
-      const base = existsSync(destination) ? await realpath(destination) : resolve(destination);
-      await mergeInto(received, isIntoDirectory ? join(base, nameOf(path)) : base);
-    } finally {
-      await removeTree(staging);
-    }
+  const staging = await mkdtemp(join(parent, '.muster-cp-')).catch((error: unknown) => {
+    throw fileError(error, parent);
   });
+  try {
+    const directory = join(staging, 'files');
+    await mkdir(directory);
+    const received = isTerminal(task.state)
+      ? await receiveRetained(cli, task, path, directory)
+      : await receiveLive(cli, target, path, directory);
+    if (!isIntoDirectory && destination.endsWith('/') && !(await lstat(received)).isDirectory())
+      throw new MusterError('NOT_FOUND', `the directory ${destination} does not exist`);
+    const base = existsSync(destination) ? await realpath(destination) : resolve(destination);
+    await mergeInto(received, isIntoDirectory ? join(base, nameOf(path)) : base);
+  } finally {
+    await removeTree(staging);
+  }
 }
 
 /** Returns the local path of what was received. */
 async function receiveLive(
   cli: Cli,
-  id: string,
+  target: CopyTarget,
   path: string,
-  { directory, signal }: { readonly directory: string; readonly signal: AbortSignal },
+  directory: string,
 ): Promise<string> {
   if (/^\/(proc|sys|dev(?!\/shm))(\/|$)/.test(posix.normalize(path))) {
     throw new MusterError(
       'INVALID_ARGUMENT',
       `cannot copy ${path}, which is not a regular file system`,
       {
-        suggestion: `use: muster exec ${id} -- cat ${path}`,
+        suggestion: `use: muster exec ${target.task.id} -- cat ${path}`,
       },
     );
   }
@@ -210,10 +199,12 @@ async function receiveLive(
   const stdout = (bytes: Uint8Array) =>
     new Promise<void>((done) => archive.write(bytes, () => done()));
   // The extraction reads to the end of the stream, so it fails if the script does.
-  void runScript(cli, id, [sendScript, path], {
-    stdout,
-    signal: AbortSignal.any([signal, failed.signal]),
-  }).then(
+  void runScript(
+    cli,
+    { ...target, signal: AbortSignal.any([target.signal, failed.signal]) },
+    [sendScript, path],
+    { stdout },
+  ).then(
     () => archive.end(),
     (error: unknown) => archive.on('error', () => {}).destroy(toMusterError(error)),
   );
@@ -259,20 +250,21 @@ async function receiveRetained(
 
 async function runScript(
   cli: Cli,
-  task: string,
+  { task, shell, signal }: CopyTarget,
   [script = '', ...args]: readonly string[],
   {
     stdout,
     ...options
-  }: Pick<ExecOptions, 'stdin' | 'signal'> & {
+  }: Pick<ExecOptions, 'stdin'> & {
     stdout?(this: void, bytes: Uint8Array): Promise<void>;
   },
 ): Promise<void> {
   let errors = '';
   const { exit_code: status } = await (await cli.client()).terminals.exec({
     ...options,
-    target: { task },
-    command: ['sh', '-c', script, 'sh', ...args],
+    signal,
+    target: { task: task.id },
+    command: [...shell, '-c', script, 'sh', ...args],
     async output({ stream, bytes }) {
       if (stream === 'stdout') await stdout?.(bytes);
       else errors = `${errors}${Buffer.from(bytes)}`.slice(0, errorBytesMax);
@@ -285,7 +277,7 @@ async function runScript(
     details: errors.trim(),
     suggestion:
       status !== null && status >= 126
-        ? 'the image needs sh and tar; for the files of a volume, use muster volumes export'
+        ? 'in this task, the image needs sh and tar; for the files of a volume, use muster volumes export'
         : 'the task’s user must have access to the files, and they must not change during the copy',
   });
 }

@@ -237,6 +237,16 @@ describe('debugging', { skip }, () => {
       assert.equal(await node.expect('logs', web, '-n', '2'), 'serving\nserving\n');
     });
 
+  for (const name of ['runc', 'docker'] as const)
+    test(`${name}: cp works without the image’s programs, and for a stopped service`, async () => {
+      const web = `web-${name}`;
+      const output = await sh(`muster exec ${web} rm /bin/sh /bin/tar
+        echo old >db; muster cp db ${web}:/data; muster cp ${web}:/data live
+        muster stop -q ${web} >&2; echo new >db; muster cp db ${web}:/data/db; muster cp ${web}:/data/db saved
+        muster cp db ${web}:/etc || cat live/db saved`);
+      assert.equal(output, 'old\nnew\n');
+    });
+
   test('lines keep their times while a task runs and after it has ended', async () => {
     const id = await node.submit(
       ['--on', 'main'],

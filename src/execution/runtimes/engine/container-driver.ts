@@ -30,6 +30,7 @@ import { gpuVariables } from '../../gpu/model.ts';
 import { environmentOf } from '../../images/model/documents.ts';
 import { redactHostPaths } from '../../images/model/image-errors.ts';
 import { checkMountPaths } from '../../mounts/check-mounts.ts';
+import { fillToolboxFor } from '../../mounts/toolbox.ts';
 import { type AttemptNetworks, loopbackTarget } from '../../network/network-namespaces.ts';
 import type {
   AttemptKey,
@@ -589,6 +590,7 @@ export class ContainerDriver implements Driver, RuntimeImages {
     const attempt = this.#find(key);
     if (!attempt) throw new MusterError('NOT_FOUND', 'this attempt is not running on this node');
     const { record, pid } = attempt;
+    await fillToolboxFor(attempt.directory, command);
     const isMainCommand = command.length === 0 && record.terminal === true;
     const requested = command.length === 0 ? ['sh'] : command;
     const plain = isMainCommand

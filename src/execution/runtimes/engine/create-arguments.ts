@@ -1,5 +1,6 @@
 /** Builds the `docker create` or `podman create` command line for an attempt. */
 
+import { toolboxMount } from '../../../domain/tasks/toolbox.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { defaultProcessLimit } from '../../exec-driver/host/process-limit.ts';
 import { terminalPlaceholder } from '../../exec-driver/launch/launch-script.ts';
@@ -8,6 +9,7 @@ import { commandOf, imageVariableName } from '../../images/model/documents.ts';
 import { defaultWorkdirOf } from '../../images/workdir-files.ts';
 import { type PreparedMounts, writesToHost } from '../../mounts/bind-mounts.ts';
 import { setuidCapabilities } from '../../mounts/setuid-profile.ts';
+import { toolboxName } from '../../mounts/toolbox.ts';
 import { hostsOf } from '../../network/network-namespaces.ts';
 import { splitNetworkOptions } from '../../network/projects/model/container-network.ts';
 import { hashOf } from '../../network/projects/model/topology.ts';
@@ -31,6 +33,8 @@ interface ContainerSetup {
   readonly deviceGroups: readonly number[];
   /** See `continueContainer`. Its image may lack the settings of the original, or have outdated ones. */
   readonly kept?: { readonly layer: string; readonly image: string } | undefined;
+  /** See `prepareToolbox`. */
+  readonly hasToolbox?: boolean;
   /** See `writeSecrets`. */
   readonly secretsDirectory?: string;
 }
@@ -62,6 +66,7 @@ export function createArguments(
     deviceGroups,
     secretsDirectory,
     kept,
+    hasToolbox,
     cpusWithoutQuota,
   }: ContainerSetup,
   config: ImageConfig,
@@ -100,6 +105,9 @@ export function createArguments(
       '--mount',
       bindOf(source, target) + (isReadOnly ? ',readonly' : ''),
     ]),
+    ...(hasToolbox
+      ? ['--mount', `${bindOf(`${directory}/${toolboxName}`, toolboxMount)},readonly`]
+      : []),
     ...readOnly.flatMap(([source, target]) => ['--mount', `${bindOf(source, target)},readonly`]),
     ...(mounts.exposesPrivateFiles && !isPrivileged(launch) ? readerOf(launch) : userOf(launch)),
     ...(writesToHost(launch) && !isPrivileged(launch) ? withoutSetuid(directory) : []),

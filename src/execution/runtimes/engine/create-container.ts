@@ -15,6 +15,7 @@ import { workdirToKeep } from '../../images/workdir-files.ts';
 import { prepareBindMounts, seedVolumes, writesToHost } from '../../mounts/bind-mounts.ts';
 import { stagesDirectory } from '../../mounts/model.ts';
 import { setuidProfile } from '../../mounts/setuid-profile.ts';
+import { prepareToolbox } from '../../mounts/toolbox.ts';
 import type { Launch } from '../../ports.ts';
 import type { VolumeDirectories } from '../../volumes/volumes.ts';
 import { adoptVolume } from '../runc/container-mounts.ts';
@@ -129,6 +130,7 @@ export class ContainerCreator {
               : undefined,
           mounts,
           kept,
+          hasToolbox: await prepareToolbox(launch, mounts.binds),
           deviceGroups: groupsOf(launch.devices),
           ...(secretsDirectory !== undefined && { secretsDirectory }),
         };

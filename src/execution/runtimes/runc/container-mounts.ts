@@ -1,6 +1,7 @@
 /** Decides how each of an attempt's directories reaches its container. */
 
 import { basename, dirname, join } from 'node:path';
+import { toolboxMount } from '../../../domain/tasks/toolbox.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { Directory } from '../../../lib/linux/directory.ts';
 import type { OciPrograms } from '../../exec-driver/host/host-types.ts';
@@ -9,6 +10,7 @@ import type { ContainerImage } from '../../images/image-store.ts';
 import { type ContainerUser, containerIdMax } from '../../images/model/accounts.ts';
 import { normalise, writableCopiesDirectory } from '../../images/model/image-paths.ts';
 import { prepareBindMounts, seedVolumes } from '../../mounts/bind-mounts.ts';
+import { prepareToolbox, toolboxName } from '../../mounts/toolbox.ts';
 import type { Launch } from '../../ports.ts';
 import type { VolumeDirectories } from '../../volumes/volumes.ts';
 import { fillVolume } from './fill-volumes.ts';
@@ -101,6 +103,11 @@ export async function prepareMounts(request: MountRequest): Promise<ContainerMou
     const source = { base: secretsDirectory, path: secretFiles.files };
     mounts.attached({ ...source, isMapped: false, isReadOnly: true }, secretsMountPath);
   }
+  if (await prepareToolbox(launch, mounts.binds))
+    mounts.attached(
+      { base: directory, path: toolboxName, isMapped: false, isReadOnly: true },
+      toolboxMount,
+    );
   const taken = () => [
     ...mounts.binds.map(({ target }) => target),
     ...Object.keys(options.tmpfs ?? {}),

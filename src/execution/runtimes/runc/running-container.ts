@@ -22,6 +22,7 @@ import { attemptOomScore, shellQuote } from '../../exec-driver/runner/runner.ts'
 import { signalBelowWrapper } from '../../exec-driver/signal-attempt.ts';
 import { type StopSignal, signalNumber } from '../../images/model/documents.ts';
 import { writableCopiesDirectory } from '../../images/model/image-paths.ts';
+import { fillToolboxFor } from '../../mounts/toolbox.ts';
 import type { Entry, TerminalCommand } from '../../pty/ports.ts';
 import { reopenableTextScript } from '../../pty/run-command.ts';
 import { execProcess } from './exec-process.ts';
@@ -174,6 +175,7 @@ export async function enterContainer(
       suggestion: `see: muster tasks show ${key.taskId}`,
     });
   }
+  await fillToolboxFor(attempt.facts.directory, command);
   const isMainCommand = command.length === 0 && record.terminal === true;
   const hasTerminal = mode === 'terminal';
   const shell = hasTerminal ? defaultShell : ['/bin/sh'];

@@ -1,0 +1,12 @@
+/** The programs that a node provides on demand inside a container, for an image that has no `sh` or `tar`. */
+
+/** A read-only mount. It is empty until a command starts with `toolboxLoader`. */
+export const toolboxMount = '/dev/.muster';
+const tools = `${toolboxMount}/tools`;
+export const toolboxLoader = `${tools}/ld.so`;
+
+/** Starts a shell whose PATH has only the programs of fill-toolbox.sh. */
+export const toolboxShell: readonly string[] = [
+  ...[toolboxLoader, '--library-path', tools, `${tools}/env`, '-i'],
+  ...[`LD_LIBRARY_PATH=${tools}`, `PATH=${tools}/bin`, 'sh'],
+];

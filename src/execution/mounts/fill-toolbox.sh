@@ -1,0 +1,25 @@
+# Copies programs of the node, with their libraries, to `tools` in the directory on descriptor 3.
+# $1 is the path of that directory in the container. An image may have another C library or none, so each
+# program starts through the copy of the node's dynamic loader.
+set -eu
+umask 022
+cd /proc/self/fd/3
+draft=$(mktemp -d draft-XXXXXX)
+trap 'rm -rf "$draft"' EXIT
+mkdir "$draft/bin"
+for name in cat chmod env mkdir mv rm sh sleep tar touch; do
+  program=$(command -v "$name")
+  cat "$program" >"$draft/$name"
+  for library in $(ldd "$program" | grep -o '/[^ ]*'); do
+    copy=${library##*/}
+    case $copy in ld-*) copy=ld.so ;; esac
+    [ -e "$draft/$copy" ] || cat "$library" >"$draft/$copy"
+  done
+  cat >"$draft/bin/$name" <<END
+#!$1/tools/ld.so $1/tools/sh
+exec $1/tools/ld.so $1/tools/$name "\$@"
+END
+done
+chmod -R 755 "$draft"
+# Of concurrent runs, the first one wins.
+mv -T "$draft" tools || [ -d tools ]
