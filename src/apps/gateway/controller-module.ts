@@ -84,6 +84,11 @@ export function gatewayModule(
     baseDomain,
     consoleOrigin,
     gatewayPorts,
+    gatewayAddresses: () =>
+      nodeDirectory
+        .records()
+        .filter((node) => isGateway(node) && nodeDirectory.live(node.id)?.registration)
+        .flatMap(({ id }) => nodeDirectory.addressOf(id) ?? []),
     services: () => [...services.routed, ...modelEndpoint()],
     lanDomain: () => lanProbe.domain(),
     hasCustomCertificate: (host) => certificates.covers(host),

@@ -47,7 +47,14 @@ const serviceColumns = [
   ...columnsOf<ProjectServiceView>({ key: { title: 'service' } }),
   ...columnsWithin(
     (it: ProjectServiceView) => it.service,
-    columnsOf<ServiceView>({ name: {}, state, ready, url: {}, reason: { mayShrink: true } }),
+    columnsOf<ServiceView>({
+      name: {},
+      state,
+      ready,
+      url: {},
+      address: { value: (it) => it.address ?? null },
+      reason: { mayShrink: true },
+    }),
   ),
 ];
 

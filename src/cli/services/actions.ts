@@ -394,6 +394,7 @@ const serviceView = sparseViewOf<ServiceView>('name', {
   reason_code: [],
   ready,
   url: {},
+  address: { value: (it) => it.address ?? null },
   domains: { value: (it) => it.domains.join(', ') || null },
   models: { value: (it) => it.models.join(', ') || null },
   models_url: { title: 'OpenAI base URL' },

@@ -17,6 +17,8 @@ interface ServiceHostsDeps {
   consoleOrigin(): string;
   /** The HTTPS ports of the gateways on trusted nodes. */
   gatewayPorts(): readonly number[];
+  /** The addresses of the connected gateways. */
+  gatewayAddresses(): readonly string[];
   hasCustomCertificate(host: string): boolean;
 }
 
@@ -58,6 +60,11 @@ export class ServiceHosts {
     const port = ports.length === 0 ? 443 : Math.min(...ports);
     const [host = `${service.name}.local`] = this.publicNames(service);
     return `https://${host}${port === 443 ? '' : `:${port}`}`;
+  }
+
+  /** `ADDRESS:PORT` on a gateway, or undefined if none is connected. */
+  authorityAt(port: number, address = this.#deps.gatewayAddresses()[0]): string | undefined {
+    return address && `${address.includes(':') ? `[${address}]` : address}:${port}`;
   }
 
   /** The names that never lead to a service that publishes port 80 or 443. */

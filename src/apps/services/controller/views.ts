@@ -14,7 +14,7 @@ import { portText } from '../../gateway/model/routes.ts';
 import type { HistoryView, ServiceView } from '../api.ts';
 import { comparedServices, type HistoryEntry, serviceLosses } from '../model/changes.ts';
 import { publishedPortTexts } from '../model/publish-option.ts';
-import { firewallWarnings, publishedPortsOf } from '../model/published-ports.ts';
+import { firewallWarnings, publishedPortsOf, servedDirectPort } from '../model/published-ports.ts';
 import { desiredReplicaCount, isExposed, type Replica, replicasOf } from '../model/replicas.ts';
 import { gatewaySettingsOf, type ServiceRecord, stateOf } from '../model/service.ts';
 import type { ServiceOperationsDeps } from './operations-deps.ts';
@@ -60,6 +60,7 @@ export class ServiceViews {
       each_node: service.isEach ?? false,
       ...settings,
       url: named && hosts.urlOf(named),
+      ...this.#addressOf(service, settings.auth !== null),
       ...(settings.models.length > 0 && {
         models_url: `${hosts.expectedUrlOf({ name: modelEndpointName, domains: [] })}/v1`,
       }),
@@ -81,6 +82,17 @@ export class ServiceViews {
         task_id: failure.taskId ?? null,
       },
     };
+  }
+
+  #addressOf(service: ServiceRecord, hasSignIn: boolean): Pick<ServiceView, 'address'> {
+    const { hosts, services } = this.#deps;
+    // The record of a new service gets its port only in the store.
+    const direct = servedDirectPort({ ...services.find(service.name), ...service }, hasSignIn);
+    const [published] = publishedPortsOf(service.spec);
+    const authority = direct
+      ? hosts.authorityAt(direct)
+      : published && hosts.authorityAt(published.port, published.address);
+    return authority ? { address: direct ? `http://${authority}` : authority } : {};
   }
 
   /**
