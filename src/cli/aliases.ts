@@ -85,7 +85,8 @@ function forProject([word, ...rest]: readonly string[]): readonly string[] | und
       ...rest,
     ];
   if (word === 'down') return ['projects', 'down', ...rest];
-  return word === 'restart' ? [word, ...rest] : undefined;
+  // `pause` could mean the project or lending, so it stays an unknown command.
+  return word === 'restart' || word === 'pause' ? [word, ...rest] : undefined;
 }
 
 /** Like `forProject`, for the words after `muster compose`. */

@@ -328,7 +328,8 @@ export async function pull(
 ): Promise<number> {
   let status = 0;
   for (const { name, image, state } of (await findDeployed(cli, names)).flatMap(servicesOf)) {
-    if (image === null || image.startsWith('.'))
+    const { spec } = await cli.request('GET /services/:id', { id: name });
+    if (image === null || image.startsWith('.') || spec?.build)
       await cli.note(`${name} has no image from a registry`);
     // An update would start the service, or repeat a one-off job.
     else if (state === 'stopped' || state === 'completed')
