@@ -31,6 +31,14 @@ function frameOf(number: number, data: Uint8Array = Buffer.alloc(0)): Buffer {
   return Buffer.concat([header, data]);
 }
 
+/** ssh2 never completes a write to a channel that is closing. */
+async function write(channel: Duplex, data: Buffer): Promise<void> {
+  const { promise, resolve } = Promise.withResolvers<unknown>();
+  channel.once('close', resolve).write(data, resolve);
+  await promise;
+  channel.off('close', resolve);
+}
+
 /** Resolves with the path of the socket, which exists until the command that `exec` starts is ended. */
 export function forwardAgent(
   exec: (options: Pick<ExecOptions, 'command' | 'stdin' | 'output'>) => Promise<unknown>,
@@ -69,7 +77,7 @@ export function forwardAgent(
     }
     const channel = channels.get(number);
     if (data.length === 0) channel?.end();
-    else if (channel) await new Promise((written) => channel.write(data, written));
+    else if (channel) await write(channel, data);
   }
 
   void exec({
