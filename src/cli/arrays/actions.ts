@@ -72,9 +72,14 @@ export async function runMultiNode(
     ...{ '--array': array, '--each': each, '--every': every, '--max-running': maxRunning },
     ...{ '--keep-order': keepOrder, '--fail-fast': failFast, '--stdin': stdin, '--tty': tty },
   };
-  const [flag] = Object.entries(flags).find(([, value]) => (value ?? false) !== false) ?? [];
-  if (flag !== undefined)
-    throw invalid(`${flag} cannot be used with --nodes`, 'see docs/guides/multi-node.md');
+  const given = Object.entries(flags).flatMap(([flag, value]) =>
+    (value ?? false) === false ? [] : flag,
+  );
+  if (given.length > 0)
+    throw invalid(
+      `${given.join(', ')} cannot be used with --nodes`,
+      'see docs/guides/multi-node.md',
+    );
   return await submit(cli, { spec: await prepareSpec(cli, command, options, false) }, options);
 }
 

@@ -45,7 +45,7 @@ test('arguments of docker compose up are not taken for a service and its command
   writeFileSync(join(cwd, 'compose.yaml'), 'services: {db: {image: a}, web: {image: b}}');
   for (const [words, message] of [
     ['db web', /muster deploy -f \. db web;/],
-    ['web --cpus 1', /--cpus cannot be used with a Compose file/],
+    ['web --cpus 1 --gpus 1', /--cpus, --gpus cannot be used with a Compose file/],
     ['--copy web -- ./db', /needs a Compose file/],
   ] as const) {
     const { code, stderr } = await runCli(['deploy', '-d', ...words.split(' ')], { home, cwd });

@@ -179,11 +179,11 @@ async function readProject(
   keys: readonly string[],
   options: ComposeOptions,
 ) {
-  const stray = Object.keys(options).find((name) => !acceptedOptions.has(name));
-  if (stray !== undefined) {
+  const stray = Object.keys(options).filter((name) => !acceptedOptions.has(name));
+  if (stray.length > 0) {
     throw new MusterError(
       'INVALID_ARGUMENT',
-      `${flagName(stray)} cannot be used with a Compose file`,
+      `${stray.map(flagName).join(', ')} cannot be used with a Compose file`,
       {
         suggestion: 'set it in the file, or in an override file; see docs/guides/compose.md',
       },

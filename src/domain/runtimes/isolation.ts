@@ -23,7 +23,7 @@ export function levelOfNumber(number: number): IsolationLevel {
   return isolationNames[number] ?? 'none';
 }
 
-/** Lists levels in a message by their numbers, as `muster nodes show` does. */
+/** Lists levels in a message by the names that `--isolation` takes. */
 export function formatLevels(levels: Iterable<IsolationLevel>, separator = ', '): string {
-  return Array.from(levels, levelNumber).join(separator);
+  return [...levels].join(separator);
 }

@@ -109,7 +109,7 @@ test('an isolation level below the minimum of a node is explained by the setting
     demand({ isolation: 'none' }),
   ).nodes;
   const { detail = '' } = only?.rules.find(({ pass }) => !pass) ?? {};
-  assert.match(detail, /needs level 0, the node has 2 \(worker\.isolation_min/);
+  assert.match(detail, /needs isolation none, the node has sandbox \(worker\.isolation_min/);
 });
 
 test('each rule rejects the nodes that violate it', () => {

@@ -200,9 +200,11 @@ export const rules: readonly Rule[] = [
       const remedy =
         needed.includes('sandbox') && !levels.has('sandbox')
           ? ' (it has no sandbox: run sudo muster setup on it)'
-          : '';
+          : needed.includes('container') && !levels.has('container')
+            ? ' (install Docker or Podman on it)'
+            : '';
       const setting = isRefused ? ' (worker.isolation_min on that node sets the minimum)' : remedy;
-      return `needs level ${formatLevels(needed, ' or ')}, the node has ${formatLevels(levels)}${setting}`;
+      return `needs isolation ${formatLevels(needed, ' or ')}, the node has ${formatLevels(levels)}${setting}`;
     },
   },
   {

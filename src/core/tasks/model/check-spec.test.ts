@@ -186,3 +186,8 @@ test('every field counts towards the size limit', () => {
   }
   assert.equal(details({ command: ['é'.repeat(taskLimits.specBytesMax / 2 - 100)] }), undefined);
 });
+
+test('a refusal lists the problems of all fields', () => {
+  const { details = '' } = checkSpec({ command: [], env: { '1x': '' } }) ?? {};
+  assert.match(details, /a command is required.*\nenv/);
+});

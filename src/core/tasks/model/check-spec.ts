@@ -32,14 +32,17 @@ const environmentName = /^(?!__proto__$)[A-Za-z_][A-Za-z0-9_]*$/;
 /**
  * Checks a spec that has already passed schema validation. Returns undefined if it is valid.
  * Otherwise returns the first error: INVALID_ARGUMENT with the field's name, or PAYLOAD_TOO_LARGE.
+ * Its details also list the problems of other fields.
  * @param where Prefix for field names, such as `tasks/3/`.
  */
 export function checkSpec(spec: TaskSpec, where = ''): MusterError | undefined {
-  for (const check of checks) {
-    const found = check(spec);
-    if (found !== undefined) return toError(found, where);
-  }
-  return undefined;
+  const [first, ...others] = checks.flatMap((check) => check(spec) ?? []);
+  if (first === undefined) return undefined;
+  // A second problem of one field usually follows from the first.
+  const more = others
+    .filter(({ field }) => field !== first.field)
+    .map(({ field, details }) => `${where}${field}: ${details}`);
+  return toError({ ...first, details: [first.details, ...more].join('\n') }, where);
 }
 
 interface Violation {

@@ -220,9 +220,9 @@ test('an assignment that does not fit is rejected with a reason', () => {
   assert.equal(reasons({}, { resources: { memory_bytes: 2 ** 40 } }), 'not enough free memory');
   assert.equal(reasons({}, { resources: { gpus: 1 } }), 'too few GPUs were assigned');
   assert.equal(reasons({ drivers: new Set() }, {}), 'driver exec is not available');
-  assert.equal(reasons({}, { isolation: 'microvm' }), 'isolation level 4 is not available');
+  assert.equal(reasons({}, { isolation: 'microvm' }), 'isolation level microvm is not available');
   const withEngine = { isolationLevels: new Set(['container'] as const) };
-  assert.equal(reasons(withEngine, { image: 'a' }), 'isolation level 2 is not available');
+  assert.equal(reasons(withEngine, { image: 'a' }), 'isolation level sandbox is not available');
   assert.match(reasons(withEngine, { image: 'a', isolation: 'container' }), /work of admins/);
 });
 
