@@ -5,6 +5,7 @@ import type { Readable, Writable } from 'node:stream';
 import { isAtLeast } from '../../../domain/runtimes/isolation.ts';
 import type { ExecSettings } from '../../../domain/tasks/exec-settings.ts';
 import type { Usage } from '../../../domain/tasks/outcome.ts';
+import { toolboxLoader } from '../../../domain/tasks/toolbox.ts';
 import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
 import { freezerOf } from '../../../lib/linux/cgroup-freezer.ts';
 import { usageOfGroupOf } from '../../../lib/linux/cgroups.ts';
@@ -596,7 +597,9 @@ export class ContainerDriver implements Driver, RuntimeImages {
     const plain = isMainCommand
       ? await commandBesideWithRetry(pid, this.#options.clock)
       : requested;
-    const args = record.secretsDirectory === undefined ? plain : withSecretVariables(plain);
+    // Loading the secret variables needs the image's shell.
+    const hasSecrets = record.secretsDirectory !== undefined && command[0] !== toolboxLoader;
+    const args = hasSecrets ? withSecretVariables(plain) : plain;
     const { program } = this.#host.engine ?? noEngine();
     if (user !== undefined && record.hasFixedUser) {
       throw new MusterError(
