@@ -1,4 +1,4 @@
-/** The settings in which a command in a running attempt can differ from the attempt, as with `docker exec`. */
+/** The settings in which a command can differ from the attempt that it enters, as with `docker exec`. */
 import { optional, Type, type Wire } from '../../lib/schema.ts';
 
 export const ExecSettings = Type.Object(
