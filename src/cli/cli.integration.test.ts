@@ -266,7 +266,7 @@ test('stop --all cancels only the caller’s tasks, and no replica', async (t) =
     { id: 'replica', array: null, is_replica: true },
   ];
   const requests: string[] = [];
-  const { home } = await setup(t, ({ url = '' }, response) => {
+  const { home } = await setup(t, ({ url: { href: url } }, response) => {
     requests.push(url);
     sendData(response, url.includes('/tasks?') ? tasks : { actor: 'ann', id: 'own' });
   });
