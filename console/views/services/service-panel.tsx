@@ -62,9 +62,10 @@ export function ServicePanel({ name }: { readonly name: string }) {
             : [['Image', <code key="image">{sanitise(image)}</code>] as const]),
           ['Command', <code key="command">{sanitise(service.command.join(' ') || '–')}</code>],
           ...specFacts(service),
-          ...(service.address === undefined
+          ...(service.address === undefined ? [] : [['Address', service.address] as const]),
+          ...(service.hosts_entry === undefined
             ? []
-            : [['Address without DNS', service.address] as const]),
+            : [['Line for /etc/hosts', service.hosts_entry] as const]),
           ...(service.private_ports.length === 0
             ? []
             : [['Private ports', service.private_ports.join(', ')] as const]),

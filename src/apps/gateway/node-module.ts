@@ -86,9 +86,7 @@ export function gatewayModule(
   /** Never rejects. */
   async function updateFirewall(routes: readonly ServiceRoute[]): Promise<void> {
     const portsOf = (wanted: string) =>
-      routes.flatMap((route) =>
-        (route.protocol ?? 'tcp') === wanted ? (route.port ?? route.direct_port ?? []) : [],
-      );
+      routes.flatMap((route) => ((route.protocol ?? 'tcp') === wanted ? (route.port ?? []) : []));
     const ports = { tcp: portsOf('tcp'), udp: portsOf('udp') };
     if (JSON.stringify(ports) === lastPorts) return;
     lastPorts = JSON.stringify(ports);

@@ -40,12 +40,10 @@ export const Service = namedObject('Service', {
   ...GatewaySettings.properties,
   ready: Type.Integer({ minimum: 0, description: 'number of ready replicas' }),
   url: nullable(Type.String({ description: 'null if the service has no public port' })),
-  address: Type.Optional(
-    Type.String({
-      description:
-        'needs no DNS: an HTTP URL with a gateway’s IP address, or IP:PORT of a published port',
-    }),
+  hosts_entry: Type.Optional(
+    Type.String({ description: 'a line for /etc/hosts, with which `url` needs no mDNS' }),
   ),
+  address: Type.Optional(Type.String({ description: 'IP:PORT of the first published TCP port' })),
   models_url: Type.Optional(
     Type.String({ description: 'the base URL for OpenAI clients, if the service has models' }),
   ),

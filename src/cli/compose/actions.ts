@@ -11,7 +11,7 @@ import { type Cli, listing } from '../cli.ts';
 import { confirm } from '../prompt.ts';
 import { ago, columnsOf, columnsWithin, sparseViewOf } from '../render/column.ts';
 import { ready, state, stateTones } from '../services/columns.ts';
-import { withAddress, withInterruptNote } from '../services/deployment.ts';
+import { noteAccessWithoutMdns, withAddress, withInterruptNote } from '../services/deployment.ts';
 import { printReplicaLogs } from '../services/replica-logs.ts';
 import type { LogOptions } from '../tasks/log-history.ts';
 
@@ -123,6 +123,7 @@ async function pollUntilReady(
     })),
   );
   await printProject(cli, { ...project, services });
+  for (const { service } of services) await noteAccessWithoutMdns(cli, service);
   for (const problem of problems) await cli.note(printable(`muster: ${problem}`));
   if (problems.length > 0) await cli.note(`muster: see muster projects logs ${project.name}`);
   return problems.length === 0 ? 0 : 1;

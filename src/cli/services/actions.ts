@@ -30,7 +30,12 @@ import { prepareSpec } from '../tasks/prepare-spec.ts';
 import { requireCommand } from '../tasks/run.ts';
 import { portsOf, type RunOptions } from '../tasks/spec.ts';
 import { commandColumn, ready, serviceListView, state } from './columns.ts';
-import { replicaCountFields, untilReady, withInterruptNote } from './deployment.ts';
+import {
+  noteAccessWithoutMdns,
+  replicaCountFields,
+  untilReady,
+  withInterruptNote,
+} from './deployment.ts';
 import { type GatewayFlags, gatewayFields } from './gateway-flags.ts';
 import { printReplicaLogs } from './replica-logs.ts';
 
@@ -111,7 +116,9 @@ export async function deploy(
   if (typeof consent === 'number') return consent;
   const service = await client.request('POST /services', { ...input, ...consent });
   await printPolicyWarnings(cli, service);
-  return await showDeployed(cli, client, service, options);
+  const status = await showDeployed(cli, client, service, options);
+  if (status === 0 && plan.action === 'create') await noteAccessWithoutMdns(cli, service);
+  return status;
 }
 
 export async function updateService(
@@ -394,6 +401,7 @@ const serviceView = sparseViewOf<ServiceView>('name', {
   reason_code: [],
   ready,
   url: {},
+  hosts_entry: { title: 'for /etc/hosts', value: (it) => it.hosts_entry ?? null },
   address: { value: (it) => it.address ?? null },
   domains: { value: (it) => it.domains.join(', ') || null },
   models: { value: (it) => it.models.join(', ') || null },

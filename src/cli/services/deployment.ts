@@ -6,6 +6,7 @@ import type { ServiceView } from '../../apps/services/api.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import { untilStopped } from '../../client/services.ts';
 import { publicPortNames } from '../../domain/tasks/port-spec.ts';
+import { printable } from '../../lib/printable.ts';
 import type { Cli } from '../cli.ts';
 import { withInterruptCleanup } from '../environment.ts';
 import { RolloutProgress } from './rollout-progress.ts';
@@ -61,6 +62,19 @@ export async function withAddress(client: MusterClient, found: ServiceView): Pro
     service = await client.request('GET /services/:id', { id: found.name });
   }
   return { ...found, url: service.url };
+}
+
+/** Publishing is the user's decision, because such a port has neither HTTPS nor sign-in. */
+export async function noteAccessWithoutMdns(cli: Cli, service: ServiceView): Promise<void> {
+  const { name, hosts_entry: entry, address, auth } = service;
+  if (entry === undefined || address !== undefined || cli.format !== 'table') return;
+  await cli.note(
+    printable(`muster: on a client without mDNS, add this line to /etc/hosts: ${entry}`),
+  );
+  if (auth === null && service.project === null)
+    await cli.note(
+      `muster: or open a port without HTTPS: muster services update ${name} --publish 8080`,
+    );
 }
 
 /** Waits for an operation that Ctrl-C does not cancel. On Ctrl-C, prints the note and exits. */

@@ -67,6 +67,13 @@ export class ServiceHosts {
     return address && `${address.includes(':') ? `[${address}]` : address}:${port}`;
   }
 
+  /** The line for a hosts file that replaces mDNS. Undefined if the URL is in DNS, or without a gateway. */
+  hostsEntryOf(service: NamedService): string | undefined {
+    if (this.publicNames(service).length > 0) return undefined;
+    const [address] = this.#deps.gatewayAddresses();
+    return address && `${address} ${service.name}.local`;
+  }
+
   /** The names that never lead to a service that publishes port 80 or 443. */
   reservedNames(): string[] {
     return [this.consoleHost, ...this.#deps.services().flatMap((one) => this.publicNames(one))];

@@ -15,6 +15,7 @@ const summaryFields = [
   'created_at',
   'usage',
   'url',
+  'hosts_entry',
   'models_url',
   'auth',
   'domains',

@@ -9,12 +9,13 @@ import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import type { Owned } from '../../../lib/principals.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
+import type { NamedService } from '../../gateway/controller/hosts.ts';
 import { modelEndpointName } from '../../gateway/model/model-routing.ts';
 import { portText } from '../../gateway/model/routes.ts';
 import type { HistoryView, ServiceView } from '../api.ts';
 import { comparedServices, type HistoryEntry, serviceLosses } from '../model/changes.ts';
 import { publishedPortTexts } from '../model/publish-option.ts';
-import { firewallWarnings, publishedPortsOf, servedDirectPort } from '../model/published-ports.ts';
+import { firewallWarnings, publishedPortsOf } from '../model/published-ports.ts';
 import { desiredReplicaCount, isExposed, type Replica, replicasOf } from '../model/replicas.ts';
 import { gatewaySettingsOf, type ServiceRecord, stateOf } from '../model/service.ts';
 import type { ServiceOperationsDeps } from './operations-deps.ts';
@@ -60,7 +61,7 @@ export class ServiceViews {
       each_node: service.isEach ?? false,
       ...settings,
       url: named && hosts.urlOf(named),
-      ...this.#addressOf(service, settings.auth !== null),
+      ...this.#addressesOf(service, named),
       ...(settings.models.length > 0 && {
         models_url: `${hosts.expectedUrlOf({ name: modelEndpointName, domains: [] })}/v1`,
       }),
@@ -84,15 +85,15 @@ export class ServiceViews {
     };
   }
 
-  #addressOf(service: ServiceRecord, hasSignIn: boolean): Pick<ServiceView, 'address'> {
-    const { hosts, services } = this.#deps;
-    // The record of a new service gets its port only in the store.
-    const direct = servedDirectPort({ ...services.find(service.name), ...service }, hasSignIn);
-    const [published] = publishedPortsOf(service.spec);
-    const authority = direct
-      ? hosts.authorityAt(direct)
-      : published && hosts.authorityAt(published.port, published.address);
-    return authority ? { address: direct ? `http://${authority}` : authority } : {};
+  #addressesOf(
+    { spec }: ServiceRecord,
+    named: NamedService | null,
+  ): Pick<ServiceView, 'address' | 'hosts_entry'> {
+    const { hosts } = this.#deps;
+    const published = publishedPortsOf(spec).find(({ protocol }) => protocol !== 'udp');
+    const address = published && hosts.authorityAt(published.port, published.address);
+    const entry = named && hosts.hostsEntryOf(named);
+    return { ...(address && { address }), ...(entry && { hosts_entry: entry }) };
   }
 
   /**
