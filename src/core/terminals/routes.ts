@@ -3,10 +3,10 @@
 import type { FastifyRequest } from 'fastify';
 import { ExecSettings } from '../../domain/tasks/exec-settings.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
-import { assertBody } from '../../interfaces/compat/routes/request-body.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { ChannelAcceptor } from '../../lib/ports/network.ts';
 import { optional, type Static, Type } from '../../lib/schema.ts';
+import { matches } from '../../lib/validate.ts';
 import { closed } from '../../platform/http/api/endpoint.ts';
 import type { App } from '../../platform/http/app-types.ts';
 import { requireSameOriginForAnyMethod } from '../../platform/http/browser-security.ts';
@@ -166,14 +166,13 @@ function terminalOptionsOf({
 function parseSettings(json: string): Static<typeof ExecSettings> {
   try {
     const settings: unknown = JSON.parse(json);
-    assertBody(ExecSettings, settings);
-    return settings;
+    if (matches(ExecSettings, settings)) return settings;
   } catch {
-    // The validator's message could contain the value of a variable.
-    throw new MusterError('INVALID_ARGUMENT', 'invalid user, working directory or variable', {
-      suggestion: 'use USER[:GROUP], an absolute path, and NAME=VALUE without line breaks',
-    });
+    // The parser's message could contain the value of a variable.
   }
+  throw new MusterError('INVALID_ARGUMENT', 'invalid user, working directory or variable', {
+    suggestion: 'use USER[:GROUP], an absolute path, and NAME=VALUE without line breaks',
+  });
 }
 
 function parseArgv(json: string): readonly string[] {
