@@ -83,7 +83,7 @@ export function translateFlags(args: readonly string[], syntax: Syntax): string[
     if (needlessFlags.get(syntax.name)?.includes(word)) continue;
     // Elsewhere, `--yes` confirms losses that the user of `--force` may not have seen.
     if (/^(rm|remove|prune)$/.test(syntax.name) && /^(-f|--force)$/.test(word)) {
-      done.push('--yes');
+      done.push(syntax.name === 'rm' ? '--force' : '--yes');
       continue;
     }
     const [, spelling = word, attached] = /^(--[^=]+(?==)|-\w)=?(.+)$/s.exec(word) ?? [];

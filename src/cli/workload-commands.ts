@@ -14,6 +14,7 @@ export function define(program: MusterCommand, run: Run): void {
     ['muster rm shop', 'keep its volumes'],
   ])
     .option('-v, --volumes', 'also delete the volumes of a project')
+    .option('--force', 'like --yes, and first cancel your running tasks')
     .option('-y, --yes', 'skip the confirmation prompt')
     .remoteAction(run(async () => (await actions()).remove));
   leaf(program, 'scale <name=replicas...>', 'set the number of replicas of services', [

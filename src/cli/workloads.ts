@@ -5,7 +5,7 @@ import type { ServiceView } from '../apps/services/api.ts';
 import { findWorkload, onlyServiceOf, servicesOf, type Workload } from '../client/workloads.ts';
 import type { TaskView } from '../core/tasks/api/tasks.ts';
 import { isTerminal } from '../domain/tasks/states.ts';
-import { MusterError } from '../lib/errors.ts';
+import { MusterError, succeeds } from '../lib/errors.ts';
 import { printable } from '../lib/printable.ts';
 import { resolveArrayId } from './arrays/find-array.ts';
 import type { Cli } from './cli.ts';
@@ -13,11 +13,12 @@ import { isInProject } from './compose/compose-directory.ts';
 import {
   currentProject,
   deployedProject,
+  memberName,
   qualifiedName,
   qualifiedNames,
 } from './compose/current-project.ts';
 import type { PlanFlags } from './plan.ts';
-import { requireConfirmation } from './prompt.ts';
+import { confirm, requireConfirmation } from './prompt.ts';
 import * as tasks from './tasks/actions.ts';
 import { replicasWithoutController } from './tasks/local-logs.ts';
 import type { LogOptions } from './tasks/log-history.ts';
@@ -227,9 +228,16 @@ async function taskOrArray(cli: Cli, name: string) {
 export async function remove(
   cli: Cli,
   names: Arguments,
-  options: { readonly yes?: boolean; readonly volumes?: boolean },
+  flags: { readonly yes?: boolean; readonly force?: boolean; readonly volumes?: boolean },
 ): Promise<number> {
+  const options = { ...flags, ...(flags.force && { yes: true }) };
   const { taskNames, others } = await findAll(cli, names, 'all');
+  if (names.length === 0 && options.volumes) {
+    throw new MusterError('INVALID_ARGUMENT', '--volumes needs the name of the project', {
+      details: 'unlike in docker compose rm, it also deletes the named volumes',
+      suggestion: `omit it, or run: muster rm project/${others[0]?.name} --volumes`,
+    });
+  }
   // `docker compose rm` removes only what has stopped.
   const isRunning = ({ state }: ServiceView) => !['stopped', 'completed', 'failed'].includes(state);
   if (names.length === 0 && others.flatMap(servicesOf).some(isRunning)) {
@@ -250,7 +258,12 @@ export async function remove(
       'outputs' in one ? one : await client.all('GET /tasks', { array: one.id }),
     );
   }
-  const active = found.find(({ state }) => !isTerminal(state));
+  const unfinished = found.filter(({ state }) => !isTerminal(state));
+  // An admin's `rm -f $(muster ps -q)` must not end the work of other users.
+  const { actor } = await client.request('GET /session');
+  const active = unfinished.find(
+    (it) => !options.force || it.owner !== actor || it.is_replica || it.array !== null,
+  );
   if (active) {
     const id = active.array ?? active.id;
     throw new MusterError('CONFLICT', `cannot remove ${id}, which is ${active.state}`, {
@@ -270,6 +283,11 @@ export async function remove(
       kind === 'project' ? (await projects()).removeProject : (await services()).removeService;
     if ((await handler(cli, [name], options)) !== 0) return 1;
   }
+  for (const { id } of unfinished) {
+    // The task may have ended since. If it has not, its deletion reports that.
+    if (await succeeds(client.request('POST /tasks/:id/cancel', { id })))
+      await tasks.waitFor(client, id, Infinity);
+  }
   await tasks.deleteTasks(
     cli,
     found.map(({ id }) => id),
@@ -286,7 +304,9 @@ export async function down(
   keys: Arguments,
   options: { readonly yes?: boolean; readonly volumes?: boolean },
 ): Promise<number> {
-  const names = keys.length > 0 ? keys : [`project/${(await currentProject(cli)).name}`];
+  const project = await currentProject(cli, options.volumes);
+  const names =
+    keys.length > 0 ? keys.map((key) => memberName(project, key)) : [`project/${project.name}`];
   return await (options.volumes ? remove(cli, names, options) : stop(cli, names, {}));
 }
 
@@ -326,17 +346,28 @@ export async function pull(
   names: Arguments,
   flags: { readonly dryRun?: boolean; readonly yes?: boolean },
 ): Promise<number> {
+  const { areServiceKeys } = await import('./compose/local-source.ts');
+  const isLocal = isInProject(cli) && (names.length === 0 || areServiceKeys(names, cli.env));
+  const found = isLocal ? [] : await findDeployed(cli, names);
+  // A user of Docker may intend to make a backup between the download and the upgrade.
+  const question = 'Unlike docker pull, this also runs the new images. Continue?';
+  if (!flags.yes && !flags.dryRun && !(await confirm(cli, question, true))) return 1;
+  if (isLocal) {
+    const { deployCompose } = await import('./compose/deploy.ts');
+    return await deployCompose(cli, ['.'], names, { ...flags, pull: true });
+  }
   let status = 0;
-  for (const { name, image, state } of (await findDeployed(cli, names)).flatMap(servicesOf)) {
+  for (const { name, image, state } of found.flatMap(servicesOf)) {
     const { spec } = await cli.request('GET /services/:id', { id: name });
     if (image === null || image.startsWith('.') || spec?.build)
       await cli.note(`${name} has no image from a registry`);
     // An update would start the service, or repeat a one-off job.
-    else if (state === 'stopped' || state === 'completed')
+    else if (state === 'stopped' || state === 'completed') {
+      if (state === 'stopped') status = 1;
       await cli.note(
         `${name} is ${state}; to update and start it, run: muster services update ${name} --pull`,
       );
-    else status |= await (await services()).updateService(cli, [name], { ...flags, pull: true });
+    } else status |= await (await services()).updateService(cli, [name], { ...flags, pull: true });
   }
   return status;
 }

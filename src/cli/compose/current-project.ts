@@ -6,15 +6,17 @@ import type { Cli } from '../cli.ts';
 import { isInProject } from './compose-directory.ts';
 
 /** Rejects with NOT_FOUND if it is not deployed, or with CONFLICT if another directory has its name. */
-export async function currentProject(cli: Cli): Promise<ProjectView> {
+export async function currentProject(cli: Cli, isExact = false): Promise<ProjectView> {
   const { localProject } = await import('./local-source.ts');
-  return await cli.request('GET /projects/:id', localProject(cli.env)).catch((error: unknown) => {
-    if (toMusterError(error).code !== 'NOT_FOUND') throw error;
-    throw reworded(error, {
-      suggestion:
-        'deploy this directory’s project with muster deploy; to refer to anything else, leave the directory',
+  return await cli
+    .request('GET /projects/:id', localProject(cli.env, isExact))
+    .catch((error: unknown) => {
+      if (toMusterError(error).code !== 'NOT_FOUND') throw error;
+      throw reworded(error, {
+        suggestion:
+          'deploy this directory’s project with muster deploy; to stop the node, run: muster system down; to refer to anything else, leave the directory',
+      });
     });
-  });
 }
 
 /** Like `currentProject`, for a command that also has a meaning without a project. */
@@ -32,7 +34,11 @@ export async function qualifiedName(cli: Cli, name: string): Promise<string> {
   const { areServiceKeys } = await import('./local-source.ts');
   if (!areServiceKeys([name], cli.env)) return name;
   // Never fall back to another workload, which `rm db` would then remove.
-  const project = await currentProject(cli);
+  return memberName(await currentProject(cli), name);
+}
+
+/** The cluster's name for a service of the project. Throws NOT_FOUND. */
+export function memberName(project: ProjectView, name: string): string {
   const member = project.services.find(({ key }) => key === name);
   if (member) return `service/${member.service.name}`;
   throw new MusterError('NOT_FOUND', `the service ${name} of ${project.name} is not deployed`, {

@@ -143,15 +143,18 @@ export function rejectServiceKeys(words: readonly string[], env: Environment): v
   });
 }
 
-/** Identifies the project of the working directory. `directory` is set if the name comes from it. */
-export function localProject(env: Environment) {
+/**
+ * Identifies the project of the working directory. `directory` is set if the name comes from it.
+ * @param isExact Sets it in any case, because every checkout of a file with a `name` has that name.
+ */
+export function localProject(env: Environment, isExact = false) {
   const { files, directory } = findComposeFiles(
     ['.'],
     env,
     'name the project, or go to its directory',
   );
   const { name, isNameDerived } = loadProject(new LocalSource(directory, env), { files });
-  return { id: name, ...(isNameDerived && { directory }) };
+  return { id: name, ...((isNameDerived || isExact) && { directory }) };
 }
 
 export function areServiceKeys(words: readonly string[], env: Environment): boolean {

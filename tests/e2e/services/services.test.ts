@@ -147,7 +147,7 @@ describe('services', () => {
     assert.equal(exitCode, 1);
     assert.match(stderr, /the command exited with status 3: no luck/);
     // The failed version is skipped: the rollback goes to the one before the last working version.
-    await controller.expect('services', 'rollback', 'asked');
+    await controller.expect('rollback', 'asked');
     const rolledBack = await show('asked');
     assert.deepEqual(
       [rolledBack.state, rolledBack.version, rolledBack.spec?.env],
@@ -251,7 +251,7 @@ describe('services', () => {
 
   test('starting a service that was scaled to zero runs one replica', async () => {
     await controller.expect('services', 'scale', 'web', '0');
-    await controller.expect('services', 'start', 'web');
+    await controller.expect('start', 'web');
     const { state, replicas } = await show('web');
     assert.deepEqual([state, replicas], ['running', 1]);
   });

@@ -35,12 +35,12 @@ const commands: Readonly<Record<Command | 'run' | 'exec', readonly [string, stri
   up: ['up -d', 'deploy --yes'],
   recreate: ['up -d --force-recreate', 'deploy --force-recreate'],
   exec: ['exec -T defaults', 'exec NAME-defaults --'],
-  pull: ['up -d --pull always', 'deploy --pull'],
-  restart: ['restart', 'projects restart NAME'],
-  stop: ['stop', 'projects stop NAME'],
-  start: ['start', 'projects start NAME'],
-  down: ['down', 'projects remove NAME --yes'],
-  purge: ['down --volumes', 'projects remove NAME --yes --volumes'],
+  pull: ['up -d --pull always', 'pull'],
+  restart: ['restart', 'restart'],
+  stop: ['stop', 'stop'],
+  start: ['start', 'start'],
+  down: ['down', 'rm -f project/NAME'],
+  purge: ['down --volumes', 'down --volumes'],
   run: ['run --rm -T', 'projects run'],
 };
 

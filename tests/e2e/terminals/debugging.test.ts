@@ -282,6 +282,10 @@ describe('debugging', { skip }, () => {
     await node.expect('wait', 'service/dev');
     await node.expect('stop', 'task/dev');
     await node.untilTask(id, 'is cancelled', ({ state }) => state === 'cancelled');
+    const again = (await node.expect('start', id)).trim();
+    assert.match((await node.muster(['rm', again])).stderr, /first run: muster stop/);
+    await node.expect('rm', '-f', again);
+    assert.notEqual((await node.muster(['show', again])).exitCode, 0);
     await node.expect('stop', 'dev');
     assert.equal(await stateOf('dev'), 'stopped');
     assert.equal((await node.muster(['wait', 'service/dev'])).exitCode, 1);
@@ -398,5 +402,10 @@ describe('debugging', { skip }, () => {
     );
     assert.match(await sh('cd; muster ps; muster logs; muster down'), /shop-app.*db {2}\| /s);
     assert.equal(await stateOf('shop-db'), 'stopped');
+    assert.match(
+      await sh('cd; muster rm -v 2>&1 || muster down -v 2>&1 || muster rm'),
+      /also deletes the named volumes.*deployed from another directory/s,
+    );
+    assert.notEqual((await node.muster(['show', 'project/shop'])).exitCode, 0);
   });
 });
