@@ -85,8 +85,8 @@ function forProject([word, ...rest]: readonly string[]): readonly string[] | und
       ...rest,
     ];
   if (word === 'down') return ['projects', 'down', ...rest];
-  // `pause` could mean the project or lending, so it stays an unknown command.
-  return word === 'restart' || word === 'pause' ? [word, ...rest] : undefined;
+  // `pause` and `unpause` could mean the project or lending, so they stay unknown commands.
+  return word === 'restart' || word === 'pause' || word === 'unpause' ? [word, ...rest] : undefined;
 }
 
 /** Like `forProject`, for the words after `muster compose`. */
@@ -98,7 +98,10 @@ function forCompose(words: readonly string[]): readonly string[] | undefined {
 
 /** Makes the commands for the node in a suggestion keep their meaning in a project's directory. */
 export function withSystemCommands(text: string): string {
-  return text.replace(/\bmuster (?=(up|down)\b|restart(?! [\w/]))/g, 'muster system ');
+  return text.replace(
+    /\bmuster (?=(up|down)\b|restart(?! (?!(on|there|and) )[\w/]))/g,
+    'muster system ',
+  );
 }
 
 /**

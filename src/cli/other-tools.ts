@@ -17,6 +17,7 @@ export const equivalentCommands = table(`
   compose: muster deploy -f compose.yaml
   build: muster deploy, with a build section in compose.yaml
   pause: muster stop for this project, or muster lend off for this machine
+  unpause: muster start for this project, or muster lend on for this machine
   scancel: muster stop
   scontrol: muster show
   get squeue sacct: muster ps

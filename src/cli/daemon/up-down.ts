@@ -19,9 +19,9 @@ import { errorText, MusterError, reworded, succeeds, toMusterError } from '../..
 import { printable } from '../../lib/printable.ts';
 import { runtimeFlags } from '../../lib/subprocess.ts';
 import { type Cli, commandName } from '../cli.ts';
-import { isInProject } from '../compose/compose-directory.ts';
+import { enclosingProject, isInProject } from '../compose/compose-directory.ts';
 import { digitsText } from '../nodes/views.ts';
-import { confirm } from '../prompt.ts';
+import { canPrompt, confirm } from '../prompt.ts';
 import { fromNow } from '../render/column.ts';
 import { daemonArguments, startInBackground } from './launch.ts';
 
@@ -199,11 +199,29 @@ function printFailure(cli: Cli, error: unknown): void {
   cli.err.write(`${toMusterError(error).message}\n`).catch(() => {});
 }
 
-export async function down(
+interface DownOptions {
+  readonly killTasks?: boolean;
+  readonly stopTasks?: boolean;
+  readonly timeout?: number;
+}
+
+/** Handles the command. Below a project's directory, a user of Docker Compose means that project. */
+export async function confirmAndDown(
   cli: Cli,
   _: Arguments,
-  options: { killTasks?: boolean; stopTasks?: boolean; timeout?: number },
-): Promise<void> {
+  options: DownOptions,
+): Promise<number> {
+  const isExplicit = options.killTasks ?? options.stopTasks ?? isInProject(cli);
+  const project = canPrompt(cli) && !isExplicit ? enclosingProject() : undefined;
+  if (project !== undefined) {
+    const question = `This stops the node, not the project in ${printable(project)}. Continue?`;
+    if (!(await confirm(cli, question, true))) return 1;
+  }
+  await down(cli, [], options);
+  return 0;
+}
+
+export async function down(cli: Cli, _: Arguments, options: DownOptions): Promise<void> {
   const client = await cli.localClient();
   const killTasks = options.killTasks === true;
   const lockPath = joinPath(cli.home, lockName);

@@ -215,12 +215,12 @@ depend() {
   use net netmount docker
 }
 start() {
-  ${muster} up --detach
+  ${muster} system up --detach
 }
 stop() {
   case $RC_GOINGDOWN in
   YES) ${muster} down --stop-tasks ;;
-  *) ${muster} down ;;
+  *) ${muster} system down ;;
   esac
 }
 `;

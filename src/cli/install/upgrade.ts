@@ -92,7 +92,7 @@ async function upgradeThisNode(
   await refreshService(cli, executable);
   if (restart && (await restartService(cli))) return cli.note('restarted the local node');
   await cli.note(
-    `a running node keeps the old version until restarted: ${commandName()} down && ${commandName()} up -d`,
+    `a running node keeps the old version until restarted: ${commandName()} system down && ${commandName()} system up -d`,
   );
 }
 

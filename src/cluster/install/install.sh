@@ -169,9 +169,9 @@ elif [ -z "${MUSTER_HOME:-}" ] && systemctl --user show-environment >/dev/null 2
   "$muster" down --stop-tasks --kill-tasks --quiet
   "$muster" daemon install
 elif [ -d /run/systemd/system ] || [ $platform = darwin-$processor ]; then
-  echo "muster: to start the node at boot, run: $muster down && $muster daemon install" >&2
+  echo "muster: to start the node at boot, run: $muster system down && $muster daemon install" >&2
 else
-  echo "muster: systemd not found: to start the node at boot, run $muster up --detach from an init script" >&2
+  echo "muster: systemd not found: to start the node at boot, run $muster system up --detach from an init script" >&2
 fi
 echo "muster: this machine has joined the cluster as a $kind node" >&2
 exit $status
