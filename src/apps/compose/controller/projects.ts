@@ -56,7 +56,7 @@ export class ProjectOperations {
     },
     show: ({ id, directory }, { caller }) => {
       const project = this.#find(id);
-      if (directory !== undefined && directory !== (project.directory ?? directory)) {
+      if (directory !== undefined && directory !== (project.deployedFrom ?? directory)) {
         throw new MusterError('CONFLICT', `the project ${id} was deployed from another directory`, {
           suggestion: `if you mean that project, name it or one of its services; see: muster show project/${id}`,
         });
