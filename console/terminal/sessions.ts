@@ -196,12 +196,13 @@ class CommandSession {
   }
 
   #onInput(input: string): void {
-    // While a command runs, ignore every key except Ctrl-C.
-    if (this.#running !== null) {
-      if (input === '\x03') this.#running.abort();
-      return;
-    }
-    this.#enqueue(() => this.#press(input));
+    // As in a shell, keys wait for the running command, and Ctrl-C discards them.
+    const running = this.#running;
+    if (running !== null && input === '\x03') return running.abort();
+    const waitsFor = running?.signal.aborted ? null : running;
+    this.#enqueue(async () => {
+      if (!waitsFor?.signal.aborted) await this.#press(input);
+    });
   }
 
   #enqueue(work: () => Promise<void>): void {

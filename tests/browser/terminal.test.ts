@@ -63,10 +63,10 @@ test('runs CLI commands in the browser without page errors', async () => {
   await see(/muster> /);
   await page.keyboard.type('nodes list');
   await page.keyboard.press('Enter');
-  await see(/NAME[^]*online/);
+  // These keys arrive while the first command runs.
   await page.keyboard.type('nonsense');
   await page.keyboard.press('Enter');
-  await see(/unknown command[^]*exit code 2/);
+  await see(/NAME[^]*online[^]*muster> nonsense[^]*unknown command[^]*exit code 2/);
   assert.deepEqual(pageErrors, []);
 });
 
