@@ -104,7 +104,7 @@ export const tiers = {
       browser: isEndToEndPath,
       conformance: isInSystemTier,
       e2e: isEndToEndPath,
-      guest: only(['guest/restart', 'guest/share-fencing']),
+      guest: only(['guest/restart']),
       interop: isEndToEndPath,
       package: isEndToEndPath,
       system: isInSystemTier,

@@ -1,7 +1,7 @@
 /** Entry point of the share helper, which client.sh and flusher.sh run without privileges. */
 import { once } from 'node:events';
 import { existsSync, readFileSync, writeSync } from 'node:fs';
-import { createServer } from 'node:net';
+import { createServer, type Server } from 'node:net';
 import { createSystemClock, pause } from '../../../lib/system/clock.ts';
 import { openCLibrary } from '../../../lib/system/libc.ts';
 import { nfsLeaseMs, relaySocketName, writeErrorStatus } from '../model.ts';
@@ -34,9 +34,15 @@ function flush(): number {
   return results.every((it) => it === 0) ? 0 : writeErrorStatus;
 }
 
+async function listen(listener: Server): Promise<void> {
+  // Only the kernel can connect in this namespace, and it uses one connection at a time.
+  listener.maxConnections = 16;
+  await once(listener.listen(address), 'listening');
+}
+
 async function runRelay(isWritable: boolean, target: string): Promise<void> {
   const listener = createServer({ pauseOnConnect: true });
-  await once(listener.listen(address), 'listening');
+  await listen(listener);
   const relay = new Relay({
     clock: createSystemClock(),
     listener,
@@ -65,7 +71,7 @@ async function refuseUntilReleased(): Promise<void> {
       .on('error', () => {})
       .once('close', () => (kernel.connections -= 1));
   });
-  await once(listener.listen(address), 'listening');
+  await listen(listener);
   const hasClient = () =>
     existsSync('/proc/net/nfsfs/servers') &&
     /^v4/m.test(readFileSync('/proc/net/nfsfs/servers', 'latin1'));

@@ -76,6 +76,7 @@ export class Relay {
     this.#use(socket);
   }
 
+  /** Never rejects. */
   async #keepDialling(): Promise<void> {
     const { signal } = this.#ended;
     while (!signal.aborted) {
