@@ -55,7 +55,8 @@ test('the commands have had the effects that the README describes', async () => 
   assert.match(await anna.run('cat muster/examples/sweep/result.txt'), /epochs=50/);
   const { output } = await nas.runOnLan('curl -sSk --connect-to ::10.45.0.2: https://web.local');
   assert.match(output, /^Hello from (nas|mini)$/);
-  assert.match(transcript, /\/etc\/hosts.* 10\.45\.0\.2 web\.local/);
+  const [address] = /http:\/\/10\.45\.0\.2:\d+/.exec(transcript) ?? [];
+  assert.match((await nas.runOnLan(`curl -sS ${address}`)).output, /^Hello from/);
 });
 
 test('the setup upgrades the node from a newer clone, and only then restarts it', async () => {

@@ -86,7 +86,9 @@ export function gatewayModule(
   /** Never rejects. */
   async function updateFirewall(routes: readonly ServiceRoute[]): Promise<void> {
     const portsOf = (wanted: string) =>
-      routes.flatMap((route) => ((route.protocol ?? 'tcp') === wanted ? (route.port ?? []) : []));
+      routes.flatMap((route) =>
+        (route.protocol ?? 'tcp') === wanted ? (route.port ?? route.direct_port ?? []) : [],
+      );
     const ports = { tcp: portsOf('tcp'), udp: portsOf('udp') };
     if (JSON.stringify(ports) === lastPorts) return;
     lastPorts = JSON.stringify(ports);

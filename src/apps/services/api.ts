@@ -41,9 +41,16 @@ export const Service = namedObject('Service', {
   ready: Type.Integer({ minimum: 0, description: 'number of ready replicas' }),
   url: nullable(Type.String({ description: 'null if the service has no public port' })),
   hosts_entry: Type.Optional(
-    Type.String({ description: 'a line for /etc/hosts, with which `url` needs no mDNS' }),
+    Type.String({
+      description: 'with sign-in: a line for /etc/hosts, with which `url` needs no mDNS',
+    }),
   ),
-  address: Type.Optional(Type.String({ description: 'IP:PORT of the first published TCP port' })),
+  address: Type.Optional(
+    Type.String({
+      description:
+        'needs no DNS: an HTTP URL with a gateway’s IP address, or IP:PORT of a published port',
+    }),
+  ),
   models_url: Type.Optional(
     Type.String({ description: 'the base URL for OpenAI clients, if the service has models' }),
   ),

@@ -30,12 +30,7 @@ import { prepareSpec } from '../tasks/prepare-spec.ts';
 import { requireCommand } from '../tasks/run.ts';
 import { portsOf, type RunOptions } from '../tasks/spec.ts';
 import { commandColumn, ready, serviceListView, state } from './columns.ts';
-import {
-  noteAccessWithoutMdns,
-  replicaCountFields,
-  untilReady,
-  withInterruptNote,
-} from './deployment.ts';
+import { replicaCountFields, untilReady, withInterruptNote } from './deployment.ts';
 import { type GatewayFlags, gatewayFields } from './gateway-flags.ts';
 import { printReplicaLogs } from './replica-logs.ts';
 
@@ -116,9 +111,7 @@ export async function deploy(
   if (typeof consent === 'number') return consent;
   const service = await client.request('POST /services', { ...input, ...consent });
   await printPolicyWarnings(cli, service);
-  const status = await showDeployed(cli, client, service, options);
-  if (status === 0 && plan.action === 'create') await noteAccessWithoutMdns(cli, service);
-  return status;
+  return await showDeployed(cli, client, service, options);
 }
 
 export async function updateService(

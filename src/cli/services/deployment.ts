@@ -64,17 +64,15 @@ export async function withAddress(client: MusterClient, found: ServiceView): Pro
   return { ...found, url: service.url };
 }
 
-/** Publishing is the user's decision, because such a port has neither HTTPS nor sign-in. */
-export async function noteAccessWithoutMdns(cli: Cli, service: ServiceView): Promise<void> {
-  const { name, hosts_entry: entry, address, auth } = service;
-  if (entry === undefined || address !== undefined || cli.format !== 'table') return;
+/** A service with sign-in has no direct port, because its cookie must stay on its own host name. */
+export async function noteAccessWithoutMdns(
+  cli: Cli,
+  { hosts_entry: entry }: ServiceView,
+): Promise<void> {
+  if (entry === undefined || cli.format !== 'table') return;
   await cli.note(
     printable(`muster: on a client without mDNS, add this line to /etc/hosts: ${entry}`),
   );
-  if (auth === null && service.project === null)
-    await cli.note(
-      `muster: or open a port without HTTPS: muster services update ${name} --publish 8080`,
-    );
 }
 
 /** Waits for an operation that Ctrl-C does not cancel. On Ctrl-C, prints the note and exits. */

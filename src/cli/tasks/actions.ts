@@ -123,7 +123,7 @@ export async function showTasks(
   const services = await (await cli.client()).all('GET /services').catch(() => []);
   const value = (task: TaskView) => {
     const service = services.find(({ name }) => isServing(task) && name === task.name);
-    return service?.published_ports?.join(', ') || (service?.url ?? null);
+    return service?.published_ports?.join(', ') || (service?.address ?? service?.url ?? null);
   };
   const columns = view.columns.toSpliced(-1, 0, { key: 'ports', value, mayShrink: true });
   await cli.showList({ ...view, columns }, tasks, empty);

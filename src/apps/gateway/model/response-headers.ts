@@ -9,8 +9,12 @@ export function stickyReplicaId({ lines }: RequestHead): string | undefined {
   return stickyCookie.exec(lines)?.[1];
 }
 
-export function withStickyCookie(head: ResponseHead, replicaId: string): ResponseHead {
-  const cookie = `${stickyCookieName}=${replicaId}; Path=/; Secure; HttpOnly; SameSite=Lax`;
+export function withStickyCookie(
+  head: ResponseHead,
+  replicaId: string,
+  scheme = 'https',
+): ResponseHead {
+  const cookie = `${stickyCookieName}=${replicaId}; Path=/; ${scheme === 'https' ? 'Secure; ' : ''}HttpOnly; SameSite=Lax`;
   return { ...head, lines: `${head.lines}\r\nset-cookie: ${cookie}`, isUnmodified: false };
 }
 

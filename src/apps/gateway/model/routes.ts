@@ -45,6 +45,8 @@ export const ServiceRoute = Type.Object({
    * True if a user stopped the service. The gateway then does not suggest that clients retry soon.
    */
   is_stopped: Type.Optional(Type.Boolean()),
+  /** See direct-ports.ts. */
+  direct_port: Type.Optional(Type.Integer({ minimum: 1, maximum: 65_535 })),
   /** Whether a cookie keeps each client on one replica. */
   is_sticky: Type.Optional(Type.Boolean()),
   /**

@@ -1,5 +1,7 @@
 /** Rewrites a client's request headers for the upstream replica. */
+
 import { sessionCookieName } from '../../../platform/http/model/session-cookie.ts';
+import { schemeOf } from './direct-ports.ts';
 import { fieldsOf, type RequestHead } from './http1.ts';
 
 /**
@@ -54,7 +56,7 @@ function identityLines({ user }: ClientInfo): string {
 /** Serialises the HTTP/1.1 request head that is sent upstream, with `X-Forwarded-*` headers. */
 export function upstreamRequestHead(request: RequestHead, client: ClientInfo): string {
   const { method, target, host, framing } = request;
-  const forwarded = `\r\nx-forwarded-for: ${client.address}\r\nx-real-ip: ${client.address}\r\nx-forwarded-proto: https\r\nx-forwarded-host: ${host}${identityLines(client)}`;
+  const forwarded = `\r\nx-forwarded-for: ${client.address}\r\nx-real-ip: ${client.address}\r\nx-forwarded-proto: ${schemeOf(host)}\r\nx-forwarded-host: ${host}${identityLines(client)}`;
   const encoding = framing.kind === 'chunked' ? '\r\ntransfer-encoding: chunked' : '';
   const lines = `${linesForReplica(request)}${forwarded}${encoding}${hopByHopLines(request)}`;
   return `${method} ${target} HTTP/1.1\r\nhost: ${host}${lines}\r\n\r\n`;

@@ -8,11 +8,13 @@
  * - A request without a body is also retried if the replica turns out to serve HTTPS.
  * - A connection returns to the pool only after a complete request and a complete response.
  */
+
 import type { Socket } from 'node:net';
 import { GrowingBuffer } from '../../../lib/growing-buffer.ts';
 import type { StreamHandlers } from '../../../lib/ports/network.ts';
 import { gatewayLimits } from '../limits.ts';
 import { BodyReader } from '../model/body-reader.ts';
+import { schemeOf } from '../model/direct-ports.ts';
 import {
   HeadError,
   type RequestHead,
@@ -381,10 +383,15 @@ export class Exchange implements StreamHandlers, Upstream {
 
   #edited(head: ResponseHead, replica: ServiceReplica): ResponseHead {
     const isRedirect = head.status >= 300 && head.status < 400;
-    const secured = isRedirect ? withHttpsLocation(head, this.#request.host) : head;
+    const secured =
+      isRedirect && schemeOf(this.#request.host) === 'https'
+        ? withHttpsLocation(head, this.#request.host)
+        : head;
     const isFinal = head.status >= 200 || head.status === 101;
     const setsCookie = isFinal && this.#stickyId !== null && this.#stickyId !== replica.id;
-    return setsCookie ? withStickyCookie(secured, replica.id) : secured;
+    return setsCookie
+      ? withStickyCookie(secured, replica.id, schemeOf(this.#request.host))
+      : secured;
   }
 
   /**

@@ -737,6 +737,25 @@ test('a port that another program listens on with SO_REUSEPORT is not published'
   }
 });
 
+test('a direct port serves a service by IP address, until the service requires sign-in', async (t) => {
+  const { gateway, nodeId } = await (await testGateways(t)).gateway();
+  const upstream = await testServer(
+    t,
+    ({ headers }, response) => void response.end(headers['x-forwarded-proto']),
+  );
+  const port = await freePort('127.0.0.1');
+  const route = { name: 'web', direct_port: port, replicas: [replica(nodeId, upstream.port)] };
+  gateway.setRoutes({ services: [route] });
+  await until('the port is open', () => gateway.publishedPorts.includes(port));
+  const socket = connectTcp(port, '127.0.0.1');
+  socket.write(`GET / HTTP/1.1\r\nhost: 127.0.0.1:${port}\r\nconnection: close\r\n\r\n`);
+  assert.match(await text(socket), /^HTTP\/1.1 200.*\r\nhttp$/s);
+  gateway.setRoutes({
+    services: [{ ...route, auth: { service_id: 's', rule: { role: 'viewer' } } }],
+  });
+  assert.deepEqual(gateway.publishedPorts, []);
+});
+
 test('a port is not taken from a local program while that program restarts', async (t) => {
   const clock = new ManualClock();
   const { gateway: create } = await testGateways(t, clock);
@@ -778,6 +797,7 @@ test('other listen errors are reported and retried', async (t) => {
     udp: { listen: () => assert.fail('the port is not UDP') },
   };
   const ports = new PublishedPorts({
+    isDirectPort: () => false,
     ...deps,
     isPortTaken,
     isOwnHost: () => false,

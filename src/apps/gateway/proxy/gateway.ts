@@ -29,6 +29,7 @@ import { gatewayLimits } from '../limits.ts';
 import type { GatewayReport } from '../model/access-log.ts';
 import { consoleLocation } from '../model/console-location.ts';
 import { type CustomCertificates, coversHost } from '../model/custom-certificates.ts';
+import { directPortOf } from '../model/direct-ports.ts';
 import type { RequestHead } from '../model/http1.ts';
 import { type ServiceRoutes, serviceOfHost } from '../model/routes.ts';
 import { upstreamRequestHead } from '../model/upstream-request.ts';
@@ -139,6 +140,8 @@ export class Gateway {
   #cancelSweep: (() => void) | null = null;
   #onDrained: (() => void) | null = null;
   #modelRoutes: ServiceRoutes['services'] = [];
+  /** Service names by direct port. */
+  #directServices: ReadonlyMap<number, string> = new Map();
   #isTunnelOnly = false;
   /** See `gateway_only` in `ServiceRoutes`. */
   #gatewayOnly: readonly string[] | undefined;
@@ -199,6 +202,7 @@ export class Gateway {
         ),
       isGatewayPort: (port) =>
         port === this.port || (port === webPorts.http && this.#plainServer !== null),
+      isDirectPort: (port) => this.#directServices.has(port),
       handOverToGateway: (client, isTls) => this.#takeOver(client, isTls),
     });
     this.#linked = new LinkedPorts(shared, deps.networks);
@@ -319,9 +323,19 @@ export class Gateway {
     this.#tunnels.setRoutes(routes);
     this.replicas.setRoutes(routes);
     this.#modelRoutes = routes.services.filter(({ models }) => models !== undefined);
-    this.#published.setPorts(
-      routes.services.flatMap(({ port, ...more }) => (port === undefined ? [] : { port, ...more })),
+    this.#directServices = new Map(
+      routes.services.flatMap(({ name, auth, direct_port: port }) =>
+        port === undefined || auth || this.replicas.serviceAtPort(port)
+          ? []
+          : [[port, name] as const],
+      ),
     );
+    this.#published.setPorts([
+      ...routes.services.flatMap(({ port, ...more }) =>
+        port === undefined ? [] : { port, ...more },
+      ),
+      ...Array.from(this.#directServices.keys(), (port) => ({ port })),
+    ]);
     this.#udp.sweep();
     this.#projects.setRoutes(routes.projects ?? []);
     this.accessLog.pruneServices((name) => this.replicas.has(name));
@@ -417,7 +431,7 @@ export class Gateway {
   /**
    * Selects the service of a request and checks the client's access to it. Every request passes through
    * here, whatever its protocol.
-   * @param isSecure False for plain HTTP, which is never forwarded.
+   * @param isSecure False for plain HTTP, which is forwarded only for a direct port.
    */
   admit(
     request: RequestHead,
@@ -429,6 +443,11 @@ export class Gateway {
       // The ACME server also validates the names under `gateway.domain`.
       const response = (isSecure ? null : this.#challengeResponse(request.target)) ?? refusal;
       return { accessRecord: this.#beginAccessRecord(null, request, address), response };
+    }
+    const direct = isSecure ? undefined : this.#directServices.get(directPortOf(request.host) ?? 0);
+    if (direct !== undefined) {
+      const record = this.#beginAccessRecord(direct, request, address);
+      return { service: direct, request, accessRecord: record, client: { address } };
     }
     const route = this.replicas.routeOfHost(request.host);
     const accessRecord = this.#beginAccessRecord(route?.name ?? null, request, address);

@@ -40,7 +40,7 @@ export class Http1Connection implements Downstream {
   readonly #gateway: ConnectionContext;
   readonly #socket: Socket;
   readonly #address: string;
-  /** False for plain HTTP, where requests are only redirected to HTTPS. */
+  /** False for plain HTTP. See `Gateway.admit`. */
   readonly #isSecure: boolean;
   /** When the connection times out unless it makes progress, in monotonic ms. */
   #deadline: number;

@@ -53,6 +53,7 @@ export interface PublishedPortsDeps {
   isGatewayHost(host: string): boolean;
   /** Returns whether the gateway itself listens on a TCP port. */
   isGatewayPort(port: number): boolean;
+  isDirectPort(port: number): boolean;
   /** Hands a paused connection to the gateway's HTTPS or HTTP server. */
   handOverToGateway(client: Socket, isTls: boolean): void;
   /** Returns whether another process listens on the port. */
@@ -215,7 +216,10 @@ export class PublishedPorts {
     return createServer({ ...tcpOptions, allowHalfOpen: true, pauseOnConnect: true }, (socket) => {
       this.#deps.trackConnection(socket);
       if (isWebPort({ port })) void this.#dispatchByHost(socket, key);
-      else this.#forward(socket, key, this.#browserGuard(port, socket));
+      else if (this.#deps.isDirectPort(port)) {
+        socket.allowHalfOpen = false;
+        this.#deps.handOverToGateway(socket, false);
+      } else this.#forward(socket, key, this.#browserGuard(port, socket));
     })
       .on('error', () => undefined)
       .listen({ host, port, reusePort: true });

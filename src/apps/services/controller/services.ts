@@ -25,6 +25,7 @@ import {
   type Step,
 } from '../../../platform/store/controller/collection.ts';
 import type { Store } from '../../../platform/store/ports.ts';
+import { freeDirectPort } from '../../gateway/model/direct-ports.ts';
 import { activityIntervalMs, idleMsMin } from '../../gateway/model/idle.ts';
 import type { ServiceRoutes } from '../../gateway/model/routes.ts';
 import {
@@ -46,6 +47,7 @@ import {
   waitReasonOf,
 } from '../model/plan.ts';
 import { addressReservations } from '../model/project-routes.ts';
+import { publishedPortsOf } from '../model/published-ports.ts';
 import {
   areReplicasReported,
   homeNodeOf,
@@ -204,7 +206,7 @@ export class Services implements Reconciler {
     const steps = [
       project === null ? this.#projects.delete(name) : this.#projects.put(name, project),
       ...removed.map((service) => this.#services.delete(service.name)),
-      ...saved.map((service) => this.#put(service, commit)),
+      ...this.#putAll(saved, commit),
       ...related,
       ...(project === null
         ? [this.#history.delete(historyKeyOf({ name, project: { name } }))]
@@ -245,7 +247,11 @@ export class Services implements Reconciler {
     related: readonly Step[] = [],
   ): Promise<void> {
     const history = this.#historySteps([service], [], commit.actor);
-    await commit.commit(this.#deps.store, [], [this.#put(service, commit), ...related, ...history]);
+    await commit.commit(
+      this.#deps.store,
+      [],
+      [...this.#putAll([service], commit), ...related, ...history],
+    );
     this.#scheduleReconcile(service);
   }
 
@@ -281,10 +287,21 @@ export class Services implements Reconciler {
     return [...deletions, ...puts];
   }
 
-  #put(service: ServiceRecord, { requestId }: AuditedCommit): Step {
-    return this.#services.put(service.name, {
-      ...service,
-      ...(requestId !== undefined && { requestId }),
+  #putAll(services: readonly ServiceRecord[], { requestId }: AuditedCommit): readonly Step[] {
+    const taken = new Set(
+      [...this.all, ...services].flatMap(({ directPort, spec }) => [
+        directPort,
+        ...publishedPortsOf(spec).map(({ port }) => port),
+      ]),
+    );
+    return services.map((service) => {
+      const directPort = this.find(service.name)?.directPort ?? freeDirectPort(service.name, taken);
+      taken.add(directPort);
+      return this.#services.put(service.name, {
+        ...service,
+        directPort,
+        ...(requestId !== undefined && { requestId }),
+      });
     });
   }
 

@@ -15,7 +15,7 @@ import { portText } from '../../gateway/model/routes.ts';
 import type { HistoryView, ServiceView } from '../api.ts';
 import { comparedServices, type HistoryEntry, serviceLosses } from '../model/changes.ts';
 import { publishedPortTexts } from '../model/publish-option.ts';
-import { firewallWarnings, publishedPortsOf } from '../model/published-ports.ts';
+import { firewallWarnings, publishedPortsOf, servedDirectPort } from '../model/published-ports.ts';
 import { desiredReplicaCount, isExposed, type Replica, replicasOf } from '../model/replicas.ts';
 import { gatewaySettingsOf, type ServiceRecord, stateOf } from '../model/service.ts';
 import type { ServiceOperationsDeps } from './operations-deps.ts';
@@ -61,7 +61,7 @@ export class ServiceViews {
       each_node: service.isEach ?? false,
       ...settings,
       url: named && hosts.urlOf(named),
-      ...this.#addressesOf(service, named),
+      ...this.#addressesOf(service, named, settings.auth !== null),
       ...(settings.models.length > 0 && {
         models_url: `${hosts.expectedUrlOf({ name: modelEndpointName, domains: [] })}/v1`,
       }),
@@ -86,14 +86,22 @@ export class ServiceViews {
   }
 
   #addressesOf(
-    { spec }: ServiceRecord,
+    service: ServiceRecord,
     named: NamedService | null,
+    hasSignIn: boolean,
   ): Pick<ServiceView, 'address' | 'hosts_entry'> {
-    const { hosts } = this.#deps;
-    const published = publishedPortsOf(spec).find(({ protocol }) => protocol !== 'udp');
-    const address = published && hosts.authorityAt(published.port, published.address);
-    const entry = named && hosts.hostsEntryOf(named);
-    return { ...(address && { address }), ...(entry && { hosts_entry: entry }) };
+    const { hosts, services } = this.#deps;
+    // The record of a new service gets its port only in the store.
+    const direct = servedDirectPort({ ...services.find(service.name), ...service }, hasSignIn);
+    const published = publishedPortsOf(service.spec).find(({ protocol }) => protocol !== 'udp');
+    const authority = direct
+      ? hosts.authorityAt(direct)
+      : published && hosts.authorityAt(published.port, published.address);
+    const entry = hasSignIn && named && hosts.hostsEntryOf(named);
+    return {
+      ...(authority && { address: direct ? `http://${authority}` : authority }),
+      ...(entry && { hosts_entry: entry }),
+    };
   }
 
   /**

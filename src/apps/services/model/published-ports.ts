@@ -22,7 +22,11 @@ export function publishedPortsOf({
 /** Throws if a port of the spec is already published, or if the cluster would have too many. */
 export function checkPublishedPorts(
   spec: TaskSpec,
-  others: readonly { readonly name: string; readonly spec: TaskSpec }[],
+  others: readonly {
+    readonly name: string;
+    readonly spec: TaskSpec;
+    readonly directPort?: number;
+  }[],
 ): void {
   const own = publishedPortsOf(spec);
   if (own.length === 0) return;
@@ -30,7 +34,9 @@ export function checkPublishedPorts(
     publishedPortsOf(other).map((port) => ({ ...port, name })),
   );
   for (const port of own) {
-    const conflict = taken.find((other) => overlap(port, other));
+    const conflict =
+      taken.find((other) => overlap(port, other)) ??
+      others.find((other) => !port.protocol && servedDirectPort(other, false) === port.port);
     if (conflict !== undefined) {
       throw new MusterError('CONFLICT', `port ${portText(port)} is already published`, {
         details: `the port forwards to ${conflict.name}`,
@@ -75,6 +81,15 @@ export function isRoutedPort(spec: TaskSpec, name: string): boolean {
   const [port, routed] = [spec.ports?.[name], spec.ports?.[routedName ?? '']];
   const isSameNumber = port?.number !== undefined && port.number === routed?.number;
   return name === routedName || (isSameNumber && port.protocol !== 'udp');
+}
+
+/** The direct port, unless the service requires sign-in, has no route, or publishes that port itself. */
+export function servedDirectPort(
+  { spec, directPort }: { readonly spec: TaskSpec; readonly directPort?: number },
+  hasSignIn: boolean,
+): number | undefined {
+  const isPublished = publishedPortsOf(spec).some(({ name }) => isRoutedPort(spec, name));
+  return hasSignIn || isPublished || publicPortNames(spec).length === 0 ? undefined : directPort;
 }
 
 /** Returns one warning for each kind of firewall that may block the spec's published ports. */

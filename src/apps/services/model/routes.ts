@@ -19,7 +19,7 @@ import {
 } from '../../gateway/model/routes.ts';
 import { serviceLimits } from '../limits.ts';
 import { projectRoutesOf, replicaEquivalents } from './project-routes.ts';
-import { isRoutedPort, publishedPortsOf } from './published-ports.ts';
+import { isRoutedPort, publishedPortsOf, servedDirectPort } from './published-ports.ts';
 import { gatewaySettingsOf, lacksIsolation, type ServiceRecord } from './service.ts';
 
 /** Everything on which the routing table depends. */
@@ -174,9 +174,11 @@ function entriesOf(
   const stopped = isSwitchedOff(service) && { is_stopped: true };
   if (publicPortNames(spec).length > 0) {
     const replicas = replicasAt((replica) => gatewayPortName(spec, replica));
+    const directPort = servedDirectPort(service, Boolean(auth));
     routes.push({
       name,
       replicas,
+      ...(directPort && { direct_port: directPort }),
       ...stopped,
       ...(sticky && { is_sticky: true }),
       ...(auth && { auth: protectionOf(id, auth) }),

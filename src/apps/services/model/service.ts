@@ -74,6 +74,8 @@ export interface Sleepers {
 
 /** A stored service. Times are wall-clock milliseconds since 1970. */
 export interface ServiceRecord extends ServiceVersion, Owned {
+  /** Assigned when the service is first stored. See `servedDirectPort`. */
+  readonly directPort?: number;
   /**
    * The id of the replicas' task group. A service that is recreated with the same name gets a new
    * id.

@@ -1,0 +1,28 @@
+/**
+ * Direct ports, on which gateways serve one service each to clients that cannot resolve its name.
+ *
+ * They use plain HTTP, because HTTPS at a node's address would let a service set the console's cookies. For
+ * the same reason, a service that requires sign-in has none. The range is below Linux's ephemeral ports.
+ */
+const firstPort = 28_000;
+const portCount = 2000;
+
+/** Selects a free port. It depends on the name, so that a bookmark rarely leads to a later service. */
+export function freeDirectPort(name: string, taken: ReadonlySet<number | undefined>): number {
+  let offset = 0;
+  for (const letter of name) offset = (offset * 31 + letter.charCodeAt(0)) % portCount;
+  // There are more ports than `servicesMax` and `publishedPortsMax` together.
+  while (taken.has(firstPort + offset)) offset = (offset + 1) % portCount;
+  return firstPort + offset;
+}
+
+/** Returns the port of a Host header that has an IP address. Only such requests select a direct port. */
+export function directPortOf(host: string): number | undefined {
+  const port = /^(?:\d+(?:\.\d+){3}|\[[\da-f:.]+\]):(\d{5})$/i.exec(host)?.[1];
+  return port === undefined ? undefined : Number(port);
+}
+
+/** The scheme with which the client of an admitted request has connected. */
+export function schemeOf(host: string): 'http' | 'https' {
+  return directPortOf(host) === undefined ? 'https' : 'http';
+}
