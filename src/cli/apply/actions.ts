@@ -2,7 +2,7 @@
 import { stat } from 'node:fs/promises';
 import { MusterError } from '../../lib/errors.ts';
 import type { Cli } from '../cli.ts';
-import { flagName } from '../compose/commands.ts';
+import { flagName } from '../compose/flags.ts';
 import { canPrompt, readFileArgument, readStdin } from '../prompt.ts';
 import type { RunOptions } from '../tasks/spec.ts';
 import type { ApplyFlags } from './apply.ts';

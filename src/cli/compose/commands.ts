@@ -1,79 +1,7 @@
 /** Command definitions for Compose projects. */
 
-import { MusterError } from '../../lib/errors.ts';
 import { group, leaf, type MusterCommand, type Run } from '../command.ts';
-import type { GatewayFlags } from '../services/gateway-flags.ts';
 import { withLogFlags } from '../tasks/log-flags.ts';
-
-/** The flags of `muster deploy` that apply to a Compose project. */
-export interface ComposeOptions extends GatewayFlags {
-  readonly file?: readonly string[];
-  readonly project?: string;
-  readonly profile?: readonly string[];
-  readonly envFile?: readonly string[];
-  readonly dryRun?: boolean;
-  readonly plan?: string;
-  readonly allow?: readonly string[];
-  readonly yes?: boolean;
-  readonly pull?: boolean;
-  readonly forceRecreate?: boolean;
-  readonly copy?: boolean;
-  readonly nodeDirectory?: string;
-  readonly skipImport?: boolean;
-  readonly skipBackup?: boolean;
-  readonly node?: string;
-  readonly detach?: boolean;
-  readonly allowUntrusted?: boolean;
-}
-
-export function defineComposeFlags(command: MusterCommand): void {
-  command
-    .optionsGroup('Compose:')
-    .repeated(
-      '-f, --file <compose>',
-      'a Compose file, or a directory with compose.yaml and its override file (default: .)',
-    )
-    .option(
-      '--project <name>',
-      'project name (default: the name in the file, or that of its directory)',
-    )
-    .repeated('--profile <name>', 'also deploy the services of this profile')
-    .repeated(
-      '--env-file <file>',
-      'read variables for interpolation from this file instead of .env',
-    )
-    .option('--force-recreate', 'discard the files that containers wrote outside their mounts')
-    .option('--node-directory <path>', 'mount relative paths from this directory of the node')
-    .option('--copy', 'mount copies of relative paths, even on this machine')
-    .option('--skip-backup', 'with --pull, take no snapshot of a project that has a backup')
-    .option('--skip-import', 'create empty volumes instead of importing Docker’s');
-}
-
-export const flagName = (option: string): string =>
-  `--${option.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`;
-
-/** Throws if a deploy without a Compose file has a flag that needs one. */
-export function rejectComposeFlags(options: ComposeOptions): void {
-  const option = (
-    [
-      'project',
-      'profile',
-      'envFile',
-      'forceRecreate',
-      'copy',
-      'nodeDirectory',
-      'skipImport',
-      'skipBackup',
-    ] as const
-  ).find((name) => options[name] !== undefined);
-  if (option === undefined) return;
-  throw new MusterError('INVALID_ARGUMENT', `${flagName(option)} needs a Compose file`, {
-    suggestion:
-      option === 'envFile'
-        ? 'to give a service the variables of a file, use --env-from'
-        : 'add -f compose.yaml',
-  });
-}
 
 export function defineProjects(program: MusterCommand, run: Run): void {
   const projects = group(program, 'projects', 'manage Compose projects');

@@ -5,7 +5,7 @@ import { approvalOf, confirmationOf } from '../../apps/compose/model/access.ts';
 import { unapproved } from '../../domain/changes/allow.ts';
 import type { Cli } from '../cli.ts';
 import { canPrompt, confirm } from '../prompt.ts';
-import type { ComposeOptions } from './commands.ts';
+import type { ComposeOptions } from './flags.ts';
 
 /** `imports` is the result of `DockerData.describe`. */
 export type ReviewedPlan = ProjectPlanView & { readonly imports?: readonly string[] };

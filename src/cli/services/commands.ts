@@ -12,7 +12,8 @@ import {
   parseNumber,
   type Run,
 } from '../command.ts';
-import { defineComposeFlags, defineProjects } from '../compose/commands.ts';
+import { defineProjects } from '../compose/commands.ts';
+import { defineComposeFlags } from '../compose/flags.ts';
 import { defineGrants } from '../grants/commands.ts';
 import { withLogFlags } from '../tasks/log-flags.ts';
 import { defineInputs, definePlacementFlags, defineResources } from '../tasks/run-commands.ts';

@@ -17,7 +17,8 @@ const errorLengthMax = 200;
  * `ForwardAgent=PATH`, and the restrictions that OpenSSH's agent applies to forwarded connections.
  */
 export function openAgentChannel(connection: Connection): Promise<Duplex> {
-  const protocol: Record<string, unknown> = Reflect.get(connection, '_protocol');
+  // The type declarations omit this private field.
+  const protocol = Reflect.get(connection, '_protocol') as Record<string, unknown>;
   protocol['x11'] = protocol['openssh_authAgent'];
   return new Promise((resolve, reject) => {
     connection.x11('', 0, (error, channel) => (error ? reject(error) : resolve(channel)));

@@ -188,6 +188,5 @@ test('every field counts towards the size limit', () => {
 });
 
 test('a refusal lists the problems of all fields', () => {
-  const { details = '' } = checkSpec({ command: [], env: { '1x': '' } }) ?? {};
-  assert.match(details, /a command is required.*\nenv/);
+  assert.match(details({ command: [], env: { '1x': '' } }) ?? '', /a command is required.*\nenv/);
 });
