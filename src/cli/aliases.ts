@@ -98,10 +98,7 @@ function forCompose(words: readonly string[]): readonly string[] | undefined {
 
 /** Makes the commands for the node in a suggestion keep their meaning in a project's directory. */
 export function withSystemCommands(text: string): string {
-  return text.replace(
-    /\bmuster (?=(up|down)\b|restart(?! (?!(on|there|and) )[\w/]))/g,
-    'muster system ',
-  );
+  return text.replace(/\bmuster (?=(up|down)\b)/g, 'muster system ');
 }
 
 /**

@@ -11,7 +11,9 @@ import { version } from '../../lib/version.ts';
 import type { DoctorReport } from '../../observability/doctor/model/diagnose.ts';
 import type { Finding, FindingLevel } from '../../observability/doctor/model/finding.ts';
 import { redactFindings } from '../../observability/doctor/model/redact.ts';
+import { withSystemCommands } from '../aliases.ts';
 import type { Cli } from '../cli.ts';
+import { isInProject } from '../compose/compose-directory.ts';
 import type { Paint, Tone } from '../output.ts';
 import { columnsOf, type View } from '../render/column.ts';
 
@@ -44,7 +46,10 @@ export async function runDoctorCommand(
   if (cli.format === 'json') {
     await cli.writeJson(report);
   } else if (cli.format === 'table' && !cli.quiet) {
-    await cli.out.write(doctorText(report, cli.paint));
+    {
+      const text = doctorText(report, cli.paint);
+      await cli.out.write(isInProject(cli) ? withSystemCommands(text) : text);
+    }
   } else {
     await cli.showList(findingView, report.findings, '');
   }

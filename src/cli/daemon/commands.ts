@@ -86,7 +86,10 @@ export function define(program: MusterCommand, run: Run): void {
     .action(run(async () => (await import('./up-down.ts')).confirmAndDown));
 
   leaf(program, 'restart', 'restart the local node; its tasks keep running', [
-    ['muster restart', 'apply changes in muster.toml; the flags and the environment stay the same'],
+    [
+      'muster system restart',
+      'apply changes in muster.toml; the flags and the environment stay the same',
+    ],
   ])
     .duration('--timeout <duration>', 'how long to wait for the node (default: 2m)')
     .action(run(async () => (await import('./up-down.ts')).restart));

@@ -124,7 +124,7 @@ Open the console:        muster console
 Add a machine:           muster nodes invite
 Add a person:            muster users invite NAME
 Save the backups' key:   muster recovery-key show
-To let this machine's accounts sign in with their passwords (PAM), add these lines to ${home}/muster.toml, and run \`sudo muster restart\`:
+To let this machine's accounts sign in with their passwords (PAM), add these lines to ${home}/muster.toml, and run \`sudo muster system restart\`:
   [pam]
   enabled = "on"
   submitters = ["@users"]`;

@@ -34,7 +34,7 @@ export function upgradeHandlers(
       await runAlone(['install', isLentMachine(home) ? 'lent' : 'managed'], body);
       isInstalled = true;
     },
-    // Allow a restart without an installed upgrade, for `muster restart`. A compromised daemon gains no
+    // Allow a restart without an installed upgrade, for `system restart`. A compromised daemon gains no
     // privileges from this, because the restart only reloads the owner's configuration.
     'upgrade.restart': () => runAlone(['restart', ...daemonArguments]),
   };

@@ -134,7 +134,7 @@ describe('guides for other systems', () => {
     if (!needsBusybox(t)) return;
     const page = 'migrating/hypercore.md';
     await writeFile(join(worker.home, 'muster.toml'), await hypercoreSettings('hypercore-cli'));
-    await succeed(worker, 'muster restart');
+    await succeed(worker, 'muster system restart');
     await untilOnline(controller, 2);
     await controller.expect('nodes', 'gateway', worker.name, 'on');
     const image = await serveSite(t);

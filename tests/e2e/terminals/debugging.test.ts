@@ -326,7 +326,7 @@ describe('debugging', { skip }, () => {
       (await node.muster(['tasks', 'update', id, '--timeout', '1m'])).stderr,
       /already 10m/,
     );
-    await sh('muster restart');
+    await sh('muster system restart');
     await until(
       'the task is reachable',
       async () =>

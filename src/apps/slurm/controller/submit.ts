@@ -285,7 +285,7 @@ function withSoftware(
     if (one.need === 'optional') missing.push(one.path);
     else for (const { name } of lacking) excluded.add(`-${name}`);
     if (excluded.size < nodes.length) continue;
-    const advice = `install ${directory} on the nodes, add it to their worker.opt_directories, and run there: muster restart`;
+    const advice = `install ${directory} on the nodes, add it to their worker.opt_directories, and run there: muster system restart`;
     throw new MusterError('UNSATISFIABLE', `the job could not read ${one.path} on any node`, {
       suggestion: advice,
     });

@@ -234,7 +234,7 @@ function withLabelChanges(labels: NodeRecord['labels'], changes: readonly string
 function configuredNameError(name: string): MusterError {
   return new MusterError('CONFLICT', 'the node name is set in its configuration file', {
     details: `name = ${JSON.stringify(name)}`,
-    suggestion: 'change `name` in muster.toml on that node, then run there: muster restart',
+    suggestion: 'change `name` in muster.toml on that node, then run there: muster system restart',
   });
 }
 

@@ -117,7 +117,7 @@ export function tooFewNodes(
  * @param isRoleEnough Whether the operator role would permit it on enough nodes.
  */
 export function hostNetworkSuggestion(nodes: string, isRoleEnough: boolean): string {
-  const byOwner = `on ${nodes}, set worker.host_network = "everyone" in muster.toml and run: muster restart`;
+  const byOwner = `on ${nodes}, set worker.host_network = "everyone" in muster.toml and run: muster system restart`;
   const byAdmin = 'an admin can run: muster users role USER operator';
   return isRoleEnough ? `${byAdmin}; or ${byOwner}` : byOwner;
 }

@@ -170,9 +170,9 @@ function isolationRemedy(
 ): string {
   if (isHost) return 'remove --host-network';
   if (!isSandboxed(level))
-    return 'use --isolation sandbox, on a node that has bubblewrap and was started as root (sudo muster up, or sudo muster setup)';
+    return 'use --isolation sandbox, on a node that has bubblewrap and was started as root (sudo muster setup)';
   if (features.includes('ports'))
     return 'install slirp4netns and iproute2 on the node: sudo muster setup';
   const orProject = features.includes('projects') ? ', or deploy an image from a Compose file' : '';
-  return `use a node that was started as root (sudo muster up)${orProject}`;
+  return `use a node that was started as root (sudo muster setup)${orProject}`;
 }

@@ -35,7 +35,7 @@ const loginHolder = (account: string | undefined) => `login of ${account}`;
 /** Manifests for other nodes are fetched in the background, where no caller can cancel the request. */
 const manifestTimeoutMs = 60_000;
 const publicOnlyHint =
-  'the docker login and the local images of a node require the operator role, unless its owner sets worker.private_images = "everyone" and runs muster restart';
+  'the docker login and the local images of a node require the operator role, unless its owner sets worker.private_images = "everyone" and runs muster system restart';
 
 export interface ImageCacheDeps extends DownloadDeps {
   readonly directory: string;

@@ -334,7 +334,7 @@ function firewallFinding(
   if (firewallConsent && defaultDropChains?.length !== 0) {
     const { firewall, networks, newSubnets, missingRules, ports: open } = firewallConsent;
     if (missingRules?.length) {
-      const fix = 'run: sudo muster setup && sudo muster restart';
+      const fix = 'run: sudo muster setup && sudo muster system restart';
       return issue(
         'warning',
         'firewall',

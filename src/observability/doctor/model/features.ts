@@ -101,7 +101,7 @@ function networkFinding(test: SelfTest, { canOpenTun }: MachineFacts): Finding {
   if (!test.network_features.includes('outbound')) {
     const fix = canOpenTun
       ? setup
-      : 'run sudo modprobe tun && sudo chmod 666 /dev/net/tun, or pass that device to the container; then run muster restart';
+      : 'run sudo modprobe tun && sudo chmod 666 /dev/net/tun, or pass that device to the container; then run muster system restart';
     return issue('warning', 'task network', '--network uses the host network', fix, [
       ...notesOn(test, 'network'),
       rule,
