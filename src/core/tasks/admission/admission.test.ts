@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { AdmittedSpec } from '../../../domain/tasks/admitted-spec.ts';
+import { MusterError } from '../../../lib/errors.ts';
 import { Admission, type AdmissionRequest, type CheckStep } from './admission.ts';
 
 const request: AdmissionRequest = {
@@ -13,7 +14,7 @@ const request: AdmissionRequest = {
 const spec = { command: ['true'] };
 
 /** Each check records its stage and the name in the spec. The `policy` stage rejects the name `bad!`. */
-function recording() {
+function recording(...access: readonly CheckStep[]) {
   const seen: string[] = [];
   const record =
     (stage: string): CheckStep =>
@@ -24,7 +25,7 @@ function recording() {
     restart: [record('restart')],
     quota: [record('quota')],
     policy: [({ name }) => assert.notEqual(name, 'bad!'), record('policy')],
-    access: [record('access')],
+    access: [record('access'), ...access],
     validation: [record('validation')],
     defaults: [(one) => ({ name: 'job', ...one }), (one) => ({ ...one, name: `${one.name}!` })],
   });
@@ -41,6 +42,17 @@ test('a step that rejects the spec ends admission', () => {
   const { admission, seen } = recording();
   assert.throws(() => admission.admit({ ...spec, name: 'bad' }, request));
   assert.deepEqual(seen, ['validation bad!', 'access bad!']);
+});
+
+test('a refusal lists the problems of all access steps', () => {
+  const missing = (name: string) => () => {
+    throw new MusterError('NOT_FOUND', `no such ${name}`, { suggestion: 'create it' });
+  };
+  const { admission } = recording(missing('secret'), missing('share'), missing('share'));
+  assert.throws(() => admission.admit(spec, request), {
+    message: 'no such secret',
+    details: 'also: no such share; create it',
+  });
 });
 
 test('the access stage runs even if all other stages are skipped', () => {

@@ -2,6 +2,7 @@
 
 import type { AdmittedSpec } from '../../../domain/tasks/admitted-spec.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
+import { MusterError, reworded } from '../../../lib/errors.ts';
 import type { Owned } from '../../../lib/principals.ts';
 import { ownedBy } from '../../../lib/principals.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
@@ -98,6 +99,30 @@ export class Admission {
 
   /** Runs only the given stages. */
   check(stages: readonly CheckStage[], spec: TaskSpec, request: AdmissionRequest): void {
-    for (const stage of stages) for (const step of this.#steps[stage]) step(spec, request);
+    for (const stage of stages) {
+      // A validation step may rely on the earlier ones, but the access steps are independent.
+      if (stage === 'access') checkAll(this.#steps.access, spec, request);
+      else for (const step of this.#steps[stage]) step(spec, request);
+    }
   }
+}
+
+/** Throws the first rejection, with the others in its details. */
+function checkAll(steps: readonly CheckStep[], spec: TaskSpec, request: AdmissionRequest): void {
+  const errors: MusterError[] = [];
+  for (const step of steps) {
+    try {
+      step(spec, request);
+    } catch (error) {
+      if (!(error instanceof MusterError)) throw error;
+      if (!errors.some(({ message }) => message === error.message)) errors.push(error);
+    }
+  }
+  const [first, ...others] = errors;
+  if (first === undefined) return;
+  if (others.length === 0) throw first;
+  const lines = others.map(({ message, suggestion }) =>
+    suggestion ? `also: ${message}; ${suggestion}` : `also: ${message}`,
+  );
+  throw reworded(first, { details: [first.details ?? [], lines].flat().join('\n') });
 }
