@@ -46,10 +46,8 @@ export async function runDoctorCommand(
   if (cli.format === 'json') {
     await cli.writeJson(report);
   } else if (cli.format === 'table' && !cli.quiet) {
-    {
-      const text = doctorText(report, cli.paint);
-      await cli.out.write(isInProject(cli) ? withSystemCommands(text) : text);
-    }
+    const text = doctorText(report, cli.paint);
+    await cli.out.write(isInProject(cli) ? withSystemCommands(text) : text);
   } else {
     await cli.showList(findingView, report.findings, '');
   }

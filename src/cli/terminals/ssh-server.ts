@@ -9,6 +9,7 @@ import type { ServerChannel, Session } from 'ssh2';
 import type { MusterClient } from '../../client/muster-client.ts';
 import type { RemoteTerminal } from '../../client/terminal-client.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
+import { sftpServerPath, toolboxShell } from '../../domain/tasks/toolbox.ts';
 import { errorText, MusterError } from '../../lib/errors.ts';
 import { withoutNativeAddons } from '../../lib/native-addons.ts';
 import { printable } from '../../lib/printable.ts';
@@ -31,11 +32,23 @@ export const shell = [
   'command -v bash >/dev/null && exec bash "$@"; exec sh "$@"',
   'sh',
 ];
-const sftpServer = `for dir in /usr/lib/openssh /usr/libexec/openssh /usr/lib/ssh /usr/libexec; do
-  [ -x $dir/sftp-server ] && exec $dir/sftp-server
-done
-echo "muster: the task has no sftp-server; use scp -O, rsync or muster cp" >&2
-exit 127`;
+const findSftpServer = `PATH=$PATH:${sftpServerPath}; command -v sftp-server`;
+
+/** Returns the command for the task's own SFTP server, or else for a copy of the node's. */
+async function sftpCommand({ client, task }: Target): Promise<readonly string[]> {
+  for (const sh of [['sh'], toolboxShell]) {
+    const command = [...sh, '-c', findSftpServer];
+    const { exit_code: status } = await client.terminals.exec({
+      target: { task },
+      command,
+      output() {},
+    });
+    if (status === 0) return [...sh, '-c', `exec "$(${findSftpServer})"`];
+  }
+  throw new MusterError('UNAVAILABLE', 'neither the task nor its node has sftp-server', {
+    suggestion: 'install OpenSSH’s server on the node, or use muster cp',
+  });
+}
 
 export async function loadLibrary() {
   Bun.plugin(withoutNativeAddons);
@@ -138,12 +151,22 @@ function serveSession(
     }
   }
 
+  const inShell =
+    (...args: readonly string[]) =>
+    async (channel: ServerChannel) => [
+      ...(wantsAgent ? await agentPrefix(channel) : []),
+      ...shell,
+      ...args,
+    ];
+
   /** Never rejects. */
-  async function serve(channel: ServerChannel, script?: string): Promise<void> {
+  async function serve(
+    channel: ServerChannel,
+    commandFor: (channel: ServerChannel) => Promise<readonly string[]>,
+  ): Promise<void> {
     channel.on('error', () => {});
     try {
-      const login = [...(wantsAgent ? await agentPrefix(channel) : []), ...shell];
-      const exit = await run(channel, script === undefined ? login : [...login, '-c', script]);
+      const exit = await run(channel, await commandFor(channel));
       channel.exit(exit.exit_code ?? signalExitCode(exit.signal ?? ''));
     } catch (error) {
       channel.stderr.write(`muster: ${printable(errorText(error))}\r\n`);
@@ -158,10 +181,13 @@ function serveSession(
   });
   session.on('pty', (accept, _refuse, info) => resize(accept, info));
   session.on('window-change', (accept, _refuse, info) => size && resize(accept, info));
-  session.on('shell', (accept) => void serve(accept()));
-  session.on('exec', (accept, _refuse, { command }) => void serve(accept(), command));
+  session.on('shell', (accept) => void serve(accept(), inShell()));
+  session.on(
+    'exec',
+    (accept, _refuse, { command }) => void serve(accept(), inShell('-c', command)),
+  );
   session.on('subsystem', (accept, refuse, { name }) =>
-    name === 'sftp' ? void serve(accept(), sftpServer) : refuse(),
+    name === 'sftp' ? void serve(accept(), () => sftpCommand({ client, task })) : refuse(),
   );
   session.on('close', () => {
     closed.abort();

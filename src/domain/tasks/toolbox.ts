@@ -10,3 +10,6 @@ export const toolboxShell: readonly string[] = [
   ...[toolboxLoader, '--library-path', tools, `${tools}/env`, '-i'],
   ...[`LD_LIBRARY_PATH=${tools}`, `PATH=${tools}/bin`, 'sh'],
 ];
+
+/** The directories in which distributions install OpenSSH's `sftp-server`. */
+export const sftpServerPath = '/usr/lib/openssh:/usr/libexec/openssh:/usr/lib/ssh:/usr/libexec';

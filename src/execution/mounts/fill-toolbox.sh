@@ -1,13 +1,15 @@
 # Copies programs of the node, with their libraries, to `tools` in the directory on descriptor 3.
 # $1 is the path of that directory in the container. An image may have another C library or none, so each
-# program starts through the copy of the node's dynamic loader.
+# program starts through the copy of the node's dynamic loader. $2 has further directories to search.
 set -eu
 umask 022
 cd /proc/self/fd/3
 draft=$(mktemp -d draft-XXXXXX)
 trap 'rm -rf "$draft"' EXIT
 mkdir "$draft/bin"
-for name in cat chmod env mkdir mv rm sh sleep tar touch; do
+PATH=$PATH:$2
+sftp=$(command -v sftp-server) || true
+for name in cat chmod env mkdir mv rm sh sleep tar touch ${sftp:+sftp-server}; do
   program=$(command -v "$name")
   cat "$program" >"$draft/$name"
   for library in $(ldd "$program" | grep -o '/[^ ]*'); do

@@ -1,5 +1,5 @@
 /** Provides the directory that a container sees at `toolboxMount`. */
-import { toolboxLoader, toolboxMount } from '../../domain/tasks/toolbox.ts';
+import { sftpServerPath, toolboxLoader, toolboxMount } from '../../domain/tasks/toolbox.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { runProgram } from '../../lib/system/programs.ts';
 import type { Launch } from '../ports.ts';
@@ -35,5 +35,7 @@ export async function fillToolboxFor(
   using attempt = Directory.open(directory);
   if (!attempt.stat(toolboxName) || attempt.stat(`${toolboxName}/tools`)) return;
   using toolbox = attempt.openDirectory(toolboxName);
-  await runProgram('sh', ['-c', fillScript, 'sh', toolboxMount], { descriptors: [toolbox.fd] });
+  await runProgram('sh', ['-c', fillScript, 'sh', toolboxMount, sftpServerPath], {
+    descriptors: [toolbox.fd],
+  });
 }

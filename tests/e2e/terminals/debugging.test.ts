@@ -42,7 +42,7 @@ describe('debugging', { skip }, () => {
     image = await makeImage(
       { after: (clean) => cleanups.push(clean) },
       {
-        hostPrograms: ['/usr/bin/rsync', '/usr/lib/openssh/sftp-server'],
+        hostPrograms: ['/usr/bin/rsync'],
         links: { 'bin/rsync': '/usr/bin/rsync' },
       },
     );
