@@ -218,7 +218,7 @@ export const replication: Kind<Documents['replication']> = {
       ...(stored && replicationFields(stored)),
       ...fields,
       // A promotion has reversed the direction.
-      to: (stored?.from === fields.to && stored?.to) || fields.to,
+      to: (stored?.from === fields.to && stored.to) || fields.to,
     };
     return await planLocally(id, settings, read, () =>
       onceDataExists(() => cli.request('POST /volumes/:id/replication', { id, ...settings })),

@@ -127,6 +127,11 @@ function evaluate(
   let isHeld = false;
   let isSelected = true;
   const engine = usesEngineNetworks(node, scope, cluster);
+  const shareCommand = (source: string, writable: boolean) => {
+    const path = hostPathOf(shares, source) ?? source;
+    const directory = scope.source.describe(path)?.type === 'file' ? directoryOf(path) : path;
+    return shellWords(['muster', 'shares', 'create', directory, ...(writable ? ['--write'] : [])]);
+  };
   const services = drafts.map((draft) => {
     const completed = completeSpec(draft, scope, { ...cluster.surroundings, hostPath, realPathOf });
     const { project_network: network } = completed.spec;
@@ -163,13 +168,7 @@ function evaluate(
       if (rule.name === 'mounts') {
         for (const { source, writable = false, project } of hostMountsOf(spec)) {
           if (project || missingShare(shares, { source, writable }) === undefined) continue;
-          const path = hostPathOf(shares, source) ?? source;
-          const isFile = scope.source.describe(path)?.type === 'file';
-          const directory = isFile ? directoryOf(path) : path;
-          grant(
-            `${writable ? 'writes to' : 'reads'} ${source}`,
-            shellWords(['muster', 'shares', 'create', directory, ...(writable ? ['--write'] : [])]),
-          );
+          grant(`${writable ? 'writes to' : 'reads'} ${source}`, shareCommand(source, writable));
         }
       } else if (rule.name === 'privileged') {
         // A missing admin role is reported for the whole project, and a lent node above.

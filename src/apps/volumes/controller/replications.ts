@@ -763,7 +763,7 @@ export class VolumeReplications {
     for (const version of plan.rotated) {
       const kept = await this.#setAside(id, version, signal, { isRotated: true });
       warnings.push(kept);
-      // An emptied inbox cannot be told from a wiped database, so the owner must decide.
+      // An emptied inbox looks like a wiped database, so the owner must decide.
       if (!version.is_read_only)
         await this.#update(id, ({ losses }) => ({
           losses: {

@@ -118,19 +118,19 @@ export async function readManifest(
   const manifest = parseJson(String(Buffer.concat(line)));
   if (!matches(Manifest, manifest)) throw damagedBackup();
   let remaining = 0;
-  const nextOfBlob = async () => {
-    const chunk = await take(() => remaining);
-    remaining -= chunk.length;
-    return chunk;
-  };
   async function* blob() {
-    while (remaining > 0) yield await nextOfBlob();
+    while (remaining > 0) {
+      const wanted = remaining;
+      const chunk = await take(() => wanted);
+      remaining -= chunk.length;
+      yield chunk;
+    }
   }
   for (const { sha256, size_bytes: sizeBytes } of manifest.blobs) {
     remaining = sizeBytes;
     await store(sha256, blob());
     // A store that has the blob need not read it.
-    while (remaining > 0) await nextOfBlob();
+    for await (const _ of blob());
   }
   return manifest;
 }

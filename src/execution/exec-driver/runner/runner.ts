@@ -1,9 +1,8 @@
 /** Starts and communicates with `runner.sh` processes. */
 
 import type { ChildProcess } from 'node:child_process';
-import { chownSync, existsSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import { getPriority, setPriority, uptime } from 'node:os';
-import { join } from 'node:path';
 import type { Readable, Writable } from 'node:stream';
 import type { AttemptGroup, UidMeter } from '../../../lib/linux/cgroups.ts';
 import { Directory } from '../../../lib/linux/directory.ts';
@@ -284,9 +283,10 @@ export async function writeLeasedGroup(
   uid?: number,
 ): Promise<void> {
   if (group === undefined) return;
+  using controls = Directory.find(group);
   // Linux 5.14 added this file.
-  const control = join(group, 'cgroup.kill');
-  if (uid !== undefined && existsSync(control)) chownSync(control, uid, uid);
+  if (uid !== undefined && controls?.stat('cgroup.kill'))
+    await controls.chown('cgroup.kill', uid, uid);
   using attempt = Directory.open(directory);
   await attempt.replaceFile('leased-group', `${group}\n`, 0o640);
 }
