@@ -24,8 +24,11 @@ walk() {
   tolerate find "$tree" -mindepth 1 -ignore_readdir_race ! -type b,c \( \
     -type d -fprintf "$list.directories" '0 %T@ d ./%P\0' -o -fprintf "$list" '%s %T@ %y ./%P\0' , \
     ! -type d -links +1 -fprintf "$list.linked" './%P\0' "$@" \)
-  sort -z -o "$list" "$list" "$list.directories"
-  sort -z -o "$list.linked" "$list.linked"
+  # sort(1) checks a named file with access(2), which ignores the capabilities of the job.
+  cat "$list" "$list.directories" | sort -z >/tmp/sorted
+  cat /tmp/sorted >"$list"
+  sort -z <"$list.linked" >/tmp/sorted
+  cat /tmp/sorted >"$list.linked"
 }
 
 # Deletes from the tree $1 the files of the list $2 that are in /tmp/changed. An update in place would also
