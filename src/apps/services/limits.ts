@@ -52,6 +52,8 @@ export const serviceLimits = {
   volumeStreamsMax: 4,
   /** Backup settings. At the limit, the oldest settings of a removed volume are dropped. */
   volumeBackupsMax: 2000,
+  /** Removed projects whose directory is remembered. At the limit, one of them needs a new approval. */
+  removedProjectsMax: 500,
   /** How long a consistent copy may pause the writers of a volume, unless `--max-pause` is set. */
   copyPauseMsDefault: 5000,
   /** Scheduled rounds of replication in which a node takes part at the same time. Others wait. */

@@ -249,10 +249,14 @@ describe('host access of projects', () => {
     await owner.expect('projects', 'remove', 'ledger', '--yes');
     await owner.expect('deploy', 'busy', '--on=server', '--memory=512m', '--', 'sleep', '600');
     await owner.expect('nodes', 'undrain', 'laptop');
-    // The approvals were removed with the project, and an export can claim any directory.
     const apply = ['apply', '-f', git, '--yes'];
-    assert.match(await run(admin, ...apply), /--allow '?write:\S+ledger\/data/);
-    assert.equal(await run(admin, ...apply, `--allow=write:${cwd}/data`), 'done');
+    const file = join(git, 'projects', 'ledger.yaml');
+    const exported = await readFile(file, 'utf8');
+    // An export can claim any directory, so only the one that the project had needs no approval.
+    await writeFile(file, exported.replaceAll(cwd, `${cwd}-other`));
+    assert.match(await run(admin, ...apply), /--allow '?write:\S+ledger-other\/data/);
+    await writeFile(file, exported);
+    assert.equal(await run(admin, ...apply), 'done');
     const { node } = await (await owner.client()).request('GET /projects/:id', { id: 'ledger' });
     assert.equal(node, 'server');
     await owner.expect('nodes', 'drain', 'laptop');

@@ -84,13 +84,18 @@ export async function inspectHosts(input: DeploymentInput): Promise<PlacedDeploy
 }
 
 /** The directory of a node below which paths need no approval. */
-function boundDirectory(input: PlacedDeployment, host: Host | undefined): string | undefined {
+function boundDirectory(input: PlacedDeployment, nodeId: string): string | undefined {
+  const host = input.hosts?.get(nodeId);
+  const claimed = claimedDirectory(input);
+  const { real = claimed, is_home: isHome } = host?.facts.get(claimed) ?? {};
   // The file of an exported source can claim any directory, and that of a client means nothing on
   // another machine. In both cases, only an earlier binding counts.
   const isElsewhere = host && !host.isOrigin && input.request.node_directory === undefined;
-  if (input.request.withheld || isElsewhere) return host?.stored?.directory;
-  const claimed = claimedDirectory(input);
-  const { real = claimed, is_home: isHome } = host?.facts.get(claimed) ?? {};
+  if (input.request.withheld || isElsewhere) {
+    const isReturning =
+      host && input.deps.services.formerDirectory(input.project.name, nodeId) === real;
+    return isReturning ? real : host?.stored?.directory;
+  }
   return isHome || isBroadDirectory(real) ? undefined : real;
 }
 
@@ -123,7 +128,7 @@ const projectMountsOn = ({ placement }: PlacedDeployment, nodeId: string) =>
 function accessOf(input: PlacedDeployment, spec: TaskSpec, node: Candidate, isBound = true) {
   const host = input.hosts?.get(node.id);
   return outsideAccessOf(spec, {
-    directory: isBound ? boundDirectory(input, host) : undefined,
+    directory: isBound ? boundDirectory(input, node.id) : undefined,
     sourceFiles: [...input.scope.project.files.keys()].flatMap(
       (path) => pathWithin(input.scope.source.directory, path) ?? [],
     ),
@@ -274,7 +279,7 @@ export function approvalsOf(
       path !== real && paths[real] ? [[path, real] as const] : [],
     );
     hosts[id] = {
-      directory: boundDirectory(input, host),
+      directory: boundDirectory(input, id),
       paths: merged(stored?.paths, paths),
       links: merged(stored?.links, Object.fromEntries(links)),
       unlocked: union(

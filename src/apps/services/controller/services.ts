@@ -28,6 +28,7 @@ import type { Store } from '../../../platform/store/ports.ts';
 import { freeDirectPort } from '../../gateway/model/direct-ports.ts';
 import { activityIntervalMs, idleMsMin } from '../../gateway/model/idle.ts';
 import type { ServiceRoutes } from '../../gateway/model/routes.ts';
+import { serviceLimits } from '../limits.ts';
 import {
   boundedHistory,
   type HistoryEntry,
@@ -109,6 +110,10 @@ export class Services implements Reconciler {
   readonly #deps: ServicesDeps;
   readonly #services = new Collection<ServiceRecord>('services');
   readonly #projects = new Collection<ProjectRecord>('projects');
+  /** By the name of a removed project, the directories to which it was bound, by node id. */
+  readonly #formerDirectories = new Collection<Readonly<Record<string, string>>>(
+    'former_directories',
+  );
   /** By `historyKeyOf`. */
   readonly #history = new Collection<readonly HistoryEntry[]>('service-history');
   /** When to plan each service even if its tasks have not changed: monotonic ms by service id. */
@@ -130,6 +135,7 @@ export class Services implements Reconciler {
     this.#graceEndMs = this.#deps.clock.now() + defaultTiming.reconnectMs;
     await this.#services.load(this.#deps.store);
     await this.#projects.load(this.#deps.store);
+    await this.#formerDirectories.load(this.#deps.store);
     await this.#history.load(this.#deps.store);
     for (const service of this.all) this.#due.set(service.id, 0);
   }
@@ -183,6 +189,24 @@ export class Services implements Reconciler {
     return this.#projects.get(name);
   }
 
+  /** The directory to which a project was bound on a node until its removal. Its data may still be there. */
+  formerDirectory(name: string, nodeId: string): string | undefined {
+    return this.#formerDirectories.get(name)?.[nodeId];
+  }
+
+  #formerDirectorySteps(name: string, isRemoved: boolean): readonly Step[] {
+    const former = this.#formerDirectories;
+    const bound = Object.entries(this.findProject(name)?.hosts ?? {}).flatMap(
+      ([id, { directory }]) => (directory === undefined ? [] : [[id, directory] as const]),
+    );
+    if (!isRemoved || bound.length === 0) return former.get(name) ? [former.delete(name)] : [];
+    const excess = former.all().slice(0, 1 - serviceLimits.removedProjectsMax);
+    return [
+      ...excess.map(([other]) => former.delete(other)),
+      former.put(name, Object.fromEntries(bound)),
+    ];
+  }
+
   /** The services of a project, oldest first. */
   inProject(name: string): readonly ServiceRecord[] {
     return this.all.filter(({ project }) => project?.name === name);
@@ -205,6 +229,7 @@ export class Services implements Reconciler {
     const { saved = [], removed = [], related = [] } = changes;
     const steps = [
       project === null ? this.#projects.delete(name) : this.#projects.put(name, project),
+      ...this.#formerDirectorySteps(name, project === null),
       ...removed.map((service) => this.#services.delete(service.name)),
       ...this.#putAll(saved, commit),
       ...related,
