@@ -132,7 +132,12 @@ export interface TaggedImage {
    * - `service`: the service last ran the image, and the engine's tag is older or missing.
    */
   readonly source: 'engine' | 'retagged' | 'service';
+  /** With `retagged`, the digest of the image that the service still runs. */
+  readonly previous?: string;
 }
+
+/** Where a tag is resolved again, or the digest that it meant at the time of a backup. */
+export type TagRenewal = 'machine' | 'registry' | { readonly digest: string };
 
 /** Resolves image names, downloads images for the driver, and serves them to other nodes. */
 export interface NodeImages {
@@ -141,7 +146,7 @@ export interface NodeImages {
   /** Returns the image that a tag means for a service on this machine, without using a registry. */
   resolveTag(service: string, name: string): Promise<TaggedImage | null>;
   /** Makes the service's next replica resolve the tag again, if it has no digest. */
-  renewTag(service: string, name: string, source: 'machine' | 'registry'): Promise<void>;
+  renewTag(service: string, name: string, source: TagRenewal): Promise<void>;
   /** Looks up an image that another node can verify against its digest. Null if there is none. */
   find(name: string): Promise<HeldImage | null>;
   /** Streams that image in `docker save` format. Rejects with NOT_FOUND. */

@@ -20,7 +20,7 @@ export function composeModule(
   // Like deployments, they load the YAML parser on first use.
   const load = () => import('./controller/definitions.ts');
   const definitions: Definitions = {
-    of: async (anchor) => (await load()).savedDefinition(deps(), anchor),
+    of: async (anchor) => await (await load()).savedDefinition(deps(), anchor),
     plan: async (...request) => await (await load()).planDefinition(deps(), ...request),
   };
   return { ...module, definitions };

@@ -87,7 +87,14 @@ describe('image tags in projects', () => {
       assert.equal(await versionAfter('deploy --yes --pull'), '16');
       await engine(`tag ${image} 127.0.0.1:1/local`);
       assert.equal(await versionAfter('projects restart shop'), '16');
+      await (await node.client()).request('POST /secrets', {
+        name: 'RESTIC_PASSWORD',
+        value: 'pw',
+      });
+      await node.expect('backup', 'shop', `--to=${node.name}`);
       assert.equal(await versionAfter('deploy --yes'), '18');
+      // Since the pull, only the node has known the digest.
+      assert.equal(await versionAfter('restore shop'), '16');
       await remove();
 
       await publish('19');

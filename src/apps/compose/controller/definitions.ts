@@ -1,7 +1,7 @@
 /** Saves projects and services for backups, and deploys them again. See `Definitions`. */
 
 import { allowFlags, describeItem, unapproved } from '../../../domain/changes/allow.ts';
-import { withDigest } from '../../../domain/runtimes/image-reference.ts';
+import { parseImageName, withDigest } from '../../../domain/runtimes/image-reference.ts';
 import { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { mountedVolumesOf, volumesOf } from '../../../domain/tasks/storage-spec.ts';
 import { MusterError } from '../../../lib/errors.ts';
@@ -15,13 +15,18 @@ import { ServiceDefinition } from '../../services/api.ts';
 import { definitionOf } from '../../services/controller/operations.ts';
 import { locatedSpec } from '../../services/model/data-location.ts';
 import { dataNodeOf, type ServiceRecord } from '../../services/model/service.ts';
-import type { PlannedDefinition, RestoreTerms } from '../../volumes/controller/definitions.ts';
+import type {
+  PlannedDefinition,
+  RestoreTerms,
+  SavedDefinition,
+} from '../../volumes/controller/definitions.ts';
 import type { Anchor } from '../../volumes/model/application.ts';
 import { damagedBackup, type Manifest } from '../../volumes/model/backup-format.ts';
 import { SavedProject } from '../api.ts';
 import { type AccessContext, outsideAccessOf } from '../model/access.ts';
 import { Deployment } from './deployment.ts';
 import type { Restored } from './deployment-input.ts';
+import type { ImageChoice } from './images.ts';
 import type { ProjectDeps } from './project-deps.ts';
 import { openSource, type StoredSource, serviceSettingsOf } from './source.ts';
 
@@ -31,6 +36,8 @@ const images = Type.Array(
     service: Type.String(),
     name: Type.String(),
     digest: Type.String({ pattern: '^sha256:[0-9a-f]{64}$' }),
+    /** False if only the node knew the digest, which then applies only to the node of the restore. */
+    is_pinned: Type.Boolean(),
   }),
 );
 const OfProject = Type.Object({ project: SavedProject, is_name_derived: Type.Boolean(), images });
@@ -42,27 +49,64 @@ const OfService = Type.Object({
 /** A restore supplies the data of the mounts that it changes, and deletes none. */
 const overrides = ['storage-change', 'ignore-edits'];
 
-const imagesOf = (services: readonly ServiceRecord[]) =>
-  services.flatMap(({ name: service, spec: { image: name }, image }) => {
-    const digest = image?.split('@')[1];
-    return name && digest ? { service, name, digest } : [];
-  });
+/** The digest that a tag means for a service on its project's node, which may have resolved it itself. */
+async function digestOnNode(
+  { services, links }: ProjectDeps,
+  { name: service, project, member }: ServiceRecord,
+  name: string,
+) {
+  const nodeId = member?.isColocated && services.findProject(project?.name ?? '')?.nodeId;
+  if (!nodeId) return undefined;
+  const response = await links
+    .request(nodeId, 'image_tag_request', { service, name })
+    .catch(() => undefined);
+  return response?.image?.previous ?? response?.image?.digest;
+}
+
+async function imagesOf(deps: ProjectDeps, records: readonly ServiceRecord[]) {
+  const found: Static<typeof images> = [];
+  const warnings: string[] = [];
+  for (const record of records) {
+    const { name: service, spec, owner, image } = record;
+    const { image: name = '' } = spec;
+    if (spec.build || parseImageName(name)?.digest !== null) continue;
+    const pinned = image?.split('@')[1];
+    // Only the services of admins keep a tag's image on their nodes.
+    const isKept = deps.queue.dispatcher.demandFor(spec, owner).role === 'admin';
+    const digest = pinned ?? (isKept ? await digestOnNode(deps, record, name) : undefined);
+    if (digest) found.push({ service, name, digest, is_pinned: pinned !== undefined });
+    else
+      warnings.push(
+        `the digest of ${name} is not known, so a restore will not bring back that image`,
+      );
+  }
+  return { found, warnings };
+}
 
 /** Takes only the digest from the backup, because policies have admitted the name in the spec. */
 function recordedImage(
   recorded: Static<typeof images>,
   { name, image }: TaskSpec,
-): string | undefined {
+): ImageChoice | undefined {
   const found = recorded.find((it) => it.service === name && it.name === image);
-  return found && !found.name.includes('@') ? withDigest(found.name, found.digest) : undefined;
+  if (found === undefined || found.name.includes('@')) return undefined;
+  const { digest } = found;
+  return found.is_pinned
+    ? { image: withDigest(found.name, digest) }
+    : { image: null, renewal: { digest } };
 }
 
-export function savedDefinition(deps: ProjectDeps, { kind, name }: Anchor): unknown {
+export async function savedDefinition(
+  deps: ProjectDeps,
+  { kind, name }: Anchor,
+): Promise<SavedDefinition> {
   const { services } = deps;
   const service = kind === 'service' ? services.find(name) : undefined;
-  if (service && !service.project)
-    return { service: definitionOf(service), images: imagesOf([service]) };
-  if (kind !== 'project') return null;
+  if (service && !service.project) {
+    const { found, warnings } = await imagesOf(deps, [service]);
+    return { definition: { service: definitionOf(service), images: found }, warnings };
+  }
+  if (kind !== 'project') return { definition: null, warnings: [] };
   const [project, members] = [services.findProject(name), services.inProject(name)];
   const source = openSource(deps, project);
   if (source === undefined)
@@ -77,7 +121,8 @@ export function savedDefinition(deps: ProjectDeps, { kind, name }: Anchor): unkn
     const targets = volumesOf(spec).flatMap((it) => (names.includes(it.name) ? it.target : []));
     return member && targets.length > 0 ? [[member.key, targets] as const] : [];
   });
-  return {
+  const { found, warnings } = await imagesOf(deps, members);
+  const definition = {
     project: {
       ...source.options,
       files: texts(source.files),
@@ -87,8 +132,9 @@ export function savedDefinition(deps: ProjectDeps, { kind, name }: Anchor): unkn
       withheld: { secrets: source.secrets },
     },
     is_name_derived: project?.directory !== undefined,
-    images: imagesOf(members),
+    images: found,
   };
+  return { definition, warnings };
 }
 
 export async function planDefinition(
@@ -166,7 +212,7 @@ async function planService(
     spec: isMoved ? { ...spec, queue_if_unsatisfiable: true } : spec,
     pull: false,
     allow: [...terms.allow, ...overrides],
-    restoredImage: recordedImage(definition.images, spec),
+    restoredImage: recordedImage(definition.images, spec)?.image ?? undefined,
   };
   const finish = await operations.validation.prepare(request, caller);
   const prepared = () => {

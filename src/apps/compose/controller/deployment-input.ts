@@ -13,6 +13,7 @@ import { shareNetworks } from '../model/shared-networks.ts';
 import type { Scope, ServiceOptions } from '../model/translate/draft.ts';
 import { applyGatewayOptions, reportGatewayGaps } from '../model/translate/gateway.ts';
 import { translateProject } from '../model/translate/translate.ts';
+import type { ImageChoice } from './images.ts';
 import type { ProjectDeps } from './project-deps.ts';
 import { type StoredSource, withStoredValues } from './source.ts';
 
@@ -24,7 +25,7 @@ export interface Restored {
   /** The name of the project was derived from its directory. */
   readonly isNameDerived: boolean;
   /** Returns the image of a service with the digest that it had. */
-  imageOf(spec: TaskSpec): string | undefined;
+  imageOf(spec: TaskSpec): ImageChoice | undefined;
   readonly secrets: readonly { readonly name: string; readonly value: string }[];
 }
 

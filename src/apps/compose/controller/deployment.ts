@@ -371,14 +371,9 @@ export class Deployment {
       isPlanOnly,
       imageOf: async (spec, fromRegistry) => {
         const recorded = this.#input.restored?.imageOf(spec);
-        if (recorded !== undefined) return recorded;
-        if (mayLeak) return services.find(spec.name ?? '')?.image ?? null;
-        const { image, renewal } = await chooseServiceImage(
-          this.#input,
-          spec,
-          isPlanOnly,
-          fromRegistry,
-        );
+        if (mayLeak && !recorded) return services.find(spec.name ?? '')?.image ?? null;
+        const { image, renewal } =
+          recorded ?? (await chooseServiceImage(this.#input, spec, isPlanOnly, fromRegistry));
         if (renewal) renewed.add(spec.name);
         if (renewal && !isPlanOnly) await renewTag(this.#input, spec, renewal);
         return image;

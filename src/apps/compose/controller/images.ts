@@ -3,6 +3,7 @@
  * has under the tag, as in Compose. The registry is used only if there is none, or for a pull.
  */
 import { parseImageName, withDigest } from '../../../domain/runtimes/image-reference.ts';
+import type { TagRenewal } from '../../../execution/ports.ts';
 import { errorText, MusterError } from '../../../lib/errors.ts';
 import type { Links } from '../../../platform/link/controller/links.ts';
 import { checkPulled } from '../../services/controller/validation.ts';
@@ -30,7 +31,7 @@ export interface ImageChoice {
   /** The name with a digest. If null, each node resolves the tag once, and then keeps that image. */
   readonly image: string | null;
   /** Set if the replicas must restart and resolve the tag again, from this source. */
-  readonly renewal?: 'machine' | 'registry';
+  readonly renewal?: TagRenewal;
 }
 
 /** Rejects with UNAVAILABLE if the node or the registry is needed but does not respond. */

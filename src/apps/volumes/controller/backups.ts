@@ -4,7 +4,6 @@ import { randomUUID } from 'node:crypto';
 import type { Identities } from '../../../cluster/accounts/controller/identities.ts';
 import { nextRun } from '../../../core/tasks/schedules/model.ts';
 import { isInside } from '../../../domain/nodes/shares.ts';
-import { parseImageName } from '../../../domain/runtimes/image-reference.ts';
 import { blobsOf } from '../../../domain/tasks/storage-spec.ts';
 import { partNamesOf } from '../../../execution/volumes/model/jobs.ts';
 import { shellWords } from '../../../lib/command-text.ts';
@@ -460,9 +459,9 @@ export class VolumeBackups {
   async #saveData(record: BackupRecord, place: SetPlace) {
     const { applications, copier, repositories, volumes, nodeDirectory, stopping } = this.#deps;
     using temporary = await copier.temporary(place.nodeId);
+    const data = this.#dataOf(record);
     const { omitted, ...definition } = await this.#definitionOf(record);
     this.#affectedBy(record);
-    const data = this.#dataOf(record);
     const isInUse = () =>
       applications.replicasOf(data).length > 0 ||
       data.volumes.some((name) => volumes.locations.usersOf(name).length > 0);
@@ -535,7 +534,7 @@ export class VolumeBackups {
   async #definitionOf(record: BackupRecord) {
     const { access, identities, secrets, definitions } = this.#deps;
     const { reader, name } = record;
-    const definition = await definitions.of(record);
+    const { definition, warnings } = await definitions.of(record);
     const actor = access.ownerOf(
       reader,
       reader.isAdmin ? identities.lastingRoleOf(reader) : 'submitter',
@@ -553,11 +552,6 @@ export class VolumeBackups {
       );
     const services = definition === null ? [] : this.#dataOf(record).services;
     const specs = services.map(({ spec }) => spec);
-    const unpinned = services.flatMap(({ spec, image }) =>
-      !image && spec.image && !spec.build && parseImageName(spec.image)?.digest === null
-        ? `the digest of ${spec.image} is not known, so a restore will not bring back that image`
-        : [],
-    );
     const names = [...new Set(specs.flatMap((spec) => Object.keys(spec.secrets ?? {})))];
     const readable = names.filter((it) => mayRead(secrets.find(it)));
     const blobs = new Map(
@@ -572,7 +566,7 @@ export class VolumeBackups {
         .map(
           (it) => `the secret ${it} is not in the backup, because ${reader.owner} may not read it`,
         )
-        .concat(unpinned),
+        .concat(warnings),
     };
   }
 

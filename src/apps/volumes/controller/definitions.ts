@@ -28,9 +28,16 @@ export interface PlannedDefinition {
   apply(commit: AuditedCommit): Promise<unknown>;
 }
 
+export interface SavedDefinition {
+  /** Null for a volume, and for one service of a project. */
+  readonly definition: unknown;
+  /** What a restore will not bring back. */
+  readonly warnings: readonly string[];
+}
+
 export interface Definitions {
   /** Returns what a deployment needs, including passwords. The caller must have checked the access. */
-  of(anchor: Anchor): Promise<unknown>;
+  of(anchor: Anchor): Promise<SavedDefinition>;
   /** Rejects like a deployment. */
   plan(
     caller: AuthenticatedCaller,

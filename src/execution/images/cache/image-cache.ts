@@ -19,6 +19,7 @@ import type {
   NodeImages,
   RuntimeImages,
   TaggedImage,
+  TagRenewal,
 } from '../../ports.ts';
 import { runtimeFor } from '../../runtimes/model/runtimes.ts';
 import { archiveId, buildId, contentId, hashOf } from '../download.ts';
@@ -115,13 +116,13 @@ export class ImageCache implements NodeImages {
     const own = digest ? await this.#deps.driver.findImage?.(`${name}@${last.digest}`) : null;
     if (own && own.digest === inEngine?.digest) return { digest: last.digest, source: 'engine' };
     if (digest && last.engineId !== undefined && last.engineId !== inEngine?.digest)
-      return { digest, source: 'retagged' };
+      return { digest, source: 'retagged', previous: last.digest };
     return { digest: last.digest, source: 'service' };
   }
 
-  async renewTag(service: string, name: string, source: 'machine' | 'registry'): Promise<void> {
+  async renewTag(service: string, name: string, source: TagRenewal): Promise<void> {
     await this.#files.write('tag', hashOf(service, name), {
-      digest: (await this.resolveTag(service, name))?.digest,
+      digest: (typeof source === 'string' ? await this.resolveTag(service, name) : source)?.digest,
       engineId: (await this.#deps.driver.findImage?.(name))?.digest,
       needsPull: source === 'registry',
     });

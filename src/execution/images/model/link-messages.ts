@@ -29,7 +29,11 @@ export const imageMessages = defineMessages({
     data: serviceTag,
     response: Type.Object({
       image: Type.Union([
-        Type.Object({ digest: Digest, source: Type.Enum(['engine', 'retagged', 'service']) }),
+        Type.Object({
+          digest: Digest,
+          source: Type.Enum(['engine', 'retagged', 'service']),
+          previous: Type.Optional(Digest),
+        }),
         Type.Null(),
       ]),
     }),
@@ -37,7 +41,10 @@ export const imageMessages = defineMessages({
 
   /** See `NodeImages.renewTag`. */
   image_tag_renew: {
-    data: { ...serviceTag, source: Type.Enum(['machine', 'registry']) },
+    data: {
+      ...serviceTag,
+      source: Type.Union([Type.Enum(['machine', 'registry']), Type.Object({ digest: Digest })]),
+    },
     response: Type.Object({}),
   },
 
