@@ -12,9 +12,9 @@ const holdMs = 100;
 const nameOf = ({ taskId, attempt }: AttemptKey) => `${taskId}.${attempt}`;
 
 /**
- * Must be the first step, so that the others, including the check of the owner's caps, see only attempts
- * that start. While attempts wait, the results of `launch` and the events are held. The worker then wakes
- * once for many attempts, and their results share a commit.
+ * Must precede the steps that handle a launch, such as the check of the owner's caps, so that they see only
+ * attempts that start. While attempts wait, the results of `launch` and the events are held. The worker then
+ * wakes once for many attempts, and their results share a commit.
  */
 export function bundleStep(clock: Clock): LaunchStep {
   const queue = new BundleQueue(clock);

@@ -482,6 +482,14 @@ export interface DriverExit {
   readonly wasUnsignalled?: boolean;
   /** It was still waiting in its bundle when the driver's process crashed. */
   readonly isGivenBack?: boolean;
+  /** The writable mounts of a task that has succeeded. `flushStep` consumes this field. */
+  readonly writes?: {
+    readonly paths: readonly string[];
+    /** The boot in which the task ran. */
+    readonly bootId: string;
+    /** See `Launch.directory`. */
+    readonly directory: string;
+  };
 }
 
 export interface DriverEvents {

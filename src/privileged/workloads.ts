@@ -40,6 +40,7 @@ import { HelperPtys, loginCommand } from '../execution/pty/helper-pty.ts';
 import { HostTerminals } from '../execution/pty/host-terminals.ts';
 import { ContainerDriver } from '../execution/runtimes/engine/container-driver.ts';
 import { routedDriver, routedImages } from '../execution/runtimes/engine/routed-driver.ts';
+import { flushStep } from '../execution/volumes/flush-mounts.ts';
 import { testStorage } from '../execution/volumes/storage-test.ts';
 import { SandboxedVolumeJobs } from '../execution/volumes/volume-jobs.ts';
 import { VolumeDirectories } from '../execution/volumes/volumes.ts';
@@ -118,6 +119,7 @@ export function createWorkloads(settings: WorkloadSettings, checks?: RootChecks)
   const directories = new FileAttemptDirectories({ root: attemptsDirectory, clock, items });
   const sharedDirectories = new HostDirectories([home, attemptsDirectory], { isLent });
   const driver = withLaunchSteps(routed, [
+    flushStep(common.volumes),
     bundleStep(clock),
     ...(checks ? [checks.stepFor(sharedDirectories)] : []),
     // The outputs must be lent only after the steps below have finished with an exit.

@@ -2,10 +2,8 @@
 
 import { readFileSync } from 'node:fs';
 import { isSandboxed } from '../../domain/runtimes/isolation.ts';
-import { succeeds } from '../../lib/errors.ts';
 import { setFrozen } from '../../lib/linux/cgroup-freezer.ts';
 import type { UidMeter } from '../../lib/linux/cgroups.ts';
-import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import { MountStage } from '../mounts/mount-stage.ts';
@@ -70,8 +68,7 @@ export async function endAttempt(
     await clear(deps, attempt, end).finally(() => (end.report ? stdin?.close() : stdin?.abandon()));
     if (!end.hasSuccessor) await detachSandbox(deps, attempt);
     await unmountWork(attempt.facts.directory);
-    const { pipes, writable, isService } = attempt.facts.record;
-    if (writable && !isService && end.report?.status === 0) await flushMounts(deps, attempt);
+    const { pipes } = attempt.facts.record;
     // The output can be finalised only now that all writers have exited.
     // If the runner has gone on to another attempt, an earlier daemon has already done that.
     const hasKeptPipes =
@@ -109,19 +106,6 @@ export async function endAttempt(
     }
     await released;
   }
-}
-
-/** An exit status can survive a power cut that the task's writes have not, so the flush leaves a mark. */
-async function flushMounts({ host, volumes }: AttemptEndingDeps, attempt: Attempt): Promise<void> {
-  const { directory, record } = attempt.facts;
-  using files = Directory.open(directory);
-  if (volumes.durableOf(record.writable).length === 0 || files.stat('flushed')) return;
-  if (record.runner.bootId !== host.bootId) {
-    attempt.interruptReason ??= 'the machine was restarted before its writes were flushed';
-    return;
-  }
-  attempt.killReason ??= await volumes.flush(record.writable);
-  if (attempt.killReason === undefined) await succeeds(files.writeFile('flushed', '', 0o600));
 }
 
 /** Takes an item's overlay out of its shared sandbox. The sandbox of an adopted item ends with it. */

@@ -31,6 +31,7 @@ import { runtimeFor } from '../runtimes/model/runtimes.ts';
 import { createContainerNetwork } from '../runtimes/runc/prepare-container.ts';
 import type { Runtime } from '../runtimes/runtime.ts';
 import { createRuntimes } from '../runtimes/runtimes.ts';
+import { withWrites } from '../volumes/flush-mounts.ts';
 import { VolumeDirectories } from '../volumes/volumes.ts';
 import { adoptFound, clearUnknown } from './adopt-attempt.ts';
 import {
@@ -672,7 +673,10 @@ export class ExecDriver implements Driver, RuntimeImages {
       const item = this.#items.get(directory);
       if (item) {
         const { end } = item;
-        if (end) setImmediate(() => deps.events.exited(key, end.exit));
+        if (end)
+          setImmediate(() =>
+            deps.events.exited(key, withWrites(end.exit, directory, end.record, item.bootId)),
+          );
         return end ? 'running' : 'unknown';
       }
       const found = await findAttempt(this.#parts.host, directory, this.#clock);
@@ -783,8 +787,10 @@ export class ExecDriver implements Driver, RuntimeImages {
     this.#attempts.delete(attempt.name);
     if (!attempt.facts.runner) this.#parts.homes.schedule();
     attempt.reportStart?.();
+    const { key, directory, record, events } = attempt.facts;
     // If the driver has stopped, the next daemon finds the same exit and reports it.
-    if (!this.#isStopped) attempt.facts.events.exited(attempt.facts.key, exit);
+    if (!this.#isStopped)
+      events.exited(key, withWrites(exit, directory, record, record.runner.bootId));
   }
 
   #track(work: Promise<void>): void {

@@ -9,7 +9,6 @@ import { ContainerLayers } from '../exec-driver/container-layers.ts';
 import { MountStage } from '../mounts/mount-stage.ts';
 import { PathClaims } from '../mounts/path-claims.ts';
 import { CacheClaims } from './cache-claims.ts';
-import { MountFlusher } from './flush-mounts.ts';
 
 /**
  * The directory of all volumes. It is inside the attempts directory, so that runners can access it.
@@ -60,7 +59,6 @@ export class VolumeDirectories {
   readonly #attemptsDirectory: string;
   /** Volume name → the attempts that are using it → whether its files were given to that attempt. */
   readonly #users = new Map<string, Map<string, boolean>>();
-  readonly #flusher = new MountFlusher();
   readonly #filling = new Set<string>();
   readonly #locks = new Map<string, Promise<void>>();
 
@@ -280,11 +278,6 @@ export class VolumeDirectories {
   durableOf(writable: readonly string[] = []): readonly string[] {
     const caches = join(this.path, cachePrefix);
     return writable.filter((path) => !path.startsWith(caches));
-  }
-
-  /** See `MountFlusher.flush`. */
-  flush(writable?: readonly string[]): Promise<string | undefined> {
-    return this.#flusher.flush(this.durableOf(writable));
   }
 
   /** Releases the volumes and mounts of the attempt in this directory. Its processes must have exited. */

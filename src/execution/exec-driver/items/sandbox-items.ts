@@ -67,9 +67,7 @@ export class SandboxItems {
     if (writable.length > 0) volumes.claims.add(attemptName(key), { writable, resolved: [] });
     try {
       if (launch.leased) await setLease(host, runner, sandbox, launch.leaseMs ?? firstLeaseMs);
-      // Only an attempt with a directory has its mounts flushed when it ends.
-      const needsFlush = volumes.durableOf(writable).length > 0;
-      if (launch.trees || needsFlush || this.#verbose.has(runner)) items.giveDirectory(directory);
+      if (launch.trees || this.#verbose.has(runner)) items.giveDirectory(directory);
       if (items.isWaiting(directory) && !this.#spares.has(runner)) await this.#openSpare(runner);
       if (runner.sandbox !== sandbox) throw sandboxEnded();
       const usageBefore = group?.usage();
@@ -197,8 +195,8 @@ function readResult(
   endedAt: number,
 ) {
   const { directory, group } = attempt.facts;
-  // The pipes and the claims pass to the next item.
-  const { pipes: _pipes, writable: _writable, ...record } = attempt.facts.record;
+  // The pipes pass to the next item.
+  const { pipes: _pipes, ...record } = attempt.facts.record;
   const { report } =
     parseEntry(spare.readJournal(record.journalOffsetBytes), directoryName(host, directory)) ?? {};
   if (!report?.isSandboxIdle || report.leaseEnded || report.status >= shellStatusMin)

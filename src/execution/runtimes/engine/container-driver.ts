@@ -45,6 +45,7 @@ import type {
 } from '../../ports.ts';
 import type { EntryMode, TerminalCommand } from '../../pty/ports.ts';
 import { reopenableTextScript, runCommand } from '../../pty/run-command.ts';
+import { withWrites } from '../../volumes/flush-mounts.ts';
 import type { VolumeDirectories } from '../../volumes/volumes.ts';
 import { readClientStatus, startClient } from './container-client.ts';
 import {
@@ -310,8 +311,9 @@ export class ContainerDriver implements Driver, RuntimeImages {
       } while (await this.#reattach(attempt, state));
       const exit = withArchitectureHint(await this.#settle(attempt, state), attempt.record);
       if (this.#isReleased(attempt)) return;
-      this.#attempts.delete(basename(attempt.directory));
-      this.#events?.exited(key, exit);
+      const { directory, record } = attempt;
+      this.#attempts.delete(basename(directory));
+      this.#events?.exited(key, withWrites(exit, directory, record, record.client.bootId));
     } catch (error) {
       log.error('container monitoring failed', {
         name: attempt.record.name,
@@ -409,8 +411,6 @@ export class ContainerDriver implements Driver, RuntimeImages {
     const removed = this.#removeWithRetry(record);
     if (state !== null) await removed;
     await removeSecrets(record.secretsDirectory);
-    if (!record.isService && state?.ExitCode === 0)
-      attempt.killReason ??= await this.#options.volumes.flush(record.writable);
     await this.#options.volumes.close(record.volumes ?? [], directory);
     // Give all work files to root, whichever user the container ran as. This is safe because no
     // other user had files in this directory.
