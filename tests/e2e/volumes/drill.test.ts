@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { chown, mkdir, readdir, rm, writeFile } from 'node:fs/promises';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { after, describe, test } from 'node:test';
 import type { ReplicationView, VolumeView } from '../../../src/apps/volumes/api.ts';
 import { defaultTiming } from '../../../src/domain/tasks/timing.ts';
@@ -53,7 +53,7 @@ for (const others of [[], ['third']])
       [main, home] = await bed.cluster(['main', 'home', ...others], { hasDisk: true, env });
       archive = await applicationImage({ after: (clean) => cleaners.push(clean) });
       for (const { machine } of bed.nodes) await serveImage(machine, archive);
-      directory = join(home.machine.directory, 'shop');
+      directory = join(home.home, '..', 'shop');
       repository = await bed.sharedDirectory('usb');
       await chown(repository, 12_345, 12_345);
       if (others.length > 0) await main.expect('controllers', 'add', 'home', ...others);
@@ -73,7 +73,8 @@ for (const others of [[], ['third']])
 
     async function write(node: MusterNode): Promise<void> {
       const n = ++count;
-      await sql(node, `copy (select ${n}) to '/uploads/${n}'; insert into t values (${n})`);
+      const upload = `dd of=/uploads/${n} conv=fsync status=none`;
+      await sql(node, `copy (select ${n}) to program '${upload}'; insert into t values (${n})`);
       acknowledged.push(n);
     }
 
@@ -173,6 +174,8 @@ for (const others of [[], ['third']])
     test('the project is replicated and backed up', async () => {
       await deploy('v1');
       await untilServing(home);
+      // Neither the project's files nor those of `initdb --no-sync` are on disk yet.
+      await home.machine.expect('sync', '-f', directory);
       await sql(home, 'create table t (n integer primary key)');
       await write(home);
       await paste(await output('status'), 'volumes replicate', '--max-pause=60s');
@@ -290,7 +293,8 @@ for (const others of [[], ['third']])
       await write(home);
       await main.expect('backup', 'shop');
       await Promise.all(bed.nodes.map((node) => node.powerOff()));
-      await rm(directory, { recursive: true });
+      // The parent is a link to the lost disk.
+      await rm(dirname(directory));
       [main] = await bed.cluster(['new'], { env });
       await serveImage(main.machine, archive);
       await setPassword();
