@@ -7,7 +7,7 @@ import { missingShare, type Serving } from '../../domain/nodes/shares.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { sharesModule } from './controller-module.ts';
 
-const features = ['mounts', 'files'];
+const features = ['mounts', 'files', 'lifetime'];
 const mount = { source: 'lab/a', target: '/lab' };
 const reader = { mounts: [mount] };
 const writer = { mounts: [{ ...mount, writable: true }] };
@@ -16,12 +16,12 @@ const onRig = { requirements: { node: 'name-rig' } };
 function server(serving: Serving = {}) {
   const rules = {
     directories: ['/srv', '/srv/lab'],
-    writable_directories: ['/srv/lab'],
+    writable_directories: ['/srv', '/srv/lab'],
     named_directories: { lab: '/srv/lab' },
     served_directories: { '/srv/lab': serving },
   };
   const lending = lendingWith(rules);
-  return { features, gatewayPort: 443, lending };
+  return { features, gatewayPort: 443, lending, isolationLevels: ['sandbox', 'microvm'] as const };
 }
 
 function clusterWith(serving?: Serving) {
@@ -51,14 +51,61 @@ test('tasks fill the serving node first', () => {
     assert.deepEqual(clusterWith().place(spec), ['nas', 'nas', 'rig']);
 });
 
-test('only a writer that bypasses NFS is warned about its locks', () => {
-  const { view } = clusterWith().cluster.dispatcher;
+const writing = (source: string) => ({ mounts: [{ ...mount, source, writable: true }] });
+const nested = { mounts: [...writer.mounts, { source: 'lab/b', target: '/lab/b' }] };
+
+test('writers take turns only if their locks would not exclude each other', () => {
+  const [remote, microVm] = [
+    { ...writer, ...onRig },
+    { ...writer, isolation: 'microvm' as const },
+  ];
+  for (const [one, other, state] of [
+    [nested, remote, 'queued'],
+    [nested, writer, 'queued'],
+    [writing('/srv'), remote, 'queued'],
+    [microVm, remote, 'queued'],
+    [microVm, microVm, 'queued'],
+    [nested, nested, 'assigned'],
+    [nested, reader, 'assigned'],
+    [nested, writing('lab/c'), 'assigned'],
+  ] as const) {
+    for (const specs of [
+      [one, other],
+      [other, one],
+    ]) {
+      const { cluster } = clusterWith();
+      const [first = '', second = ''] = specs.map((spec) => cluster.add(spec));
+      assert.equal(cluster.state(second), state, JSON.stringify(specs));
+      cluster.start(first);
+      cluster.end(first);
+      assert.equal(cluster.state(second), 'assigned');
+    }
+  }
+});
+
+test('a writer without NFS keeps its turn through a restart of the controller', () => {
+  const { cluster } = clusterWith();
+  const [first, second] = [cluster.add(nested), cluster.add(writer)];
+  cluster.start(first);
+  cluster.restart();
+  cluster.register('nas', {
+    ...server(),
+    attempts: [{ task_id: first, attempt: 1, state: 'running' }],
+  });
+  assert.equal(cluster.state(second), 'queued');
+});
+
+test('a service that writes runs beside tasks, and both get a warning', () => {
+  const { cluster } = clusterWith();
   const warnings = (spec: Partial<TaskSpec>) =>
-    view.lockWarnings({ command: ['true'], ...spec }, 'local').join();
-  const inner = { source: 'lab/b', target: '/lab/b' };
-  assert.match(warnings({ mounts: [...writer.mounts, inner] }), /file locks in lab\/a/);
-  assert.equal(warnings({ mounts: [mount, inner] }), '');
+    cluster.dispatcher.view.lockWarnings({ command: ['true'], ...spec }, 'local').join();
+  const service = { ...writer, lifetime: 'service' } as const;
+  assert.match(warnings(service), /flock in lab\/a does not exclude the tasks/);
   assert.equal(warnings(writer), '');
+  cluster.add(service);
+  assert.match(warnings(writer), /does not exclude the service/);
+  assert.equal(warnings(writing('lab/c')), '');
+  assert.equal(cluster.state(cluster.add(writer)), 'assigned');
 });
 
 test('an optional mount excludes no node', () => {

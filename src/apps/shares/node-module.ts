@@ -5,6 +5,7 @@ import { isUnreachableError } from '../../core/worker/node/waiting.ts';
 import type { WorkerDeps } from '../../core/worker/node/worker-deps.ts';
 import {
   exportRefusal,
+  hasRemoteWriters,
   remoteWritableShareOf,
   servesShares,
   userRefusal,
@@ -102,8 +103,8 @@ export function sharesModule(
     const directory = remoteWritableShareOf(shares(), found.path);
     const isDirect = project !== undefined || localMountsOf(spec).some(([it]) => it === source);
     // No other node mounts the shares of an untrusted one.
-    if (!writable || directory === undefined || gateway.isTunnelOnly) return found;
-    if (isDirect) {
+    if (!writable || !hasRemoteWriters(shares(), found.path) || gateway.isTunnelOnly) return found;
+    if (isDirect || directory === undefined) {
       // Earlier writers must lose their exports and path claims. A service starts without a controller.
       if (spec.lifetime !== 'service') await withRetries(review);
       return found;

@@ -239,12 +239,12 @@ export class DispatcherView {
     return this.#state.shares.reachedLimitOf(account, demand) !== null;
   }
 
-  /** Whether another writer of a single-writer share keeps a queued task off every node that could run it. */
+  /** Whether another writer of a share keeps a queued task off every node that could run it. */
   isHeldByWriter(taskId: string): boolean {
     const { demand } = this.#state.tasks.get(taskId) ?? {};
     if (demand === undefined) return false;
     const nodes = [...this.#state.nodeSet.values()];
-    const isHeld = (node: Candidate) => node.shareWriters?.conflictOf(node, demand) !== undefined;
+    const isHeld = (node: Candidate) => node.shareWriters?.excludes(node, demand) === true;
     return nodes.some(isHeld) && nodesFor(nodes, demand).every(isHeld);
   }
 

@@ -1,6 +1,7 @@
 /** Decides who may mount a served share. The scheduler and the serving node both use this. */
 import {
   hostPathOf,
+  innermostShareOf,
   isInside,
   type MountRequest,
   overlaps,
@@ -37,6 +38,13 @@ export function remoteWritableShareOf(shares: Shares, path: string): string | un
     .toSorted((a, b) => b.length - a.length)[0];
 }
 
+/** Whether other nodes can write to any part of a host path. */
+export function hasRemoteWriters(shares: Shares, path: string): boolean {
+  return Object.keys(shares.served_directories ?? {}).some(
+    (it) => overlaps(path, it) && remoteAccessOf(shares, it) === 'write',
+  );
+}
+
 /**
  * Returns why `--user` denies an account a host path, or null. Parent directories count too.
  * @param account An owner's name, a slash and the time of its creation.
@@ -48,6 +56,21 @@ export function userRefusal(shares: Shares, path: string, account: string): stri
       return `only ${users.join(', ')} may mount ${directory}: sign in with muster login, or share it again with another --user`;
   }
   return null;
+}
+
+/**
+ * Whether a source can lead into a home directory or a hidden one that `--user` reserves for the owner. The
+ * source's whole share counts, because a symbolic link can lead anywhere in it.
+ */
+export function reachesHomeOf(shares: Shares, source: string, owner: string): boolean {
+  const share = innermostShareOf(shares, hostPathOf(shares, source) ?? '');
+  if (share === undefined) return false;
+  return Object.entries(shares.served_directories ?? {}).some(
+    ([directory, { users }]) =>
+      users?.includes(owner) &&
+      overlaps(share, directory) &&
+      !shares.open_directories?.includes(directory),
+  );
 }
 
 /** Returns why the node with these shares denies a mount from another node, or null. */

@@ -1,6 +1,7 @@
 /** Checks the permissions and services of a Compose deployment, and stores the project. */
 
 import { Readable } from 'node:stream';
+import { serviceLockWarning } from '../../../core/scheduler/placement/remote-mounts.ts';
 import { PolicyRejection } from '../../../core/scheduler/placement/task-policy.ts';
 import { allows, unapproved } from '../../../domain/changes/allow.ts';
 import { stalePlan } from '../../../domain/changes/plan.ts';
@@ -105,6 +106,9 @@ export class Deployment {
         draft.at.note(
           `unless Docker or Podman runs the project, its file locks in ${path} do not reach the host or other projects: while it runs, do not open a database there, such as SQLite, from outside`,
         );
+      const { shares = {} } = input.deps.queue.dispatcher.node(node.id) ?? {};
+      const lockWarning = serviceLockWarning(shares, hostMountsOf(spec));
+      if (lockWarning !== null) draft.at.note(lockWarning);
     }
   }
 

@@ -1,12 +1,18 @@
 /** Decides whether a node can mount the shares that other nodes serve. */
 import {
   exportRefusal,
+  hasRemoteWriters,
   remoteMountsFeature,
   remoteWritableShareOf,
   servingOf,
   userRefusal,
 } from '../../../domain/nodes/served-shares.ts';
-import { hostPathOf, type MountRequest, shareNameOf } from '../../../domain/nodes/shares.ts';
+import {
+  hostPathOf,
+  type MountRequest,
+  type Shares,
+  shareNameOf,
+} from '../../../domain/nodes/shares.ts';
 import type { Candidate, ShareServer } from './candidate.ts';
 import type { Demand } from './demand.ts';
 
@@ -65,19 +71,22 @@ export function usesNfs({ shares = {} }: Candidate, { source, writable }: MountR
   return writable === true && remoteWritableShareOf(shares, path) !== undefined;
 }
 
-/** Returns a warning if the work would write to a served share on this node without NFS. */
-export function unlockedWriterWarning(
-  node: Candidate,
-  { mounts, localMounts }: Demand,
-): string | null {
-  const direct = mounts.find(
-    (it) =>
-      localMounts.some(([source]) => source === it.source) &&
-      !isRemote(node, it) &&
-      usesNfs(node, it),
-  );
-  if (direct === undefined) return null;
-  return `file locks in ${direct.source} may not exclude the tasks that write to this served share, because a service, a microVM or a task with a mount point inside the share bypasses NFS; give this work files of its own`;
+/** Returns a warning if a service with these mounts would write to files that this node serves for writing. */
+export function serviceLockWarning(shares: Shares, mounts: readonly MountRequest[]): string | null {
+  const served = mounts.find(({ source, writable }) => {
+    const path = hostPathOf(shares, source);
+    return writable && path !== undefined && hasRemoteWriters(shares, path);
+  });
+  if (served === undefined) return null;
+  return `flock in ${served.source} does not exclude the tasks that write to this served share, because a service bypasses NFS; give the service files of its own`;
+}
+
+/** Returns a warning if file locks would not hold between the work and a service, or if it is that service. */
+export function unlockedWriterWarning(node: Candidate, demand: Demand): string | null {
+  if (demand.isService) return serviceLockWarning(node.shares ?? {}, demand.mounts);
+  const service = node.shareWriters?.unlockedWriterOf(node, demand, 'service');
+  if (service === undefined) return null;
+  return `flock in ${service.source} does not exclude the service replica ${service.taskId}, which writes to this served share without NFS; do not change the files of that service`;
 }
 
 /** Returns a node whose share the task would mount, and that is not connected. */

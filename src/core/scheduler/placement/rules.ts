@@ -416,8 +416,11 @@ export const rules: readonly Rule[] = [
   {
     name: 'share in use',
     isPermanent: false,
-    passes: (node, demand) => node.shareWriters?.conflictOf(node, demand) === undefined,
+    passes: (node, demand) => !node.shareWriters?.excludes(node, demand),
     describe: (node, demand) => {
+      const unlocked = node.shareWriters?.unlockedWriterOf(node, demand, 'task');
+      if (unlocked)
+        return `task ${unlocked.taskId} writes to ${unlocked.source}, and file locks would not hold because one of the two tasks cannot use NFS: mount separate subdirectories to run them together`;
       const conflict = node.shareWriters?.conflictOf(node, demand);
       return conflict === undefined
         ? 'no other writer excludes the task from a share'

@@ -1,4 +1,8 @@
-/** Tracks the tasks that write to shared directories, so that a single-writer share has one for each path. */
+/**
+ * Tracks the tasks that write to shared directories, and keeps apart those whose file locks would not exclude
+ * each other: any two in a single-writer share, and those with different lock tables in a served share.
+ */
+import { hasRemoteWriters, remoteWritableShareOf } from '../../../domain/nodes/served-shares.ts';
 import {
   hostPathOf,
   isInside,
@@ -6,6 +10,7 @@ import {
   overlaps,
   type Shares,
 } from '../../../domain/nodes/shares.ts';
+import type { Demand } from './demand.ts';
 
 interface SharingNode {
   readonly id: string;
@@ -16,23 +21,39 @@ interface Mounts {
   readonly mounts: readonly MountRequest[];
 }
 
+type Writer = Pick<Demand, 'mounts' | 'localMounts' | 'isService' | 'isolationLevels'>;
+
+/** Where flock(2) records a lock on a file of a served share. Each microVM has its own `guest` table. */
+type LockTable = 'nfs' | 'host' | 'guest';
+
 /** One writable mount of a placed task. It stays in place if the node renames or removes the share. */
-interface WrittenMount {
-  readonly source: string;
+interface WrittenMount extends MountRequest {
+  /** Undefined outside served shares. */
+  lockTable: LockTable | undefined;
   /** Undefined for a remote mount, and while a restored task's node has not reported its shares. */
   hostPath: string | undefined;
   /** Every location that the files have had since the task was placed. */
   locations: readonly string[];
 }
 
+interface PlacedWriter {
+  readonly nodeId: string;
+  readonly demand: Writer;
+  readonly mounts: readonly WrittenMount[];
+  /** False while a restored task's node has not reported its shares. */
+  knowsShares: boolean;
+}
+
 export class ShareWriters {
   /** By task id. */
-  readonly #writers = new Map<string, { nodeId: string; mounts: readonly WrittenMount[] }>();
+  readonly #writers = new Map<string, PlacedWriter>();
+  /** Those of `#writers` that bypass NFS in a served share. Most tasks are compared only with these. */
+  readonly #direct = new Map<string, PlacedWriter>();
   /** Node id → the locations of its single-writer shares, if it has any. */
   readonly #restricted = new Map<string, readonly string[]>();
   readonly #onChange: () => void;
 
-  /** @param onChange Called when the result of `conflictOf` may have changed for any node. */
+  /** @param onChange Called when the result of `excludes` may have changed for any node. */
   constructor(onChange: () => void = () => {}) {
     this.#onChange = onChange;
   }
@@ -44,8 +65,13 @@ export class ShareWriters {
     let hasChanged = locations.join('\0') !== (this.#restricted.get(node.id) ?? []).join('\0');
     if (locations.length > 0) this.#restricted.set(node.id, locations);
     else this.#restricted.delete(node.id);
-    for (const { nodeId, mounts } of this.#writers.values()) {
-      for (const mount of nodeId === node.id ? mounts : []) {
+    for (const [taskId, writer] of this.#writers) {
+      if (writer.nodeId !== node.id) continue;
+      for (const mount of writer.mounts) {
+        const [before, now] = [mount.lockTable, lockTableOf(node, writer.demand, mount)];
+        // A task that started before its share was served keeps its local mount.
+        mount.lockTable = writer.knowsShares ? (before ?? (now === 'nfs' ? 'host' : now)) : now;
+        hasChanged ||= mount.lockTable !== before;
         mount.hostPath ??= hostPathOf(node.shares ?? {}, mount.source);
         const all = new Set([
           ...mount.locations,
@@ -54,25 +80,26 @@ export class ShareWriters {
         hasChanged ||= all.size > mount.locations.length && this.#restricted.size > 0;
         mount.locations = [...all];
       }
+      writer.knowsShares ||= node.shares?.directories !== undefined;
+      if (writer.mounts.some(isDirect)) this.#direct.set(taskId, writer);
     }
     if (hasChanged) this.#onChange();
   }
 
-  hold(taskId: string, node: SharingNode, demand: Mounts): void {
+  hold(taskId: string, node: SharingNode, demand: Writer): void {
     if (!demand.mounts.some(({ writable }) => writable)) return;
-    const mounts = writtenSources(demand).map((source) => ({
-      source,
-      hostPath: hostPathOf(node.shares ?? {}, source),
-      locations: locationsOf(node, source),
-    }));
-    this.#writers.set(taskId, { nodeId: node.id, mounts });
-    if (this.#heldBy(taskId).length > 0) this.#onChange();
+    const knowsShares = node.shares?.directories !== undefined;
+    const writer = { nodeId: node.id, demand, mounts: writtenMounts(node, demand), knowsShares };
+    this.#writers.set(taskId, writer);
+    if (writer.mounts.some(isDirect)) this.#direct.set(taskId, writer);
+    if (this.#mayExcludeOthers(taskId)) this.#onChange();
   }
 
   release(taskId: string): void {
     if (!this.#writers.has(taskId)) return;
-    const wasExclusive = this.#heldBy(taskId).length > 0;
+    const wasExclusive = this.#mayExcludeOthers(taskId);
     this.#writers.delete(taskId);
+    this.#direct.delete(taskId);
     if (wasExclusive) this.#onChange();
   }
 
@@ -92,6 +119,11 @@ export class ShareWriters {
     return this.exclusiveSources(node, demand).filter((it) => locationsOf(node, it).some(isNamed));
   }
 
+  /** Whether the task must wait for another writer. */
+  excludes(node: SharingNode, demand: Writer): boolean {
+    return Boolean(this.conflictOf(node, demand) ?? this.unlockedWriterOf(node, demand, 'task'));
+  }
+
   /** Returns a task that already writes to a part of an exclusive source. */
   conflictOf(node: SharingNode, demand: Mounts) {
     for (const source of this.exclusiveSources(node, demand)) {
@@ -100,6 +132,28 @@ export class ShareWriters {
       if (taskId !== undefined) return { source, taskId };
     }
     return undefined;
+  }
+
+  /**
+   * Returns a placed task or service that writes to the same files of a served share with another lock table.
+   * A service never ends, so the scheduler keeps only tasks apart.
+   */
+  unlockedWriterOf(node: SharingNode, demand: Writer, kind: 'task' | 'service') {
+    if (demand.isService || demand.mounts.length === 0) return undefined;
+    for (const mount of writtenMounts(node, demand)) {
+      if (mount.lockTable === undefined) continue;
+      for (const [taskId, other] of isDirect(mount) ? this.#writers : this.#direct) {
+        if (other.demand.isService !== (kind === 'service')) continue;
+        if (other.mounts.some((it) => missesLocks(mount, it)))
+          return { source: mount.source, taskId };
+      }
+    }
+    return undefined;
+  }
+
+  #mayExcludeOthers(taskId: string): boolean {
+    const { mounts = [] } = this.#writers.get(taskId) ?? {};
+    return mounts.some(({ lockTable }) => lockTable) || this.#heldBy(taskId).length > 0;
   }
 
   /** The locations that a placed task writes alone. */
@@ -115,6 +169,36 @@ export class ShareWriters {
 
 const writtenSources = ({ mounts }: Mounts) =>
   mounts.flatMap(({ source, writable }) => (writable ? source : []));
+
+const writtenMounts = (node: SharingNode, demand: Writer): WrittenMount[] =>
+  demand.mounts
+    .filter(({ writable }) => writable)
+    .map((mount) => ({
+      ...mount,
+      hostPath: hostPathOf(node.shares ?? {}, mount.source),
+      locations: locationsOf(node, mount.source),
+      lockTable: lockTableOf(node, demand, mount),
+    }));
+
+function lockTableOf(
+  { shares = {} }: SharingNode,
+  { localMounts, isolationLevels }: Writer,
+  { source, project }: MountRequest,
+): LockTable | undefined {
+  const path = hostPathOf(shares, source);
+  if (path === undefined) return 'nfs';
+  if (!hasRemoteWriters(shares, path)) return undefined;
+  if (isolationLevels?.includes('microvm')) return 'guest';
+  const isLocal = project !== undefined || localMounts.some(([it]) => it === source);
+  return isLocal || remoteWritableShareOf(shares, path) === undefined ? 'host' : 'nfs';
+}
+
+const isDirect = ({ lockTable }: WrittenMount) => lockTable === 'host' || lockTable === 'guest';
+
+const missesLocks = (one: WrittenMount, other: WrittenMount) =>
+  other.lockTable !== undefined &&
+  (one.lockTable !== other.lockTable || one.lockTable === 'guest') &&
+  anyOverlap(one.locations, other.locations);
 
 const isNamed = (location: string) => !location.startsWith('/');
 
