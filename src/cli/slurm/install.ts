@@ -80,7 +80,7 @@ async function shareHome(cli: Cli, directory: string, hasConsent: boolean): Prom
       'your home directory is not shared, because that needs a node that runs as root on this machine; share a project with: muster shares create DIRECTORY --write',
     );
   await cli.note(
-    'Most jobs need your home directory. If you share it, your jobs, the operators who can enter them, and every managed node can read and change it, including ~/.ssh and your Muster login. Any of them could therefore act as you.',
+    'Most jobs need your home directory. If you share it, your jobs, admins and every managed node can read and change it, including ~/.ssh and your Muster login. Any of them could therefore act as you.',
   );
   const isApproved =
     hasConsent ||

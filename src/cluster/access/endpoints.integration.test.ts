@@ -283,6 +283,12 @@ const scenarios: Readonly<Record<Action, Scenario>> = {
       ann.tries(`POST volumes/${await newVolume()}/backup`, repository),
     ];
   },
+  async 'share.useHome'() {
+    await admin.create('POST users', { name: 'hal', role: 'admin', password: 'a long password' });
+    const hal = await callerWith('hal', 'admin', 'hal');
+    const id = await hal.create('POST tasks', { ...plain, mounts: { '/home/hal': '/data' } });
+    return [operator.tries(`PUT tasks/${id}/stdin`)];
+  },
   async 'volume.storeServiceData'() {
     const spec = { ...plain, volumes: { [await newVolume()]: '/data' } };
     return [operator.tries('POST services', { name: 'vault', spec }, 409)];

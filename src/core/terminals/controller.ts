@@ -410,6 +410,7 @@ export class ConnectionOperations {
 
   /** Returns the `port` of a `connection_request`. */
   #portOf(caller: AuthenticatedCaller, task: TaskRecord, requested: string | undefined): string {
+    this.#deps.tasks.checkConnectionAccess(caller, task);
     const names = Object.keys(task.spec.ports ?? {});
     const port = requested ?? names[0] ?? '';
     const declared = declaredTcpPort(task.spec, port);

@@ -5,6 +5,7 @@ import type { Secrets } from '../../apps/secrets/controller.ts';
 import { checkCopyOwner, checkLinks, checkLinksOfOwner } from '../../apps/services/admission.ts';
 import type { TaskCreators } from '../../apps/services/controller/spec-references.ts';
 import {
+  checkHomes,
   checkHostPaths,
   checkRevokedGrants,
   checkShares,
@@ -88,6 +89,7 @@ export function createAdmission({ queue, notifications, ...others }: AdmissionDe
       checkSecrets(deps),
       checkVolumes(deps),
       checkShares(deps),
+      checkHomes(deps),
       checkProjectNetwork(deps),
       checkPrivilegedNetwork(deps),
       checkLinks(deps),
@@ -102,6 +104,7 @@ export function createAdmission({ queue, notifications, ...others }: AdmissionDe
       checkHostPaths(deps),
       checkLinks(deps),
     ],
-    command: [checkPrivileges(deps), checkHostAccess(deps)],
+    command: [checkPrivileges(deps), checkHostAccess(deps), checkHomes(deps)],
+    connection: [checkHomes(deps)],
   });
 }

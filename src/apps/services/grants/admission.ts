@@ -13,6 +13,13 @@ export function checkShares({ granted }: { readonly granted: GrantedAccess }): C
   };
 }
 
+export function checkHomes({ granted }: { readonly granted: GrantedAccess }): CheckStep {
+  return (spec, request) => {
+    for (const mount of hostMountsOf(spec))
+      if (mount.project === undefined) granted.protectHome(mount, request);
+  };
+}
+
 export function checkHostPaths({ granted }: { readonly granted: GrantedAccess }): CheckStep {
   return (spec, request) => {
     for (const mount of hostMountsOf(spec)) {

@@ -9,11 +9,13 @@ import { type GrantKind, type Resource } from '../../../cluster/accounts/model/g
 import type { NodeDirectory } from '../../../core/nodes/controller/directory.ts';
 import { placementRole } from '../../../core/scheduler/placement/demand.ts';
 import { type AdmissionRequest, workOf } from '../../../core/tasks/admission/admission.ts';
+import { reachesHomeOf } from '../../../domain/nodes/served-shares.ts';
 import {
   hostPathOf,
   innermostShareOf,
   isInside,
   type MountRequest,
+  missingShare,
   shareNameOf,
 } from '../../../domain/nodes/shares.ts';
 import type { HostPathTerms } from '../../../domain/tasks/assignment.ts';
@@ -131,6 +133,34 @@ export class GrantedAccess {
   requireShare(mount: MountRequest, request: AdmissionRequest): void {
     const refusal = this.#shareRefusal(request.caller, workOf(request), mount);
     if (refusal) throw refusal;
+  }
+
+  /**
+   * Throws PERMISSION_DENIED if the mount could give the caller the login of the work's owner. Nodes compare
+   * `--user` only with that owner, so they cannot keep out a caller who controls the work.
+   */
+  protectHome({ source }: MountRequest, request: AdmissionRequest): void {
+    const { access, identities, nodeDirectory } = this.#deps;
+    const work = workOf(request);
+    if (access.may(request.caller, 'share.useHome', work)) return;
+    const nodes = [...nodeDirectory.allLive()];
+    const isHome = nodes.some(({ shares }) => reachesHomeOf(shares, source, work.owner));
+    // A running task keeps a share that was removed, and stored work gets one that is added later.
+    const mayBeAdminHome =
+      work.owner.startsWith('user:') &&
+      (identities.roleOfAnyOwner(work.owner) ?? 'admin') === 'admin' &&
+      nodes.every(({ isLent, shares }) => isLent || missingShare(shares, { source }));
+    if (!isHome && !mayBeAdminHome) return;
+    throw new MusterError(
+      'PERMISSION_DENIED',
+      `only an admin or ${work.owner} with their full role may control work that mounts ${source}`,
+      {
+        details: isHome
+          ? 'the share is a home directory, which can contain logins and SSH keys'
+          : 'no managed node shares that directory now, so it could be a home directory with a login',
+        suggestion: 'ask the owner or an admin to do this; an operator can still stop the work',
+      },
+    );
   }
 
   #shareRefusal(

@@ -193,7 +193,11 @@ function isPermitted(
     const path = isRelevant ? hostPathOf(shares, mount.source) : undefined;
     return path !== undefined && userRefusal(shares, path, caller.principal.id) !== null;
   });
-  return !isRestricted && passes(() => granted.requireShare(mount, { caller }));
+  return (
+    !isRestricted &&
+    passes(() => granted.requireShare(mount, { caller })) &&
+    passes(() => granted.protectHome(mount, { caller }))
+  );
 }
 
 function withMounts(spec: TaskSpec, added: readonly HostMount[], originId: string): TaskSpec {

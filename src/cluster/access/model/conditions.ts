@@ -30,6 +30,10 @@ export const ownerIsOperator: Condition<Owned> = (_, resource, owners) =>
 export const ownerIsAdmin: Condition<Owned> = (_, resource, owners) =>
   hasRole(owners.roleOfAnyOwner(resource.owner), 'admin');
 
+/** A session or an MCP client can have a lower role than its user. */
+export const hasRoleOfOwner: Condition<Owned> = ({ role }, resource, owners) =>
+  hasRole(role, owners.roleOfAnyOwner(resource.owner) ?? 'admin');
+
 export const ownerIsGone: Condition<Owned> = (_, resource, owners) =>
   owners.roleOfAnyOwner(resource.owner) === null;
 

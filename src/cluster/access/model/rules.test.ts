@@ -136,6 +136,12 @@ const cases: { readonly [Of in Action]: readonly Case<FactsOf<Of>>[] } = {
   'secret.use': grantable,
   'volume.mount': grantable,
   'share.mount': shareable,
+  'share.useHome': [
+    [anna, 'may', of(anna)],
+    [operator, 'may not', of(anna)],
+    [{ ...admin, role: 'operator' }, 'may not', of(admin)],
+    [admin, 'may', of(anna)],
+  ],
   'volume.storeServiceData': [
     [anna, 'may', use(of(anna))],
     [anna, 'may', use(of(operator))],

@@ -21,6 +21,7 @@ function recording(...access: readonly CheckStep[]) {
     ({ name = '' }) =>
       void seen.push(`${stage} ${name}`);
   const admission = new Admission({
+    connection: [],
     command: [record('command')],
     restart: [record('restart')],
     quota: [record('quota')],

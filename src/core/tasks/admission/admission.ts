@@ -56,6 +56,8 @@ export interface AdmissionSteps {
   readonly restart: readonly CheckStep[];
   /** Not part of `admit`. Runs before a caller executes a command in a workload, or sends it input. */
   readonly command: readonly CheckStep[];
+  /** Not part of `admit`. Runs before a caller connects to a port, which may be that of a notebook. */
+  readonly connection: readonly CheckStep[];
 }
 
 type CheckStage = Exclude<keyof AdmissionSteps, 'defaults'>;

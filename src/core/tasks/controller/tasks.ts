@@ -557,6 +557,11 @@ export class TaskOperations {
     return task;
   }
 
+  /** Call this before a caller connects to a port of a task. Throws PERMISSION_DENIED. */
+  checkConnectionAccess(caller: AuthenticatedCaller, task: TaskRecord): void {
+    this.#deps.admission.check(['connection'], task.spec, { caller, work: task });
+  }
+
   /**
    * Call this before a caller runs a command in a workload or sends it input. A submitter's key or node may
    * do so only if it could have started that workload on that node itself. Throws PERMISSION_DENIED.

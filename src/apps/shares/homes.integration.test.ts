@@ -1,0 +1,66 @@
+/** Tests that work with a home directory does not give its owner's login to a caller with a lower role. */
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { after, test } from 'node:test';
+import { WebSocket } from 'ws';
+import { until } from '../../../tests/support/until.ts';
+import { startCluster } from '../../daemon/testing/setup.ts';
+import { forServices, TestWorker } from '../../daemon/testing/worker.ts';
+import { unrestrictedLending } from '../../domain/nodes/lending-rules.ts';
+
+const { cluster, client } = await startCluster();
+const [anna, olga] = [
+  await cluster.login('anna', 'admin'),
+  await cluster.login('olga', 'operator'),
+];
+const post = (key: string, path: string, json: object = {}) =>
+  client.call('POST', `/api/v1/${path}`, { key, json });
+
+const rules = {
+  ...unrestrictedLending,
+  directories: ['/home', '/home/anna', '/srv/lab'],
+  open_directories: ['/srv/lab'],
+  named_directories: { home: '/home/anna', lab: '/srv/lab' },
+  served_directories: { '/home/anna': { users: ['user:anna'] }, '/srv/lab': {} },
+};
+const worker = new TestWorker(cluster, await cluster.join('nas', false), {
+  ...forServices,
+  lending: {
+    is_open: true,
+    reasons: [],
+    next_change_at: null,
+    cpus: 4,
+    memory_bytes: 2 ** 32,
+    rules,
+  },
+  heartbeat_ms: 600_000,
+});
+after(() => worker.http.close());
+await until('the node has registered', () => cluster.nodeDirectory.find('nas').lending);
+
+const mounting = (source: string) => ({ command: ['true'], mounts: [{ source, target: '/data' }] });
+const refusal = /only an admin or user:anna/;
+
+test("an operator cannot enter, connect to or repeat a task that has its owner's home", async () => {
+  await post(anna, 'tasks', { ...mounting('home'), ports: { web: {} } });
+  const { task_id: id } = await worker.run();
+  const input = (key: string) =>
+    client.call('PUT', `/api/v1/tasks/${id}/stdin`, { key, body: 'id' });
+  assert.match((await input(olga)).text, refusal);
+  assert.doesNotMatch((await input(anna)).text, refusal);
+  const url = `wss://127.0.0.1:${cluster.apiServer.port}/api/v1/tasks/${id}/connect`;
+  const headers = { authorization: `Bearer ${olga}` };
+  const socket = new WebSocket(url, { headers, rejectUnauthorized: false });
+  assert.match(String(await once(socket, 'message')), refusal);
+  assert.match((await post(olga, `tasks/${id}/retry`)).text, refusal);
+  assert.equal((await post(olga, `tasks/${id}/cancel`)).status, 200);
+});
+
+test("an operator cannot add a home to an admin's service, even before it is shared", async () => {
+  await post(anna, 'services', { name: 'web', replicas: 0, spec: { command: ['true'] } });
+  const deploy = (source: string) =>
+    post(olga, 'services', { name: 'web', replicas: 0, spec: mounting(source) });
+  for (const source of ['home', 'home/.config', '/home/anna', '/home/link', 'later'])
+    assert.match((await deploy(source)).text, refusal, source);
+  assert.ok((await deploy('lab')).status < 300);
+});
