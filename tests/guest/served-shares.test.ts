@@ -16,6 +16,13 @@ describe('served shares', () => {
   const serve = (name: string) =>
     lab.nas.expect(`muster shares create /srv/${name} --as ${name} --serve --write`);
 
+  test('another node writes as the owner, and neither machine has an NFS port', async () => {
+    assert.equal(await lab.run('rig', 'echo one >a; stat -fc %T .'), 'nfs');
+    assert.equal(await lab.nas.expect('cd /srv/lab; cat a; stat -c %U:%G a'), 'one\nuser:user');
+    for (const guest of [lab.nas, lab.rig])
+      assert.doesNotMatch(await guest.expect('ss -Htuln'), /:(111|2049|2050)\b/);
+  });
+
   test('flock and POSIX locks exclude tasks on the same node and on the serving node', async () => {
     const lock = python(`import fcntl, os, sys, time
 for call in "flock", "lockf":
@@ -48,6 +55,13 @@ if sys.argv[1:]: os.mkdir("held"); time.sleep(9999)`);
     await lab.nas.expect('install -d -o user /srv/plain');
     await serve('plain');
     await lab.run('rig', 'touch a; ! chmod g+s a', '--mount plain:/lab:rw --mount lab:/team:rw');
+  });
+
+  test("a Slurm job on another node runs in its submitter's directory, and writes its output there", async () => {
+    const output = await lab.nas.expect(`muster slurm install /opt/slurm; cd /srv/lab
+      HOME=$PWD /opt/slurm/sbatch --wait -w rig -o job.out --wrap 'pwd; srun flock own stat -fc %T .'
+      cat job.out; stat -c %U job.out`);
+    assert.match(output, /\n\/srv\/lab\nnfs\nuser$/);
   });
 
   test('a task mounts a new subdirectory or a single file', async () => {

@@ -12,6 +12,25 @@ describe('served shares in outages', () => {
 
   const waitFor = (file: string) => `until [ -e ${file} ]; do sleep 1; done`;
 
+  test('a writer that was given up in an outage cannot overwrite a later result', async () => {
+    const id = await lab.startWriter('out');
+    await lab.cut();
+    // Only the server's revocation may keep this relay from delivering the writes.
+    const relay = await lab.rig.expect('pgrep -f "__share [r]elay rw"');
+    await lab.rig.expect(`kill -STOP ${relay}`);
+    await lab.nas.expect(`muster tasks cancel ${id}; ! muster tasks wait ${id}`);
+    await lab.run('nas', 'printf NEW >out');
+    await lab.heal();
+    await lab.rig.expect(`kill -CONT ${relay}`);
+    await lab.untilReleased();
+    assert.equal(await lab.nas.expect('cat /srv/lab/out'), 'NEW');
+  });
+
+  test('the abandoned mount leaves nothing behind, and the node mounts the share again', async () => {
+    await untilIn(lab.rig, '! pgrep -f "_[_]share" && ! grep nfs4 /proc/mounts');
+    assert.equal(await lab.run('rig', 'cat out'), 'NEW');
+  });
+
   test('a writer keeps its lock through an outage, and a restart of the daemons and gateways', async () => {
     const script = `exec >kept; flock 1; echo one; touch locked; ${waitFor('go')}; echo two`;
     const id = await lab.start('rig', script);
