@@ -33,6 +33,8 @@ const server = '127.0.0.1:/';
 /** With the default caching, a file from another node can stay invisible for a minute. */
 const mountOptions =
   'vers=4.2,addr=127.0.0.1,clientaddr=127.0.0.1,sec=sys,hard,nosuid,nodev,lookupcache=positive,actimeo=1';
+/** With the kernel's 128 KiB, a sequential reader would wait for each round trip through the tunnel. */
+const readAheadKiB = 4096;
 const bounded = { cwd: '/', timeoutMs: stepMsMax };
 const flushPollMs = 10;
 const uid = String(subprocessUid('__share'));
@@ -116,6 +118,9 @@ export async function mountExport(
     const command = ['mount', '-ni', '-t', 'nfs4', '-o', `${mode},${mountOptions}`, server];
     const namespaces = [`--target=${relay.pid}`, '--net', '--uts'];
     await runProgram('nsenter', [...namespaces, ...command, pathOf(mount)], bounded);
+    // A container can have a read-only /sys.
+    const setting = `/sys/class/bdi/${mountAt(pathOf(mount))?.device}/read_ahead_kb`;
+    await succeeds(runProgram('sh', ['-c', `echo ${readAheadKiB} >${setting}`], bounded));
     return mount;
   } catch (error) {
     await abandon(mount);
