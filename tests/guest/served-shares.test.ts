@@ -48,8 +48,12 @@ if sys.argv[1:]: os.mkdir("held"); time.sleep(9999)`);
     await lab.run('rig', 'touch own; test -O own; ln own link; ! chmod g+s own');
     await lab.nas.expect(`cd /srv/lab; chmod g+s .; install -d -o 3000 -g team -m 2775 team
       install -o 3000 -g team -m 664 /dev/null team/table`);
+    // As on the host, `cp -a` drops the bit because it cannot keep the owner.
     for (const node of ['rig', 'nas'] as const)
-      await lab.run(node, `echo ${node} >>team/table; cp -a team ${node}; ! chmod u+s own`);
+      await lab.run(
+        node,
+        `echo ${node} >>team/table; cp -a team all; cp -r --preserve=mode team ${node}; ! chmod u+s own`,
+      );
     const copy = await lab.nas.expect('cd /srv/lab/nas; stat -c %a .; cat table');
     assert.equal(copy, '2775\nrig\nnas');
     await lab.nas.expect('install -d -o user /srv/plain');
@@ -128,6 +132,12 @@ if sys.argv[1:]: os.mkdir("held"); time.sleep(9999)`);
     const mount = '--mount small:/lab:rw';
     assert.match(await refusal('head -c 8M /dev/zero >big || true', mount), /check the free space/);
     await lab.run('rig', 'rm big', mount);
+  });
+
+  test('a served disk is busy until its share is removed', async () => {
+    await lab.nas.expect('! umount /srv/small');
+    await lab.nas.expect('muster shares remove /srv/small');
+    await untilIn(lab.nas, 'umount /srv/small');
   });
 
   test('a mount ends when the share no longer permits it', async () => {

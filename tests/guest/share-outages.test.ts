@@ -61,7 +61,7 @@ describe('served shares in outages', () => {
     const inServer = 'nsenter --net --target "$(pgrep -of "muster-[n]fsd")" ip link set lo';
     await lab.nas.expect(`${inServer} down; muster tasks cancel ${id}; ! muster tasks wait ${id}`);
     await lab.untilReleased();
-    await untilIn(lab.nas, '! pgrep -f "muster-[n]fsd"');
+    await lab.nas.expect(`${inServer} up`);
   });
 
   test('a mount is abandoned although the daemon was killed during the outage', async () => {

@@ -167,7 +167,7 @@ export function sharesModule(
 
   /** Applies the current shares to the exports and the gateway. Never rejects. */
   async function applyShares(): Promise<void> {
-    if (hasExports) reviews?.wake();
+    reviews?.wake();
     if (reviews && servesShares(shares())) await gateway.carryShares();
   }
 

@@ -10,7 +10,7 @@ GETFH, LOOKUP, LOOKUPP, PUTFH, PUTROOTFH, READ, REMOVE = 10, 15, 16, 22, 24, 25,
 FS_IOC_GETVERSION = 0x80087601
 
 with open("/var/lib/muster/run/share-exports.json") as table:
-    export = next(it for it in json.load(table) if it["directory"] == "/srv/lab" and not it["isWritable"])
+    export = next(it for it in json.load(table) if it["directory"] == "/srv/lab" and it["nodeId"] and not it["isWritable"])
 os.setns(os.pidfd_open(export["server"]["pid"]), os.CLONE_NEWNET)
 server = socket.create_connection(("127.0.0.1", 2050), source_address=(export["address"], 0))
 

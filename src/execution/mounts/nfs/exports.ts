@@ -27,7 +27,13 @@ import { openSharedPath } from '../bind-mounts.ts';
 import { relaySocketName } from '../model.ts';
 import type { PathClaims } from '../path-claims.ts';
 import { hasMounts } from './client.ts';
-import { type EndedAttempts, isPermitted, reviewExport, type ShareExport } from './model.ts';
+import {
+  type EndedAttempts,
+  isPermitted,
+  noNode,
+  reviewExport,
+  type ShareExport,
+} from './model.ts';
 import {
   admitClient,
   connectAs,
@@ -110,7 +116,7 @@ export class ExportTable {
     claims.release(claimant);
     claims.adopt(claimant, writtenPaths(table));
     return {
-      ids: table.map(({ id }) => id),
+      ids: table.flatMap(({ id, nodeId }) => (nodeId === noNode ? [] : id)),
       attempts: [...new Set(table.flatMap(({ uses }) => uses.map(({ attempt }) => attempt)))],
       hasMounts: await hasMounts(runDirectory),
     };
@@ -140,7 +146,9 @@ export class ExportTable {
     const id = existing?.id ?? randomBytes(16).toString('hex');
     const { address, server } = existing ?? (await this.#admit(opened, wanted));
     const uses = [...(existing?.uses ?? []).filter((it) => !isDeepStrictEqual(it, use)), use];
-    await this.#store(id, { ...wanted, id, address, server, uses, usedAt: clock.wallNow() });
+    const entry = { ...wanted, id, address, server, uses, usedAt: clock.wallNow() };
+    await this.#store(id, entry);
+    await this.#keepServer(entry, bootId);
     const isOwnHome =
       shares.served_directories?.[directory]?.users?.length === 1 &&
       !shares.open_directories?.includes(directory);
@@ -150,6 +158,22 @@ export class ExportTable {
       isFile: fstatSync(source.fd).isFile(),
       allowsSetgid: isOwnHome || (fstatSync(opened.fd).mode & S_ISGID) !== 0,
     };
+  }
+
+  /** Keeps an export's server running, instead of any earlier server of the same directory. */
+  async #keepServer(entry: StoredExport, bootId: string): Promise<void> {
+    const table = readTable(this.#deps.runDirectory);
+    const id = entry.directory;
+    const earlier = table.find((it) => it.id === id);
+    if (isDeepStrictEqual(earlier?.server, entry.server)) return;
+    if (earlier) await this.#revoke(earlier, isAlive(earlier.server, bootId));
+    await this.#store(id, {
+      ...entry,
+      id,
+      nodeId: noNode,
+      address: unusedAddress(table),
+      uses: [],
+    });
   }
 
   /** Gives a new client an address on the directory's server, which is started if necessary. */

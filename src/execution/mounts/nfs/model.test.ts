@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { localNode } from '../model.ts';
-import { idleMsMax, reviewExport, type ShareExport } from './model.ts';
+import { idleMsMax, noNode, reviewExport, type ShareExport } from './model.ts';
 
 const shares = { writable_directories: ['/lab'], served_directories: { '/lab': {} } };
 const none = { settled: [], abandoned: [] };
@@ -31,6 +31,12 @@ test('an export outlasts its last attempt by the idle time', () => {
   assert.ok(idle);
   assert.equal(reviewExport(idle, none, shares, endMs + idleMsMax - 1), idle);
   assert.equal(reviewExport(idle, none, shares, endMs + idleMsMax), null);
+});
+
+test('a server without clients runs until its share is removed', () => {
+  const kept = { ...writers, nodeId: noNode, uses: [] };
+  assert.equal(reviewExport(kept, none, shares, 10 * idleMsMax), kept);
+  assert.equal(reviewExport(kept, none, {}, 0), null);
 });
 
 test('removing or restricting a share revokes the exports of other nodes', () => {

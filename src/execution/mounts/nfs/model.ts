@@ -6,6 +6,12 @@ import { localNode } from '../model.ts';
 /** How long an export without attempts lasts, so that the next task finds the client's cache. */
 export const idleMsMax = 60_000;
 
+/**
+ * The node of an export without a client, which keeps its server running. A new server delays the first open
+ * by 13 seconds: it waits for nfsdcld(8), and then for the shortest grace period.
+ */
+export const noNode = '';
+
 /** One node's access to one share, in one mode. All of its attempts use one mount. */
 export interface ShareExport {
   readonly id: string;
@@ -48,6 +54,7 @@ export function reviewExport<Export extends ShareExport>(
   shares: Shares,
   wallMs: number,
 ): Export | null {
+  if (before.nodeId === noNode) return isPermitted(shares, before) ? before : null;
   const isAbandoned = before.uses.some(({ attempt }) => abandoned.includes(attempt));
   const uses = before.uses.filter(
     ({ attempt }) => !settled.includes(attempt) && !abandoned.includes(attempt),

@@ -20,6 +20,9 @@ const never = 2 ** 31 - 1;
 /** From linux/nfsd/export.h. */
 const NFSEXP = { INSECURE_PORT: 0x2, ROOTSQUASH: 0x4, NOSUBTREECHECK: 0x400, FSID: 0x2000 };
 
+/** Makes umount(8) fail on the host. It would otherwise succeed while the server still writes to the disk. */
+const holdDirectory = ['sh', '-c', 'exec "$@" 3<.', 'sh'];
+
 /** What a server exports, and as which user. Exports with equal terms share a server. */
 export interface ServerTerms {
   /** Distinguishes the directory from a replacement, or from the mount point of a missing disk. */
@@ -59,7 +62,17 @@ export function startServer(
   const check = isWholeFileSystem(path, mountOf(readMounts(), path)) ? NFSEXP.NOSUBTREECHECK : 0;
   return startScript(
     `cannot start the NFS server for ${path}`,
-    ['unshare', '--net', '--mount', '--propagation=slave', 'sh', '-c', serverScript, 'muster-nfsd'],
+    [
+      ...holdDirectory,
+      'unshare',
+      '--net',
+      '--mount',
+      '--propagation=slave',
+      'sh',
+      '-c',
+      serverScript,
+      'muster-nfsd',
+    ],
     {
       table,
       stage: stagesDirectory,
