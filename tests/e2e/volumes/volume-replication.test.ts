@@ -93,7 +93,7 @@ describe('a replicated project', () => {
 
   test('a drain moves the project without loss, and a new deployment keeps the moved data', async () => {
     await main.expect('nodes', 'drain', 'main');
-    const { found, acknowledged } = await untilShop(nas);
+    const { found } = await untilShop(nas);
     const left = execFileSync('sqlite3', [join(directory, 'state/db'), 'select count(*) from t']);
     assert.equal(found, Number(left));
     const { stdout, stderr } = await main.muster(['logs', 'shop-app', '--tail', 'all']);
@@ -104,7 +104,11 @@ describe('a replicated project', () => {
       /muster volumes promote/,
     );
     await deployShop(main);
-    assert.ok((await untilShop(nas)).found >= acknowledged);
+    assert.equal(
+      (await untilShop(nas)).found,
+      found,
+      'a move changes no spec, so nothing restarts',
+    );
   });
 
   test('after a power cut, a promotion has the last copy, and the newer files are set aside', async () => {
