@@ -29,8 +29,12 @@ const composeOf = (release: string) => `services:
 secrets: {token: {file: ./token}}
 `;
 const script = `chown 999 /uploads\n${postgresScript} -c cluster_name="$1 $(cat /run/secrets/token) $MUSTER_NODE"`;
-/** The machines would share the state of the host's Podman. */
-const env = { MUSTER_WORKER_ISOLATION_MAX: 'sandbox' };
+const env = {
+  // The machines would share the state of the host's Podman.
+  MUSTER_WORKER_ISOLATION_MAX: 'sandbox',
+  // Three controllers share the host's CPUs with the database and its copies.
+  MUSTER_CONTROLLERS_LEASE: '10s',
+};
 
 for (const others of [[], ['third']])
   describe(`the recovery drill on ${2 + others.length} machines`, () => {
