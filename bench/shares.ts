@@ -14,7 +14,7 @@ const rounds = 3;
 
 /** Exports the share on the LAN, read-only and as its owner. */
 const plainServer = `mount -t nfsd nfsd /proc/fs/nfsd; cd /proc/fs/nfsd; rpc=/proc/net/rpc never=2147483647
-  echo '-3 +4' >versions; echo 'tcp 2049' >portlist; echo 16 >threads; echo Y >v4_end_grace
+  echo '-3 +4' >versions; echo 10 >nfsv4gracetime; echo 'tcp 2049' >portlist; echo 16 >threads
   echo "nfsd 10.45.0.3 $never rig" >$rpc/auth.unix.ip/channel
   echo "rig /srv/lab $never 8203 1000 1000 0" >$rpc/nfsd.export/channel
   printf '%s\\n' "rig 1 \\x00000000 $never /srv/lab" >$rpc/nfsd.fh/channel`;

@@ -145,6 +145,13 @@ test('a mount that a node cannot have is refused with the next step', () => {
   assert.match(refusal(reader), /both name-nas and name-twin serve/);
 });
 
+test('a lent machine cannot mount a home directory', () => {
+  const { cluster, refusal } = clusterWith();
+  const node = { id: 'rig', name: 'name-rig', draining: false, isLent: true };
+  cluster.handle({ type: 'enrolled', node });
+  assert.match(refusal({ ...reader, ...onRig }), /a lent machine cannot mount a home/);
+});
+
 test('--user also applies to the host path, and to the shares around it', () => {
   const { refusal } = clusterWith({ users: ['user:anna'] });
   for (const source of ['lab', '/srv/lab/a', '/srv'])

@@ -20,12 +20,11 @@ trap exit TERM
 
 echo '-3 +4' >versions
 echo "$lease" >nfsv4leasetime
+# The minimum. No client has locks to reclaim, but only nfsdcld(8) could end the period earlier.
 echo 10 >nfsv4gracetime
 # The threads need a listener. No client is ever connected to this one, which would trust the ids in a call.
 echo 'tcp 2049' >portlist
 echo 16 >threads
-# No client has locks to reclaim. If the kernel refuses, the first open waits for the grace period.
-echo Y >v4_end_grace || true
 
 # A listener interprets ids in the user namespace of its creator. This one maps only root, so every caller
 # is root or invalid (-1), and becomes $uid. Unlike all_squash, that keeps the groups that are set here.

@@ -93,17 +93,17 @@ async function runInside({ pid }: ProcessIdentity, script: string): Promise<void
   await runProgram('nsenter', args, { cwd: '/' });
 }
 
-/** Without a domain, the kernel rejects the calls from the address, also on open connections. */
-const setDomain = (address: string, domain = '') =>
-  `echo 'nfsd ${address} ${never} ${domain}' >/proc/net/rpc/auth.unix.ip/channel`;
+const setDomain = (address: string, expiry: number | string, domain = '') =>
+  `echo "nfsd ${address} ${expiry} ${domain}" >/proc/net/rpc/auth.unix.ip/channel`;
 
 export function admitClient(server: ProcessIdentity, address: string, isWritable: boolean) {
-  return runInside(server, setDomain(address, isWritable ? 'writers' : 'readers'));
+  return runInside(server, setDomain(address, never, isWritable ? 'writers' : 'readers'));
 }
 
 /** Resolves when the client's calls in progress have ended, and its locks and delegations are released. */
 export function expelClient(server: ProcessIdentity, address: string): Promise<void> {
-  const script = `${setDomain(address)}
+  // The kernel rejects an address without a domain or an entry, also on open connections.
+  const script = `${setDomain(address, '$(($(date +%s) + 3600))')}
     for client in ${stagesDirectory}/nfsd/clients/*; do
       grep -qs '^address: "${address}:' "$client/info" || continue
       echo expire >"$client/ctl" || [ ! -e "$client" ]
