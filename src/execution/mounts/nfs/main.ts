@@ -15,6 +15,8 @@ const directoryFd = 3;
 const silenceMsMax = { writer: nfsLeaseMs - 20_000, reader: 600_000 };
 /** A shorter outage is the restart of a gateway, for which a killed attempt can wait. */
 const outageMsMin = 5000;
+/** A server can hang behind a working tunnel. One that works replies to client.sh every 20 seconds. */
+const hangMsMin = 45_000;
 /** How long the kernel may take to reconnect in order to end its session. */
 const reconnectMsMax = 15_000;
 const releasePollMs = 500;
@@ -51,7 +53,7 @@ async function runRelay(isWritable: boolean, target: string): Promise<void> {
     silenceMsMax: isWritable ? silenceMsMax.writer : silenceMsMax.reader,
   });
   process.on('SIGHUP', () => {
-    if (relay.outageMs >= outageMsMin) relay.end();
+    if (relay.outageMs >= outageMsMin || relay.silenceMs >= hangMsMin) relay.end();
   });
   writeSync(1, `${process.pid}\n`);
   await relay.run();

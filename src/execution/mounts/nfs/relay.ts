@@ -46,6 +46,11 @@ export class Relay {
     return this.#tunnel ? 0 : this.#settings.clock.now() - this.#disconnectedAtMs;
   }
 
+  /** How long ago the server last replied. */
+  get silenceMs(): number {
+    return this.#settings.clock.wallNow() - this.#receivedAtMs;
+  }
+
   /** Resolves after `end`, when the export is revoked, or when the server has been silent for too long. */
   async run(): Promise<void> {
     const { clock, listener } = this.#settings;
@@ -65,8 +70,7 @@ export class Relay {
   }
 
   #endIfSilent(): void {
-    const { clock, silenceMsMax } = this.#settings;
-    if (clock.wallNow() - this.#receivedAtMs > silenceMsMax) this.end();
+    if (this.silenceMs > this.#settings.silenceMsMax) this.end();
   }
 
   /** Without a tunnel, the connection waits. The kernel would back off if it were refused. */
