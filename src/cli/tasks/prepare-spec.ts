@@ -75,17 +75,23 @@ export async function prepareSpec(
   return { ...spec, start_at: startTime(options.at, options.zone) };
 }
 
+const interpreter = /^(python[\d.]*|(ba)?sh|Rscript|julia|node|perl|ruby)$/;
+
 /**
- * Returns the path of the program to upload implicitly: a relative program such as `./s.sh` that
- * exists locally and is not yet an input. A task starts in an empty directory, so the user must
- * mean the local file.
+ * Returns the path of the program to upload implicitly: a relative program such as `./s.sh`, or the script
+ * in `python3 s.py`, that exists locally and is not yet an input. A task starts in an empty directory, so the
+ * user must mean the local file.
  */
 function localProgram(
-  [program = '']: readonly string[],
-  { input = [] }: RunOptions,
+  [first = '', ...args]: readonly string[],
+  { input = [], workdir }: RunOptions,
 ): string | undefined {
+  // With other inputs or another directory, the script may come from there.
+  const isScript = interpreter.test(first) && input.every(isFile) && workdir === undefined;
+  const program = isScript ? (args.find((word) => word !== '-u') ?? '') : first;
   const path = posix.normalize(program);
-  if (!program.includes('/') || path.startsWith('/') || path.startsWith('../')) return undefined;
+  const isPath = isScript ? /^[\w./-]{1,200}\.\w+$/.test(program) : program.includes('/');
+  if (!isPath || path.startsWith('/') || path.startsWith('../')) return undefined;
   const isSent = input.some((flag) => {
     const destination = posix.normalize(splitInput(flag, existsSync).path);
     return (
