@@ -18,6 +18,9 @@ export async function runCommandLine(
   words: readonly string[],
   context: CliContext,
 ): Promise<number> {
+  const isSlurmCommand = /^s(acct|batch|cancel|control|info|queue|run)$/.test(words[0] ?? '');
+  if (isSlurmCommand && context.remoteCaller === null)
+    return await (await import('./slurm/program.ts')).main(words);
   const argv = expandAlias(words, isInProject(context));
   let cli = new Cli(context, guessOptions(argv));
   let exitCode = 0;

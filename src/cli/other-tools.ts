@@ -18,15 +18,10 @@ export const equivalentCommands = table(`
   build: muster deploy, with a build section in compose.yaml
   pause: muster stop for this project, or muster lend off for this machine
   unpause: muster start for this project, or muster lend on for this machine
-  scancel: muster stop
-  scontrol: muster show
-  get squeue sacct: muster ps
+  get: muster ps
   image: muster df --verbose
   diff: muster deploy --dry-run, or muster apply --dry-run
-  sinfo: muster nodes
-  srun: muster run
   salloc: muster run -it
-  sbatch: muster run --detach, or sbatch itself after muster slurm install ~/.local/bin
   rsync: muster cp
 `);
 

@@ -210,7 +210,7 @@ test('ambiguous spellings of Docker and Slurm lead to the right suggestion', asy
     'run -v /b true': /--volume NAME:PATH/,
     'run -w nas true': /--on NODE/,
     'run -p 8088:8080 true': /--publish 8088:8080/,
-    squeue: /muster ps/,
+    salloc: /muster run -it/,
     keyz: /did you mean keys/,
     'pause web': /muster stop NAME/,
     'services rename a b': /Suggestion: see/,
