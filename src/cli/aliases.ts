@@ -28,9 +28,17 @@ export const aliases: ReadonlyMap<string, string> = new Map([
   ['cancel', 'stop'],
   ...['delete', 'remove'].map((name) => [name, 'rm'] as const),
   ['describe', 'show'],
-  ['get nodes', 'nodes'],
-  ['get pods', 'ps'],
-  ['get services', 'services'],
+  ['nodes ps', 'ps --node'],
+  ...['nodes resume', 'nodes uncordon'].map((name) => [name, 'nodes undrain'] as const),
+  ...['nodes add', 'nodes join-token'].map((name) => [name, 'nodes invite'] as const),
+  ...['projects deploy', 'services create'].map((name) => [name, 'deploy'] as const),
+  ...['projects ps', 'services ps', 'list', 'queue'].map((name) => [name, 'ps'] as const),
+  ['quota set', 'admin users limit'],
+  ['secrets add', 'secrets create'],
+  ['update', 'services update'],
+  ['image prune', 'prune'],
+  ['cluster status', 'status'],
+  ['system info', 'status'],
   ['groups', 'arrays'],
   ...['images', 'image ls'].map((name) => [name, 'df --verbose'] as const),
   ['info', 'status'],
@@ -58,6 +66,62 @@ export const aliases: ReadonlyMap<string, string> = new Map([
   ['system up', 'up'],
   ['unshare', 'system shares remove'],
 ]);
+
+/** The command groups by their singular names, and by those of Docker, kubectl and Slurm. */
+const resources: ReadonlyMap<string, string> = new Map(
+  Object.entries({
+    arrays: 'array',
+    clusters: 'context',
+    keys: 'key',
+    nodes: 'node',
+    projects: 'project stack',
+    schedules: 'schedule cron',
+    secrets: 'secret',
+    services: 'service svc',
+    tasks: 'task job jobs pod pods',
+    users: 'user',
+    volumes: 'volume',
+  }).flatMap(([name, others]) =>
+    [name, ...others.split(' ')].map((other) => [other, name] as const),
+  ),
+);
+
+const resourceVerbs: ReadonlyMap<string, string> = new Map([
+  ...['inspect', 'describe', 'info', 'get'].map((name) => [name, 'show'] as const),
+  ['delete', 'remove'],
+]);
+
+/** Rewrites `node inspect nas` and `describe node nas` to `nodes show nas`. */
+function withResourceName(words: readonly string[]): readonly string[] {
+  const [first = '', second, ...rest] = words;
+  if (first === 'container' && second !== 'prune') return words.slice(1);
+  const resource = resources.get(first);
+  if (resource)
+    return second ? [resource, resourceVerbs.get(second) ?? second, ...rest] : [resource];
+  const named = resources.get(second ?? '');
+  const hasName = /^[^-]/.test(rest[0] ?? '');
+  if (named && first === 'get' && !hasName) return [named, ...rest];
+  // Without a further name, `delete job` refers to the workload that is named job.
+  const verb = hasName && resourceVerbs.get(first);
+  return named && verb ? [named, verb, ...rest] : words;
+}
+
+const dockerSwitch = /^(-d|--detach|--init|--read-only|--rm)$/;
+const dockerFlag =
+  /^(-[emupvw]|--(cpus|env|hostname|image|memory|name|node|on|publish|restart|user|volume|workdir))(=|$)/;
+
+/** Whether the arguments of `run` describe a named server in Docker's terms, which is a service in Muster. */
+function isServer(args: readonly string[]): boolean {
+  const flags: string[] = [];
+  for (const rest = [...args]; /^-(?!-$)/.test(rest[0] ?? ''); ) {
+    const word = rest.shift() ?? '';
+    if (!dockerSwitch.test(word) && !dockerFlag.test(word)) return false;
+    flags.push(dockerSwitch.test(word) || word.includes('=') ? word : `${word}=${rest.shift()}`);
+  }
+  return [/^(-d|--detach)$/, /^--name=/, /^(-p=.*:|--publish=|--restart=)/].every((pattern) =>
+    flags.some((flag) => pattern.test(flag)),
+  );
+}
 
 const lendingRule =
   /^--(hours|idle|sleep-after|mains|battery|temperature|cpus|memory|when-closed)\b/;
@@ -92,6 +156,11 @@ function forProject([word, ...rest]: readonly string[]): readonly string[] | und
 /** Like `forProject`, for the words after `muster compose`. */
 function forCompose(words: readonly string[]): readonly string[] | undefined {
   const [word = ''] = words;
+  if (word === 'config') return forProject(['up', '--dry-run', ...words.slice(1)]);
+  // Docker Compose takes these flags before the verb.
+  const upAt = words.indexOf('up');
+  if (/^(-f|--file|--profile|--env-file)\b/.test(word) && upAt > 0)
+    return forProject(['up', ...words.toSpliced(upAt, 1)]);
   if (word === 'run' || word === 'ls') return ['projects', ...words];
   return /^(ps|logs|exec|cp|start|stop|rm|scale|pull)$/.test(word) ? words : forProject(words);
 }
@@ -109,22 +178,27 @@ export function expandAlias(argv: readonly string[], isInProject = false): reado
   const at = firstArgument(argv);
   if (argv[at] === 'help') return [...expandAlias(argv.toSpliced(at, 1)), '--help'];
   if (at < 0) return argv;
-  const [word, ...rest] = argv.slice(at);
-  const composed =
-    word === 'compose' ? forCompose(rest) : isInProject && forProject(argv.slice(at));
-  if (composed) return [...argv.slice(0, at), ...composed];
-  if (word === 'restart' && firstArgument(rest) >= 0) return argv;
+  return [...argv.slice(0, at), ...expandCommand(withResourceName(argv.slice(at)), isInProject)];
+}
+
+function expandCommand(words: readonly string[], isInProject: boolean): readonly string[] {
+  const [word, ...rest] = words;
+  const composed = word === 'compose' ? forCompose(rest) : isInProject && forProject(words);
+  if (composed) return composed;
+  if (word === 'restart' && firstArgument(rest) >= 0) return words;
+  if (word === 'run' && isServer(rest)) return ['deploy', ...rest];
+  if (word === 'status' && firstArgument(rest) >= 0) return ['show', ...rest];
+  if (word === 'services' && rest[0] === 'scale' && rest[1]?.includes('=')) return rest;
   // As a default subcommand, it would print the help for `ssh dev df -h`.
   if (
     word === 'ssh' &&
     !['config', 'proxy', 'connect', ''].includes(rest[firstArgument(rest)] ?? '')
   )
-    return argv.toSpliced(at + 1, 0, 'connect');
-  if (word === 'lend' && lendingRule.test(rest[0] ?? ''))
-    return argv.toSpliced(at, 1, 'system', 'lend', 'set');
+    return ['ssh', 'connect', ...rest];
+  if (word === 'lend' && lendingRule.test(rest[0] ?? '')) return ['system', 'lend', 'set', ...rest];
   for (const count of [3, 2, 1]) {
-    const words = aliases.get(argv.slice(at, at + count).join(' '))?.split(' ');
-    if (words) return argv.toSpliced(at, count, ...words);
+    const expanded = aliases.get(words.slice(0, count).join(' '))?.split(' ');
+    if (expanded) return [...expanded, ...words.slice(count)];
   }
-  return argv;
+  return words;
 }

@@ -21,3 +21,17 @@ test('values, the user’s command and ambiguous flags are left alone', () => {
   for (const line of ['--name --rm x', 'docker run --rm -m 1g', '-- --rm', '-w nas x', '-N 2 x'])
     assert.equal(translate(line), line);
 });
+
+test('an image is recognised in the position that Docker gives it, but not after --', () => {
+  assert.equal(translate('--rm python:3 python -V'), '--image=python:3 -- python -V');
+  for (const line of ['-- alpine', './a:b', 'python3 a:b', '--image=x a:b', '--name a:b x'])
+    assert.equal(translate(line), line);
+  assert.deepEqual(
+    translateFlags(['--name', 'web', 'nginx', '-g'], {
+      name: 'deploy',
+      options: [],
+      endsAtArgument: false,
+    }),
+    ['web', '--image=nginx', '--', '-g'],
+  );
+});

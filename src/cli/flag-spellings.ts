@@ -43,7 +43,20 @@ const translations: readonly Spelling[] = [
   ['--exclude', '--node', /^[\w.-]+$/, '-$&'],
   ['--dependency', '--after', /^after(ok|any):(\w+)$/, '$2:$1'],
   ['--begin', '--at', /^\d\d:\d\d$/],
-  ['--cron', '--every', any],
+  ['--cron --schedule', '--every', any],
+  ['--cron --every', '--schedule', any],
+  ['-o --output', '--format', /^(json|csv|tsv)$/],
+  ['--env-add', '--env', any],
+  ['--env-rm', '--unset', any, 'env.$&'],
+  ['--publish-add', '--publish', any],
+  ['--limit-cpu', '--cpus', any],
+  ['--limit-memory', '--memory', any],
+  ['--cpus', '--max-cpus', any],
+  ['--memory', '--max-memory', any],
+  ['--gpus', '--max-gpus', any],
+  ['--no-stream', '--once'],
+  ['-f --filter', '--state', /^status=(running)$/, '$1'],
+  ['--me', '--mine'],
   ['--halt', '--fail-fast', /^(now,fail=1|2)$/, ''],
   ['--jobs', '--max-running', count],
   ['--export', '--env', /^\w+=[^,]*$/],
@@ -53,8 +66,10 @@ const translations: readonly Spelling[] = [
 /** Flags whose effect is the default, by command. */
 const needlessFlags: ReadonlyMap<string, readonly string[]> = new Map([
   ['run', ['--rm']],
-  ['deploy', ['--build', '--wait', '--remove-orphans']],
+  ['deploy', ['--build', '--rm', '--wait', '--remove-orphans']],
   ['down', ['--remove-orphans']],
+  // The value of a secret always comes from stdin.
+  ['create', ['-']],
   ['cp', ['-r', '-L', '--follow-link']],
 ]);
 
@@ -65,13 +80,30 @@ interface Syntax {
   readonly endsAtArgument: boolean;
 }
 
+/** An image with a tag, digest or registry, or a base image whose name is not that of a usual program. */
+const imageReference =
+  /^([a-z\d][\w./:-]*[:@][\w.:-]+|[a-z.]+\.io\/[\w./-]+|alpine|debian|fedora|hello-world|ubuntu)$/;
+
 /** Returns the arguments of one command in Muster's spelling. The command's own flags take precedence. */
 export function translateFlags(args: readonly string[], syntax: Syntax): string[] {
   const optionOf = (flag: string) =>
     syntax.options.find(({ short, long }) => flag === short || flag === long);
   const rest = [...args];
   const done: string[] = [];
+  let name: string | undefined;
   for (let word = rest.shift(); word !== undefined; word = rest.shift()) {
+    const takesImage =
+      syntax.name === 'run'
+        ? imageReference.test(word)
+        : name !== undefined && !word.startsWith('-');
+    if (takesImage && !done.some((flag) => /^--image(=|$)/.test(flag)))
+      return [...done, `--image=${word}`, '--', ...rest.slice(rest[0] === '--' ? 1 : 0)];
+    // As in `docker service create --name NAME IMAGE`.
+    if (syntax.name === 'deploy' && /^--name(=|$)/.test(word)) {
+      name = word.split('=')[1] ?? rest.shift() ?? '';
+      done.unshift(name);
+      continue;
+    }
     if (word === '--' || (syntax.endsAtArgument && !word.startsWith('-')))
       return [...done, word, ...rest];
     const own = optionOf(word);
@@ -86,21 +118,23 @@ export function translateFlags(args: readonly string[], syntax: Syntax): string[
       done.push(syntax.name === 'rm' ? '--force' : '--yes');
       continue;
     }
-    const [, spelling = word, attached] = /^(--[^=]+(?==)|-\w)=?(.+)$/s.exec(word) ?? [];
-    const value = attached ?? rest[0] ?? '';
-    const row = translations.find(
-      ([spellings, flag, pattern]) =>
-        spellings.split(' ').includes(spelling) &&
-        optionOf(flag.replace(/=.*/, '')) &&
-        (pattern ? pattern.test(value) : attached === undefined),
-    );
-    if (row === undefined || optionOf(spelling)) {
-      done.push(word);
-      continue;
-    }
-    const [, flag, pattern, replacement = '$&'] = row;
-    if (pattern && attached === undefined) rest.shift();
-    done.push(pattern && replacement ? `${flag}=${value.replace(pattern, replacement)}` : flag);
+    done.push(translateFlag(word, rest, (flag) => optionOf(flag) !== undefined));
   }
   return done;
+}
+
+/** Returns the flag in Muster's spelling, or unchanged. Takes its value from `rest` if that is not attached. */
+function translateFlag(word: string, rest: string[], hasFlag: (flag: string) => boolean): string {
+  const [, spelling = word, attached] = /^(--[^=]+(?==)|-\w)=?(.+)$/s.exec(word) ?? [];
+  const value = attached ?? rest[0] ?? '';
+  const row = translations.find(
+    ([spellings, flag, pattern]) =>
+      spellings.split(' ').includes(spelling) &&
+      hasFlag(flag.replace(/=.*/, '')) &&
+      (pattern ? pattern.test(value) : attached === undefined),
+  );
+  if (row === undefined || hasFlag(spelling)) return word;
+  const [, flag, pattern, replacement = '$&'] = row;
+  if (pattern && attached === undefined) rest.shift();
+  return pattern && replacement ? `${flag}=${value.replace(pattern, replacement)}` : flag;
 }
