@@ -138,6 +138,7 @@ test('an invalid command line exits with 2 and suggests a correction', async () 
     ['tasks logs x -n 1k', /whole number/],
     ['run', /missing required argument 'command'/],
     ['deploy shop.yml', /the file shop.yml does not exist/],
+    ['run --nope --rm --odd -- df -h', /unknown option '--nope'[^]*also unknown: --odd/],
     ['compose up', /there is no Compose file/],
     ['compose down', /there is no Compose file/],
     ['system restart web', /muster restart NAME/],

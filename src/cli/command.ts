@@ -146,9 +146,12 @@ export class MusterCommand extends Command {
 
   override parseOptions(args: string[]): ParseOptionsResult {
     const endsAtArgument = this.#passesThrough || this.commands.length > 0;
-    return super.parseOptions(
+    const { operands, unknown } = super.parseOptions(
       translateFlags(args, { name: this.name(), options: this.options, endsAtArgument }),
     );
+    // After an unknown flag, commander would take the `-h` of the user's program as a request for help.
+    const hasProgram = this.commands.length === 0 && (this.#passesThrough || args.includes('--'));
+    return { operands, unknown: hasProgram ? unknown.slice(0, 1) : unknown };
   }
 
   /** Limits `--help` to some flags, and adds `--help-all`. */

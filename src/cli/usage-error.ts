@@ -7,6 +7,7 @@ import { replacementForLegacyCommand } from '../lib/retire-cluster-names.ts';
 import { mostSimilar } from '../lib/suggestions.ts';
 import { aliases } from './aliases.ts';
 import { findCommand, listedCommands } from './command.ts';
+import { translateFlags } from './flag-spellings.ts';
 import { equivalentCommands, equivalentFlags } from './other-tools.ts';
 import type { Paint } from './output.ts';
 
@@ -40,6 +41,19 @@ function adviceForFlag(command: Command, word: string): string | undefined {
   return exists ? `did you mean ${equivalent}?` : undefined;
 }
 
+/** Commander stops at the first unknown flag. Without `--`, a later one may belong to the user's program. */
+function unknownFlagsAfter(
+  flag: string,
+  command: Command,
+  argv: readonly string[],
+): readonly string[] {
+  const { options } = command;
+  const later = argv.slice(argv.indexOf(flag) + 1, Math.max(argv.indexOf('--'), 0));
+  return translateFlags(later, { name: command.name(), options, endsAtArgument: false })
+    .flatMap((word) => /^--[a-z-]+/.exec(word)?.[0] ?? [])
+    .filter((name) => !options.some(({ long }) => long === name));
+}
+
 function missingCommand(program: Command, argv: readonly string[]): MusterError {
   const { command } = resolveCommand(program, argv);
   const names = listedCommands(command).map((one) => one.name());
@@ -57,6 +71,11 @@ function unknownCommand(program: Command, argv: readonly string[]): MusterError 
   const { command, nextWord: word } = resolveCommand(program, argv);
   const names = listedCommands(command).map((one) => one.name());
   if (names.length === 0 || word === undefined || word.startsWith('-')) return undefined;
+  if (command.name() === 'volumes' && word === 'create') {
+    return new MusterError('INVALID_ARGUMENT', 'a volume is created when it is first mounted', {
+      suggestion: 'add --volume NAME:PATH to muster run or muster deploy',
+    });
+  }
   // Never lead from a harmless word, such as `rename`, to a deletion.
   const suggested = mostSimilar(
     word,
@@ -159,15 +178,14 @@ export function usageError(
   // The words after an unknown command are not Muster's commands, such as `up` in `compose up`.
   const known = word === '' ? argv : argv.slice(0, argv.indexOf(word));
   const help = `see: ${helpCommand(program, known)}`;
-  const advice =
-    error.code === 'commander.unknownOption'
-      ? adviceForFlag(resolveCommand(program, argv).command, unknownWord(first))
-      : undefined;
-  if (advice !== undefined)
-    return new MusterError('INVALID_ARGUMENT', message, { suggestion: advice });
+  const { command } = resolveCommand(program, argv);
+  const flag = error.code === 'commander.unknownOption' ? unknownWord(first) : undefined;
+  const others = flag === undefined ? [] : unknownFlagsAfter(flag, command, argv);
+  if (others.length > 0) details.push(`also unknown: ${others.join(', ')}`);
+  const advice = flag && adviceForFlag(command, flag);
   return new MusterError('INVALID_ARGUMENT', message.replace(/\.$/, ''), {
     ...(details.length > 0 ? { details: details.join(' ') } : {}),
-    suggestion: suggested ? `did you mean ${suggested}? ${help}` : help,
+    suggestion: advice ?? (suggested ? `did you mean ${suggested}? ${help}` : help),
   });
 }
 
