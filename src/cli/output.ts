@@ -50,7 +50,8 @@ export class Output {
 
   /** Terminal width, or undefined if the stream is not a terminal. */
   get columns(): number | undefined {
-    return this.isTty ? this.#stream.columns : undefined;
+    // A serial console or `script` reports 0.
+    return (this.isTty && this.#stream.columns) || undefined;
   }
 
   /** Resolves when the bytes have been written. Rejects with OutputClosed. */
