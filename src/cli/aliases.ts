@@ -189,6 +189,8 @@ function expandCommand(words: readonly string[], isInProject: boolean): readonly
   if (word === 'run' && isServer(rest)) return ['deploy', ...rest];
   if (word === 'status' && firstArgument(rest) >= 0) return ['show', ...rest];
   if (word === 'services' && rest[0] === 'scale' && rest[1]?.includes('=')) return rest;
+  if (word === 'volumes' && rest[0] === 'backup' && /^(-o|--output)$/.test(rest[2] ?? ''))
+    return ['volumes', 'export', ...rest.slice(1).toSpliced(1, 1)];
   // As a default subcommand, it would print the help for `ssh dev df -h`.
   if (
     word === 'ssh' &&

@@ -66,7 +66,7 @@ test('a known command builds only its own part of the tree; anything else builds
   const [admin] = (await buildProgram(run, ['admin', 'keys'])).commands;
   assert.deepEqual(
     admin?.commands.map((command) => command.name()),
-    ['keys'],
+    ['backup', 'restore', 'keys'],
   );
   for (const argv of [['nodez'], ['--format', 'json', 'nodes'], []]) {
     assert.equal((await buildProgram(run, argv)).commands.length, all.length);

@@ -15,7 +15,7 @@ function suggestionsIn(source: string): readonly string[] {
   const text = source
     .replace(/^\s*(\/\/|\/?\*).*$/gm, '')
     // These prefixes of signed data are not commands.
-    .replace(/muster (beacon|controller set|renewal statement) /g, '')
+    .replace(/muster (beacon|controller set|job token|renewal statement)\b/g, '')
     .replaceAll('${commandName()}', 'muster')
     .replace(/\$\{[^{}]*\}/g, 'VALUE');
   const command =

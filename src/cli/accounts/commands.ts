@@ -84,7 +84,7 @@ function defineAccounts(program: MusterCommand, run: Run): void {
     ['muster users create alice --role admin', 'prompt for the password twice'],
     ['muster users create bob --role viewer < FILE', 'read the password from the first line'],
   ])
-    .addOption(choiceOption('--role <role>', 'role of the user', apiRoles).makeOptionMandatory())
+    .addOption(choiceOption('--role <role>', 'role of the user', apiRoles).default('submitter'))
     .action(run(async () => (await actions()).createUser));
 
   leaf(users, 'list', 'list users', [['muster users list', 'with their roles']]).remoteAction(

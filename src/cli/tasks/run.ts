@@ -51,7 +51,11 @@ export async function run(
     return await (await import('../arrays/actions.ts')).runMultiNode(cli, command, options);
   if (options.tty) requireTerminal(options);
   if (options.array || options.each) {
-    return await (await import('../arrays/actions.ts')).runJobArray(cli, command, options);
+    // Only sbatch sets Slurm's variable, so every task would silently get an empty value.
+    const words = command.map((word) =>
+      word.replace(/(?<=\$\{?)SLURM_ARRAY_TASK_ID\b/g, 'MUSTER_INDEX'),
+    );
+    return await (await import('../arrays/actions.ts')).runJobArray(cli, words, options);
   }
   if (options.every !== undefined) return await runEvery(cli, command, options);
   const { maxRunning, keepOrder, failFast } = options;
