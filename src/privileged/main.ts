@@ -88,7 +88,7 @@ export async function main(argv: readonly string[]): Promise<void> {
     await (session?.ended ?? Promise.race([pause(clock, idleCheckMs), terminated]));
     if (session !== undefined) continue;
     if (stopping.signal.aborted) break;
-    const hasServers = !isDaemonAlive() && (await servers.restartCrashed());
+    const hasServers = !isDaemonAlive() && (await servers.restartCrashed(stopping.signal));
     if (!hasServers && !isNeeded()) break;
   }
   if (!stopping.signal.aborted) {

@@ -80,7 +80,7 @@ describe('served shares in outages', () => {
     await lab.rig.expect('mkdir -p /var/log/journal; journalctl --flush');
     await lab.cut();
     await lab.rig.reboot();
-    const journal = await lab.rig.expect('journalctl --boot=-1 _PID=1');
+    const journal = await lab.rig.expect('journalctl --boot=-1 _PID=1 --grep muster');
     assert.doesNotMatch(journal, /muster.*(timed out|still around)/i);
     assert.equal(await lab.attemptsOf(id), 2);
   });

@@ -11,7 +11,7 @@ import { closeSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node
 import { lchown, lstat, mkdir, readdir, realpath, rm, stat, unlink } from 'node:fs/promises';
 import { join } from 'node:path';
 import { nextBackoffMs } from '../backoff.ts';
-import { MusterError, succeeds } from '../errors.ts';
+import { MusterError } from '../errors.ts';
 import { type Cgroups, readControl } from '../linux/cgroups.ts';
 import { readProcessLimits } from '../linux/process-limits.ts';
 import type { Clock } from '../ports/clock.ts';
@@ -102,8 +102,9 @@ export class UnprivilegedServers implements ServerLauncher {
   /**
    * Restarts the servers that have crashed, with backoff. Call it at intervals while the daemon is down.
    * Returns whether any server is running or waits for its restart. Never rejects.
+   * @param terminated Aborted when this process has received SIGTERM.
    */
-  async restartCrashed(): Promise<boolean> {
+  async restartCrashed(terminated?: AbortSignal): Promise<boolean> {
     let hasServers = false;
     for (const kind of restartedKinds) {
       const pids = (await this.#restartFiles(kind))
@@ -120,7 +121,11 @@ export class UnprivilegedServers implements ServerLauncher {
         wasStable ? 0 : delayMs,
       );
       this.#lastRestarts.set(kind, { atMs: nowMs, delayMs: nextDelayMs });
-      if (await succeeds(this.#start(kind, [], pids[0]))) await this.forgetCrashes([kind]);
+      const restarted = await this.#start(kind, [], pids[0]).catch(() => undefined);
+      if (restarted === undefined) continue;
+      await this.forgetCrashes([kind]);
+      // A shutdown looks like a crash, and would wait 90 seconds for a server that has missed its SIGTERM.
+      if (terminated?.aborted) sendSignal(restarted, 'SIGTERM');
     }
     return hasServers;
   }
