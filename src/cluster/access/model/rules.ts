@@ -90,7 +90,7 @@ const table = {
   'volume.manage': anyOf<Owned>(is.owner, is.operator),
   /** Mount a directory that a node shares, or keep a backup repository in it. */
   'share.mount': anyOf<is.Shareable>(is.owner, is.operator, is.granted, [is.colleague, is.shared]),
-  /** Define, enter or connect to work that mounts its owner's home directory, and with it the owner's login. */
+  /** Define, enter or connect to work that mounts its owner's home directory, which holds a login. */
   'share.useHome': anyOf<Owned>([is.owner, is.hasRoleOfOwner], is.admin),
   'cache.remove': anyOf<Owned>(is.owner, is.operator),
   'backup.manage': anyOf<Owned>(is.owner, is.operator),

@@ -71,7 +71,7 @@ export function usesNfs({ shares = {} }: Candidate, { source, writable }: MountR
   return writable === true && remoteWritableShareOf(shares, path) !== undefined;
 }
 
-/** Returns a warning if a service with these mounts would write to files that this node serves for writing. */
+/** Returns a warning if a service with these mounts would write to files that NFS clients can write. */
 export function serviceLockWarning(shares: Shares, mounts: readonly MountRequest[]): string | null {
   const served = mounts.find(({ source, writable }) => {
     const path = hostPathOf(shares, source);
@@ -81,7 +81,7 @@ export function serviceLockWarning(shares: Shares, mounts: readonly MountRequest
   return `flock in ${served.source} does not exclude the tasks that write to this served share, because a service bypasses NFS; give the service files of its own`;
 }
 
-/** Returns a warning if file locks would not hold between the work and a service, or if it is that service. */
+/** Returns a warning if file locks would not hold between a service and tasks, for either side. */
 export function unlockedWriterWarning(node: Candidate, demand: Demand): string | null {
   if (demand.isService) return serviceLockWarning(node.shares ?? {}, demand.mounts);
   const service = node.shareWriters?.unlockedWriterOf(node, demand, 'service');

@@ -10,7 +10,7 @@ import {
   overlaps,
   type Shares,
 } from '../../../domain/nodes/shares.ts';
-import type { Demand } from './demand.ts';
+import type { IsolationLevel } from '../../../domain/runtimes/isolation.ts';
 
 interface SharingNode {
   readonly id: string;
@@ -21,7 +21,12 @@ interface Mounts {
   readonly mounts: readonly MountRequest[];
 }
 
-type Writer = Pick<Demand, 'mounts' | 'localMounts' | 'isService' | 'isolationLevels'>;
+/** A part of `Demand`. */
+interface Writer extends Mounts {
+  readonly localMounts: readonly (readonly [source: string, reason: string])[];
+  readonly isService: boolean;
+  readonly isolationLevels: readonly IsolationLevel[] | null;
+}
 
 /** Where flock(2) records a lock on a file of a served share. Each microVM has its own `guest` table. */
 type LockTable = 'nfs' | 'host' | 'guest';
