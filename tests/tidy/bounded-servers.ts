@@ -18,6 +18,7 @@ const privateServers = new Set([
   'src/lib/system/detached-processes.ts',
   'src/privileged/main.ts',
   'src/cli/terminals/forward.ts',
+  'src/cli/slurm/install.ts',
 ]);
 
 /** `trackConnection` adds a socket to the gateway's `ConnectionLimit`. */

@@ -38,6 +38,7 @@ export const pathExemptions: Readonly<Record<string, string>> = {
     'uses /proc, cgroups and a list that only the driver can write',
   'src/execution/exec-driver/host/uid-range.ts':
     "claims under /run, and the driver's own directory",
+  'src/execution/runtimes/bubblewrap/login.ts': 'reads /etc/hosts',
   'src/execution/runtimes/bubblewrap/system-view.ts':
     "copies parts of /etc into the driver's own directory",
   'src/execution/network/network-namespaces.ts': 'port records in a private directory',

@@ -92,6 +92,7 @@ async function shareHome(cli: Cli, directory: string, hasConsent: boolean): Prom
   const secret = randomUUID();
   // The node connects to this socket, and learns the account from the kernel.
   const server = createServer((socket) => socket.destroy());
+  server.maxConnections = 1;
   await once(server.listen(`\0muster-home-${hash('sha256', secret)}`), 'listening');
   const { name, path } = await cli
     .request('POST /slurm/home', { node_id: node.node_id, secret })

@@ -9,14 +9,17 @@
  */
 import { once } from 'node:events';
 import { existsSync, readFileSync } from 'node:fs';
+import { createServer, type Socket } from 'node:net';
 import { createInterface } from 'node:readline';
 import type { Readable, Writable } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Client, ClientChannel, Connection, ServerChannel } from 'ssh2';
+import { slurmLimits } from '../../apps/slurm/limits.ts';
 import { definedVariables } from '../../apps/slurm/model/allocation.ts';
 import { isNodeVariable } from '../../apps/slurm/model/environment.ts';
 import { invalid } from '../../apps/slurm/model/values.ts';
 import { errorText, MusterError } from '../../lib/errors.ts';
+import { addressGroup, FairShare } from '../../lib/fair-share.ts';
 import { startProgram } from '../../lib/system/programs.ts';
 import type { Cli } from '../cli.ts';
 import { signalExitCode } from '../tasks/notices.ts';
@@ -154,7 +157,8 @@ function serve(job: Job): Promise<void> {
   const { library, privateKey, key, algorithms } = job;
   const { promise, resolve, reject } = Promise.withResolvers<void>();
   const clients = new Set<Connection>();
-  const server = new library.Server({ hostKeys: [privateKey], algorithms }, (connection) => {
+  const handshakes = new FairShare<Socket>(slurmLimits.slurmStepHandshakesMax);
+  const authenticate = (connection: Connection, socket: Socket) => {
     connection.on('error', () => {});
     connection.on('authentication', (request) => {
       if (request.method !== 'publickey' || !request.key.data.equals(key.getPublicSSH()))
@@ -166,12 +170,22 @@ function serve(job: Job): Promise<void> {
       return verdict === true ? request.accept() : request.reject(['publickey']);
     });
     connection.on('ready', () => {
+      handshakes.release(socket);
       clients.add(connection);
       serveStep(job, connection).catch(() => connection.end());
     });
     connection.on('close', () => {
       if (clients.delete(connection) && clients.size === 0) resolve();
     });
+  };
+  const server = createServer({ noDelay: true }, (socket) => {
+    socket.on('error', () => {}).once('close', () => handshakes.release(socket));
+    for (const evicted of handshakes.take(addressGroup(socket.remoteAddress ?? ''), socket))
+      evicted.destroy();
+    // The library does not expose the socket of a connection, so each socket gets its own server.
+    new library.Server({ hostKeys: [privateKey], algorithms }, (connection) =>
+      authenticate(connection, socket),
+    ).injectSocket(socket);
   });
   server.on('error', reject).listen(job.port, job.addresses[job.rank]);
   return promise;
