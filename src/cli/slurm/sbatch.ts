@@ -17,7 +17,7 @@ import { taskLimits } from '../../domain/tasks/limits.ts';
 import { isArrayId } from '../../lib/ids.ts';
 import type { Cli } from '../cli.ts';
 import { isInJob, type SlurmCommand, usage } from './command.ts';
-import { jobVariablesHelp, submit } from './submit.ts';
+import { fitToCluster, jobVariablesHelp, submit } from './submit.ts';
 
 /** A job's token cannot use the endpoints that wait for a task, so `--wait` polls inside a job. */
 const pollMs = 2000;
@@ -30,7 +30,7 @@ export const sbatch: SlurmCommand = {
     if (wrap !== undefined && file !== undefined)
       throw invalid('Script arguments not permitted with --wrap option');
     const script = wrap === undefined ? readScript(file) : `#!/bin/sh\n${wrap}\n`;
-    const options = usage(() => {
+    const requested = usage(() => {
       const directives = parseOptions(
         optionTables.sbatch,
         wrap === undefined ? directivesOf(script) : [],
@@ -39,6 +39,7 @@ export const sbatch: SlurmCommand = {
         throw invalid(`Invalid directive found in batch script: ${directives.operands[0]}`);
       return override(override(directives.options, optionsFromVariables(cli.env)), given);
     });
+    const options = await fitToCluster(cli, requested);
     const { output = 'array' in options ? 'slurm-%A_%a.out' : 'slurm-%j.out' } = options;
     const { id, work_id: workId } = await submit(cli, 'sbatch', options, {
       name: wrap === undefined ? basename(file ?? 'sbatch') : 'wrap',

@@ -10,7 +10,7 @@ import { endNotice, signalExitCode, taskExitCode } from '../tasks/notices.ts';
 import { stayAttachedToTask } from '../terminals/actions.ts';
 import { type SlurmCommand, usage } from './command.ts';
 import { findJobs } from './jobs.ts';
-import { jobVariablesHelp, submit } from './submit.ts';
+import { fitToCluster, jobVariablesHelp, submit } from './submit.ts';
 
 const pollMs = 250;
 
@@ -27,9 +27,10 @@ async function firstRankOf(cli: Cli, id: number): Promise<string> {
 export const srun: SlurmCommand = {
   operands: 'COMMAND [ARGUMENT...]',
   epilogue: jobVariablesHelp,
-  async run(cli, options, command) {
+  async run(cli, requested, command) {
     const [program] = command;
     if (program === undefined) throw invalid('No command given to execute.');
+    const options = await fitToCluster(cli, requested);
     const isTerminal = 'pty' in options;
     if (isTerminal && !process.stdin.isTTY) throw invalid('--pty requires stdin to be a terminal');
     if ('jobid' in options)

@@ -7,7 +7,9 @@ import {
   allocationOf,
   definedVariables,
   ignoredValues,
+  isDivisible,
   isExclusive,
+  withEnoughNodes,
 } from '../../apps/slurm/model/allocation.ts';
 import { exportedVariables } from '../../apps/slurm/model/environment.ts';
 import { optionTables } from '../../apps/slurm/model/manual.ts';
@@ -31,6 +33,13 @@ interface Job {
   readonly args: readonly string[];
   readonly variables: Options;
   readonly fields?: Partial<TaskSpec>;
+}
+
+/** Returns the options with more nodes if the tasks or GPUs of the job do not fit on one. */
+export async function fitToCluster(cli: Cli, options: Options): Promise<Options> {
+  if (!isDivisible(options)) return options;
+  const workers = await cli.request('GET /slurm/nodes');
+  return usage(() => withEnoughNodes(options, workers));
 }
 
 export async function submit(cli: Cli, program: 'sbatch' | 'srun', options: Options, job: Job) {

@@ -160,10 +160,7 @@ describe('Slurm’s commands', () => {
       srun -l sh -c 'getent hosts $FIRST | grep -qv ^127 && echo $SLURM_NODEID $SLURM_LOCALID$RANK' | sort
       echo input | srun --ntasks-per-node 1 -o /tmp/common cat; cat /tmp/common
       srun -r 1 -n 1 sh -c 'exit 3' 2>/dev/null; echo $?`;
-    assert.equal(
-      await job('-J pair -N 2 -n 3', commands),
-      '0: 0 0\n1: 0 1\n2: 1 0\ninput\ninput\n3\n',
-    );
+    assert.equal(await job('-J pair -n 3', commands), '0: 0 0\n1: 0 1\n2: 1 0\ninput\ninput\n3\n');
     assert.equal(await shell('sacct -nPX --name pair -o state,nnodes'), 'COMPLETED|2\n');
   });
 

@@ -88,6 +88,38 @@ function layoutOf(options: Options) {
   return { nodes, cpus, gpus, model, variables };
 }
 
+/** The capacity of a node. */
+interface Worker {
+  readonly cpus: number;
+  readonly gpu_count: number;
+  readonly memory_bytes: number;
+  readonly partitions: readonly string[];
+}
+
+/** Whether the job requests a total that Slurm may divide between any number of nodes. */
+export function isDivisible(options: Options): boolean {
+  const { nodes = '-', ntasks, gpus = '' } = options;
+  const isFixed = !nodes.includes('-') || ['array', 'nodelist', 'pty'].some((it) => it in options);
+  return !isFixed && Number(ntasks ?? gpus.split(':').at(-1)) > 1;
+}
+
+/** Sets `--nodes` to the fewest workers that can hold a divisible job, if any number of them can. */
+export function withEnoughNodes(options: Options, workers: readonly Worker[]): Options {
+  const wanted = (options['partition'] || defaultPartition).split(',');
+  const members = workers.filter(({ partitions }) => partitions.some((it) => wanted.includes(it)));
+  const most = Math.min(members.length, Number(options['nodes']?.split('-').at(-1) ?? Infinity));
+  for (let count = nodeCountOf(options); count <= most; count++) {
+    const divided = { ...options, nodes: String(count) };
+    const { cpus, gpus } = layoutOf(divided);
+    const bytes = memoryOf(options, cpus, gpus).megabytes * 2 ** 20;
+    const large = members.filter(
+      (node) => node.cpus >= cpus && node.gpu_count >= gpus && node.memory_bytes >= bytes,
+    );
+    if (large.length >= count) return divided;
+  }
+  return options;
+}
+
 /** @param nodeTimeout Seconds that a job survives without a controller; by default, Slurm's SlurmdTimeout. */
 export function allocationOf(
   options: Options,

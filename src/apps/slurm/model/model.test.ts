@@ -1,7 +1,7 @@
 /** Tests of how Slurm's options become a task spec and its mounts. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { allocationOf, ignoredValues } from './allocation.ts';
+import { allocationOf, ignoredValues, isDivisible, withEnoughNodes } from './allocation.ts';
 import { exportedVariables, isNodeVariable } from './environment.ts';
 import { optionTables } from './manual.ts';
 import { type JobPath, notShared, offersOf, planMounts, privateParentsOf } from './mounts.ts';
@@ -65,6 +65,26 @@ test('each node reserves the resources for the largest share of the tasks', () =
       expected,
       line,
     );
+  }
+});
+
+test('tasks and GPUs that do not fit on one node get the fewest nodes that hold them', () => {
+  const worker = { cpus: 4, gpu_count: 1, memory_bytes: 2 ** 33, partitions: ['all'] };
+  for (const [line, expected] of [
+    ['-n4', 1],
+    ['-n5', 2],
+    ['-n3 -c3', 3],
+    ['-n2 --mem-per-cpu=6G', 2],
+    ['--gpus=a100:2', 2],
+    ['-N2-3 -n12', 3],
+    // The scheduler rejects these.
+    ['-N1 -n5', 1],
+    ['-N1-2 -n12', 1],
+    ['-n1 -G2', 1],
+  ] as const) {
+    const given = optionsIn(line);
+    const options = isDivisible(given) ? withEnoughNodes(given, [worker, worker, worker]) : given;
+    assert.equal(allocationOf(options, 0).nodes ?? 1, expected, line);
   }
 });
 
