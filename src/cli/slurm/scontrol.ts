@@ -145,6 +145,7 @@ function jobLines(job: Job): readonly string[] {
     `StartTime=${localTime(job.started_at, 'Unknown')} EndTime=${localTime(endOf(job), 'Unknown')}`,
     `Partition=${partitionOf(job)}`,
     `NodeList=${job.node ?? ''}`,
+    ...(job.node ? [`BatchHost=${values['N']}`] : []),
     `NumNodes=${job.nodes} NumCPUs=${job.cpus} NumTasks=${details['tasks'] ?? job.nodes} CPUs/Task=${details['cpus_per_task'] ?? 1}`,
     `MinMemoryNode=${size(job.memory_bytes ?? 0)}`,
     ...(job.gpus > 0 ? [`TresPerNode=gres:gpu:${job.gpus}`] : []),

@@ -50,8 +50,7 @@ export async function submit(cli: Cli, program: 'sbatch' | 'srun', options: Opti
     ...ignoredValues(options),
   ];
   const allocation = usage(() => {
-    if (!/^(append|truncate)$/.test(openMode ?? 'append'))
-      throw invalid('Invalid --open-mode specification');
+    if (!/^[at]/i.test(openMode ?? 'append')) throw invalid('Invalid --open-mode specification');
     return allocationOf(options, Date.now(), cli.env['MUSTER_SLURM_NODE_TIMEOUT'] || undefined);
   });
   const directory = resolve(options['chdir'] ?? '.');
@@ -72,7 +71,7 @@ export async function submit(cli: Cli, program: 'sbatch' | 'srun', options: Opti
     SLURM_JOB_ACCOUNT: options['account'] ?? defaultAccount,
     SLURM_JOB_QOS: options['qos'],
     SLURM_JOB_DEPENDENCY: dependency,
-    SLURM_OPEN_MODE: openMode?.charAt(0),
+    SLURM_OPEN_MODE: openMode?.charAt(0).toLowerCase(),
     SLURM_SUBMIT_DIR: process.cwd(),
     SLURM_SUBMIT_HOST: host,
     MUSTER_SLURM_COMMENT: options['comment'],

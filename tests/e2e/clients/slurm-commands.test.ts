@@ -130,7 +130,7 @@ describe('Slurm’s commands', () => {
   });
 
   test('a job has the account name, the shell functions and the profile of its submitter', async () => {
-    const commands = `id -un; getent passwd ann | cut -d: -f6; module load R; srun bash -c 'module list'
+    const commands = `id -un; getent passwd ann | cut -d: -f5,6; module load R; srun bash -c 'module list'
       test -s /etc/profile.node && bash -lc 'command -v srun' 2>&1 | tail -n 1`;
     assert.equal(
       await job(
@@ -138,7 +138,7 @@ describe('Slurm’s commands', () => {
         commands,
         'module() { echo "$*"; }; export -f module',
       ),
-      `sbatch: warning: Muster ignores --qos --mail-type\nann\n${home}\nload R\nlist\n/tmp/.slurm/srun\n`,
+      `sbatch: warning: Muster ignores --qos --mail-type\nann\nann:${home}\nload R\nlist\n/tmp/.slurm/srun\n`,
     );
   });
 
@@ -159,8 +159,11 @@ describe('Slurm’s commands', () => {
     const commands = `export FIRST=$(scontrol show hostnames | head -n 1)
       srun -l sh -c 'getent hosts $FIRST | grep -qv ^127 && echo $SLURM_NODEID $SLURM_LOCALID$RANK' | sort
       echo input | srun --ntasks-per-node 1 -o /tmp/common cat; cat /tmp/common
-      srun -r 1 -n 1 sh -c 'exit 3' 2>/dev/null; echo $?`;
-    assert.equal(await job('-J pair -n 3', commands), '0: 0 0\n1: 0 1\n2: 1 0\ninput\ninput\n3\n');
+      ulimit -Ss 9000; umask 027; srun -r 1 -n 1 sh -c 'ulimit -s; umask; exit 3' 2>/dev/null; echo $?`;
+    assert.equal(
+      await job('-J pair -n 3', commands),
+      '0: 0 0\n1: 0 1\n2: 1 0\ninput\ninput\n9000\n0027\n3\n',
+    );
     assert.equal(await shell('sacct -nPX --name pair -o state,nnodes'), 'COMPLETED|2\n');
   });
 

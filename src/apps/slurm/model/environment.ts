@@ -4,17 +4,17 @@ import { interfaceVariables } from '../../../domain/tasks/multi-node.ts';
 import { definedVariables } from './allocation.ts';
 import type { Options } from './options.ts';
 
-const gpuVariable = /^(\w+_VISIBLE_DEVICES|GPU_DEVICE_ORDINAL|ZE_AFFINITY_MASK)$/;
+const gpuVariable = /^(\w+_VISIBLE_DEVICES|GPU_DEVICE_ORDINAL|ZE_AFFINITY_MASK|SLURM_JOB_GPUS)$/;
 /** Variables that hold Muster's credentials, or that describe the submitting machine or another job. */
 const submitterVariable =
-  /^(MUSTER_(?!SLURM_(WRITABLE|NODE_TIMEOUT)$).*|SLURMD?_.*|TMPDIR|PWD|OLDPWD|SHLVL|_|XDG_RUNTIME_DIR)$/;
+  /^(MUSTER_(?!SLURM_(WRITABLE|NODE_TIMEOUT)$).*|SLURMD?_(?!TMPDIR$).*|TMPDIR|PWD|OLDPWD|SHLVL|_|XDG_RUNTIME_DIR)$/;
 /** See `cpuVariables`. */
 const threadVariable = /^((OMP|RAYON|JULIA)_NUM_THREADS|GOMAXPROCS|PYTHON_CPU_COUNT)$/;
 
 /** Whether a variable in a job has a value that is valid only on its node. */
 export function isNodeVariable(name: string, env: Options): boolean {
   return (
-    /^(MUSTER_(?!SLURM_PART$).*|SLURMD_NODENAME|HOSTNAME)$/.test(name) ||
+    /^(MUSTER_(?!SLURM_(PART|LIMITS)$).*|SLURMD_NODENAME|HOSTNAME)$/.test(name) ||
     gpuVariable.test(name) ||
     interfaceVariables(env['MUSTER_SLURM_INTERFACE'])[name] === env[name]
   );

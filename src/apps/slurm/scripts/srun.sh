@@ -182,7 +182,9 @@ _reserve() {
 _token=$$.$RANDOM$RANDOM _parts=() _ownFile='%[0-9]*[tnN]'
 if [ -n "$MUSTER_SLURM_PART" ]; then
   _parts=("$MUSTER_SLURM_PART") _chosen=("$MUSTER_SLURM_RANK") _tasks=$SLURM_NTASKS _minutes=0
-  unset MUSTER_SLURM_PART
+  # A limit above the hard limit of this node stays as it is.
+  eval "$MUSTER_SLURM_LIMITS" 2>/dev/null
+  unset MUSTER_SLURM_PART MUSTER_SLURM_LIMITS
   [[ $_output =~ $_ownFile ]] || _output=''
   [[ -z $_error || $_error =~ $_ownFile ]] || _error=${_output:+/dev/stderr}
   # The step server provides sockets, on which a program cannot open /dev/stdout.

@@ -57,6 +57,9 @@ _task() {
 _part() (
   export MUSTER_SLURM_PART=${_parts[_member]} MUSTER_SLURM_PARENT=$_token
   ((_chosen[_member] != 0)) || exec /tmp/.slurm/srun "${_arguments[@]}"
+  # Like Slurm, pass on the umask and the soft limits, such as the stack size that many solvers need.
+  MUSTER_SLURM_LIMITS=$(umask -p; for _name in c l n s v; do printf 'ulimit -S -%s ' $_name; ulimit -S -$_name; done)
+  export MUSTER_SLURM_LIMITS
   SLURM_STEP_NUM_TASKS=$_tasks _run $MUSTER_PROGRAM __slurm step run "${_chosen[_member]}" /tmp/.slurm/srun "${_arguments[@]}"
 )
 

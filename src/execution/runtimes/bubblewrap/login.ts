@@ -60,8 +60,9 @@ export async function loginFiles(
   { uid, gid }: { readonly uid: number; readonly gid: number },
 ): Promise<Record<string, string>> {
   // A lookup finds the first entry, so the account takes precedence even if it is root or nobody.
+  // Git cannot commit for an account without a full name.
   return {
-    'login-passwd': `${name}:x:${uid}:${gid}::${home}:/bin/bash\nroot:x:0:0::/:/usr/sbin/nologin\nnobody:x:65534:65534::/:/usr/sbin/nologin\n`,
+    'login-passwd': `${name}:x:${uid}:${gid}:${name}:${home}:/bin/bash\nroot:x:0:0::/:/usr/sbin/nologin\nnobody:x:65534:65534::/:/usr/sbin/nologin\n`,
     'login-group': `${name}:x:${gid}:\nroot:x:0:\nnogroup:x:65534:\n`,
     ...(hosts && { 'login-hosts': await withHosts(hosts) }),
   };
