@@ -16,7 +16,7 @@ import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import type { Input } from '../../../platform/http/api/endpoint.ts';
 import type { slurm } from '../api.ts';
 import { slurmLimits } from '../limits.ts';
-import { definedVariables, repeated } from '../model/allocation.ts';
+import { cpuVariablesOf, definedVariables } from '../model/allocation.ts';
 import { detailVariables } from '../model/job-state.ts';
 import {
   canMountAll,
@@ -106,8 +106,7 @@ export async function submitJob(deps: SlurmDeps, input: Submission, call: Call) 
   const variables = {
     ...array?.variables,
     SLURM_JOB_ID: job.id,
-    SLURM_CPUS_ON_NODE: placed.resources?.cpus,
-    SLURM_JOB_CPUS_PER_NODE: repeated(placed.resources?.cpus ?? 1, placed.nodes ?? 1),
+    ...cpuVariablesOf(placed),
     MUSTER_SLURM_PARENTS: privateParentsOf(mounts.map(({ target }) => target))
       .map((path) => quoteWord(path))
       .join(' '),

@@ -33,8 +33,20 @@ export function definedVariables(
 }
 
 /** Formats a value that `count` nodes have, as in `4(x2)`. */
-export const repeated = (value: number, count: number): string =>
+const repeated = (value: number, count: number): string =>
   count > 1 ? `${value}(x${count})` : String(value);
+
+/** Returns the variables that depend on a job's CPUs, which the controller selects for `--exclusive`. */
+export function cpuVariablesOf({ resources, nodes = 1, env = {} }: Omit<TaskSpec, 'command'>) {
+  const cpus = resources?.cpus ?? 1;
+  const slots = Math.floor(cpus / Number(env['SLURM_CPUS_PER_TASK'] ?? 1));
+  return {
+    SLURM_CPUS_ON_NODE: cpus,
+    SLURM_JOB_CPUS_PER_NODE: repeated(cpus, nodes),
+    // Without a number of tasks, Slurm reports how many would fit, and mpirun starts that many.
+    SLURM_TASKS_PER_NODE: env['SLURM_NTASKS'] ? undefined : repeated(slots, nodes),
+  };
+}
 
 /** `--exclusive=user` only keeps other users off the node. */
 export const isExclusive = ({ exclusive }: Options): boolean =>

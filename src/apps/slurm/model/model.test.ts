@@ -1,7 +1,13 @@
 /** Tests of how Slurm's options become a task spec and its mounts. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { allocationOf, ignoredValues, isDivisible, withEnoughNodes } from './allocation.ts';
+import {
+  allocationOf,
+  cpuVariablesOf,
+  ignoredValues,
+  isDivisible,
+  withEnoughNodes,
+} from './allocation.ts';
 import { exportedVariables, isNodeVariable } from './environment.ts';
 import { optionTables } from './manual.ts';
 import { type JobPath, notShared, offersOf, planMounts, privateParentsOf } from './mounts.ts';
@@ -86,6 +92,11 @@ test('tasks and GPUs that do not fit on one node get the fewest nodes that hold 
     const options = isDivisible(given) ? withEnoughNodes(given, [worker, worker, worker]) : given;
     assert.equal(allocationOf(options, 0).nodes ?? 1, expected, line);
   }
+});
+
+test('a job without a number of tasks offers all of its CPUs to mpirun', () => {
+  const spec = allocationOf(optionsIn('-N2 -c2 --mincpus=8'), 0);
+  assert.equal(cpuVariablesOf(spec).SLURM_TASKS_PER_NODE, '4(x2)');
 });
 
 test('partitions are all, gpu and the configured tags, and every tag is a feature', () => {

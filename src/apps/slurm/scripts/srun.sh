@@ -82,7 +82,7 @@ while [ "$1" != -- ]; do
   esac
 done
 shift
-(($#)) || _fail 'No command given to execute.'
+(($#)) || { echo 'srun: fatal: No command given to execute.' >&2; exit 1; }
 for _name in _input _output _error; do [ "${!_name}" != none ] || printf -v $_name /dev/null; done
 [[ ${_tasks:-1},${_cpus:=1},${_nodes:-1},${_perNode:-1}, =~ ^([1-9][0-9]*,)+$ ]] ||
   _fail 'Invalid numeric value for --ntasks, --nodes or --cpus-per-task.' 255
