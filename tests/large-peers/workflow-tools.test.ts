@@ -92,11 +92,27 @@ describe('workflow tools', () => {
     );
   });
 
-  test('Apptainer runs a SIF file', async () => {
-    const script = `mkdir -p image/bin; cp /bin/busybox image/bin; ln -s busybox image/bin/sh; echo inside >image/note
+  test('srun torchrun computes a sum across the nodes of a job', async () => {
+    const program = `import torch, torch.distributed as dist
+dist.init_process_group("gloo")
+total = torch.tensor([dist.get_rank() + 1])
+dist.all_reduce(total)
+print(f"sum {total.item()}\\n", end="")
+dist.destroy_process_group()`;
+    await writeFile(join(home, 'train.py'), program);
+    const command =
+      'srun torchrun --nnodes 2 --rdzv-backend c10d --rdzv-endpoint $(hostname) train.py';
+    const script = `sbatch -QW -N 2 -o torch.out --wrap '${command}'; grep ^sum torch.out`;
+    assert.equal(await shell(home, script), 'sum 3\nsum 3\n');
+  });
+
+  test('Apptainer runs a SIF file, also with the options of Nextflow', async () => {
+    const script = `mkdir image; cp --parents /bin/sh /bin/cat $(ldd /bin/sh | grep -o '/[^ ]*') image
+      echo inside >image/note
       apptainer --silent build image.sif image >&2
-      srun apptainer --silent exec image.sif /bin/busybox cat /note </dev/null`;
-    assert.equal(await shell(home, script), 'inside\n');
+      srun apptainer --silent exec image.sif cat /note </dev/null
+      srun sh -c 'env - PATH="$PATH" singularity --silent exec --no-home --pid image.sif cat /note' </dev/null`;
+    assert.equal(await shell(home, script), 'inside\ninside\n');
   });
 
   test('a workflow of 2,000 separate jobs completes', { timeout: 1_200_000 }, async () => {

@@ -8,6 +8,7 @@ import type { NodeContext } from '../../platform/node/context.ts';
 import { definedVariables } from './model/allocation.ts';
 import { causeText, enterTimeoutMs, type JobAccess, tokenMessage } from './model/job.ts';
 import { stepOptionVariables } from './model/options.ts';
+import apptainerScript from './scripts/apptainer.sh' with { type: 'text' };
 import jobScript from './scripts/job.sh' with { type: 'text' };
 import redirectScript from './scripts/redirect.sh' with { type: 'text' };
 import signalScript from './scripts/signal.sh' with { type: 'text' };
@@ -26,6 +27,7 @@ const isJob = ({ spec }: Assignment) => spec.env?.['MUSTER_SLURM_SCRIPT'] !== un
 const compact = (script: string) => script.replace(/^\s*(#.*\n)?/gm, '');
 
 export const jobScripts = {
+  MUSTER_SLURM_APPTAINER: compact(apptainerScript),
   MUSTER_SLURM_JOB: compact(jobScript),
   MUSTER_SLURM_REDIRECT: compact(redirectScript),
   MUSTER_SLURM_SIGNAL: compact(signalScript),

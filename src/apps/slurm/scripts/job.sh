@@ -32,21 +32,17 @@ for _name in $_commands; do
   printf '#!%s\nMUSTER_SLURM_BIN=%s exec %s __slurm %s "$@"\n' "$_bash" $_bin "$MUSTER_PROGRAM" "$_name" >"$_name"
 done
 for _name in apptainer singularity; do
-  [ "$MUSTER_USER_NAMESPACES" != on ] && command -v $_name >/dev/null || continue
-  _remedy='an admin can share each directory that the job writes to with --serve'
-  [ "$MUSTER_USER_NAMESPACES" != off ] ||
-    _remedy="an admin can set worker.user_namespaces = \"on\" on $MUSTER_NODE, and restart that node"
+  command -v $_name >/dev/null || continue
   _commands="$_commands $_name"
-  printf '%s\n' "#!$_bash" "'$(command -v $_name)' \"\$@\" && exit; status=\$?" \
-    "echo '$_name needs user namespaces: $_remedy' >&2" \
-    'exit $status' >$_name
+  printf "#!%s\n_program='%s' _namespaces=%s _node=%s\n%s" \
+    "$_bash" "$(command -v $_name)" "$MUSTER_USER_NAMESPACES" "$MUSTER_NODE" "$MUSTER_SLURM_APPTAINER" >$_name
 done
 command -p chmod +x slurm_script srun $_commands
 export MUSTER_SLURM_BIN=$_bin PATH="$_bin:$PATH"
 umask "$MUSTER_SLURM_UMASK"
 _functions=$MUSTER_SLURM_FUNCTIONS
 unset MUSTER_SLURM_JOB MUSTER_SLURM_SCRIPT MUSTER_SLURM_SIGNAL MUSTER_SLURM_REDIRECT MUSTER_SLURM_SRUN
-unset MUSTER_SLURM_API MUSTER_SLURM_KEY MUSTER_SLURM_FUNCTIONS
+unset MUSTER_SLURM_API MUSTER_SLURM_KEY MUSTER_SLURM_FUNCTIONS MUSTER_SLURM_APPTAINER
 if [ -n "$MUSTER_SLURM_OUTPUT" ]; then
   _expand "${MUSTER_SLURM_ERROR:-$MUSTER_SLURM_OUTPUT}"
   case $_file in /*) ;; *) _file=$MUSTER_SLURM_DIRECTORY/$_file ;; esac
