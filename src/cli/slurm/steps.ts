@@ -175,7 +175,8 @@ function serve(job: Job): Promise<void> {
       serveStep(job, connection).catch(() => connection.end());
     });
     connection.on('close', () => {
-      if (clients.delete(connection) && clients.size === 0) resolve();
+      // A node that is stopping the job waits only for the steps, and not for `hold`.
+      if (clients.delete(connection) && clients.size <= (job.isStopping() ? 1 : 0)) resolve();
     });
   };
   const server = createServer({ noDelay: true }, (socket) => {
@@ -186,6 +187,11 @@ function serve(job: Job): Promise<void> {
     new library.Server({ hostKeys: [privateKey], algorithms }, (connection) =>
       authenticate(connection, socket),
     ).injectSocket(socket);
+  });
+  // tasks.sh sends SIGCONT once the tasks have received SIGTERM. With an earlier handler, the node would take
+  // them for workers of this process, and not signal them. See `signalHandlersFirst`.
+  process.on('SIGCONT', () => {
+    if (job.isStopping()) process.on('SIGTERM', () => {});
   });
   server.on('error', reject).listen(job.port, job.addresses[job.rank]);
   return promise;

@@ -167,6 +167,11 @@ describe('Slurm’s commands', () => {
     assert.equal(await shell('sacct -nPX --name pair -o state,nnodes'), 'COMPLETED|2\n');
   });
 
+  test('a task on another node reports its cleanup when the job is cancelled', async () => {
+    const task = 'trap "echo saved; exit" TERM; (scancel $SLURM_JOB_ID; sleep 600) & wait';
+    assert.match(await job('-N 2', `srun -r 1 -n 1 sh -c '${task}'`), /CANCELLED AT.*^saved$/ms);
+  });
+
   test('a job creates user namespaces only on a node that allows them', async () => {
     const commands = "unshare -Urm sh -c 'mount -t tmpfs none /tmp && echo inside'";
     assert.match(await job('-w controller', commands), /Operation not permitted/);

@@ -83,7 +83,8 @@ _signal() {
 # shellcheck disable=SC2064 # Each trap gets its own signal.
 for _name in INT HUP QUIT USR1 USR2 URG XCPU; do trap "_signal $_name" $_name; done
 # A node that stops the job signals the tasks itself, and a second SIGTERM would abort their cleanup.
-trap '[ -e /tmp/.slurm/stopping ] || _signal TERM' TERM
+# The node also suspends their ancestors, but the step server has to forward the output of that cleanup.
+trap 'if [ ! -e /tmp/.slurm/stopping ]; then _signal TERM; elif ((MUSTER_SLURM_RANK)); then kill -CONT $PPID; fi' TERM
 # The step server sends this signal when its client is gone.
 trap '_signal KILL' ABRT
 # The timer reads from a pipe that stays empty, because a `sleep` would outlive the step.
