@@ -238,10 +238,11 @@ describe('Slurm’s commands', () => {
   test('a job that exceeds --mem ends as OUT_OF_MEMORY', async () => {
     assert.equal(
       await shell(
-        'sacct -nPX -o state -j $(sbatch -W --parsable --mem 30 --wrap "tail /dev/zero")',
+        'sacct -nPX -o state -j $(sbatch -W --parsable --mem 30 -o oom --wrap "tail /dev/zero")',
       ),
       'OUT_OF_MEMORY\n',
     );
+    assert.match(await shell('cat oom'), /Detected \d+ oom-kill event/);
   });
 
   test('steps share the memory of their job, and a step that only Muster refuses fails the job', async () => {

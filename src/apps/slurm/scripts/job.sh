@@ -67,16 +67,18 @@ set -- $_bin/slurm_script "$@"
 [ -z "$MUSTER_SLURM_LOGIN" ] || set -- $_bash -c 'exec bash -lc "$@" 3>&1 4>&2 >/dev/null 2>&1' bash \
   'cd "$MUSTER_SLURM_DIRECTORY" && exec "$@" >&3 2>&4 3>&- 4>&-' bash "$@"
 [ -z "$_functions" ] || eval "set -- /usr/bin/env $_functions \"\$@\""
-[ -n "$MUSTER_SLURM_OUTPUT" ] && [ -n "$SLURM_MEM_PER_NODE$SLURM_MEM_PER_CPU$SLURM_MEM_PER_GPU" ] &&
-  [ -r /sys/fs/cgroup/memory.events ] || exec "$@"
+[ -n "$MUSTER_SLURM_OUTPUT" ] && [ -n "$SLURM_MEM_PER_NODE$SLURM_MEM_PER_CPU$SLURM_MEM_PER_GPU" ] || exec "$@"
 
-# The OOM killer gives no warning, so a parent of the script reports its work.
+# The OOM killer gives no warning, so a parent of the script reports its work. Without cgroup v2, only the
+# count of the whole machine is visible, so the script must also have ended with the status of SIGKILL.
 unset SLURM_TASK_PID
 exec /bin/sh -c '
-  count() { while read -r _name _kills && [ "$_name" != oom_kill ]; do :; done </sys/fs/cgroup/memory.events; }
+  _file=/sys/fs/cgroup/memory.events
+  [ -r $_file ] || _file=/proc/vmstat
+  count() { while read -r _name _kills && [ "$_name" != oom_kill ]; do :; done <$_file; }
   count; _before=$_kills
   "$@"; _status=$?
-  count
+  [ $_file = /proc/vmstat ] && [ $_status != 137 ] || count
   [ "$_kills" = "$_before" ] ||
     echo "slurmstepd: error: Detected $((_kills - _before)) oom-kill event(s) in StepId=$SLURM_JOB_ID.batch." >&2
   exit $_status' sh /bin/sh -c 'echo $$ >/tmp/.slurm/batch.pid; export SLURM_TASK_PID=$$; exec "$@"' sh "$@"
