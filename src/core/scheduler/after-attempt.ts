@@ -82,9 +82,14 @@ export function isGivenBack(end: AttemptEnd, outcome: AttemptOutcome | null): bo
 }
 
 /** A lost attempt may have started without a report, whereas a rejection is itself a report. */
-function mayHaveBeenInterrupted({ startedAt, outcome }: TaskRecord, end: AttemptEnd): boolean {
-  if (outcome?.never_launched) return false;
-  if (end === 'rejected') return startedAt !== null;
+function mayHaveBeenInterrupted(
+  { spec, startedAt, outcome }: TaskRecord,
+  end: AttemptEnd,
+): boolean {
+  // The other ranks of a multi-node job may have started even if this one has not.
+  const hasPeers = spec.nodes !== undefined;
+  if (outcome?.never_launched && !hasPeers) return false;
+  if (end === 'rejected') return hasPeers || startedAt !== null;
   return end === 'lost' || end === 'returned' || end === 'preempted';
 }
 

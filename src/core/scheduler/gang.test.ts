@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { newRecord, TestCluster } from './testing/cluster.ts';
 
-const features = ['nodes', 'preemptible'];
+const features = ['nodes', 'preemptible', 'restart'];
 
 function startJob(spec: Partial<TaskSpec> = {}, prepare?: (cluster: TestCluster) => void) {
   const cluster = new TestCluster();
@@ -34,6 +34,13 @@ test('a rank that fails because its peer was reclaimed uses up no retry', () => 
   cluster.end('r0', 'failed');
   cluster.end('r1', 'returned');
   assert.deepEqual(states(), ['assigned 2', 'assigned 2']);
+});
+
+test('a job that may not restart fails when a rank is interrupted', () => {
+  const { cluster, states } = startJob({ restart: 'no' });
+  cluster.end('r0', 'failed');
+  cluster.end('r1', 'returned');
+  assert.deepEqual(states(), ['cancelled 1', 'failed 1']);
 });
 
 test('a new controller stops the remaining ranks of a job that has failed', () => {

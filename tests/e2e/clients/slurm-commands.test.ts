@@ -165,6 +165,10 @@ describe('Slurm’s commands', () => {
       '0: 0 0\n1: 0 1\n2: 1 0\ninput\ninput\n9000\n0027\n3\n',
     );
     assert.equal(await shell('sacct -nPX --name pair -o state,nnodes'), 'COMPLETED|2\n');
+    assert.equal(
+      await shell(`cd ${outside}/lab; srun -N 2 hostname </dev/null | sort`),
+      'controller\ndesk\n',
+    );
   });
 
   test('a task on another node reports its cleanup when the job is cancelled', async () => {

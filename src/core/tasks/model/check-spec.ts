@@ -251,15 +251,11 @@ function checkHealth({ health, image, build, ports = {} }: TaskSpec): Violation 
 function checkRestart({
   restart,
   lifetime,
-  nodes,
   max_retries: retriesMax,
 }: TaskSpec): Violation | undefined {
   if (restart === undefined || lifetime === 'service') return undefined;
-  if (restart === 'no' && !retriesMax && nodes === undefined) return undefined;
-  return violation(
-    'restart',
-    'a task can have only the restart policy "no", without max_retries or nodes',
-  );
+  if (restart === 'no' && !retriesMax) return undefined;
+  return violation('restart', 'a task can have only the restart policy "no", without max_retries');
 }
 
 function checkBuild(spec: TaskSpec): Violation | undefined {
