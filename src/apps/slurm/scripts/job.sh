@@ -71,6 +71,7 @@ set -- $_bin/slurm_script "$@"
 
 # The OOM killer gives no warning, so a parent of the script reports its work. Without cgroup v2, only the
 # count of the whole machine is visible, so the script must also have ended with the status of SIGKILL.
+# The parent's own messages, such as "Killed", are discarded.
 unset SLURM_TASK_PID
 exec /bin/sh -c '
   _file=/sys/fs/cgroup/memory.events
@@ -80,5 +81,6 @@ exec /bin/sh -c '
   "$@"; _status=$?
   [ $_file = /proc/vmstat ] && [ $_status != 137 ] || count
   [ "$_kills" = "$_before" ] ||
-    echo "slurmstepd: error: Detected $((_kills - _before)) oom-kill event(s) in StepId=$SLURM_JOB_ID.batch." >&2
-  exit $_status' sh /bin/sh -c 'echo $$ >/tmp/.slurm/batch.pid; export SLURM_TASK_PID=$$; exec "$@"' sh "$@"
+    echo "slurmstepd: error: Detected $((_kills - _before)) oom-kill event(s) in StepId=$SLURM_JOB_ID.batch." >&3
+  exit $_status' sh /bin/sh -c 'echo $$ >/tmp/.slurm/batch.pid; export SLURM_TASK_PID=$$; exec "$@" 2>&3 3>&-' \
+  sh "$@" 3>&2 2>/dev/null
