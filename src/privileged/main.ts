@@ -7,8 +7,8 @@
 import { once } from 'node:events';
 import { createServer } from 'node:net';
 import { basename, dirname } from 'node:path';
-import { abandonAll } from '../execution/mounts/nfs/client.ts';
-import { shareSockets, stopServers } from '../execution/mounts/nfs/exports.ts';
+import { abandonAll, hasMounts } from '../execution/mounts/nfs/client.ts';
+import { hasClients, shareSockets, stopServers } from '../execution/mounts/nfs/exports.ts';
 import { AttemptNetworks } from '../execution/network/network-namespaces.ts';
 import { serveNetworkSockets } from '../execution/network/socket-server.ts';
 import { Directory } from '../lib/linux/directory.ts';
@@ -26,6 +26,8 @@ import { openServers } from './servers.ts';
 
 /** While no daemon is connected, how often the process checks whether it is still needed. */
 const idleCheckMs = 250;
+/** How long NFS waits for a daemon that restarts while no gateway is running. */
+const nfsGraceMs = 60_000;
 const reconnectMs = 5000;
 
 /** @param argv The daemon's pid, followed by its flags. */
@@ -84,12 +86,18 @@ export async function main(argv: readonly string[]): Promise<void> {
     session?.close();
   });
   process.stdout.write('ready\n');
+  const usesNfs = async () =>
+    Directory.exists(runDirectory(home)) &&
+    (hasClients(runDirectory(home)) || (await hasMounts(runDirectory(home))));
+  let idleSinceMs: number | undefined;
   for (;;) {
     await (session?.ended ?? Promise.race([pause(clock, idleCheckMs), terminated]));
     if (session !== undefined) continue;
     if (stopping.signal.aborted) break;
     const hasServers = !isDaemonAlive() && (await servers.restartCrashed(stopping.signal));
-    if (!hasServers && !isNeeded()) break;
+    idleSinceMs = hasServers || isNeeded() ? undefined : (idleSinceMs ?? clock.now());
+    if (idleSinceMs === undefined) continue;
+    if (clock.now() - idleSinceMs > nfsGraceMs || !(await usesNfs())) break;
   }
   if (!stopping.signal.aborted) {
     // No gateway is left to carry NFS.

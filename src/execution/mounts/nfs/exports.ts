@@ -80,6 +80,10 @@ export function shareSockets(runDirectory: string, bootId: string): ShareSocketS
   };
 }
 
+export function hasClients(runDirectory: string): boolean {
+  return readTable(runDirectory).some(({ uses }) => uses.length > 0);
+}
+
 /** Stops the servers of a node that has stopped, because they keep their disks busy. */
 export function stopServers(runDirectory: string, bootId: string): void {
   for (const { server } of readTable(runDirectory))
