@@ -3,13 +3,15 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { makeTaskId } from '../../lib/ids.ts';
 import { features } from './placement/demand.ts';
-import { newRecord, TestCluster } from './testing/cluster.ts';
+import { lendingWith, newRecord, TestCluster } from './testing/cluster.ts';
 
 /** Starts an array on nodes with one slot each, and ends its first task. */
 function afterFirst({ spec = {}, failFast = false, nodes = ['a'], runMs = 5 } = {}) {
   const cluster = new TestCluster();
   cluster.dispatcher.useArrays((id) => ({ id, maxRunning: null, failFast }));
-  for (const node of nodes) cluster.join(node, { cpus: 1, features: [...features] });
+  const lending = lendingWith({ directories: ['/data'], writable_directories: ['/data'] });
+  for (const node of nodes)
+    cluster.join(node, { cpus: 1, lending: { ...lending, cpus: 1 }, features: [...features] });
   const tasks = Array.from({ length: 100 }, (_, index) => ({
     ...newRecord(makeTaskId(0, index, 0), { resources: { cpus: 1 }, ...spec }),
     group: { kind: 'array', id: 'g1', generation: 0, index } as const,
@@ -54,6 +56,15 @@ test('tasks are not bundled if they are long, or if waiting could harm them', ()
   ])
     assert.equal(afterFirst(options).assigned().length, 1, JSON.stringify(options));
   assert.equal(afterFirst({ spec: tied }).assigned().length, 4, 'no other node could run them');
+});
+
+test('a slow flush of their writable mounts does not keep short tasks out of bundles', () => {
+  const spec = { mounts: [{ source: '/data', target: '/data', writable: true }] };
+  const { cluster, assigned } = afterFirst({ spec, runMs: 900 });
+  assert.equal(assigned().length, 4);
+  cluster.advance(1200);
+  for (const id of assigned()) cluster.end(id, 'completed', { exit_code: 0, execution_ms: 300 });
+  assert.equal(assigned().length, 1, 'long tasks stay alone');
 });
 
 test('a task that is given back is neither retried nor lost, and the next bundle is small', () => {

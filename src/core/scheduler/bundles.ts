@@ -22,6 +22,8 @@ import type { SchedulerNode } from './scheduler-node.ts';
 const targetMs = taskLimits.bundleWaitMsMax / 3;
 /** A few short tasks are weak evidence, so a bundle is at most this many times as large as the last. */
 const growthMax = 4;
+/** The time that a slow node needs to start a task, in addition to its run time. */
+const launchMs = 20;
 /** A node fetches the inputs of a whole bundle at once. This limits those that only one task needs. */
 const ownInputBytesMax = 1 << 20;
 /** The rules that can forbid a second task although it needs no resources. */
@@ -38,6 +40,8 @@ interface Bundle {
   size: number;
   /** How many of the tasks have run to their end. */
   finished: number;
+  /** The sum of their run times. */
+  runMs: number;
   /** The earliest wall-clock time at which the next task can have started. */
   freeAt: number;
 }
@@ -105,6 +109,7 @@ export class Bundles {
       tasks: new Set([task]),
       size: 1,
       finished: 0,
+      runMs: 0,
       freeAt: at.wallMs,
     };
     this.#bundles.set(task, bundle);
@@ -170,8 +175,15 @@ export class Bundles {
       task.record.startedAt ??= Math.min(at.wallMs, bundle.freeAt);
       bundle.freeAt = Math.round(task.record.startedAt + runMs);
     }
+    bundle.runMs += runMs;
     if (++bundle.finished < size || !mayBundle(task)) return;
-    const fitting = Math.floor((size * targetMs) / Math.max(1, at.nowMs - assignedMs));
+    // A flush of writable mounts delays the results but no task. The slower it is, the more sharing it saves.
+    const isFlushed = task.demand.mounts.some(({ writable }) => writable);
+    const busyMs = Math.min(
+      at.nowMs - assignedMs,
+      isFlushed ? bundle.runMs + size * launchMs : Infinity,
+    );
+    const fitting = Math.floor((size * targetMs) / Math.max(1, busyMs));
     array.latestSize = Math.max(1, Math.min(fitting, growthMax * size, taskLimits.bundleTasksMax));
     array.sizes.set(node.id, array.latestSize);
   }
