@@ -17,6 +17,13 @@ const tools = {
 const start = { env: { MUSTER_WORKER_CPUS: '4', MUSTER_WORKER_USER_NAMESPACES: 'on' } };
 const user = ['--reuid=4800', '--regid=4800', '--clear-groups'];
 
+/** Gives one machine a /dev/fuse with the usual mode. On a host without udev, only root can open it. */
+async function openFuse({ machine }: MusterNode): Promise<void> {
+  const script = `mkdir -p "$1"; mount -t tmpfs tmpfs "$1"
+    mknod -m 666 "$1/fuse" c 10 229; mount --bind "$1/fuse" /dev/fuse`;
+  await machine.expect('sh', '-ec', script, 'sh', join(machine.directory, 'dev'));
+}
+
 describe('workflow tools', () => {
   let bed: TestBed;
   let login: MusterNode;
@@ -28,7 +35,7 @@ describe('workflow tools', () => {
     home = join(bed.directory, 'lab');
     await mkdir(home);
     await chown(home, 4800, 4800);
-    [login] = await bed.cluster(['login', 'first', 'second'], start);
+    [login] = await bed.cluster(['login', 'first', 'second'], start, openFuse);
     const [bin, conda] = [join(bed.directory, 'bin'), await realpath(condaPrefix)];
     await login.expect('nodes', 'drain', 'login');
     await login.expect('slurm', 'install', bin);
@@ -77,6 +84,7 @@ describe('workflow tools', () => {
         assert.equal(await output, '0 1 4 9\n');
       } finally {
         await bed.powerOn(victim);
+        await openFuse(victim);
         await victim.up(start);
         await untilOnline(login, 3);
       }
@@ -85,7 +93,7 @@ describe('workflow tools', () => {
   }
 
   test('mpirun starts its processes on all nodes of a job', async () => {
-    const command = 'mpiexec.hydra printenv SLURMD_NODENAME PMI_SIZE | sort';
+    const command = 'mpiexec.hydra sh -c "hostname; printenv PMI_SIZE" | sort';
     assert.equal(
       await shell(home, `sbatch -QW -N 2 -o mpi.out --wrap '${command}'; cat mpi.out`),
       '2\n2\nfirst\nsecond\n',
@@ -107,9 +115,10 @@ dist.destroy_process_group()`;
   });
 
   test('Apptainer runs a SIF file, also with the options of Nextflow', async () => {
+    // Apptainer needs an entry in the user database, which the test's user has only in a job.
     const script = `mkdir image; cp --parents /bin/sh /bin/cat $(ldd /bin/sh | grep -o '/[^ ]*') image
       echo inside >image/note
-      apptainer --silent build image.sif image >&2
+      srun apptainer --silent build image.sif image </dev/null >&2
       srun apptainer --silent exec image.sif cat /note </dev/null
       srun sh -c 'env - PATH="$PATH" singularity --silent exec --no-home --pid image.sif cat /note' </dev/null`;
     assert.equal(await shell(home, script), 'inside\ninside\n');
