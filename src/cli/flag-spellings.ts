@@ -123,7 +123,7 @@ export function translateFlags(args: readonly string[], syntax: Syntax): string[
   return done;
 }
 
-/** Returns the flag in Muster's spelling, or unchanged. Takes its value from `rest` if that is not attached. */
+/** Returns the flag in Muster's spelling, or unchanged. Takes a separate value from `rest`. */
 function translateFlag(word: string, rest: string[], hasFlag: (flag: string) => boolean): string {
   const [, spelling = word, attached] = /^(--[^=]+(?==)|-\w)=?(.+)$/s.exec(word) ?? [];
   const value = attached ?? rest[0] ?? '';
