@@ -27,4 +27,6 @@ watcher=$!
 ) 5>&-
 status=$?
 kill "$watcher"
+# A kill of the attempt's cgroup ends runc, but the container has a cgroup of its own.
+[ "$status" -ne 137 ] || "$runc" --root "$state" kill --all container KILL
 echo "$status" >&5
