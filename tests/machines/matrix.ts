@@ -13,7 +13,7 @@ const withoutRoot = {
     echo 'z /dev/net/tun 0666' >/etc/tmpfiles.d/tun.conf`,
   outcomes: {
     auth: rejected(
-      'sudo muster up',
+      'sudo muster setup',
       'Start the node as root, or deploy an image from a Compose file.',
     ),
   },

@@ -76,7 +76,7 @@ describe('the host network', () => {
   test('--auth and --expose are rejected where the ports would be open on the network', async () => {
     for (const flags of ['--port 8081 --auth', '--port 8081 --model llama', '--expose 8081']) {
       const deploy = `deploy app ${flags} --on`;
-      await assertRejected(laptop, `${deploy} laptop`, /bypasses --auth.*sudo muster up/s);
+      await assertRejected(laptop, `${deploy} laptop`, /bypasses --auth.*sudo muster setup/s);
       await assertRejected(laptop, `${deploy} desktop --host-network`, /remove --host-network/);
       await assertRejected(laptop, `${deploy} desktop --isolation none`, /--isolation sandbox/);
     }

@@ -66,7 +66,7 @@ test('restricted ports never run on the host network, whatever the role and the 
   ];
   for (const spec of specs) {
     assert.equal(responseTo(root, 'admin', spec), 'launch');
-    assert.match(responseTo(open, 'admin', spec), /bypasses --auth.*sudo muster up/);
+    assert.match(responseTo(open, 'admin', spec), /bypasses --auth.*sudo muster setup/);
     assert.match(responseTo(root, 'admin', { ...spec, network: true }), /install slirp4netns/);
     assert.match(responseTo(root, 'admin', { ...spec, isolation: 'none' }), /--isolation sandbox/);
   }
