@@ -9,6 +9,7 @@ import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
 import { gatewayLimits } from '../../../src/apps/gateway/limits.ts';
+import { freeDirectPort } from '../../../src/apps/gateway/model/direct-ports.ts';
 import { mdnsQuery } from '../../../src/apps/gateway/model/mdns.ts';
 import { commands, encodeFrame } from '../../../src/apps/memory/model/frames.ts';
 import type { JoinAnswer } from '../../../src/domain/cluster/join-messages.ts';
@@ -31,6 +32,7 @@ const ports = {
   gossip: 7946,
   https: 443,
   http: 80,
+  direct: freeDirectPort('web', new Set()),
   published: 5000,
   linked: 8000,
   memory: 9999,
@@ -124,7 +126,7 @@ describe('hostile clients', () => {
       '--port',
       '8000',
       '--publish',
-      String(ports.published),
+      `${ports.published}:${ports.published}`,
       '--publish',
       `${ports.published}/udp`,
     ];
@@ -345,6 +347,13 @@ describe('hostile clients', () => {
   test("the gateway's HTTP port withstands hostile clients", async (context) => {
     const tcp = { ...gatewayTarget, port: ports.http, isTls: false };
     await withstand(context, { tcp }, () => request(ports.http, get('/'), ' 308 '));
+  });
+
+  test('a direct port withstands hostile clients', async (context) => {
+    const name = `${host}:${ports.direct}`;
+    const streams = [{ repeated: get('/', 'unknown.local') }, { repeated: get('/endless', name) }];
+    const tcp = { ...gatewayTarget, streams, port: ports.direct, isTls: false };
+    await withstand(context, { tcp }, () => request(ports.direct, get('/', name), 'hello'));
   });
 
   test('a published port withstands hostile clients', async (context) => {
