@@ -16,13 +16,8 @@ export function freeDirectPort(name: string, taken: ReadonlySet<number | undefin
   return firstPort + offset;
 }
 
-/** Returns the port of a Host header that has an IP address. Only such requests select a direct port. */
-export function directPortOf(host: string): number | undefined {
-  const port = /^(?:\d+(?:\.\d+){3}|\[[\da-f:.]+\]):(\d{5})$/i.exec(host)?.[1];
-  return port === undefined ? undefined : Number(port);
-}
-
-/** The scheme with which the client of an admitted request has connected. */
-export function schemeOf(host: string): 'http' | 'https' {
-  return directPortOf(host) === undefined ? 'https' : 'http';
+/** Whether a Host header names this machine. Accepting other names would allow DNS rebinding. */
+export function isDirectHost(host: string, isOwnName: (name: string) => boolean): boolean {
+  const name = host.replace(/:\d{1,5}$/, '');
+  return /^(?:\d+(?:\.\d+){3}|\[[\da-f:.]+\]|localhost)$/i.test(name) || isOwnName(name);
 }

@@ -1,7 +1,6 @@
 /** Rewrites a client's request headers for the upstream replica. */
 
 import { sessionCookieName } from '../../../platform/http/model/session-cookie.ts';
-import { schemeOf } from './direct-ports.ts';
 import { fieldsOf, type RequestHead } from './http1.ts';
 
 /**
@@ -13,6 +12,8 @@ const sessionCookie = new RegExp(`(?:^|;)[ \\t]*${sessionCookieName}=[^;]*`, 'g'
 export interface ClientInfo {
   /** The client's IP address. */
   readonly address: string;
+  /** Absent for HTTPS. */
+  readonly scheme?: 'http';
   /** The authenticated client, if the service requires sign-in. */
   readonly user?: { readonly name: string; readonly role: string };
 }
@@ -56,7 +57,7 @@ function identityLines({ user }: ClientInfo): string {
 /** Serialises the HTTP/1.1 request head that is sent upstream, with `X-Forwarded-*` headers. */
 export function upstreamRequestHead(request: RequestHead, client: ClientInfo): string {
   const { method, target, host, framing } = request;
-  const forwarded = `\r\nx-forwarded-for: ${client.address}\r\nx-real-ip: ${client.address}\r\nx-forwarded-proto: ${schemeOf(host)}\r\nx-forwarded-host: ${host}${identityLines(client)}`;
+  const forwarded = `\r\nx-forwarded-for: ${client.address}\r\nx-real-ip: ${client.address}\r\nx-forwarded-proto: ${client.scheme ?? 'https'}\r\nx-forwarded-host: ${host}${identityLines(client)}`;
   const encoding = framing.kind === 'chunked' ? '\r\ntransfer-encoding: chunked' : '';
   const lines = `${linesForReplica(request)}${forwarded}${encoding}${hopByHopLines(request)}`;
   return `${method} ${target} HTTP/1.1\r\nhost: ${host}${lines}\r\n\r\n`;

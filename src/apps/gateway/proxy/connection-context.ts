@@ -32,6 +32,7 @@ export interface ConnectionContext {
     request: RequestHead,
     address: string,
     isSecure: boolean,
+    plainPort?: number,
   ): AdmittedRequest | AnsweredRequest;
   upstreamFor(admitted: AdmittedRequest, downstream: Downstream): Upstream;
   finishAccessRecord(record: AccessRecord): void;

@@ -14,7 +14,6 @@ import { GrowingBuffer } from '../../../lib/growing-buffer.ts';
 import type { StreamHandlers } from '../../../lib/ports/network.ts';
 import { gatewayLimits } from '../limits.ts';
 import { BodyReader } from '../model/body-reader.ts';
-import { schemeOf } from '../model/direct-ports.ts';
 import {
   HeadError,
   type RequestHead,
@@ -89,6 +88,7 @@ export class Exchange implements StreamHandlers, Upstream {
   readonly #replicas: LoadBalancer;
   readonly #service: string;
   readonly #address: string;
+  readonly #scheme: 'http' | 'https';
   readonly #request: RequestHead;
   /** The serialised request head for the upstream. */
   readonly #upstreamHead: string;
@@ -123,12 +123,15 @@ export class Exchange implements StreamHandlers, Upstream {
       readonly text: string;
       /** The client's IP address. */
       readonly address: string;
+      /** The client's scheme. The default is HTTPS. */
+      readonly scheme?: 'http' | undefined;
     },
     downstream: Downstream,
   ) {
     this.#replicas = replicas;
     this.#service = target.service;
     this.#address = target.address;
+    this.#scheme = target.scheme ?? 'https';
     this.#request = target.request;
     this.#upstreamHead = target.text;
     this.#downstream = downstream;
@@ -384,14 +387,10 @@ export class Exchange implements StreamHandlers, Upstream {
   #edited(head: ResponseHead, replica: ServiceReplica): ResponseHead {
     const isRedirect = head.status >= 300 && head.status < 400;
     const secured =
-      isRedirect && schemeOf(this.#request.host) === 'https'
-        ? withHttpsLocation(head, this.#request.host)
-        : head;
+      isRedirect && this.#scheme === 'https' ? withHttpsLocation(head, this.#request.host) : head;
     const isFinal = head.status >= 200 || head.status === 101;
     const setsCookie = isFinal && this.#stickyId !== null && this.#stickyId !== replica.id;
-    return setsCookie
-      ? withStickyCookie(secured, replica.id, schemeOf(this.#request.host))
-      : secured;
+    return setsCookie ? withStickyCookie(secured, replica.id, this.#scheme) : secured;
   }
 
   /**

@@ -747,9 +747,16 @@ test('a direct port serves a service by IP address, until the service requires s
   const route = { name: 'web', direct_port: port, replicas: [replica(nodeId, upstream.port)] };
   gateway.setRoutes({ services: [route] });
   await until('the port is open', () => gateway.publishedPorts.includes(port));
-  const socket = connectTcp(port, '127.0.0.1');
-  socket.write(`GET / HTTP/1.1\r\nhost: 127.0.0.1:${port}\r\nconnection: close\r\n\r\n`);
-  assert.match(await text(socket), /^HTTP\/1.1 200.*\r\nhttp$/s);
+  const responseFor = (host: string) => {
+    const socket = connectTcp(port, '127.0.0.1');
+    socket.write(`GET / HTTP/1.1\r\nhost: ${host}\r\nconnection: close\r\n\r\n`);
+    return text(socket);
+  };
+  // Through an SSH tunnel, the header has another port.
+  for (const host of [`127.0.0.1:${port}`, 'localhost:8080'])
+    assert.match(await responseFor(host), /^HTTP\/1.1 200.*\r\nhttp$/s);
+  for (const host of [`rebound.example:${port}`, ':80', '', '.', '[', 'é'])
+    assert.match(await responseFor(host), /^HTTP\/1.1 40[04]/);
   gateway.setRoutes({
     services: [{ ...route, auth: { service_id: 's', rule: { role: 'viewer' } } }],
   });

@@ -29,7 +29,7 @@ import { gatewayLimits } from '../limits.ts';
 import type { GatewayReport } from '../model/access-log.ts';
 import { consoleLocation } from '../model/console-location.ts';
 import { type CustomCertificates, coversHost } from '../model/custom-certificates.ts';
-import { directPortOf } from '../model/direct-ports.ts';
+import { isDirectHost } from '../model/direct-ports.ts';
 import type { RequestHead } from '../model/http1.ts';
 import { type ServiceRoutes, serviceOfHost } from '../model/routes.ts';
 import { upstreamRequestHead } from '../model/upstream-request.ts';
@@ -432,11 +432,13 @@ export class Gateway {
    * Selects the service of a request and checks the client's access to it. Every request passes through
    * here, whatever its protocol.
    * @param isSecure False for plain HTTP, which is forwarded only for a direct port.
+   * @param plainPort The local port of a plain HTTP connection.
    */
   admit(
     request: RequestHead,
     address: string,
     isSecure: boolean,
+    plainPort = 0,
   ): AdmittedRequest | AnsweredRequest {
     const refusal = this.#internetRefusal(request.host, address);
     if (refusal !== null) {
@@ -444,10 +446,19 @@ export class Gateway {
       const response = (isSecure ? null : this.#challengeResponse(request.target)) ?? refusal;
       return { accessRecord: this.#beginAccessRecord(null, request, address), response };
     }
-    const direct = isSecure ? undefined : this.#directServices.get(directPortOf(request.host) ?? 0);
-    if (direct !== undefined) {
+    const direct = this.#directServices.get(plainPort);
+    if (
+      direct !== undefined &&
+      this.#localClients.includes(address) &&
+      isDirectHost(request.host, (name) => this.#isOwnHost(name))
+    ) {
       const record = this.#beginAccessRecord(direct, request, address);
-      return { service: direct, request, accessRecord: record, client: { address } };
+      return {
+        service: direct,
+        request,
+        accessRecord: record,
+        client: { address, scheme: 'http' },
+      };
     }
     const route = this.replicas.routeOfHost(request.host);
     const accessRecord = this.#beginAccessRecord(route?.name ?? null, request, address);
@@ -486,7 +497,7 @@ export class Gateway {
     const text = upstreamRequestHead(request, client);
     return new Exchange(
       this.replicas,
-      { service, request, text, address: client.address },
+      { service, request, text, address: client.address, scheme: client.scheme },
       downstream,
     );
   }

@@ -149,7 +149,8 @@ export class Http1Connection implements Downstream {
     this.#request = request;
     if (!request.isKeepAlive) this.#closesAfterResponse = true;
     if (request.framing.kind !== 'none') this.#body = new BodyReader(request.framing);
-    const result = this.#gateway.admit(request, this.#address, this.#isSecure);
+    const plainPort = this.#isSecure ? undefined : this.#socket.localPort;
+    const result = this.#gateway.admit(request, this.#address, this.#isSecure, plainPort);
     this.#accessRecord = result.accessRecord;
     if ('response' in result) return this.sendError(result.response);
     this.#exchange = this.#gateway.upstreamFor(result, this);

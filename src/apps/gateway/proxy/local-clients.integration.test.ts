@@ -29,7 +29,7 @@ test('a client on the internet reaches only declared domains', async (t) => {
   const { gateway } = await (await testGateways(t)).gateway();
   const services = [
     { name: 'blog', replicas: [], domains: ['www.example.org'] },
-    { name: 'notes', replicas: [] },
+    { name: 'notes', replicas: [], direct_port: 28_000 },
   ];
   gateway.setRoutes({ services });
   gateway.setCustomCertificates({ certificates: [], acme_thumbprint: 'thumb' });
@@ -44,6 +44,8 @@ test('a client on the internet reaches only declared domains', async (t) => {
     assert.equal(outcome(remote, host), 404, host);
   assert.equal(outcome('192.168.1.9', 'notes.example.org'), 'notes');
   assert.equal(outcome(remote, 'notes.example.org', '/.well-known/acme-challenge/a', false), 200);
+  // Only the port of the connection selects a direct port, and not the one in the header.
+  assert.equal(outcome('192.168.1.9', '192.168.1.2:28000', '/', false), 404);
   gateway.setRoutes({ services, gateway_only: [] });
   assert.equal(outcome(remote, 'www.example.org'), 404);
 });
