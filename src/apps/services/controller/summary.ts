@@ -32,6 +32,8 @@ export function serviceSummary(service: ServiceView): ServiceView {
   return {
     ...pick(service, summaryFields),
     ...{ reason: null, image: null, command: [], private_ports: [], failure: null },
+    // A direct port leads to the same route as `url`. The published ports stay private.
+    ...(service.address?.startsWith('http://') && { address: service.address }),
     ...(tasks && { tasks }),
     is_summary: true,
   };
