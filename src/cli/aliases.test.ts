@@ -15,7 +15,7 @@ test('the commands of Docker and kubectl become Muster’s', () => {
     'user add ben': 'admin users create ben',
     'service scale web=2': 'scale web=2',
     'compose -f a.yaml up -d': 'deploy -f a.yaml -d',
-    'run -d --name web -p 80:80 nginx': 'deploy -d --name web -p 80:80 nginx',
+    'run -d --name web -p 80:80 nginx': 'deploy --create-only -d --name web -p 80:80 nginx',
   }))
     assert.equal(expand(line), expected);
 });

@@ -31,7 +31,8 @@ export const aliases: ReadonlyMap<string, string> = new Map([
   ['nodes ps', 'ps --node'],
   ...['nodes resume', 'nodes uncordon'].map((name) => [name, 'nodes undrain'] as const),
   ...['nodes add', 'nodes join-token'].map((name) => [name, 'nodes invite'] as const),
-  ...['projects deploy', 'services create'].map((name) => [name, 'deploy'] as const),
+  ['projects deploy', 'deploy'],
+  ['services create', 'deploy --create-only'],
   ...['projects ps', 'services ps', 'list', 'queue'].map((name) => [name, 'ps'] as const),
   ['quota set', 'admin users limit'],
   ['secrets add', 'secrets create'],
@@ -186,7 +187,7 @@ function expandCommand(words: readonly string[], isInProject: boolean): readonly
   const composed = word === 'compose' ? forCompose(rest) : isInProject && forProject(words);
   if (composed) return composed;
   if (word === 'restart' && firstArgument(rest) >= 0) return words;
-  if (word === 'run' && isServer(rest)) return ['deploy', ...rest];
+  if (word === 'run' && isServer(rest)) return ['deploy', '--create-only', ...rest];
   if (word === 'status' && firstArgument(rest) >= 0) return ['show', ...rest];
   if (word === 'services' && rest[0] === 'scale' && rest[1]?.includes('=')) return rest;
   if (word === 'volumes' && rest[0] === 'backup' && /^(-o|--output)$/.test(rest[2] ?? ''))

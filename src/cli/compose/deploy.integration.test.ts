@@ -53,3 +53,14 @@ test('arguments of docker compose up are not taken for a service and its command
     assert.equal(code, 2);
   }
 });
+
+test('Docker’s commands that create a service do not replace one', async (t) => {
+  t.after(new TestWorker(cluster, await cluster.join('mini'), forServices).stayOnline());
+  const create = (line: string) => runCli(line.split(' '), { home: cluster.home });
+  const first = await create('service create -d --name bot -- sleep 1');
+  assert.equal(first.code, 0, first.stderr);
+  for (const start of ['service create -d', 'run -d --restart always']) {
+    const { stderr } = await create(`${start} --name bot -- sleep 2`);
+    assert.match(stderr, /the service bot already exists/);
+  }
+});

@@ -48,6 +48,7 @@ const storageFields = ({ allow, perReplicaVolumes }: StorageFlags) => ({
 
 interface DeployOptions extends RunOptions, StorageFlags, ComposeOptions, GatewayFlags {
   readonly replicas?: number | 'each';
+  readonly createOnly?: boolean;
   readonly health?: string;
   readonly publish?: readonly string[];
   readonly unset?: readonly string[];
@@ -107,6 +108,11 @@ export async function deploy(
     ...storageFields(options),
   };
   const plan = await client.request('POST /services/plan', { ...input, ...valueFields(cli) });
+  if (options.createOnly && plan.action !== 'create') {
+    throw new MusterError('CONFLICT', `the service ${name} already exists`, {
+      suggestion: `choose another name, or first run: muster services remove ${name}`,
+    });
+  }
   const consent = await reviewPlan(cli, `service ${name}`, plan, options);
   if (typeof consent === 'number') return consent;
   const service = await client.request('POST /services', { ...input, ...consent });

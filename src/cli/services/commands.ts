@@ -1,5 +1,6 @@
 /** Command definitions for services. */
 
+import { Option } from 'commander';
 import { gatewayLimits } from '../../apps/gateway/limits.ts';
 import { idleMsMax, idleMsMin } from '../../apps/gateway/model/idle.ts';
 import { clusterRoles } from '../../domain/roles.ts';
@@ -248,6 +249,8 @@ function defineDeploy(program: MusterCommand, run: Run): void {
       word: 'each',
       parse: (text) => parseNumber(text, replicasRange),
     });
+  // For the aliases `run --name` and `services create`, which in Docker never replace anything.
+  command.addOption(new Option('--create-only', 'fail if the service exists').hideHelp());
   defineComposeFlags(command);
   command.withCommonFlags(`--file --project --dry-run --yes --allow --pull --replicas --publish --health --detach
     --auth --domain --idle --node --image --memory --gpus --network --port --env --secret --volume`);
