@@ -11,6 +11,8 @@ test('the commands of Docker and kubectl become Muster’s', () => {
     'describe node nas': 'nodes show nas',
     'get svc -o json': 'services -o json',
     'delete job': 'rm job',
+    'volume backup db -o db.tar': 'volumes export db db.tar',
+    'volume backup db -o json': 'volumes backup db -o json',
     'container ls': 'ps',
     'user add ben': 'admin users create ben',
     'service scale web=2': 'scale web=2',

@@ -190,7 +190,7 @@ function expandCommand(words: readonly string[], isInProject: boolean): readonly
   if (word === 'run' && isServer(rest)) return ['deploy', '--create-only', ...rest];
   if (word === 'status' && firstArgument(rest) >= 0) return ['show', ...rest];
   if (word === 'services' && rest[0] === 'scale' && rest[1]?.includes('=')) return rest;
-  if (word === 'volumes' && rest[0] === 'backup' && /^(-o|--output)$/.test(rest[2] ?? ''))
+  if (/^volumes backup \S+ (-o|--output) (?!(json|csv|tsv)$)/.test(words.slice(0, 5).join(' ')))
     return ['volumes', 'export', ...rest.slice(1).toSpliced(1, 1)];
   // As a default subcommand, it would print the help for `ssh dev df -h`.
   if (

@@ -35,3 +35,16 @@ test('an image is recognised in the position that Docker gives it, but not after
     ['web', '--image=nginx', '--', '-g'],
   );
 });
+
+test('a named server may have Docker’s usual restart policy, and a program with flags', () => {
+  const syntax = { name: 'deploy', options, endsAtArgument: false };
+  for (const [line, expected] of Object.entries({
+    '--restart unless-stopped nginx': '--restart=always --image=nginx --',
+    '--restart=unless-stopped ./server -p 80': '--restart=always -- ./server -p 80',
+    '--image=app serve -p 80': '--image=app -- serve -p 80',
+  }))
+    assert.equal(
+      translateFlags(`--name web ${line}`.split(' '), syntax).join(' '),
+      `web ${expected}`,
+    );
+});

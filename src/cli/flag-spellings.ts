@@ -92,12 +92,12 @@ export function translateFlags(args: readonly string[], syntax: Syntax): string[
   const done: string[] = [];
   let name: string | undefined;
   for (let word = rest.shift(); word !== undefined; word = rest.shift()) {
+    const endsFlags = name !== undefined && !word.startsWith('-');
     const takesImage =
-      syntax.name === 'run'
-        ? imageReference.test(word)
-        : name !== undefined && !word.startsWith('-');
+      syntax.name === 'run' ? imageReference.test(word) : endsFlags && !/^[./]/.test(word);
     if (takesImage && !done.some((flag) => /^--image(=|$)/.test(flag)))
       return [...done, `--image=${word}`, '--', ...rest.slice(rest[0] === '--' ? 1 : 0)];
+    if (endsFlags) return [...done, '--', word, ...rest];
     // As in `docker service create --name NAME IMAGE`.
     if (syntax.name === 'deploy' && /^--name(=|$)/.test(word)) {
       name = word.split('=')[1] ?? rest.shift() ?? '';
@@ -106,6 +106,12 @@ export function translateFlags(args: readonly string[], syntax: Syntax): string[
     }
     if (word === '--' || (syntax.endsAtArgument && !word.startsWith('-')))
       return [...done, word, ...rest];
+    // A stopped service stays stopped under every policy.
+    if (/^--restart[= ]unless-stopped( |$)/.test(`${word} ${rest[0]}`)) {
+      if (word === '--restart') rest.shift();
+      done.push('--restart=always');
+      continue;
+    }
     const own = optionOf(word);
     if (word === '--pull' && own && rest[0] === 'always') rest.shift();
     if (own) {
