@@ -64,3 +64,18 @@ test('Docker’s commands that create a service do not replace one', async (t) =
     assert.match(stderr, /the service bot already exists/);
   }
 });
+
+test('a new command does not replace the other files of a service', async (t) => {
+  t.after(new TestWorker(cluster, await cluster.join('desk'), forServices).stayOnline());
+  const { home } = cluster;
+  for (const name of ['a.py', 'b.py', 'data']) writeFileSync(join(home, name), name);
+  const run = async (line: string) => {
+    const { code, stdout, stderr } = await runCli(line.split(' '), { home, cwd: home });
+    assert.equal(code, 0, stderr);
+    return stdout;
+  };
+  await run('deploy both -d --input data -- python3 a.py');
+  assert.doesNotMatch(await run('update both --dry-run -- python3 a.py -v'), /inputs/);
+  await run('deploy single -d -- python3 a.py');
+  assert.match(await run('update single --dry-run -- python3 b.py'), /inputs\.b\.py/);
+});

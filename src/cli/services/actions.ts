@@ -26,7 +26,7 @@ import { boundedLinesOf } from '../tasks/log-flags.ts';
 import type { LogOptions } from '../tasks/log-history.ts';
 import { showLocalLogs } from '../tasks/logs.ts';
 import { printPolicyWarnings } from '../tasks/notices.ts';
-import { prepareSpec } from '../tasks/prepare-spec.ts';
+import { prepareSpec, programOf } from '../tasks/prepare-spec.ts';
 import { requireCommand } from '../tasks/run.ts';
 import { portsOf, type RunOptions } from '../tasks/spec.ts';
 import { commandColumn, ready, serviceListView, state } from './columns.ts';
@@ -126,11 +126,20 @@ export async function updateService(
   options: DeployOptions,
 ): Promise<number> {
   const { unset, pull } = options;
-  const current = options.publish && (await cli.request('GET /services/:id', { id })).spec?.ports;
-  const kept = Object.entries(current ?? {}).filter(
+  const current =
+    options.publish || words.length > 0
+      ? (await cli.request('GET /services/:id', { id })).spec
+      : undefined;
+  const kept = Object.entries(current?.ports ?? {}).filter(
     ([name]) => !unset?.some((field) => field === 'ports' || field === `ports.${name}`),
   );
-  const { command, ...others } = await serviceSpec(cli, words, options, Object.fromEntries(kept));
+  const programWords = current && hasOtherFiles(current, options) ? [] : words;
+  const { command, ...others } = await serviceSpec(
+    cli,
+    words,
+    { ...options, programWords },
+    Object.fromEntries(kept),
+  );
   const changes = { ...others, ...(words.length > 0 && { command }) };
   const settings = {
     ...gatewayFields(options),
@@ -150,6 +159,16 @@ export async function updateService(
   if (typeof consent === 'number') return consent;
   const service = await client.request('POST /services/:id/update', { ...input, ...consent });
   return await showDeployed(cli, client, service, options);
+}
+
+/** Whether an implicit upload of the new program would replace or hide other files of the service. */
+function hasOtherFiles(spec: NonNullable<ServiceView['spec']>, { input }: DeployOptions): boolean {
+  if (spec.image ?? spec.sync) return true;
+  if (input !== undefined) return false;
+  const program = programOf(spec.command);
+  return (
+    spec.input_directories !== undefined || (spec.inputs ?? []).some(({ path }) => path !== program)
+  );
 }
 
 /** @param current The ports to which `--publish` adds, unless `--port` replaces them. */

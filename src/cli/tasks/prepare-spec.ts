@@ -45,7 +45,9 @@ export async function prepareSpec(
   const image = imageFile(options.image);
   const mayUploadProgram =
     options.image === undefined && !options.sync && cli.remoteCaller === null;
-  const program = mayUploadProgram ? localProgram(command, options) : undefined;
+  const program = mayUploadProgram
+    ? localProgram(options.programWords ?? command, options)
+    : undefined;
   if (program !== undefined) printStatus(cli, `muster: uploading ${program}`);
   const implicitInputs = [program && `${program}:${program}`, image?.input].filter(
     (one) => one !== undefined,
@@ -77,18 +79,26 @@ export async function prepareSpec(
 
 const interpreter = /^(python[\d.]*|(ba)?sh|Rscript|julia|node|perl|ruby)$/;
 
+/** Returns the normalised path of a command's program, or of the script that its interpreter runs. */
+export function programOf([first = '', ...args]: readonly string[]): string {
+  return posix.normalize(
+    interpreter.test(first) ? (args.find((word) => word !== '-u') ?? '') : first,
+  );
+}
+
 /**
  * Returns the path of the program to upload implicitly: a relative program such as `./s.sh`, or the script
  * in `python3 s.py`, that exists locally and is not yet an input. A task starts in an empty directory, so the
  * user must mean the local file.
  */
 function localProgram(
-  [first = '', ...args]: readonly string[],
+  command: readonly string[],
   { input = [], workdir }: RunOptions,
 ): string | undefined {
+  const [first = ''] = command;
   // With other inputs or another directory, the script may come from there.
   const isScript = interpreter.test(first) && input.every(isFile) && workdir === undefined;
-  const program = isScript ? (args.find((word) => word !== '-u') ?? '') : first;
+  const program = isScript ? programOf(command) : first;
   const path = posix.normalize(program);
   const isPath = isScript ? /^[\w./-]{1,200}\.\w+$/.test(program) : program.includes('/');
   if (!isPath || path.startsWith('/') || path.startsWith('../')) return undefined;

@@ -50,6 +50,8 @@ export interface RunOptions extends ContainerFlags {
   readonly workdir?: string;
   readonly notify?: NonNullable<TaskSpec['notify']>;
   readonly link?: readonly string[];
+  /** Not a flag: replaces the command in the search for a local program to upload. */
+  readonly programWords?: readonly string[];
   readonly sync?: boolean;
   readonly setup?: string;
   readonly input?: readonly string[];
