@@ -74,7 +74,11 @@ export async function map(cli: Cli, words: Words, mapOptions: MapOptions): Promi
   const spec = await prepareSpec(
     cli,
     isShell ? [await shellOf(cli, options), '-c', script] : template,
-    { ...options, input: input.filter((flag) => !perItem.includes(flag)) },
+    {
+      ...options,
+      input: input.filter((flag) => !perItem.includes(flag)),
+      programWords: programWordsOf(template, options),
+    },
     false,
   );
   const flags = perItem.length === 0 ? [] : elements.map((one) => inputFlagsOf(perItem, one));
@@ -134,7 +138,21 @@ async function mapIndexes(
     );
   }
   const command = options.quote ? words : [await shellOf(cli, options), '-c', words.join(' ')];
-  return await runJobArray(cli, command, options);
+  return await runJobArray(cli, command, {
+    ...options,
+    programWords: programWordsOf(words, options),
+  });
+}
+
+/** The shell would hide a local program. It is not uploaded if the task may get it in another way. */
+function programWordsOf(
+  words: Words,
+  { quote, setup, workdir, input = [] }: Omit<MapOptions, 'tag'>,
+): Words {
+  if (quote) return words;
+  const hasOtherSource =
+    (setup ?? workdir) !== undefined || input.some((flag) => flag.includes(':'));
+  return hasOtherSource ? [] : words.join(' ').split(/\s+/);
 }
 
 /** Returns the shell's name without a directory, because its path can differ between nodes. */

@@ -407,3 +407,15 @@ test('a shell command line gets a hint, and a local script is uploaded', async (
   const [sent] = specs().slice(-1);
   assert.equal(sent.inputs[0].path, 's.sh');
 });
+
+test('map uploads a local script too', async (t) => {
+  const { home, cwd, node } = await setup(t, {});
+  await writeFile(join(cwd, 's.py'), '');
+  for (const words of [
+    ['python3 s.py {}', ':::', '1'],
+    ['--array', '1-2', './s.py'],
+  ]) {
+    await runCli(['map', ...words], { home, cwd });
+    assert.equal(JSON.parse(String(node.seen.at(-1)?.body)).spec.inputs[0].path, 's.py');
+  }
+});
