@@ -83,6 +83,10 @@ export function hostPathFor(
     // A container that writes to a share cannot set the setgid bit anywhere, which breaks s6.
     if (isForImage && writable && host?.isOrigin && !named && source === path)
       return { source, permission: 'project' };
+    // Backups and copies omit named shares, but a served one is on this node's disk. A user who is no admin
+    // may have a grant only for the name.
+    if (host && writable && !maySpread && named && shares.served_directories?.[named[1]])
+      return { source: path, permission: 'share' };
     return { source: named ? named[0] + path.slice(named[1].length) : path, permission: 'share' };
   }
   if (!mayUse) return undefined;
