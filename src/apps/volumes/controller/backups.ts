@@ -30,6 +30,7 @@ import {
   ownDataOf,
   ownerKey,
   selectParts,
+  uncopiedStorageOf,
   without,
 } from '../model/application.ts';
 import { type BackupRecord, backupStatus, dueAt } from '../model/backup.ts';
@@ -492,6 +493,9 @@ export class VolumeBackups {
       throw new MusterError('CONFLICT', `${record.name} was deployed during its backup; try again`);
     const warnings = [
       ...omitted,
+      ...uncopiedStorageOf(data.services).map(
+        (it) => `${it} is not in the backup; back it up separately`,
+      ),
       ...copy.omissions,
       ...(await repositories.saveData(place, source)),
     ];

@@ -97,6 +97,18 @@ export function tieOf({ name, spec, replicas, isEach }: ServiceRecord): string |
   return path ? `${name} writes to the privileged host path ${path.source}` : null;
 }
 
+/** Describes the storage to which the services write, but which a backup cannot contain. */
+export function uncopiedStorageOf(services: readonly ServiceRecord[]): readonly string[] {
+  return services.flatMap(({ spec }) => [
+    ...hostMountsOf(spec)
+      .filter((mount) => mount.writable && !isCopied(mount))
+      .map(({ source }) => `the shared directory ${source}`),
+    ...(spec.container?.host_paths ?? [])
+      .filter(({ target }) => storageOf(spec).get(target)?.isWritten)
+      .map(({ source }) => `the privileged host path ${source}`),
+  ]);
+}
+
 /** Groups the services so that each one comes before those that it depends on. */
 export function stopOrder(
   services: readonly ServiceRecord[],

@@ -5,7 +5,14 @@ import type { AdmittedSpec } from '../../../domain/tasks/admitted-spec.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { locatedSpec } from '../../services/model/data-location.ts';
 import type { ServiceRecord } from '../../services/model/service.ts';
-import { applicationOf, checkSelection, ownDataOf, selectParts, tieOf } from './application.ts';
+import {
+  applicationOf,
+  checkSelection,
+  ownDataOf,
+  selectParts,
+  tieOf,
+  uncopiedStorageOf,
+} from './application.ts';
 import { planDataMove } from './relocation.ts';
 import {
   planReplication,
@@ -94,6 +101,16 @@ test('a part is named as in the cluster, as in the Compose file or by its mount 
   for (const word of ['media', 'shop_media', '/m'])
     assert.deepEqual(selectParts(data, [word]), ['shop_media']);
   assert.throws(() => checkSelection(data, ['./app/db']), { code: 'INVALID_ARGUMENT' });
+});
+
+test('a written share with a name is reported as missing from a backup', () => {
+  const wiki = service('wiki', {
+    mounts: [
+      { ...inner, source: 'apps/wiki' },
+      { ...share, source: 'media' },
+    ],
+  });
+  assert.deepEqual(uncopiedStorageOf([app, db, wiki]), ['the shared directory apps/wiki']);
 });
 
 const copy = {
