@@ -4,6 +4,8 @@ import { after, test } from 'node:test';
 import { until } from '../../../tests/support/until.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { forServices, TestWorker } from '../../daemon/testing/worker.ts';
+import { ownedByCluster } from '../../lib/principals.ts';
+import type { VolumeRecord } from '../volumes/controller.ts';
 import type { ProjectPlanView } from './api.ts';
 
 const lookups: string[] = [];
@@ -147,4 +149,37 @@ test("an operator needs an admin's grant for a secret of a project with host acc
   assert.match((await post('grants', grant, olga)).text, /only admins/);
   await post('grants', grant);
   assert.equal((await post('tasks', task, olga)).status, 201);
+});
+
+const placeVolume = (name: string, fields: Partial<VolumeRecord>) =>
+  cluster.modules.volumes.volumes.place({
+    ...ownedByCluster,
+    name,
+    nodeId: nas.nodeId,
+    createdAt: 0,
+    ...fields,
+  });
+
+const standInOf = (name: string, homeId: string) => ({
+  name: `${name}-data`,
+  source: `/srv/${name}/data`,
+  project: name,
+  homeId,
+  isFile: false,
+  isWritten: true,
+});
+
+test('an operator cannot reach the files of a host path through a volume', async () => {
+  await placeVolume('aside', { setAsideFrom: '/srv/vault/data' });
+  await placeVolume('gone-data', { standIn: standInOf('gone', nas.nodeId) });
+  for (const name of ['aside', 'gone-data']) {
+    const task = { command: ['ls'], volumes: { [name]: '/a' }, queue_if_unsatisfiable: true };
+    const responses = [
+      await post('tasks', task, operator),
+      await post('grants', { kind: 'volume', name, grantee: 'user:olga' }, operator),
+      await client.call('GET', `/api/v1/volumes/${name}/archive`, { key: operator }),
+    ];
+    for (const { text } of responses) assert.match(text, /only admins/);
+    assert.equal((await post('tasks', task)).status, 201);
+  }
 });

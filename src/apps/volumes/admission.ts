@@ -73,7 +73,10 @@ export function checkVolumes(deps: VolumeStepDeps): CheckStep {
       const use = granted.useOf(volume, reference, request);
       if (!access.may(caller, 'volume.mount', use))
         throw granted.refusal(caller, volume, reference);
-      if (!use.isGranted) checkVolumeUse(deps, { ...volume, name }, request);
+      if (!use.isGranted) {
+        checkVolumeUse(deps, { ...volume, name }, request);
+        granted.protectCopiedFiles(name, caller);
+      }
       if (spec.lifetime === 'service') {
         if (!access.may(caller, 'volume.storeServiceData', use))
           throw disclosure(volume, `the volume ${name}`, 'choose another name');

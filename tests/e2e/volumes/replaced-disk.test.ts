@@ -200,7 +200,7 @@ describe('a source that has lost its data', () => {
     assert.deepEqual(await keptFiles('photos'), ['a', 'c', 'd', 'e']);
   });
 
-  test('turning replication off after a grant was revoked keeps the copy for operators', async () => {
+  test('turning replication off after a grant was revoked keeps the copy for admins', async () => {
     directory = await bed.sharedDirectory('lab');
     await shell('mkdir results; touch results/precious');
     await main.expect('shares', 'create', directory, '--write');

@@ -12,6 +12,7 @@ export interface ServiceVolume extends Owned {
   readonly nodeId: string;
   readonly project?: ComposeProject;
   readonly standIn?: StandIn | undefined;
+  readonly setAsideFrom?: string;
 }
 
 /** Implemented and documented by `Volumes`. */

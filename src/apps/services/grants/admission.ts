@@ -1,7 +1,7 @@
 /** The admission steps for shared directories, and for work whose grant was revoked. */
 
 import { type CheckStep, workOf } from '../../../core/tasks/admission/admission.ts';
-import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
+import { hostMountsOf, mountedVolumesOf } from '../../../domain/tasks/storage-spec.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { GrantedAccess } from './controller.ts';
 
@@ -17,6 +17,7 @@ export function checkHomes({ granted }: { readonly granted: GrantedAccess }): Ch
   return (spec, request) => {
     for (const mount of hostMountsOf(spec))
       if (mount.project === undefined) granted.protectHome(mount, request);
+    for (const name of mountedVolumesOf(spec)) granted.protectHomeCopy(name, request.caller);
   };
 }
 

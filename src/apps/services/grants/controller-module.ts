@@ -121,7 +121,10 @@ function grantOperations(deps: GrantsDeps): Operations<typeof endpoints, Call> {
       deps.access.require(caller, 'grant.offer', resource);
       if (kind === 'share') requireShared(name);
       if (kind === 'secret') checkSecretUse(deps, resource, { caller });
-      if (kind === 'volume') checkVolumeUse(deps, resource, { caller });
+      if (kind === 'volume') {
+        checkVolumeUse(deps, resource, { caller });
+        deps.granted.protectCopiedFiles(name, caller);
+      }
       if (accessText[kind][access] === undefined) {
         throw new MusterError(
           'INVALID_ARGUMENT',

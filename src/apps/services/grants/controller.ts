@@ -163,6 +163,36 @@ export class GrantedAccess {
     );
   }
 
+  /** Like `protectHome`, for a volume that stands in for a shared directory. */
+  protectHomeCopy(name: string, caller: AuthenticatedCaller): void {
+    const volume = this.#deps.volumes.find(name);
+    if (volume?.standIn && volume.standIn.project === undefined)
+      this.protectHome({ source: volume.standIn.source }, { caller, work: volume });
+  }
+
+  /**
+   * Throws PERMISSION_DENIED if the volume may hold files that the caller could not reach in their original
+   * place. No service protects them once they are set aside, or their project is removed.
+   */
+  protectCopiedFiles(name: string, caller: AuthenticatedCaller): void {
+    const { access, volumes } = this.#deps;
+    this.protectHomeCopy(name, caller);
+    const volume = volumes.find(name);
+    if (!volume || (volume.setAsideFrom ?? volume.standIn?.project) === undefined) return;
+    // Only a user can have a session with a lower role.
+    const isOwnKey = !volume.owner.startsWith('user:') && access.owns(caller, volume);
+    if (isOwnKey || access.may(caller, 'share.useHome', volume)) return;
+    throw new MusterError(
+      'PERMISSION_DENIED',
+      `only admins and its owner may use the volume ${name}`,
+      {
+        reason: { code: 'admin_required' },
+        details: 'it may hold the files of a home directory, or of a project with host access',
+        suggestion: 'ask the owner or an admin to do this',
+      },
+    );
+  }
+
   #shareRefusal(
     actor: Actor,
     work: Owned,

@@ -8,7 +8,6 @@ import { MusterError } from '../../../lib/errors.ts';
 import { suggestionFor } from '../../../lib/suggestions.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import type { Services } from '../../services/controller/services.ts';
-import type { GrantedAccess } from '../../services/grants/controller.ts';
 import { locatedSpec } from '../../services/model/data-location.ts';
 import { type ServiceRecord, usesVolume } from '../../services/model/service.ts';
 import { checkServiceRemoval } from '../../services/projects/admission.ts';
@@ -30,7 +29,6 @@ import type { TransferDeps, VolumeTransfers } from './transfers.ts';
 export interface ApplicationDeps extends TransferDeps {
   readonly services: Services;
   readonly transfers: VolumeTransfers;
-  readonly granted: Pick<GrantedAccess, 'requireShare' | 'hostPathRefusal'>;
   readonly accountOf: AccountOf;
 }
 

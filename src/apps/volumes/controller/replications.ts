@@ -834,7 +834,7 @@ export class VolumeReplications {
     const { part, source } = version;
     const key = [id, version, copy?.at ?? record.startedAt, isRotated];
     const name = asideName(part, JSON.stringify(key));
-    // Only operators may read data whose service, volume or grant is gone.
+    // Only admins may read data whose service, volume or grant is gone.
     const [user] = this.#mountsOf(record).filter(
       (mount) =>
         !mount.refusal &&

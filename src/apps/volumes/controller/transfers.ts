@@ -24,6 +24,7 @@ import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import type { Links } from '../../../platform/link/controller/links.ts';
 import { noSuch } from '../../../platform/store/controller/collection.ts';
 import { specUsers, type TaskCreators } from '../../services/controller/spec-references.ts';
+import type { GrantedAccess } from '../../services/grants/controller.ts';
 import { serviceLimits } from '../../services/limits.ts';
 import { checkVolumeUse } from '../../services/projects/admission.ts';
 import type { VolumeOperationView } from '../api.ts';
@@ -35,6 +36,7 @@ import type { StaleCopies } from './stale-copies.ts';
 
 export interface TransferDeps extends TaskCreators {
   readonly access: Authoriser;
+  readonly granted: Pick<GrantedAccess, 'requireShare' | 'hostPathRefusal' | 'protectCopiedFiles'>;
   readonly volumes: Volumes;
   readonly jobs: NodeJobs;
   readonly copier: Copier;
@@ -131,6 +133,7 @@ export class VolumeTransfers {
       );
     access.require(caller, 'volume.manage', volume);
     checkVolumeUse(this.#deps, volume, { caller });
+    this.#deps.granted.protectCopiedFiles(name, caller);
     return volume;
   }
 
