@@ -58,11 +58,16 @@ export class Repositories {
     this.#deps = deps;
   }
 
-  /** Returns the id of a node for data that has none yet. It prefers a node that shares the directory. */
+  /**
+   * Returns the id of a node for data that has none yet. It prefers a node that shares the directory.
+   * The node receives the repository's password, so a lent one is chosen only if no other is online.
+   */
   anyWorker(directory = ''): string {
-    const workers = this.#deps.nodeDirectory
+    const trusted = this.#deps.nodeDirectory
       .list()
       .filter((it) => it.state === 'online' && !it.isUntrusted && it.roles.includes('worker'));
+    const managed = trusted.filter(({ isLent }) => !isLent);
+    const workers = managed.length > 0 ? managed : trusted;
     const worker =
       workers.find(({ lending }) =>
         lending?.rules.directories?.some((it) => isInside(directory, it)),

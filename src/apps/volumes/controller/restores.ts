@@ -201,7 +201,7 @@ export class Restores {
       });
     const namesake = nodeDirectory
       .list()
-      .find(({ name, state }) => name === manifest.node && state === 'online');
+      .find(({ name, state, isLent }) => name === manifest.node && state === 'online' && !isLent);
     return transfers.destination(node ?? currentId ?? namesake?.id, currentId);
   }
 
