@@ -183,3 +183,13 @@ test('an operator cannot reach the files of a host path through a volume', async
     assert.equal((await post('tasks', task)).status, 201);
   }
 });
+
+test('a path is not mounted again while a volume on another node has its newest files', async () => {
+  assert.equal((await post('projects', project({}, {}, '/srv/wiki'))).status, 200);
+  const standIn = standInOf('wiki', nas.nodeId);
+  await placeVolume(standIn.name, { standIn, nodeId: 'other', project: { name: 'wiki' } });
+  const request = project({ volumes: ['./data:/a'] }, {}, '/srv/wiki');
+  assert.match((await post('projects', request)).text, /newest files .* volume wiki-data/);
+  assert.equal((await post('projects', { ...request, allow: ['storage-change'] })).status, 200);
+  assert.equal((await post('projects', request)).status, 200);
+});

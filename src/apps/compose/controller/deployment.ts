@@ -5,6 +5,7 @@ import { serviceLockWarning } from '../../../core/scheduler/placement/remote-mou
 import { PolicyRejection } from '../../../core/scheduler/placement/task-policy.ts';
 import { allows, unapproved } from '../../../domain/changes/allow.ts';
 import { stalePlan } from '../../../domain/changes/plan.ts';
+import { overlaps } from '../../../domain/nodes/shares.ts';
 import { type ApiRole, hasRole, userOfActor } from '../../../domain/roles.ts';
 import { derivedSpec } from '../../../domain/tasks/admitted-spec.ts';
 import {
@@ -273,13 +274,20 @@ export class Deployment {
     });
     if (allows(this.#input.request, 'storage-change')) return superseded;
     for (const { at, error } of conflicts) this.#report(at, error);
-    // A project that was removed while it was away has no spec left to compare with.
-    const mounted = mountedVolumesOf(...placed.map(locatedSpec));
-    for (const volume of services.findProject(project) ? [] : volumes.all) {
+    // A project or service that was removed while it was away has no spec left to compare with.
+    const [before, after] = [services.inProject(project).map(locatedSpec), placed.map(locatedSpec)];
+    const usedPaths = before.flatMap(hostMountsOf).filter(({ writable }) => writable);
+    const addedPaths = after
+      .flatMap(hostMountsOf)
+      .filter((it) => it.writable && !usedPaths.some(({ source }) => source === it.source));
+    const mounted = mountedVolumesOf(...after);
+    for (const volume of volumes.all) {
       const { name, standIn } = volume;
       if (!standIn?.isWritten || volume.project?.name !== project || mounted.includes(name))
         continue;
       if (!access.may(this.#input.caller, 'volume.manage', volume)) continue;
+      const isAdded = addedPaths.some(({ source }) => overlaps(source, standIn.source));
+      if (services.findProject(project) && !isAdded) continue;
       const details = `the newest files of ${standIn.source} are in the volume ${name}, which it would not use`;
       this.#report(this.#input.scope.project.root, storageChangeError(project, details, name));
     }
