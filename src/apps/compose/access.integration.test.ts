@@ -5,6 +5,7 @@ import { until } from '../../../tests/support/until.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { forServices, TestWorker } from '../../daemon/testing/worker.ts';
 import { ownedByCluster } from '../../lib/principals.ts';
+import { commitWith } from '../../platform/store/controller/collection.ts';
 import type { VolumeRecord } from '../volumes/controller.ts';
 import type { ProjectPlanView } from './api.ts';
 
@@ -192,4 +193,26 @@ test('a path is not mounted again while a volume on another node has its newest 
   assert.match((await post('projects', request)).text, /newest files .* volume wiki-data/);
   assert.equal((await post('projects', { ...request, allow: ['storage-change'] })).status, 200);
   assert.equal((await post('projects', request)).status, 200);
+});
+
+test('a volume of a removed node’s path can return to the machine that replaces it', async () => {
+  const { volumes } = cluster.modules.volumes;
+  const { services } = cluster.modules.services;
+  const request = project({ volumes: ['./data:/a'] }, {}, '/srv/mail');
+  assert.equal((await post('projects', request)).status, 200);
+  const stored = services.findProject('mail') ?? assert.fail();
+  const hosts = { removed: stored.hosts?.[nas.nodeId] ?? assert.fail() };
+  await services.saveProject('mail', { ...stored, hosts }, {}, commitWith());
+  const standIn = standInOf('mail', 'removed');
+  await placeVolume(standIn.name, { standIn, project: { name: 'mail' } });
+  const homeAfter = async (fields: object) => {
+    const { status, text } = await post('projects', { ...request, ...fields });
+    assert.equal(status, 200, text);
+    return volumes.find(standIn.name)?.standIn?.homeId;
+  };
+  assert.equal(await homeAfter({ withheld: {} }), 'removed');
+  assert.equal(await homeAfter({}), nas.nodeId);
+  assert.deepEqual(services.findProject('mail')?.hosts?.[nas.nodeId]?.paths, {
+    [standIn.source]: 'write',
+  });
 });

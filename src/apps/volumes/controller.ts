@@ -172,6 +172,16 @@ export class Volumes {
     });
   }
 
+  /** Returns steps that store the stand-ins whose paths are now on another node. */
+  stepsToSetHomes(standIns: readonly StandIn[]): readonly Step[] {
+    return this.all.flatMap((volume) => {
+      const standIn = standIns.find(({ name }) => name === volume.name);
+      return standIn && standIn.homeId !== volume.standIn?.homeId
+        ? this.#volumes.put(volume.name, { ...volume, standIn })
+        : [];
+    });
+  }
+
   /** The caches that have not expired. Nodes delete expired ones in `VolumeDirectories.evictCaches`. */
   get caches(): readonly CacheRecord[] {
     const since = this.#clock.wallNow() - driverLimits.cacheDaysMax * dayMs;

@@ -3,11 +3,12 @@
 import { parseNodeSelector } from '../../../core/scheduler/placement/selector.ts';
 import { ownerOf } from '../../../core/tasks/admission/admission.ts';
 import { allows } from '../../../domain/changes/allow.ts';
+import { isInside } from '../../../domain/nodes/shares.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { volumesOf, writesToShare } from '../../../domain/tasks/storage-spec.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { isWebPort } from '../../gateway/model/web-ports.ts';
-import { standInFor } from '../../services/model/data-location.ts';
+import { type StandIn, standInFor } from '../../services/model/data-location.ts';
 import { inheritImageVolumes } from '../../services/model/image-volumes.ts';
 import { anonymousVolumeName } from '../../services/projects/model/names.ts';
 import { type HostPath, nodePathOf } from '../model/host-paths.ts';
@@ -86,11 +87,33 @@ export function placeDeployment(input: DeploymentInput, hosts: Cluster['hosts'])
   });
 }
 
-/** See `Cluster.awayPath`. The volumes decide, because they outlive the removal of their project. */
-function awayPaths(
-  { deps, caller, project, request, scope, restored }: DeploymentInput,
+/**
+ * A reinstalled machine joins as a new node. It becomes the home of the paths in the project's directory
+ * when an admin deploys from that same directory on it.
+ */
+function withLiveHome(
+  { deps, project, request }: DeploymentInput,
   hosts: Cluster['hosts'],
-) {
+  standIn: StandIn,
+): StandIn {
+  const { fingerprint: _ofOldDisk, homeId, ...rest } = standIn;
+  const { origin, withheld } = request;
+  const home = deps.queue.dispatcher.node(homeId);
+  if ((home && !home.removed) || !origin || withheld || !standIn.project) return standIn;
+  const directory = deps.services.findProject(project.name)?.hosts?.[homeId]?.directory;
+  const facts = hosts?.get(origin.node_id)?.facts.get(standIn.source);
+  const isSamePath =
+    directory !== undefined &&
+    directory === origin.directory &&
+    isInside(standIn.source, directory) &&
+    facts?.real === standIn.source &&
+    !facts.is_node_data;
+  return isSamePath ? { ...rest, homeId: origin.node_id } : standIn;
+}
+
+/** See `Cluster.awayPath`. The volumes decide, because they outlive the removal of their project. */
+function awayPaths(input: DeploymentInput, hosts: Cluster['hosts']) {
+  const { deps, caller, project, request, scope, restored } = input;
   const known = deps.services.findProject(project.name);
   const own = deps.volumes.all.filter(
     (volume) =>
@@ -102,7 +125,7 @@ function awayPaths(
   // A stand-in that was not mounted during a move has stayed behind, and may have a successor.
   const standIns = own
     .toSorted((a, b) => b.createdAt - a.createdAt)
-    .flatMap(({ standIn }) => standIn ?? []);
+    .flatMap(({ standIn }) => (standIn ? withLiveHome(input, hosts, standIn) : []));
   return (bind: Bind): HostPath | undefined => {
     const path = nodePathOf(bind, scope.source.directory, request.node_directory);
     // The node that has the path may be gone.

@@ -212,6 +212,9 @@ export class Deployment {
       ...secretSteps,
       ...prepared.flatMap((one) => one.related),
       ...this.#input.deps.volumes.markSuperseded(this.#superseded, this.#input.project),
+      ...this.#input.deps.volumes.stepsToSetHomes(
+        saved.flatMap(({ location }) => location?.standIns ?? []),
+      ),
     ];
     const changes = {
       saved: [...saved, ...reconnected],

@@ -20,7 +20,10 @@ export interface ProjectDeps {
   readonly services: Services;
   readonly operations: ServiceOperations;
   readonly secrets: Secrets;
-  readonly volumes: Pick<Volumes, 'all' | 'find' | 'findUsed' | 'markSuperseded'>;
+  readonly volumes: Pick<
+    Volumes,
+    'all' | 'find' | 'findUsed' | 'markSuperseded' | 'stepsToSetHomes'
+  >;
   readonly admission: Admission;
   readonly files: Pick<FileOperations, 'storeBlob'>;
   readonly queue: { readonly dispatcher: DispatcherView };

@@ -333,6 +333,10 @@ export class Moves {
       ({ standIn: { name, source } }) =>
         `until ${anchor.name} returns to ${from}, the volume ${name} stands in for ${source}`,
     );
+    if (location.standIns.some(({ project, homeId }) => project && !applications.isMember(homeId)))
+      notes.push(
+        `the node with the directory of ${anchor.name} was removed; to return its files, run muster deploy in the same directory on the new machine, and then move ${anchor.name} there from another node`,
+      );
     return { activation, steps, notes };
   }
 }
