@@ -74,7 +74,7 @@ export async function storedForm(id: string): Promise<Partial<ProjectForm>> {
   };
 }
 
-const client: Pick<MusterClient, 'request'> = {
+export const client: Pick<MusterClient, 'request'> = {
   request: (route, ...[input]) => request(route, input),
 };
 

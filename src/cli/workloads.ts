@@ -344,7 +344,7 @@ export async function rollBack(cli: Cli, names: Arguments, flags: PlanFlags): Pr
 export async function pull(
   cli: Cli,
   names: Arguments,
-  flags: { readonly dryRun?: boolean; readonly yes?: boolean },
+  flags: { readonly dryRun?: boolean; readonly yes?: boolean; readonly skipBackup?: boolean },
 ): Promise<number> {
   const { areServiceKeys } = await import('./compose/local-source.ts');
   const isLocal = isInProject(cli) && (names.length === 0 || areServiceKeys(names, cli.env));
@@ -357,6 +357,7 @@ export async function pull(
     return await deployCompose(cli, ['.'], names, { ...flags, pull: true });
   }
   let status = 0;
+  const options = { ...flags, pull: true, savedProjects: new Set<string>() };
   for (const { name, image, state } of found.flatMap(servicesOf)) {
     const { spec } = await cli.request('GET /services/:id', { id: name });
     if (image === null || image.startsWith('.') || spec?.build)
@@ -367,7 +368,7 @@ export async function pull(
       await cli.note(
         `${name} is ${state}; to update and start it, run: muster services update ${name} --pull`,
       );
-    } else status |= await (await services()).updateService(cli, [name], { ...flags, pull: true });
+    } else status |= await (await services()).updateService(cli, [name], options);
   }
   return status;
 }

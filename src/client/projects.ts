@@ -1,5 +1,6 @@
 /** The operations on Compose projects that take several requests. The CLI and the console share them. */
 import type { ProjectPlanView, ProjectView } from '../apps/compose/api.ts';
+import type { ChangePlan } from '../domain/changes/plan.ts';
 import { MusterError } from '../lib/errors.ts';
 import type { MusterClient } from './muster-client.ts';
 import { stoppingReplicas, untilReplicasExit } from './services.ts';
@@ -42,7 +43,10 @@ const backupPollMs = 250;
  */
 export async function backUpBeforeUpdate(
   client: Client,
-  { name: id, services }: ProjectPlanView,
+  {
+    name: id,
+    services,
+  }: { readonly name: string; readonly services: readonly { readonly action: string }[] },
 ): Promise<string | null> {
   const find = async () =>
     (await client.request('GET /volume-backups')).find(
@@ -58,8 +62,25 @@ export async function backUpBeforeUpdate(
     return `muster restore ${id} --snapshot ${(await find())?.snapshot ?? 'latest'}`;
   throw new MusterError('CONFLICT', `${id} was not updated, because its backup failed`, {
     details: operation.error,
-    suggestion: 'repair the backup, or update without one: muster deploy --pull --skip-backup',
+    suggestion: 'repair the backup, or update without one by passing --skip-backup',
   });
+}
+
+/**
+ * Like `backUpBeforeUpdate`, for the project of one service.
+ * @param saved The projects that this command has backed up. A second snapshot would have half of the update.
+ */
+export async function backUpBeforeServiceUpdate(
+  client: Client,
+  id: string,
+  plan: Pick<ChangePlan, 'action'>,
+  saved = new Set<string>(),
+): Promise<string | null> {
+  const { project } = await client.request('GET /services/:id', { id });
+  if (project === null || saved.has(project)) return null;
+  const undo = await backUpBeforeUpdate(client, { name: project, services: [plan] });
+  if (undo !== null) saved.add(project);
+  return undo;
 }
 
 /** Deletes the copies of directories that a deployment has replaced. */

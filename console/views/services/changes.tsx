@@ -3,11 +3,13 @@ import { useSignal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
 import type { InputOf } from '../../../src/client/client.ts';
+import { backUpBeforeServiceUpdate } from '../../../src/client/projects.ts';
 import type { FieldChange } from '../../../src/domain/changes/field-diff.ts';
 import type { ChangePlan, PlanConsent } from '../../../src/domain/changes/plan.ts';
 import { request } from '../../api/api.ts';
 import { closePanel } from '../../api/keyboard.ts';
 import { useEndpoint } from '../../api/live.ts';
+import { client } from '../../api/projects.ts';
 import { LoadingOrError } from '../../components/feedback.tsx';
 import { Checkbox, Form } from '../../components/form.tsx';
 import { escapeInvisible, sanitise, timestamp } from '../../model/format.ts';
@@ -51,9 +53,13 @@ export interface PlannedChange {
 export async function planUpdate(
   input: InputOf<'POST /services/:id/update'>,
 ): Promise<PlannedChange> {
+  const plan = await request('POST /services/:id/plan', { ...input, show_values: true });
   return {
-    plan: await request('POST /services/:id/plan', { ...input, show_values: true }),
-    apply: (consent) => request('POST /services/:id/update', { ...input, ...consent }),
+    plan,
+    apply: async (consent) => {
+      if (input.pull) await backUpBeforeServiceUpdate(client, input.id, plan);
+      return await request('POST /services/:id/update', { ...input, ...consent });
+    },
   };
 }
 

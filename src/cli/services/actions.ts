@@ -6,6 +6,7 @@ import { describeAccess } from '../../apps/gateway/model/access-text.ts';
 import type { ServiceView } from '../../apps/services/api.ts';
 import { withPublishedPorts } from '../../apps/services/model/publish-option.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
+import { backUpBeforeServiceUpdate } from '../../client/projects.ts';
 import { deleteService } from '../../client/services.ts';
 import { mountText, volumeText } from '../../domain/tasks/mount-options.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
@@ -51,6 +52,8 @@ interface DeployOptions extends RunOptions, StorageFlags, ComposeOptions, Gatewa
   readonly createOnly?: boolean;
   readonly health?: string;
   readonly publish?: readonly string[];
+  /** Set by `muster pull`. See `backUpBeforeServiceUpdate`. */
+  readonly savedProjects?: Set<string>;
   readonly unset?: readonly string[];
   readonly expose?: readonly string[];
   readonly healthStart?: number;
@@ -157,6 +160,11 @@ export async function updateService(
   const plan = await client.request('POST /services/:id/plan', { ...input, ...valueFields(cli) });
   const consent = await reviewPlan(cli, `service ${id}`, plan, options);
   if (typeof consent === 'number') return consent;
+  const undo =
+    pull &&
+    !options.skipBackup &&
+    (await backUpBeforeServiceUpdate(client, id, plan, options.savedProjects));
+  if (undo) await cli.note(`muster: to undo this update together with its data, run \`${undo}\``);
   const service = await client.request('POST /services/:id/update', { ...input, ...consent });
   return await showDeployed(cli, client, service, options);
 }

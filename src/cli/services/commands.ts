@@ -79,6 +79,7 @@ export function define(program: MusterCommand, run: Run): void {
   defineService(update);
   update
     .optionsGroup('Service:')
+    .option('--skip-backup', 'with --pull, take no snapshot of a project that has a backup')
     .repeated(
       '--unset <field>',
       'remove a field, such as env.LEVEL, secrets.TOKEN or volumes./data',

@@ -2,7 +2,7 @@
 
 import { projects } from '../../../apps/compose/api.ts';
 import { type ServiceView, services } from '../../../apps/services/api.ts';
-import { backUpBeforeUpdate } from '../../../client/projects.ts';
+import { backUpBeforeServiceUpdate, backUpBeforeUpdate } from '../../../client/projects.ts';
 import { specWithoutSecrets } from '../../../core/tasks/controller/task-views.ts';
 import { TaskSpec, VolumeMount, VolumeName } from '../../../domain/tasks/spec.ts';
 import { toMusterError } from '../../../lib/errors.ts';
@@ -124,11 +124,13 @@ const updateService = tool({
     },
     closed,
   ),
-  run: async ({ callEndpoint }, { service, dry_run: isDryRun, ...fields }) => {
+  run: async ({ callEndpoint, connect }, { service, dry_run: isDryRun, ...fields }) => {
     const request = { id: service, ...fields };
-    return await applyPlan(await callEndpoint('POST /services/:id/plan', request), isDryRun, (id) =>
-      callEndpoint('POST /services/:id/update', { ...id, ...request }),
-    );
+    const plan = await callEndpoint('POST /services/:id/plan', request);
+    return await applyPlan(plan, isDryRun, async (id) => {
+      if (request.pull) await backUpBeforeServiceUpdate(await connect(), service, plan);
+      return await callEndpoint('POST /services/:id/update', { ...id, ...request });
+    });
   },
 });
 
