@@ -323,7 +323,9 @@ export class VolumeReplications {
       throw refusal(`the replication of ${other.anchor.name} covers it too; turn off one of them`);
     const content = this.#deps.applications.contentOf(anchor, application, fromId, record.live);
     if (partNamesOf(content).length === 0)
-      throw refusal('it has no volume or bind mount with data');
+      throw refusal(
+        `it has no volume or bind mount with data${record.copy ? `; if it was removed, run \`muster volumes replicate ${anchor.name} --off\`, which sets the copy aside` : ''}`,
+      );
     return content;
   }
 
