@@ -8,7 +8,7 @@
 import { randomUUID } from 'node:crypto';
 import { basename, dirname, join } from 'node:path';
 import { Readable } from 'node:stream';
-import { MusterError } from '../../lib/errors.ts';
+import { errorText, MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { attemptUids } from '../exec-driver/host/uid-range.ts';
 import { openSharedPath } from '../mounts/bind-mounts.ts';
@@ -186,6 +186,12 @@ async function writePath(target: PathTarget, entry: string, context: Context): P
     return runSandboxed(
       { ...step, ...(project ? { setsOwners: true } : { user: owner }) },
       { input, warn, signal },
-    );
+    ).catch((error: unknown) => {
+      const problem = errorText(error);
+      if (project || !/Permission denied|Operation not permitted/.test(problem)) throw error;
+      throw new MusterError('CONFLICT', `the owner of the share cannot replace ${source}`, {
+        details: `move it away on its node, and the next try creates it again; ${problem}`,
+      });
+    });
   });
 }
