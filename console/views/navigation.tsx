@@ -2,15 +2,18 @@
 import { useSignal } from '@preact/signals';
 import {
   Activity,
+  Archive,
   BookOpen,
   Boxes,
   CalendarClock,
   ChartColumn,
   Cloud,
+  FolderOpen,
   Globe,
   Grid3x3,
   HardDrive,
   Keyboard,
+  KeyRound,
   LayoutDashboard,
   ListChecks,
   type LucideIcon,
@@ -39,12 +42,20 @@ const groups: readonly (readonly [title: string, entries: readonly Entry[]])[] =
     ],
   ],
   [
+    'Data',
+    [
+      ['volumes', 'Volumes', HardDrive],
+      ['shares', 'Shares', FolderOpen],
+      ['secrets', 'Secrets', KeyRound],
+      ['backups', 'Backups', Archive],
+    ],
+  ],
+  [
     'Infrastructure',
     [
       ['nodes', 'Nodes', Server],
       ['pools', 'Pools', Cloud],
       ['controllers', 'Controllers', Network],
-      ['volumes', 'Volumes', HardDrive],
       ['memory', 'Memory', MemoryStick],
     ],
   ],

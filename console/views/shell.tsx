@@ -31,6 +31,9 @@ import { Tasks } from './tasks/tasks.tsx';
 const Controllers = lazy(async () => (await import('./nodes/controllers.tsx')).Controllers);
 const Schedules = lazy(async () => (await import('./tasks/schedules.tsx')).Schedules);
 const Volumes = lazy(async () => (await import('./volumes/volumes.tsx')).Volumes);
+const Shares = lazy(async () => (await import('./shares.tsx')).Shares);
+const Secrets = lazy(async () => (await import('./services/secrets.tsx')).Secrets);
+const Backups = lazy(async () => (await import('./backups.tsx')).Backups);
 const CompareNodes = lazy(async () => (await import('./nodes/compare-nodes.tsx')).CompareNodes);
 const Members = lazy(async () => (await import('./nodes/members.tsx')).Members);
 const Memory = lazy(async () => (await import('./memory.tsx')).Memory);
@@ -107,6 +110,9 @@ const plainPages = new Map<string, ComponentType>([
   ['arrays', JobArrays],
   ['schedules', Schedules],
   ['volumes', Volumes],
+  ['shares', Shares],
+  ['secrets', Secrets],
+  ['backups', Backups],
   ['controllers', Controllers],
   ['events', Events],
   ['alerts', Alerts],

@@ -12,6 +12,7 @@ export type { MemoryAccessView, MemoryNodeView, NodeMemoryView } from '../apps/m
 export type { SecretView } from '../apps/secrets/api.ts';
 export type { ServiceView } from '../apps/services/api.ts';
 export type { GrantView } from '../apps/services/grants/api.ts';
+export type { ShareView } from '../apps/shares/api.ts';
 export type { VolumeView } from '../apps/volumes/api.ts';
 export type { AuditView } from '../cluster/accounts/api/audit.ts';
 export type { CreatedKeyView, KeyView } from '../cluster/accounts/api/keys.ts';

@@ -1,4 +1,4 @@
-/** Browser tests for services, secrets, volumes and certificates. */
+/** Browser tests for services, secrets, volumes, shares, backups and certificates. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { chmod, mkdtemp, rm, writeFile } from 'node:fs/promises';
@@ -30,7 +30,7 @@ test('deploys, scales and removes a service', async () => {
 });
 
 test('deploys a service with a secret and a volume', async () => {
-  await page.goto(`${muster.origin}/services`);
+  await page.goto(`${muster.origin}/secrets`);
   await page.getByRole('button', { name: 'Set secret…' }).click();
   await page.getByRole('dialog').getByLabel('Name').fill('TOKEN');
   await page.getByLabel('Value').fill('abc');
@@ -288,7 +288,7 @@ test('a rejected deployment shows the error and keeps the input', async () => {
 });
 
 test('grants a secret to an API key and revokes the grant', async () => {
-  await page.goto(`${muster.origin}/services`);
+  await page.goto(`${muster.origin}/secrets`);
   await page.evaluate(async () => {
     const post = (path: string, body: object) =>
       fetch(`/api/v1/${path}`, {
@@ -313,6 +313,37 @@ test('grants a secret to an API key and revokes the grant', async () => {
   await dialog.getByRole('row', { name: /key:ci.*read.*active/ }).waitFor();
   await dialog.getByRole('button', { name: 'Revoke' }).click();
   await dialog.getByText('No grants.').waitFor();
+  assert.deepEqual(pageErrors, []);
+});
+
+test('shares a directory and stops sharing it', async () => {
+  const directory = await mkdtemp(join(tmpdir(), 'muster-share-'));
+  try {
+    await chmod(directory, 0o755);
+    const [node] = JSON.parse(await muster.muster('nodes', 'list', '--format', 'json'));
+    await page.goto(`${muster.origin}/shares`);
+    await page.getByRole('button', { name: 'Share directory…' }).click();
+    const dialog = page.getByRole('dialog');
+    await dialog.getByRole('textbox', { name: /^Node/ }).fill(node.name);
+    await dialog.getByRole('textbox', { name: /^Directory/ }).fill(directory);
+    await dialog.getByRole('button', { name: 'Share', exact: true }).click();
+    const row = page.getByRole('row').filter({ hasText: directory });
+    await row.getByRole('button', { name: 'Stop sharing' }).click();
+    await dialog.getByRole('button', { name: 'Stop sharing' }).click();
+    await row.waitFor({ state: 'detached' });
+    assert.deepEqual(pageErrors, []);
+  } finally {
+    await rm(directory, { recursive: true });
+  }
+});
+
+test('one page has the backups of applications and of the cluster state', async () => {
+  await page
+    .getByRole('navigation', { name: 'Main' })
+    .getByRole('link', { name: 'Backups' })
+    .click();
+  await page.getByRole('button', { name: 'New backup…' }).waitFor();
+  await page.getByRole('button', { name: 'Show recovery key' }).waitFor();
   assert.deepEqual(pageErrors, []);
 });
 

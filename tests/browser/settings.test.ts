@@ -300,15 +300,7 @@ async function checkInstallable(opened: Page): Promise<void> {
 
 test('settings pages fit a phone screen, with no content security policy violations', async () => {
   await page.setViewportSize({ width: 360, height: 740 });
-  for (const section of [
-    'account',
-    'users',
-    'keys',
-    'sessions',
-    'join',
-    'certificate',
-    'backups',
-  ]) {
+  for (const section of ['account', 'users', 'keys', 'sessions', 'join', 'certificate']) {
     await page.goto(`${muster.origin}/settings/${section}`);
     await page.locator('section').first().waitFor();
     const width = await page.evaluate<number>('document.documentElement.scrollWidth');

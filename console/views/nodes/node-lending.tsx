@@ -57,15 +57,7 @@ export function NodeLending({
             </span>
             <GrantsButton kind="share" name={name} />
             {node.mode === 'managed' && (
-              <ConfirmButton
-                label="Stop sharing"
-                title={`Stop sharing ${sanitise(directory)}?`}
-                action="Stop sharing"
-                onClosed={onChanged}
-                onConfirm={() => change(node, { unshare: directory })}
-              >
-                <p>Running tasks on this node keep their access.</p>
-              </ConfirmButton>
+              <StopSharingButton nodeId={node.id} directory={directory} onClosed={onChanged} />
             )}
           </div>
         );
@@ -117,7 +109,37 @@ function LendingLine({ lending }: { readonly lending: LendingView }) {
   );
 }
 
-function ShareDialog({ node, onClose }: DialogProps) {
+export function StopSharingButton({
+  nodeId,
+  directory,
+  onClosed,
+}: {
+  readonly nodeId: string;
+  readonly directory: string;
+  readonly onClosed: () => void;
+}) {
+  return (
+    <ConfirmButton
+      label="Stop sharing"
+      title={`Stop sharing ${sanitise(directory)}?`}
+      action="Stop sharing"
+      onClosed={onClosed}
+      onConfirm={() => change({ id: nodeId }, { unshare: directory })}
+    >
+      <p>Running tasks on this node keep their access.</p>
+    </ConfirmButton>
+  );
+}
+
+/** Shares a directory. Without `node`, the dialog has a field for the node's name. */
+export function ShareDialog({
+  node,
+  onClose,
+}: {
+  readonly node?: NodeView;
+  readonly onClose: () => void;
+}) {
+  const nodeName = useSignal('');
   const path = useSignal('');
   const name = useSignal('');
   const write = useSignal(false);
@@ -128,12 +150,13 @@ function ShareDialog({ node, onClose }: DialogProps) {
   });
   return (
     <Confirm
-      title={`Share a directory of ${sanitise(node.name)}`}
+      title={node ? `Share a directory of ${sanitise(node.name)}` : 'Share a directory'}
       action="Share"
       cancel="Cancel"
       onClose={onClose}
-      onConfirm={() => change(node, { share: share() })}
+      onConfirm={() => change(node ?? { id: nodeName.value.trim() }, { share: share() })}
     >
+      {node ? null : <TextField label="Node" value={nodeName} />}
       <TextField label="Directory" placeholder="/srv/data" value={path} />
       <TextField label="Serve to other nodes as" required={false} value={name} />
       <Checkbox
@@ -230,6 +253,6 @@ function LendingRulesDialog({ node, lending: { rules }, onClose }: LendingProps 
   );
 }
 
-async function change({ id }: NodeView, values: LendingChange): Promise<void> {
+async function change({ id }: Pick<NodeView, 'id'>, values: LendingChange): Promise<void> {
   await request('POST /nodes/:id/lending', { id, ...values });
 }

@@ -1,10 +1,11 @@
-/** The Secrets section of the Services page. */
+/** The Secrets page. */
 
 import { useSignal } from '@preact/signals';
 import type { SecretView } from '../../../src/client/client.ts';
 import { request } from '../../api/api.ts';
 import { useEndpoint } from '../../api/live.ts';
 import { Confirm, DialogButton, RemoveButton } from '../../components/dialog.tsx';
+import { Empty, LoadingOrError } from '../../components/feedback.tsx';
 import { TextField } from '../../components/form.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
 import { sanitise } from '../../model/format.ts';
@@ -16,13 +17,13 @@ const usedBy = {
 };
 
 export function Secrets() {
-  const { data, refresh } = useEndpoint('GET /secrets');
+  const { data, error, refresh } = useEndpoint('GET /secrets');
   const secrets = data.value;
-  if (secrets === null) return null;
+  if (secrets === null) return <LoadingOrError error={error.value} />;
   return (
-    <>
-      <div class="title second">
-        <h2>Secrets</h2>
+    <main>
+      <div class="title">
+        <h1>Secrets</h1>
         <DialogButton label="Set secret…" onClosed={refresh}>
           {(onClose) => <NewSecret onClose={onClose} />}
         </DialogButton>
@@ -48,12 +49,12 @@ export function Secrets() {
           </>
         )}
         empty={
-          <p class="muted">
-            No secrets. Use secrets to pass passwords and keys to services as environment variables.
-          </p>
+          <Empty title="No secrets yet">
+            <p>Use secrets to pass passwords and keys to tasks and services.</p>
+          </Empty>
         }
       />
-    </>
+    </main>
   );
 }
 

@@ -10,7 +10,6 @@ import { shownRows, viewState } from '../../components/view-state.ts';
 import { percent, sanitise, size } from '../../model/format.ts';
 import { Certificates } from './certificates.tsx';
 import { ImageUpdates } from './image-updates.tsx';
-import { Secrets } from './secrets.tsx';
 import { DeployPanel } from './service-form.tsx';
 import { ServiceLink, ServicePanel } from './service-panel.tsx';
 
@@ -97,7 +96,7 @@ const columns: readonly Column<ServiceView>[] = [
  */
 const deploySegment = '_new';
 
-/** Services, secrets and certificates. */
+/** Services, image updates and certificates. */
 export function Services({ name }: { readonly name: string | undefined }) {
   return (
     <>
@@ -110,7 +109,6 @@ export function Services({ name }: { readonly name: string | undefined }) {
         </div>
         <ServiceList name={name} />
         <ImageUpdates />
-        <Secrets />
         <Certificates />
       </main>
       {name === deploySegment ? <DeployPanel /> : null}

@@ -12,7 +12,6 @@ import { PropertyList } from '../../components/panel.tsx';
 import { type PlainColumn, PlainTable } from '../../components/plain-table.tsx';
 import { ago, escapeInvisible, ownerName, sanitise, until } from '../../model/format.ts';
 import { TrustGuide } from '../trust-guide.tsx';
-import { Backups } from './backups.tsx';
 import { InviteUser } from './invitations.tsx';
 import { JoinCodes } from './join-codes.tsx';
 import { Keys } from './keys.tsx';
@@ -26,7 +25,6 @@ const tabs: readonly (readonly [key: string, label: string, part: ComponentType]
   ['sessions', 'Sessions', Sessions],
   ['join', 'Join codes', JoinCodes],
   ['certificate', 'Certificate authority', CaSettings],
-  ['backups', 'Backups', Backups],
   ['audit', 'Audit log', AuditLog],
 ];
 

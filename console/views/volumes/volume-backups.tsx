@@ -1,4 +1,4 @@
-/** The backups on the Volumes page, and the dialogs that back up, restore and move an application. */
+/** The list of application backups, and the dialogs that back up, restore and move an application. */
 
 import { useSignal } from '@preact/signals';
 import type { VolumeView } from '../../../src/client/client.ts';
@@ -6,6 +6,7 @@ import { MusterError } from '../../../src/lib/errors.ts';
 import { request } from '../../api/api.ts';
 import { useEndpoint, useLive } from '../../api/live.ts';
 import { Confirm, DialogButton } from '../../components/dialog.tsx';
+import { LoadingOrError } from '../../components/feedback.tsx';
 import { Checkbox, SelectField, TextField } from '../../components/form.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
 import { State } from '../../components/state.tsx';
@@ -70,12 +71,13 @@ export function DataButtons({
   );
 }
 
-export function Backups() {
-  const { data, refresh } = useEndpoint('GET /volume-backups');
+export function ApplicationBackups() {
+  const { data, error, refresh } = useEndpoint('GET /volume-backups');
+  if (data.value === null) return <LoadingOrError error={error.value} />;
   return (
     <>
-      <div class="title second">
-        <h2>Backups</h2>
+      <div class="title">
+        <h2>Applications</h2>
         <DialogButton label="New backup…" onClosed={refresh}>
           {(onClose) => <BackUp name="" backup={null} onClose={onClose} />}
         </DialogButton>
@@ -85,7 +87,7 @@ export function Backups() {
       </div>
       <PlainTable
         label="Backups"
-        rows={data.value ?? []}
+        rows={data.value}
         keyOf={({ name }) => name}
         columns={[
           { title: 'Name', isLong: true, cell: ({ name, kind }) => `${name} (${kind})` },

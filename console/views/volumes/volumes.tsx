@@ -11,7 +11,7 @@ import { Field, TextField } from '../../components/form.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
 import { sanitise, size } from '../../model/format.ts';
 import { GrantsButton } from '../services/grants.tsx';
-import { BackupState, Backups, DataButtons } from './volume-backups.tsx';
+import { BackupState, DataButtons } from './volume-backups.tsx';
 import { Replications } from './volume-replication.tsx';
 
 const archivePath = (name: string) => `/volumes/${encodeURIComponent(name)}/archive`;
@@ -94,7 +94,6 @@ export function Volumes() {
           </Empty>
         }
       />
-      <Backups />
       <Replications />
     </main>
   );

@@ -69,6 +69,9 @@ test('every node serves the console at all of its paths, with a strict content s
       '/nodes/abc',
       '/tasks/new',
       '/tasks?q=state:bad',
+      '/shares',
+      '/secrets',
+      '/backups',
       '/settings/keys',
       '/trust',
     ]) {

@@ -1,17 +1,33 @@
-/** The Backups tab of the Settings page. */
+/** The Backups page. */
 import { useSignal } from '@preact/signals';
-import { needsAttention } from '../../../src/core/high-availability/backups/model/status.ts';
-import { formatSize } from '../../../src/lib/size.ts';
-import { request } from '../../api/api.ts';
-import { useEndpoint } from '../../api/live.ts';
-import { useAction } from '../../api/use-action.ts';
-import { ErrorMessage, LoadingOrError } from '../../components/feedback.tsx';
-import { PropertyList } from '../../components/panel.tsx';
-import { CopyText } from '../../components/share.tsx';
-import { ago, sanitise } from '../../model/format.ts';
+import { needsAttention } from '../../src/core/high-availability/backups/model/status.ts';
+import { formatSize } from '../../src/lib/size.ts';
+import { request } from '../api/api.ts';
+import { useEndpoint } from '../api/live.ts';
+import { useAction } from '../api/use-action.ts';
+import { ErrorMessage, LoadingOrError } from '../components/feedback.tsx';
+import { PropertyList } from '../components/panel.tsx';
+import { CopyText } from '../components/share.tsx';
+import { ago, sanitise } from '../model/format.ts';
+import { ApplicationBackups } from './volumes/volume-backups.tsx';
+
+export function Backups() {
+  return (
+    <main class="stacked">
+      <div class="title">
+        <h1>Backups</h1>
+      </div>
+      <ApplicationBackups />
+      <div class="title second">
+        <h2>Cluster state</h2>
+      </div>
+      <ClusterBackups />
+    </main>
+  );
+}
 
 /** The state of the automatic backups, and the recovery key. */
-export function Backups() {
+function ClusterBackups() {
   const { data, error, refresh } = useEndpoint('GET /backups');
   const key = useSignal<string | null>(null);
   const action = useAction();
@@ -24,7 +40,7 @@ export function Backups() {
       key.value = (await request('POST /recovery-key', {})).recovery_key;
     });
   return (
-    <section aria-label="Backups">
+    <section aria-label="Cluster state">
       <p role="status" class={needsAttention(state) ? 'danger' : ''}>
         Status: {sanitise(summary)}
       </p>
