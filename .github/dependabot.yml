@@ -16,7 +16,7 @@ updates:
       minor:
         update-types: [minor, patch]
   - package-ecosystem: github-actions
-    directory: /
+    directories: ['/', '/.github/actions/*']
     schedule:
       interval: weekly
     commit-message:

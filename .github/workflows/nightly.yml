@@ -20,7 +20,7 @@ jobs:
       # The tests create namespaces and containers. Container storage cannot be on an overlay.
       options: --privileged --init --volume /var/lib/containers --volume /tmp
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
           persist-credentials: false
       - uses: ./.github/actions/prepare-container
@@ -30,7 +30,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
           persist-credentials: false
       # Reads only package-lock.json, and fails on a known vulnerability in a production dependency.

@@ -9,7 +9,7 @@ runs:
         apt-get update
         apt-get install -y --no-install-recommends podman python3-pip runc
         npm ci --include=dev
-    - uses: mamba-org/setup-micromamba@v2
+    - uses: mamba-org/setup-micromamba@add3a49764cedee8ee24e82dfde87f5bc2914462 # v2.0.7
       with:
         micromamba-version: 2.9.0-0
         micromamba-binary-path: /usr/local/bin/micromamba
