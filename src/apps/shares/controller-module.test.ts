@@ -7,7 +7,7 @@ import { missingShare, type Serving } from '../../domain/nodes/shares.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { sharesModule } from './controller-module.ts';
 
-const features = ['mounts', 'files', 'lifetime'];
+const features = ['mounts', 'files', 'lifetime', 'nodes'];
 const mount = { source: 'lab/a', target: '/lab' };
 const reader = { mounts: [mount] };
 const writer = { mounts: [{ ...mount, writable: true }] };
@@ -152,6 +152,19 @@ test('a lent machine cannot mount a home directory', () => {
   assert.match(refusal({ ...reader, ...onRig }), /a lent machine cannot mount a home/);
 });
 
+test('a lent machine gets no work with a home by taking its name, or as another rank', () => {
+  const { cluster, refusal } = clusterWith();
+  const lending = lendingWith({ directories: ['/fake'], named_directories: { lab: '/fake' } });
+  cluster.join('laptop', { features, lending });
+  const onLaptop = { ...reader, requirements: { node: 'name-laptop' } };
+  const asRank = { ...onLaptop, mounts: [{ ...mount, optional: true }], nodes: 2 };
+  assert.deepEqual([onLaptop, asRank].map(refusal), ['', '']);
+  const node = { id: 'laptop', name: 'name-laptop', draining: false, isLent: true };
+  cluster.handle({ type: 'enrolled', node });
+  for (const spec of [onLaptop, asRank])
+    assert.match(refusal(spec), /a lent machine cannot mount a home/);
+});
+
 test('--user also applies to the host path, and to the shares around it', () => {
   const { refusal } = clusterWith({ users: ['user:anna'] });
   for (const source of ['lab', '/srv/lab/a', '/srv'])
@@ -168,7 +181,7 @@ test('a task waits while the serving node is disconnected', () => {
   assert.equal(cluster.state(id), 'assigned');
 });
 
-function handlersOf(cluster: TestCluster) {
+function moduleOf(cluster: TestCluster) {
   return sharesModule({
     nodeDirectory: { list: () => [], addressOf: () => '10.0.0.1' },
     // The module passes on the response without reading it.
@@ -178,8 +191,10 @@ function handlersOf(cluster: TestCluster) {
       attempts: async (id) => cluster.attempts.filter(({ taskId }) => taskId === id),
     },
     tasks: () => cluster.dispatcher.view,
-  }).linkHandlers;
+  });
 }
+
+const handlersOf = (cluster: TestCluster) => moduleOf(cluster).linkHandlers;
 
 test('only the node of the current attempt gets an export, for the mounts of its task', async () => {
   const { cluster } = clusterWith();

@@ -41,7 +41,12 @@ export function servedShareRefusal(
   if (server && other)
     return `both ${server.name} and ${other.name} serve a share named ${name}: share one of them again with another --as`;
   const path = hostPathOf(shares, mount.source);
-  if (path !== undefined) return userRefusal(shares, path, demand.account);
+  if (path !== undefined) {
+    // A lender could give any directory the name of a home, and so receive the jobs of its user.
+    const isCopy = server && servingOf(shares, mount.source) === undefined;
+    const refusal = isCopy ? homeObstacle(node, server, name ?? '') : null;
+    return refusal ?? userRefusal(shares, path, demand.account);
+  }
   if (server === undefined) return null;
   const obstacle =
     demand.localMounts.find(([source]) => source === mount.source)?.[1] ??

@@ -58,8 +58,10 @@ const firstMissingShare = (node: Candidate, { mounts, pathNodeId }: Demand) =>
   );
 
 function firstShareRefusal(node: Candidate, demand: Demand): string | undefined {
+  // A lender could reach an omitted share by running a command in another rank.
+  const mayOmit = !node.isLent || demand.nodeCount <= 1;
   for (const mount of demand.mounts) {
-    const refusal = mount.optional ? null : servedShareRefusal(node, demand, mount);
+    const refusal = mount.optional && mayOmit ? null : servedShareRefusal(node, demand, mount);
     if (refusal !== null) return refusal;
   }
   return undefined;
