@@ -3,7 +3,8 @@ import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { until } from '../../../tests/support/until.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
-import { forServices, TestWorker } from '../../daemon/testing/worker.ts';
+import { forServices, registration, TestWorker } from '../../daemon/testing/worker.ts';
+import { unrestrictedLending } from '../../domain/nodes/lending-rules.ts';
 import { commitWith } from '../../platform/store/controller/collection.ts';
 import { tokenMessage } from './model/job.ts';
 
@@ -43,6 +44,38 @@ test("a job's token opens only Slurm's endpoints, and only during its attempt", 
   assert.equal(await statusOf(tokenOf(attempt, other), 'slurm/jobs'), 401);
   worker.end(attempt);
   await until('the token is rejected', async () => (await statusOf(token, 'slurm/jobs')) === 401);
+});
+
+test('no token of a multi-node job is valid if one of its nodes is lent', async () => {
+  const laptop = new TestWorker(cluster, other, {
+    ...forServices,
+    device_info: { ...registration.device_info, hostname: 'laptop' },
+    lending: {
+      is_lent: true,
+      is_open: true,
+      reasons: [],
+      next_change_at: null,
+      cpus: 4,
+      memory_bytes: 2 ** 32,
+      rules: unrestrictedLending,
+    },
+    heartbeat_ms: 600_000,
+  });
+  await until('the node has registered', () => cluster.nodeDirectory.find('other').lending);
+  await submit(ann, { nodes: 2 });
+  const [managed, lent] = await Promise.all([worker.run(), laptop.run()]);
+  assert.equal(await statusOf(tokenOf(managed), 'slurm/jobs'), 401);
+  laptop.end(lent);
+  await until(
+    'the rank has ended',
+    async () =>
+      (await client.call('GET', `/api/v1/tasks/${lent.task_id}`, { key: ann })).json.data.state ===
+      'pending',
+  );
+  assert.equal(await statusOf(tokenOf(managed), 'slurm/jobs'), 401);
+  worker.end(managed);
+  laptop.disconnect();
+  await laptop.http.close();
 });
 
 test('a job of an admin reaches no secret, host path or job of another owner', async () => {
