@@ -28,6 +28,7 @@ import {
   offersOf,
   planMounts,
   privateParentsOf,
+  withoutShadowing,
 } from '../model/mounts.ts';
 import { withPartition } from '../model/partitions.ts';
 import { invalid, parseDependency, parseJobId } from '../model/values.ts';
@@ -91,7 +92,8 @@ export async function submitJob(deps: SlurmDeps, input: Submission, call: Call) 
     ...(await dependenciesOf(deps, caller, input)),
   });
   const { equipped, missing } = withSoftware(deps, caller, connected, input.paths);
-  const mounted = withOtherShares(deps, caller, equipped, offers, origin.id);
+  const others = withoutShadowing(offers, input.paths);
+  const mounted = withOtherShares(deps, caller, equipped, others, origin.id);
   const mounts = hostMountsOf(mounted);
   const placed = input.exclusive ? onWholeNode(deps, caller, mounted) : mounted;
   const job = await numbers.assign({

@@ -10,7 +10,14 @@ import {
 } from './allocation.ts';
 import { exportedVariables, isNodeVariable } from './environment.ts';
 import { optionTables } from './manual.ts';
-import { type JobPath, notShared, offersOf, planMounts, privateParentsOf } from './mounts.ts';
+import {
+  type JobPath,
+  notShared,
+  offersOf,
+  planMounts,
+  privateParentsOf,
+  withoutShadowing,
+} from './mounts.ts';
 import {
   declaredOptions,
   directivesOf,
@@ -267,6 +274,14 @@ test('the share of another node never stands for a directory of the submitting m
   const count = (exists: boolean) =>
     planMounts(offers, [{ ...at('write', '/home/ann/a'), exists }], () => true).mounts.length;
   assert.deepEqual([true, false].map(count), [0, 1]);
+});
+
+test('a job does not read the share of another node in place of its home or of a local share', () => {
+  const remote = offersOf({ ...shares, served_directories: { '/home/ann': {} } }, true);
+  const local = offersOf({ directories: ['/home/ann'] }, false);
+  assert.deepEqual(withoutShadowing(remote, [at('write', '/srv/data')]), remote);
+  assert.deepEqual(withoutShadowing(remote, [at('optional', '/home/ann')]), []);
+  assert.deepEqual(withoutShadowing([...local, ...remote], []), local);
 });
 
 test('one error has a working command for each path that is not shared', () => {

@@ -101,6 +101,20 @@ export function planMounts(
   return { mounts, missing };
 }
 
+/** Omits the shares of other nodes that would appear in place of a directory of the submitting machine. */
+export function withoutShadowing(
+  offers: readonly Offer[],
+  paths: readonly JobPath[],
+): readonly Offer[] {
+  const own = [
+    ...offers.flatMap(({ isRemote, target }) => (isRemote ? [] : target)),
+    ...paths.flatMap(({ exists, path }) => (exists ? path : [])),
+  ];
+  return offers.filter(
+    ({ isRemote, target }) => !isRemote || !own.some((path) => isInside(path, target)),
+  );
+}
+
 const basename = (path: string) => path.slice(path.lastIndexOf('/') + 1);
 const dirname = (path: string) => path.slice(0, path.lastIndexOf('/'));
 
