@@ -15,7 +15,7 @@ export function rejectBatchScript([program = '', ...args]: readonly string[]): v
   if (path === undefined || !hasDirectives(path)) return;
   throw invalid(
     `${path} has #SBATCH lines, which muster run does not apply`,
-    `submit it with: muster slurm install ~/.local/bin && sbatch ${quoteWord(path)}; to ignore the lines, run it with sh -c`,
+    `submit it with: muster sbatch ${quoteWord(path)}; to ignore the lines, run it with sh -c`,
   );
 }
 

@@ -315,7 +315,7 @@ describe('Slurm’s commands', () => {
     await writeFile(join(project, 'job.sh'), '#!/bin/sh\n#SBATCH --gpus 1\ntrue\n');
     for (const command of [['./job.sh'], ['bash', '-e', 'job.sh']]) {
       const { exitCode, stderr } = await desk.muster(['run', '--', ...command], { cwd: project });
-      assert.deepEqual([exitCode, /sbatch \S*job\.sh/.test(stderr)], [2, true], stderr);
+      assert.deepEqual([exitCode, /muster sbatch \S*job\.sh/.test(stderr)], [2, true], stderr);
     }
   });
 
