@@ -4,7 +4,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { chown, mkdir, mkdtemp, rm } from 'node:fs/promises';
 import { createServer as createHttpsServer } from 'node:https';
-import { type AddressInfo, createServer } from 'node:net';
+import { type AddressInfo, createServer, Server } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
@@ -23,6 +23,18 @@ test('a TCP check passes only while the port accepts connections', async () => {
   server.close();
   await once(server, 'close');
   assert.match((await ports.probe(port, 60_000)) ?? '', /nothing is listening/);
+});
+
+test('checking a port opens no listener that a waiting client could reach', async (t) => {
+  const ports = new LoopbackPorts(createSystemRandom(), new AttemptNetworks('/nowhere'));
+  const { http: port = 0 } = await ports.choose({ http: {} });
+  const listen = t.mock.method(Server.prototype, 'listen');
+  assert.equal(await ports.isFree(port), true);
+  assert.equal(listen.mock.callCount(), 0);
+  const server = createServer().listen(port, '127.0.0.1');
+  t.after(() => void server.close());
+  await once(server, 'listening');
+  assert.equal(await ports.isFree(port), false);
 });
 
 test('an HTTP check reports the status of a server that serves only HTTPS', async (t) => {

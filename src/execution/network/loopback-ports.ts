@@ -72,6 +72,8 @@ export class LoopbackPorts implements LocalPorts {
   }
 
   async isFree(port: number): Promise<boolean> {
+    // A trial listener would accept and drop a client that already waits for the port, such as another rank.
+    if (process.platform === 'linux') return (await socketsAt([port])).length === 0;
     return !(await isPortTaken('0.0.0.0', port)) && !(await isPortTaken('::', port));
   }
 
