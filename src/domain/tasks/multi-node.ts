@@ -112,8 +112,8 @@ export function interfaceVariables(device: string | undefined): Readonly<Record<
 
 /**
  * Starts an MPICH program without SSH. Rank 0 runs mpiexec, and every rank runs the proxy that mpiexec
- * would otherwise start through SSH. The proxy retries once a second, because rank 0 may still be
- * fetching its inputs.
+ * would otherwise start through SSH. The proxy is restarted every second while its connection is refused,
+ * because rank 0 may still be fetching its inputs. Its own `--retries` has no delay between the attempts.
  *
  * `-wdir` and `-genvnone` give each process the directory and the environment of its own node. The
  * processes write to descriptors 7 and 8, so that their output stays in the log of their own rank.
@@ -126,8 +126,18 @@ mpiexec=$(command -v mpiexec.hydra) && proxy=$(command -v hydra_pmi_proxy) || {
 exec 7>&1 8>&2
 set -- /bin/sh -c 'exec "$@" >&7 2>&8 7>&- 8>&-' sh "$@"
 join() {
-  exec "$proxy" --control-port "$MASTER_ADDR:$MASTER_PORT" --rmk user --launcher manual --demux poll \\
-    --pgid 0 --retries 86400 --usize -2 --pmi-port 0 --gpus-per-proc -2 --proxy-id "$MUSTER_RANK"
+  waited=0
+  while :; do
+    messages=$("$proxy" --control-port "$MASTER_ADDR:$MASTER_PORT" --rmk user --launcher manual --demux poll \\
+      --pgid 0 --retries 0 --usize -2 --pmi-port 0 --gpus-per-proc -2 --proxy-id "$MUSTER_RANK" 2>&1)
+    status=$?
+    case $messages in *'unable to connect'*'Connection refused'*) sleep 1 ;; *) break ;; esac
+    waited=$((waited + 1))
+    [ $waited != 60 ] ||
+      echo "muster: waiting for rank 0 at $MASTER_ADDR:$MASTER_PORT; if it has started, check its firewall" >&2
+  done
+  [ -z "$messages" ] || printf '%s\\n' "$messages" >&2
+  exit $status
 }
 [ "$MUSTER_RANK" = 0 ] || join
 join &

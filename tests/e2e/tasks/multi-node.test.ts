@@ -74,7 +74,8 @@ describe('multi-node jobs', () => {
       '[1] process 2 of rank 1: 10',
       '[1] process 3 of rank 1: 10',
     ]);
-    assert.equal((await run('./sum', '5')).exitCode, 5);
+    // Hydra reports its own failures with the statuses 1 to 7.
+    assert.equal((await run('./sum', '42')).exitCode, 42);
   });
 
   test('a failed rank stops the others and sets the exit status, and a retry runs all ranks', async () => {
