@@ -227,3 +227,17 @@ test('an attempt is settled only if its node has reported a result with an intac
   assert.deepEqual(await verdictAfter((it, id) => it.end(id, 'lost', lostShare)), [0, 1]);
   assert.deepEqual(await verdictAfter((it) => it.advanceWith(['old', 'rig'], 300_000)), [0, 1]);
 });
+
+test('deleting a task that has just ended does not revoke the mount of its node', async () => {
+  const { cluster } = clusterWith();
+  const { beforeDelete, linkHandlers } = moduleOf(cluster);
+  const id = cluster.add(writer);
+  cluster.start(id);
+  cluster.end(id, 'failed');
+  await beforeDelete(cluster.stored.get(id) ?? assert.fail('the task is not stored'));
+  cluster.stored.delete(id);
+  assert.deepEqual(
+    await linkHandlers?.share_attempts_request?.({ attempts: [`${id}/1`, 'other/1'] }, 'nas'),
+    { settled: [`${id}/1`], abandoned: ['other/1'] },
+  );
+});

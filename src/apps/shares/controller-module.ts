@@ -27,10 +27,16 @@ interface SharesDeps {
   tasks(this: void): DispatcherView;
 }
 
+/** A serving node needs an entry within seconds. A missing entry only interrupts other writers. */
+const deletedMax = 10_000;
+
 const isCurrent = ({ state, attempt }: Readonly<TaskRecord>, number: number) =>
   attempt === number && (state === 'assigned' || state === 'running');
 
-export function sharesModule({ nodeDirectory, links, store, tasks }: SharesDeps): ControllerModule {
+export function sharesModule({ nodeDirectory, links, store, tasks }: SharesDeps) {
+  /** The settled attempts of deleted tasks, oldest first. */
+  const deleted = new Set<string>();
+
   async function authorise(request: DataOf<'share_mount_request'>, nodeId: string) {
     const [task, node] = [tasks().task(request.task_id), tasks().node(nodeId)];
     if (!task || !node || task.nodeId !== nodeId || !isCurrent(task, request.attempt))
@@ -89,12 +95,21 @@ export function sharesModule({ nodeDirectory, links, store, tasks }: SharesDeps)
       if (active && isCurrent(active, number)) continue;
       const task = await store.task(taskId);
       if (task && isCurrent(task, number)) continue;
-      ended[task && (await isSettled(task, number)) ? 'settled' : 'abandoned'].push(attempt);
+      const isFlushed = (task && (await isSettled(task, number))) || deleted.has(attempt);
+      ended[isFlushed ? 'settled' : 'abandoned'].push(attempt);
     }
     return ended;
   }
 
-  return {
+  /** An unknown attempt counts as abandoned, which would end every task that shares its mount. */
+  async function beforeDelete(task: TaskRecord): Promise<void> {
+    if (hostMountsOf(task.spec).length === 0 || !(await isSettled(task, task.attempt))) return;
+    deleted.add(`${task.id}/${task.attempt}`);
+    const [oldest = ''] = deleted;
+    if (deleted.size > deletedMax) deleted.delete(oldest);
+  }
+
+  const module: ControllerModule = {
     addEndpoints: (handlers) =>
       handlers.add(endpoints, {
         list: () =>
@@ -104,6 +119,7 @@ export function sharesModule({ nodeDirectory, links, store, tasks }: SharesDeps)
       }),
     linkHandlers: { share_mount_request: authorise, share_attempts_request: findEnded },
   };
+  return { ...module, beforeDelete };
 }
 
 function viewsOf(nodeId: string, node: string, shares: Shares): ShareView[] {

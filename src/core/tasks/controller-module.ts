@@ -98,7 +98,7 @@ export function queueModule(context: Context, deps: QueueDeps) {
   return { ...module, queue };
 }
 
-interface TasksDeps extends Pick<TaskOperationsDeps, 'isGranted' | 'findService'> {
+interface TasksDeps extends Pick<TaskOperationsDeps, 'isGranted' | 'findService' | 'beforeDelete'> {
   readonly access: Authoriser;
   readonly nodeDirectory: NodeDirectory;
   readonly links: Links;

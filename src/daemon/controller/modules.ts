@@ -292,6 +292,7 @@ export function createControllerModules(
     identities,
     taskCreators,
     isGranted: (caller, task) => granted.coversReplica(caller, task),
+    beforeDelete: shares.beforeDelete,
     findService: (name) => resources.services.find(name),
   });
   const receipts = receiptsModule(context, {

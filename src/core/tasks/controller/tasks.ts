@@ -83,6 +83,8 @@ export interface TaskOperationsDeps {
   /** Whether a grant gives the caller access to the task. */
   readonly isGranted: (caller: Actor, task: TaskRecord) => boolean;
   readonly findService: (name: string) => Owned | undefined;
+  /** Called while a task that a user deletes is still stored with its attempts. */
+  readonly beforeDelete: (task: TaskRecord) => Promise<void>;
   readonly nodeDirectory: NodeDirectory;
   readonly links: Links;
   readonly queue: Queue;
@@ -342,6 +344,7 @@ export class TaskOperations {
       const { store, events, retention, clock, queue, links } = this.#deps;
       const task = await this.findAuthorised(caller, id, endedStates);
       if (!isTerminal(task.state)) throw notEnded(task);
+      await this.#deps.beforeDelete(task);
       this.#deps.pipelines.assertUnneeded(task);
       const attempts = await queue.attempts(task);
       const audited = commit.withAuditFields({ subject: task.id });
