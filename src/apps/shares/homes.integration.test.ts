@@ -15,6 +15,7 @@ const [anna, olga] = [
 ];
 const post = (key: string, path: string, json: object = {}) =>
   client.call('POST', `/api/v1/${path}`, { key, json });
+const get = (path: string) => client.call('GET', `/api/v1/${path}`, { key: anna });
 
 const rules = {
   ...unrestrictedLending,
@@ -63,4 +64,31 @@ test("an operator cannot add a home to an admin's service, even before it is sha
   for (const source of ['home', 'home/.config', '/home/anna', '/home/link', 'later'])
     assert.match((await deploy(source)).text, refusal, source);
   assert.ok((await deploy('lab')).status < 300);
+});
+
+test("an operator's pre-backup command does not run in a service that has since mounted a home", async () => {
+  const accepted = async (key: string, path: string, json: object) => {
+    const { status, text } = await post(key, path, json);
+    assert.ok(status < 300, text);
+  };
+  const spec = { command: ['true'], volumes: [{ name: 'state', target: '/state' }] };
+  await accepted(anna, 'services', { name: 'notes', spec });
+  const first = await worker.run();
+  await accepted(olga, 'secrets', { name: 'RESTIC_PASSWORD', value: 'password' });
+  await accepted(olga, 'volumes/state/backup-settings', { to: 'nas', pre_command: 'id' });
+  await accepted(anna, 'services', { name: 'notes', spec: { ...spec, ...mounting('home') } });
+  await until(
+    'the first replica is being stopped',
+    async () => (await worker.next('task_cancel')).data.task_id === first.task_id,
+  );
+  worker.end(first, {}, 'cancelled');
+  const { task_id: id } = await worker.run();
+  await until(
+    'the second replica runs',
+    async () => (await get(`tasks/${id}`)).json.data.state === 'running',
+  );
+  await accepted(olga, 'volumes/state/backup', {});
+  await until('the backup has failed', async () =>
+    refusal.test((await get('volume-backups')).text),
+  );
 });

@@ -16,7 +16,7 @@ export function checkShares({ granted }: { readonly granted: GrantedAccess }): C
 export function checkHomes({ granted }: { readonly granted: GrantedAccess }): CheckStep {
   return (spec, request) => {
     for (const mount of hostMountsOf(spec))
-      if (mount.project === undefined) granted.protectHome(mount, request);
+      if (mount.project === undefined) granted.protectHome(mount, request.caller, workOf(request));
     for (const name of mountedVolumesOf(spec)) granted.protectHomeCopy(name, request.caller);
   };
 }

@@ -139,10 +139,9 @@ export class GrantedAccess {
    * Throws PERMISSION_DENIED if the mount could give the caller the login of the work's owner. Nodes compare
    * `--user` only with that owner, so they cannot keep out a caller who controls the work.
    */
-  protectHome({ source }: MountRequest, request: AdmissionRequest): void {
+  protectHome({ source }: MountRequest, caller: Actor, work: Owned): void {
     const { access, identities, nodeDirectory } = this.#deps;
-    const work = workOf(request);
-    if (access.may(request.caller, 'share.useHome', work)) return;
+    if (access.may(caller, 'share.useHome', work)) return;
     const nodes = [...nodeDirectory.allLive()];
     const isHome = nodes.some(({ shares }) => reachesHomeOf(shares, source, work.owner));
     // A running task keeps a share that was removed, and stored work gets one that is added later.

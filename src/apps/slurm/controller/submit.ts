@@ -1,6 +1,7 @@
 /** Completes the spec of a Slurm job, and submits it as the caller's task or job array. */
 
 import { pinned } from '../../../core/scheduler/placement/selector.ts';
+import { workOf } from '../../../core/tasks/admission/admission.ts';
 import { indexesOf, parseArraySelection } from '../../../core/tasks/arrays/model/index-ranges.ts';
 import { quoteWord } from '../../../core/tasks/arrays/model/placeholders.ts';
 import { userRefusal } from '../../../domain/nodes/served-shares.ts';
@@ -197,7 +198,7 @@ function isPermitted(
   return (
     !isRestricted &&
     passes(() => granted.requireShare(mount, { caller })) &&
-    passes(() => granted.protectHome(mount, { caller }))
+    passes(() => granted.protectHome(mount, caller, workOf({ caller })))
   );
 }
 
@@ -409,7 +410,7 @@ async function dependenciesOf(
           numbers.isActive(job),
       )
       .map((job) => numbers.arrayOf(job)?.id ?? job.key);
-  const workOf = async (text: string) => {
+  const workIdOf = async (text: string) => {
     const { id, ranges } = parseJobId(text);
     const job = find(id);
     const array = job && numbers.arrayOf(job);
@@ -428,7 +429,7 @@ async function dependenciesOf(
   };
   const after: Record<string, DependencyCondition> = {};
   for (const [text, condition] of parseDependency([...new Set(dependency.split(','))].join())) {
-    for (const id of text === 'singleton' ? namesakes() : [await workOf(text)]) {
+    for (const id of text === 'singleton' ? namesakes() : [await workIdOf(text)]) {
       if ((after[id] ?? 'any') === 'any') after[id] = condition;
       else if (condition !== 'any' && condition !== after[id])
         throw invalid(`Job dependency problem: ${text} cannot both succeed and fail`);

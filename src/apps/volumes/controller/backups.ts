@@ -4,7 +4,8 @@ import { randomUUID } from 'node:crypto';
 import type { Identities } from '../../../cluster/accounts/controller/identities.ts';
 import { nextRun } from '../../../core/tasks/schedules/model.ts';
 import { isInside } from '../../../domain/nodes/shares.ts';
-import { blobsOf } from '../../../domain/tasks/storage-spec.ts';
+import { lesserRole } from '../../../domain/roles.ts';
+import { blobsOf, hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
 import { partNamesOf } from '../../../execution/volumes/model/jobs.ts';
 import { shellWords } from '../../../lib/command-text.ts';
 import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
@@ -575,7 +576,7 @@ export class VolumeBackups {
   }
 
   async #runPreCommand({ reader, preCommand }: BackupRecord): Promise<Warnings> {
-    const { services, queue, jobs, stopping } = this.#deps;
+    const { services, queue, jobs, stopping, access, identities, granted } = this.#deps;
     const service = services.all.find(({ id }) => id === preCommand?.serviceId);
     if (preCommand === undefined || service === undefined) return [];
     const replica = queue.dispatcher
@@ -591,6 +592,11 @@ export class VolumeBackups {
         details: 'an admin must set the pre-backup command again',
       });
     }
+    // The owner may have added a mount since the command was saved.
+    const role = identities.lastingRoleOf(reader) ?? 'submitter';
+    const author = access.ownerOf(reader, reader.isAdmin ? role : lesserRole(role, 'operator'));
+    for (const mount of hostMountsOf(replica.spec))
+      if (mount.project === undefined) granted.protectHome(mount, author, service);
     const { id: task_id, attempt, nodeId } = replica;
     return await jobs.run(
       { nodeId, job: { action: 'exec', task_id, attempt, command: preCommand.command } },

@@ -36,7 +36,10 @@ import type { StaleCopies } from './stale-copies.ts';
 
 export interface TransferDeps extends TaskCreators {
   readonly access: Authoriser;
-  readonly granted: Pick<GrantedAccess, 'requireShare' | 'hostPathRefusal' | 'protectCopiedFiles'>;
+  readonly granted: Pick<
+    GrantedAccess,
+    'requireShare' | 'hostPathRefusal' | 'protectCopiedFiles' | 'protectHome'
+  >;
   readonly volumes: Volumes;
   readonly jobs: NodeJobs;
   readonly copier: Copier;
