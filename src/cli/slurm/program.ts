@@ -7,7 +7,14 @@ import { errorText, toMusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import { currentProcessContext } from '../environment.ts';
 import { OutputClosed } from '../output.ts';
-import { type SlurmCommand, slurmVersion, UsageError, usage, warnOfIgnored } from './command.ts';
+import {
+  isInJob,
+  type SlurmCommand,
+  slurmVersion,
+  UsageError,
+  usage,
+  warnOfIgnored,
+} from './command.ts';
 import { SlurmCli } from './slurm-cli.ts';
 
 const commands: Readonly<Record<CommandName, () => Promise<SlurmCommand>>> = {
@@ -43,6 +50,7 @@ export async function main([name = '', ...args]: readonly string[]): Promise<num
       throw invalid(`Unrecognized option: ${operands[0]}`);
     else if (!submits && !/^(all|muster)$/.test(options['clusters'] ?? 'all'))
       throw invalid('the only cluster is named muster');
+    else if (name === 'srun' && isInJob(cli)) startStep(cli, args);
     else return (await command.run(cli, options, operands)) ?? 0;
     return 0;
   } catch (error) {
@@ -58,6 +66,13 @@ export async function main([name = '', ...args]: readonly string[]): Promise<num
   } finally {
     await cli.close();
   }
+}
+
+/** Replaces this process with the job's own `srun`, so that `muster srun` submits no second job. */
+function startStep({ env }: SlurmCli, args: readonly string[]): never {
+  if (process.execve === undefined) throw new Error('the runtime has no execve');
+  const program = `${env['MUSTER_SLURM_BIN']}/srun`;
+  return process.execve(program, [program, ...args], { ...env });
 }
 
 function helpOf(name: CommandName, { operands = '', epilogue }: SlurmCommand): string {
