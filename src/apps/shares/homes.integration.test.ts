@@ -57,6 +57,18 @@ test("an operator cannot enter, connect to or repeat a task that has its owner's
   assert.equal((await post(olga, `tasks/${id}/cancel`)).status, 200);
 });
 
+test('a user who shares a home learns why other nodes cannot mount it', async () => {
+  const { id, lending } = cluster.nodeDirectory.find('nas');
+  const response = post(olga, 'slurm/home', { node_id: id, secret: 's'.repeat(32) });
+  await worker.respond('home_request', { path: '/users/olga' });
+  const served = { '/users/olga': { obstacle: { reason: 'no nfsd', writes_only: false } } };
+  await worker.respond('lending_request', {
+    ...lending,
+    rules: { ...rules, served_directories: served },
+  });
+  assert.match((await response).text, /"obstacle":"no nfsd"/);
+});
+
 test("an operator cannot add a home to an admin's service, even before it is shared", async () => {
   await post(anna, 'services', { name: 'web', replicas: 0, spec: { command: ['true'] } });
   const deploy = (source: string) =>

@@ -181,7 +181,11 @@ export const slurm = defineEndpoints('tasks', {
       node_id: Type.String({ maxLength: 64 }),
       secret: Type.String({ minLength: 32, maxLength: 128 }),
     },
-    output: Type.Object({ name: Type.String(), path: Type.String() }),
+    output: Type.Object({
+      name: Type.String(),
+      path: Type.String(),
+      obstacle: nullable(Type.String({ description: 'why other nodes cannot mount it' })),
+    }),
     audit: ({ node_id: id }) => ({ action: 'share.home', subject: id }),
   }),
 });

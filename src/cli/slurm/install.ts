@@ -15,6 +15,7 @@ import { optionTables } from '../../apps/slurm/model/manual.ts';
 import { findLocalNode } from '../../client/local-node.ts';
 import { quoteWord } from '../../core/tasks/arrays/model/placeholders.ts';
 import { MusterError } from '../../lib/errors.ts';
+import { printable } from '../../lib/printable.ts';
 import { subprocessArguments } from '../../lib/subprocess.ts';
 import type { Cli } from '../cli.ts';
 import { canPrompt, promptLine } from '../prompt.ts';
@@ -94,8 +95,10 @@ async function shareHome(cli: Cli, directory: string, hasConsent: boolean): Prom
   const server = createServer((socket) => socket.destroy());
   server.maxConnections = 1;
   await once(server.listen(`\0muster-home-${hash('sha256', secret)}`), 'listening');
-  const { name, path } = await cli
+  const { name, path, obstacle } = await cli
     .request('POST /slurm/home', { node_id: node.node_id, secret })
     .finally(() => server.close());
   await cli.note(`shared ${path} as ${name}`);
+  if (obstacle !== null)
+    await cli.note(`warning: your jobs run only on this node, because ${printable(obstacle)}`);
 }

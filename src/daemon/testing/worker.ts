@@ -186,6 +186,8 @@ export class TestWorker {
   async respond(
     kind:
       | 'attempt_list_request'
+      | 'home_request'
+      | 'lending_request'
       | 'retained_list_request'
       | 'memory_access_request'
       | 'region_list_request',

@@ -1,7 +1,7 @@
 /** Shares the home directory of a Unix account with the user who has proved to control that account. */
 import { hash } from 'node:crypto';
 import { lentMachineError } from '../../../domain/nodes/lending-change.ts';
-import { hostPathOf, overlaps } from '../../../domain/nodes/shares.ts';
+import { hostPathOf, overlaps, type Shares } from '../../../domain/nodes/shares.ts';
 import { userOfActor } from '../../../domain/roles.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Call } from '../../../platform/controller.ts';
@@ -34,7 +34,7 @@ export async function shareHome(
   const resource = shareNamed(name);
   if (grants.hasWithdrawn(resource, actor, 'write'))
     throw refusal(`an admin has revoked your grant on ${name}`);
-  const shares = nodeDirectory.live(id)?.shares ?? {};
+  let shares: Shares = nodeDirectory.live(id)?.shares ?? {};
   if (hostPathOf(shares, name) !== path) {
     // The restriction to one user would also apply to such a share, or replace its settings.
     const other = shares.directories?.find(
@@ -44,9 +44,10 @@ export async function shareHome(
     );
     if (other) throw refusal(`${path} overlaps the share ${other}`);
     const share = { path, name, write: true, serve: true, users: [actor] };
-    await links.request(id, 'lending_request', { change: { share }, actor, source: caller.source });
+    const request = { change: { share }, actor, source: caller.source };
+    shares = (await links.request(id, 'lending_request', request)).rules;
   }
   const offer = grants.offer(resource, actor, 'write', actor);
   await grants.save({ ...offer, accepted: 'write' }, () => false, commit);
-  return { name, path };
+  return { name, path, obstacle: shares.served_directories?.[path]?.obstacle?.reason ?? null };
 }
