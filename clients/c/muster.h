@@ -9,7 +9,7 @@
  *
  * Unless noted otherwise, functions return 0 or a positive result on success and a negative MUSTER_ERR_* code on
  * failure; muster_error returns the message. A connection is not thread-safe.
- * docs/guides/remote-memory.md describes the wire protocol.
+ * docs/reference/memory-protocol.md describes the wire protocol.
  */
 #ifndef MUSTER_H
 #define MUSTER_H

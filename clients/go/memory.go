@@ -18,7 +18,7 @@ import (
 	"time"
 )
 
-// Remote memory protocol, version 2. See docs/guides/remote-memory.md.
+// Remote memory protocol, version 2. See docs/reference/memory-protocol.md.
 const (
 	magic           = 0xe7e7e7e7
 	headerBytes     = 24

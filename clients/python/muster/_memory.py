@@ -1,4 +1,4 @@
-"""Client for version 2 of the remote memory protocol. See docs/guides/remote-memory.md."""
+"""Client for version 2 of the remote memory protocol. See docs/reference/memory-protocol.md."""
 
 from __future__ import annotations
 

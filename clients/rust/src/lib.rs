@@ -21,7 +21,7 @@ mod ticket;
 use link::Link;
 pub use link::{Stream, Wrap};
 
-/// Commands of the remote memory protocol, version 2. See docs/guides/remote-memory.md.
+/// Commands of the remote memory protocol, version 2. See docs/reference/memory-protocol.md.
 mod command {
     pub const PING: u8 = 0x01;
     pub const AUTH: u8 = 0x0f;
