@@ -97,7 +97,7 @@ test("an operator's pre-backup command does not run in a service that has since 
   const { task_id: id } = await worker.run();
   await until(
     'the second replica runs',
-    async () => (await get(`tasks/${id}`)).json.data.state === 'running',
+    async () => (await get(`tasks/${id}`)).json.data['state'] === 'running',
   );
   await accepted(olga, 'volumes/state/backup', {});
   await until('the backup has failed', async () =>

@@ -69,8 +69,9 @@ test('no token of a multi-node job is valid if one of its nodes is lent', async 
   await until(
     'the rank has ended',
     async () =>
-      (await client.call('GET', `/api/v1/tasks/${lent.task_id}`, { key: ann })).json.data.state ===
-      'pending',
+      (await client.call('GET', `/api/v1/tasks/${lent.task_id}`, { key: ann })).json.data[
+        'state'
+      ] === 'pending',
   );
   assert.equal(await statusOf(tokenOf(managed), 'slurm/jobs'), 401);
   worker.end(managed);

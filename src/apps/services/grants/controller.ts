@@ -166,7 +166,7 @@ export class GrantedAccess {
   protectHomeCopy(name: string, caller: AuthenticatedCaller): void {
     const volume = this.#deps.volumes.find(name);
     if (volume?.standIn && volume.standIn.project === undefined)
-      this.protectHome({ source: volume.standIn.source }, { caller, work: volume });
+      this.protectHome({ source: volume.standIn.source }, caller, volume);
   }
 
   /**
