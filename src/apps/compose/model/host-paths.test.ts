@@ -108,8 +108,8 @@ test('an admin’s data in a served share keeps its path, so that backups includ
   const served = { ...named, served_directories: { '/srv': {} } };
   const options: BindOptions = { host: { facts: new Map(), isOrigin: true, stored: undefined } };
   // The other fields of a bind mount are not read.
-  const data = { source: '/srv/shop/data', access: 'either', isReadOnly: false } as never;
-  assert.equal(hostPathFor(data, served, '/srv/shop', options)?.source, '/srv/shop/data');
-  assert.equal(hostPathFor(data, named, '/srv/shop', options)?.source, 'lab/shop/data');
-  assert.equal(hostPathFor(data, served, '/srv/shop', {})?.source, 'lab/shop/data');
+  const bound = { source: '/srv/shop/data', access: 'either', isReadOnly: false } as never;
+  assert.equal(hostPathFor(bound, served, '/srv/shop', options)?.source, '/srv/shop/data');
+  assert.equal(hostPathFor(bound, named, '/srv/shop', options)?.source, 'lab/shop/data');
+  assert.equal(hostPathFor(bound, served, '/srv/shop', {})?.source, 'lab/shop/data');
 });
