@@ -124,6 +124,11 @@ function isServer(args: readonly string[]): boolean {
   );
 }
 
+/** Slurm's commands have their own parser, and are not in the command tree. */
+export function isSlurmCommand([word = '']: readonly string[]): boolean {
+  return /^s(acct|batch|cancel|control|info|queue|run)$/.test(word);
+}
+
 const lendingRule =
   /^--(hours|idle|sleep-after|mains|battery|temperature|cpus|memory|when-closed)\b/;
 

@@ -2,7 +2,7 @@
 
 import { type Command, CommanderError } from 'commander';
 import { MusterError, reworded, toMusterError } from '../lib/errors.ts';
-import { expandAlias, withSystemCommands } from './aliases.ts';
+import { expandAlias, isSlurmCommand, withSystemCommands } from './aliases.ts';
 import { Cli, type GlobalOptions } from './cli.ts';
 import { globalOptions, type Run, restrictToRemoteCommands } from './command.ts';
 import { isInProject } from './compose/compose-directory.ts';
@@ -18,8 +18,7 @@ export async function runCommandLine(
   words: readonly string[],
   context: CliContext,
 ): Promise<number> {
-  const isSlurmCommand = /^s(acct|batch|cancel|control|info|queue|run)$/.test(words[0] ?? '');
-  if (isSlurmCommand && context.remoteCaller === null)
+  if (isSlurmCommand(words) && context.remoteCaller === null)
     return await (await import('./slurm/program.ts')).main(words);
   const argv = expandAlias(words, isInProject(context));
   let cli = new Cli(context, guessOptions(argv));

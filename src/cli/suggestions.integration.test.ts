@@ -4,7 +4,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { Command } from 'commander';
-import { expandAlias } from './aliases.ts';
+import { expandAlias, isSlurmCommand } from './aliases.ts';
 import { findCommand } from './command.ts';
 import { buildProgram } from './program.ts';
 
@@ -29,6 +29,7 @@ function suggestionsIn(source: string): readonly string[] {
 function problemOf(line: string): string | undefined {
   let command: Command = program;
   const words = [...expandAlias(line.split(/ +/))];
+  if (isSlurmCommand(words)) return undefined;
   while (command.commands.length > 0) {
     const [word = ''] = words;
     if (/^[A-Z]/.test(word)) return undefined;
