@@ -83,7 +83,9 @@ function extremeNumber(
 
 function extremeText({ minLength = 0, maxLength = 64, pattern }: Keywords, random: Random): string {
   if (pattern?.startsWith('^[A-Za-z0-9+/]{86}')) return `${'A'.repeat(86)}==`;
-  if (pattern === '^[0-9a-f]{64}$') return 'f'.repeat(64);
+  const [, prefix = '', digits] = /^\^([\w:-]*)\[0-9a-f\]\{(\d+)\}\$$/.exec(pattern ?? '') ?? [];
+  if (digits !== undefined) return prefix + 'f'.repeat(Number(digits));
+  if (pattern?.startsWith('^[A-Z0-9]')) return '99999999';
   if (pattern?.startsWith('^muster-')) return 'muster-ffffffff-9999-99-99T999999.999Z.tar.gz.age';
   if (pattern?.startsWith('^/[^')) return '/\n';
   const allowed = new RegExp(pattern ?? '');

@@ -98,7 +98,7 @@ function hostileMessage(
   schema: (typeof linkProtocol.schemas)[keyof typeof linkProtocol.schemas],
   random: Random,
 ): string {
-  for (;;) {
+  for (let count = 0; count < 10_000; count++) {
     const message = { ...(extremeValue(schema, random) as object), sender_id: hostile.nodeId };
     // The controller rejects any other link version before it reads the rest of a registration.
     const line = JSON.stringify(message, (key, value: object) =>
@@ -113,6 +113,7 @@ function hostileMessage(
       .replace(/"attempt":\d[^,}]*/g, `"attempt":${random.integer(1, 2)}`);
     if (decodeLine(linkProtocol, about).ok) return about;
   }
+  return assert.fail(`extreme-value.ts generates no valid message for ${JSON.stringify(schema)}`);
 }
 
 const tasks: string[] = [];
