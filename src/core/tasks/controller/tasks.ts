@@ -1,14 +1,10 @@
-/** Handlers for the task endpoints, and idempotent submission. */
+/** Handlers for the task endpoints. */
 
-import { createHash } from 'node:crypto';
-import { isDeepStrictEqual } from 'node:util';
 import type { Actor, Authoriser } from '../../../cluster/access/controller.ts';
 import type { Identities } from '../../../cluster/accounts/controller/identities.ts';
 import type { Events } from '../../../cluster/events/controller.ts';
 import { taskEvent } from '../../../cluster/events/model/event-log.ts';
 import type { Enrolment } from '../../../cluster/membership/enrolment/controller/enrolment.ts';
-import type { AdmittedSpec } from '../../../domain/tasks/admitted-spec.ts';
-import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { isPrivateWork } from '../../../domain/tasks/privacy.ts';
 import type { TaskRecord } from '../../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
@@ -20,12 +16,11 @@ import {
   taskStates,
   taskTransitions,
 } from '../../../domain/tasks/states.ts';
-import { errorText, invalidField, MusterError, toMusterError } from '../../../lib/errors.ts';
-import { derivedTaskIds, isArrayId } from '../../../lib/ids.ts';
+import { invalidField, MusterError, toMusterError } from '../../../lib/errors.ts';
+import { isArrayId } from '../../../lib/ids.ts';
 import { sortRows } from '../../../lib/list-query.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Owned } from '../../../lib/principals.ts';
-import type { RequestContext } from '../../../lib/request-context.ts';
 import type { Call } from '../../../platform/controller.ts';
 import {
   type AuthenticatedCaller,
@@ -33,30 +28,22 @@ import {
 } from '../../../platform/http/api/caller.ts';
 import { type Operations, sliceOf } from '../../../platform/http/api/endpoint.ts';
 import type { Links } from '../../../platform/link/controller/links.ts';
-import { commitWith } from '../../../platform/store/controller/collection.ts';
 import type { Paged, Store, TaskFilter, TaskPage } from '../../../platform/store/ports.ts';
 import type { NodeDirectory } from '../../nodes/controller/directory.ts';
-import {
-  dependentsOf,
-  isUnsatisfiedDependency,
-  resolveDependencyNames,
-  withDependencyIds,
-  withImpliedDependencies,
-} from '../../scheduler/dependencies.ts';
+import { withDependencyIds, withImpliedDependencies } from '../../scheduler/dependencies.ts';
 import { roleRefusal } from '../../scheduler/placement/node-policy.ts';
 import {
   type Admission,
   type AdmissionRequest,
-  type OptionalStage,
   ownerOf,
   placementStages,
 } from '../admission/admission.ts';
 import { checkFields, roleCapOf } from '../admission/steps.ts';
 import { type tasks as endpoints, type TaskView, waitMsMax } from '../api/tasks.ts';
 import type { JobArrays } from '../arrays/controller/arrays.ts';
-import type { ArrayRecord } from '../arrays/model/array.ts';
 import type { Checkpoints } from '../checkpoints/controller.ts';
 import { type RetryChanges, withRetryChanges } from '../model/retry-changes.ts';
+import { continuePipeline, type FailedStep } from '../pipelines/continuation.ts';
 import type { Pipelines } from '../pipelines/controller.ts';
 import { checkProducer } from '../pipelines/model.ts';
 import type { Schedules } from '../schedules/controller.ts';
@@ -64,6 +51,7 @@ import type { BlobAccess } from './blob-access.ts';
 import { findTask } from './find-task.ts';
 import type { Queue } from './queue.ts';
 import { filesOf, type Retention } from './retention.ts';
+import { type AdmitAll, idsOfKey, SubmitOnce } from './submit-once.ts';
 import {
   estimateView,
   type NodeNames,
@@ -73,9 +61,6 @@ import {
   withoutSecrets,
 } from './task-views.ts';
 import type { Uploads } from './uploads.ts';
-
-/** An upper bound on the time between the creation of two tasks of one batch. */
-const batchMsMax = 60_000;
 
 export interface TaskOperationsDeps {
   readonly admission: Admission;
@@ -421,48 +406,14 @@ export class TaskOperations {
     return retried;
   }
 
-  /**
-   * Resubmits the owner's tasks and job arrays that were cancelled because `failed` did not complete.
-   * @param retryId The id on which they depend instead. A job array keeps its id.
-   */
+  /** See {@link continuePipeline}. */
   async continuePipeline(
     caller: AuthenticatedCaller,
-    failed: Pick<TaskRecord, 'id' | 'owner' | 'createdAt'>,
+    failed: FailedStep,
     retryId: string,
   ): Promise<void> {
-    const { access, arrays, queue } = this.#deps;
-    const { owner } = failed;
-    // The tasks of a batch are created in any order, and each has its own time.
-    const createdSince = failed.createdAt - batchMsMax;
-    const { items } = await queue.tasks(
-      { owner, createdSince, states: ['cancelled'], group: null },
-      { offset: 0, limit: taskLimits.finishedTasksMax, order: 'oldest' },
-    );
-    const isBlocked = (array: ArrayRecord) =>
-      array.cancelReason === null &&
-      isUnsatisfiedDependency(arrays.progressOf(array).blockedBecause);
-    const blocked = [
-      ...items.filter(({ reason, group }) => !group && isUnsatisfiedDependency(reason)),
-      ...arrays.all.filter((array) => array.owner === owner && isBlocked(array)),
-    ];
-    const ids = new Map([[failed.id, retryId]]);
-    for (const work of dependentsOf(failed.id, blocked)) {
-      if (!Object.keys(work.spec.after ?? {}).some((id) => ids.has(id))) continue;
-      try {
-        access.require(caller, 'task.manage', work);
-        const spec = withDependencyIds(work.spec, (id) => ids.get(id));
-        const next = await ('state' in work
-          ? this.#continueTask(caller, work, spec)
-          : this.#continueArray(caller, work, spec));
-        if (next !== undefined) ids.set(work.id, next);
-      } catch (error) {
-        const message = `the retry ${retryId} was submitted, but not the later step ${work.spec.name ?? work.id}`;
-        throw new MusterError('CONFLICT', message, {
-          details: errorText(error),
-          suggestion: `submit the later steps again, with --after ${retryId}`,
-        });
-      }
-    }
+    const continueTask = this.#continueTask.bind(this);
+    await continuePipeline({ ...this.#deps, continueTask }, caller, failed, retryId);
   }
 
   /** Returns the new id, or undefined if the retry of another dependency has already replaced the task. */
@@ -475,16 +426,6 @@ export class TaskOperations {
     );
     if ((await store.tasksOf(ids)).length > 0) return undefined;
     return (await this.#resubmit(caller, task, spec, key)).id;
-  }
-
-  async #continueArray(caller: AuthenticatedCaller, array: ArrayRecord, next: TaskSpec) {
-    const { admission, arrays, queue } = this.#deps;
-    const request = { caller, work: array };
-    const spec = admission.admit(next, request, ['defaults', 'validation', 'quota']);
-    admission.check(['restart'], spec, request);
-    queue.checkPolicies(spec, array.owner);
-    await arrays.save({ ...array, spec, repeats: array.repeats + 1 }, commitWith());
-    return array.id;
   }
 
   async #resubmit(
@@ -706,83 +647,6 @@ export function timeOf(text: string): number {
     details: `${JSON.stringify(text)} is not a valid time`,
     suggestion: 'use ISO 8601, such as 2026-01-31T12:00:00Z',
   });
-}
-
-function idsOfKey(owner: string, key: string, since: number, count: number): readonly string[] {
-  return derivedTaskIds(
-    createHash('sha256')
-      .update(JSON.stringify([owner, key, since]))
-      .digest(),
-    count,
-  );
-}
-
-/** Admits all specs of a submission. */
-type AdmitAll = (skipped: readonly OptionalStage[]) => readonly AdmittedSpec[];
-
-interface Submission {
-  readonly owner: string;
-  /** The number of specs. */
-  readonly count: number;
-  readonly admit: AdmitAll;
-  readonly request: RequestContext | undefined;
-}
-
-/**
- * Idempotent submission: repeating a request with the same key queues its tasks only once. Task ids
- * are derived from the owner and the key, so no separate record of keys is needed.
- */
-class SubmitOnce {
-  readonly #queue: Queue;
-  readonly #store: Store;
-  /**
-   * Submissions in flight. A concurrent duplicate waits for the first one and returns its tasks.
-   */
-  readonly #inFlight = new Map<string, Promise<readonly TaskRecord[]>>();
-
-  constructor({ queue, store }: { readonly queue: Queue; readonly store: Store }) {
-    this.#queue = queue;
-    this.#store = store;
-  }
-
-  /**
-   * Like `Queue.submit`. Rejects with CONFLICT if the key was already used for different tasks.
-   * @param since When the owner got its name, to distinguish it from earlier holders.
-   */
-  async submit(key: string, since: number, submission: Submission): Promise<readonly TaskRecord[]> {
-    // Derive one more id than there are specs. If a task with that id exists, the key was used
-    // before for a larger submission.
-    const ids = idsOfKey(submission.owner, key, since, submission.count + 1);
-    const [first = ''] = ids;
-    for (;;) {
-      const other = this.#inFlight.get(first);
-      if (other === undefined) break;
-      await other.catch(() => undefined);
-    }
-    const submitted = this.#submit(ids, submission);
-    this.#inFlight.set(first, submitted);
-    return await submitted.finally(() => this.#inFlight.delete(first));
-  }
-
-  async #submit(idsAndNext: readonly string[], { owner, admit, request }: Submission) {
-    const ids = idsAndNext.slice(0, -1);
-    const found = await this.#store.tasksOf(idsAndNext);
-    if (found.length === 0) return await this.#queue.submit(owner, admit([]), { ids, request });
-    // A repeated request succeeds even if its tasks could no longer be placed.
-    const specs = admit(placementStages);
-    const tasks = new Map(found.map((task) => [task.id, task]));
-    const known = ids.map((id) => tasks.get(id)).filter((task) => task !== undefined);
-    const isSame = isDeepStrictEqual(
-      known.map((task) => task.spec),
-      resolveDependencyNames(specs, ids),
-    );
-    if (isSame && known.length === found.length) return known;
-    throw new MusterError('CONFLICT', 'this idempotency key was used for other tasks', {
-      details: `the earlier submission includes the task ${found[0]?.id ?? ''}`,
-      suggestion:
-        'use a new key for each submission, and reuse a key only to repeat the same request',
-    });
-  }
 }
 
 function failedRuleCount({

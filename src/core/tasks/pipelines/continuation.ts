@@ -1,0 +1,94 @@
+/** Continues a pipeline after the retry of a failed step. */
+import type { Authoriser } from '../../../cluster/access/controller.ts';
+import { taskLimits } from '../../../domain/tasks/limits.ts';
+import type { TaskRecord } from '../../../domain/tasks/records.ts';
+import type { TaskSpec } from '../../../domain/tasks/spec.ts';
+import { errorText, MusterError } from '../../../lib/errors.ts';
+import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
+import { commitWith } from '../../../platform/store/controller/collection.ts';
+import {
+  dependentsOf,
+  isUnsatisfiedDependency,
+  withDependencyIds,
+} from '../../scheduler/dependencies.ts';
+import type { Admission } from '../admission/admission.ts';
+import type { JobArrays } from '../arrays/controller/arrays.ts';
+import type { ArrayRecord } from '../arrays/model/array.ts';
+import type { Queue } from '../controller/queue.ts';
+
+/** An upper bound on the time between the creation of two tasks of one batch. */
+const batchMsMax = 60_000;
+
+export type FailedStep = Pick<TaskRecord, 'id' | 'owner' | 'createdAt'>;
+
+interface ContinuationDeps {
+  readonly access: Authoriser;
+  readonly admission: Admission;
+  readonly arrays: Pick<JobArrays, 'all' | 'progressOf' | 'save'>;
+  readonly queue: Queue;
+  /** Resubmits a task at most once, and returns the new id if it did. */
+  readonly continueTask: (
+    caller: AuthenticatedCaller,
+    task: TaskRecord,
+    spec: TaskSpec,
+  ) => Promise<string | undefined>;
+}
+
+/**
+ * Resubmits the owner's tasks and job arrays that were cancelled because `failed` did not complete.
+ * @param retryId The id on which they depend instead. A job array keeps its id.
+ */
+export async function continuePipeline(
+  deps: ContinuationDeps,
+  caller: AuthenticatedCaller,
+  failed: FailedStep,
+  retryId: string,
+): Promise<void> {
+  const { access, arrays, queue } = deps;
+  const { owner } = failed;
+  // The tasks of a batch are created in any order, and each has its own time.
+  const createdSince = failed.createdAt - batchMsMax;
+  const { items } = await queue.tasks(
+    { owner, createdSince, states: ['cancelled'], group: null },
+    { offset: 0, limit: taskLimits.finishedTasksMax, order: 'oldest' },
+  );
+  const isBlocked = (array: ArrayRecord) =>
+    array.cancelReason === null && isUnsatisfiedDependency(arrays.progressOf(array).blockedBecause);
+  const blocked = [
+    ...items.filter(({ reason, group }) => !group && isUnsatisfiedDependency(reason)),
+    ...arrays.all.filter((array) => array.owner === owner && isBlocked(array)),
+  ];
+  const ids = new Map([[failed.id, retryId]]);
+  for (const work of dependentsOf(failed.id, blocked)) {
+    if (!Object.keys(work.spec.after ?? {}).some((id) => ids.has(id))) continue;
+    try {
+      access.require(caller, 'task.manage', work);
+      const spec = withDependencyIds(work.spec, (id) => ids.get(id));
+      const next = await ('state' in work
+        ? deps.continueTask(caller, work, spec)
+        : continueArray(deps, caller, work, spec));
+      if (next !== undefined) ids.set(work.id, next);
+    } catch (error) {
+      const message = `the retry ${retryId} was submitted, but not the later step ${work.spec.name ?? work.id}`;
+      throw new MusterError('CONFLICT', message, {
+        details: errorText(error),
+        suggestion: `submit the later steps again, with --after ${retryId}`,
+      });
+    }
+  }
+}
+
+async function continueArray(
+  deps: ContinuationDeps,
+  caller: AuthenticatedCaller,
+  array: ArrayRecord,
+  next: TaskSpec,
+) {
+  const { admission, arrays, queue } = deps;
+  const request = { caller, work: array };
+  const spec = admission.admit(next, request, ['defaults', 'validation', 'quota']);
+  admission.check(['restart'], spec, request);
+  queue.checkPolicies(spec, array.owner);
+  await arrays.save({ ...array, spec, repeats: array.repeats + 1 }, commitWith());
+  return array.id;
+}
