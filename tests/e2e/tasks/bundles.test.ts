@@ -76,12 +76,16 @@ describe('short tasks on one node', () => {
 
   test('an item costs at most half a commit and 100 system calls of root', async () => {
     const count = 1000;
-    const stopRoot = await trace(privilegedPid(node), join(bed.directory, 'root.trace'));
-    const stopDaemon = await trace(await node.pid(), join(bed.directory, 'daemon.trace'));
-    await map(numbers(count), 'true');
-    const calls = (await stopRoot()).length / count;
+    // One process at a time: tracing root slows every item, so that fewer of them would share a commit.
+    const callsOf = async (pid: number) => {
+      const stop = await trace(pid, join(bed.directory, `${pid}.trace`));
+      await map(numbers(count), 'true');
+      return await stop();
+    };
+    const calls = (await callsOf(privilegedPid(node))).length / count;
     // Each commit syncs at least once.
-    const syncs = (await stopDaemon()).filter((name) => name.endsWith('sync')).length / count;
+    const syncs =
+      (await callsOf(await node.pid())).filter((name) => name.endsWith('sync')).length / count;
     const summary = `${calls} system calls and ${syncs} syncs per item`;
     console.log(summary);
     assert.ok(calls > 0 && calls <= 100 && syncs > 0 && syncs <= 0.5, summary);
