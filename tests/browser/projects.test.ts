@@ -105,7 +105,8 @@ test('the panel shows the logs of each service, and the sizes of the volumes', a
   await button('web').click();
   await page.getByText('hello debug welcome').waitFor();
   await page.locator('.panel').getByRole('link', { name: 'Volumes', exact: true }).click();
-  await page.getByRole('row', { name: /shop_data .*\d (Ki)?B none Back up/ }).waitFor();
+  await page.getByRole('row', { name: /shop_data .*\d (Ki)?B none/ }).waitFor();
+  await button('Back up…').waitFor();
   assert.deepEqual(pageErrors, []);
 });
 
