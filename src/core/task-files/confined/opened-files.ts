@@ -2,7 +2,7 @@
 
 import { closeSync, constants, readSync } from 'node:fs';
 import { clearInterval, setInterval } from 'node:timers';
-import { directoryOf } from '../model/setup-dependencies.ts';
+import { directoriesAbove } from '../model/setup-dependencies.ts';
 import { linux } from './system-calls.ts';
 
 /** From linux/inotify.h. */
@@ -24,7 +24,7 @@ export class OpenedFiles {
 
   /** @param paths The files of interest, relative to `root`, with one character per byte. */
   constructor(root: string, paths: readonly string[]) {
-    const prefixes = new Set(paths.map(directoryOf));
+    const prefixes = new Set(paths.flatMap(directoriesAbove));
     // An event for a watched directory itself has no name, so its path is the prefix.
     this.#candidates = new Set([...paths, ...prefixes]);
     for (const prefix of prefixes) {

@@ -15,3 +15,8 @@ test('a new file counts beside the sources that the command found by listing a d
   const rule = dependencyRule(['', 'a.c', 'pkg/', 'pkg/a.py']);
   for (const path of ['b.c', 'pkg/b.py', 'pkg/sub']) assert.equal(rule(path), 'existence', path);
 });
+
+test('a new package counts in a listed directory that has only packages', () => {
+  const rule = dependencyRule(['', 'src/', 'src/a/', 'src/a/main.py']);
+  assert.deepEqual(['src/b', 'results'].map(rule), ['existence', undefined]);
+});

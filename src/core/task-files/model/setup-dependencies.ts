@@ -9,6 +9,11 @@ export function directoryOf(path: string): string {
   return path.slice(0, path.lastIndexOf('/') + 1);
 }
 
+/** Like `directoryOf`, for all directories that contain the path. */
+export function directoriesAbove(path: string): readonly string[] {
+  return ['', ...Array.from(path.matchAll(/\//g), ({ index }) => path.slice(0, index + 1))];
+}
+
 /**
  * Returns whether an environment depends on the content of a path, only on its existence, or not at all.
  *
@@ -24,11 +29,12 @@ export function dependencyRule(
   const groupOf = (path: string) => directoryOf(path) || /(?<=.)\.[^.]+$/.exec(path)?.[0];
   const isSource = (path: string) =>
     path !== directoryOf(path) && !isDependencyFile(path) && !documentFile.test(path);
-  const groups = new Set(
-    opened.flatMap(
-      (path) => (isSource(path) && paths.has(directoryOf(path)) && groupOf(path)) || [],
-    ),
-  );
+  const sources = opened.filter(isSource);
+  const groups = new Set([
+    ...sources.flatMap((path) => (paths.has(directoryOf(path)) && groupOf(path)) || []),
+    // A new package may appear beside the directory of a source.
+    ...sources.flatMap(directoriesAbove).filter((one) => one !== '' && paths.has(one)),
+  ]);
   return (path) => {
     if (paths.has(path) || isDependencyFile(path)) return 'content';
     return groups.has(groupOf(path) ?? '') ? 'existence' : undefined;
