@@ -62,6 +62,8 @@ import {
 } from './task-views.ts';
 import type { Uploads } from './uploads.ts';
 
+const continuationKey = ({ id }: TaskRecord) => `continue ${id}`;
+
 export interface TaskOperationsDeps {
   readonly admission: Admission;
   readonly access: Authoriser;
@@ -413,19 +415,23 @@ export class TaskOperations {
     retryId: string,
   ): Promise<void> {
     const continueTask = this.#continueTask.bind(this);
-    await continuePipeline({ ...this.#deps, continueTask }, caller, failed, retryId);
+    const replacementOf = this.#replacementOf.bind(this);
+    await continuePipeline({ ...this.#deps, continueTask, replacementOf }, caller, failed, retryId);
   }
 
   /** Returns the new id, or undefined if the retry of another dependency has already replaced the task. */
   async #continueTask(caller: AuthenticatedCaller, task: TaskRecord, spec: TaskSpec) {
+    if (await this.#replacementOf(task)) return undefined;
+    return (await this.#resubmit(caller, task, spec, continuationKey(task))).id;
+  }
+
+  async #replacementOf(task: TaskRecord): Promise<TaskRecord | undefined> {
     const { identities, store } = this.#deps;
-    const key = `continue ${task.id}`;
     // `#submit` derives one id for the owner, and another for an operator.
     const ids = [identities.heldSince(task.owner) ?? 0, task.createdAt].flatMap((since) =>
-      idsOfKey(task.owner, key, since, 1),
+      idsOfKey(task.owner, continuationKey(task), since, 1),
     );
-    if ((await store.tasksOf(ids)).length > 0) return undefined;
-    return (await this.#resubmit(caller, task, spec, key)).id;
+    return (await store.tasksOf(ids))[0];
   }
 
   async #resubmit(

@@ -3,6 +3,7 @@ import type { Authoriser } from '../../../cluster/access/controller.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import type { TaskRecord } from '../../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
+import { isTerminal } from '../../../domain/tasks/states.ts';
 import { errorText, MusterError } from '../../../lib/errors.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import { commitWith } from '../../../platform/store/controller/collection.ts';
@@ -32,6 +33,8 @@ interface ContinuationDeps {
     task: TaskRecord,
     spec: TaskSpec,
   ) => Promise<string | undefined>;
+  /** The task that `continueTask` has submitted for this one. */
+  readonly replacementOf: (task: TaskRecord) => Promise<TaskRecord | undefined>;
 }
 
 /**
@@ -58,6 +61,7 @@ export async function continuePipeline(
     ...items.filter(({ reason, group }) => !group && isUnsatisfiedDependency(reason)),
     ...arrays.all.filter((array) => array.owner === owner && isBlocked(array)),
   ];
+  const earlier = await failedRetryOf(deps, failed.id, items);
   const ids = new Map([[failed.id, retryId]]);
   for (const work of dependentsOf(failed.id, blocked)) {
     if (!Object.keys(work.spec.after ?? {}).some((id) => ids.has(id))) continue;
@@ -76,6 +80,26 @@ export async function continuePipeline(
       });
     }
   }
+  // A repeated request with an idempotency key finds its own retry.
+  if (earlier && earlier.id !== retryId) await continuePipeline(deps, caller, earlier, retryId);
+}
+
+/** Finds an earlier retry of the step that did not complete either. The later steps now depend on that one. */
+async function failedRetryOf(
+  { queue, replacementOf }: ContinuationDeps,
+  id: string,
+  cancelled: readonly TaskRecord[],
+): Promise<TaskRecord | undefined> {
+  for (const task of cancelled) {
+    const before = task.spec.after ?? {};
+    if (!(id in before)) continue;
+    const after = (await replacementOf(task))?.spec.after ?? before;
+    const [added, ...others] = Object.keys(after).filter((one) => !(one in before));
+    if (id in after || added === undefined || others.length > 0) continue;
+    const retry = await queue.task(added);
+    if (retry && isTerminal(retry.state) && retry.state !== 'completed') return retry;
+  }
+  return undefined;
 }
 
 async function continueArray(
