@@ -187,8 +187,16 @@ export function expandAlias(argv: readonly string[], isInProject = false): reado
   return [...argv.slice(0, at), ...expandCommand(withResourceName(argv.slice(at)), isInProject)];
 }
 
+/** Whether the translation would stop or change work that Docker's command leaves alone. */
+function hasOtherEffect(words: readonly string[], isInProject: boolean): boolean {
+  const line = words.join(' ');
+  if (/^kill .*(-s|--signal)[= ]?(SIG)?(HUP|USR[12])\b/i.test(line)) return true;
+  return !isInProject && /^compose (exec|cp|(re)?start|stop|rm|scale|pull) /.test(line);
+}
+
 function expandCommand(words: readonly string[], isInProject: boolean): readonly string[] {
   const [word, ...rest] = words;
+  if (hasOtherEffect(words, isInProject)) return words;
   const composed = word === 'compose' ? forCompose(rest) : isInProject && forProject(words);
   if (composed) return composed;
   if (word === 'restart' && firstArgument(rest) >= 0) return words;

@@ -14,13 +14,14 @@ function table(text: string): ReadonlyMap<string, string> {
 }
 
 export const equivalentCommands = table(`
-  compose: muster deploy -f compose.yaml
+  compose: muster deploy -f compose.yaml, or the same command beside that file
   build: muster deploy, with a build section in compose.yaml
   pause: muster stop for this project, or muster lend off for this machine
   unpause: muster start for this project, or muster lend on for this machine
   get: muster ps
   image: muster df --verbose
   diff: muster deploy --dry-run, or muster apply --dry-run
+  kill: muster exec NAME -- kill -s SIGNAL PID, or muster stop to end the work
   salloc: muster run -it
   rsync: muster cp
 `);

@@ -10,7 +10,7 @@ export function define(program: MusterCommand, run: Run): void {
   leaf(program, 'restart [name...]', 'restart services and projects, or run tasks again', [
     ['muster restart web', 'for the local node, use: muster system restart'],
   ]).remoteAction(run(async () => (await actions()).startHandler('restart')));
-  leaf(program, 'rm [name...]', 'remove finished tasks, services and projects', [
+  leaf(program, 'rm [name...]', 'remove finished tasks, schedules, services and projects', [
     ['muster rm shop', 'keep its volumes'],
   ])
     .option('-v, --volumes', 'also delete the volumes of a project')

@@ -23,6 +23,7 @@ import * as tasks from './tasks/actions.ts';
 import { replicasWithoutController } from './tasks/local-logs.ts';
 import type { LogOptions } from './tasks/log-history.ts';
 import { showLocalLogs, showLogs, showLogsOf } from './tasks/logs.ts';
+import { assertUnambiguous, schedulesNamed } from './tasks/task-names.ts';
 
 type Arguments = readonly string[];
 
@@ -177,6 +178,12 @@ export async function stop(
       suggestion: 'omit it; a service stops with the signal from its --stop-signal',
     });
   }
+  const client = await cli.client();
+  for (const { id } of await schedulesNamed(client, taskNames))
+    await cli.note(
+      `muster: this stops only a current run; for later runs, use: muster schedules pause ${id}`,
+    );
+  for (const name of taskNames) await assertUnambiguous(client, 'stop', name);
   let status = 0;
   for (const { kind, name } of others) {
     if (kind === 'project') await (await projects()).stopProject(cli, [name]);
@@ -189,11 +196,17 @@ export async function stop(
 export function startHandler(verb: 'start' | 'restart') {
   return async (cli: Cli, names: Arguments): Promise<number> => {
     const { taskNames, others } = await findAll(cli, names, 'active');
-    const found = await Promise.all(taskNames.map((name) => taskOrArray(cli, name)));
+    const found = await Promise.all(taskNames.map((name) => taskOrArray(cli, verb, name)));
     const replica = found.find((one) => 'is_replica' in one && one.is_replica);
     if (replica) {
       throw new MusterError('CONFLICT', `${replica.id} is a replica of ${replica.name}`, {
         suggestion: `if that service still exists, run: muster ${verb} service/${replica.name}`,
+      });
+    }
+    const piped = found.find((one) => 'outputs' in one && one.spec?.stdin === 'stream');
+    if (piped && verb === 'restart') {
+      throw new MusterError('CONFLICT', `cannot restart ${piped.id}, whose stdin was streamed`, {
+        suggestion: 'stop it, and submit a new task with the same input',
       });
     }
     let status = 0;
@@ -218,7 +231,8 @@ export function startHandler(verb: 'start' | 'restart') {
   };
 }
 
-async function taskOrArray(cli: Cli, name: string) {
+async function taskOrArray(cli: Cli, verb: 'start' | 'restart' | 'rm', name: string) {
+  await assertUnambiguous(await cli.client(), verb, name);
   const array = await resolveArrayId(await cli.client(), name);
   return await (array === null
     ? cli.request('GET /tasks/:id', { id: name })
@@ -252,8 +266,14 @@ export async function remove(
   }
   const client = await cli.client();
   let found: readonly TaskView[] = [];
+  // The runs of a schedule have its name, and remain available as `task/NAME`.
+  const schedules = await schedulesNamed(
+    client,
+    taskNames.filter((it) => names.includes(it)),
+  );
   for (const name of taskNames) {
-    const one = await taskOrArray(cli, name);
+    if (schedules.some((it) => it.name === name)) continue;
+    const one = await taskOrArray(cli, 'rm', name);
     found = found.concat(
       'outputs' in one ? one : await client.all('GET /tasks', { array: one.id }),
     );
@@ -282,6 +302,12 @@ export async function remove(
     const handler =
       kind === 'project' ? (await projects()).removeProject : (await services()).removeService;
     if ((await handler(cli, [name], options)) !== 0) return 1;
+  }
+  for (const { id, name } of schedules) {
+    const schedule = `the schedule ${printable(name ?? id)}`;
+    if (!options.yes && !(await confirm(cli, `Permanently remove ${schedule}?`, true))) return 1;
+    await client.request('DELETE /schedules/:id', { id });
+    await cli.note(`removed ${schedule}`);
   }
   for (const { id } of unfinished) {
     // The task may have ended since. If it has not, its deletion reports that.
@@ -360,7 +386,8 @@ export async function pull(
   const options = { ...flags, pull: true, savedProjects: new Set<string>() };
   for (const { name, image, state } of found.flatMap(servicesOf)) {
     const { spec } = await cli.request('GET /services/:id', { id: name });
-    if (image === null || image.startsWith('.') || spec?.build)
+    // A summary hides the image. The update then reports the missing permission.
+    if (spec && (image === null || image.startsWith('.') || spec.build))
       await cli.note(`${name} has no image from a registry`);
     // An update would start the service, or repeat a one-off job.
     else if (state === 'stopped' || state === 'completed') {

@@ -67,7 +67,7 @@ export async function findWorkload(
 }
 
 /** A key's scopes may exclude a whole kind of resource. */
-async function ifVisible<Found>(request: Promise<Found>): Promise<Found[]> {
+export async function ifVisible<Found>(request: Promise<Found>): Promise<Found[]> {
   try {
     return [await request];
   } catch (error) {

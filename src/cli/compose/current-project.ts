@@ -32,9 +32,11 @@ export async function deployedProject(cli: Cli): Promise<ProjectView | undefined
 export async function qualifiedName(cli: Cli, name: string): Promise<string> {
   if (!isInProject(cli)) return name;
   const { areServiceKeys } = await import('./local-source.ts');
-  if (!areServiceKeys([name], cli.env)) return name;
   // Never fall back to another workload, which `rm db` would then remove.
-  return memberName(await currentProject(cli), name);
+  if (areServiceKeys([name], cli.env)) return memberName(await currentProject(cli), name);
+  // Since the deployment, an edit may have deleted the service or made the file invalid.
+  const project = await deployedProject(cli);
+  return project?.services.some(({ key }) => key === name) ? memberName(project, name) : name;
 }
 
 /** The cluster's name for a service of the project. Throws NOT_FOUND. */

@@ -12,7 +12,7 @@ import { estimateText } from '../../core/tasks/model/estimate-text.ts';
 import { isTerminal, type TaskState } from '../../domain/tasks/states.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import { type ErrorCode, MusterError } from '../../lib/errors.ts';
-import { isArrayId } from '../../lib/ids.ts';
+import { elementOf, isArrayId } from '../../lib/ids.ts';
 import { printable } from '../../lib/printable.ts';
 import { formatSize } from '../../lib/size.ts';
 import {
@@ -365,6 +365,11 @@ export async function retryTasks(cli: Cli, ids: Arguments, options: RetryOptions
   const client = await cli.client();
   const work = async (id: string): Promise<TaskEnd> => {
     const array = await resolveArrayId(client, id);
+    const parent = elementOf(id)?.array;
+    if (parent)
+      await cli.note(
+        `muster: this retry is a separate task; to complete ${parent} and its later steps, run: muster retry ${parent}`,
+      );
     return array === null
       ? await client.retryTask(id, changes)
       : endOfArray(await client.request('POST /arrays/:id/retry', { id: array, ...changes }));

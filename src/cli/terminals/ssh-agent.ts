@@ -1,8 +1,10 @@
 /** Forwards the SSH client's agent to a socket in a task, through agent-relay.sh. The task may be hostile. */
 import { type Duplex, PassThrough } from 'node:stream';
 import type { Connection } from 'ssh2';
+import type { MusterClient } from '../../client/muster-client.ts';
 import type { ExecOptions } from '../../client/terminal-client.ts';
 import { MusterError } from '../../lib/errors.ts';
+import { unexpectedOwner } from '../tasks/task-names.ts';
 import relayScript from './agent-relay.sh' with { type: 'text' };
 
 const headerBytes = 8;
@@ -10,6 +12,19 @@ const headerBytes = 8;
 const frameBytesMax = 16 << 10;
 const connectionsMax = 256;
 const errorLengthMax = 200;
+
+/** Rejects if a name has led to another user's task, because any user can take a name that is free. */
+export async function assertMayUseAgent(
+  client: MusterClient,
+  name: string,
+  task: string,
+): Promise<void> {
+  const owner = await unexpectedOwner(client, name, task);
+  if (owner === undefined) return;
+  throw new MusterError('CONFLICT', `${name} belongs to ${owner}, who could use your SSH keys`, {
+    suggestion: `to forward the agent anyway, run: muster ssh -A ${task}`,
+  });
+}
 
 /**
  * Opens an `auth-agent@openssh.com` channel. ssh2 can encode that request but has no public method for it, so

@@ -14,7 +14,7 @@ import { errorText, MusterError } from '../../lib/errors.ts';
 import { withoutNativeAddons } from '../../lib/native-addons.ts';
 import { printable } from '../../lib/printable.ts';
 import { signalExitCode } from '../tasks/notices.ts';
-import { forwardAgent, openAgentChannel } from './ssh-agent.ts';
+import { assertMayUseAgent, forwardAgent, openAgentChannel } from './ssh-agent.ts';
 
 interface Target {
   readonly client: MusterClient;
@@ -65,7 +65,11 @@ export async function publicKeyOf(privateKey: string): Promise<string> {
 }
 
 /** Resolves when the client has disconnected. */
-export async function serveSsh(socket: Duplex, hostKey: string, target: Target): Promise<void> {
+export async function serveSsh(
+  socket: Duplex,
+  hostKey: string,
+  target: Target & { readonly name: string },
+): Promise<void> {
   const { Server } = await loadLibrary();
   const { promise, resolve, reject } = Promise.withResolvers<void>();
   const ended = new AbortController();
@@ -76,8 +80,9 @@ export async function serveSsh(socket: Duplex, hostKey: string, target: Target):
     connection.on('authentication', (request) => request.accept());
     let agent: Promise<string> | undefined;
     // As under sshd, the sessions of a connection share one socket.
-    const agentSocket = () =>
-      (agent ??= forwardAgent(
+    const agentSocket = async () => {
+      await assertMayUseAgent(target.client, target.name, target.task);
+      agent ??= forwardAgent(
         (options) =>
           target.client.terminals.exec({
             ...options,
@@ -85,7 +90,9 @@ export async function serveSsh(socket: Duplex, hostKey: string, target: Target):
             signal: ended.signal,
           }),
         () => openAgentChannel(connection),
-      ));
+      );
+      return await agent;
+    };
     connection.on('session', (accept) => serveSession(accept(), target, agentSocket));
     connection.on('tcpip', (accept, refuse, { destIP, destPort }) => {
       if (loopbackHosts.has(destIP)) void forwardPort(destPort, accept, refuse, target);

@@ -15,7 +15,9 @@ import { startProgram } from '../../lib/system/programs.ts';
 import type { Cli } from '../cli.ts';
 import { qualifiedName } from '../compose/current-project.ts';
 import { signalExitCode } from '../tasks/notices.ts';
+import { unexpectedOwner } from '../tasks/task-names.ts';
 import { commandOf, exec, openShell } from './actions.ts';
+import { assertMayUseAgent } from './ssh-agent.ts';
 import { publicKeyOf, serveSsh, shell } from './ssh-server.ts';
 
 /** All hosts share one key, because the server runs on this machine. */
@@ -65,14 +67,23 @@ export async function connectSsh(
   const command = commandOf(words);
   const flags = [...(forwardAgent ? ['-A'] : []), ...localForward.flatMap((it) => ['-L', it])];
   const client = await cli.client();
+  const isNode = () => succeeds(client.request('GET /nodes/:id', { id: name }));
   const task = await findConnectableTask(client, await qualifiedName(cli, name)).catch(
     async (error: unknown) => {
       const mayBeNode = flags.length === 0 && toMusterError(error).code === 'NOT_FOUND';
-      if (mayBeNode && (await succeeds(client.request('GET /nodes/:id', { id: name }))))
-        return null;
+      if (mayBeNode && (await isNode())) return null;
       throw error;
     },
   );
+  // Any user could otherwise receive what an admin types for a node.
+  const owner = task !== null && (await unexpectedOwner(client, name, task));
+  if (owner && (await isNode())) {
+    throw new MusterError('CONFLICT', `the name ${name} is ambiguous`, {
+      details: `it matches a node and a task of ${owner}`,
+      suggestion: `run muster shell ${name}, or muster ssh ${task}`,
+    });
+  }
+  if (task !== null && forwardAgent) await assertMayUseAgent(client, name, task);
   if (task === null || flags.length === 0) {
     const open = task === null ? openShell : exec;
     if (command.length === 0) return await open(cli, [task ?? name], tty ? { tty } : {});
@@ -104,7 +115,7 @@ export async function proxySsh(cli: Cli, [host = '']: readonly string[]): Promis
   // Choose once, so that all channels of a connection reach the same replica.
   const task = await findConnectableTask(client, name);
   const socket = Duplex.from({ readable: process.stdin, writable: process.stdout });
-  await serveSsh(socket, await hostKey(cli), { client, task });
+  await serveSsh(socket, await hostKey(cli), { client, name, task });
 }
 
 /** Returns the private host key as PEM, and creates it on first use. */

@@ -1,0 +1,100 @@
+/** Tests that the verbs for any workload change only the one that the caller means. */
+import assert from 'node:assert/strict';
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { after, test } from 'node:test';
+import { connect } from '../client/client.ts';
+import { startCluster } from '../daemon/testing/setup.ts';
+import { forServices, TestWorker } from '../daemon/testing/worker.ts';
+import { type CliOptions, runCli, runCliToCompletion } from './testing.ts';
+
+const { cluster } = await startCluster();
+after(new TestWorker(cluster, await cluster.join('nas'), forServices).stayOnline());
+const admin = { home: cluster.home };
+const ben = { ...admin, env: { MUSTER_API_KEY: await cluster.key('operator') } };
+
+const muster = (line: string, options: CliOptions = admin) =>
+  (options.cwd ? runCli : runCliToCompletion)(line.split(' '), options);
+
+async function succeed(line: string, options?: CliOptions): Promise<string> {
+  const { code, stdout, stderr } = await muster(line, options);
+  assert.equal(code, 0, stderr);
+  return stdout.trim();
+}
+
+const submit = (name: string, options?: CliOptions) =>
+  succeed(`run -d -q --at 2099-01-01T00:00:00Z --name ${name} -- true`, options);
+
+test('a name does not lead from the caller’s task to that of another user', async () => {
+  const theirs = await submit('train', ben);
+  await submit('train');
+  await succeed('stop train');
+  assert.match((await muster('stop train')).stderr, /ambiguous/);
+  await succeed('rm train');
+  await succeed('stop train');
+  for (const verb of ['rm', 'start', 'restart'])
+    assert.match((await muster(`${verb} train`)).stderr, new RegExp(`muster ${verb} ${theirs}`));
+  await succeed(`rm ${theirs}`);
+});
+
+test('the name of two active tasks is ambiguous', async () => {
+  const ids = [await submit('twin'), await submit('twin')];
+  const { stderr } = await muster('stop twin');
+  for (const id of ids) assert.ok(stderr.includes(id), stderr);
+});
+
+test('rm removes a schedule, and stop reports that it continues', async () => {
+  await succeed('run --every @yearly --name report -- true');
+  assert.match((await muster('stop report')).stderr, /muster schedules pause s1/);
+  await succeed('rm report');
+  assert.equal(await succeed('schedules list -q'), '');
+});
+
+test('another user’s task gets neither the SSH agent nor the sessions of a node by its name', async () => {
+  await submit('nas', ben);
+  assert.match((await muster('ssh nas id')).stderr, /ambiguous.*muster shell nas/s);
+  assert.match((await muster('ssh -A task/nas id')).stderr, /could use your SSH keys/);
+});
+
+test('a service that has left the Compose file is still that of the project', async () => {
+  const cwd = join(cluster.home, 'blog');
+  mkdirSync(cwd);
+  writeFileSync(join(cwd, 'compose.yaml'), 'services: {db: {command: [a]}}');
+  await succeed('up -d', { ...admin, cwd });
+  await succeed('deploy db -d -- true');
+  for (const text of ['services: {web: {command: [a]}}', 'services: {']) {
+    writeFileSync(join(cwd, 'compose.yaml'), text);
+    assert.equal(await succeed('show -q db', { ...admin, cwd }), 'blog-db');
+  }
+});
+
+test('Docker’s commands are not translated into ones that would stop other work', async () => {
+  await submit('server');
+  for (const line of ['compose stop server', 'kill --signal SIGHUP server', 'kill -s USR1 server'])
+    assert.equal((await muster(line)).code, 2, line);
+  await succeed('kill --signal SIGINT server');
+});
+
+test('each retry of the same id continues the pipeline', async () => {
+  const first = await submit('first');
+  await succeed(`run -d --name second --after ${first}:ok -- true`);
+  for (let round = 0; round < 3; round++) {
+    await succeed('stop first');
+    await muster('wait second');
+    await succeed(`retry ${first}`);
+    assert.match(await succeed('ps -q --name second --state pending,queued'), /^\w+$/);
+  }
+});
+
+test('restart does not cancel a task that it cannot submit again', async (t) => {
+  const client = await connect({ socketPath: join(cluster.home, 'muster.sock') });
+  t.after(() => client.close());
+  const { id } = await client.submitTask({ command: ['cat'], stdin: 'stream' });
+  assert.match((await muster(`restart ${id}`)).stderr, /cannot restart/);
+});
+
+test('pull fails for a service that the caller may not read', async () => {
+  await succeed('deploy private -d -- true');
+  const env = { MUSTER_API_KEY: await cluster.key('submitter') };
+  assert.equal((await muster('pull private', { ...admin, env })).code, 7);
+});
