@@ -146,6 +146,8 @@ export async function share(cli: Cli, [directory]: Arguments, flags: ShareFlags)
     await cli.note(
       'every user who can run tasks may read this share, unless it contains a project or users.sharing is off',
     );
+  if (!isLent && name === undefined)
+    await cli.note('only tasks on this node can mount it; for other nodes, add: --serve --as NAME');
   const kept = namingFlagsOf(rules, path);
   const dropped = namingFlagsOf(before, path).filter((flag) => !kept.includes(flag));
   if (dropped.length > 0)

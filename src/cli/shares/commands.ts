@@ -15,6 +15,7 @@ export function define(program: MusterCommand, run: Run): void {
     ['muster shares create /mnt/nfs/apps --as apps --write', 'on each node that has mounted it'],
     ['muster shares create /srv/data --as data --serve', 'then, on any node: --mount data:/data'],
   ])
+    .alias('add')
     .option('--read-only', 'let tasks read the files that every user can read (default)')
     .option('--write', 'let tasks read and write with the permissions of the directory’s owner')
     .option(
