@@ -98,6 +98,7 @@ export const slurm = defineEndpoints('tasks', {
         notify: Type.Boolean({
           description: 'send a notification at the end, if a channel exists',
         }),
+        hold: Type.Boolean({ description: 'keep the job pending until it is released' }),
         exclusive: Type.Boolean({ description: 'reserve all CPUs of a node' }),
       }),
     },
@@ -148,6 +149,14 @@ export const slurm = defineEndpoints('tasks', {
     },
     output: Work,
     audit: ({ id }) => ({ action: 'task.cancel', subject: id }),
+  }),
+  hold: endpoint({
+    route: 'POST /slurm/jobs/:id/hold',
+    summary: 'Keep a job from starting, or release it',
+    role: 'owner',
+    input: { id: JobNumber, held: Type.Boolean() },
+    output: Work,
+    audit: ({ id, held }) => ({ action: held ? 'task.hold' : 'task.release', subject: id }),
   }),
   requeue: endpoint({
     route: 'POST /slurm/jobs/:id/requeue',

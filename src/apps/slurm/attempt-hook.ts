@@ -4,6 +4,7 @@ import { httpsAddressesOf } from '../../domain/cluster/controller-set.ts';
 import { hasRole } from '../../domain/roles.ts';
 import type { Assignment } from '../../domain/tasks/assignment.ts';
 import type { Driver } from '../../execution/ports.ts';
+import { printable } from '../../lib/printable.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
 import { definedVariables } from './model/allocation.ts';
 import { causeText, enterTimeoutMs, type JobAccess, tokenMessage } from './model/job.ts';
@@ -54,7 +55,7 @@ export function slurmHook(
     name: 'slurm',
     async prepare({ assignment }) {
       if (!isJob(assignment)) return undefined;
-      const { spec, rendezvous, role = 'submitter' } = assignment;
+      const { spec, interruption, rendezvous, role = 'submitter' } = assignment;
       const { SLURM_JOB_USER: name = 'muster', HOME: home = '/work' } = spec.env ?? {};
       const isManaged = !machineMode.isLent();
       const { names = [], addresses = [], rank = 0 } = rendezvous ?? {};
@@ -72,6 +73,7 @@ export function slurmHook(
         env: definedVariables({
           ...jobScripts,
           MUSTER_SLURM_API: isManaged ? JSON.stringify(accessOf(assignment)) : undefined,
+          MUSTER_SLURM_INTERRUPTION: interruption && printable(interruption),
           MUSTER_SLURM_RANK: rank,
           MUSTER_SLURM_NODES: rendezvous?.names.join(),
           MUSTER_SLURM_ADDRESSES: rendezvous?.addresses.join(),

@@ -1,10 +1,13 @@
 /** Controller module for the endpoints behind Slurm's commands. */
+import type { TaskRecord } from '../../domain/tasks/records.ts';
+import { toMusterError } from '../../lib/errors.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller.ts';
 import { slurm } from './api.ts';
 import type { SlurmDeps } from './controller/deps.ts';
+import { submitEpilogue } from './controller/epilogue.ts';
 import { shareHome } from './controller/home.ts';
 import { listJobs, listNodes } from './controller/list.ts';
-import { cancelJob, requeueJob, signalJob } from './controller/manage.ts';
+import { cancelJob, holdJob, requeueJob, signalJob } from './controller/manage.ts';
 import { JobNumbers } from './controller/numbers.ts';
 import { submitJob } from './controller/submit.ts';
 import { findJob } from './controller/tokens.ts';
@@ -22,11 +25,24 @@ export function slurmModule(
         submit: (input, call) => submitJob(deps, input, call),
         list: (query, { caller }) => listJobs(deps, query, caller),
         cancel: (input, call) => cancelJob(deps, input, call),
+        hold: (input, call) => holdJob(deps, input, call),
         requeue: (input, call) => requeueJob(deps, input, call),
         signal: (input, call) => signalJob(deps, input, call),
         nodes: () => listNodes(deps),
         shareHome: (input, call) => shareHome(deps, input, call),
       }),
   };
-  return { ...module, findJob: (token: string, url: string) => findJob(deps, token, url) };
+  function onTaskEnded(task: TaskRecord): void {
+    submitEpilogue(deps, task).catch((error: unknown) =>
+      context.log.warn('cannot report the end of a job in its output', {
+        taskId: task.id,
+        problem: toMusterError(error).message,
+      }),
+    );
+  }
+  return {
+    ...module,
+    onTaskEnded,
+    findJob: (token: string, url: string) => findJob(deps, token, url),
+  };
 }

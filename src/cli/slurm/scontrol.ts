@@ -1,9 +1,16 @@
-/** `scontrol requeue`, and `scontrol show` with those of Slurm's fields that Muster has a value for. */
+/** `scontrol hold`, `release` and `requeue`, and `show` with those of Slurm's fields that Muster has a value for. */
 
 import { resolve } from 'node:path';
 import type { WorkerView } from '../../apps/slurm/api.ts';
 import { slurmLimits } from '../../apps/slurm/limits.ts';
-import { expandHosts, formatHosts, invalid } from '../../apps/slurm/model/values.ts';
+import {
+  expandHosts,
+  formatHosts,
+  invalid,
+  parseJobId,
+  splitList,
+} from '../../apps/slurm/model/values.ts';
+import { toMusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import type { Cli } from '../cli.ts';
 import { type SlurmCommand, slurmVersion } from './command.ts';
@@ -34,12 +41,17 @@ const configuration = {
 };
 
 const operands =
-  'show job [ID] | show node [NAME] | show partition [NAME] | show hostnames [LIST] | show hostlist LIST | show config | requeue ID';
+  'show job [ID] | show node [NAME] | show partition [NAME] | show hostnames [LIST] | show hostlist LIST | show config | hold ID | release ID | requeue ID';
 
 export const scontrol: SlurmCommand = {
   operands,
   async run(cli, options, words) {
-    if (words[0] === 'requeue') return await requeue(cli, words.slice(1).join());
+    const [verb = '', ...rest] = words;
+    if (['hold', 'uhold', 'release', 'requeue'].includes(verb)) {
+      const ids = rest.join().replace(/^job(id)?=/i, '');
+      if (ids === '') throw invalid(`too few arguments for keyword:${verb}`);
+      return await (verb === 'requeue' ? requeue(cli, ids) : hold(cli, verb, ids));
+    }
     const [, entity, id] =
       /^show (job|node|partition|hostname|hostlist|config)(?:id|s)?(?:[ =](\S+))?$/i.exec(
         words.join(' '),
@@ -87,9 +99,26 @@ export const scontrol: SlurmCommand = {
   },
 };
 
-async function requeue(cli: Cli, list: string): Promise<void> {
-  const ids = list.replace(/^job(id)?=/i, '');
-  if (ids === '') throw invalid('too few arguments for keyword:requeue');
+async function hold(cli: Cli, verb: string, ids: string): Promise<number> {
+  let status = 0;
+  for (const text of splitList(ids)) {
+    try {
+      const { id, ranges } = parseJobId(text);
+      // squeue prints the pending elements of a job array in this form.
+      const count = async (jobs: string) =>
+        (await findJobs(cli, { jobs, states: 'PENDING' }, { active: true })).length;
+      if (ranges && (await count(text)) < (await count(String(id))))
+        throw invalid('Only a whole job array can be held or released');
+      await cli.request('POST /slurm/jobs/:id/hold', { id: String(id), held: verb !== 'release' });
+    } catch (error) {
+      await cli.note(printable(`${toMusterError(error).message} for job ${text}`));
+      status = 1;
+    }
+  }
+  return status;
+}
+
+async function requeue(cli: Cli, ids: string): Promise<void> {
   const jobs = await findJobs(cli, { jobs: ids, states: 'RUNNING' }, { active: true });
   // The first element has the number of its job array, and must not restart the others with itself.
   const isSelf = ids === cli.env['SLURM_JOB_ID'];

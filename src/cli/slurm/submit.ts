@@ -103,6 +103,7 @@ export async function submit(cli: Cli, program: 'sbatch' | 'srun', options: Opti
     ],
     ...{ user, host, array, dependency, partition, constraint },
     exclude: exclude && expandHosts(exclude).join(),
+    hold: 'hold' in options,
     exclusive: isExclusive(options),
     notify: /\b(all|end|fail|time_limit)\b/i.test(mail),
     idempotency_key: crypto.randomUUID(),

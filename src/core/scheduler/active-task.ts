@@ -109,6 +109,10 @@ export class ActiveTask implements ReadyTask {
   votes: readonly Vote[] = noVotes;
   /** Whether the task waits for the lookup of an earlier result instead of for a node. */
   awaitsLookup = false;
+  /** Why a reconciler keeps the task from being placed, like a scheduling gate in Kubernetes. Null once open. */
+  gate?: string | null;
+  /** Why the last attempt that ran lost its node or a share, if it did. */
+  interruption?: string | undefined;
   /** Up to when, on the monotonic clock, the current attempt's reservation has been metered. */
   meteredMs = 0;
   /** How much of the current attempt's CPU time has been metered, or null if that is unknown. */
@@ -191,7 +195,7 @@ export class ActiveTask implements ReadyTask {
   }
 
   get isReady(): boolean {
-    return this.record.state === 'queued' && !this.awaitsLookup && !this.isFollower;
+    return this.record.state === 'queued' && !this.awaitsLookup && !this.gate && !this.isFollower;
   }
 
   /** Whether the task is a rank of a multi-node job that is placed together with rank 0. */

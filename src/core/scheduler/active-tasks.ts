@@ -25,6 +25,7 @@ import { ActiveTask, type ArrayTerms, type OwnerOf, slotLength, slotsOf } from '
 import { type AttemptEnd, afterAttempt, backOffMsMax, isGivenBack } from './after-attempt.ts';
 import { Dependents } from './dependencies.ts';
 import { afterGangAttempt, isHeld } from './gang.ts';
+import { interruptionLengthMax } from './link-messages.ts';
 import type { Batch, Outbox } from './outbox.ts';
 import { RunHistory } from './placement/run-history.ts';
 import type { ClusterPolicy } from './placement/task-policy.ts';
@@ -144,6 +145,15 @@ export class ActiveTasks {
     this.#ready.markRemoved(task);
     task.extendTimeout(timeoutMs, this.#policy);
     if (task.isReady) this.#ready.push(task);
+  }
+
+  setGate(id: string, reason: string | null): void {
+    const task = this.#tasks.get(id);
+    if (task === undefined) return;
+    const wasReady = task.isReady;
+    task.gate = reason;
+    if (!task.isReady) this.#ready.markRemoved(task);
+    else if (!wasReady) this.#ready.push(task);
   }
 
   /** Adds a task that was loaded from the store. */
@@ -312,6 +322,10 @@ export class ActiveTasks {
     task.previousAttemptEnd = record.reason ?? (record.outcome && describeExit(record.outcome));
     // The outcome of a process that ran is not retained, because it holds the tails of the output.
     task.previousCause = record.outcome?.stdout === undefined ? record.outcome : null;
+    if (record.startedAt !== null) {
+      const wasLost = record.outcome === null || record.outcome.reason_code === 'share_lost';
+      task.interruption = wasLost ? record.reason?.slice(0, interruptionLengthMax) : undefined;
+    }
     this.#transition(at.wallMs, task, 'assigned', null);
     // A task that joins a bundle is still in the queue.
     this.#ready.markRemoved(task);

@@ -69,6 +69,7 @@ export type DispatcherInput =
   | { readonly type: 'submit'; readonly tasks: readonly TaskRecord[] }
   /** Stops the current attempt like a preemption, and queues the task again. */
   | { readonly type: 'requeue'; readonly taskId: string; readonly reason: string }
+  | { readonly type: 'gate'; readonly taskId: string; readonly reason: string | null }
   | { readonly type: 'extend'; readonly taskId: string; readonly timeoutMs: number }
   | {
       readonly type: 'cancel';
@@ -252,6 +253,9 @@ export class Dispatcher {
         return this.#cancel(at, input.taskId, input.reason, input.signal ?? 'SIGTERM');
       case 'requeue':
         return this.#requeue(input.taskId, input.reason);
+      case 'gate':
+        this.#isPlacementDue = true;
+        return this.#tasks.setGate(input.taskId, input.reason);
       case 'extend':
         this.#isPlacementDue = true;
         return this.#tasks.extendTimeout(input.taskId, input.timeoutMs);
@@ -525,7 +529,7 @@ export class Dispatcher {
   }
 
   #assignment(
-    { record, account, rendezvous, demand }: ActiveTask,
+    { record, account, interruption, rendezvous, demand }: ActiveTask,
     node: SchedulerNode,
   ): OutgoingMessage {
     const { gpus, volumes } = node;
@@ -542,6 +546,7 @@ export class Dispatcher {
       existingVolumes,
       hostPaths: record.spec.mounts && owner.hostPathsOf?.(record, node.id),
       shareRights: owner.shareRights?.(),
+      interruption,
       rendezvous,
     });
   }

@@ -19,6 +19,8 @@ import {
   text,
 } from '../../platform/link/model/define-messages.ts';
 
+export const interruptionLengthMax = 512;
+
 /**
  * Selects files in the working directory of a finished attempt. A node retains that directory if
  * some of the attempt's outputs did not reach the controller. For a running attempt, it selects the
@@ -84,6 +86,8 @@ export const taskMessages = defineMessages({
         bundle: Type.Optional(text(96)),
         /** How many earlier attempts of the task were given back without having started. */
         given_back: Type.Optional(SafeCount),
+        /** Why the last attempt that ran lost its node or a share. */
+        interruption: Type.Optional(text(interruptionLengthMax)),
         /** Present for a rank of a multi-node job. */
         rendezvous: Type.Optional(Rendezvous),
         /** The role of the task's owner. Absent means submitter. */

@@ -197,6 +197,7 @@ export function assignDraft(
     existingVolumes = [],
     hostPaths,
     shareRights,
+    interruption,
     rendezvous,
   }: {
     readonly leaseMs: number;
@@ -207,6 +208,7 @@ export function assignDraft(
     readonly existingVolumes?: readonly string[];
     readonly hostPaths?: HostPathTerms | undefined;
     readonly shareRights?: string | undefined;
+    readonly interruption?: string | undefined;
     readonly rendezvous?: Rendezvous | undefined;
   },
 ): OutgoingMessage {
@@ -232,6 +234,7 @@ export function assignDraft(
         ...(gpus.length === 0 ? {} : { gpus: [...gpus] }),
         ...(existingVolumes.length === 0 ? {} : { existing_volumes: [...existingVolumes] }),
         ...(hostPaths && { host_paths: { ...hostPaths, existing: [...hostPaths.existing] } }),
+        ...(interruption && { interruption }),
         ...(rendezvous && { rendezvous }),
         ...(series !== undefined && { series }),
         ...(record.bundle !== undefined && { bundle: record.bundle }),

@@ -72,6 +72,10 @@ export class DispatcherView {
     return this.#state.tasks.get(taskId)?.record;
   }
 
+  activeTask(taskId: string): Readonly<ActiveTask> | undefined {
+    return this.#state.tasks.get(taskId);
+  }
+
   /** The ids of the nodes that a task with `verify` must not use again. */
   votersOf(taskId: string): readonly string[] {
     return this.#state.tasks.get(taskId)?.demand.voters ?? [];
@@ -94,7 +98,7 @@ export class DispatcherView {
     const kinds = new Map<string, { readonly demand: Demand; count: number }>();
     for (const task of this.#state.tasks.values()) {
       const { record, account, demand, demandKey: key, awaitsLookup } = task;
-      if (record.state !== 'queued' || awaitsLookup) continue;
+      if (record.state !== 'queued' || awaitsLookup || task.gate) continue;
       if (this.#state.shares.reachedLimitOf(account, demand) !== null) continue;
       if (this.#state.bundles.reachedLimitOf(task) !== null) continue;
       const kind = kinds.get(key) ?? { demand, count: 0 };
@@ -312,6 +316,8 @@ export class DispatcherView {
     task: Partial<Pick<TaskRecord, 'id' | 'owner'>> = {},
   ): Explanation {
     const found = this.#explainNodes(wallMs, spec, task);
+    const gate = this.activeTask(task.id ?? '')?.gate;
+    if (gate) return { ...found, summary: gate };
     const isHeldByAccount = found.nodes.some(({ rules }) => rules[0]?.rule === 'account');
     if (isHeldByAccount || found.nodes.some(({ fits }) => fits)) return found;
     const notes = this.#state.elasticCapacity().describe(this.demandFor(spec, task.owner ?? ''));

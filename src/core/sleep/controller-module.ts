@@ -64,7 +64,7 @@ export function sleepModule(
 
   function waitingTasks(): readonly WaitingTask[] {
     return Iterator.from(dispatcher.activeTasks())
-      .filter(({ state }) => state === 'queued')
+      .filter(({ id, state }) => state === 'queued' && !dispatcher.activeTask(id)?.gate)
       .take(waitingTasksMax)
       .map(({ spec, owner }) => ({
         demand: dispatcher.demandFor(spec, owner),

@@ -11,6 +11,7 @@ import type { Events } from '../../cluster/events/controller.ts';
 import type { ClusterEvent } from '../../cluster/events/model/event-log.ts';
 import type { Enrolment } from '../../cluster/membership/enrolment/controller/enrolment.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
+import type { TaskRecord } from '../../domain/tasks/records.ts';
 import { uncaughtErrorLogEntry } from '../../lib/errors.ts';
 import type { ProcessMonitor } from '../../lib/ports/process.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller.ts';
@@ -66,6 +67,7 @@ interface QueueDeps {
   readonly users: Users;
   readonly ownerOf: OwnerOf;
   readonly principalIdOf: (owner: string) => string;
+  readonly onEnded: (task: TaskRecord) => void;
   readonly onEvents: (events: readonly ClusterEvent[]) => void;
   later(): { readonly reuse: Reuse; readonly untrustedUploads: UntrustedUploads };
 }

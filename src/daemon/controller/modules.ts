@@ -11,6 +11,7 @@ import { GrantedAccess, hostPathTerms } from '../../apps/services/grants/control
 import { grantsModule } from '../../apps/services/grants/controller-module.ts';
 import { rememberedSharesModule } from '../../apps/shares/controller.ts';
 import { sharesModule } from '../../apps/shares/controller-module.ts';
+import { JobGates } from '../../apps/slurm/controller/gates.ts';
 import { slurmModule } from '../../apps/slurm/controller-module.ts';
 import { volumesModule, volumeTransfersModule } from '../../apps/volumes/controller-module.ts';
 import { Authoriser } from '../../cluster/access/controller.ts';
@@ -247,6 +248,7 @@ export function createControllerModules(
     store: context.store,
     queue: (): Queue => queue,
   });
+  const slurmGates: JobGates = new JobGates(context.store, arrays.arrays, () => queue.wake());
   const scheduler = queueModule(context, {
     nodeDirectory,
     links,
@@ -254,6 +256,7 @@ export function createControllerModules(
     reconcilers: [
       services.services,
       arrays.arrays,
+      slurmGates,
       schedules.schedules,
       notifications,
       rememberedShares.reconciler,
@@ -263,6 +266,7 @@ export function createControllerModules(
     ownerOf,
     principalIdOf: (owner) => identities.principalIdOf(owner),
     onEvents,
+    onEnded: (task): void => slurm.onTaskEnded(task),
     later: () => ({ reuse: receipts.reuse, untrustedUploads: tasks.untrustedUploads }),
   });
   const { queue } = scheduler;
@@ -449,6 +453,14 @@ export function createControllerModules(
     joinAddresses: joining.joinAddresses,
   });
   const runsProvider = (id: string) => pools.pools.all.some(({ nodeId }) => nodeId === id);
+  const slurm = slurmModule(context, {
+    ...scheduling(),
+    ...{ nodeDirectory, links, enrolment, identities, notifications },
+    gates: slurmGates,
+    grants: accounts.grants,
+    arrays: arrays.arrays,
+    arrayOperations: arrays.operations,
+  });
 
   // Modules start in this order and stop in reverse.
   const modules = {
@@ -476,6 +488,7 @@ export function createControllerModules(
     volumes,
     services,
     arrays,
+    slurmGates,
     schedules,
     secrets,
     compose,
@@ -493,13 +506,7 @@ export function createControllerModules(
     scheduler,
     tasks,
     timeouts: timeoutsModule(context, { links, ...scheduling() }),
-    slurm: slurmModule(context, {
-      ...scheduling(),
-      ...{ nodeDirectory, links, enrolment, identities, notifications },
-      grants: accounts.grants,
-      arrays: arrays.arrays,
-      arrayOperations: arrays.operations,
-    }),
+    slurm,
     taskInsights: taskInsightsModule({
       queue,
       arrays: taskCreators.arrays,

@@ -33,6 +33,8 @@ export interface Assignment {
   readonly bundle?: string;
   /** See `TaskRecord.givenBack`. */
   readonly givenBack?: number;
+  /** Why the last attempt that ran lost its node or a share. */
+  readonly interruption?: string;
   /** Present for a rank of a multi-node job. */
   readonly rendezvous?: Rendezvous;
   /** The API request that created the task. */

@@ -105,7 +105,8 @@ describe('Slurm’s commands', () => {
     await shell(
       `cd ${outside}; mkdir lab sets local; echo rows | tee sets/a >local/a; chown -R 4800:4800 .`,
     );
-    await desk.expect('shares', 'create', join(outside, 'local'));
+    const { stderr } = await desk.muster(['shares', 'add', join(outside, 'local')]);
+    assert.match(stderr, /only tasks on this node/);
     for (const node of [controller, desk])
       for (const name of ['sets', 'lab'])
         await node.expect('shares', 'create', join(outside, name), '--as', name, '--write');
@@ -222,6 +223,16 @@ describe('Slurm’s commands', () => {
     assert.equal(await shell('sbatch --parsable --wrap true'), `${id + 1200}\n`);
   });
 
+  test('a hold survives a restart of the controller', async () => {
+    const id = Number(await shell('sbatch --parsable --hold -J held -a 1-2 --wrap true'));
+    await controller.kill();
+    await controller.up();
+    await untilOnline(desk, 2);
+    assert.equal(await shell('srun true; squeue -h -n held -o %r'), 'JobHeldUser\n');
+    assert.match(await shell(`scontrol release ${id}_1`), /Only a whole job array/);
+    assert.equal(await shell(`scontrol release '${id}_[1-2]'; srun -Q -d afterok:${id} true`), '');
+  });
+
   test('sbatch --wait returns an exit code above 128', async () => {
     assert.equal(await shell("sbatch -QW --wrap 'exit 137'; echo $?"), '137\n');
   });
@@ -299,7 +310,7 @@ describe('Slurm’s commands', () => {
     const query = async () =>
       (await controller.machine.execute('sh', ['-c', sacct], { env })).stdout;
     const submit = `cd ${outside}/lab; export MUSTER_SLURM_NODE_TIMEOUT=30
-      id=$(sbatch --parsable -J down --no-requeue -w desk --wrap 'sleep 600')
+      id=$(sbatch --parsable -J down -o down-%N --no-requeue -w desk --wrap 'sleep 600')
       sbatch -Q -J cleanup -d afterok:$id --wrap true`;
     assert.equal(await shell(submit), '');
     await until('the job runs', async () => (await query()).startsWith('RUNNING'));
@@ -309,6 +320,9 @@ describe('Slurm’s commands', () => {
     );
     await bed.powerOn(desk);
     await desk.up(start);
+    await until('the output has the reason', async () =>
+      (await shell(`cat ${outside}/lab/down-desk`)).includes('DUE TO NODE FAILURE'),
+    );
   });
 
   test('muster run points a batch script to sbatch', async () => {

@@ -14,11 +14,13 @@ import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import type { ControllerContext } from '../../../platform/controller.ts';
 import type { Links } from '../../../platform/link/controller/links.ts';
 import type { GrantedAccess } from '../../services/grants/controller.ts';
+import type { JobGates } from './gates.ts';
 import type { JobNumbers } from './numbers.ts';
 
 export interface SlurmDeps {
   readonly context: ControllerContext;
   readonly numbers: JobNumbers;
+  readonly gates: JobGates;
   readonly access: Authoriser;
   readonly admission: Admission;
   readonly nodeDirectory: NodeDirectory;

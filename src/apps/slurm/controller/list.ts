@@ -207,7 +207,9 @@ async function elementRows(
     state: 'cancelled',
     endedAt: progress.endedAt,
   });
-  const isThrottled = live.filter(({ state }) => state !== 'pending').length === array.maxRunning;
+  const isThrottled =
+    live.filter(({ id, state }) => state !== 'pending' && !queue.dispatcher.activeTask(id)?.gate)
+      .length === array.maxRunning;
   const pending = {
     ...rowOf(deps, job, unstarted),
     ...(isThrottled && { reason: 'JobArrayTaskLimit' }),
@@ -233,14 +235,20 @@ async function elementRows(
   return { rows, count: end - start, next: end < array.count ? numberAt(end) : null };
 }
 
-function rowOf({ tasks, queue, context }: SlurmDeps, job: JobRecord, task: TaskRecord): JobView {
+function rowOf(
+  { tasks, queue, gates, context }: SlurmDeps,
+  job: JobRecord,
+  task: TaskRecord,
+): JobView {
   const { resources = {}, env = {}, nodes = 1, timeout_ms: timeoutMs = null } = timedSpec(task);
   const [state, usualReason] = jobStateOf(
     queue.dispatcher.waitsInBundle(task) ? { ...task, state: 'queued' } : task,
     context.clock.wallNow(),
   );
   const isHeld = task.state === 'queued' && queue.dispatcher.isHeldByWriter(task.id);
-  const reason = isHeld ? 'ShareInUse' : usualReason;
+  const gate =
+    state === 'PENDING' ? gates.reasonOf(job, queue.dispatcher.activeTask(task.id)) : undefined;
+  const reason = gate ?? (isHeld ? 'ShareInUse' : usualReason);
   const { node, exit_code, signal, usage, ended_at } = tasks.view(task);
   const isPending = state === 'PENDING';
   const details = Object.entries(detailVariables).map(

@@ -50,6 +50,17 @@ export async function cancelJob(deps: SlurmDeps, { id, indexes }: InputOf<'cance
   return result;
 }
 
+export async function holdJob(deps: SlurmDeps, { id, held }: InputOf<'hold'>, call: Call) {
+  const { job, array } = managedJob(deps, id, call.caller);
+  if (job.id !== Number(id))
+    throw new MusterError('INVALID_ARGUMENT', 'Only a whole job array can be held or released', {
+      suggestion: `run: scontrol ${held ? 'hold' : 'release'} ${job.id}`,
+    });
+  if (!deps.numbers.isActive(job)) throw new MusterError('CONFLICT', 'Job has already finished');
+  await deps.gates.setHeld(job, held, call.commit);
+  return { work_id: array?.id ?? job.key };
+}
+
 export async function requeueJob(deps: SlurmDeps, { id }: InputOf<'requeue'>, { caller }: Call) {
   const task = runningTask(deps, id, caller);
   if (task.spec.restart === 'no')

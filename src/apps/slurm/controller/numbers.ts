@@ -3,6 +3,7 @@
 import type { DispatcherView } from '../../../core/scheduler/view.ts';
 import type { JobArrays } from '../../../core/tasks/arrays/controller/arrays.ts';
 import type { ArrayRecord } from '../../../core/tasks/arrays/model/array.ts';
+import type { TaskRecord } from '../../../domain/tasks/records.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Owned } from '../../../lib/principals.ts';
 import { Collection, commitWith } from '../../../platform/store/controller/collection.ts';
@@ -60,6 +61,12 @@ export class JobNumbers {
 
   arrayOf({ isArray, key, owner }: JobRecord): ArrayRecord | undefined {
     return isArray ? this.#arrays.withKey(owner, key) : undefined;
+  }
+
+  /** Any task can have the variables of a job, so this also compares the work. */
+  jobOf({ id, spec, group }: Readonly<TaskRecord>): JobRecord | undefined {
+    const job = this.#jobs.get(spec.env?.['SLURM_JOB_ID'] ?? '');
+    return job && (this.arrayOf(job)?.id ?? job.key) === (group?.id ?? id) ? job : undefined;
   }
 
   isActive(job: JobRecord): boolean {

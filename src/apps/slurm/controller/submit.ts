@@ -9,7 +9,7 @@ import { hostPathOf, overlaps } from '../../../domain/nodes/shares.ts';
 import type { DependencyCondition, HostMount, TaskSpec } from '../../../domain/tasks/spec.ts';
 import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import { elementId } from '../../../lib/ids.ts';
+import { elementId, isArrayId } from '../../../lib/ids.ts';
 import { pick } from '../../../lib/pick.ts';
 import { ownedBy } from '../../../lib/principals.ts';
 import type { Call } from '../../../platform/controller.ts';
@@ -85,12 +85,13 @@ export async function submitJob(deps: SlurmDeps, input: Submission, call: Call) 
     });
   const nodes = [...queue.dispatcher.nodes()].filter(({ removed }) => !removed);
   const selected = withPartition(requested, nodes, input);
+  const { after, ...awaited } = await dependenciesOf(deps, caller, input);
   const connected = withNetwork(deps, caller, {
     ...withMounts(selected, required.mounts, origin.id),
     isolation: 'sandbox',
     ...(requested.env?.[detailVariables.requeue] === '0' && { restart: 'no' }),
     ...(input.notify && notificationOf(deps)),
-    ...(await dependenciesOf(deps, caller, input)),
+    ...(Object.keys(after).length > 0 && { after }),
   });
   const { equipped, missing } = withSoftware(deps, caller, connected, input.paths);
   const others = withoutShadowing(offers, input.paths);
@@ -118,11 +119,13 @@ export async function submitJob(deps: SlurmDeps, input: Submission, call: Call) 
     ...withoutNeedlessLease(placed, required.mounts),
     env: { ...placed.env, ...definedVariables(variables) },
   };
-  const work: { readonly id: string; readonly policy_warnings?: readonly string[] } = isArray
-    ? await deps
-        .arrayOperations()
-        .endpoints.submit({ ...array?.fields, spec, idempotency_key: job.key }, call)
-    : ((await queue.task(job.key)) ?? (await tasks.submit(caller, spec, input.idempotency_key)));
+  const create = async (): Promise<{ id: string; policy_warnings?: readonly string[] }> =>
+    isArray
+      ? await deps
+          .arrayOperations()
+          .endpoints.submit({ ...array?.fields, spec, idempotency_key: job.key }, call)
+      : ((await queue.task(job.key)) ?? (await tasks.submit(caller, spec, input.idempotency_key)));
+  const work = await deps.gates.guard(job, { ...awaited, isHeld: input.hold ?? false }, create);
   const warnings = [...(work.policy_warnings ?? [])];
   for (const source of origin.shareWriters.exclusiveSources(origin, { mounts }))
     warnings.push(
@@ -395,9 +398,9 @@ function onWholeNode(
 }
 
 async function dependenciesOf(
-  { numbers, access, tasks }: SlurmDeps,
+  { numbers, access, tasks, arrays }: SlurmDeps,
   caller: AuthenticatedCaller,
-  { dependency = '', spec, user }: Submission,
+  { dependency = '', spec, user, array: indexes }: Submission,
 ) {
   const find = numbers.finder();
   const namesakes = () =>
@@ -428,12 +431,17 @@ async function dependenciesOf(
     return task.id;
   };
   const after: Record<string, DependencyCondition> = {};
-  for (const [text, condition] of parseDependency([...new Set(dependency.split(','))].join())) {
+  const [unstarted, corresponding] = [new Set<string>(), new Set<string>()];
+  for (const [text, kind] of parseDependency([...new Set(dependency.split(','))].join())) {
     for (const id of text === 'singleton' ? namesakes() : [await workIdOf(text)]) {
-      if ((after[id] ?? 'any') === 'any') after[id] = condition;
+      const hasElements = indexes !== undefined && isArrayId(id) && !arrays.find(id)?.spec.nodes;
+      const condition = kind === 'corresponding' && !hasElements ? 'ok' : kind;
+      if (condition === 'started') unstarted.add(id);
+      else if (condition === 'corresponding') corresponding.add(id);
+      else if ((after[id] ?? 'any') === 'any') after[id] = condition;
       else if (condition !== 'any' && condition !== after[id])
         throw invalid(`Job dependency problem: ${text} cannot both succeed and fail`);
     }
   }
-  return Object.keys(after).length > 0 ? { after } : {};
+  return { after, unstarted: [...unstarted], corresponding: [...corresponding] };
 }

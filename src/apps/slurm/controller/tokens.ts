@@ -11,7 +11,7 @@ import type { AuthenticatedCaller, NamedPrincipal } from '../../../platform/http
 import { tokenMessage } from '../model/job.ts';
 import type { SlurmDeps } from './deps.ts';
 
-const jobUrl = /^\/api\/v1\/slurm\/(nodes|jobs(\/\d+\/(cancel|requeue|signal))?)(\?|$)/;
+const jobUrl = /^\/api\/v1\/slurm\/(nodes|jobs(\/\d+\/(cancel|hold|requeue|signal))?)(\?|$)/;
 
 /**
  * Returns the submitter of a job, while the token's attempt is current on a managed node.
@@ -28,10 +28,7 @@ export function findJob(deps: SlurmDeps, token: string, url: string): NamedPrinc
   const node = enrolment.node(task.nodeId ?? '');
   if (node?.state !== 'active' || queue.dispatcher.node(node.id)?.isLent !== false)
     return undefined;
-  // Any task can have the variables of a job.
-  const job = numbers.finder()(Number(task.spec.env?.['SLURM_JOB_ID']));
-  if (!job || (numbers.arrayOf(job)?.id ?? job.key) !== (task.group?.id ?? task.id))
-    return undefined;
+  if (!numbers.jobOf(task)) return undefined;
   const x = Buffer.from(node.identityPublicKey, 'base64').toString('base64url');
   const key = createPublicKey({ key: { kty: 'OKP', crv: 'Ed25519', x }, format: 'jwk' });
   const message = tokenMessage(context.cluster.id, taskId, task.attempt);

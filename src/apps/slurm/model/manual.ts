@@ -25,13 +25,14 @@ const job: OptionTable = {
     mcs-label= mem-bind|mem_bind= network= nice? no-kill/k? ntasks-per-core= ntasks-per-socket= power= prefer=
     priority= profile= propagate? qos/q= reboot reservation= segment= sockets-per-node= spread-job switches=
     thread-spec= threads-per-core= time-min= verbose/v`,
-  refused: `bb= bbf= container= container-image= container-mounts= gid= gpus-per-socket= hold/H nodefile/F= test-only
+  refused: `bb= bbf= container= container-image= container-mounts= gid= gpus-per-socket= nodefile/F= test-only
     tres-per-task= uid=`,
 };
 
 export const optionTables = {
   sbatch: {
-    applied: `${job.applied} array/a= wrap= parsable wait/W requeue no-requeue get-user-env? ignore-pbs wait-all-nodes=`,
+    applied: `${job.applied} array/a= hold/H wrap= parsable wait/W requeue no-requeue get-user-env?
+      ignore-pbs wait-all-nodes=`,
     ignored: `${job.ignored} kill-on-invalid-dep=`,
     refused: `${job.refused} batch= export-file=`,
   },
@@ -40,7 +41,7 @@ export const optionTables = {
       relative/r= disable-status/X quit-on-interrupt`,
     ignored: `${job.ignored} accel-bind= bcast? bcast-exclude= compress? cpu-bind|cpu_bind= immediate/I? msg-timeout=
       preserve-env/E resv-ports? send-libs? slurmd-debug= threads/T= wait/W= x11?`,
-    refused: `${job.refused} epilog= het-group= multi-prog no-allocate/Z prolog= task-epilog= task-prolog=`,
+    refused: `${job.refused} epilog= het-group= hold/H multi-prog no-allocate/Z prolog= task-epilog= task-prolog=`,
   },
   squeue: {
     applied: `jobs/j= user|users/u= me name/n= states/t= partition|partitions/p= account|accounts/A= qos/q=

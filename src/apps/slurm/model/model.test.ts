@@ -60,7 +60,7 @@ test('options that cannot change a result are ignored, and the others are refuse
     '--qos',
   ]);
   assert.deepEqual(ignoredValues(optionsIn('--gres gpu:1,lscratch:9')), ['--gres=lscratch:9']);
-  assert.throws(() => review('-H --uid=1'), /does not support --hold, --uid/);
+  assert.throws(() => review('--gid=1 --uid=1'), /does not support --gid, --uid/);
 });
 
 test('each node reserves the resources for the largest share of the tasks', () => {
@@ -182,7 +182,7 @@ test('requests that would get another meaning than in Slurm are rejected', () =>
       { code: 'INVALID_ARGUMENT' },
       JSON.stringify(options),
     );
-  for (const text of ['after:1', 'aftercorr:1', 'afterok:1?afterok:2', 'afterok:'])
+  for (const text of ['after:1+5', 'afterburstbuffer:1', 'afterok:1?afterok:2', 'afterok:'])
     assert.throws(() => parseDependency(text), /not supported/);
 });
 

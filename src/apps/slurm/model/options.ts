@@ -20,7 +20,7 @@ type Declared = ReturnType<typeof declaredOptions>[number];
 const alternatives: Options = {
   container: 'use apptainer exec in the job, or muster run --image',
   'container-image': 'use apptainer exec in the job, or muster run --image',
-  hold: 'delay the job with --begin or --dependency',
+  hold: 'use sbatch --hold',
   nodefile: 'use --nodelist',
   'export-file': 'use --export',
   iterate: 'use watch(1)',

@@ -131,14 +131,18 @@ export function parseJobId(text: string): JobReference {
   return { id: Number(id), ranges };
 }
 
-const conditions = new Map<string, DependencyCondition>([
+type Condition = DependencyCondition | 'started' | 'corresponding';
+
+const conditions = new Map<string, Condition>([
+  ['after', 'started'],
+  ['aftercorr', 'corresponding'],
   ['afterok', 'ok'],
   ['afterany', 'any'],
   ['afternotok', 'not_ok'],
 ]);
 
 /** Returns pairs of a job id, or the word `singleton`, and its required outcome. */
-export function parseDependency(text: string): readonly (readonly [string, DependencyCondition])[] {
+export function parseDependency(text: string): readonly (readonly [string, Condition])[] {
   return splitList(text).flatMap((part) => {
     if (/^(singleton|\d+)$/.test(part)) return [[part, 'any'] as const];
     const [kind = '', ...ids] = part.split(':');
@@ -147,7 +151,7 @@ export function parseDependency(text: string): readonly (readonly [string, Depen
       return ids.map((id) => [id, condition] as const);
     throw invalid(
       `Job dependency problem: ${part.slice(0, 64)} is not supported`,
-      'use afterok:ID, afterany:ID, afternotok:ID or singleton, separated by commas',
+      'use after:ID, afterok:ID, afterany:ID, afternotok:ID, aftercorr:ID or singleton, separated by commas',
     );
   });
 }

@@ -53,7 +53,9 @@ fi
 # 181 is the status of signal 53, with which Slurm reports that a job could not start.
 cd "$MUSTER_SLURM_DIRECTORY" && _truncate "$MUSTER_SLURM_OUTPUT" "$MUSTER_SLURM_ERROR" &&
   _redirect "$MUSTER_SLURM_INPUT" "$MUSTER_SLURM_OUTPUT" "$MUSTER_SLURM_ERROR" || exit 181
-unset OLDPWD
+[ -z "$MUSTER_SLURM_INTERRUPTION" ] ||
+  printf 'slurmstepd: *** JOB %s REQUEUED (%s) ***\n' "$SLURM_JOB_ID" "$MUSTER_SLURM_INTERRUPTION" >&2
+unset OLDPWD MUSTER_SLURM_INTERRUPTION
 for _path in "$VIRTUAL_ENV" "$CONDA_PREFIX"; do
   [ -e "${_path:-/}" ] || { echo "error: $_path is not installed on $MUSTER_NODE, or not in its worker.opt_directories" >&2; exit 181; }
 done

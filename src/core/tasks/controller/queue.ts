@@ -133,6 +133,7 @@ export class Queue implements NodeTracker {
   readonly #results: ResultIndex;
   readonly #checkResult: ResultCheck;
   readonly #principalIdOf: (owner: string) => string;
+  readonly #onEnded: ((task: TaskRecord) => void) | undefined;
   readonly #observer: TaskObserver | undefined;
   /** The ids of the requests that cancelled unfinished tasks, by task id. */
   readonly #cancelRequests = new Map<string, string>();
@@ -177,6 +178,8 @@ export class Queue implements NodeTracker {
     /** This machine's memory, which determines the queue limits. Default: unlimited. */
     memoryBytes?: number;
     observer?: TaskObserver;
+    /** Receives each task whose end has been stored. */
+    onEnded?: (task: TaskRecord) => void;
     /** Receives cluster events. */
     onEvents?: (events: readonly ClusterEvent[]) => void;
     /**
@@ -193,6 +196,7 @@ export class Queue implements NodeTracker {
     this.#links = deps.links;
     this.#emitEvents = deps.onEvents ?? (() => {});
     this.#onError = deps.failed ?? raise;
+    this.#onEnded = deps.onEnded;
     this.#observer = deps.observer;
     this.#checkResult = deps.checkResult ?? ((result) => result);
     this.#principalIdOf = deps.principalIdOf ?? ((owner) => principalId(owner, 0));
@@ -752,8 +756,15 @@ export class Queue implements NodeTracker {
     const changed = { haveNodesChanged, changedGroups, slotBudget };
     const handle = (input: DispatcherInput) => this.#observe(this.#dispatcher.handle(at, input));
     return this.#reconcilers.flatMap((one) => {
-      const { start, stop, steps, ended = [] } = one.reconcile(at, this.dispatcher, changed);
+      const {
+        start,
+        stop,
+        steps,
+        ended = [],
+        gates = [],
+      } = one.reconcile(at, this.dispatcher, changed);
       for (const group of ended) handle({ type: 'ended', ...group });
+      for (const gate of gates) handle({ type: 'gate', ...gate });
       for (const task of stop) handle({ type: 'cancel', ...task });
       const tasks = start.map((task) => this.#newTask(task));
       if (tasks.length > 0) handle({ type: 'submit', tasks });
@@ -775,6 +786,7 @@ export class Queue implements NodeTracker {
       if (!isTerminal(task.state)) continue;
       this.#cancelRequests.delete(task.id);
       this.#observer?.onEnded(task);
+      this.#onEnded?.(task);
     }
     for (const event of batch.events) this.#report(event, at);
     if (this.#watchers.size === 0) return;

@@ -29,6 +29,8 @@ export interface ReconcileResult {
   readonly start: NewGroupTask[];
   readonly stop: { readonly taskId: string; readonly reason: string }[];
   readonly steps: Step[];
+  /** Changes of `ActiveTask.gate`. They are not stored, so a restarted controller needs them again. */
+  readonly gates?: { readonly taskId: string; readonly reason: string | null }[];
   /** Job arrays that have finished, so that tasks that depend on them can proceed. */
   readonly ended?: readonly {
     readonly id: string;

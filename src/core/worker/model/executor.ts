@@ -392,6 +392,7 @@ export class Executor {
       ...(task.share_rights && { shareRights: task.share_rights }),
       ...(task.series !== undefined && { series: task.series }),
       ...(task.bundle !== undefined && { bundle: task.bundle }),
+      ...(task.interruption && { interruption: task.interruption }),
       ...(task.given_back && { givenBack: task.given_back }),
       ...(task.role === undefined ? {} : { role: task.role }),
       ...(task.host_paths && { hostPaths: task.host_paths }),

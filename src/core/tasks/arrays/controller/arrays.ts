@@ -24,6 +24,7 @@ import {
   type ArrayRecord,
   ArrayTurn,
   type ElementMarks,
+  type ElementResult,
   indexOf,
   isEnding,
   isSkipped,
@@ -105,6 +106,19 @@ export class JobArrays implements Reconciler {
 
   progressOf({ id, createdAt }: ArrayRecord): ArrayProgress {
     return this.#progress.get(id) ?? newProgress(createdAt);
+  }
+
+  /** Returns a function that finds an element's result by its index. It is valid during this tick. */
+  resultsOf(id: string, tasks: DispatcherView): (index: number) => ElementResult {
+    const array = this.find(id);
+    if (array === undefined) return () => 'failed';
+    const turn = this.#turnOf(array);
+    const { next, again, done, failed, cancelled } = turn.progress;
+    const live = tasks.tasksInGroup(id).filter(({ isStored }) => isStored);
+    // A task that has just failed is neither live nor marked.
+    const isCounted = live.length === next - again - done - failed - cancelled;
+    const indexes = new Set(live.map(({ record }) => record.group?.index));
+    return (index) => (isCounted && !indexes.has(index) ? turn.resultOf(index) : 'unknown');
   }
 
   /** Returns the hashes of the input files that unfinished arrays still need. */

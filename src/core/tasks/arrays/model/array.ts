@@ -170,6 +170,8 @@ export function isSkipped({ skipped }: ArrayRecord, index: number): boolean {
   return set.has(index);
 }
 
+export type ElementResult = 'completed' | 'failed' | 'unknown';
+
 type EndedElement = Pick<TaskRecord, 'state' | 'attempt' | 'reason'>;
 
 /**
@@ -340,6 +342,21 @@ export class ArrayTurn {
     this.progress = { ...this.progress, endedAt: at };
   }
 
+  /** The result of an element without a live task. `failed` includes a cancellation. */
+  resultOf(index: number): ElementResult {
+    const { next, done, endedAt } = this.progress;
+    const { count } = this.#array;
+    const position = positionOfIndex(this.#array, index);
+    // An index that the array lacks has the result of the whole array.
+    if (position >= next || indexOf(this.#array, position) !== index) {
+      if (endedAt === null) return 'unknown';
+      return done === count ? 'completed' : 'failed';
+    }
+    const { unfinished, again } = this.#marks(Math.floor(position / elementsPerBlock));
+    if (hasBit(again, position % elementsPerBlock)) return endedAt === null ? 'unknown' : 'failed';
+    return hasBit(unfinished, position % elementsPerBlock) ? 'failed' : 'completed';
+  }
+
   #markUnfinished(position: number): void {
     const block = Math.floor(position / elementsPerBlock);
     const marks = this.#marks(block);
@@ -360,6 +377,10 @@ function setBits(marks: string, countMax: number): number[] {
     for (let bit = 0; bit < 4; bit++) if (bits & (1 << bit)) found.push(digit * 4 + bit);
   }
   return found.slice(0, countMax);
+}
+
+function hasBit(marks: string, offset: number): boolean {
+  return (Number.parseInt(marks.charAt(offset >> 2) || '0', 16) & (1 << (offset & 3))) !== 0;
 }
 
 function withBit(marks: string, offset: number, isMarked: boolean): string {
