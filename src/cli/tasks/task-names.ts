@@ -4,6 +4,7 @@ import { ifVisible } from '../../client/workloads.ts';
 import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import type { ScheduleView } from '../../core/tasks/schedules/api.ts';
 import { activeStates } from '../../domain/tasks/states.ts';
+import { shellWords } from '../../lib/command-text.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { isArrayId, isTaskId } from '../../lib/ids.ts';
 
@@ -37,7 +38,7 @@ export async function assertUnambiguous(
   if (matches.size === 1) return;
   throw new MusterError('CONFLICT', `the name ${name} is ambiguous`, {
     details: `it matches ${Array.from(matches, ([id, it]) => `${id} (${it.state}, ${it.owner})`).join(' and ')}`,
-    suggestion: `use one or more ids, as in: muster ${verb} ${idOf(task)}`,
+    suggestion: `use one or more ids; to list them, run: muster ps --name ${shellWords([name])}`,
   });
 }
 
