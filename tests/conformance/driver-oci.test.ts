@@ -237,6 +237,17 @@ describe('an image in an OCI container', () => {
   );
 
   test(
+    'starts with a memory limit that is smaller than the mappings of runc',
+    withImage(async (world, base) => {
+      const { stdout, stderr } = await world.run(['echo', 'up'], {
+        ...base,
+        memoryBytes: 16 << 20,
+      });
+      assert.equal(stdout, 'up\n', stderr);
+    }),
+  );
+
+  test(
     'takes over a volume that a sandbox has written',
     withImage(async (world, base) => {
       const volumes = volumeAt('/data', 'earlier');

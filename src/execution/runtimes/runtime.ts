@@ -55,7 +55,7 @@ export interface Runtime {
   /** Ends a test in the background. */
   stop?(): Promise<void>;
   /** Returns the launch with limits that also cover the runtime's own processes. */
-  withOverhead?(launch: Launch, hasCgroups: boolean): Launch;
+  withOverhead?(launch: Launch, hasMemoryCgroup: boolean): Launch;
   prepare(place: Place, launch: Launch): Promise<Invocation>;
   /** The processes of the command, without those that supervise it. */
   processes(attempt: Attempt): Promise<readonly ProcessStat[]>;

@@ -90,7 +90,7 @@ export async function prepareAttempt(
   let secretsDirectory: string | undefined;
   let output: ReturnType<OutputPipes['open']> | undefined;
   let invocation: Invocation | undefined;
-  const limited = runtime.withOverhead?.(launch, cgroups !== undefined) ?? launch;
+  const limited = runtime.withOverhead?.(launch, hasMemoryCgroup(cgroups)) ?? launch;
   try {
     group = cgroups?.create(newGroupName(attemptName(launch.key)), groupLimits(limited), uid);
     await openDirectory(directory, uid, { hasPipes: outputs !== undefined, hasTemporary: true });
@@ -425,6 +425,10 @@ function groupLimits(launch: Launch): GroupLimits {
   };
 }
 
+function hasMemoryCgroup(cgroups: ExecHost['cgroups']): boolean {
+  return cgroups !== undefined && cgroups.controllers?.includes('memory') !== false;
+}
+
 /**
  * Computes the attempt's rlimits. File size is always limited by an rlimit. Memory (per process)
  * and the process count are limited by rlimits only if no cgroup enforces them.
@@ -445,7 +449,7 @@ async function processLimits(
 ): Promise<Rlimits> {
   const { memoryBytes, pids, fileSizeBytes, leased, isolationLevel } = launch;
   const size = fileSizeBytes === undefined ? {} : { fileSizeBytes };
-  const isMemoryLimited = hasGroup && cgroups?.controllers?.includes('memory') !== false;
+  const isMemoryLimited = hasGroup && hasMemoryCgroup(cgroups);
   const memory = isMemoryLimited || memoryBytes === undefined ? {} : { dataBytes: memoryBytes };
   const hasOwnProcessCount =
     isSandboxed(isolationLevel) && sandbox?.processCountWrapper !== undefined;

@@ -132,10 +132,10 @@ function failure(problem: string): Support {
  */
 export function withQemuLimits(
   { memoryBytes, pids: _pids, ...launch }: Launch,
-  hasCgroups: boolean,
+  hasMemoryCgroup: boolean,
 ): Launch {
   const taskBytes = memoryBytes ?? driverLimits.microvmMemoryBytesDefault;
-  const unusedBytes = hasCgroups ? 0 : driverLimits.microvmUnusedBytes;
+  const unusedBytes = hasMemoryCgroup ? 0 : driverLimits.microvmUnusedBytes;
   return { ...launch, memoryBytes: withMicrovmOverhead(taskBytes) + unusedBytes };
 }
 

@@ -25,6 +25,9 @@ import {
 } from './running-container.ts';
 import { availableOciFeatures } from './support.ts';
 
+/** An rlimit also counts what Go maps and never uses: about 40 MiB, and 8 MiB for each of runc's threads. */
+const rlimitBytesMin = 192 << 20;
+
 export function runcRuntime({ host, clock }: RuntimeContext): Runtime {
   async function processes(attempt: Attempt) {
     if (supervisorPid(attempt, host.bootId) === undefined) return [];
@@ -96,11 +99,12 @@ export function runcRuntime({ host, clock }: RuntimeContext): Runtime {
 }
 
 /** Adds the threads and memory of `runc run` and one `runc exec`, which share the attempt's cgroup. */
-function withOverhead(launch: Launch): Launch {
+function withOverhead(launch: Launch, hasMemoryCgroup: boolean): Launch {
   const { pids = defaultProcessLimit(), memoryBytes } = launch;
+  const bytesMin = hasMemoryCgroup ? 0 : rlimitBytesMin;
   return {
     ...launch,
     pids: pids + 32,
-    ...(memoryBytes !== undefined && { memoryBytes: memoryBytes + (24 << 20) }),
+    ...(memoryBytes !== undefined && { memoryBytes: Math.max(bytesMin, memoryBytes + (24 << 20)) }),
   };
 }
