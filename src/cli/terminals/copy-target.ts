@@ -1,5 +1,6 @@
 /** Finds the task and the shell through which `muster cp` reaches the files of a workload. */
 import { posix } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
 import type { MusterClient } from '../../client/muster-client.ts';
 import { connectableTasks, findWorkload, onlyServiceOf } from '../../client/workloads.ts';
 import type { TaskView } from '../../core/tasks/api/tasks.ts';
@@ -46,7 +47,21 @@ export async function withCopyTarget(
   const service = workload.kind === 'task' ? undefined : onlyServiceOf(workload);
   if (service && ['stopped', 'completed', 'failed'].includes(service.state)) {
     const spec = await standInSpec(client, service, path);
-    return await withInterruptCleanup(null, (signal) => withStandIn(cli, spec, signal, use));
+    // A running task prevents a move, but one that has waited for a move would get the abandoned files.
+    const assertUnmoved = async () => {
+      const { mounts, volumes } = await standInSpec(client, service, path);
+      if (isDeepStrictEqual([mounts, volumes], [spec.mounts, spec.volumes])) return;
+      throw new MusterError(
+        'CONFLICT',
+        `the data of ${service.name} has just moved, and nothing was copied`,
+        {
+          suggestion: 'repeat the command',
+        },
+      );
+    };
+    return await withInterruptCleanup(null, (signal) =>
+      withStandIn(cli, spec, assertUnmoved, signal, use),
+    );
   }
   const ids = await connectableTasks(client, workload);
   if (ids.length > 1) {
@@ -91,6 +106,7 @@ async function standInSpec(
 async function withStandIn(
   cli: Cli,
   spec: TaskSpec,
+  assertUnmoved: () => Promise<void>,
   signal: AbortSignal,
   use: (target: CopyTarget) => Promise<void>,
 ): Promise<void> {
@@ -105,11 +121,13 @@ async function withStandIn(
     try {
       while (task.state !== 'running' && !isTerminal(task.state)) {
         signal.throwIfAborted();
+        if (task.state === 'queued') await assertUnmoved();
         const { reason } = task;
         task = await client.waitTask(id, pollMs);
         if (task.state === 'queued' && task.reason && task.reason !== reason)
           await cli.note(`muster: waiting: ${printable(task.reason)}`);
       }
+      await assertUnmoved();
       if (await hasTools(client, task, shell).catch(() => false))
         return await use({ task, shell, signal });
     } finally {
