@@ -89,6 +89,9 @@ export interface Activation {
   readonly asides: readonly VolumeRecord[];
 }
 
+export const replacedPathsOf = ({ nodeId, targets }: Activation) =>
+  targets.flatMap(({ source, is_read_only: isReadOnly }) => (isReadOnly ? [] : { nodeId, source }));
+
 /** A name for the files that an operation sets aside. */
 export const asideName = (name: string, token: string = randomUUID()): string =>
   `${name.slice(0, 46)}-aside-${hash('sha256', `${token} ${name}`).slice(0, 8)}`;
@@ -127,6 +130,9 @@ export class Volumes {
     this.locations.activating = new Set(
       this.activations.all().flatMap(([, it]) => it.volumes.map(({ name }) => name)),
     );
+    this.locations.activatingPaths = this.activations
+      .all()
+      .flatMap(([, it]) => replacedPathsOf(it));
   });
   /** The names of the services that are stopped for an operation on their data. */
   readonly stopped = new Set<string>();

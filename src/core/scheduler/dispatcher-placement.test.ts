@@ -13,7 +13,7 @@ import { defaultTiming } from '../../domain/tasks/timing.ts';
 import { makeTaskId } from '../../lib/ids.ts';
 import { Dispatcher } from './dispatcher.ts';
 import { VolumeLocations } from './placement/volume-locations.ts';
-import { newRecord, registration, TestCluster, testGpu } from './testing/cluster.ts';
+import { lendingWith, newRecord, registration, TestCluster, testGpu } from './testing/cluster.ts';
 
 const mib = 2 ** 20;
 
@@ -445,6 +445,36 @@ test('a task is placed elsewhere when its volume is deleted, without any node ch
   volumes.delete('data');
   cluster.add({ resources: { cpus: 9 } });
   assert.equal(cluster.state(id), 'assigned');
+});
+
+test('a locked host path holds off its writers on every node, until it is unlocked', () => {
+  const cluster = new TestCluster();
+  const volumes = new VolumeLocations();
+  cluster.dispatcher = new Dispatcher(defaultTiming, volumes);
+  const features = ['mounts', 'files', 'remote_mounts'];
+  const lending = lendingWith({
+    directories: ['/srv'],
+    writable_directories: ['/srv'],
+    open_directories: ['/srv'],
+    named_directories: { lab: '/srv' },
+    served_directories: { '/srv': {} },
+  });
+  cluster.join('a', { features, lending });
+  cluster.join('b', { features });
+  const add = (node: string, source: string, writable = true) =>
+    cluster.add({
+      mounts: [{ source, target: '/data', writable }],
+      requirements: { node: `name-${node}` },
+    });
+  volumes.pathLocks.add({ nodeId: 'a', source: '/srv/shop' });
+  const held = [add('a', '/srv/shop/uploads'), add('b', 'lab')];
+  for (const id of [add('a', 'lab/shop', false), add('b', 'lab/other')])
+    assert.equal(cluster.state(id), 'assigned');
+  for (const id of held) assert.equal(cluster.state(id), 'queued');
+  volumes.pathLocks.clear();
+  cluster.handle({ type: 'volumes' });
+  cluster.commit();
+  for (const id of held) assert.equal(cluster.state(id), 'assigned');
 });
 
 test('the wait summary estimates how long the resources will be held, if possible', () => {

@@ -296,6 +296,7 @@ export class Dispatcher {
       case 'lookup':
         return this.#finishLookup(at, input.taskId, input.earlier);
       case 'volumes':
+        this.#nodes.reconsiderAll();
         this.#isPlacementDue = true;
         return;
       case 'limits':

@@ -24,7 +24,7 @@ export class NodeSet {
   readonly #rankings = new Rankings<SchedulerNode>();
   /** The nodes that serve shares, each with the state on which the rankings of other nodes depend. */
   readonly #servers = new Map<SchedulerNode, Pick<SchedulerNode, 'online' | 'shares'>>();
-  readonly #shareWriters = new ShareWriters(() => this.#reconsiderAll());
+  readonly #shareWriters = new ShareWriters(() => this.reconsiderAll());
   readonly #discreteGpus = new DiscreteGpus<SchedulerNode>((node) => {
     node.changed();
     this.#onNodeOnline();
@@ -64,7 +64,7 @@ export class NodeSet {
     this.openings.delete(node);
     this.#discreteGpus.delete(node);
     this.#shareWriters.update({ id: node.id });
-    if (this.#servers.delete(node)) this.#reconsiderAll();
+    if (this.#servers.delete(node)) this.reconsiderAll();
   }
 
   #updateServer(node: SchedulerNode): void {
@@ -74,10 +74,10 @@ export class NodeSet {
     if (serves ? known?.online === online && known.shares === shares : !known) return;
     if (serves) this.#servers.set(node, { online, shares });
     else this.#servers.delete(node);
-    this.#reconsiderAll();
+    this.reconsiderAll();
   }
 
-  #reconsiderAll(): void {
+  reconsiderAll(): void {
     for (const node of this.#nodes.values()) node.changed();
     this.#onNodeOnline();
   }

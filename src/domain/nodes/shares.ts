@@ -55,6 +55,7 @@ export interface MountRequest {
   readonly create?: boolean;
   readonly optional?: boolean;
   readonly project?: string;
+  readonly share?: string | undefined;
 }
 
 export const shareNamePattern = '^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$';
@@ -75,6 +76,16 @@ export function hostPathOf({ named_directories: named = {} }: Shares, source: st
   const name = shareNameOf(source);
   if (name === undefined) return source;
   return Object.hasOwn(named, name) ? `${named[name]}${source.slice(name.length)}` : undefined;
+}
+
+/** Returns the names of the shares around a host path. */
+export function shareNamesAround(
+  { named_directories: named = {} }: Shares,
+  path: string,
+): string[] {
+  return Object.entries(named).flatMap(([name, directory]) =>
+    isInside(path, directory) ? name : [],
+  );
 }
 
 /** Returns the innermost shared directory around the path. */

@@ -201,6 +201,7 @@ export const HostMount = Type.Object(
         128,
         'the source is not shared, but approved for this Compose project; requires `host_access`',
       ),
+      share: name(63, 'the name of a share around the absolute source, whose grants then apply'),
     }),
   },
   closed,

@@ -167,31 +167,41 @@ async function writePath(target: PathTarget, entry: string, context: Context): P
       if (process.getuid?.() === 0) await parent.chown(basename(source), owner.uid, owner.gid);
     }
   }
-  await withMounted(target, '/target', context, (mounts) => {
-    // A sandbox owns the files of a stand-in, but writes to a host path as the owner of that path.
-    const range = `${attemptUids.first}-${attemptUids.last}`;
-    const owners = project
-      ? [`--usermap=${range}:${owner.uid}`, `--groupmap=${range}:${owner.gid}`]
-      : [];
-    const args = [project ? 'project' : 'share', suffixOf(target), ...owners];
-    if (subpaths)
-      args.push('--from0', '--files-from=-', '--no-implied-dirs', '--ignore-missing-args');
-    const input = subpaths && Readable.from(subpaths.map((path) => Buffer.from(`./${path}\0`)));
-    const step = copyStep('overwrite', args, [
-      ...mounts,
-      '--ro-bind',
-      copy.pathOf(entry),
-      '/source',
-    ]);
-    return runSandboxed(
-      { ...step, ...(project ? { setsOwners: true } : { user: owner }) },
-      { input, warn, signal },
-    ).catch((error: unknown) => {
-      const problem = errorText(error);
-      if (project || !/Permission denied|Operation not permitted/.test(problem)) throw error;
-      throw new MusterError('CONFLICT', `the owner of the share cannot replace ${source}`, {
-        details: `move it away on its node, and the next try creates it again; ${problem}`,
-      });
+  const overwrite = (setsOwners: boolean) =>
+    withMounted(target, '/target', context, (mounts) => {
+      const args = [project ? 'project' : 'share', suffixOf(target)];
+      // A sandbox owns the files of a stand-in, but writes to a host path as the owner of that path.
+      const range = `${attemptUids.first}-${attemptUids.last}`;
+      if (setsOwners)
+        args.push(`--usermap=${range}:${owner.uid}`, `--groupmap=${range}:${owner.gid}`);
+      if (setsOwners && !project) args.push('--owner', '--group', '--numeric-ids', '--super');
+      if (subpaths)
+        args.push('--from0', '--files-from=-', '--no-implied-dirs', '--ignore-missing-args');
+      const input = subpaths && Readable.from(subpaths.map((path) => Buffer.from(`./${path}\0`)));
+      const step = copyStep('overwrite', args, [
+        ...mounts,
+        '--ro-bind',
+        copy.pathOf(entry),
+        '/source',
+      ]);
+      return runSandboxed(
+        { ...step, setsOwners, ...(!project && { user: owner, dropsPrivileges: true }) },
+        { input, warn, signal },
+      );
     });
+  if (project) return await overwrite(true);
+  // A file server ignores the job's capabilities, and accepts only the owner of the share.
+  const tries = target.keeps_owners && process.getuid?.() === 0 ? [true, false] : [false];
+  let problem = '';
+  for (const setsOwners of tries) {
+    try {
+      return await overwrite(setsOwners);
+    } catch (error) {
+      problem = errorText(error);
+      if (!/Permission denied|Operation not permitted/.test(problem)) throw error;
+    }
+  }
+  throw new MusterError('CONFLICT', `the owner of the share cannot replace ${source}`, {
+    details: `move it away on its node, and the next try creates it again; ${problem}`,
   });
 }

@@ -191,6 +191,17 @@ test('files that replace those of a share get its owner and no privileges, and t
   assert.deepEqual(fs.readdirSync(to.volumes.filesOf('kept')), ['old']);
 });
 
+test('the files of a container keep their owners in a share, but get no privileges', async (t) => {
+  const { to, round, files } = await setUp(t);
+  shell('touch tool; chown -R 999:999 .; chmod 6755 tool; chmod 700 .', files);
+  await round();
+  shell('install -do 7 share; install -do 999 -m 700 share/db; touch share/db/old', to.root);
+  const [share, source] = [join(to.root, 'share'), join(to.root, 'share/db')];
+  const target = { part: 'a', source, share, aside: 'kept', is_file: false, keeps_owners: true };
+  await to.run({ ...activation, volumes: [], targets: [target] });
+  assert.equal(shell('stat -c "%n %u:%g %a" . *', source), '. 999:999 700\ntool 999:999 755\n');
+});
+
 test('a return changes only the writable mounts inside a read-only path', async (t) => {
   const { to, round, files } = await setUp(t);
   shell('mkdir data; touch data/new hook', files);

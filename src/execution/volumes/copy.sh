@@ -106,7 +106,7 @@ compare)
   fingerprint "/source$1"
   ;;
 # Makes /target$2 equal to /source$2, with further options for rsync.
-# The writers of a share may neither choose owners nor gain privileges.
+# The writers of a share must not gain privileges.
 overwrite)
   [ "$1" = project ] || copy() { rsync -lptH --specials --chmod=Fug-s --modify-window=-1 --quiet "$@"; }
   file=$2

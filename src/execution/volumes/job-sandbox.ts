@@ -23,6 +23,8 @@ export interface SandboxedCommand {
   readonly mounts: readonly string[];
   /** Whether the command creates files for any owner. Otherwise it can only read those of any owner. */
   readonly setsOwners?: boolean;
+  /** Limits `setsOwners`: a write clears the setuid bit of a file, and no file can get capabilities. */
+  readonly dropsPrivileges?: boolean;
   /** The user on a node that runs as root. Default: that of confined processes. */
   readonly user?: Ids | undefined;
   /** Whether the input ends only after the command, because it comes from a peer that reads the output. */
@@ -157,6 +159,7 @@ async function feed(
 function sandboxOf({
   mounts,
   setsOwners,
+  dropsPrivileges,
   user,
   hasNetwork,
   hostName = 'muster',
@@ -164,7 +167,7 @@ function sandboxOf({
 }: SandboxedCommand) {
   const isRoot = process.getuid?.() === 0;
   const kept = setsOwners
-    ? ['dac_override', 'chown', 'fowner', 'fsetid', 'setfcap']
+    ? ['dac_override', 'chown', 'fowner', ...(dropsPrivileges ? [] : ['fsetid', 'setfcap'])]
     : ['dac_read_search'];
   const capabilities = [...kept, 'setuid', 'setgid'].flatMap((name) => [
     '--cap-add',

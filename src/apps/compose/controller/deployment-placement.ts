@@ -134,7 +134,12 @@ function awayPaths(input: DeploymentInput, hosts: Cluster['hosts']) {
     const standIn = standInFor(source, standIns);
     if (!standIn || bind.access === 'copied' || (request.copy && !standIn.isWritten))
       return undefined;
-    return { source, permission: standIn.project ? 'project' : 'share', standIn };
+    return {
+      source,
+      permission: standIn.project ? 'project' : 'share',
+      share: standIn.share,
+      standIn,
+    };
   };
 }
 

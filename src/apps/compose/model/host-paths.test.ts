@@ -99,7 +99,7 @@ for (const [name, mount, options, shares, expected] of rows) {
   });
 }
 
-test('an admin’s data in a served share keeps its path, so that backups include it', () => {
+test('data in a served share keeps its path, so that backups include it', () => {
   const named = {
     directories: ['/srv'],
     writable_directories: ['/srv'],
@@ -111,5 +111,14 @@ test('an admin’s data in a served share keeps its path, so that backups includ
   const bound = { source: '/srv/shop/data', access: 'either', isReadOnly: false } as never;
   assert.equal(hostPathFor(bound, served, '/srv/shop', options)?.source, '/srv/shop/data');
   assert.equal(hostPathFor(bound, named, '/srv/shop', options)?.source, 'lab/shop/data');
-  assert.equal(hostPathFor(bound, served, '/srv/shop', {})?.source, 'lab/shop/data');
+  assert.deepEqual(hostPathFor(bound, served, '/srv/shop', {}), {
+    source: '/srv/shop/data',
+    permission: 'share',
+    share: 'lab',
+  });
+  const home = { ...named, served_directories: { '/srv': { users: ['user:ana'] } } };
+  assert.deepEqual(
+    hostPathFor(bound, home, '/srv/shop', options),
+    hostPathFor(bound, {}, '/srv/shop', options),
+  );
 });

@@ -35,6 +35,8 @@ export interface BindOptions {
 export interface HostPath {
   readonly source: string;
   readonly permission: 'share' | 'project' | 'privileged';
+  /** See `HostMount`. */
+  readonly share?: string | undefined;
   /** Set while the project is away from the node of the path. */
   readonly standIn?: StandIn;
 }
@@ -80,13 +82,15 @@ export function hostPathFor(
     const named = Object.entries(shares.named_directories ?? {}).find(([, it]) =>
       isInside(path, it),
     );
-    // A container that writes to a share cannot set the setgid bit anywhere, which breaks s6.
-    if (isForImage && writable && host?.isOrigin && !named && source === path)
-      return { source, permission: 'project' };
-    // Backups and copies omit named shares, but a served one is on this node's disk. A user who is no admin
-    // may have a grant only for the name.
-    if (host && writable && !maySpread && named && shares.served_directories?.[named[1]])
-      return { source: path, permission: 'share' };
+    const serving = named && !maySpread ? shares.served_directories?.[named[1]] : undefined;
+    if (host?.isOrigin && source === path) {
+      // A container that writes to a share cannot set the setgid bit anywhere, which breaks s6.
+      if (isForImage && writable && !named) return { source, permission: 'project' };
+      // Serving a home to its user's jobs changes nothing for the projects in it.
+      if (serving?.users?.length === 1) return { source, permission: 'project' };
+    }
+    // Backups and copies omit a source with a name, but a served share is on this node's disk.
+    if (named && serving && writable) return { source: path, permission: 'share', share: named[0] };
     return { source: named ? named[0] + path.slice(named[1].length) : path, permission: 'share' };
   }
   if (!mayUse) return undefined;

@@ -107,7 +107,7 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
 
   function mountFromNode(bind: Bind, host?: HostPath): void {
     const { at, target, isReadOnly, mayCreate, access } = bind;
-    const { source: path = bind.source, permission } = host ?? {};
+    const { source: path = bind.source, permission, share } = host ?? {};
     direct.push(bind);
     if (permission === 'privileged') {
       if (hasImage(draft))
@@ -121,6 +121,7 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
       ...(!isReadOnly && { writable: true }),
       ...(mayCreate && (!isReadOnly || permission === 'project') && { create: true }),
       ...(permission === 'project' && { project: project.name }),
+      ...(share && { share }),
     });
     if (permission === 'share' && !isReadOnly && hasImage(draft))
       reports.push(() =>

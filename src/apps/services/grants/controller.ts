@@ -17,6 +17,7 @@ import {
   type MountRequest,
   missingShare,
   shareNameOf,
+  shareNamesAround,
 } from '../../../domain/nodes/shares.ts';
 import type { HostPathTerms } from '../../../domain/tasks/assignment.ts';
 import type { TaskRecord } from '../../../domain/tasks/records.ts';
@@ -37,7 +38,7 @@ import { mayMount, unlockedPathsOf } from '../projects/model/project.ts';
 
 interface GrantedAccessDeps {
   readonly access: Authoriser;
-  readonly nodeDirectory: Pick<NodeDirectory, 'allLive'>;
+  readonly nodeDirectory: Pick<NodeDirectory, 'allLive' | 'live'>;
   readonly grants: Pick<Grants, 'all' | 'allows' | 'hasWithdrawn'>;
   readonly identities: Pick<Identities, 'roleOfAnyOwner' | 'lastingRoleOf'>;
   readonly services: Pick<Services, 'all' | 'find' | 'findProject' | 'projects'>;
@@ -104,7 +105,10 @@ export class GrantedAccess {
     const { source, project } = mount;
     const role = placementRole(spec, identities.lastingRoleOf(work) ?? 'submitter');
     if (project === undefined)
-      return this.#shareRefusal(access.ownerOf(work, role), work, mount, nodeId);
+      return (
+        this.misnamedShare(mount, nodeId) ??
+        this.#shareRefusal(access.ownerOf(work, role), work, mount, nodeId)
+      );
     if (role !== 'admin')
       return new MusterError(
         'PERMISSION_DENIED',
@@ -192,6 +196,23 @@ export class GrantedAccess {
     );
   }
 
+  /**
+   * Returns an error unless the mount is in the share that it names. Admission has no node, and so cannot check
+   * this. A node that has not registered since the controller started has unknown shares, but runs nothing.
+   */
+  misnamedShare({ source, share }: MountRequest, nodeId = ''): MusterError | undefined {
+    const node = this.#deps.nodeDirectory.live(nodeId);
+    if (share === undefined || !node?.hasRegistered) return undefined;
+    if (shareNamesAround(node.shares, source).includes(share)) return undefined;
+    return new MusterError(
+      'PERMISSION_DENIED',
+      `${source} is not in the share ${share} on ${node.name}`,
+      {
+        suggestion: 'see muster shares list, and deploy again',
+      },
+    );
+  }
+
   #shareRefusal(
     actor: Actor,
     work: Owned,
@@ -273,12 +294,12 @@ export class GrantedAccess {
   #hasDefaultAccess({ owner }: Owned, source: string): boolean {
     const { access, grants } = this.#deps;
     const isWithdrawn = (name: string) => grants.hasWithdrawn(shareNamed(name), owner, 'read');
-    return access.isSharingOn && !enclosingShareNames(source).some(isWithdrawn);
+    return access.isSharingOn && !enclosingShareNames({ source }).some(isWithdrawn);
   }
 
   #coversMount(work: Owned, mount: MountRequest): boolean {
     const { access } = shareReferenceOf(mount);
-    return enclosingShareNames(mount.source).some((name) =>
+    return enclosingShareNames(mount).some((name) =>
       this.#deps.grants.allows(shareNamed(name), work, access),
     );
   }
@@ -347,7 +368,7 @@ export class GrantedAccess {
     const shares = hostMountsOf(spec)
       .filter((mount) => mount.project === undefined && !this.#coversMount(work, mount))
       .flatMap((mount) =>
-        enclosingShareNames(mount.source).map((name) => ({ ...shareReferenceOf(mount), name })),
+        enclosingShareNames(mount).map((name) => ({ ...shareReferenceOf(mount), name })),
       );
     return [...referencesOf(spec), ...shares].find((reference) => {
       const resource = this.resourceOf(reference.kind, reference.name);
@@ -430,8 +451,8 @@ export async function stopRevokedWork(
   return [...stopped, ...others];
 }
 
-/** Returns the names of the shares that could contain a source: the source and each of its parents. */
-function enclosingShareNames(source: string): readonly string[] {
+/** Returns the names of the shares that could contain a mount: its `share`, its source and each parent. */
+function enclosingShareNames({ source, share }: MountRequest): readonly string[] {
   const parts = source.split('/');
-  return parts.map((_, at) => parts.slice(0, at + 1).join('/') || '/');
+  return parts.map((_, at) => parts.slice(0, at + 1).join('/') || '/').concat(share ?? []);
 }

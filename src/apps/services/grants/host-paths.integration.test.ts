@@ -28,6 +28,7 @@ const bob = await newUser('bob', 'submitter');
 async function newWorker(name: string) {
   const rules = {
     ...{ ...unrestrictedLending, directories: ['/srv/a'], writable_directories: ['/srv/a'] },
+    named_directories: { [`of-${name}`]: '/srv/a' },
   };
   const state = {
     is_open: true,
@@ -120,6 +121,20 @@ test('a share is neither copied nor promoted after its grant is revoked', async 
     await until('the promotion fails', () => transfers.operation(id).error ?? undefined),
     refusal,
   );
+});
+
+test('a grant on the name of a share covers its path only on the node with that share', async () => {
+  const grant = (name: string) => ({ kind: 'share', name, grantee: 'user:bob' });
+  for (const name of ['of-main', 'of-nas']) {
+    const request = await idleService(name, [{ ...share, share: name }]);
+    await bob(403, 'services', request);
+    await admin(20, 'grants', { ...grant(name), access: 'write' });
+    await bob(20, 'services', request);
+  }
+  assert.match(await errorOfRound('of-nas'), /is not in the share of-nas on main/);
+  await admin(20, 'grants/revoke', grant('of-main'));
+  assert.ok(cluster.modules.services.services.find('of-main')?.isStopped);
+  assert.match(await errorOfRound('of-main'), /requires a grant/);
 });
 
 test('a queued task does not get a share after its owner has lost the role for it', async () => {

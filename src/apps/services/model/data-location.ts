@@ -17,6 +17,8 @@ export interface StandIn {
   readonly isWritten: boolean;
   /** Set if the path is approved for this project, instead of being shared. */
   readonly project?: string;
+  /** See `HostMount`. */
+  readonly share?: string;
   /** Identifies the state of the path at the final copy. Absent if the volume may lack some of its writes. */
   readonly fingerprint?: string;
 }

@@ -1,7 +1,10 @@
 /** Finds applications and their data in the controller's records, and stops them for an operation. */
 
 import type { AccountOf } from '../../../core/scheduler/active-tasks.ts';
-import { isInside } from '../../../domain/nodes/shares.ts';
+import { writtenPathsOn } from '../../../core/scheduler/placement/remote-mounts.ts';
+import type { PathLock } from '../../../core/scheduler/placement/volume-locations.ts';
+import { isInside, overlaps } from '../../../domain/nodes/shares.ts';
+import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
 import { partNamesOf } from '../../../execution/volumes/model/jobs.ts';
 import { MusterError } from '../../../lib/errors.ts';
@@ -182,10 +185,10 @@ export class Applications {
   replicationsOf({ services, volumes }: Application): readonly ReplicationRecord[] {
     return this.#deps.volumes.replications.all().flatMap(([, record]) => {
       const other = applicationOf(record.anchor, this.#deps.services.all);
-      const overlaps =
+      const hasPart =
         services.some(({ name }) => other.services.some((it) => it.name === name)) ||
         volumes.some((name) => other.volumes.includes(name));
-      return overlaps ? record : [];
+      return hasPart ? record : [];
     });
   }
 
@@ -236,6 +239,59 @@ export class Applications {
         names: names.filter((name) => selected.includes(name)),
         paths: paths.filter(({ source }) => selected.includes(source)),
       }),
+    };
+  }
+
+  /** Whether a container writes to the host path, and so may give its files any owner. */
+  hasContainerOwners(specs: readonly TaskSpec[], { nodeId, source }: PathLock): boolean {
+    const node = this.#deps.queue.dispatcher.node(nodeId);
+    if (
+      !node?.isolationLevels.has('container') &&
+      !node?.policy?.oci_features?.includes('container')
+    )
+      return false;
+    return specs.some(
+      (spec) =>
+        spec.image !== undefined &&
+        hostMountsOf(spec).some((it) => it.writable && it.source === source),
+    );
+  }
+
+  /**
+   * Keeps tasks on all nodes from starting to write to the host paths, until the result is disposed.
+   * Throws CONFLICT if a task other than the application's replicas already can.
+   * @param left Paths that keep their files, so a task may continue to mount a directory around them.
+   */
+  lockPaths(
+    application: Application,
+    replaced: readonly PathLock[],
+    left: readonly PathLock[] = [],
+  ): Disposable {
+    const { queue, volumes, stopping } = this.#deps;
+    const replicas = this.replicasOf(application).map(({ id }) => id);
+    const locks = [...replaced, ...left];
+    for (const lock of locks) {
+      const reaches = left.includes(lock) ? isInside : overlaps;
+      const writers = [...queue.dispatcher.nodes()].flatMap((node) =>
+        [...node.allocation.tasks.keys()].flatMap((id) => {
+          const task = replicas.includes(id) ? undefined : queue.dispatcher.task(id);
+          const paths = task ? writtenPathsOn(lock.nodeId, node, hostMountsOf(task.spec)) : [];
+          if (!paths.some((path) => reaches(path, lock.source))) return [];
+          return task?.spec.lifetime === 'service' ? (task.spec.name ?? id) : id;
+        }),
+      );
+      if (writers.length > 0)
+        throw new MusterError('CONFLICT', `other work can write to ${lock.source}`, {
+          details: `wait for it, or run: muster stop ${[...new Set(writers)].join(' ')}`,
+        });
+    }
+    for (const lock of locks) volumes.locations.pathLocks.add(lock);
+    queue.volumesChanged();
+    return {
+      [Symbol.dispose]() {
+        for (const lock of locks) volumes.locations.pathLocks.delete(lock);
+        if (!stopping.aborted) queue.volumesChanged();
+      },
     };
   }
 

@@ -197,6 +197,16 @@ export class Moves {
         signal,
       );
     const application = this.#applicationOf(anchor);
+    const standIns = application.services.flatMap(({ location }) => location?.standIns ?? []);
+    using _ = applications.lockPaths(
+      application,
+      standIns.flatMap(({ homeId, source, isWritten }) =>
+        homeId === toId && isWritten ? { nodeId: toId, source } : [],
+      ),
+      application.paths.flatMap(({ source, writable }) =>
+        finalCopy && writable ? { nodeId: fromId, source } : [],
+      ),
+    );
     return await applications.whileStopped(
       application,
       `the move of ${anchor.name}`,
@@ -287,6 +297,7 @@ export class Moves {
         ...(user?.project && { project: user.project }),
       };
     });
+    const specs = application.services.map(({ spec }) => spec);
     const activation: Activation = {
       id,
       name: anchor.name,
@@ -303,6 +314,7 @@ export class Moves {
         aside: asideName(name, token),
         is_file: isFile,
         is_read_only: !isWritten,
+        keeps_owners: applications.hasContainerOwners(specs, { nodeId, source }),
         ...(subpaths.has(name) && { subpaths: subpaths.get(name) ?? [] }),
         ...(project && { project }),
         ...(fingerprint && { fingerprint }),

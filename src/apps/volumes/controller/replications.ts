@@ -37,6 +37,7 @@ import {
   applicationOf,
   checkSelection,
   ownerKey,
+  uncopiedStorageOf,
 } from '../model/application.ts';
 import {
   afterPromotion,
@@ -408,7 +409,13 @@ export class VolumeReplications {
           signal.throwIfAborted();
           await new Promise<void>((resolve) => clock.after(checkMs / 4, resolve));
         }
-        return warnings;
+        const uncopied = uncopiedStorageOf(application.services, this.#node(fromId)?.shares);
+        return [
+          ...warnings,
+          ...uncopied.map(
+            (it) => `${it} is not replicated, so a failover works only while it is available`,
+          ),
+        ];
       }),
     );
     this.#loop?.wake();

@@ -4,7 +4,7 @@ import { Readable } from 'node:stream';
 import type { Blobs } from '../../../core/task-files/ports/blobs.ts';
 import type { FileOperations } from '../../../core/tasks/controller/files.ts';
 import { userRefusal } from '../../../domain/nodes/served-shares.ts';
-import { isInside, missingShare } from '../../../domain/nodes/shares.ts';
+import { isInside, missingShare, shareNamesAround } from '../../../domain/nodes/shares.ts';
 import type { Repository, snapshotPaths } from '../../../execution/volumes/model/jobs.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { ownedBy } from '../../../lib/principals.ts';
@@ -116,7 +116,8 @@ export class Repositories {
       return { kind, location: `${volume.name}-${account}`, nodeId, password };
     }
     const { name, lending } = nodeDirectory.find(nodeId);
-    const mount = { source: destination.path, writable: true };
+    const [share] = shareNamesAround(lending?.rules ?? {}, destination.path);
+    const mount = { source: destination.path, writable: true, share };
     this.#deps.granted.requireShare(mount, { caller });
     const account = this.#deps.accountOf(caller.principal.actor);
     const refusal = userRefusal(lending?.rules ?? {}, destination.path, account);
@@ -124,7 +125,15 @@ export class Repositories {
     const command = missingShare(lending?.rules ?? {}, mount);
     const chosenBy = { ...ownedBy(caller.principal), createdAt: this.#deps.clock.wallNow() };
     if (command === undefined)
-      return { kind, location: destination.path, nodeId, password, account, chosenBy };
+      return {
+        kind,
+        location: destination.path,
+        nodeId,
+        password,
+        account,
+        chosenBy,
+        ...(share && { share }),
+      };
     throw new MusterError(
       'INVALID_ARGUMENT',
       `${name} does not share ${destination.path} for writing`,
@@ -153,9 +162,9 @@ export class Repositories {
     return { name, createdAt: secret.createdAt };
   }
 
-  #opened({ kind, location, password, s3, chosenBy }: RepositoryRef): Repository {
+  #opened({ kind, location, password, s3, chosenBy, share }: RepositoryRef): Repository {
     const { secrets, granted } = this.#deps;
-    const mount = { source: location, writable: true };
+    const mount = { source: location, writable: true, share };
     const refusal = chosenBy && granted.hostPathRefusal(chosenBy, { command: [] }, mount);
     if (refusal) throw refusal;
     const open = ({ name, createdAt }: SecretRef) => {

@@ -16,7 +16,7 @@ import { commitWith, type Step } from '../../../platform/store/controller/collec
 import { specUsers } from '../../services/controller/spec-references.ts';
 import { locatedSpec } from '../../services/model/data-location.ts';
 import type { RestoreRequest, SnapshotView } from '../api.ts';
-import { type Activation, asideName } from '../controller.ts';
+import { type Activation, asideName, replacedPathsOf } from '../controller.ts';
 import {
   type Anchor,
   type Application,
@@ -263,7 +263,11 @@ export class Restores {
 
   /** Returns the present services and data that the restore affects. Throws unless the caller may do so. */
   #authorise({ caller, anchor, nodeId, receivers }: Plan): Application {
-    const { applications, services, admission } = this.#deps;
+    const { applications, services, admission, granted } = this.#deps;
+    for (const receiver of receivers) {
+      const refusal = 'mount' in receiver && granted.misnamedShare(receiver.mount, nodeId);
+      if (refusal) throw refusal;
+    }
     const own = ownDataOf(anchor, services.all);
     const written = receivers.flatMap((it) => ('volume' in it ? it.volume : []));
     for (const name of written)
@@ -313,6 +317,7 @@ export class Restores {
     const activation = this.#activationOf(plan, temporary.id);
     await activations.run(activation, 'check', stopping);
     const affected = this.#authorise(plan);
+    using _ = applications.lockPaths(affected, replacedPathsOf(activation));
     return await applications.whileStopped(
       affected,
       `the restore of ${anchor.name}`,
@@ -343,10 +348,12 @@ export class Restores {
   }
 
   #activationOf(plan: Plan, id: string): Activation {
-    const { volumes, accountOf, clock } = this.#deps;
+    const { volumes, applications, accountOf, clock } = this.#deps;
     const { anchor, nodeId, definition, receivers } = plan;
     const asideOf = (it: Receiver) => asideName('volume' in it ? it.volume : it.part, id);
-    const services = [...this.#authorise(plan).services, ...(definition?.specs ?? [])];
+    const present = this.#authorise(plan).services;
+    const services = [...present, ...(definition?.specs ?? [])];
+    const specs = definition?.specs ?? present.map(locatedSpec);
     return {
       id,
       name: anchor.name,
@@ -366,6 +373,7 @@ export class Restores {
           source,
           aside: asideOf(it),
           is_file: it.isFile,
+          keeps_owners: applications.hasContainerOwners(specs, { nodeId, source }),
           ...(project && { project }),
         };
       }),

@@ -38,7 +38,7 @@ export interface TransferDeps extends TaskCreators {
   readonly access: Authoriser;
   readonly granted: Pick<
     GrantedAccess,
-    'requireShare' | 'hostPathRefusal' | 'protectCopiedFiles' | 'protectHome'
+    'requireShare' | 'misnamedShare' | 'hostPathRefusal' | 'protectCopiedFiles' | 'protectHome'
   >;
   readonly volumes: Volumes;
   readonly jobs: NodeJobs;

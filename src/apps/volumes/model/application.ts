@@ -1,6 +1,7 @@
 /** Selects the services and data that a backup, a restore, a replication or a move covers. */
 
-import { isInside } from '../../../domain/nodes/shares.ts';
+import { servingOf } from '../../../domain/nodes/served-shares.ts';
+import { isInside, type Shares } from '../../../domain/nodes/shares.ts';
 import type { HostMount, TaskSpec } from '../../../domain/tasks/spec.ts';
 import {
   hostMountsOf,
@@ -97,11 +98,14 @@ export function tieOf({ name, spec, replicas, isEach }: ServiceRecord): string |
   return path ? `${name} writes to the privileged host path ${path.source}` : null;
 }
 
-/** Describes the storage to which the services write, but which a backup cannot contain. */
-export function uncopiedStorageOf(services: readonly ServiceRecord[]): readonly string[] {
+/** Describes the storage that no copy contains, if the services write to it or `shares` serve it. */
+export function uncopiedStorageOf(
+  services: readonly ServiceRecord[],
+  shares: Shares = {},
+): readonly string[] {
   return services.flatMap(({ spec }) => [
     ...hostMountsOf(spec)
-      .filter((mount) => mount.writable && !isCopied(mount))
+      .filter((mount) => (mount.writable || servingOf(shares, mount.source)) && !isCopied(mount))
       .map(({ source }) => `the shared directory ${source}`),
     ...(spec.container?.host_paths ?? [])
       .filter(({ target }) => storageOf(spec).get(target)?.isWritten)

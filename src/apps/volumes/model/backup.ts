@@ -42,6 +42,8 @@ export interface RepositoryRef {
   readonly account?: string;
   /** The caller who chose a repository in a shared directory, and must still have access to it. */
   readonly chosenBy?: Owned;
+  /** The name of that share, if it has one. */
+  readonly share?: string;
   readonly password: SecretRef;
   readonly s3?: { readonly keyId: SecretRef; readonly key: SecretRef; readonly region?: string };
 }

@@ -56,7 +56,7 @@ export function planDataMove({
     );
     if (inside.length > 0 && !inside.includes('')) subpaths.set(standIn.name, inside);
   }
-  const leaving = paths.flatMap(({ source, project, writable = false }) => {
+  const leaving = paths.flatMap(({ source, project, share, writable = false }) => {
     const copied = copy.paths.find((it) => it.source === source);
     if (copied === undefined) return [];
     const { name: part, isFile } = copied;
@@ -72,6 +72,7 @@ export function planDataMove({
         isFile,
         isWritten: writable,
         ...(project && { project }),
+        ...(share && { share }),
         ...(fingerprint && { fingerprint }),
       },
     };

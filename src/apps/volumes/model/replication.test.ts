@@ -111,6 +111,8 @@ test('a written share with a name is reported as missing from a backup', () => {
     ],
   });
   assert.deepEqual(uncopiedStorageOf([app, db, wiki]), ['the shared directory apps/wiki']);
+  const shares = { named_directories: { media: '/media' }, served_directories: { '/media': {} } };
+  assert.equal(uncopiedStorageOf([wiki], shares)[1], 'the shared directory media');
 });
 
 const copy = {

@@ -10,6 +10,7 @@ import {
 import {
   hostPathOf,
   type MountRequest,
+  overlaps,
   type Shares,
   shareNameOf,
 } from '../../../domain/nodes/shares.ts';
@@ -26,6 +27,29 @@ export function serversOf(
   { source }: MountRequest,
 ): ShareServer[] {
   return [...shareServers].filter(({ shares = {} }) => servingOf(shares, source) !== undefined);
+}
+
+/** The paths of the node `ownerId` to which a task on `node` writes, directly or through NFS. */
+export function writtenPathsOn(
+  ownerId: string,
+  node: Candidate,
+  mounts: readonly MountRequest[],
+): string[] {
+  return mounts.flatMap((mount) => {
+    if (!mount.writable) return [];
+    const owner = (isRemote(node, mount) ? serversOf(node, mount) : [node]).find(
+      ({ id }) => id === ownerId,
+    );
+    return (owner && hostPathOf(owner.shares ?? {}, mount.source)) ?? [];
+  });
+}
+
+/** Returns a locked host path that the task could change. */
+export function lockedPathOf(node: Candidate, { mounts }: Demand): string | undefined {
+  if (mounts.length === 0 || !node.volumes) return undefined;
+  return [...node.volumes.pathLocks, ...node.volumes.activatingPaths].find(({ nodeId, source }) =>
+    writtenPathsOn(nodeId, node, mounts).some((path) => overlaps(path, source)),
+  )?.source;
 }
 
 /** Returns why a task cannot use this mount on the node, apart from a share that is missing, or null. */

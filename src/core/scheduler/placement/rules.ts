@@ -15,7 +15,13 @@ import { containerRefusal, lentRule, privilegeRefusal } from './container-demand
 import { type Demand, engineRule, type Feature } from './demand.ts';
 import { consentRefusal, isolationGap, unisolatedSetting } from './isolation-gap.ts';
 import { networkRefusal, roleRefusal } from './node-policy.ts';
-import { isRemote, offlineServer, servedShareRefusal, serversOf } from './remote-mounts.ts';
+import {
+  isRemote,
+  lockedPathOf,
+  offlineServer,
+  servedShareRefusal,
+  serversOf,
+} from './remote-mounts.ts';
 
 /**
  * One placement rule. A permanent rule checks static properties of a node, and the others check its
@@ -418,8 +424,11 @@ export const rules: readonly Rule[] = [
   {
     name: 'share in use',
     isPermanent: false,
-    passes: (node, demand) => !node.shareWriters?.excludes(node, demand),
+    passes: (node, demand) =>
+      !node.shareWriters?.excludes(node, demand) && !lockedPathOf(node, demand),
     describe: (node, demand) => {
+      const locked = lockedPathOf(node, demand);
+      if (locked) return `a move or a restore is using ${locked}`;
       const unlocked = node.shareWriters?.unlockedWriterOf(node, demand, 'task');
       if (unlocked)
         return `task ${unlocked.taskId} writes to ${unlocked.source}, and file locks would not hold because one of the two tasks cannot use NFS: mount separate subdirectories to run them together`;

@@ -9,6 +9,12 @@ interface VolumeLocation {
   isUnstored?: boolean;
 }
 
+/** A host path to which no task may start to write, because an operation moves or replaces its files. */
+export interface PathLock {
+  readonly nodeId: string;
+  readonly source: string;
+}
+
 interface VolumeDemand {
   readonly volumes: readonly string[];
   readonly volumeAccess: VolumeAccess;
@@ -27,6 +33,10 @@ export class VolumeLocations {
 
   /** The volumes whose node has yet to put their new files in place. */
   activating: ReadonlySet<string> = new Set();
+
+  /** Like `locks` and `activating`, for host paths. Report a change with the input `volumes`. */
+  readonly pathLocks = new Set<PathLock>();
+  activatingPaths: readonly PathLock[] = [];
 
   /** Node id → the names of volumes that have left that node, and whose files it has not yet deleted. */
   staleCopies: ReadonlyMap<string, readonly string[]> = new Map();

@@ -64,6 +64,8 @@ const PathTarget = Type.Object(
       project: Name,
       /** The path is written only if it is missing. */
       is_read_only: Type.Boolean(),
+      /** The files keep their owners even in a share, because a container writes to it. */
+      keeps_owners: Type.Boolean(),
       /** Unless the path is missing, only these relative paths in it are written. */
       subpaths: listOf(Text),
       /** The path is not set aside if it still has this fingerprint. */
