@@ -24,7 +24,8 @@ export const aliases: ReadonlyMap<string, string> = new Map([
     names.map((name) => [name, `${group} ${name}`] as const),
   ),
   ['attach', 'exec'],
-  ['backup', 'volumes backup'],
+  ...['backup', 'move', 'replicate', 'snapshots'].map((name) => [name, `volumes ${name}`] as const),
+  ['backups', 'volumes backup'],
   ['cancel', 'stop'],
   ...['delete', 'remove'].map((name) => [name, 'rm'] as const),
   ['describe', 'show'],
@@ -205,6 +206,11 @@ function expandCommand(words: readonly string[], isInProject: boolean): readonly
   if (word === 'services' && rest[0] === 'scale' && rest[1]?.includes('=')) return rest;
   if (/^volumes backup \S+ (-o|--output) (?!(json|csv|tsv)$)/.test(words.slice(0, 5).join(' ')))
     return ['volumes', 'export', ...rest.slice(1).toSpliced(1, 1)];
+  // The promotion of a controller takes no argument.
+  if (word === 'promote' && firstArgument(rest) === 0) return ['volumes', ...words];
+  if (/^backups? (ls|list) [^-]/.test(words.join(' ')))
+    return ['volumes', 'snapshots', ...rest.slice(1)];
+  if (/^backups? (ls|list)$/.test(words.join(' '))) return ['volumes', 'backup'];
   // As a default subcommand, it would print the help for `ssh dev df -h`.
   if (
     word === 'ssh' &&

@@ -68,6 +68,7 @@ const needlessFlags: ReadonlyMap<string, readonly string[]> = new Map([
   ['run', ['--rm']],
   ['deploy', ['--build', '--rm', '--wait', '--remove-orphans']],
   ['down', ['--remove-orphans']],
+  ['move', ['--to']],
   // The value of a secret always comes from stdin.
   ['create', ['-']],
   ['cp', ['-r', '-L', '--follow-link']],

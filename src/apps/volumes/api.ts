@@ -291,7 +291,7 @@ export const volumes = defineEndpoints('services', {
   backUp: endpoint({
     route: 'POST /volumes/:id/backup',
     summary: 'Back up a project, service or volume, and save its backup settings',
-    description: `With \`to\`, replaces the saved settings. Without it, uses them. S3 requires the operator role. ${polled}`,
+    description: `With \`to\`, replaces the saved settings, unless that would end their schedule. Without it, uses them. S3 requires the operator role. ${polled}`,
     role: 'owner',
     input: BackupRequest.properties,
     output: refTo(VolumeOperation),

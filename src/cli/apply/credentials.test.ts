@@ -20,3 +20,7 @@ test('literal values and defaults in a file are reported, but not references', (
   const text = `db__password: p\nA_TOKEN: \${T:-p}\nB_TOKEN: \${T}\nsecrets: [a]\ncommand:\n  - --api-key\n  - p`;
   assert.deepEqual(credentialsIn(text).toSorted(), ['--api-key', 'A_TOKEN', 'db__password']);
 });
+
+test('the declaration of a Compose secret is no credential', () => {
+  assert.deepEqual(credentialsIn('secrets: {token: {file: ./token.txt}}'), []);
+});

@@ -10,8 +10,8 @@ const assignments = [
   /\b(\w{0,80}(?:password|passwd|secret|token|api_?key))["']?[:=] *["']?(?=(\S{1,200}))/gi,
   /(--[\w-]{0,80}(?:pass|password|secret|token|key))["',\s=]{1,40}(?:- ["']?)?(?=(\S{1,200}))/g,
 ];
-/** Neither a path, an option nor a reference to a variable, unless that has a default. */
-const literal = /^[^"'/?$-][^$]*$|^\$\{\w+:?-[^}$]/;
+/** Neither a path, an option, a YAML mapping nor a reference to a variable, unless that has a default. */
+const literal = /^(?!\{(\w+:)?$)[^"'/?$-][^$]*$|^\$\{\w+:?-[^}$]/;
 
 /** Describes the credentials in a file or a command, without their values. */
 export function credentialsIn(text: string): string[] {

@@ -75,6 +75,7 @@ export async function printProject(cli: Cli, project: ProjectView): Promise<void
 
 export async function showProject(cli: Cli, [id = '']: Arguments): Promise<void> {
   await printProject(cli, await cli.request('GET /projects/:id', { id }));
+  await (await import('../volumes/transfer-actions.ts')).showProtection(cli, id);
 }
 
 /** Returns why the service will not become ready, null if it is done, and undefined if it needs time. */

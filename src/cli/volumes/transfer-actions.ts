@@ -2,7 +2,7 @@
 
 import { createWriteStream } from 'node:fs';
 import { access, constants, open, rename, rm } from 'node:fs/promises';
-import { dirname } from 'node:path';
+import { dirname, resolve } from 'node:path';
 import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -58,6 +58,9 @@ const operationView = viewOf<VolumeOperationView>('id', {
   warnings: [],
   started_at: [],
 });
+
+const withAbsolutePath = (repository: string | undefined) =>
+  repository && /^\.\.?(\/|$)/.test(repository) ? resolve(repository) : repository;
 
 function repositoryFields(flags: RepositoryFlags) {
   return {
@@ -231,6 +234,28 @@ const backupView = viewOf<DataBackupView>('name', {
   next_at: [],
 });
 
+/** Prints the backup and the replication of a project, service or volume, after its other details. */
+export async function showProtection(cli: Cli, name: string): Promise<void> {
+  if (cli.format !== 'table' || cli.quiet) return;
+  // A key's scopes may exclude these endpoints.
+  const [backups, replications] = await Promise.all([
+    cli.request('GET /volume-backups').catch(() => []),
+    cli.request('GET /volume-replications').catch(() => []),
+  ]);
+  const show = async <Row extends { readonly name: string }>(
+    title: string,
+    view: ReturnType<typeof viewOf<Row>>,
+    all: readonly Row[],
+  ) => {
+    const own = all.filter((it) => it.name === name);
+    if (own.length === 0) return;
+    await cli.out.write(`\n${title}:\n`);
+    await cli.showList(view, own, '');
+  };
+  await show('Backup', backupView, backups);
+  await show('Replication', replicationView, replications);
+}
+
 interface BackupFlags extends RepositoryFlags, SelectionFlags {
   readonly exclude?: readonly string[];
   readonly to?: string;
@@ -251,7 +276,8 @@ export async function backUpVolume(
   const { to, schedule, keep, preCommand, service, stop, off } = flags;
   const localZone = schedule && Intl.DateTimeFormat().resolvedOptions().timeZone;
   const settings = definedFields({
-    ...{ to, schedule, keep, service, stop, ...repositoryFields(flags) },
+    to: withAbsolutePath(to),
+    ...{ schedule, keep, service, stop, ...repositoryFields(flags) },
     time_zone: flags.timeZone ?? localZone,
     pre_command: preCommand,
     live: flags.live,
@@ -267,12 +293,17 @@ export async function backUpVolume(
       'no backups; start one with: muster backup NAME --to DESTINATION',
     );
   }
-  if (!off)
-    return await follow(
+  if (!off) {
+    const isChange = to === undefined && Object.keys(settings).length > 0;
+    const saved = isChange ? await cli.request('GET /volumes/:id/backup', { id }) : {};
+    await follow(
       cli,
-      await cli.request('POST /volumes/:id/backup', { id, ...settings }),
+      await cli.request('POST /volumes/:id/backup', { id, ...saved, ...settings }),
       stop,
     );
+    if (isChange) await cli.note(`muster: these settings also apply to later backups of ${id}`);
+    return await showProtection(cli, id);
+  }
   if (Object.keys(settings).length > 0)
     throw new MusterError('INVALID_ARGUMENT', '--off cannot be combined with backup settings');
   await cli.request('DELETE /volumes/:id/backup', { id });
@@ -284,7 +315,7 @@ export async function listSnapshots(
   [id = '']: Arguments,
   flags: RepositoryFlags & { readonly from?: string },
 ) {
-  const source = definedFields({ from: flags.from, ...repositoryFields(flags) });
+  const source = definedFields({ from: withAbsolutePath(flags.from), ...repositoryFields(flags) });
   const view = viewOf<SnapshotView>('id', { id: {}, created_at: { title: 'created' } });
   const snapshots = await cli.request('GET /volumes/:id/snapshots', { id, ...source });
   await cli.showList(view, snapshots, `the repository has no snapshots of ${id}`);
@@ -314,7 +345,8 @@ export async function restoreVolume(
   const question = `Restore ${into ?? id}? Its services restart, and any present data is set aside.`;
   if (!yes && !(await confirm(cli, question, true))) return 1;
   const options = definedFields({
-    ...{ from, snapshot, into, part, node, allow },
+    from: withAbsolutePath(from),
+    ...{ snapshot, into, part, node, allow },
     node_directory: flags.nodeDirectory,
     confirm_losses: yes,
     ...repositoryFields(flags),

@@ -207,6 +207,10 @@ describe('volume transfers and backups', () => {
     await untilReady();
     const files = filesOf((await show('live'))?.node === 'nas' ? nas : controller, 'live');
     assert.match(await readFile(join(files, 'log'), 'utf8'), /\ndump\nstart \w+\n/);
+    for (const flag of ['--to=controller', '--max-pause=9s']) {
+      await until('the backup succeeds', () => volumes('backup', 'live', flag));
+      assert.equal((await show('live'))?.backup?.schedule, '* * * * *', flag);
+    }
     await writeFile(join(files, 'broken'), '');
     const isFiring = async () =>
       /firing +volume_backup/.test(await controller.expect('alerts', 'list'));

@@ -195,11 +195,16 @@ export class VolumeBackups {
     const record = this.#recordOf(caller, anchor, { ...request, to });
     const known = this.#records.get(name);
     if (known?.schedule && known.owner === record.owner && !record.schedule) {
+      const [scheduled, named] = [known, record].map((it) =>
+        this.#deps.repositories.describe(it.repository),
+      );
+      // A backup to another repository, such as a USB disk, leaves the saved settings as they are.
+      if (scheduled !== named) return this.#start(record);
       throw new MusterError(
         'CONFLICT',
         `the new settings would end the scheduled backups of ${name}`,
         {
-          suggestion: `pass --schedule too, or first run: muster backup ${name} --off`,
+          suggestion: `omit --to, pass --schedule too, or first run: muster backup ${name} --off`,
         },
       );
     }

@@ -52,7 +52,10 @@ export class HostDirectories implements SharedDirectories {
   async shareable(path: string, isWritable = false): Promise<string> {
     if (!isAbsolute(path)) throw notShared(path, 'the path must be absolute, such as /mnt/models');
     const { real, type } = await resolvePath(path, this.#timeoutMs);
-    if (type !== 'directory') throw notShared(path, 'no such directory on this machine');
+    if (type !== 'directory')
+      throw notShared(path, 'no such directory on this machine', {
+        suggestion: `check the path, or first run there: ${shellWords(['mkdir', '-p', path])}`,
+      });
     await this.#assertOrdinary(real, isWritable);
     // On a node that runs as root, tasks read a read-only share with the permissions of "others".
     if (process.getuid?.() === 0 && !isWritable) await assertWorldReadable(real);
