@@ -260,7 +260,7 @@ export class Applications {
   /**
    * Keeps tasks on all nodes from starting to write to the host paths, until the result is disposed.
    * Throws CONFLICT if a task other than the application's replicas already can.
-   * @param left Paths that keep their files, so a task may continue to mount a directory around them.
+   * @param left Paths that keep their files, so tasks on other nodes may still mount a parent directory.
    */
   lockPaths(
     application: Application,
@@ -271,11 +271,11 @@ export class Applications {
     const replicas = this.replicasOf(application).map(({ id }) => id);
     const locks = [...replaced, ...left];
     for (const lock of locks) {
-      const reaches = left.includes(lock) ? isInside : overlaps;
       const writers = [...queue.dispatcher.nodes()].flatMap((node) =>
         [...node.allocation.tasks.keys()].flatMap((id) => {
           const task = replicas.includes(id) ? undefined : queue.dispatcher.task(id);
           const paths = task ? writtenPathsOn(lock.nodeId, node, hostMountsOf(task.spec)) : [];
+          const reaches = left.includes(lock) && node.id !== lock.nodeId ? isInside : overlaps;
           if (!paths.some((path) => reaches(path, lock.source))) return [];
           return task?.spec.lifetime === 'service' ? (task.spec.name ?? id) : id;
         }),

@@ -150,15 +150,18 @@ export class Repositories {
         suggestion: `run \`muster secrets set ${name}\`, and keep a copy of the value outside the cluster`,
       });
     }
-    this.#deps.access.require(caller, 'secret.manage', secret);
+    const advice = 'set a secret of your own, and name it with an option such as --password-secret';
+    if (!this.#deps.access.may(caller, 'secret.manage', secret))
+      throw new MusterError(
+        'PERMISSION_DENIED',
+        `using the secret ${name} of ${secret.owner} requires the operator role`,
+        { suggestion: advice },
+      );
     checkSecretUse(this.#deps, secret, { caller });
     // Check a secret that belongs to another user. Any user can claim a default name such as
     // RESTIC_PASSWORD, and could then read the backups.
-    if (secret.owner !== volumeOwner) {
-      const advice =
-        'set a secret of your own, and name it with an option such as --password-secret';
+    if (secret.owner !== volumeOwner)
       this.#deps.access.requireEntrust(caller, secret, `the secret ${name}`, advice);
-    }
     return { name, createdAt: secret.createdAt };
   }
 
