@@ -352,6 +352,15 @@ export async function restoreVolume(
     ...repositoryFields(flags),
   });
   await follow(cli, await cli.request('POST /volumes/:id/restore', { id, ...options }), true);
+  // A backup does not contain its own settings, so a new cluster has no schedule.
+  if (
+    options.from &&
+    !into &&
+    !(await cli.request('GET /volume-backups')).some(({ name }) => name === id)
+  )
+    await cli.note(
+      `muster: no backup of ${id} is scheduled on this cluster; see muster backup --help`,
+    );
   return 0;
 }
 

@@ -181,3 +181,16 @@ test('the work of a removed key keeps the shares that its role allowed', async (
   await cli('keys', 'remove', 'ci', '--yes');
   await admin(20, restart);
 });
+
+test('a host path is not replaced while a task can write to it', async () => {
+  const { worker, nodeId } = await newWorker('pi');
+  await admin(20, 'tasks', { command: ['true'], mounts: [{ ...share, source: 'of-pi/shop' }] });
+  const { task_id: id } = await worker.run();
+  const { applications } = cluster.modules.volumeTransfers;
+  const lock = (source: string) =>
+    applications.lockPaths({ services: [], volumes: [], paths: [] }, [{ nodeId, source }]);
+  assert.throws(() => lock('/srv/a/shop/data'), {
+    details: `wait for it, or run: muster stop ${id}`,
+  });
+  lock('/srv/a/blog')[Symbol.dispose]();
+});

@@ -32,6 +32,7 @@ test('each answer has the command for the next step', () => {
     ],
     [{ replication: { ...copy, failover: 'auto' } }, 'yes', null],
     [{ replication: { ...copy, state: 'late' } }, 'no', 'muster volumes replicate shop'],
+    [{ replication: { ...copy, to: null } }, 'no', 'muster volumes replicate shop --off'],
     [{ replication: { ...copy, state: 'held' } }, 'no', null],
     [{ obstacle: 'it uses a device' }, 'no', null],
   ];

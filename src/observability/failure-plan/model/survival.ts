@@ -31,6 +31,8 @@ export interface SurvivalFacts {
   readonly replication?:
     | {
         readonly state: ReplicationState;
+        /** Null if the node of the copy was removed. */
+        readonly to?: string | null;
         readonly failover: string;
         readonly every_ms: number;
         readonly error?: string | null;
@@ -53,6 +55,7 @@ export function survivalOf(facts: SurvivalFacts): Survival {
   const canFailOver = hasRedundantControllers && facts.nodeWithoutFreezer === undefined;
   const replicate = `muster volumes replicate ${name}`;
   if (replication?.state === 'held') return no(replication.error ?? 'its copy is held', null);
+  if (replication?.to === null) return no('the node of its copy was removed', `${replicate} --off`);
   if (replication?.state === 'unreachable') return no('the node of its copy is not online', null);
   if (facts.isSourceLost)
     return no(
