@@ -256,7 +256,7 @@ export async function restart(
     throw reworded(error, { suggestion: `start the node with: ${commandName()} up` });
   });
   const deadline = performance.now() + (options.timeout ?? upTimeoutMs);
-  const suggestion = `check the node's log, by default ${joinPath(cli.home, 'logs', 'muster.log')}`;
+  const suggestion = `check the node's log: journalctl -u muster under systemd, or else ${joinPath(cli.home, 'logs', 'muster.log')}`;
   // The daemon keeps its pid across a restart, so detect the restart by the rewritten lock file.
   while ((await lockedAt()) === before || !(await succeeds(client.request('GET /node/ready')))) {
     if (daemon !== undefined && !(await isRunning(daemon)))
