@@ -65,7 +65,11 @@ describe('Slurm’s commands', () => {
 
   test('a share without a name keeps the job on the machine that has those files', async () => {
     assert.equal(await shell('srun printenv SLURMD_NODENAME'), 'desk\n');
-    assert.match(await shell('sbatch -w controller --wrap true'), /^sbatch: error/);
+    for (const option of ['-w controller', '-N 2'])
+      assert.match(
+        await shell(`sbatch ${option} --wrap true`),
+        /cannot reach .*project --as project --serve --write$/ms,
+      );
     const id = (await shell('srun printenv MUSTER_TASK')).trim();
     assert.equal((await controller.task(id)).spec?.on_disconnect, 'wait');
   });

@@ -33,7 +33,7 @@ export async function submitEpilogue(
   const epilogue = derivedSpec(task, {
     ...pick(spec, ['requirements', 'isolation', 'on_disconnect', 'role_max']),
     name: `epilogue-${id}`,
-    command: ['/bin/sh', '-c', redirectScript + epilogueScript],
+    command: ['/bin/sh', '-c', 'eval "$EPILOGUE"'],
     mounts: hostMountsOf(spec).filter(({ optional }) => !optional),
     resources: { cpus: 0.01 },
     limits: { cpus: spec.resources?.cpus ?? 1 },
@@ -43,6 +43,7 @@ export async function submitEpilogue(
       ...(array && { SLURM_ARRAY_JOB_ID: job.id, SLURM_ARRAY_TASK_ID: rankOf(task) }),
       SLURM_JOB_ID: id,
       SLURMD_NODENAME: queue.dispatcher.node(task.nodeId ?? '')?.name,
+      EPILOGUE: redirectScript + epilogueScript,
       FILE: file,
       ENDED_AT: Math.floor(endedAt / 1000),
       CAUSE: `${task.state === 'failed' ? 'DUE TO NODE FAILURE ' : ''}(${printable(task.reason ?? task.state)})`,

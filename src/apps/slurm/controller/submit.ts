@@ -8,7 +8,7 @@ import { userRefusal } from '../../../domain/nodes/served-shares.ts';
 import { hostPathOf, overlaps } from '../../../domain/nodes/shares.ts';
 import type { DependencyCondition, HostMount, TaskSpec } from '../../../domain/tasks/spec.ts';
 import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
-import { MusterError } from '../../../lib/errors.ts';
+import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import { elementId, isArrayId } from '../../../lib/ids.ts';
 import { pick } from '../../../lib/pick.ts';
 import { ownedBy } from '../../../lib/principals.ts';
@@ -24,6 +24,7 @@ import {
   isLocal,
   type JobPath,
   notInherited,
+  notServed,
   notShared,
   type Offer,
   offersOf,
@@ -77,12 +78,12 @@ export async function submitJob(deps: SlurmDeps, input: Submission, call: Call) 
   );
   const unshared = required.missing.filter(({ need }) => need !== 'optional');
   if (unshared.length > 0 && callingTaskId(caller) !== undefined) throw notInherited(unshared);
-  if (unshared.length > 0)
-    throw notShared(unshared, offers, {
-      owner: caller.principal.actor,
-      home: requested.env?.['HOME'],
-      canServe: origin.policy.is_rootless !== true,
-    });
+  const submitter = {
+    owner: caller.principal.actor,
+    home: requested.env?.['HOME'],
+    canServe: origin.policy.is_rootless !== true,
+  };
+  if (unshared.length > 0) throw notShared(unshared, offers, submitter);
   const nodes = [...queue.dispatcher.nodes()].filter(({ removed }) => !removed);
   const selected = withPartition(requested, nodes, input);
   const { after, ...awaited } = await dependenciesOf(deps, caller, input);
@@ -125,7 +126,18 @@ export async function submitJob(deps: SlurmDeps, input: Submission, call: Call) 
           .arrayOperations()
           .endpoints.submit({ ...array?.fields, spec, idempotency_key: job.key }, call)
       : ((await queue.task(job.key)) ?? (await tasks.submit(caller, spec, input.idempotency_key)));
-  const work = await deps.gates.guard(job, { ...awaited, isHeld: input.hold ?? false }, create);
+  const work = await deps.gates
+    .guard(job, { ...awaited, isHeld: input.hold ?? false }, create)
+    .catch((error: unknown) => {
+      const count = requested.nodes ?? 1;
+      const isConfined =
+        toMusterError(error).code === 'UNSATISFIABLE' &&
+        isLocal(required.mounts) &&
+        countNodes(deps, caller, selected) >= count &&
+        countNodes(deps, caller, { ...selected, requirements: pinned(selected, origin.id) }) <
+          count;
+      throw isConfined ? notServed(required.mounts, offers, submitter) : error;
+    });
   const warnings = [...(work.policy_warnings ?? [])];
   for (const source of origin.shareWriters.exclusiveSources(origin, { mounts }))
     warnings.push(

@@ -149,6 +149,47 @@ interface Submitter {
   readonly canServe: boolean;
 }
 
+const userFlagOf = (owner: string) => ` --user ${quoteWord(owner.replace(/^user:/, ''))}`;
+
+/** Derives an unused share name from a path, and adds it to `names`. */
+function takeName(names: Set<string>, path: string): string {
+  const stem =
+    basename(path)
+      .replace(/[^\w.-]/g, '-')
+      .replace(/^[._-]+/, '') || 'files';
+  let name = stem;
+  for (let count = 2; names.has(name); count++) name = `${stem}-${count}`;
+  names.add(name);
+  return name;
+}
+
+/** Returns the error for a job that needs other nodes, but has mounts that only its own node offers. */
+export function notServed(
+  mounts: readonly HostMount[],
+  offers: readonly Offer[],
+  { owner, home, canServe }: Submitter,
+): MusterError {
+  const names = new Set(offers.map(({ source }) => source));
+  const local = offers.filter(
+    (offer) => isLocal([offer]) && mounts.some(({ source }) => isInside(source, offer.source)),
+  );
+  const advice = local.map(({ target, writable }) => {
+    const user = home && isInside(home, target) ? userFlagOf(owner) : '';
+    const flags = `--as ${takeName(names, target)} --serve${writable ? ' --write' : ''}${user}`;
+    return `an admin can serve it: muster shares create ${quoteWord(target)} ${flags}`;
+  });
+  const paths = local.map(({ target }) => target).join(' and ');
+  return new MusterError(
+    'UNSATISFIABLE',
+    `the job needs other nodes, which cannot reach ${paths}`,
+    {
+      suggestion: canServe
+        ? advice.join('\n')
+        : 'only a node that runs as root serves its shares; see: muster setup --help',
+    },
+  );
+}
+
 /** Returns one error for all required paths that are not shared, with the commands that share them. */
 export function notShared(
   missing: readonly JobPath[],
@@ -162,16 +203,9 @@ export function notShared(
   const advice = paths.map(({ real_path: path, need }) => {
     if (!isMountPoint(path))
       return 'a job has its own system directories; use a directory in /home or /srv';
-    const stem =
-      basename(path)
-        .replace(/[^\w.-]/g, '-')
-        .replace(/^[._-]+/, '') || 'files';
-    let name = stem;
-    for (let count = 2; names.has(name); count++) name = `${stem}-${count}`;
-    names.add(name);
+    const name = takeName(names, path);
     const write = need === 'write' ? ' --write' : '';
-    const user = quoteWord(owner.replace(/^user:/, ''));
-    const flags = canServe ? ` --as ${name} --serve${write} --user ${user}` : write;
+    const flags = canServe ? ` --as ${name} --serve${write}${userFlagOf(owner)}` : write;
     return `an admin can share it: muster shares create ${quoteWord(path)}${flags}`;
   });
   if (canServe && home && paths.some(({ path }) => isInside(path, home)))
