@@ -1,4 +1,4 @@
-/** `scontrol hold`, `release` and `requeue`, and `show` with those of Slurm's fields that Muster has a value for. */
+/** `scontrol hold`, `release` and `requeue`, and `show` with the fields that Muster has. */
 
 import { resolve } from 'node:path';
 import type { WorkerView } from '../../apps/slurm/api.ts';

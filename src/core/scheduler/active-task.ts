@@ -109,7 +109,7 @@ export class ActiveTask implements ReadyTask {
   votes: readonly Vote[] = noVotes;
   /** Whether the task waits for the lookup of an earlier result instead of for a node. */
   awaitsLookup = false;
-  /** Why a reconciler keeps the task from being placed, like a scheduling gate in Kubernetes. Null once open. */
+  /** Why a reconciler keeps the task unplaced, like a scheduling gate in Kubernetes. Null once open. */
   gate?: string | null;
   /** Why the last attempt that ran lost its node or a share, if it did. */
   interruption?: string | undefined;

@@ -197,7 +197,7 @@ export class GrantedAccess {
   }
 
   /**
-   * Returns an error unless the mount is in the share that it names. Admission has no node, and so cannot check
+   * Returns an error unless the mount is in the share that it names. Without a node, nothing checks
    * this. A node that has not registered since the controller started has unknown shares, but runs nothing.
    */
   misnamedShare({ source, share }: MountRequest, nodeId = ''): MusterError | undefined {

@@ -43,7 +43,7 @@ import { type tasks as endpoints, type TaskView, waitMsMax } from '../api/tasks.
 import type { JobArrays } from '../arrays/controller/arrays.ts';
 import type { Checkpoints } from '../checkpoints/controller.ts';
 import { type RetryChanges, withRetryChanges } from '../model/retry-changes.ts';
-import { continuePipeline, type FailedStep } from '../pipelines/continuation.ts';
+import { continuePipeline, type FailedStep } from '../pipelines/controller/continuation.ts';
 import type { Pipelines } from '../pipelines/controller.ts';
 import { checkProducer } from '../pipelines/model.ts';
 import type { Schedules } from '../schedules/controller.ts';

@@ -1,21 +1,21 @@
 /** Continues a pipeline after the retry of a failed step. */
-import type { Authoriser } from '../../../cluster/access/controller.ts';
-import { taskLimits } from '../../../domain/tasks/limits.ts';
-import type { TaskRecord } from '../../../domain/tasks/records.ts';
-import type { TaskSpec } from '../../../domain/tasks/spec.ts';
-import { isTerminal } from '../../../domain/tasks/states.ts';
-import { errorText, MusterError } from '../../../lib/errors.ts';
-import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
-import { commitWith } from '../../../platform/store/controller/collection.ts';
+import type { Authoriser } from '../../../../cluster/access/controller.ts';
+import { taskLimits } from '../../../../domain/tasks/limits.ts';
+import type { TaskRecord } from '../../../../domain/tasks/records.ts';
+import type { TaskSpec } from '../../../../domain/tasks/spec.ts';
+import { isTerminal } from '../../../../domain/tasks/states.ts';
+import { errorText, MusterError } from '../../../../lib/errors.ts';
+import type { AuthenticatedCaller } from '../../../../platform/http/api/caller.ts';
+import { commitWith } from '../../../../platform/store/controller/collection.ts';
 import {
   dependentsOf,
   isUnsatisfiedDependency,
   withDependencyIds,
-} from '../../scheduler/dependencies.ts';
-import type { Admission } from '../admission/admission.ts';
-import type { JobArrays } from '../arrays/controller/arrays.ts';
-import type { ArrayRecord } from '../arrays/model/array.ts';
-import type { Queue } from '../controller/queue.ts';
+} from '../../../scheduler/dependencies.ts';
+import type { Admission } from '../../admission/admission.ts';
+import type { JobArrays } from '../../arrays/controller/arrays.ts';
+import type { ArrayRecord } from '../../arrays/model/array.ts';
+import type { Queue } from '../../controller/queue.ts';
 
 /** An upper bound on the time between the creation of two tasks of one batch. */
 const batchMsMax = 60_000;
@@ -84,7 +84,7 @@ export async function continuePipeline(
   if (earlier && earlier.id !== retryId) await continuePipeline(deps, caller, earlier, retryId);
 }
 
-/** Finds an earlier retry of the step that did not complete either. The later steps now depend on that one. */
+/** Finds an earlier retry of the step that did not complete either. The later steps now depend on it. */
 async function failedRetryOf(
   { queue, replacementOf }: ContinuationDeps,
   id: string,
