@@ -454,5 +454,7 @@ export async function stopRevokedWork(
 /** Returns the names of the shares that could contain a mount: its `share`, its source and each parent. */
 function enclosingShareNames({ source, share }: MountRequest): readonly string[] {
   const parts = source.split('/');
-  return parts.map((_, at) => parts.slice(0, at + 1).join('/') || '/').concat(share ?? []);
+  const names = parts.map((_, at) => parts.slice(0, at + 1).join('/') || '/');
+  // A source with a name can be on another node, so a node that ignores `misnamedShare` could mount it.
+  return share !== undefined && shareNameOf(source) === undefined ? [...names, share] : names;
 }

@@ -137,6 +137,18 @@ test('a grant on the name of a share covers its path only on the node with that 
   assert.match(await errorOfRound('of-main'), /requires a grant/);
 });
 
+test('a grant on one share does not admit a source with the name of another', async () => {
+  const mal = await newUser('mal', 'submitter');
+  await admin(20, 'grants', {
+    kind: 'share',
+    name: 'of-nas',
+    grantee: 'user:mal',
+    access: 'write',
+  });
+  const mounts = [{ ...share, source: 'of-main', share: 'of-nas' }];
+  assert.match((await mal(403, 'tasks', { command: ['true'], mounts })).text, /requires a grant/);
+});
+
 test('a queued task does not get a share after its owner has lost the role for it', async () => {
   const ann = await newUser('ann', 'operator');
   await cli('nodes', 'drain', 'main');
