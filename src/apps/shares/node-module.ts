@@ -22,6 +22,7 @@ import type { NodeContext } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
 import type { NodeGateway } from '../gateway/node.ts';
 import { serviceLimits } from '../services/limits.ts';
+import { withRetries } from './node.ts';
 
 export interface ShareAdapters {
   readonly sharedDirectories: SharedDirectories;
@@ -34,8 +35,6 @@ interface SharesDeps {
   shares(this: void): Shares;
 }
 
-/** A request is repeated, because a node reconnects when its gateway has started. */
-const retry = { forMs: 20_000, afterMs: 500 };
 const reviewMs = { withExports: 2000, withoutExports: 3_600_000, afterError: 10_000 };
 
 export function sharesModule(
@@ -45,21 +44,6 @@ export function sharesModule(
 ) {
   let reviews: Repeater | undefined;
   let hasExports = false;
-
-  async function withRetries<Result>(request: () => Promise<Result>): Promise<Result> {
-    const deadlineMs = clock.now() + retry.forMs;
-    for (;;) {
-      try {
-        return await request();
-      } catch (thrown) {
-        const error = toMusterError(thrown);
-        // The controller has marked the attempt as lost, and could still adopt it with its result.
-        if (error.code === 'CONFLICT') throw new MusterError('UNAVAILABLE', error.message);
-        if (!isUnreachableError(error) || clock.now() > deadlineMs) throw error;
-      }
-      await new Promise<void>((resolve) => clock.after(retry.afterMs, resolve));
-    }
-  }
 
   /** Resolves when no attempt that the controller has given up can write to this node's shares. */
   async function review(): Promise<void> {
@@ -106,11 +90,11 @@ export function sharesModule(
     if (!writable || !hasRemoteWriters(shares(), found.path) || gateway.isTunnelOnly) return found;
     if (isDirect || directory === undefined) {
       // Earlier writers must lose their exports and path claims. A service starts without a controller.
-      if (spec.lifetime !== 'service') await withRetries(review);
+      if (spec.lifetime !== 'service') await withRetries(clock, review);
       return found;
     }
     const use = { nodeId: localNode, attempt: `${taskId}/${attempt}`, account };
-    const exported = await withRetries(() =>
+    const exported = await withRetries(clock, () =>
       addExport({ ...use, directory, source: found.path, writable, create }),
     ).catch((error: unknown) => {
       // The path cannot be served, so no client holds a lock in it.
@@ -127,7 +111,7 @@ export function sharesModule(
     { source, writable, create }: SharedPathRequest,
     { taskId, attempt }: Assignment,
   ) {
-    const server = await withRetries(() =>
+    const server = await withRetries(clock, () =>
       link.request('share_mount_request', { task_id: taskId, attempt, source, writable, create }),
     );
     await gateway.carryShares();
