@@ -238,6 +238,7 @@ const statusView: View<StatusView> = {
       value: ({ node }) => node.name,
       text: ({ node }) => `${node.name} (${node.roles.join(', ')}), Muster ${node.version}`,
     },
+    { key: 'console', value: (status) => status.console_url },
     {
       key: 'controllers',
       value: ({ controllers }) => controllers.total,

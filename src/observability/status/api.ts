@@ -68,6 +68,7 @@ export const Status = namedObject('Status', {
     is_disk_low: Type.Boolean({ description: 'whether the disk is nearly full' }),
   }),
   backup: Type.Object({ state: BackupState, summary: Type.String() }),
+  console_url: Type.String(),
   uptime_ms: Count,
   store: Type.Object({ healthy: Type.Boolean(), message: nullable(Type.String()) }),
 });

@@ -31,9 +31,17 @@ export function clusterModule(
   context: ControllerContext & { readonly blobs: Blobs },
   deps: ClusterDeps,
 ) {
-  const { clock, store, boot, cluster, node, blobs } = context;
+  const { clock, store, boot, cluster, node, blobs, consoleOrigin } = context;
   const { alerts, events, tasks } = deps;
-  const operations = clusterOperations({ ...deps, clock, store, cluster, node, blobs });
+  const operations = clusterOperations({
+    ...deps,
+    clock,
+    store,
+    cluster,
+    node,
+    blobs,
+    consoleOrigin,
+  });
   const startedMs = clock.now();
   /**
    * The state of this controller process. If a cloned machine runs a second controller with the

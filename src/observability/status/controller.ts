@@ -42,6 +42,7 @@ export interface ClusterOperationsDeps {
   readonly cluster: ClusterRecord;
   readonly ca: Pick<Authority, 'fingerprint'>;
   node(): ThisNode;
+  consoleOrigin(): string;
   backup(): StatusView['backup'];
   controllers(): readonly ControllerView[];
   controllerStates(): ControllersView;
@@ -88,6 +89,7 @@ export function clusterOperations(
           is_disk_low: blobs.isDiskLow,
         },
         backup: { state: backupState, summary },
+        console_url: deps.consoleOrigin(),
         uptime_ms: Math.round(clock.now() - startedMs),
         store: tasks.storeHealth(),
       };

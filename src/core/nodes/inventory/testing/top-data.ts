@@ -133,6 +133,7 @@ const status: StatusView = {
   alerts: { firing: 2, open: 2 },
   backup: { state: 'off', summary: 'automatic backups are turned off' },
   files: { count: 0, bytes: 0, bytes_max: 0, account_bytes_max: 2 ** 30, is_disk_low: false },
+  console_url: 'https://192.0.2.1:7443',
   uptime_ms: 0,
   store: { healthy: true, message: null },
 };
