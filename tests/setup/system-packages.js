@@ -112,8 +112,8 @@ export const systemPackages = /** @type {const} */ ({
   sqlite3: 'sqlite3',
   strace: 'strace',
   rsyslog: 'rsyslogd',
-  // See `hasRsyslogTls`.
-  'rsyslog-gnutls': 'lmnsd_gtls.so',
+  'rsyslog-gnutls': 'rsyslog/lmnsd_gtls.so',
+  'libnss-wrapper': 'libnss_wrapper.so',
   runc: 'runc',
   s6: 's6-svscan',
   serf: 'serf',
@@ -211,7 +211,7 @@ export function systemPath() {
 /** @param {readonly PackageName[]} names */
 export function missingPackages(names) {
   return names.filter((name) => {
-    if (name === 'rsyslog-gnutls') return !hasRsyslogTls();
+    if (/^[^/].*\.so$/.test(systemPackages[name])) return !hasLibrary(systemPackages[name]);
     if (systemPackages[name].startsWith('/')) return !existsSync(systemPackages[name]);
     if (name === 'librust-native-tls-dev') return !hasCrate(systemPackages[name]);
     if (name === 'submitit') return !hasPythonModule(name, join(condaPrefix, 'bin/python'));
@@ -233,12 +233,10 @@ function hasPythonModule(name, python = 'python3') {
   return spawnSync(python, ['-c', program], { env }).status === 0;
 }
 
-/** The package contains no program, only a module in an architecture's library directory. */
-function hasRsyslogTls() {
+/** @param {string} path Relative to an architecture's library directory. */
+function hasLibrary(path) {
   const directories = ['.', '../lib64', ...(existsSync('/usr/lib') ? readdirSync('/usr/lib') : [])];
-  return directories.some((name) =>
-    existsSync(join('/usr/lib', name, 'rsyslog', systemPackages['rsyslog-gnutls'])),
-  );
+  return directories.some((name) => existsSync(join('/usr/lib', name, path)));
 }
 
 /**

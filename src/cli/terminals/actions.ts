@@ -9,6 +9,7 @@ import type { Cli } from '../cli.ts';
 import { OutputClosed } from '../output.ts';
 import { disconnectReporter, signalExitCode } from '../tasks/notices.ts';
 import type { RunOptions } from '../tasks/spec.ts';
+import { detachFilter } from './detach-keys.ts';
 
 /** Delay between attempts to reconnect to a terminal. */
 const reconnectDelayMs = 1000;
@@ -27,13 +28,18 @@ const detachScript = `command -v "$1" >/dev/null || { echo "$1: not found" >&2; 
 export interface StreamOptions {
   readonly tty?: boolean;
   readonly stdin?: boolean;
+  readonly detachKeys?: string;
 }
 
 /** Runs a command in a running task or service, and returns its exit code. */
 export async function exec(
   cli: Cli,
   [name = '', ...words]: readonly string[],
-  options: StreamOptions & { readonly console?: boolean; readonly detach?: boolean } = {},
+  options: StreamOptions & {
+    readonly console?: boolean;
+    readonly detach?: boolean;
+    readonly privileged?: boolean;
+  } = {},
   settings: ExecSettings = {},
 ): Promise<number> {
   // commander passes everything after the name through, including options.
@@ -43,7 +49,8 @@ export async function exec(
   if (isConsole && command.length > 0)
     throw new MusterError('INVALID_ARGUMENT', '--console cannot be combined with a command');
   const task = await findConnectableTask(await cli.client(), name);
-  if (isConsole) return await runTerminal(cli, { task, settings, console: true }, []);
+  if (options.privileged) await requirePrivileged(cli, task);
+  if (isConsole) return await runTerminal(cli, { task, settings, console: true }, [], options);
   if (!options.detach) return await connect(cli, { task, settings }, command, options);
   if (command.length === 0) throw new MusterError('INVALID_ARGUMENT', '--detach needs a command');
   return await runWithPipes(
@@ -52,6 +59,16 @@ export async function exec(
     ['sh', '-c', detachScript, 'sh', ...command],
     false,
   );
+}
+
+/** A command has the capabilities of its container. More would bypass the approval and policies for them. */
+async function requirePrivileged(cli: Cli, id: string): Promise<void> {
+  const { spec, name, is_replica: isReplica } = await cli.request('GET /tasks/:id', { id });
+  if (spec?.container?.privileged) return;
+  throw new MusterError('PERMISSION_DENIED', '--privileged needs a privileged container', {
+    details: 'the programs of this unprivileged task would gain control of its node',
+    suggestion: `for root in the container, use --user root; for more, ${isReplica ? `run: muster services update ${name} --privileged` : 'start the task with --privileged'}`,
+  });
 }
 
 /** Runs a command on a node, and returns its exit code. */
@@ -68,7 +85,7 @@ async function connect(
   cli: Cli,
   target: ExecOptions['target'],
   command: readonly string[],
-  { tty, stdin = true }: StreamOptions,
+  { tty, stdin = true, detachKeys = '' }: StreamOptions,
 ): Promise<number> {
   const isInteractive = stdin && process.stdin.isTTY && cli.out.isTty && cli.err.isTty;
   if (!(tty ?? isInteractive)) return await runWithPipes(cli, target, command, stdin);
@@ -76,7 +93,7 @@ async function connect(
     await cli.note(
       'muster: --tty changes line ends and corrupts binary data; omit it for a file or a pipe',
     );
-  return await runTerminal(cli, target, command);
+  return await runTerminal(cli, target, command, { detachKeys });
 }
 
 /** commander passes everything after the first argument through, including `--` and misplaced options. */
@@ -135,7 +152,7 @@ export async function stayAttachedToTask(
   while (!abortSignal.aborted) {
     try {
       // A node that crashes reports the terminal as killed, and the task then starts again.
-      if ((await runTerminal(cli, { task }, [], abortSignal)) !== signalExitCode('SIGKILL'))
+      if ((await runTerminal(cli, { task }, [], { abortSignal })) !== signalExitCode('SIGKILL'))
         return true;
     } catch (error) {
       const known = toMusterError(error);
@@ -152,7 +169,7 @@ async function runTerminal(
   cli: Cli,
   target: TerminalTarget['target'],
   command: readonly string[],
-  abortSignal?: AbortSignal,
+  { abortSignal, detachKeys = '' }: StreamOptions & { readonly abortSignal?: AbortSignal },
 ): Promise<number> {
   const { stdout } = process;
   const client = await cli.client();
@@ -162,7 +179,8 @@ async function runTerminal(
     ...size(),
     shown: (bytes) => cli.out.write(bytes),
   });
-  const releaseKeyboard = captureKeyboard(terminal);
+  const detached = Promise.withResolvers<void>();
+  const releaseKeyboard = captureKeyboard(terminal, detachKeys, detached.resolve);
   const resized = () => {
     const { columns, rows } = size();
     terminal.resize(columns, rows);
@@ -171,8 +189,12 @@ async function runTerminal(
   const close = () => terminal.close();
   abortSignal?.addEventListener('abort', close);
   try {
-    const { exit_code: exitCode, signal } = await terminal.ended;
-    return exitCode ?? signalExitCode(signal ?? '');
+    const exit = await Promise.race([terminal.ended, detached.promise]);
+    if (exit) return exit.exit_code ?? signalExitCode(exit.signal ?? '');
+    await cli.note(
+      `\r\nmuster: disconnected${command.length > 0 ? '; the command gets SIGHUP' : ''}\r`,
+    );
+    return 0;
   } finally {
     stdout.off('resize', resized);
     abortSignal?.removeEventListener('abort', close);
@@ -190,13 +212,19 @@ function size(): { readonly columns: number; readonly rows: number } {
 /**
  * Forwards every key, including Ctrl-C, to the remote terminal. Returns a function that stops this.
  */
-function captureKeyboard(terminal: RemoteTerminal): () => void {
+function captureKeyboard(
+  terminal: RemoteTerminal,
+  detachKeys: string,
+  detach: () => void,
+): () => void {
   const { stdin } = process;
   const isTty = stdin.isTTY;
   if (isTty) stdin.setRawMode(true);
-  const typed = (bytes: Buffer) => {
+  const filter = detachFilter(detachKeys);
+  const typed = (keys: Buffer) => {
+    const { bytes, detaches } = filter(keys);
     stdin.pause();
-    void terminal.type(bytes).then(() => stdin.resume());
+    void terminal.type(bytes).then(() => (detaches ? detach() : stdin.resume()));
   };
   let timer: NodeJS.Timeout | undefined;
   const ended = () => {

@@ -1,6 +1,7 @@
 /** Command definitions for remote commands and terminals. */
 import { Option } from 'commander';
 import { group, leaf, type MusterCommand, type Run } from '../command.ts';
+import { parseDetachKeys } from './detach-keys.ts';
 
 /** Defines `exec`, `cp`, `forward`, `ssh` and `shell`. */
 export function define(program: MusterCommand, run: Run): void {
@@ -26,23 +27,33 @@ export function define(program: MusterCommand, run: Run): void {
     )
     .repeated('--env-from <file>', 'read environment variables from a file of NAME=VALUE lines')
     .option('-d, --detach', 'run the command in the background, and discard its output')
+    .option('--privileged', 'require a privileged container, and run with its capabilities')
+    .addOption(
+      new Option(
+        '--detach-keys <keys>',
+        'keys that disconnect, e.g. ctrl-p,ctrl-q; the task continues, and a command gets SIGHUP',
+      ).argParser(parseDetachKeys),
+    )
     .addOption(
       new Option(
         '--debug',
         'run in a new task with the image, variables and mounts of the service',
-      ).conflicts(['console', 'detach']),
+      ).conflicts(['console', 'detach', 'privileged', 'detachKeys']),
     )
     .option('--console', 'connect to the serial console of the task’s microVM')
     .action(run(async () => (await import('../services/debug.ts')).execOrDebug));
 
-  leaf(program, 'cp <source> <destination>', 'copy files from or to a task or service', [
+  leaf(program, 'cp <source> <destination>', 'copy files from or to a task, service or node', [
     ['muster cp web:/etc/nginx ./nginx', 'a file or a directory, like docker cp'],
     ['muster cp site/. web:/srv/www', 'the content of a directory'],
     [
       'muster cp train:results .',
       'relative to its working directory, also after the task has ended',
     ],
-  ]).action(run(async () => (await import('./copy.ts')).copy));
+    ['muster cp a.csv b.csv ana@nas:data', 'several files, to a node, as one of its users'],
+  ])
+    .allowExcessArguments()
+    .action(run(async () => (await import('./copy.ts')).copy));
 
   leaf(program, 'forward <name> [ports]', 'forward a local port to a task or service', [
     ['muster forward train 6006', 'any port, declared or not'],
@@ -68,6 +79,12 @@ export function define(program: MusterCommand, run: Run): void {
   )
     .option('-A, --forward-agent', 'let the task use your SSH agent')
     .repeated('-L, --local-forward <ports>', 'forward a local port, as in ssh')
+    .repeated('-D, --dynamic-forward <port>', 'open a SOCKS proxy for the ports of the task')
+    .option('-N, --forward-only', 'run no command')
+    .option('--background', 'continue in the background; also -f, as in ssh')
+    .repeated('-o, --option <setting>', 'pass a setting to ssh')
+    .option('-l, --user <user>', 'run as this user; the same as USER@NAME')
+    .option('-n, --no-stdin', 'do not read stdin')
     .option('-t, --tty', 'allocate a terminal for the command')
     .passThroughOptions()
     .action(run(async () => (await import('./ssh.ts')).connectSsh));

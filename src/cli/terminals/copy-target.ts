@@ -2,6 +2,7 @@
 import { posix } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import type { MusterClient } from '../../client/muster-client.ts';
+import type { ExecOptions } from '../../client/terminal-client.ts';
 import { connectableTasks, findWorkload, onlyServiceOf } from '../../client/workloads.ts';
 import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import { isInside } from '../../domain/nodes/shares.ts';
@@ -14,19 +15,26 @@ import { printable } from '../../lib/printable.ts';
 import type { Cli } from '../cli.ts';
 import { qualifiedName } from '../compose/current-project.ts';
 import { withInterruptCleanup } from '../environment.ts';
+import { asNodeUser, settingsFor, taskUnlessNode } from './destination.ts';
 
 export interface RemotePath {
   readonly name: string;
+  readonly user: string | undefined;
   /** Starts with `/` or `./`, so that no program takes it for an option. */
   readonly path: string;
 }
 
 export interface CopyTarget {
-  readonly task: TaskView;
-  readonly shell: readonly string[];
+  /** Absent for a node. */
+  readonly task?: TaskView;
+  readonly target: ExecOptions['target'];
+  /** Returns the command that starts a shell with these arguments. */
+  shell(this: void, args: readonly string[]): readonly string[];
   /** Aborts on Ctrl-C. */
   readonly signal: AbortSignal;
 }
+
+type UseTask = (task: TaskView, shell: readonly string[], signal: AbortSignal) => Promise<void>;
 
 const ownShell = ['sh'];
 const probeScript =
@@ -38,12 +46,16 @@ const standInSeconds = 6 * 3600;
 /** Calls `use`. For a stopped service, a task with its image, user and mounts runs during that call. */
 export async function withCopyTarget(
   cli: Cli,
-  { name, path }: RemotePath,
+  { name, user, path }: RemotePath,
   scope: 'all' | 'active',
   use: (target: CopyTarget) => Promise<void>,
 ): Promise<void> {
   const client = await cli.client();
   const workload = await findWorkload(client, await qualifiedName(cli, name), scope);
+  const useTask: UseTask = async (task, shell, signal) => {
+    const target = { task: task.id, settings: await settingsFor(cli, task.id, user) };
+    await use({ task, target, shell: (args) => [...shell, ...args], signal });
+  };
   const service = workload.kind === 'task' ? undefined : onlyServiceOf(workload);
   if (service && ['stopped', 'completed', 'failed'].includes(service.state)) {
     const spec = await standInSpec(client, service, path);
@@ -60,10 +72,26 @@ export async function withCopyTarget(
       );
     };
     return await withInterruptCleanup(null, (signal) =>
-      withStandIn(cli, spec, assertUnmoved, signal, use),
+      withStandIn(cli, spec, assertUnmoved, signal, useTask),
     );
   }
-  const ids = await connectableTasks(client, workload);
+  const found = connectableTasks(client, workload);
+  if (
+    (await taskUnlessNode(
+      client,
+      name,
+      found.then(([id]) => id),
+    )) === null
+  ) {
+    return await withInterruptCleanup(null, (signal) =>
+      use({
+        target: { node: name },
+        shell: (args) => asNodeUser(user, [...ownShell, ...args]),
+        signal,
+      }),
+    );
+  }
+  const ids = await found;
   if (ids.length > 1) {
     throw new MusterError(
       'CONFLICT',
@@ -76,7 +104,7 @@ export async function withCopyTarget(
   const task = await client.request('GET /tasks/:id', { id: ids[0] });
   const mayLackTools = task.state === 'running' && task.spec?.image !== undefined;
   const shell = mayLackTools && !(await hasTools(client, task, ownShell)) ? toolboxShell : ownShell;
-  await withInterruptCleanup(null, (signal) => use({ task, shell, signal }));
+  await withInterruptCleanup(null, (signal) => useTask(task, shell, signal));
 }
 
 async function hasTools({ terminals }: MusterClient, { id }: TaskView, shell: readonly string[]) {
@@ -108,7 +136,7 @@ async function withStandIn(
   spec: TaskSpec,
   assertUnmoved: () => Promise<void>,
   signal: AbortSignal,
-  use: (target: CopyTarget) => Promise<void>,
+  use: UseTask,
 ): Promise<void> {
   const client = await cli.client();
   let id = '';
@@ -129,7 +157,7 @@ async function withStandIn(
       }
       await assertUnmoved();
       if (await hasTools(client, task, shell).catch(() => false))
-        return await use({ task, shell, signal });
+        return await use(task, shell, signal);
     } finally {
       // The service cannot start until the task has released the volumes.
       if (await succeeds(client.request('POST /tasks/:id/cancel', { id, signal: 'SIGKILL' })))

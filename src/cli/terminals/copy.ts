@@ -21,6 +21,7 @@ import type { Cli } from '../cli.ts';
 import { fetchFromTask } from '../tasks/fetch.ts';
 import { fetchRetainedFiles } from '../tasks/outputs.ts';
 import { type CopyTarget, type RemotePath, withCopyTarget } from './copy-target.ts';
+import { splitDestination } from './destination.ts';
 import { extractArchive, mergeInto, removeTree } from './local-tree.ts';
 
 /** The status with which the scripts report a missing path. */
@@ -55,7 +56,7 @@ chmod "$3" "$to" && TZ=UTC0 touch -m -t "$4" "$to"`;
 function parseRemote(text: string): RemotePath | undefined {
   const [, name, path = ''] = /^([^./:][^:]*):(.*)$/s.exec(text) ?? [];
   if (name === undefined || (isWindows && name.length === 1)) return undefined;
-  return { name, path: path.startsWith('/') ? path : `./${path || '.'}` };
+  return { ...splitDestination(name), path: path.startsWith('/') ? path : `./${path || '.'}` };
 }
 
 /** The name that the source gets inside an existing directory. `DIRECTORY/.` stands for its content. */
@@ -64,10 +65,14 @@ function nameOf(source: string): string {
   return name === '' || name === '..' ? '.' : name;
 }
 
-export async function copy(
-  cli: Cli,
-  [source = '', destination = '']: readonly string[],
-): Promise<void> {
+export async function copy(cli: Cli, paths: readonly string[]): Promise<void> {
+  const last = paths.at(-1) ?? '';
+  // Several sources need an existing directory, or each would overwrite the previous one.
+  const destination = paths.length > 2 ? last.replace(/[^:]$/, '$&/.') : last;
+  for (const source of paths.slice(0, -1)) await copyOne(cli, source, destination);
+}
+
+async function copyOne(cli: Cli, source: string, destination: string): Promise<void> {
   const [from, to] = [parseRemote(source), parseRemote(destination)];
   if ([source, destination].some((path) => path === '-' || path === '')) {
     throw new MusterError('INVALID_ARGUMENT', 'the source and the destination must be paths', {
@@ -95,7 +100,7 @@ async function upload(cli: Cli, source: string, target: CopyTarget, path: string
   const stats = await stat(source).catch((error: unknown) => {
     throw fileError(error, source);
   });
-  const { state } = target.task;
+  const state = target.task?.state ?? 'running';
   if (state !== 'running')
     throw new MusterError('CONFLICT', `cannot copy into the task: it is ${state}`);
   if (stats.isDirectory()) {
@@ -166,9 +171,10 @@ async function download(
   try {
     const directory = join(staging, 'files');
     await mkdir(directory);
-    const received = isTerminal(task.state)
-      ? await receiveRetained(cli, task, path, directory)
-      : await receiveLive(cli, target, path, directory);
+    const received =
+      task && isTerminal(task.state)
+        ? await receiveRetained(cli, task, path, directory)
+        : await receiveLive(cli, target, path, directory);
     if (!isIntoDirectory && destination.endsWith('/') && !(await lstat(received)).isDirectory())
       throw new MusterError('NOT_FOUND', `the directory ${destination} does not exist`);
     const base = existsSync(destination) ? await realpath(destination) : resolve(destination);
@@ -190,7 +196,7 @@ async function receiveLive(
       'INVALID_ARGUMENT',
       `cannot copy ${path}, which is not a regular file system`,
       {
-        suggestion: `use: muster exec ${target.task.id} -- cat ${path}`,
+        suggestion: `use: muster ssh ${target.task?.id ?? 'NODE'} -- cat ${path}`,
       },
     );
   }
@@ -250,7 +256,7 @@ async function receiveRetained(
 
 async function runScript(
   cli: Cli,
-  { task, shell, signal }: CopyTarget,
+  { task, target, shell, signal }: CopyTarget,
   [script = '', ...args]: readonly string[],
   {
     stdout,
@@ -259,12 +265,13 @@ async function runScript(
     stdout?(this: void, bytes: Uint8Array): Promise<void>;
   },
 ): Promise<void> {
+  const place = task ? 'in the task' : 'on the node';
   let errors = '';
   const { exit_code: status } = await (await cli.client()).terminals.exec({
     ...options,
     signal,
-    target: { task: task.id },
-    command: [...shell, '-c', script, 'sh', ...args],
+    target,
+    command: shell(['-c', script, 'sh', ...args]),
     async output({ stream, bytes }) {
       if (stream === 'stdout') await stdout?.(bytes);
       else errors = `${errors}${Buffer.from(bytes)}`.slice(0, errorBytesMax);
@@ -272,8 +279,8 @@ async function runScript(
   });
   if (status === 0) return await cli.err.writeTaskOutput(Buffer.from(errors));
   if (status === missingStatus)
-    throw new MusterError('NOT_FOUND', `no such file or directory in the task: ${args[0]}`);
-  throw new MusterError('CONFLICT', `the copy failed in the task, with status ${status}`, {
+    throw new MusterError('NOT_FOUND', `no such file or directory ${place}: ${args[0]}`);
+  throw new MusterError('CONFLICT', `the copy failed ${place}, with status ${status}`, {
     details: errors.trim(),
     suggestion:
       status !== null && status >= 126

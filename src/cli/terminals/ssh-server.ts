@@ -8,6 +8,7 @@ import { Duplex, type Writable } from 'node:stream';
 import type { ServerChannel, Session } from 'ssh2';
 import type { MusterClient } from '../../client/muster-client.ts';
 import type { RemoteTerminal } from '../../client/terminal-client.ts';
+import type { ExecSettings } from '../../domain/tasks/exec-settings.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { sftpServerPath, toolboxShell } from '../../domain/tasks/toolbox.ts';
 import { errorText, MusterError } from '../../lib/errors.ts';
@@ -19,6 +20,7 @@ import { assertMayUseAgent, forwardAgent, openAgentChannel } from './ssh-agent.t
 interface Target {
   readonly client: MusterClient;
   readonly task: string;
+  readonly settings?: ExecSettings;
 }
 
 /** The status with which ssh reports its own errors. */
@@ -32,22 +34,30 @@ export const shell = [
   'command -v bash >/dev/null && exec bash "$@"; exec sh "$@"',
   'sh',
 ];
-const findSftpServer = `PATH=$PATH:${sftpServerPath}; command -v sftp-server`;
+/** sftp-server exits if /etc/passwd lacks its uid. In that case, nss_wrapper supplies an entry. */
+const sftpScript = `PATH=$PATH:${sftpServerPath}
+sftp-server </dev/null 2>/dev/null && exec sftp-server
+file=$(mktemp -p /dev/shm 2>/dev/null || mktemp) || exit
+echo "user:x:$(id -u):$(id -g)::/:/bin/sh" >"$file"; exec 8<"$file"; rm "$file"
+export LD_PRELOAD=libnss_wrapper.so NSS_WRAPPER_PASSWD=/proc/self/fd/8 NSS_WRAPPER_GROUP=/dev/null
+exec sftp-server`;
 
 /** Returns the command for the task's own SFTP server, or else for a copy of the node's. */
 async function sftpCommand({ client, task }: Target): Promise<readonly string[]> {
   for (const sh of [['sh'], toolboxShell]) {
-    const command = [...sh, '-c', findSftpServer];
+    const command = [...sh, '-c', sftpScript];
     const { exit_code: status } = await client.terminals.exec({
       target: { task },
       command,
       output() {},
     });
-    if (status === 0) return [...sh, '-c', `exec "$(${findSftpServer})"`];
+    if (status === 0) return command;
   }
-  throw new MusterError('UNAVAILABLE', 'neither the task nor its node has sftp-server', {
-    suggestion: 'install OpenSSH’s server on the node, or use muster cp',
-  });
+  // The client receives only the message.
+  throw new MusterError(
+    'UNAVAILABLE',
+    'cannot start sftp-server; install openssh-sftp-server and libnss-wrapper on the node and restart the task, or use muster cp',
+  );
 }
 
 export async function loadLibrary() {
@@ -86,7 +96,7 @@ export async function serveSsh(
         (options) =>
           target.client.terminals.exec({
             ...options,
-            target: { task: target.task },
+            target: { task: target.task, settings: target.settings ?? {} },
             signal: ended.signal,
           }),
         () => openAgentChannel(connection),
@@ -110,7 +120,7 @@ export async function serveSsh(
 
 function serveSession(
   session: Session,
-  { client, task }: Target,
+  { client, task, settings = {} }: Target,
   agentSocket: () => Promise<string>,
 ): void {
   const closed = new AbortController();
@@ -128,7 +138,7 @@ function serveSession(
   };
 
   async function run(channel: ServerChannel, command: readonly string[]) {
-    const target = { task };
+    const target = { task, settings };
     const stdin = inputOf(channel);
     if (size === undefined) {
       return await client.terminals.exec({

@@ -9,14 +9,14 @@ import { fileError } from '../../client/errors.ts';
 import { loginsPath } from '../../client/logins.ts';
 import { findConnectableTask } from '../../client/workloads.ts';
 import { shellWords } from '../../lib/command-text.ts';
-import { MusterError, succeeds, toMusterError } from '../../lib/errors.ts';
+import { MusterError } from '../../lib/errors.ts';
 import { programArguments } from '../../lib/subprocess.ts';
 import { startProgram } from '../../lib/system/programs.ts';
 import type { Cli } from '../cli.ts';
 import { qualifiedName } from '../compose/current-project.ts';
 import { signalExitCode } from '../tasks/notices.ts';
-import { unexpectedOwner } from '../tasks/task-names.ts';
 import { commandOf, exec, openShell } from './actions.ts';
+import { asNodeUser, settingsFor, splitDestination, taskUnlessNode } from './destination.ts';
 import { assertMayUseAgent } from './ssh-agent.ts';
 import { publicKeyOf, serveSsh, shell } from './ssh-server.ts';
 
@@ -29,7 +29,7 @@ const pathOf = ({ env }: Cli, name: string) => join(dirname(loginsPath(env)), na
 const withoutTokens = (text: string) => text.replaceAll('%', '%%');
 
 /** Returns the lines of an ssh_config entry, and writes the list of known hosts that they name. */
-async function sshSettings(cli: Cli): Promise<readonly string[]> {
+async function sshSettings(cli: Cli, user?: string): Promise<readonly string[]> {
   const knownHosts = pathOf(cli, 'ssh_known_hosts');
   await writeFile(knownHosts, `${hostKeyAlias} ${await publicKeyOf(await hostKey(cli))}\n`);
   // An editor starts ssh without the variables and the PATH of the user's shell.
@@ -42,7 +42,7 @@ async function sshSettings(cli: Cli): Promise<readonly string[]> {
     ...(cli.cluster === undefined ? [] : ['--cluster', cli.cluster]),
   ];
   return [
-    `ProxyCommand ${withoutTokens(shellWords(command))} -- '%n'`,
+    `ProxyCommand ${withoutTokens(shellWords(command))} -- ${user ? withoutTokens(shellWords([`${user}@`])) : ''}'%n'`,
     `HostKeyAlias ${hostKeyAlias}`,
     `UserKnownHostsFile "${withoutTokens(knownHosts)}"`,
   ];
@@ -55,45 +55,68 @@ export async function printSshConfig(cli: Cli): Promise<void> {
 interface ConnectOptions {
   readonly forwardAgent?: boolean;
   readonly localForward?: readonly string[];
+  readonly dynamicForward?: readonly string[];
+  readonly forwardOnly?: boolean;
+  readonly background?: boolean;
+  readonly option?: readonly string[];
+  readonly user?: string;
+  readonly stdin?: boolean;
   readonly tty?: boolean;
 }
 
-/** Handles `muster ssh NAME`. Only forwarding needs OpenSSH on this machine. */
+/** The flags that need OpenSSH on this machine. */
+function openSshFlags(options: ConnectOptions): readonly string[] {
+  const switches = {
+    '-A': options.forwardAgent,
+    '-N': options.forwardOnly,
+    '-f': options.background,
+  };
+  const lists = { '-L': options.localForward, '-D': options.dynamicForward, '-o': options.option };
+  return [
+    ...Object.entries(switches).flatMap(([flag, isSet]) => (isSet ? flag : [])),
+    ...Object.entries(lists).flatMap(([flag, values = []]) => values.flatMap((it) => [flag, it])),
+  ];
+}
+
+/** Handles `muster ssh [USER@]NAME`. */
 export async function connectSsh(
   cli: Cli,
-  [name = '', ...words]: readonly string[],
-  { forwardAgent, localForward = [], tty = false }: ConnectOptions,
+  [destination = '', ...words]: readonly string[],
+  options: ConnectOptions,
 ): Promise<number> {
+  const { tty = false, stdin = true } = options;
+  const { name, user = options.user } = splitDestination(destination);
   const command = commandOf(words);
-  const flags = [...(forwardAgent ? ['-A'] : []), ...localForward.flatMap((it) => ['-L', it])];
+  const flags = openSshFlags(options);
   const client = await cli.client();
-  const isNode = () => succeeds(client.request('GET /nodes/:id', { id: name }));
-  const task = await findConnectableTask(client, await qualifiedName(cli, name)).catch(
-    async (error: unknown) => {
-      const mayBeNode = flags.length === 0 && toMusterError(error).code === 'NOT_FOUND';
-      if (mayBeNode && (await isNode())) return null;
-      throw error;
-    },
+  const task = await taskUnlessNode(
+    client,
+    name,
+    findConnectableTask(client, await qualifiedName(cli, name)),
   );
-  // Any user could otherwise receive what an admin types for a node.
-  const owner = task !== null && (await unexpectedOwner(client, name, task));
-  if (owner && (await isNode())) {
-    throw new MusterError('CONFLICT', `the name ${name} is ambiguous`, {
-      details: `it matches a node and a task of ${owner}`,
-      suggestion: `run muster shell ${name}, or muster ssh ${task}`,
-    });
+  if (flags.length === 0) {
+    const argv = command.length === 0 ? [] : [...shell, '-c', command.join(' ')];
+    const streams = { stdin, ...((tty || command.length > 0) && { tty }) };
+    if (task === null) return await openShell(cli, [name, ...asNodeUser(user, argv)], streams);
+    return await exec(cli, [task, ...argv], streams, await settingsFor(cli, task, user));
   }
-  if (task !== null && forwardAgent) await assertMayUseAgent(client, name, task);
-  if (task === null || flags.length === 0) {
-    const open = task === null ? openShell : exec;
-    if (command.length === 0) return await open(cli, [task ?? name], tty ? { tty } : {});
-    return await open(cli, [task ?? name, ...shell, '-c', command.join(' ')], { tty });
+  if (task === null) {
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      `${flags[0]} needs a task or service, but ${name} is a node`,
+      {
+        suggestion: 'omit it, or use the node’s own SSH server',
+      },
+    );
   }
-  const settings = (await sshSettings(cli)).flatMap((line) => ['-o', line]);
+  if (flags.some((flag) => /^-A$|forwardagent(?![= ]no)/i.test(flag)))
+    await assertMayUseAgent(client, name, task);
+  const settings = (await sshSettings(cli, user)).flatMap((line) => ['-o', line]);
   const args = [
     ...settings,
     ...flags,
     ...(tty ? ['-t'] : []),
+    ...(stdin ? [] : ['-n']),
     '--',
     task + suffixOf(cli),
     ...command,
@@ -111,11 +134,14 @@ export async function proxySsh(cli: Cli, [host = '']: readonly string[]): Promis
     });
   }
   const client = await cli.client();
-  const name = host.endsWith(suffixOf(cli)) ? host.slice(0, -suffixOf(cli).length) : host;
+  const { name, user } = splitDestination(
+    host.endsWith(suffixOf(cli)) ? host.slice(0, -suffixOf(cli).length) : host,
+  );
   // Choose once, so that all channels of a connection reach the same replica.
   const task = await findConnectableTask(client, name);
+  const settings = await settingsFor(cli, task, user);
   const socket = Duplex.from({ readable: process.stdin, writable: process.stdout });
-  await serveSsh(socket, await hostKey(cli), { client, name, task });
+  await serveSsh(socket, await hostKey(cli), { client, name, task, settings });
 }
 
 /** Returns the private host key as PEM, and creates it on first use. */

@@ -9,10 +9,12 @@ trap 'rm -rf "$draft"' EXIT
 mkdir "$draft/bin"
 PATH=$PATH:$2
 sftp=$(command -v sftp-server) || true
-for name in cat chmod env mkdir mv rm sh sleep tar touch ${sftp:+sftp-server}; do
+for name in cat chmod env id mkdir mktemp mv rm sh sleep tar touch ${sftp:+sftp-server}; do
   program=$(command -v "$name")
   cat "$program" >"$draft/$name"
-  for library in $(ldd "$program" | grep -o '/[^ ]*'); do
+  preload=
+  [ "$name" != sftp-server ] || preload=libnss_wrapper.so
+  for library in $({ LD_PRELOAD=$preload ldd "$program" 2>/dev/null || ldd "$program"; } | grep -o '/[^ ]*'); do
     copy=${library##*/}
     case $copy in ld-*) copy=ld.so ;; esac
     [ -e "$draft/$copy" ] || cat "$library" >"$draft/$copy"

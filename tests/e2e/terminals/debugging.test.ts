@@ -13,7 +13,13 @@ import type { MusterNode } from '../support/muster-node.ts';
 import { runtimeSkipReason, runtimes } from '../support/runtimes.ts';
 import { untilOnline, useTestBed } from '../support/test-bed.ts';
 
-const missing = missingPackages(['busybox', 'openssh-client', 'openssh-sftp-server', 'rsync']);
+const missing = missingPackages([
+  'busybox',
+  'libnss-wrapper',
+  'openssh-client',
+  'openssh-sftp-server',
+  'rsync',
+]);
 const skip =
   (missing.length > 0 && `not installed: ${missing.join(', ')}`) || runtimeSkipReason('dockerd');
 const nobody = 65_534;
@@ -86,14 +92,12 @@ describe('debugging', { skip }, () => {
         '600',
       );
       await node.untilTask(id, 'runs', ({ state }) => state === 'running');
-      // sftp-server needs an entry in /etc/passwd, which the uid of a plain process lacks.
-      const upload = name === 'process' ? 'rsync -e "$GIT_SSH_COMMAND"' : 'scp -F ~/config';
       const host = `${name}.muster`;
       assert.equal(
         await sh(`ssh ${host} 'echo $COLOUR; echo e >&2; exit 7' 2>err || echo $?; cat err`),
         'red\n7\ne\n',
       );
-      await sh(`${tree}; ${upload} tree/big ${host}:; rsync -e "$GIT_SSH_COMMAND" ${host}:big .; cmp big tree/big
+      await sh(`${tree}; scp -F ~/config tree/big ${host}:; rsync -e "$GIT_SSH_COMMAND" ${host}:big .; cmp big tree/big
         muster cp tree ${name}:; muster cp ${name}:tree back
         test -z "$(rsync -nrlpHci --delete tree/ back)"; test ! back/big -nt tree/big`);
       const user = flags().includes('--image') ? ['-u', '500:7'] : [];
