@@ -1,4 +1,5 @@
 /** The spellings that work although `muster --help` does not list them. */
+import { splitCompose, translateDockerCommand } from './docker-commands.ts';
 
 /**
  * Commands that belong to a group, by group. Their modules define them like top-level commands, and the name
@@ -19,54 +20,87 @@ export const groupedCommands: Readonly<Record<string, readonly string[]>> = {
   ],
 };
 
+/** The other spellings of each command, separated by commas. */
+const spellings = {
+  'admin controllers add': 'nodes promote',
+  'admin controllers remove': 'nodes demote',
+  'admin events': 'system events',
+  'admin keys create': 'keys add',
+  'admin keys remove': 'keys revoke',
+  'admin users create': 'users add',
+  'admin users disable': 'users lock',
+  'admin users enable': 'users unlock',
+  'admin users limit': 'quota set, users quota',
+  'admin users list': 'quota, quota ls, quota list',
+  'admin users passwd': 'passwd',
+  'admin users role': 'users set-role',
+  'apply --type=policy': 'policy apply, admin policy apply',
+  'apply --type=tasks': 'submit, tasks submit',
+  arrays: 'groups',
+  cp: 'scp, copy',
+  deploy: 'projects deploy, services deploy',
+  'deploy --create-only': 'services create',
+  df: 'system df',
+  down: 'system down',
+  exec: 'attach, services exec, tasks exec',
+  forward: 'port-forward, tunnel',
+  images: 'image ls, image list',
+  'logs --node': 'nodes logs',
+  'nodes drain': 'drain',
+  'nodes gpus': 'gpu',
+  'nodes invite': 'nodes add, nodes join-token, swarm join-token worker',
+  'nodes metrics': 'metrics',
+  'nodes network members': 'members',
+  'nodes shell': 'nodes ssh, nodes exec',
+  'nodes top': 'stats, nodes stats',
+  'nodes undrain': 'nodes resume, nodes uncordon, uncordon',
+  'projects show': 'projects services',
+  prune: 'image prune, system prune',
+  ps: 'projects ps, services ps, list, ls, queue, port, get all',
+  'ps --node': 'nodes ps',
+  restart: 'rollout restart',
+  rm: 'delete, remove',
+  rollback: 'rollout undo',
+  run: 'tasks run',
+  'schedules pause': 'schedules disable',
+  'schedules resume': 'schedules enable',
+  'secrets create': 'secrets add',
+  'secrets set': 'secrets update',
+  'services history': 'rollout history',
+  'services update': 'update',
+  show: 'describe, inspect',
+  'ssh config': 'ssh-config',
+  status: 'info, health, cluster status, cluster info, cluster-info, system info, system status',
+  stop: 'cancel, kill',
+  'system config show': 'config ls, config list, config view',
+  'system console': 'dashboard, ui',
+  'system leave': 'swarm leave',
+  'system lend off': 'pause',
+  'system lend on': 'resume, unpause',
+  'system shares create': 'share, share add, share create, shares add',
+  'system shares list': 'share ls, share list',
+  'system shares remove': 'unshare, share rm, share remove',
+  'tasks cancel': 'tasks kill, tasks stop, arrays cancel, arrays stop',
+  'tasks fetch': 'download',
+  'tasks list': 'history',
+  'tasks outputs': 'outputs, results',
+  'tasks retry': 'retry',
+  up: 'system up',
+  'volumes backup': 'backup, backups',
+  'volumes move': 'move',
+  'volumes replicate': 'replicate',
+  'volumes restore': 'restore',
+  'volumes snapshots': 'snapshots',
+  wait: 'rollout status',
+};
+
 export const aliases: ReadonlyMap<string, string> = new Map([
   ...Object.entries(groupedCommands).flatMap(([group, names]) =>
     names.map((name) => [name, `${group} ${name}`] as const),
   ),
-  ['attach', 'exec'],
-  ...['backup', 'move', 'replicate', 'snapshots'].map((name) => [name, `volumes ${name}`] as const),
-  ['backups', 'volumes backup'],
-  ['cancel', 'stop'],
-  ...['delete', 'remove'].map((name) => [name, 'rm'] as const),
-  ['describe', 'show'],
-  ['nodes ps', 'ps --node'],
-  ...['nodes resume', 'nodes uncordon'].map((name) => [name, 'nodes undrain'] as const),
-  ...['nodes add', 'nodes join-token'].map((name) => [name, 'nodes invite'] as const),
-  ['projects deploy', 'deploy'],
-  ['services create', 'deploy --create-only'],
-  ...['projects ps', 'services ps', 'list', 'queue'].map((name) => [name, 'ps'] as const),
-  ['quota set', 'admin users limit'],
-  ['secrets add', 'secrets create'],
-  ['update', 'services update'],
-  ['image prune', 'prune'],
-  ['cluster status', 'status'],
-  ['system info', 'status'],
-  ['groups', 'arrays'],
-  ...['images', 'image ls'].map((name) => [name, 'df --verbose'] as const),
-  ['info', 'status'],
-  ['inspect', 'show'],
-  ['kill', 'stop'],
-  ['ls', 'ps'],
-  ['members', 'nodes network members'],
-  ['metrics', 'nodes metrics'],
-  ['restore', 'volumes restore'],
-  ['passwd', 'admin users passwd'],
-  ['pause', 'system lend off'],
-  ['port', 'ps'],
-  ['port-forward', 'forward'],
-  ...['resume', 'unpause'].map((name) => [name, 'system lend on'] as const),
-  ['retry', 'tasks retry'],
-  ['scp', 'cp'],
-  ['stats', 'nodes top'],
-  ['users add', 'admin users create'],
-  ['share', 'system shares create'],
-  ...['submit', 'tasks submit'].map((name) => [name, 'apply --type=tasks'] as const),
-  ...['policy apply', 'admin policy apply'].map((name) => [name, 'apply --type=policy'] as const),
-  ['system df', 'df'],
-  ['system down', 'down'],
-  ['system prune', 'prune'],
-  ['system up', 'up'],
-  ['unshare', 'system shares remove'],
+  ...Object.entries(spellings).flatMap(([command, names]) =>
+    names.split(', ').map((name) => [name, command] as const),
+  ),
 ]);
 
 /** The command groups by their singular names, and by those of Docker, kubectl and Slurm. */
@@ -74,8 +108,8 @@ const resources: ReadonlyMap<string, string> = new Map(
   Object.entries({
     arrays: 'array',
     clusters: 'context',
-    keys: 'key',
-    nodes: 'node',
+    keys: 'key token tokens',
+    nodes: 'node machine machines',
     projects: 'project stack',
     schedules: 'schedule cron',
     secrets: 'secret',
@@ -89,7 +123,7 @@ const resources: ReadonlyMap<string, string> = new Map(
 );
 
 const resourceVerbs: ReadonlyMap<string, string> = new Map([
-  ...['inspect', 'describe', 'info', 'get'].map((name) => [name, 'show'] as const),
+  ...['inspect', 'describe', 'info', 'get', 'status'].map((name) => [name, 'show'] as const),
   ['delete', 'remove'],
 ]);
 
@@ -98,31 +132,16 @@ function withResourceName(words: readonly string[]): readonly string[] {
   const [first = '', second, ...rest] = words;
   if (first === 'container' && second !== 'prune') return words.slice(1);
   const resource = resources.get(first);
+  if (resource && second === 'status' && rest.length === 0) return [resource];
   if (resource)
     return second ? [resource, resourceVerbs.get(second) ?? second, ...rest] : [resource];
   const named = resources.get(second ?? '');
   const hasName = /^[^-]/.test(rest[0] ?? '');
-  if (named && first === 'get' && !hasName) return [named, ...rest];
+  if (named && /^(get|list|ls)$/.test(first) && !hasName) return [named, ...rest];
+  if (named === 'nodes' && /^(top|label|drain)$/.test(first)) return [named, first, ...rest];
   // Without a further name, `delete job` refers to the workload that is named job.
   const verb = hasName && resourceVerbs.get(first);
   return named && verb ? [named, verb, ...rest] : words;
-}
-
-const dockerSwitch = /^(-d|--detach|--init|--read-only|--rm)$/;
-const dockerFlag =
-  /^(-[emupvw]|--(cpus|env|hostname|image|memory|name|node|on|publish|restart|user|volume|workdir))(=|$)/;
-
-/** Whether the arguments of `run` describe a named server in Docker's terms, which is a service in Muster. */
-function isServer(args: readonly string[]): boolean {
-  const flags: string[] = [];
-  for (const rest = [...args]; /^-(?!-$)/.test(rest[0] ?? ''); ) {
-    const word = rest.shift() ?? '';
-    if (!dockerSwitch.test(word) && !dockerFlag.test(word)) return false;
-    flags.push(dockerSwitch.test(word) || word.includes('=') ? word : `${word}=${rest.shift()}`);
-  }
-  return [/^(-d|--detach)$/, /^--name=/, /^(-p=.*:|--publish=|--restart=)/].every((pattern) =>
-    flags.some((flag) => pattern.test(flag)),
-  );
 }
 
 /** Slurm's commands have their own parser, and are not in the command tree. */
@@ -161,15 +180,25 @@ function forProject([word, ...rest]: readonly string[]): readonly string[] | und
 }
 
 /** Like `forProject`, for the words after `muster compose`. */
-function forCompose(words: readonly string[]): readonly string[] | undefined {
-  const [word = ''] = words;
-  if (word === 'config') return forProject(['up', '--dry-run', ...words.slice(1)]);
-  // Docker Compose takes these flags before the verb.
-  const upAt = words.indexOf('up');
-  if (/^(-f|--file|--profile|--env-file)\b/.test(word) && upAt > 0)
-    return forProject(['up', ...words.toSpliced(upAt, 1)]);
-  if (word === 'run' || word === 'ls') return ['projects', ...words];
-  return /^(ps|logs|exec|cp|start|stop|rm|scale|pull)$/.test(word) ? words : forProject(words);
+function forCompose(words: readonly string[], isInProject: boolean): readonly string[] | undefined {
+  const { command, deployFlags } = splitCompose(words);
+  const [verb = '--help', ...rest] = command;
+  if (verb === 'up') return forProject(['up', ...deployFlags, ...rest]);
+  if (verb === 'config') return forProject(['up', '--dry-run', ...deployFlags, ...rest]);
+  if (/^(run|ls|down|-h|--help)$/.test(verb)) return ['projects', verb, ...rest];
+  if (/^(build|events|stats)$/.test(verb)) return expandCommand(command, true);
+  if (verb === 'version') return ['system', ...command];
+  // These verbs would otherwise act on any workload of that name.
+  if (!isInProject) return undefined;
+  if (/^(ps|logs|exec|cp|start|stop|kill|rm|scale|pull|port|top|images|attach)$/.test(verb))
+    return expandCommand(command, true);
+  return forProject(command);
+}
+
+/** The variables that stand for the flags of a `muster compose` line, which select the project. */
+export function composeVariables(argv: readonly string[]): Readonly<Record<string, string>> {
+  const at = firstArgument(argv);
+  return argv[at] === 'compose' ? splitCompose(argv.slice(at + 1)).variables : {};
 }
 
 /** Makes the commands for the node in a suggestion keep their meaning in a project's directory. */
@@ -184,24 +213,24 @@ export function withSystemCommands(text: string): string {
 export function expandAlias(argv: readonly string[], isInProject = false): readonly string[] {
   const at = firstArgument(argv);
   if (argv[at] === 'help') return [...expandAlias(argv.toSpliced(at, 1)), '--help'];
-  if (at < 0) return argv;
+  if (at < 0) return argv.join(' ') === '-v' ? ['--version'] : argv;
   return [...argv.slice(0, at), ...expandCommand(withResourceName(argv.slice(at)), isInProject)];
 }
 
-/** Whether the translation would stop or change work that Docker's command leaves alone. */
-function hasOtherEffect(words: readonly string[], isInProject: boolean): boolean {
-  const line = words.join(' ');
-  if (/^kill .*(-s|--signal)[= ]?(SIG)?(HUP|USR[12])\b/i.test(line)) return true;
-  return !isInProject && /^compose (exec|cp|(re)?start|stop|rm|scale|pull) /.test(line);
-}
+/** With these signals, Docker's `kill` leaves the work running, whereas `stop` would end it. */
+const reloadingKill = /^kill .*(-s|--signal)[= ]?(SIG)?(HUP|USR[12])\b/i;
 
 function expandCommand(words: readonly string[], isInProject: boolean): readonly string[] {
   const [word, ...rest] = words;
-  if (hasOtherEffect(words, isInProject)) return words;
-  const composed = word === 'compose' ? forCompose(rest) : isInProject && forProject(words);
+  if (reloadingKill.test(words.join(' '))) return words;
+  const composed =
+    word === 'compose' ? forCompose(rest, isInProject) : isInProject && forProject(words);
   if (composed) return composed;
   if (word === 'restart' && firstArgument(rest) >= 0) return words;
-  if (word === 'run' && isServer(rest)) return ['deploy', '--create-only', ...rest];
+  const translated = translateDockerCommand(words);
+  if (translated) return translated;
+  if (words.length === 3 && /^keys create [^-]/.test(words.join(' ')))
+    return ['admin', ...words.toSpliced(2, 0, '--name')];
   if (word === 'status' && firstArgument(rest) >= 0) return ['show', ...rest];
   if (word === 'services' && rest[0] === 'scale' && rest[1]?.includes('=')) return rest;
   if (/^volumes backup \S+ (-o|--output) (?!(json|csv|tsv)$)/.test(words.slice(0, 5).join(' ')))

@@ -122,7 +122,7 @@ test('an invalid command line exits with 2 and suggests a correction', async () 
     ['ndoes list', /did you mean nodes/],
     ['nodes lst', /did you mean list/],
     ['devices list', /did you mean muster nodes\?/],
-    ['drain nas', /unknown command 'drain'[^]*did you mean nodes drain/],
+    ['trust nas', /unknown command 'trust'[^]*did you mean nodes trust/],
     ['submit echo hi', /to run a command: muster run -- echo hi/],
     ['lend shw', /unknown command 'shw'[^]*did you mean show/],
     ['config', /one of show/],

@@ -21,6 +21,8 @@ export interface GlobalOptions {
   readonly color: boolean;
   /** Name of a saved cluster (see `muster login`). Absent selects the default. */
   readonly cluster?: string;
+  /** A template as in Docker's `--format`, which is applied to the JSON output. */
+  readonly template?: string;
 }
 
 /** A command's environment, API client and output helpers. */
@@ -32,6 +34,7 @@ export class Cli {
   readonly err: Output;
   readonly paint: Paint;
   readonly cluster: string | undefined;
+  readonly template: string | undefined;
   /**
    * Set if the daemon runs this command on behalf of a remote client. Null if the command runs in
    * the user's own process.
@@ -53,6 +56,7 @@ export class Cli {
     this.remoteCaller = remoteCaller;
     this.format = options.format;
     this.quiet = options.quiet;
+    this.template = options.template;
     this.cluster = options.cluster;
     // https://no-color.org: any non-empty value disables colour.
     const color = options.color && !env['NO_COLOR'] && env['TERM'] !== 'dumb';
@@ -168,11 +172,16 @@ export class Cli {
 
   /** Prints `data` as JSON. */
   async writeJson(data: unknown): Promise<void> {
-    await this.out.write((await import('./render/json.ts')).renderJson(data));
+    await this.out.write(await this.#renderJson(data));
+  }
+
+  async #renderJson(data: unknown): Promise<string> {
+    if (this.template === undefined) return (await import('./render/json.ts')).renderJson(data);
+    return (await import('./render/template.ts')).renderTemplate(this.template, [data].flat());
   }
 
   async #render<Row>({ columns }: View<Row>, rows: readonly Row[], data: unknown): Promise<string> {
-    if (this.format === 'json') return (await import('./render/json.ts')).renderJson(data);
+    if (this.format === 'json') return await this.#renderJson(data);
     if (this.format === 'table') {
       const { renderTable } = await import('./render/table.ts');
       return renderTable(columns, rows, { paint: this.paint, width: this.out.columns });

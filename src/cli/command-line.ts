@@ -2,10 +2,10 @@
 
 import { type Command, CommanderError } from 'commander';
 import { MusterError, reworded, toMusterError } from '../lib/errors.ts';
-import { expandAlias, isSlurmCommand, withSystemCommands } from './aliases.ts';
+import { composeVariables, expandAlias, isSlurmCommand, withSystemCommands } from './aliases.ts';
 import { Cli, type GlobalOptions } from './cli.ts';
 import { globalOptions, type Run, restrictToRemoteCommands } from './command.ts';
-import { isInProject } from './compose/compose-directory.ts';
+import { isInProject, requireComposeFiles } from './compose/compose-directory.ts';
 import type { CliContext } from './environment.ts';
 import { OutputClosed, painter } from './output.ts';
 import { buildProgram } from './program.ts';
@@ -14,10 +14,10 @@ import { buildProgram } from './program.ts';
  * Runs one command line, prints its output and errors, and resolves with the exit code.
  * @param words The arguments, without the executable name.
  */
-export async function runCommandLine(
-  words: readonly string[],
-  context: CliContext,
-): Promise<number> {
+export async function runCommandLine(words: readonly string[], given: CliContext): Promise<number> {
+  const variables = given.remoteCaller === null ? composeVariables(words) : {};
+  const context =
+    Object.keys(variables).length === 0 ? given : { ...given, env: { ...given.env, ...variables } };
   if (isSlurmCommand(words) && context.remoteCaller === null)
     return await (await import('./slurm/program.ts')).main(words);
   const argv = expandAlias(words, isInProject(context));
@@ -30,6 +30,7 @@ export async function runCommandLine(
       // commander passes the `Command` object as the last argument of an action.
       const command = received.at(-1) as Command;
       cli = new Cli(context, globalOptions(command));
+      requireComposeFiles(variables);
       const handler = await load();
       try {
         // commander's options are untyped; each handler declares the type of its own flags.
@@ -106,7 +107,10 @@ async function reportFailure(
     found.suggestion && isInProject(cli)
       ? reworded(found, { suggestion: withSystemCommands(found.suggestion) })
       : found;
-  const text = cli.format === 'json' ? errorJson(known) : errorLines(known, painter(cli.err));
+  const text =
+    cli.format === 'json' && cli.template === undefined
+      ? errorJson(known)
+      : errorLines(known, painter(cli.err));
   await cli.err.write(`${text}\n`).catch(() => {});
   return errorExitCode(known);
 }

@@ -22,6 +22,17 @@ export type Run = <Options>(
   load: () => Promise<Handler<Options>>,
 ) => (...received: unknown[]) => Promise<void>;
 
+/** Turns the handler for one name into a handler for several, which stops at the first failure. */
+export function forEachName<Options>(handler: Handler<Options>): Handler<Options> {
+  return async (cli, names, options) => {
+    for (const name of names) {
+      const status = await handler(cli, [name], options);
+      if (status) return status;
+    }
+    return 0;
+  };
+}
+
 /** An example command line and its explanation. */
 export type Example = readonly [commandLine: string, meaning: string];
 
@@ -49,6 +60,9 @@ export function addGlobalOptions(program: Command): void {
     // A script can pass `--yes` to every removal, whether or not it prompts.
     if (command.name() === 'remove' && !command.options.some(({ long }) => long === '--yes'))
       command.addOption(new Option('-y, --yes').hideHelp());
+    // flag-spellings.ts translates Docker's `--format TEMPLATE` to this flag.
+    if (/^(ps|show|list|status|images|version)$/.test(command.name()))
+      command.addOption(new Option('--template <text>').hideHelp());
     for (const option of options) {
       // A command may define its own flag with the same name.
       if (command.options.some(({ long }) => long === option.long)) continue;
@@ -118,10 +132,12 @@ export function globalOptions(command: Command): GlobalOptions {
     return undefined;
   };
   const cluster = given('cluster');
+  const template = given('template');
   return {
     ...(typeof cluster === 'string' && { cluster }),
     // commander has validated the value against `formats`.
     format: (given('format') as Format | undefined) ?? 'table',
+    ...(typeof template === 'string' && { template, format: 'json' }),
     quiet: given('quiet') === true,
     color: given('color') !== false,
   };

@@ -3,7 +3,15 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { translateFlags } from './flag-spellings.ts';
 
-const options = ['--memory', '--timeout', '--name', '--workdir', '--cpus'].map((long) => ({
+const options = [
+  '--memory',
+  '--timeout',
+  '--name',
+  '--workdir',
+  '--cpus',
+  '--image',
+  '--restart',
+].map((long) => ({
   long,
   required: true,
 }));
@@ -29,7 +37,7 @@ test('an image is recognised in the position that Docker gives it, but not after
   assert.deepEqual(
     translateFlags(['--name', 'web', 'nginx', '-g'], {
       name: 'deploy',
-      options: [],
+      options,
       endsAtArgument: false,
     }),
     ['web', '--image=nginx', '--', '-g'],
@@ -47,4 +55,31 @@ test('a named server may have Docker’s usual restart policy, and a program wit
       translateFlags(`--name web ${line}`.split(' '), syntax).join(' '),
       `web ${expected}`,
     );
+});
+
+test('Docker’s values are translated only if nothing is lost or exposed', () => {
+  const syntax = {
+    name: 'run',
+    endsAtArgument: true,
+    options: [
+      ...['--volume', '--mount', '--publish', '--node', '--image'].map((long) => ({
+        long,
+        required: true,
+      })),
+      ...['--network', '--host-network'].map((long) => ({ long, required: false })),
+    ],
+  };
+  for (const [line, expected] of Object.entries({
+    '--mount type=bind,src=/a,dst=/b,ro': '--volume=/a:/b:ro',
+    '--mount src=a,dst=/b,volume-subpath=c': null,
+    '--publish published=53,target=54,protocol=udp': '--publish=53:54/udp',
+    '--constraint node.labels.disk!=ssd': '--node=disk!=ssd',
+    '-itv a:/b': '--volume=a:/b',
+    '--network host alpine': '--host-network --image=alpine --',
+    '--network host example.org': null,
+    '--network host -t mx example.org': null,
+    '--rm grafana/loki': '--image=grafana/loki --',
+    'bin/train': null,
+  }))
+    assert.equal(translateFlags(line.split(' '), syntax).join(' '), expected ?? line);
 });

@@ -19,11 +19,15 @@ export const equivalentCommands = table(`
   pause: muster stop for this project, or muster lend off for this machine
   unpause: muster start for this project, or muster lend on for this machine
   get: muster ps
-  image: muster df --verbose
+  image: muster images, or muster prune
+  rmi: muster prune, which deletes the unused images
+  swarm: muster up, or muster nodes invite
+  invite: muster users invite NAME, or muster nodes invite
+  sftp: sftp NAME.muster, after muster ssh config >> ~/.ssh/config
   diff: muster deploy --dry-run, or muster apply --dry-run
   kill: muster exec NAME -- kill -s SIGNAL PID, or muster stop to end the work
   salloc: muster run -it
-  rsync: muster cp
+  rsync: rsync -e 'muster ssh', or muster cp
 `);
 
 /**
@@ -46,7 +50,19 @@ export const equivalentFlags = table(`
   --requeue: --retries
   --mail-type --mail-user: --notify
   --export: --env
+  --all: --each
   --force: --yes
   --previous: --attempt
-  --scale: --replicas
+`);
+
+/** Advice for Docker's flags that cannot be ignored and have no equivalent, as `COMMAND/FLAG`. */
+export const unsupportedFlags = table(`
+  stop/-t stop/--time stop/--timeout restart/-t down/-t down/--timeout: omit it; the grace period comes from --grace or stop_grace_period
+  deploy/--no-deps: omit it; a dependency is replaced only if it has changed, which --dry-run shows
+  deploy/--scale: omit it, and then run: muster scale SERVICE=COUNT
+  down/--rmi: omit it; to delete unused images, run: muster prune
+  prune/--volumes: omit it; the command lists the unused volumes, and muster volumes remove deletes them
+  run/-l run/--label deploy/--label: omit it; workloads have no labels
+  run/--restart: for a service, use muster deploy; for a task, use --retries
+  cp/-a: omit it; modes and times are kept, and USER@NAME:PATH selects the owner
 `);

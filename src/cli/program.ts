@@ -66,7 +66,7 @@ const sections = {
 };
 
 /** The commands of workload-commands.ts. */
-const unlistedVerbs = ['start', 'restart', 'rm', 'scale', 'rollback', 'pull'];
+const unlistedVerbs = ['start', 'restart', 'rm', 'scale', 'rollback', 'pull', 'images'];
 
 const helpFooter = `
 Getting started:

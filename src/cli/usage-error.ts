@@ -8,7 +8,7 @@ import { mostSimilar } from '../lib/suggestions.ts';
 import { aliases } from './aliases.ts';
 import { findCommand, listedCommands } from './command.ts';
 import { translateFlags } from './flag-spellings.ts';
-import { equivalentCommands, equivalentFlags } from './other-tools.ts';
+import { equivalentCommands, equivalentFlags, unsupportedFlags } from './other-tools.ts';
 import type { Paint } from './output.ts';
 
 /** The deepest command that the arguments name, its full name, and the word that follows it. */
@@ -38,7 +38,7 @@ function adviceForFlag(command: Command, word: string): string | undefined {
   const equivalent = equivalentFlags.get(flag);
   const [name] = /^[a-z-]+/.exec(equivalent ?? '') ?? [];
   const exists = command.options.some(({ short, long }) => [short, long].includes(name ?? ''));
-  return exists ? `did you mean ${equivalent}?` : undefined;
+  return exists ? `did you mean ${equivalent}?` : unsupportedFlags.get(`${command.name()}/${flag}`);
 }
 
 /** Commander stops at the first unknown flag. Without `--`, a later one may belong to the user's program. */
@@ -71,11 +71,6 @@ function unknownCommand(program: Command, argv: readonly string[]): MusterError 
   const { command, nextWord: word } = resolveCommand(program, argv);
   const names = listedCommands(command).map((one) => one.name());
   if (names.length === 0 || word === undefined || word.startsWith('-')) return undefined;
-  if (command.name() === 'volumes' && word === 'create') {
-    return new MusterError('INVALID_ARGUMENT', 'a volume is created when it is first mounted', {
-      suggestion: 'add --volume NAME:PATH to muster run or muster deploy',
-    });
-  }
   // Never lead from a harmless word, such as `rename`, to a deletion.
   const suggested = mostSimilar(
     word,

@@ -1,4 +1,4 @@
-/** Command definitions for Docker's verbs, which accept any name but are not listed in the help. */
+/** Command definitions for Docker's verbs, which are not listed in the help. */
 import { leaf, type MusterCommand, type Run } from './command.ts';
 import { perReplicaVolumes, withRollbackFlags } from './services/commands.ts';
 
@@ -27,6 +27,9 @@ export function define(program: MusterCommand, run: Run): void {
       ['muster rollback web', 'run it again to undo the rollback'],
     ]),
   ).remoteAction(run(async () => (await actions()).rollBack));
+  leaf(program, 'images', 'list the images on the nodes', [
+    ['muster images', 'to delete unused ones, run: muster prune'],
+  ]).remoteAction(run(async () => (await import('./disks/actions.ts')).listImages));
   leaf(program, 'pull [name...]', 'update services to the current images of their tags', [
     ['muster pull shop', 'replaces the replicas whose image has changed'],
   ])

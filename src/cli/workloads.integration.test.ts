@@ -43,6 +43,16 @@ test('the name of two active tasks is ambiguous', async () => {
   for (const id of ids) assert.ok(stderr.includes(id), stderr);
 });
 
+test('inspect takes several names and a template, and exec adds no privileges', async () => {
+  const ids = [await submit('one'), await submit('two')];
+  assert.equal(await succeed('inspect -f {{.Id}} one two'), ids.join('\n'));
+  assert.match((await muster('exec --privileged one id')).stderr, /needs a privileged container/);
+});
+
+test('status shows the address of the console', async () => {
+  assert.match(await succeed('status'), /^CONSOLE +https:/m);
+});
+
 test('rm removes a schedule, and stop reports that it continues', async () => {
   await succeed('run --every @yearly --name report -- true');
   assert.match((await muster('stop report')).stderr, /muster schedules pause s1/);
@@ -53,6 +63,11 @@ test('rm removes a schedule, and stop reports that it continues', async () => {
 test('another user’s task gets neither the SSH agent nor the sessions of a node by its name', async () => {
   await submit('nas', ben);
   assert.match((await muster('ssh nas id')).stderr, /ambiguous.*muster shell nas/s);
+  assert.match((await muster('cp key root@nas:')).stderr, /ambiguous/);
+  assert.match(
+    (await muster('ssh task/nas -o ForwardAgent=yes')).stderr,
+    /could use your SSH keys/,
+  );
   assert.match((await muster('ssh -A task/nas id')).stderr, /could use your SSH keys/);
 });
 

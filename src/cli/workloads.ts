@@ -380,7 +380,10 @@ export async function pull(
   if (!flags.yes && !flags.dryRun && !(await confirm(cli, question, true))) return 1;
   if (isLocal) {
     const { deployCompose } = await import('./compose/deploy.ts');
-    return await deployCompose(cli, ['.'], names, { ...flags, pull: true });
+    return await deployCompose(cli, cli.env['COMPOSE_FILE']?.match(/[^:]+/g) ?? ['.'], names, {
+      ...flags,
+      pull: true,
+    });
   }
   let status = 0;
   const options = { ...flags, pull: true, savedProjects: new Set<string>() };

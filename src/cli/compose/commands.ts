@@ -38,6 +38,8 @@ export function defineProjects(program: MusterCommand, run: Run): void {
     .option('--project <name>', 'project name (default: the project in the current directory)')
     .repeated('-e, --env <name=value>', 'set an environment variable')
     .option('-u, --user <user>', 'run as this user[:group]')
+    .option('-w, --workdir <path>', 'directory to start in')
+    .option('-d, --detach', 'print the task ID and return without waiting')
     .option('--entrypoint <program>', 'replace the entrypoint')
     .option('--no-deps', 'do not start or wait for the services that it depends on')
     .option(

@@ -1,6 +1,7 @@
 /** Detects the directory of a Compose project, without loading the Compose parser. */
 import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import { MusterError } from '../../lib/errors.ts';
 import type { Cli } from '../cli.ts';
 
 export const composeFileNames = [
@@ -23,4 +24,15 @@ export function enclosingProject(directory = process.cwd()): string | undefined 
   return composeFileNames.some((name) => existsSync(join(parent, name)))
     ? parent
     : enclosingProject(parent);
+}
+
+/** After a mistyped `-f`, the name of a service would otherwise refer to a workload outside the project. */
+export function requireComposeFiles(variables: Cli['env']): void {
+  const paths = [
+    ...(variables['COMPOSE_FILE']?.split(':') ?? []),
+    ...(variables['COMPOSE_ENV_FILES']?.split(',') ?? []),
+  ];
+  const missing = paths.find((path) => !existsSync(path));
+  if (missing !== undefined)
+    throw new MusterError('INVALID_ARGUMENT', `the file ${missing} does not exist`);
 }

@@ -1,7 +1,7 @@
 /** Handler for `muster deploy -f`, which plans and deploys a Compose project. */
 import { lstat, mkdtemp, rm, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { basename, join, resolve } from 'node:path';
+import { basename, join } from 'node:path';
 import type { ProjectPlanView } from '../../apps/compose/api.ts';
 import { describeDiagnostic } from '../../apps/compose/model/loader/value.ts';
 import {
@@ -34,7 +34,7 @@ import { writeBuildContext } from './build-context.ts';
 import { DockerData } from './docker-data.ts';
 import { type ComposeOptions, flagName } from './flags.ts';
 import { localAccessOf, selectedDirectory } from './local-access.ts';
-import { findComposeFiles, LocalSource, overrideOf } from './local-source.ts';
+import { envFilesOf, findComposeFiles, LocalSource, overrideOf } from './local-source.ts';
 import { Review, type ReviewedPlan } from './review.ts';
 
 const exitCodes = { deployable: 0, needs_permissions: 7, invalid: 2 } as const;
@@ -196,7 +196,7 @@ async function readProject(
       `muster: ${basename(override)} is not applied; add it with another -f, or use -f ${directory}`,
     );
   const { project: name, profile: profiles } = options;
-  const envFiles = options.envFile?.map((path) => resolve(path));
+  const envFiles = envFilesOf(cli.env, options.envFile);
   const source = new LocalSource(directory, cli.env);
   const scope = translateProject(source, { files, name, envFiles, profiles, services: keys });
   // Besides reporting problems, this loop records in `source` every local path that the controller may

@@ -100,6 +100,11 @@ export function overrideOf(path: string): string | undefined {
   return candidates.find((candidate) => statOf(candidate)?.isFile());
 }
 
+/** The absolute paths of the files that replace `.env`, if any. */
+export function envFilesOf(env: Environment, flags?: readonly string[]): string[] | undefined {
+  return (flags ?? env['COMPOSE_ENV_FILES']?.match(/[^,]+/g))?.map((path) => resolve(path));
+}
+
 /** Returns the absolute paths of the files that `-f` selects, and the project directory. */
 export function findComposeFiles(
   flags: readonly string[],
@@ -153,14 +158,21 @@ export function localProject(env: Environment, isExact = false) {
     env,
     'name the project, or go to its directory',
   );
-  const { name, isNameDerived } = loadProject(new LocalSource(directory, env), { files });
+  const { name, isNameDerived } = loadProject(new LocalSource(directory, env), {
+    files,
+    envFiles: envFilesOf(env),
+  });
   return { id: name, ...((isNameDerived || isExact) && { directory }) };
 }
 
 export function areServiceKeys(words: readonly string[], env: Environment): boolean {
   try {
     const { files, directory } = findComposeFiles(['.'], env);
-    const { services } = loadProject(new LocalSource(directory, env), { files, services: words });
+    const { services } = loadProject(new LocalSource(directory, env), {
+      files,
+      envFiles: envFilesOf(env),
+      services: words,
+    });
     return words.every((word) => services.has(word));
   } catch {
     // A missing or unreadable Compose file must not prevent the deployment of a single service.

@@ -14,6 +14,8 @@ interface OneOffOptions {
   readonly env?: readonly string[];
   readonly user?: string;
   readonly entrypoint?: string;
+  readonly workdir?: string;
+  readonly detach?: boolean;
   readonly deps?: boolean;
   readonly tty?: boolean;
 }
@@ -21,7 +23,16 @@ interface OneOffOptions {
 export async function runOneOff(
   cli: Cli,
   [service = '', ...words]: readonly string[],
-  { project, env = [], user, entrypoint, deps = true, tty: mayUseTerminal = true }: OneOffOptions,
+  {
+    project,
+    env = [],
+    user,
+    entrypoint,
+    workdir,
+    detach,
+    deps = true,
+    tty: mayUseTerminal = true,
+  }: OneOffOptions,
 ): Promise<number> {
   const command = commandOf(words);
   const { id, ...where } = project === undefined ? localProject(cli.env) : { id: project };
@@ -36,6 +47,8 @@ export async function runOneOff(
     const [name = '', value = cli.env[name]] = entry.split(/=(.*)/s);
     if (value !== undefined) spec.env = { ...spec.env, [name]: value };
   }
+  if (workdir !== undefined) spec.workdir = workdir;
+  if (detach) return await runSpec(cli, spec, { detach });
   const tty = mayUseTerminal && process.stdin.isTTY && cli.out.isTty;
   if (tty) spec.terminal = true;
   else if (await takesStdin(cli, {})) spec.stdin = 'stream';

@@ -68,6 +68,17 @@ export async function showDisks(
   return status;
 }
 
+export async function listImages(cli: Cli): Promise<number> {
+  const { results, status } = await onEachNode(cli, undefined, (id) => usageOf(cli, id));
+  const rows = results.flatMap(({ node, items }) => items.map((item) => ({ node, ...item })));
+  await cli.showList(
+    itemView,
+    rows.filter(({ kind }) => kind === 'image'),
+    'no images',
+  );
+  return status;
+}
+
 export async function prune(
   cli: Cli,
   _: readonly string[],

@@ -1,5 +1,6 @@
 /** Handlers for `muster secrets`. */
 
+import { readFile } from 'node:fs/promises';
 import type { SecretView } from '../../apps/secrets/api.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { type Cli, listing, showing } from '../cli.ts';
@@ -37,9 +38,19 @@ export async function requireUnusedName(
   });
 }
 
-export async function createSecret(cli: Cli, [name = '']: Arguments): Promise<void> {
+export async function createSecret(cli: Cli, [name = '', file = '-']: Arguments): Promise<void> {
   await requireUnusedName(cli, 'secrets', name);
-  await setSecret(cli, [name]);
+  if (file === '-') return await setSecret(cli, [name]);
+  const text = await readFile(file, 'utf8').catch(() => {
+    // The argument may be the secret itself, so the error must not repeat it.
+    throw new MusterError('INVALID_ARGUMENT', 'the second argument is not a readable file', {
+      suggestion: `to type the value, run: muster secrets create ${name}`,
+    });
+  });
+  await cli.showOne(
+    secretView,
+    await cli.request('POST /secrets', { name, value: text.replace(/\r?\n$/, '') }),
+  );
 }
 
 export async function setSecret(cli: Cli, [name = '']: Arguments): Promise<void> {

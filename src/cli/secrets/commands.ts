@@ -1,6 +1,6 @@
 /** Command definitions for secrets. */
 
-import { group, leaf, type MusterCommand, type Run } from '../command.ts';
+import { forEachName, group, leaf, type MusterCommand, type Run } from '../command.ts';
 import { defineGrants } from '../grants/commands.ts';
 
 /** Defines `secrets`. */
@@ -8,7 +8,7 @@ export function define(program: MusterCommand, run: Run): void {
   const secrets = group(program, 'secrets', 'manage secrets');
   const actions = () => import('./actions.ts');
 
-  leaf(secrets, 'create <name>', 'create a secret; fails if the name is taken', [
+  leaf(secrets, 'create <name> [file]', 'create a secret; fails if the name is taken', [
     ['muster secrets create DB_PASSWORD', 'prompt for the value without echoing it'],
   ]).action(run(async () => (await actions()).createSecret));
 
@@ -22,9 +22,9 @@ export function define(program: MusterCommand, run: Run): void {
     ['muster secrets list', 'includes the services that use them'],
   ]).remoteAction(run(async () => (await actions()).listSecrets));
 
-  leaf(secrets, 'remove <name>', 'remove an unused secret', [
+  leaf(secrets, 'remove <name...>', 'remove an unused secret', [
     ['muster secrets remove DB_PASSWORD', 'this cannot be undone'],
-  ]).remoteAction(run(async () => (await actions()).removeSecret));
+  ]).remoteAction(run(async () => forEachName((await actions()).removeSecret)));
 
   defineGrants(secrets, 'secret', run);
 }

@@ -7,6 +7,7 @@ import { clusterRoles } from '../../domain/roles.ts';
 import {
   choiceOption,
   durationOption,
+  forEachName,
   group,
   leaf,
   type MusterCommand,
@@ -107,12 +108,12 @@ export function define(program: MusterCommand, run: Run): void {
 
   defineGrants(services, 'service', run);
 
-  leaf(services, 'remove <service>', 'permanently remove a service', [
+  leaf(services, 'remove <service...>', 'permanently remove a service', [
     ['muster services remove web', 'prompt for confirmation'],
     ['muster services remove web --yes', 'skip the prompt'],
   ])
     .option('-y, --yes', 'skip the confirmation prompt')
-    .remoteAction(run(async () => (await actions()).removeService));
+    .remoteAction(run(async () => forEachName((await actions()).removeService)));
 }
 
 function defineRollback(services: MusterCommand, run: Run): void {

@@ -58,7 +58,7 @@ export interface ListOptions {
 }
 
 async function ownerOf(cli: Cli, { owner, mine }: ListOptions): Promise<string | undefined> {
-  if (!mine) return owner;
+  if (!mine) return owner === undefined || /:|^root$/.test(owner) ? owner : `user:${owner}`;
   if (owner === undefined) return (await cli.request('GET /session')).actor;
   throw new MusterError('INVALID_ARGUMENT', '--mine cannot be combined with --owner', {
     suggestion: 'omit one of them',
@@ -66,7 +66,15 @@ async function ownerOf(cli: Cli, { owner, mine }: ListOptions): Promise<string |
 }
 
 export async function listTasks(cli: Cli, _: Arguments, options: ListOptions): Promise<void> {
-  const { state, node, name, array, since } = options;
+  // As in Docker, a template lists finished work only on request, because it may omit the state.
+  const isCurrent = cli.template !== undefined && options.all === false;
+  const {
+    state = isCurrent ? [...running, ...waiting] : undefined,
+    node,
+    name,
+    array,
+    since,
+  } = options;
   const owner = await ownerOf(cli, options);
   const from = since?.toISOString();
   // Machine-readable output has no default limit: a truncated list would be mistaken for a complete
@@ -115,6 +123,12 @@ export async function showTasks(
   tasks: readonly TaskView[],
   empty: string,
 ): Promise<void> {
+  // The items of a list have no spec.
+  if (/\.(image|spec|config)/i.test(cli.template ?? '')) {
+    const detailed: TaskView[] = [];
+    for (const { id } of tasks) detailed.push(await cli.request('GET /tasks/:id', { id }));
+    return await cli.writeJson(detailed);
+  }
   const view = taskListView();
   const isServing = (task: TaskView) => task.is_replica && !isTerminal(task.state);
   if (cli.format !== 'table' || cli.quiet || !tasks.some(isServing))

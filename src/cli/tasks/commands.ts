@@ -2,7 +2,7 @@
 
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { taskStates } from '../../domain/tasks/states.ts';
-import { group, leaf, type MusterCommand, type Run } from '../command.ts';
+import { forEachName, group, leaf, type MusterCommand, type Run } from '../command.ts';
 import { sinceOption, withLogFlags } from './log-flags.ts';
 
 const signalNames = ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGKILL', 'SIGUSR1', 'SIGUSR2'];
@@ -55,10 +55,10 @@ function defineVerbs(program: MusterCommand, run: Run): void {
   )
     .option('-a, --all', 'show more of the tasks that have ended')
     .remoteAction(run(async () => (await actions()).ps));
-  leaf(program, 'show <name>', 'show a task, job array, service or project', [
+  leaf(program, 'show <name...>', 'show a task, job array, service or project', [
     ['muster show train', 'by name, ID or ID prefix'],
     ['muster show service/web', 'if a task or project has the same name'],
-  ]).remoteAction(run(async () => (await actions()).show));
+  ]).remoteAction(run(async () => forEachName((await actions()).show)));
   leaf(program, 'why <name>', 'explain why a workload is waiting or failing', [
     ['muster why web', 'how its replicas last ended'],
     ['muster why 01hf3k --format json', 'every placement rule on every node'],

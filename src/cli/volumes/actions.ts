@@ -1,7 +1,9 @@
-/** Handlers that list, show and remove volumes. */
+/** Handlers that create, list, show and remove volumes. */
 
+import { Readable } from 'node:stream';
 import type { VolumeView } from '../../apps/volumes/api.ts';
 import { roundedDuration } from '../../apps/volumes/model/replication-text.ts';
+import { findLocalNode } from '../../client/local-node.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { formatSize } from '../../lib/size.ts';
 import { type Cli, listing, showing } from '../cli.ts';
@@ -112,4 +114,28 @@ export async function removeVolume(
   if (!yes && !(await confirm(cli, `Delete ${id} and all of its files?`, true))) return 1;
   await cli.showOne(volumeView, await client.request('DELETE /volumes/:id', { id }));
   return 0;
+}
+
+/** Imports an empty archive. The first mount still fills the volume from the image. */
+export async function createVolume(
+  cli: Cli,
+  [name = '']: Arguments,
+  options: { readonly node?: string },
+): Promise<void> {
+  const client = await cli.client();
+  const { actor } = await client.request('GET /session');
+  const known = (await client.request('GET /volumes')).find(
+    (it) => it.name === name && it.owner === actor,
+  );
+  if (known && (options.node ?? known.node) === known.node) return await showVolume(cli, [name]);
+  const localId = findLocalNode(cli.env, process.getuid?.())?.node_id;
+  const node =
+    options.node ??
+    (await client.all('GET /nodes')).find(({ id, trusted }) => trusted && id === localId)?.name;
+  await client.importVolume(
+    name,
+    Readable.from([Buffer.alloc(1024)]),
+    node === undefined ? {} : { node },
+  );
+  await showVolume(cli, [name]);
 }

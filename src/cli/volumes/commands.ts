@@ -1,6 +1,6 @@
 /** Command definitions for volumes and caches. */
 
-import { group, leaf, type MusterCommand, type Run } from '../command.ts';
+import { forEachName, group, leaf, type MusterCommand, type Run } from '../command.ts';
 import { defineGrants } from '../grants/commands.ts';
 import { defineVolumeTransfers } from './transfer-commands.ts';
 
@@ -14,17 +14,23 @@ export function define(program: MusterCommand, run: Run): void {
     ['muster volumes list', 'see which node holds it'],
   ]).remoteAction(run(async () => (await actions()).listVolumes));
 
+  leaf(volumes, 'create <name>', 'create an empty volume, unless it exists', [
+    ['muster volumes create data --on nas', 'work that mounts it will run on nas'],
+  ])
+    .option('--on, --node <node>', 'node to hold it (default: this machine, if it is a node)')
+    .action(run(async () => (await actions()).createVolume));
+
   leaf(volumes, 'show <name>', 'show a volume or cache, its backup and its last operation', [
     ['muster volumes show data', 'includes the reason for a failed backup'],
   ]).remoteAction(run(async () => (await actions()).showVolume));
 
-  leaf(volumes, 'remove <name>', 'delete a volume or cache and its files', [
+  leaf(volumes, 'remove <name...>', 'delete a volume or cache and its files', [
     ['muster volumes remove data', 'prompt for confirmation'],
     ['muster volumes remove data --yes', 'skip the prompt'],
     ['muster volumes remove user:ann/pip@nas', 'delete the pip cache on node nas'],
   ])
     .option('-y, --yes', 'skip the confirmation prompt')
-    .remoteAction(run(async () => (await actions()).removeVolume));
+    .remoteAction(run(async () => forEachName((await actions()).removeVolume)));
 
   defineVolumeTransfers(volumes, run);
   defineGrants(volumes, 'volume', run);
