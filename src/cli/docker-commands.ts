@@ -1,4 +1,4 @@
-/** Translates the command lines of Docker, Compose and Swarm in which the flags determine Muster's command. */
+/** Translates the command lines of Docker, Compose and Swarm whose flags determine Muster's command. */
 import { isImageName } from './flag-spellings.ts';
 
 type Words = readonly string[];

@@ -1,4 +1,4 @@
-/** Renders the subset of Docker's `--format` templates that selects fields: `{{.Name}}` and `{{json .Spec}}`. */
+/** Renders the subset of Docker's `--format` templates that selects fields, such as `{{.Name}}`. */
 import { MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 

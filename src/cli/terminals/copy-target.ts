@@ -75,14 +75,8 @@ export async function withCopyTarget(
       withStandIn(cli, spec, assertUnmoved, signal, useTask),
     );
   }
-  const found = connectableTasks(client, workload);
-  if (
-    (await taskUnlessNode(
-      client,
-      name,
-      found.then(([id]) => id),
-    )) === null
-  ) {
+  const findFirst = async () => (await connectableTasks(client, workload))[0];
+  if ((await taskUnlessNode(client, name, findFirst())) === null) {
     return await withInterruptCleanup(null, (signal) =>
       use({
         target: { node: name },
@@ -91,7 +85,7 @@ export async function withCopyTarget(
       }),
     );
   }
-  const ids = await found;
+  const ids = await connectableTasks(client, workload);
   if (ids.length > 1) {
     throw new MusterError(
       'CONFLICT',

@@ -127,7 +127,7 @@ export async function createVolume(
   const known = (await client.request('GET /volumes')).find(
     (it) => it.name === name && it.owner === actor,
   );
-  if (known && (options.node ?? known.node) === known.node) return await showVolume(cli, [name]);
+  if (known && [undefined, known.node].includes(options.node)) return await showVolume(cli, [name]);
   const localId = findLocalNode(cli.env, process.getuid?.())?.node_id;
   const node =
     options.node ??
