@@ -61,8 +61,9 @@ export function hostPathFor(
   bind: Bind,
   shares: Shares,
   directory: string,
-  { host, maySpread, nodeDirectory, copies, isForImage }: BindOptions,
+  options: BindOptions,
 ): HostPath | undefined {
+  const { host, maySpread, nodeDirectory, copies } = options;
   if (bind.access === 'copied' || (copies && bind.access === 'either')) return undefined;
   const writable = !bind.isReadOnly;
   const path = nodePathOf(bind, directory, nodeDirectory);
@@ -77,24 +78,30 @@ export function hostPathFor(
   const mayUse = isNodePath || nodeDirectory !== undefined || wasUsed;
   const isShared = (one: string) =>
     missingShare(shares, { source: one, writable: writable && mayUse }) === undefined;
-  if (!wasUsed && isShared(path) && isShared(source)) {
-    // A shared file system is identified by its name, which allows failover.
-    const named = Object.entries(shares.named_directories ?? {}).find(([, it]) =>
-      isInside(path, it),
-    );
-    const serving = named && !maySpread ? shares.served_directories?.[named[1]] : undefined;
-    if (host?.isOrigin && source === path) {
-      // A container that writes to a share cannot set the setgid bit anywhere, which breaks s6.
-      if (isForImage && writable && !named) return { source, permission: 'project' };
-      // Serving a home to its user's jobs changes nothing for the projects in it.
-      if (serving?.users?.length === 1) return { source, permission: 'project' };
-    }
-    // Backups and copies omit a source with a name, but a served share is on this node's disk.
-    if (named && serving && writable) return { source: path, permission: 'share', share: named[0] };
-    return { source: named ? named[0] + path.slice(named[1].length) : path, permission: 'share' };
-  }
+  if (!wasUsed && isShared(path) && isShared(source))
+    return sharedPathFor({ path, source, writable }, shares, options);
   if (!mayUse) return undefined;
   const isPrivileged =
     systemPath.test(source) || isSystemPath(source, writable) || facts?.is_node_data;
   return { source, permission: isPrivileged ? 'privileged' : 'project' };
+}
+
+/** For a `path` in a share. `source` is that path without symbolic links. */
+function sharedPathFor(
+  { path, source, writable }: { path: string; source: string; writable: boolean },
+  shares: Shares,
+  { host, maySpread, isForImage }: BindOptions,
+): HostPath {
+  // A shared file system is identified by its name, which allows failover.
+  const named = Object.entries(shares.named_directories ?? {}).find(([, it]) => isInside(path, it));
+  const serving = named && !maySpread ? shares.served_directories?.[named[1]] : undefined;
+  if (host?.isOrigin && source === path) {
+    // A container that writes to a share cannot set the setgid bit anywhere, which breaks s6.
+    if (isForImage && writable && !named) return { source, permission: 'project' };
+    // Serving a home to its user's jobs changes nothing for the projects in it.
+    if (serving?.users?.length === 1) return { source, permission: 'project' };
+  }
+  // Backups and copies omit a source with a name, but a served share is on this node's disk.
+  if (named && serving && writable) return { source: path, permission: 'share', share: named[0] };
+  return { source: named ? named[0] + path.slice(named[1].length) : path, permission: 'share' };
 }

@@ -247,7 +247,7 @@ export class Applications {
     const node = this.#deps.queue.dispatcher.node(nodeId);
     if (
       !node?.isolationLevels.has('container') &&
-      !node?.policy?.oci_features?.includes('container')
+      !node?.policy.oci_features?.includes('container')
     )
       return false;
     return specs.some(
