@@ -87,6 +87,7 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
     { spec: { command: ['true'] }, user: 'a', host: 'a', paths: [], idempotency_key: 'a' },
   ],
   ['POST', '/api/v1/slurm/jobs/999/cancel', 'submitter', {}],
+  ['POST', '/api/v1/slurm/jobs/999/hold', 'submitter', { held: true }],
   ['POST', '/api/v1/slurm/jobs/999/requeue', 'submitter', {}],
   ['POST', '/api/v1/slurm/jobs/999/signal', 'submitter', { signal: 'USR1', target: 'steps' }],
   ['GET', '/api/v1/slurm/nodes', 'viewer'],
