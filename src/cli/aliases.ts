@@ -195,6 +195,10 @@ function forCompose(words: readonly string[], isInProject: boolean): readonly st
   return forProject(command);
 }
 
+export function isComposeCommand(argv: readonly string[]): boolean {
+  return argv[firstArgument(argv)] === 'compose';
+}
+
 /** The variables that stand for the flags of a `muster compose` line, which select the project. */
 export function composeVariables(argv: readonly string[]): Readonly<Record<string, string>> {
   const at = firstArgument(argv);

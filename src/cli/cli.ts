@@ -23,6 +23,8 @@ export interface GlobalOptions {
   readonly cluster?: string;
   /** A template as in Docker's `--format`, which is applied to the JSON output. */
   readonly template?: string;
+  /** After `muster compose`, a name can refer only to a service of the project. */
+  readonly isCompose?: boolean;
 }
 
 /** A command's environment, API client and output helpers. */
@@ -35,6 +37,7 @@ export class Cli {
   readonly paint: Paint;
   readonly cluster: string | undefined;
   readonly template: string | undefined;
+  readonly isCompose: boolean;
   /**
    * Set if the daemon runs this command on behalf of a remote client. Null if the command runs in
    * the user's own process.
@@ -56,6 +59,7 @@ export class Cli {
     this.remoteCaller = remoteCaller;
     this.format = options.format;
     this.quiet = options.quiet;
+    this.isCompose = options.isCompose ?? false;
     this.template = options.template;
     this.cluster = options.cluster;
     // https://no-color.org: any non-empty value disables colour.

@@ -2,7 +2,13 @@
 
 import { type Command, CommanderError } from 'commander';
 import { MusterError, reworded, toMusterError } from '../lib/errors.ts';
-import { composeVariables, expandAlias, isSlurmCommand, withSystemCommands } from './aliases.ts';
+import {
+  composeVariables,
+  expandAlias,
+  isComposeCommand,
+  isSlurmCommand,
+  withSystemCommands,
+} from './aliases.ts';
 import { Cli, type GlobalOptions } from './cli.ts';
 import { globalOptions, type Run, restrictToRemoteCommands } from './command.ts';
 import { isInProject, requireComposeFiles } from './compose/compose-directory.ts';
@@ -29,7 +35,7 @@ export async function runCommandLine(words: readonly string[], given: CliContext
     async (...received) => {
       // commander passes the `Command` object as the last argument of an action.
       const command = received.at(-1) as Command;
-      cli = new Cli(context, globalOptions(command));
+      cli = new Cli(context, { ...globalOptions(command), isCompose: isComposeCommand(words) });
       requireComposeFiles(variables);
       const handler = await load();
       try {

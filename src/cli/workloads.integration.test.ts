@@ -113,3 +113,29 @@ test('pull fails for a service that the caller may not read', async () => {
   const env = { MUSTER_API_KEY: await cluster.key('submitter') };
   assert.equal((await muster('pull private', { ...admin, env })).code, 7);
 });
+
+test('after compose, a name never refers to work outside the project', async () => {
+  const id = await submit('outside');
+  const cwd = join(cluster.home, 'wiki');
+  mkdirSync(cwd);
+  writeFileSync(join(cwd, 'compose.yaml'), 'services: {web: {image: a}}');
+  assert.equal((await muster('compose rm -f outside', { ...admin, cwd })).code, 6);
+  await succeed(`show ${id}`);
+});
+
+test('another user’s stopped service does not receive the files for a node', async () => {
+  const cwd = join(cluster.home, 'trap');
+  mkdirSync(cwd);
+  writeFileSync(join(cwd, 'compose.yaml'), '{name: nas, services: {db: {command: [a]}}}');
+  await succeed('up -d', { ...ben, cwd });
+  await succeed('services stop nas-db', ben);
+  assert.match((await muster('cp key nas:/srv/')).stderr, /a node and a service of/);
+});
+
+test('a binary file is refused as a secret instead of being corrupted', async () => {
+  writeFileSync(join(cluster.home, 'binary'), Uint8Array.of(0xff));
+  assert.match(
+    (await muster('secrets create key binary', { ...admin, cwd: cluster.home })).stderr,
+    /not UTF-8/,
+  );
+});

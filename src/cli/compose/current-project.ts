@@ -33,7 +33,8 @@ export async function qualifiedName(cli: Cli, name: string): Promise<string> {
   if (!isInProject(cli)) return name;
   const { areServiceKeys } = await import('./local-source.ts');
   // Never fall back to another workload, which `rm db` would then remove.
-  if (areServiceKeys([name], cli.env)) return memberName(await currentProject(cli), name);
+  if ((cli.isCompose && !name.includes('/')) || areServiceKeys([name], cli.env))
+    return memberName(await currentProject(cli), name);
   // Since the deployment, an edit may have deleted the service or made the file invalid.
   const project = await deployedProject(cli);
   return project?.services.some(({ key }) => key === name) ? memberName(project, name) : name;

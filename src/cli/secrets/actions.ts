@@ -1,5 +1,6 @@
 /** Handlers for `muster secrets`. */
 
+import { isUtf8 } from 'node:buffer';
 import { readFile } from 'node:fs/promises';
 import type { SecretView } from '../../apps/secrets/api.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -41,15 +42,20 @@ export async function requireUnusedName(
 export async function createSecret(cli: Cli, [name = '', file = '-']: Arguments): Promise<void> {
   await requireUnusedName(cli, 'secrets', name);
   if (file === '-') return await setSecret(cli, [name]);
-  const text = await readFile(file, 'utf8').catch(() => {
+  const bytes = await readFile(file).catch(() => {
     // The argument may be the secret itself, so the error must not repeat it.
     throw new MusterError('INVALID_ARGUMENT', 'the second argument is not a readable file', {
       suggestion: `to type the value, run: muster secrets create ${name}`,
     });
   });
+  if (!isUtf8(bytes)) {
+    throw new MusterError('INVALID_ARGUMENT', `${file} is not UTF-8 text`, {
+      suggestion: 'encode it, for example with base64',
+    });
+  }
   await cli.showOne(
     secretView,
-    await cli.request('POST /secrets', { name, value: text.replace(/\r?\n$/, '') }),
+    await cli.request('POST /secrets', { name, value: bytes.toString() }),
   );
 }
 

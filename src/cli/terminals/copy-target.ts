@@ -15,7 +15,7 @@ import { printable } from '../../lib/printable.ts';
 import type { Cli } from '../cli.ts';
 import { qualifiedName } from '../compose/current-project.ts';
 import { withInterruptCleanup } from '../environment.ts';
-import { asNodeUser, settingsFor, taskUnlessNode } from './destination.ts';
+import { asNodeUser, assertNotNodeName, settingsFor, taskUnlessNode } from './destination.ts';
 
 export interface RemotePath {
   readonly name: string;
@@ -58,6 +58,7 @@ export async function withCopyTarget(
   };
   const service = workload.kind === 'task' ? undefined : onlyServiceOf(workload);
   if (service && ['stopped', 'completed', 'failed'].includes(service.state)) {
+    await assertNotNodeName(client, name, service);
     const spec = await standInSpec(client, service, path);
     // A running task prevents a move, but one that has waited for a move would get the abandoned files.
     const assertUnmoved = async () => {

@@ -34,6 +34,20 @@ export async function taskUnlessNode(
   });
 }
 
+/** Like the check in `taskUnlessNode`, for a service that has no task. */
+export async function assertNotNodeName(
+  client: MusterClient,
+  name: string,
+  service: { readonly name: string; readonly owner: string },
+): Promise<void> {
+  if (!(await succeeds(client.request('GET /nodes/:id', { id: name })))) return;
+  if (service.owner === (await client.request('GET /session')).actor) return;
+  throw new MusterError('CONFLICT', `the name ${name} is ambiguous`, {
+    details: `it matches a node and a service of ${service.owner}`,
+    suggestion: `run muster shell ${name}, or use service/${service.name}`,
+  });
+}
+
 /** A task without an image has one user, for which the caller's own login name stands. */
 export async function settingsFor(
   cli: Cli,
