@@ -128,7 +128,9 @@ export async function updateService(
   [id = '', ...words]: Arguments,
   options: DeployOptions,
 ): Promise<number> {
-  const { unset, pull } = options;
+  const { gpus, pull } = options;
+  const unset =
+    typeof gpus === 'number' ? [...(options.unset ?? []), 'resources.all_gpus'] : options.unset;
   const current =
     options.publish || words.length > 0
       ? (await cli.request('GET /services/:id', { id })).spec

@@ -7,7 +7,7 @@ import { parseArraySelection } from '../../core/tasks/arrays/model/index-ranges.
 import { missedRuns, overlaps } from '../../core/tasks/schedules/model.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { TaskSpec, taskNotificationChannels } from '../../domain/tasks/spec.ts';
-import { invalidFlagValue, leaf, type MusterCommand, type Run } from '../command.ts';
+import { invalidFlagValue, leaf, type MusterCommand, parseNumber, type Run } from '../command.ts';
 
 /** Schemas that supply the choices of the flags. */
 const { priority, isolation, placement, on_oom, on_disconnect } = TaskSpec.properties;
@@ -322,10 +322,15 @@ export function defineResources(command: MusterCommand): void {
     .number('--cpus <n>', 'CPU reservation and limit', { min: 0.01, max: 4096, fractions: true })
     .resourceSize('--memory <size>', 'memory reservation and limit, e.g. 1g')
     .resourceSize('--disk <size>', 'disk space that must be free; also limits disk usage, e.g. 10g')
-    .number('--gpus <n>', 'number of dedicated GPUs', {
-      min: 0,
-      max: 64,
-      suggestion: 'give a count, and select the model with --on, as in --gpus 1 --on model:3090',
+    .valueOrWord('--gpus <n>', 'number of dedicated GPUs, or "all" of one node', {
+      word: 'all',
+      parse: (text) =>
+        parseNumber(text, {
+          min: 0,
+          max: 64,
+          suggestion:
+            'give a count, and select the model with --on, as in --gpus 1 --on model:3090',
+        }),
     })
     .resourceSize('--gpu-memory <size>', 'GPU memory to reserve on a shared GPU')
     .number('--gpu-capability <n>', 'minimum CUDA compute capability, e.g. 8.6', {

@@ -5,6 +5,7 @@ import { mkdir, mkdtemp, rm, stat, symlink, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { withRetryChanges } from '../../core/tasks/model/retry-changes.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { collectInputs, splitInput } from './inputs.ts';
@@ -75,6 +76,12 @@ test('every flag maps to its spec field', () => {
     replace_after_ms: 5000,
     queue_if_unsatisfiable: true,
   });
+});
+
+test('--gpus all requests every GPU, until a retry gives a count', () => {
+  const spec = taskSpec(['true'], { gpus: 'all' }, { env: {}, inputs: [], stdin: false });
+  assert.deepEqual(spec.resources, { gpus: 1, all_gpus: true });
+  assert.deepEqual(withRetryChanges(spec, { resources: { gpus: 2 } }).resources, { gpus: 2 });
 });
 
 test('mem: inputs need a handle and mem: outputs need a path', () => {

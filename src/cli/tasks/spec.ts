@@ -30,7 +30,7 @@ export interface RunOptions extends ContainerFlags {
   readonly cpus?: number;
   readonly memory?: number;
   readonly disk?: number;
-  readonly gpus?: number;
+  readonly gpus?: number | 'all';
   readonly gpuMemory?: number;
   readonly gpuCapability?: number;
   readonly pids?: number;
@@ -416,7 +416,8 @@ export function resourcesOf(
     cpus: options.cpus,
     memory_bytes: options.memory,
     disk_bytes: options.disk,
-    gpus: options.gpus,
+    gpus: options.gpus === 'all' ? 1 : options.gpus,
+    all_gpus: options.gpus === 'all' ? (true as const) : undefined,
     gpu_memory_bytes: options.gpuMemory,
     gpu_compute_capability: options.gpuCapability,
   });
