@@ -112,6 +112,31 @@ test('a node stops even if it cannot delete its PID file, as on a read-only disk
   assert.ok(existsSync(lock), 'the PID file could not be deleted');
 });
 
+test('up --detach starts the installed service, unless that would ignore a setting', {
+  skip: smallDiskSkipReason,
+}, async (t) => {
+  await muster('down');
+  t.after(startNode);
+  await writeFile(
+    join(directory, 'unit'),
+    (await runCli(['daemon', 'install', '--print'], { home })).stdout,
+  );
+  await writeFile(join(directory, 'systemctl'), '#!/bin/sh\necho "$@" >>calls\n', { mode: 0o755 });
+  const script = `mount -t tmpfs none /run; mount -t tmpfs none /etc/systemd
+    mkdir -p /run/systemd/system /etc/systemd/system; cp unit /etc/systemd/system/muster.service
+    unset MUSTER_MEMORY_LEND MUSTER_WORKER_ISOLATION_MAX; PATH=$PWD:$PATH exec "$@"`;
+  const options: CliOptions = {
+    cwd: directory,
+    program: ['unshare', '--mount', 'sh', '-ec', script, 'sh', ...musterCommand],
+  };
+  const { code, stderr } = await muster('system up --detach --quiet', options);
+  assert.equal(code, 0, stderr);
+  const flagged = await muster('system up --detach --http-port invalid', options);
+  assert.match(flagged.stderr, /outside systemd, because the service would ignore --http-port;/);
+  const calls = await readFile(join(directory, 'calls'), 'utf8');
+  assert.equal(calls, '--system --no-pager restart muster.service\n');
+});
+
 test('a second node in the same data directory is rejected, but up --detach is idempotent', async () => {
   const again = await runCli(['up', ...upFlags], { home });
   assert.equal(again.code, 0, again.stderr);

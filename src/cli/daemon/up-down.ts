@@ -49,9 +49,48 @@ export async function up(cli: Cli, _: Arguments, options: StartOptions): Promise
   rejectSecondNode(cli);
   await (await cli.daemonCode.config()).assertDataFormat(cli.home);
   const plan = { args: daemonArguments(options), timeoutMs: upTimeoutMs };
+  if (options.detach && (await startAsService(cli, options))) return 0;
   const started = startNode(cli, options, plan);
   if (!options.detach) return started;
   return await started.catch((error: unknown) => succeedIfRunning(cli, error));
+}
+
+/**
+ * Starts a stopped node through its systemd unit, which would fail while another daemon has the data
+ * directory. Resolves with false if the unit does not apply.
+ */
+async function startAsService(cli: Cli, options: StartOptions): Promise<boolean> {
+  const systemctl = await (await import('../install/system-service.ts')).serviceManager(cli);
+  if (systemctl === undefined) return false;
+  // A cluster that the service creates would name its first admin root.
+  const membership = await readLocalMembership(cli).catch(() => null);
+  const daemon = await daemonOf(joinPath(cli.home, lockName)).catch(() => undefined);
+  if (membership === null || daemon !== undefined) return false;
+  const variables = Object.entries({ ...cli.env, ...secretsOf(options) });
+  const settings = [
+    ...daemonArguments(options).filter((word) => word.startsWith('--')),
+    ...(await settingsAmong(variables.map(([name, value = '']) => `${name}=${value}`))),
+  ];
+  const stop = downCommand(cli);
+  if (settings.length > 0) {
+    const muster = `${cli.env['SUDO_USER'] ? 'sudo ' : ''}${commandName()} system`;
+    await cli.note(
+      `starting outside systemd, because the service would ignore ${settings.join(', ')}; to return to it, run: ${muster} down && ${muster} up --detach`,
+    );
+    return false;
+  }
+  // Unlike a start, a restart also works before systemd has noticed the exit of the previous daemon.
+  await systemctl.restart();
+  await showWelcome(cli, {
+    node: membership.node.name,
+    invite: options.welcome === true,
+    isCreated: false,
+    isPrivate: true,
+    stop,
+    warning: undefined,
+  });
+  await cli.note('started the systemd service');
+  return true;
 }
 
 /**
@@ -65,7 +104,8 @@ function rejectSecondNode({ env, home }: Cli): void {
   if (!existsSync(rootHome)) return;
   throw new MusterError('CONFLICT', 'root already has a node on this machine', {
     details: `that node uses ${rootHome}; starting your own node would create a separate cluster`,
-    suggestion: 'sign in to its cluster with `muster login`, or set MUSTER_HOME to run your own',
+    suggestion:
+      'sign in to its cluster with `muster login`, start it with `sudo muster system up --detach`, or set MUSTER_HOME to run your own',
   });
 }
 
@@ -326,7 +366,11 @@ export async function unsavedSettings(home: string): Promise<readonly string[]> 
   const daemon = await daemonOf(joinPath(home, lockName));
   if (daemon === undefined) return [];
   const read = (name: string) => readFile(`/proc/${daemon.pid}/${name}`, 'utf8');
-  const words = `${await read('cmdline')}${await read('environ')}`.split('\0');
+  return await settingsAmong(`${await read('cmdline')}${await read('environ')}`.split('\0'));
+}
+
+/** @param words Arguments, and environment variables as `NAME=VALUE`. */
+async function settingsAmong(words: readonly string[]): Promise<readonly string[]> {
   const { loadConfig } = await import('../../platform/config/model/config.ts');
   const isSetting = (name: string, value: string) =>
     !isDeepStrictEqual(

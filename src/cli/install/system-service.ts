@@ -105,6 +105,15 @@ export async function serviceState(cli: Cli): Promise<string | undefined> {
   return (await inspectUnit(place)).state?.activeState;
 }
 
+/** Returns the systemd instance that has a unit for this data directory, if there is one. */
+export async function serviceManager(cli: Cli): Promise<UnitLocation['systemctl'] | undefined> {
+  const systemctl = createSystemctl(scopeOf({}));
+  if (!(await systemctl.isRunning())) return undefined;
+  // This rejects a unit that belongs to another program or data directory.
+  const units = await serviceRemovals(cli).catch(() => []);
+  return units.length > 0 ? systemctl : undefined;
+}
+
 /** Restarts the node's systemd service if it is active. Resolves with whether it was. */
 export async function restartService(cli: Cli): Promise<boolean> {
   if ((await serviceState(cli)) !== 'active') return false;
