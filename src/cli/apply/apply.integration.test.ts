@@ -1,6 +1,14 @@
 /** Exports one cluster, and applies the files to it and to a new one. */
 import assert from 'node:assert/strict';
-import { mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import {
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { dirname, join } from 'node:path';
 import { after, test } from 'node:test';
 import { Ajv } from 'ajv';
@@ -8,7 +16,7 @@ import { parse } from 'yaml';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { forServices, TestWorker } from '../../daemon/testing/worker.ts';
 import { TestClient } from '../../platform/http/testing/client.ts';
-import { runCliToCompletion } from '../testing.ts';
+import { runCli, runCliToCompletion } from '../testing.ts';
 
 async function newCluster() {
   const { cluster, client } = await startCluster();
@@ -265,4 +273,33 @@ test('a project takes over an existing volume only with --allow adopt', async ()
   const line = `apply -f ${at('moved/blog.yaml')}`;
   assert.match(await muster(line, 1), /`muster apply` with --allow adopt/);
   assert.match(await muster(`${line} --allow adopt`), /1 changed/);
+});
+
+test('the files of a project are recovered without replacing a file or following a link', async () => {
+  const { cluster, post } = await newCluster();
+  const others = ['env/app', 'kept', 'dangling', 'linked/app', '.profile', '../outside'];
+  const files = {
+    'compose.yaml': compose.replace(/volumes: .*/, `env_file: [${others.join(', ')}]`),
+    '.env': 'DB=canary',
+  };
+  await post('projects', {
+    name: 'lost',
+    directory: at('lost'),
+    files: { ...files, 'pw.txt': 'pw', ...Object.fromEntries(others.map((it) => [it, 'A=1'])) },
+  });
+  write('lost/kept', 'edited');
+  mkdirSync(at('victim'));
+  symlinkSync(at('victim'), at('lost/linked'));
+  symlinkSync(at('victim/file'), at('lost/dangling'));
+  const { code, stderr } = await runCli(['projects', 'files', 'lost', '--into', at('lost')], {
+    home: cluster.home,
+  });
+  assert.equal(code, 1, stderr);
+  assert.match(
+    stderr,
+    /secrets .*: lost_pw[^]*linked is a symbolic link[^]*outside is not written/,
+  );
+  assert.deepEqual(filesIn('lost'), { ...files, 'env/app': 'A=1', kept: 'edited' });
+  assert.deepEqual(filesIn('victim'), {});
+  assert.equal(statSync(at('lost/.env')).mode & 0o777, 0o600);
 });

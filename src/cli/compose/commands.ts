@@ -18,6 +18,11 @@ export function defineProjects(program: MusterCommand, run: Run): void {
   ]).remoteAction(
     run(async () => (await import('../services/history.ts')).historyHandler('projects')),
   );
+  leaf(projects, 'files <project>', 'write a project’s Compose and environment files', [
+    ['muster projects files shop --into ~/shop', 'after a restore; existing files are kept'],
+  ])
+    .requiredOption('--into <directory>', 'directory to create or complete')
+    .action(run(async () => (await import('./recover-files.ts')).writeProjectFiles));
   const logs = leaf(
     projects,
     'logs <project> [services...]',

@@ -23,6 +23,7 @@ import { shellWords } from '../../lib/command-text.ts';
 import { errorText, MusterError } from '../../lib/errors.ts';
 import { definedFields } from '../../lib/pick.ts';
 import type { Cli } from '../cli.ts';
+import { suggestProjectFiles } from '../compose/recover-files.ts';
 import { confirm, requireConfirmation } from '../prompt.ts';
 import { viewOf } from '../render/column.ts';
 import { untilReady, withInterruptNote } from '../services/deployment.ts';
@@ -352,6 +353,7 @@ export async function restoreVolume(
     ...repositoryFields(flags),
   });
   await follow(cli, await cli.request('POST /volumes/:id/restore', { id, ...options }), true);
+  if (!into) await suggestProjectFiles(cli, id);
   // A backup does not contain its own settings, so a new cluster has no schedule.
   if (
     options.from &&
