@@ -27,6 +27,7 @@ import { suggestProjectFiles } from '../compose/recover-files.ts';
 import { confirm, requireConfirmation } from '../prompt.ts';
 import { viewOf } from '../render/column.ts';
 import { untilReady, withInterruptNote } from '../services/deployment.ts';
+import { withPassword } from './repository-password.ts';
 
 type Arguments = readonly string[];
 
@@ -297,10 +298,12 @@ export async function backUpVolume(
   if (!off) {
     const isChange = to === undefined && Object.keys(settings).length > 0;
     const saved = isChange ? await cli.request('GET /volumes/:id/backup', { id }) : {};
-    await follow(
-      cli,
-      await cli.request('POST /volumes/:id/backup', { id, ...saved, ...settings }),
-      stop,
+    await withPassword(cli, flags, async () =>
+      follow(
+        cli,
+        await cli.request('POST /volumes/:id/backup', { id, ...saved, ...settings }),
+        stop,
+      ),
     );
     if (isChange) await cli.note(`muster: these settings also apply to later backups of ${id}`);
     return await showProtection(cli, id);
@@ -318,7 +321,9 @@ export async function listSnapshots(
 ) {
   const source = definedFields({ from: withAbsolutePath(flags.from), ...repositoryFields(flags) });
   const view = viewOf<SnapshotView>('id', { id: {}, created_at: { title: 'created' } });
-  const snapshots = await cli.request('GET /volumes/:id/snapshots', { id, ...source });
+  const snapshots = await withPassword(cli, flags, () =>
+    cli.request('GET /volumes/:id/snapshots', { id, ...source }),
+  );
   await cli.showList(view, snapshots, `the repository has no snapshots of ${id}`);
 }
 
@@ -352,7 +357,10 @@ export async function restoreVolume(
     confirm_losses: yes,
     ...repositoryFields(flags),
   });
-  await follow(cli, await cli.request('POST /volumes/:id/restore', { id, ...options }), true);
+  const started = await withPassword(cli, flags, () =>
+    cli.request('POST /volumes/:id/restore', { id, ...options }),
+  );
+  await follow(cli, started, true);
   if (!into) await suggestProjectFiles(cli, id);
   // A backup does not contain its own settings, so a new cluster has no schedule.
   if (

@@ -26,6 +26,8 @@ import {
   encodeFrame,
   frameBytesMax,
   keepAliveMs,
+  mayCreateRepository,
+  missingRepository,
   type Repository,
   snapshotPaths,
   type VolumeJob,
@@ -307,13 +309,14 @@ export class SandboxedVolumeJobs implements VolumeJobs {
    * requires.
    */
   async #mountRepository(
-    { action, repository: { kind, location } }: ResticJob,
+    job: ResticJob,
     place: string,
     share: string | undefined,
   ): Promise<Pick<SandboxedCommand, 'mounts' | 'user'>> {
     const { volumes } = this.#deps;
+    const { kind, location } = job.repository;
     // A hostile snapshot must not be able to put a setuid file into the repository.
-    const bind = action === 'dump' ? '--ro-bind' : '--bind';
+    const bind = job.action === 'dump' ? '--ro-bind' : '--bind';
     if (kind === 'managed') {
       if (!/^\w[\w.-]*$/.test(location))
         throw new MusterError('INVALID_ARGUMENT', 'invalid repository name');
@@ -321,7 +324,7 @@ export class SandboxedVolumeJobs implements VolumeJobs {
       return { mounts: [bind, path, '/repository'] };
     }
     if (share === undefined) throw new MusterError('INVALID_ARGUMENT', `${location} is not shared`);
-    using source = await openSharedPath(location, { share, create: action === 'backup' });
+    using source = await openSharedPath(location, { share, create: mayCreateRepository(job) });
     if (process.getuid?.() !== 0) {
       volumes.claims.add(basename(repositoryPlace(place)), { writable: [], resolved: [location] });
       return { mounts: [bind, location, '/repository'] };
@@ -347,9 +350,11 @@ function volumesOfJob(job: VolumeJob): readonly string[] {
 }
 
 /** Creates the repository if necessary, and removes the locks of this node's interrupted jobs. */
-async function prepareRepository(restic: Restic, { kind }: Repository, signal: AbortSignal) {
+async function prepareRepository(restic: Restic, repository: Repository, signal: AbortSignal) {
+  const { kind, must_exist: mustExist } = repository;
   await restic(['cat', 'config', '--no-lock'], { signal }).catch(async (error: unknown) => {
     if (!toMusterError(error).details?.includes('unable to open config file')) throw error;
+    if (mustExist) throw missingRepository(repository);
     await restic(['init'], { signal });
   });
   // restic removes a lock that has the local host name and a free pid. Every job has pid 2, which this

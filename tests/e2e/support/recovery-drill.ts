@@ -191,7 +191,6 @@ export function useRecoveryDrill(others: readonly string[]): () => Promise<void>
     isAutomatic = replication?.failover === 'auto';
     await setPassword();
     const backUp = ['backup', 'shop', `--to=main:${repository}`, '--max-pause=60s'];
-    await paste(await output(...backUp), 'shares create');
     await until('the backup succeeds', () => main.expect(...backUp));
   });
 
@@ -306,7 +305,6 @@ export function useRecoveryDrill(others: readonly string[]): () => Promise<void>
     await serveImage(main.machine, archive);
     await setPassword();
     const restore = ['restore', 'shop', `--from=${repository}`];
-    await paste(await output(...restore), 'shares create');
     const refusal = await untilPrints(/Repeat the command with/, ...restore);
     await assert.rejects(readdir(directory), { code: 'ENOENT' });
     const [, flags = ''] = /Repeat the command with: (.*)/.exec(refusal) ?? [];

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
-import { chown, mkdir, readFile, stat, statfs, writeFile } from 'node:fs/promises';
+import { chown, mkdir, readFile, rename, rmdir, stat, statfs, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import type { ServiceView } from '../../../src/apps/services/api.ts';
@@ -37,10 +37,6 @@ describe('volume transfers and backups', () => {
     expected = listing(source);
     archive = join(bed.directory, 'data.tar');
     shell(`tar -cf ${archive} .`, source);
-    await (await controller.client()).request('POST /secrets', {
-      name: 'RESTIC_PASSWORD',
-      value: 'pw',
-    });
   });
 
   const volumes = (...args: readonly string[]) => controller.expect('volumes', ...args);
@@ -95,16 +91,31 @@ describe('volume transfers and backups', () => {
     const usb = join(bed.directory, 'usb');
     await mkdir(usb, 0o700);
     await chown(usb, 12_345, 12_345);
-    assert.match(
-      await failure('backup', 'data', '--to', usb),
-      /on nas: muster shares create \S+ --write/,
-    );
-    await nas.expect('share', usb, '--write');
-    await until('the backup succeeds', () => volumes('backup', 'data', '--to', `${usb}/restic`));
-    assert.equal((await stat(join(usb, 'restic', 'config'))).uid, 12_345);
+    const repository = join(usb, 'restic');
+    const withPassword = (password: string, ...args: readonly string[]) =>
+      controller.muster(args, { env: { RESTIC_PASSWORD: password } });
+    const first = await withPassword('pw', 'backup', 'data', '--to', repository);
+    assert.equal(first.exitCode, 0, first.stderr);
+    assert.equal((await stat(join(repository, 'config'))).uid, 12_345);
+    assert.deepEqual(await (await controller.client()).request('GET /shares'), []);
+
+    await controller.expect('secrets', 'remove', 'RESTIC_PASSWORD');
+    const restore = ['restore', 'data', '--from', repository, '--into', 'beside'];
+    assert.match((await withPassword('typo', ...restore)).stderr, /wrong password/);
+    const restored = await withPassword('pw', ...restore);
+    assert.equal(restored.exitCode, 0, restored.stderr);
+
+    // An unmounted disk leaves no directory, or an empty one.
+    await rename(repository, `${repository}.away`);
+    assert.match(await failure('backup', 'data', '--keep', '5'), /no repository.*mount its disk/s);
+    await mkdir(repository);
+    assert.match(await failure('backup', 'data'), /no repository.*mount its disk/s);
+    await rmdir(repository);
+    await rename(`${repository}.away`, repository);
+    await volumes('backup', 'data');
+
     await volumes('restore', 'data', '--into', 'first', '--on', 'controller');
     assert.equal(listing(filesOf(controller, 'first')), expected);
-    await volumes('restore', 'data', '--into', 'beside');
     assert.equal(listing(filesOf(nas, 'beside')), expected);
     await volumes('remove', 'beside', '--yes');
 
@@ -148,6 +159,10 @@ describe('volume transfers and backups', () => {
       '1000',
     );
     const to = ['--exclude', '/own', '--password-secret', 'ANN', '--to', `${own}/restic`];
+    await assert.rejects(
+      asAnn('backup', 'notes', '--password-secret', 'ANN', '--to', `${own}-unshared`),
+      /secrets set ANN.*on nas: mkdir -p \S+ && muster shares create \S+ --write/s,
+    );
     await controller.muster(['secrets', 'set', 'ANN'], { env, stdin: 'pw' });
     await asAnn('volumes', 'backup', 'notes', ...to);
     await asAnn('volumes', 'snapshots', 'notes');
@@ -292,7 +307,6 @@ describe('a disk that is 80% full', { skip }, () => {
     [node] = await bed.cluster(['pi'], { hasDisk: true, diskSizes: { pi: '1500M' } });
     usb = await bed.sharedDirectory('usb');
     await chown(usb, 12_345, 12_345);
-    await node.expect('shares', 'create', usb, '--write');
     await (await node.client()).request('POST /secrets', { name: 'RESTIC_PASSWORD', value: 'pw' });
   });
 

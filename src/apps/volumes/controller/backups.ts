@@ -34,7 +34,7 @@ import {
   uncopiedStorageOf,
   without,
 } from '../model/application.ts';
-import { type BackupRecord, backupStatus, dueAt } from '../model/backup.ts';
+import { type BackupRecord, backupStatus, dueAt, isWrongPassword } from '../model/backup.ts';
 import type { Manifest } from '../model/backup-format.ts';
 import type { Definitions } from './definitions.ts';
 import type { MoveDeps } from './moves.ts';
@@ -304,7 +304,13 @@ export class VolumeBackups {
     checkSelection(ownDataOf(anchor, services.all), [...live, ...exclude]);
     const [nodeId = to.startsWith('/') ? repositories.anyWorker(to) : undefined] =
       applications.nodesOf(data);
-    const repository = repositories.resolve(caller, to, request, { name, owner, nodeId });
+    const named = repositories.resolve(caller, to, request, { name, owner, nodeId });
+    const saved = this.#records.get(name)?.repository;
+    const mustExist =
+      saved?.mustExist === true &&
+      saved.nodeId === named.nodeId &&
+      saved.location === named.location;
+    const repository = { ...named, mustExist };
     const around = data.paths.find(
       ({ source }) => repository.nodeId === nodeId && isInside(repository.location, source),
     );
@@ -412,7 +418,10 @@ export class VolumeBackups {
     if (this.#records.get(record.name) !== record) return;
     const { error: _earlier, failures = 0, ...rest } = record;
     const endedAt = clock.wallNow();
-    const result = end.error === undefined ? { succeededAt: endedAt } : { failures: failures + 1 };
+    const result =
+      end.error === undefined
+        ? { succeededAt: endedAt, repository: { ...record.repository, mustExist: true } }
+        : { failures: failures + 1 };
     await commitWith().commit(
       store,
       [],
@@ -610,10 +619,9 @@ export class VolumeBackups {
   }
 }
 
-/** Whether a program is missing or the password is wrong. restic reports the latter only as text. */
+/** Whether a program is missing or the password is wrong. */
 function isUnusable(error: unknown): boolean {
-  const { code, details = '' } = toMusterError(error);
-  return code === 'UNSATISFIABLE' || details.includes('wrong password or no key found');
+  return toMusterError(error).code === 'UNSATISFIABLE' || isWrongPassword(error);
 }
 
 export function needsDestination(flag: string): MusterError {

@@ -1,11 +1,13 @@
 /** Authorises the use of restic repositories, and reads and writes the backups in them. */
 import { createHash } from 'node:crypto';
 import { Readable } from 'node:stream';
+import type { Identities } from '../../../cluster/accounts/controller/identities.ts';
 import type { Blobs } from '../../../core/task-files/ports/blobs.ts';
 import type { FileOperations } from '../../../core/tasks/controller/files.ts';
 import { userRefusal } from '../../../domain/nodes/served-shares.ts';
 import { isInside, missingShare, shareNamesAround } from '../../../domain/nodes/shares.ts';
 import type { Repository, snapshotPaths } from '../../../execution/volumes/model/jobs.ts';
+import { shellWords } from '../../../lib/command-text.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { ownedBy } from '../../../lib/principals.ts';
 import { matches } from '../../../lib/validate.ts';
@@ -15,7 +17,12 @@ import { serviceLimits } from '../../services/limits.ts';
 import { checkSecretUse } from '../../services/projects/admission.ts';
 import type { RepositoryOptions } from '../api.ts';
 import type { VolumeRecord } from '../controller.ts';
-import { parseDestination, type RepositoryRef, type SecretRef } from '../model/backup.ts';
+import {
+  defaultPasswordSecret,
+  parseDestination,
+  type RepositoryRef,
+  type SecretRef,
+} from '../model/backup.ts';
 import {
   type BackupSet,
   expiredSnapshots,
@@ -30,6 +37,7 @@ import type { Warnings } from './transfers.ts';
 
 export interface RepositoryDeps extends ApplicationDeps {
   readonly secrets: Pick<Secrets, 'find' | 'open'>;
+  readonly identities: Pick<Identities, 'lastingRoleOf'>;
   readonly blobs: Pick<Blobs, 'get'>;
   readonly files: Pick<FileOperations, 'storeBlob'>;
 }
@@ -47,6 +55,15 @@ export interface SetPlace extends BackupPlace {
   readonly set: string;
   readonly host: string;
 }
+
+/** Something that the user must set up before a repository can be used. */
+interface Prerequisite {
+  readonly code: 'NOT_FOUND' | 'INVALID_ARGUMENT';
+  readonly problem: string;
+  readonly step: string;
+}
+
+type BackedUp = Pick<VolumeRecord, 'name' | 'owner'> & { readonly nodeId?: string | undefined };
 
 /** The limit of the job `forget`. Later backups delete the remaining snapshots. */
 const prunedMax = 1000;
@@ -84,17 +101,35 @@ export class Repositories {
     return { s3: `s3:${location}`, directory: `${node}:${location}`, managed: node }[kind];
   }
 
+  /** Reports all missing secrets and shares in one error. */
   resolve(
     caller: AuthenticatedCaller,
     text: string,
     options: RepositoryOptions,
-    volume: Pick<VolumeRecord, 'name' | 'owner'> & { readonly nodeId?: string | undefined },
+    volume: BackedUp,
+  ): RepositoryRef {
+    const missing: Prerequisite[] = [];
+    const repository = this.#resolve(caller, text, options, volume, missing);
+    const [first] = missing;
+    if (first === undefined) return repository;
+    throw new MusterError(first.code, missing.map((it) => it.problem).join('; '), {
+      suggestion: missing.map((it) => it.step).join('; then '),
+    });
+  }
+
+  /** The result is valid only if nothing was appended to `missing`. */
+  #resolve(
+    caller: AuthenticatedCaller,
+    text: string,
+    options: RepositoryOptions,
+    volume: BackedUp,
+    missing: Prerequisite[],
   ): RepositoryRef {
     const { transfers, nodeDirectory } = this.#deps;
     const destination = parseDestination(text);
     const { kind } = destination;
-    const secretOf = (name: string) => this.#secretOf(caller, name, volume.owner);
-    const password = secretOf(options.password_secret ?? 'RESTIC_PASSWORD');
+    const secretOf = (name: string) => this.#secretOf(caller, name, volume.owner, missing);
+    const password = secretOf(options.password_secret ?? defaultPasswordSecret);
     const { s3_region: region, s3_key_id_secret: keyId, s3_key_secret: key } = options;
     if (kind === 's3') {
       this.#deps.access.require(caller, 'backup.useS3');
@@ -115,7 +150,7 @@ export class Repositories {
       const account = createHash('sha256').update(volume.owner).digest('hex').slice(0, 12);
       return { kind, location: `${volume.name}-${account}`, nodeId, password };
     }
-    const { name, lending } = nodeDirectory.find(nodeId);
+    const { name, lending, isLent } = nodeDirectory.find(nodeId);
     const [share] = shareNamesAround(lending?.rules ?? {}, destination.path);
     const mount = { source: destination.path, writable: true, share };
     this.#deps.granted.requireShare(mount, { caller });
@@ -124,31 +159,40 @@ export class Repositories {
     if (refusal !== null) throw new MusterError('PERMISSION_DENIED', refusal);
     const command = missingShare(lending?.rules ?? {}, mount);
     const chosenBy = { ...ownedBy(caller.principal), createdAt: this.#deps.clock.wallNow() };
-    if (command === undefined)
-      return {
-        kind,
-        location: destination.path,
-        nodeId,
-        password,
-        account,
-        chosenBy,
-        ...(share && { share }),
-      };
-    throw new MusterError(
-      'INVALID_ARGUMENT',
-      `${name} does not share ${destination.path} for writing`,
-      {
-        suggestion: `on ${name}: ${command}`,
-      },
-    );
+    const isApproved =
+      command !== undefined && !isLent && this.#deps.access.may(caller, 'workload.usePrivileges');
+    if (command !== undefined && !isApproved)
+      missing.push({
+        code: 'INVALID_ARGUMENT',
+        problem: `${name} does not share ${destination.path} for writing`,
+        step: `on ${name}: ${shellWords(['mkdir', '-p', destination.path])} && ${command}`,
+      });
+    return {
+      kind,
+      location: destination.path,
+      nodeId,
+      password,
+      account,
+      chosenBy,
+      isApproved,
+      ...(share && { share }),
+    };
   }
 
-  #secretOf(caller: AuthenticatedCaller, name: string, volumeOwner: string): SecretRef {
+  #secretOf(
+    caller: AuthenticatedCaller,
+    name: string,
+    volumeOwner: string,
+    missing: Prerequisite[],
+  ): SecretRef {
     const secret = this.#deps.secrets.find(name);
     if (secret === undefined) {
-      throw new MusterError('NOT_FOUND', `the repository needs the secret ${name}`, {
-        suggestion: `run \`muster secrets set ${name}\`, and keep a copy of the value outside the cluster`,
+      missing.push({
+        code: 'NOT_FOUND',
+        problem: `the repository needs the secret ${name}`,
+        step: `run \`muster secrets set ${name}\`, and keep a copy of the value outside the cluster`,
       });
+      return { name, createdAt: 0 };
     }
     const advice = 'set a secret of your own, and name it with an option such as --password-secret';
     if (!this.#deps.access.may(caller, 'secret.manage', secret))
@@ -165,8 +209,21 @@ export class Repositories {
     return { name, createdAt: secret.createdAt };
   }
 
-  #opened({ kind, location, password, s3, chosenBy, share }: RepositoryRef): Repository {
-    const { secrets, granted } = this.#deps;
+  #opened(repository: RepositoryRef): Repository {
+    const { kind, location, password, s3, chosenBy, share, isApproved, mustExist } = repository;
+    const { secrets, granted, access, identities } = this.#deps;
+    const approver =
+      isApproved &&
+      chosenBy &&
+      access.ownerOf(chosenBy, identities.lastingRoleOf(chosenBy) ?? 'submitter');
+    if (approver && !access.may(approver, 'workload.usePrivileges'))
+      throw new MusterError(
+        'PERMISSION_DENIED',
+        `${chosenBy.owner} may no longer use ${location}`,
+        {
+          details: 'an admin must name the repository again with --to or --from',
+        },
+      );
     const mount = { source: location, writable: true, share };
     const refusal = chosenBy && granted.hostPathRefusal(chosenBy, { command: [] }, mount);
     if (refusal) throw refusal;
@@ -180,7 +237,15 @@ export class Repositories {
     };
     const keys = s3 && { access_key_id: open(s3.keyId), secret_access_key: open(s3.key) };
     const region = s3?.region === undefined ? {} : { region: s3.region };
-    return { kind, location, password: open(password), ...keys, ...region };
+    return {
+      kind,
+      location,
+      password: open(password),
+      ...keys,
+      ...region,
+      ...(isApproved && { is_approved: true }),
+      ...(mustExist && kind === 'directory' && { must_exist: true }),
+    };
   }
 
   async list(place: BackupPlace): Promise<ResticSnapshots> {

@@ -2,7 +2,7 @@
 
 import { nextRun } from '../../../core/tasks/schedules/model.ts';
 import { backoffMs } from '../../../lib/backoff.ts';
-import { MusterError } from '../../../lib/errors.ts';
+import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import type { Owned } from '../../../lib/principals.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
 import type { Anchor } from './application.ts';
@@ -26,6 +26,13 @@ export function parseDestination(text: string): Destination {
   });
 }
 
+export const defaultPasswordSecret = 'RESTIC_PASSWORD';
+
+/** restic reports a wrong password only as text. */
+export function isWrongPassword(error: unknown): boolean {
+  return toMusterError(error).details?.includes('wrong password or no key found') ?? false;
+}
+
 /** A secret, with the creation time that distinguishes it from a later one with the same name. */
 export interface SecretRef {
   readonly name: string;
@@ -40,9 +47,13 @@ export interface RepositoryRef {
   readonly nodeId?: string;
   /** The account that a share with `--user` must admit. */
   readonly account?: string;
-  /** The caller who chose a repository in a shared directory, and must still have access to it. */
+  /** The caller who chose a repository in a directory, and must still have access to it. */
   readonly chosenBy?: Owned;
-  /** The name of that share, if it has one. */
+  /** The directory needs no share, because an admin chose it on a managed machine. */
+  readonly isApproved?: boolean;
+  /** A backup has succeeded. If the directory is now missing or empty, its disk may be unmounted. */
+  readonly mustExist?: boolean;
+  /** The name of the directory's share, if it has one. */
   readonly share?: string;
   readonly password: SecretRef;
   readonly s3?: { readonly keyId: SecretRef; readonly key: SecretRef; readonly region?: string };

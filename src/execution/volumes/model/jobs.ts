@@ -1,6 +1,6 @@
 /** The jobs that a node runs on the files of its volumes, and the format of their output. */
 import { driverLimits } from '../../../domain/runtimes/limits.ts';
-import type { MusterError } from '../../../lib/errors.ts';
+import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import { optional, type Static, type TSchema, Type } from '../../../lib/schema.ts';
 import { DataVersions } from './data-versions.ts';
 
@@ -11,16 +11,32 @@ const Text = Type.String({ maxLength: 32 << 10, pattern: '^[^\\u0000]*$' });
 /** A restic repository. */
 const Repository = Type.Object(
   {
-    /** `directory` is in a writable share. `managed` is in the node's data directory. */
+    /** `directory` is on the host. `managed` is in the node's data directory. */
     kind: Type.Enum(['directory', 'managed', 's3']),
     /** A host path, the name of a managed repository, or a URL. */
     location: Text,
     password: Text,
     ...optional({ access_key_id: Text, secret_access_key: Text, region: Text }),
+    /** An admin has chosen the directory, so it need not be in a writable share. */
+    is_approved: Type.Optional(Type.Boolean()),
+    /** A backup creates neither the directory nor the repository. */
+    must_exist: Type.Optional(Type.Boolean()),
   },
   closed,
 );
 export type Repository = Static<typeof Repository>;
+
+export function mayCreateRepository(job: Extract<VolumeJob, { repository: unknown }>): boolean {
+  return job.action === 'backup' && !job.repository.must_exist;
+}
+
+export function missingRepository({ location, must_exist }: Repository): MusterError {
+  return new MusterError('INVALID_ARGUMENT', `there is no repository in ${location}`, {
+    details: must_exist
+      ? 'mount its disk; to start a new repository there, run muster backup with --off, and then with --to'
+      : `mount its disk, or name the node that has it: NODE:${location}`,
+  });
+}
 
 const jobOf = <Action extends string, Fields extends Parameters<typeof Type.Object>[0]>(
   name: Action,
@@ -234,7 +250,7 @@ export async function withResolvedPaths(
     return { job: { ...job, targets: await Promise.all(targets) } };
   }
   if (!('repository' in job)) return { job };
-  const { repository, action } = job;
+  const { repository } = job;
   const own =
     job.action === 'backup' && job.data
       ? { ...job, data: { ...job.data, paths: await resolved(job.data.paths) } }
@@ -243,7 +259,13 @@ export async function withResolvedPaths(
   const { path, share } = await find({
     source: repository.location,
     writable: true,
-    create: action === 'backup',
+    create: mayCreateRepository(job),
+    // The rules for the approved paths of a project apply, whatever its name.
+    ...(repository.is_approved && { project: 'backup' }),
+  }).catch((error: unknown) => {
+    const { code, reason, message, details = message } = toMusterError(error);
+    if (reason?.code === 'path_missing') throw missingRepository(repository);
+    throw new MusterError(code, `cannot use the repository ${repository.location}`, { details });
   });
   return { job: { ...own, repository: { ...repository, location: path } }, share };
 }
