@@ -326,7 +326,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'a cancelled task is placed',
     file: 'src/core/scheduler/active-task.ts',
-    from: "return this.record.state === 'queued' && !this.awaitsLookup && !this.isFollower;",
+    from: "return this.record.state === 'queued' && !this.awaitsLookup && !this.gate && !this.isFollower;",
     to: 'return true;',
   },
   {
