@@ -234,9 +234,10 @@ describe('debugging', { skip }, () => {
       follower.signal('SIGINT');
       assert.equal(follower.stdout, await node.expect('logs', web));
       const log = await sh(`muster logs ${web} --since 1h 2>&1`);
+      // The two streams are read separately, so their order is undefined, as in Docker.
       assert.match(
         log,
-        /^\S+Z starting\n\S+Z broken\n\S+Z muster: attempt 1 .*exit code 3.*serving\n.*serving\n$/s,
+        /^\S+Z (starting\n\S+Z broken|broken\n\S+Z starting)\n\S+Z muster: attempt 1 .*exit code 3.*serving\n.*serving\n$/s,
       );
       assert.equal(await node.expect('logs', web, '-n', '2'), 'serving\nserving\n');
     });
