@@ -5,6 +5,7 @@ import { lendingWith, TestCluster } from '../../core/scheduler/testing/cluster.t
 import { remoteMountsFeature } from '../../domain/nodes/served-shares.ts';
 import { missingShare, type Serving } from '../../domain/nodes/shares.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import { MusterError } from '../../lib/errors.ts';
 import { sharesModule } from './controller-module.ts';
 
 const features = ['mounts', 'files', 'lifetime', 'nodes'];
@@ -181,7 +182,7 @@ test('a task waits while the serving node is disconnected', () => {
   assert.equal(cluster.state(id), 'assigned');
 });
 
-function moduleOf(cluster: TestCluster) {
+function moduleOf(cluster: TestCluster, denial?: MusterError) {
   return sharesModule({
     nodeDirectory: { list: () => [], addressOf: () => '10.0.0.1' },
     // The module passes on the response without reading it.
@@ -191,6 +192,7 @@ function moduleOf(cluster: TestCluster) {
       attempts: async (id) => cluster.attempts.filter(({ taskId }) => taskId === id),
     },
     tasks: () => cluster.dispatcher.view,
+    granted: () => ({ hostPathRefusal: () => denial }),
   });
 }
 
@@ -208,6 +210,18 @@ test('only the node of the current attempt gets an export, for the mounts of its
     await assert.rejects(request(change), { code: 'PERMISSION_DENIED' });
   cluster.end(id, 'lost');
   await assert.rejects(request(), { code: 'CONFLICT' });
+});
+
+test('a node gets no export for a task whose owner has lost access to the share', async () => {
+  const { cluster } = clusterWith();
+  const id = cluster.add({ ...reader, ...onRig });
+  const request = { task_id: id, attempt: 1, source: 'lab/a', writable: false, create: false };
+  const denial = new MusterError('PERMISSION_DENIED', 'lab requires a grant');
+  const { linkHandlers } = moduleOf(cluster, denial);
+  await assert.rejects(
+    async () => await linkHandlers?.share_mount_request?.(request, 'rig'),
+    denial,
+  );
 });
 
 test('an attempt is settled only if its node has reported a result with an intact mount', async () => {

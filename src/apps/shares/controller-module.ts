@@ -17,6 +17,7 @@ import type { ControllerModule } from '../../platform/controller.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { Store } from '../../platform/store/ports.ts';
+import type { GrantedAccess } from '../services/grants/controller.ts';
 import { gatewayOf } from '../services/model/routes.ts';
 import { shares as endpoints, type ShareView } from './api.ts';
 
@@ -25,6 +26,7 @@ interface SharesDeps {
   readonly links: Pick<Links, 'request'>;
   readonly store: Pick<Store, 'task' | 'attempts'>;
   tasks(this: void): DispatcherView;
+  granted(this: void): Pick<GrantedAccess, 'hostPathRefusal'>;
 }
 
 /** A serving node needs an entry within seconds. A missing entry only interrupts other writers. */
@@ -33,7 +35,7 @@ const deletedMax = 10_000;
 const isCurrent = ({ state, attempt }: Readonly<TaskRecord>, number: number) =>
   attempt === number && (state === 'assigned' || state === 'running');
 
-export function sharesModule({ nodeDirectory, links, store, tasks }: SharesDeps) {
+export function sharesModule({ nodeDirectory, links, store, tasks, granted }: SharesDeps) {
   /** The settled attempts of deleted tasks, oldest first. */
   const deleted = new Set<string>();
 
@@ -50,6 +52,9 @@ export function sharesModule({ nodeDirectory, links, store, tasks }: SharesDeps)
     );
     if (!mount || !isRemote(node, mount))
       throw new MusterError('PERMISSION_DENIED', 'the task has no such remote mount');
+    // The assignment also carries this refusal, but a hostile node would ignore it.
+    const denial = granted().hostPathRefusal(task, task.spec, mount, nodeId);
+    if (denial) throw denial;
     const demand = tasks().demandFor(task.spec, task.owner);
     const [server] = serversOf(node, mount);
     const refusal = servedShareRefusal(node, demand, mount);

@@ -243,6 +243,7 @@ export function createControllerModules(
     links,
     store: context.store,
     tasks: (): DispatcherView => dispatcher,
+    granted: (): GrantedAccess => granted,
   });
   const rememberedShares = rememberedSharesModule({
     store: context.store,
