@@ -3,11 +3,14 @@ import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { until } from '../../../../tests/support/until.ts';
 import { runCli } from '../../../cli/testing.ts';
+import { Authoriser } from '../../../cluster/access/controller.ts';
 import { startCluster } from '../../../daemon/testing/setup.ts';
 import { forServices, TestWorker } from '../../../daemon/testing/worker.ts';
 import { unrestrictedLending } from '../../../domain/nodes/lending-rules.ts';
 import { admitted } from '../../../domain/testing.ts';
 import { commitWith } from '../../../platform/store/controller/collection.ts';
+import { Repositories } from '../../volumes/controller/repositories.ts';
+import { GrantedAccess } from './controller.ts';
 
 const { cluster, client } = await startCluster();
 
@@ -135,6 +138,39 @@ test('a grant on the name of a share covers its path only on the node with that 
   await admin(20, 'grants/revoke', grant('of-main'));
   assert.ok(cluster.modules.services.services.find('of-main')?.isStopped);
   assert.match(await errorOfRound('of-main'), /requires a grant/);
+});
+
+test('a repository loses the grant on a name that is no longer that of its share', async () => {
+  await newUser('dora', 'submitter');
+  await admin(20, 'grants', {
+    kind: 'share',
+    name: 'of-nas',
+    grantee: 'user:dora',
+    access: 'write',
+  });
+  const { accounts, services, volumes, secrets } = cluster.modules;
+  const deps = {
+    ...accounts,
+    ...services,
+    ...volumes,
+    ...secrets,
+    nodeDirectory: cluster.nodeDirectory,
+    access: new Authoriser(accounts.identities, true),
+  };
+  // Without its password, the repository is never opened, so no other dependency is used.
+  const repositories = new Repositories({ ...deps, granted: new GrantedAccess(deps) } as never);
+  const ownerId = accounts.identities.principalIdOf('user:dora');
+  const repository = {
+    kind: 'directory',
+    location: '/srv/a/backups',
+    share: 'of-nas',
+    chosenBy: { owner: 'user:dora', ownerId, createdAt: Date.now() },
+    password: { name: 'missing', createdAt: 0 },
+  } as const;
+  const listOn = (nodeId: string) =>
+    repositories.list({ name: 'shop', nodeId, repository: { ...repository, nodeId } });
+  await assert.rejects(listOn(nas.nodeId), /the secret missing has been removed/);
+  await assert.rejects(listOn(main.nodeId), /requires a grant/);
 });
 
 test('a grant on one share does not admit a source with the name of another', async () => {

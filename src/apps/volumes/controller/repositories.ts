@@ -224,7 +224,10 @@ export class Repositories {
           details: 'an admin must name the repository again with --to or --from',
         },
       );
-    const mount = { source: location, writable: true, share };
+    const named = { source: location, writable: true, share };
+    // A grant on the share's name no longer covers the repository once that name has moved.
+    const isMoved = granted.misnamedShare(named, repository.nodeId) !== undefined;
+    const mount = isMoved ? { ...named, share: undefined } : named;
     const refusal = chosenBy && granted.hostPathRefusal(chosenBy, { command: [] }, mount);
     if (refusal) throw refusal;
     const open = ({ name, createdAt }: SecretRef) => {
