@@ -195,6 +195,11 @@ function forCompose(words: readonly string[], isInProject: boolean): readonly st
   return forProject(command);
 }
 
+/** Whether the line is a `down` that would mean the project in a Compose directory. */
+export function isPlainDown(argv: readonly string[]): boolean {
+  return argv[firstArgument(argv)] === 'down' && !argv.some((flag) => nodeFlag.test(flag));
+}
+
 export function isComposeCommand(argv: readonly string[]): boolean {
   return argv[firstArgument(argv)] === 'compose';
 }

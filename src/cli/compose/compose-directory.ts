@@ -1,6 +1,7 @@
 /** Detects the directory of a Compose project, without loading the Compose parser. */
 import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import { shellWords } from '../../lib/command-text.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Cli } from '../cli.ts';
 
@@ -24,6 +25,19 @@ export function enclosingProject(directory = process.cwd()): string | undefined 
   return composeFileNames.some((name) => existsSync(join(parent, name)))
     ? parent
     : enclosingProject(parent);
+}
+
+/** Throws below a project's directory, where Docker Compose's `down` would mean that project. */
+export function requireUnambiguousDown(cli: Pick<Cli, 'env' | 'remoteCaller'>): void {
+  const project = cli.remoteCaller === null && !isInProject(cli) && enclosingProject();
+  if (project)
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      `down could mean the node or the project in ${project}`,
+      {
+        suggestion: `run \`muster system down\` for the node, or for the project: ${shellWords(['cd', project])} && muster down`,
+      },
+    );
 }
 
 /** After a mistyped `-f`, the name of a service would otherwise refer to a workload outside the project. */

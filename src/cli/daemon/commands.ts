@@ -83,7 +83,7 @@ export function define(program: MusterCommand, run: Run): void {
       '--timeout <duration>',
       'how long to wait for the node to stop (default: 30s, plus 10m with --stop-tasks)',
     )
-    .action(run(async () => (await import('./up-down.ts')).confirmAndDown));
+    .action(run(async () => (await import('./up-down.ts')).down));
 
   leaf(program, 'restart', 'restart the local node; its tasks keep running', [
     [

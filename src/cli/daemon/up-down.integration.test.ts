@@ -1,8 +1,12 @@
-/** Tests the welcome message of `muster up`. */
+/** Tests the welcome message of `muster up`, and what `muster down` refers to. */
 import assert from 'node:assert/strict';
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { test } from 'node:test';
 import { connect } from '../../client/connect.ts';
 import { sendData, sendError, startTestNode } from '../../client/testing.ts';
+import { runCli } from '../testing.ts';
 import { gatherWelcome, welcomeText } from './up-down.ts';
 
 /** Returns the welcome message when the requests that match `fails` return this error. */
@@ -42,4 +46,16 @@ test('a failed sign-in link produces a warning, but a forbidden one is omitted s
   const denied = await welcome(/signin-links|join/, 403, 'PERMISSION_DENIED');
   assert.match(denied, /^Node nas of cluster home is up\./);
   assert.doesNotMatch(denied, /Warning|Console|Join/);
+});
+
+test('below the directory of a project, down stops the node only on request', async (t) => {
+  const project = mkdtempSync(join(tmpdir(), 'shop-'));
+  t.after(() => rmSync(project, { recursive: true }));
+  const cwd = join(project, 'data');
+  mkdirSync(cwd);
+  writeFileSync(join(project, 'compose.yaml'), '');
+  const errorOf = async (line: string) => (await runCli(line.split(' '), { cwd })).stderr;
+  assert.match(await errorOf('down'), /could mean the node.*cd \S+shop-\w+ && muster down/s);
+  for (const line of ['system down', 'down --stop-tasks'])
+    assert.doesNotMatch(await errorOf(line), /could mean/, line);
 });

@@ -21,7 +21,7 @@ import { runtimeFlags } from '../../lib/subprocess.ts';
 import { type Cli, commandName } from '../cli.ts';
 import { enclosingProject, isInProject } from '../compose/compose-directory.ts';
 import { digitsText } from '../nodes/views.ts';
-import { canPrompt, confirm } from '../prompt.ts';
+import { confirm } from '../prompt.ts';
 import { fromNow } from '../render/column.ts';
 import { daemonArguments, startInBackground } from './launch.ts';
 
@@ -109,7 +109,8 @@ function rejectSecondNode({ env, home }: Cli): void {
   });
 }
 
-const downCommand = (cli: Cli) => `${commandName()} ${isInProject(cli) ? 'system down' : 'down'}`;
+const downCommand = (cli: Cli) =>
+  `${commandName()} ${isInProject(cli) || enclosingProject() ? 'system down' : 'down'}`;
 
 /** Makes `up --detach` idempotent for scripts: succeeds if the node is already running. */
 async function succeedIfRunning(cli: Cli, error: unknown): Promise<number> {
@@ -243,22 +244,6 @@ interface DownOptions {
   readonly killTasks?: boolean;
   readonly stopTasks?: boolean;
   readonly timeout?: number;
-}
-
-/** Handles the command. Below a project's directory, a user of Docker Compose means that project. */
-export async function confirmAndDown(
-  cli: Cli,
-  _: Arguments,
-  options: DownOptions,
-): Promise<number> {
-  const isExplicit = options.killTasks ?? options.stopTasks ?? isInProject(cli);
-  const project = canPrompt(cli) && !isExplicit ? enclosingProject() : undefined;
-  if (project !== undefined) {
-    const question = `This stops the node, not the project in ${printable(project)}. Continue?`;
-    if (!(await confirm(cli, question, true))) return 1;
-  }
-  await down(cli, [], options);
-  return 0;
 }
 
 export async function down(cli: Cli, _: Arguments, options: DownOptions): Promise<void> {
