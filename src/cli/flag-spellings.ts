@@ -86,7 +86,6 @@ const translations: readonly Spelling[] = [
   ['--halt', '--fail-fast', /^(now,fail=1|2)$/, ''],
   ['--jobs', '--max-running', count],
   ['--export', '--env', /^\w+=[^,]*$/],
-  ['--scale', '--replicas', count],
 ];
 
 /** Flags whose effect is the default, by command. Those with a value have the form `FLAG=VALUE`. */
@@ -159,6 +158,7 @@ const dockerValues: readonly (readonly [
   ['--net --network', oneOf({ host: '--host-network', none: '--no-network', bridge: '--network' })],
   ['--platform', oneOf({ 'linux/amd64': '--arch=x64', 'linux/arm64': '--arch=arm64' })],
   ['--pull', oneOf({ always: '--pull' })],
+  ['--scale', (value) => (count.test(value) ? `--replicas=${value}` : undefined)],
   // A stopped service stays stopped under every policy.
   ['--restart', oneOf({ 'unless-stopped': '--restart=always' })],
   ['-f --format', (value) => (value.includes('{{') ? `--template=${value}` : undefined)],

@@ -58,8 +58,6 @@ export const equivalentFlags = table(`
 /** Advice for Docker's flags that cannot be ignored and have no equivalent, as `COMMAND/FLAG`. */
 export const unsupportedFlags = table(`
   stop/-t stop/--time stop/--timeout restart/-t down/-t down/--timeout: omit it; the grace period comes from --grace or stop_grace_period
-  deploy/--no-deps: omit it; a dependency is replaced only if it has changed, which --dry-run shows
-  deploy/--scale: omit it, and then run: muster scale SERVICE=COUNT
   down/--rmi: omit it; to delete unused images, run: muster prune
   prune/--volumes: omit it; the command lists the unused volumes, and muster volumes remove deletes them
   run/-l run/--label deploy/--label: omit it; workloads have no labels

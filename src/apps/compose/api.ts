@@ -16,6 +16,7 @@ import {
   namedObject,
   refTo,
 } from '../../platform/http/api/endpoint.ts';
+import { gatewayLimits } from '../gateway/limits.ts';
 import { GatewaySettings } from '../gateway/model/settings.ts';
 import { History, Service } from '../services/api.ts';
 import { serviceLimits } from '../services/limits.ts';
@@ -163,6 +164,18 @@ const source = {
     env_files: list('the files to read instead of `.env`'),
     profiles: list('profiles to enable'),
     services: list('deploy only these services and their dependencies'),
+    no_deps: Type.Boolean({
+      description: 'neither start nor update the dependencies of `services`',
+    }),
+    scale: Type.Record(
+      Type.String(),
+      Type.Integer({ minimum: 0, maximum: gatewayLimits.serviceReplicasMax }),
+      {
+        maxProperties: serviceLimits.projectServicesMax,
+        description:
+          'replica counts by service, which override the files until the next deployment',
+      },
+    ),
     environment: Type.Record(
       Type.String(),
       Type.String({ maxLength: taskLimits.argumentBytesMax }),

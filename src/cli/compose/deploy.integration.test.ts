@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import type { ProjectView } from '../../apps/compose/api.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { forServices, TestWorker } from '../../daemon/testing/worker.ts';
 import { runCli } from '../testing.ts';
@@ -52,6 +53,36 @@ test('arguments of docker compose up are not taken for a service and its command
     assert.match(stderr, message);
     assert.equal(code, 2);
   }
+});
+
+test('up --scale and --no-deps change only the named services', async (t) => {
+  t.after(new TestWorker(cluster, await cluster.join('tower'), forServices).stayOnline());
+  const { home } = cluster;
+  const cwd = join(home, 'wiki');
+  mkdirSync(cwd);
+  const run = (line: string) => runCli(line.split(' '), { home, cwd });
+  const up = async (flags: string, seconds: number) => {
+    const db = { command: `sleep ${seconds}` };
+    const services = { db, web: { ...db, depends_on: ['db'] } };
+    writeFileSync(join(cwd, 'compose.yaml'), JSON.stringify({ services }));
+    const { code, stdout, stderr } = await run(`up -d --json ${flags}`);
+    assert.equal(code, 0, stderr);
+    assert.doesNotMatch(stdout, /blocked:/);
+    return (JSON.parse(stdout) as ProjectView).services
+      .map(({ key, service }) => `${key} v${service.version} x${service.replicas}`)
+      .toSorted();
+  };
+  assert.deepEqual(await up('--no-deps web', 1), ['web v1 x1']);
+  assert.deepEqual(await up('--no-deps', 1), ['db v1 x1', 'web v1 x1']);
+  assert.deepEqual(await up('--no-deps web', 2), ['db v1 x1', 'web v2 x1']);
+  assert.deepEqual(await up('--scale web=3 --scale=db=0', 2), ['db v2 x0', 'web v2 x3']);
+  assert.deepEqual(await up('web', 2), ['db v2 x1', 'web v2 x1']);
+  for (const [line, message] of [
+    ['up --scale web', /use SERVICE=N/],
+    ['up --scale db=2 --no-deps web', /"db" is not defined, or not selected/],
+    ['deploy --no-deps other -- sleep 1', /--no-deps needs a Compose file/],
+  ] as const)
+    assert.match((await run(line)).stderr, message);
 });
 
 test('Docker’s commands that create a service do not replace one', async (t) => {

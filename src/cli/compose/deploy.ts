@@ -32,7 +32,7 @@ import { collectInputs, uploadInputs } from '../tasks/inputs.ts';
 import { printProject, showUntilReady } from './actions.ts';
 import { writeBuildContext } from './build-context.ts';
 import { DockerData } from './docker-data.ts';
-import { type ComposeOptions, flagName } from './flags.ts';
+import { type ComposeOptions, flagName, parseScale } from './flags.ts';
 import { localAccessOf, selectedDirectory } from './local-access.ts';
 import { envFilesOf, findComposeFiles, LocalSource, overrideOf } from './local-source.ts';
 import { Review, type ReviewedPlan } from './review.ts';
@@ -54,7 +54,16 @@ const acceptedOptions = new Set([
     'detach',
     'allowUntrusted',
   ],
-  ...['pull', 'forceRecreate', 'copy', 'nodeDirectory', 'skipImport', 'skipBackup'],
+  ...[
+    'pull',
+    'forceRecreate',
+    'copy',
+    'nodeDirectory',
+    'skipImport',
+    'skipBackup',
+    'scale',
+    'deps',
+  ],
   ...['auth', 'authRole', 'authUser', 'authExempt', 'domain', 'model', 'idle', 'sticky'],
   ...['format', 'json', 'quiet', 'color', 'cluster'],
 ]);
@@ -198,13 +207,22 @@ async function readProject(
   const { project: name, profile: profiles } = options;
   const envFiles = envFilesOf(cli.env, options.envFile);
   const source = new LocalSource(directory, cli.env);
-  const scope = translateProject(source, { files, name, envFiles, profiles, services: keys });
+  const scope = translateProject(source, {
+    files,
+    name,
+    envFiles,
+    profiles,
+    services: keys,
+    skipsDependencies: options.deps === false,
+  });
   // Besides reporting problems, this loop records in `source` every local path that the controller may
   // need.
   for (const draft of scope.drafts.values()) {
     completeSpec(draft, scope, noSurroundings).report();
     for (const bind of draft.binds) source.describe(bind.source);
   }
+  for (const { binds } of scope.skipped.values())
+    for (const bind of binds) source.describe(bind.source);
   const docker = new DockerData(cli, scope);
   await docker.checkNetworks();
   const { problems } = scope.project.diagnostics;
@@ -229,6 +247,8 @@ function optionFields(options: ComposeOptions) {
     ...(options.plan !== undefined && { plan_id: options.plan }),
     ...(options.forceRecreate && { force_recreate: true }),
     ...(nodeDirectory !== undefined && { node_directory: nodeDirectory }),
+    ...(options.scale && { scale: parseScale(options.scale) }),
+    ...(options.deps === false && { no_deps: true }),
     ...(pull && { pull }),
     ...(copy && { copy }),
     gateway: gatewayFields(options),

@@ -1,7 +1,8 @@
 /** The flags of `muster deploy` that apply to a Compose project. */
 
+import { gatewayLimits } from '../../apps/gateway/limits.ts';
 import { MusterError } from '../../lib/errors.ts';
-import type { MusterCommand } from '../command.ts';
+import { invalidFlagValue, type MusterCommand } from '../command.ts';
 import type { GatewayFlags } from '../services/gateway-flags.ts';
 
 export interface ComposeOptions extends GatewayFlags {
@@ -15,6 +16,8 @@ export interface ComposeOptions extends GatewayFlags {
   readonly yes?: boolean;
   readonly pull?: boolean;
   readonly forceRecreate?: boolean;
+  readonly scale?: readonly string[];
+  readonly deps?: boolean;
   readonly copy?: boolean;
   readonly nodeDirectory?: string;
   readonly skipImport?: boolean;
@@ -40,6 +43,8 @@ export function defineComposeFlags(command: MusterCommand): void {
       '--env-file <file>',
       'read variables for interpolation from this file instead of .env',
     )
+    .repeated('--scale <service=n>', 'run n replicas of a service, until its next deployment')
+    .option('--no-deps', 'do not start or update the dependencies of the named services')
     .option('--force-recreate', 'discard the files that containers wrote outside their mounts')
     .option('--node-directory <path>', 'mount relative paths from this directory of the node')
     .option('--copy', 'mount copies of relative paths, even on this machine')
@@ -47,23 +52,40 @@ export function defineComposeFlags(command: MusterCommand): void {
     .option('--skip-import', 'create empty volumes instead of importing Docker’s');
 }
 
+/** Parses the values of `--scale`. */
+export function parseScale(values: readonly string[]): Record<string, number> {
+  const max = gatewayLimits.serviceReplicasMax;
+  return Object.fromEntries(
+    values.map((text) => {
+      const [, key, count] = /^([^=]+)=(\d+)$/.exec(text) ?? [];
+      if (key !== undefined && Number(count) <= max) return [key, Number(count)];
+      throw invalidFlagValue('--scale', text, {
+        suggestion: `use SERVICE=N, with N from 0 to ${max}`,
+      });
+    }),
+  );
+}
+
 export const flagName = (option: string): string =>
   `--${option.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`;
 
 /** Throws if a deploy without a Compose file has a flag that needs one. */
 export function rejectComposeFlags(options: ComposeOptions): void {
-  const option = (
-    [
-      'project',
-      'profile',
-      'envFile',
-      'forceRecreate',
-      'copy',
-      'nodeDirectory',
-      'skipImport',
-      'skipBackup',
-    ] as const
-  ).find((name) => options[name] !== undefined);
+  const option =
+    (
+      [
+        'project',
+        'profile',
+        'envFile',
+        'forceRecreate',
+        'scale',
+        'copy',
+        'nodeDirectory',
+        'skipImport',
+        'skipBackup',
+      ] as const
+    ).find((name) => options[name] !== undefined) ??
+    (options.deps === false ? 'noDeps' : undefined);
   if (option === undefined) return;
   throw new MusterError('INVALID_ARGUMENT', `${flagName(option)} needs a Compose file`, {
     suggestion:

@@ -85,6 +85,8 @@ export function translateDeployment(
     envFiles,
     profiles,
     services,
+    scale: request.scale,
+    skipsDependencies: request.no_deps,
   });
   const { project } = scope;
   // After an edit of the stored source, the project can still be deployed from its directory.

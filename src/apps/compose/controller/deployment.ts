@@ -494,14 +494,14 @@ export class Deployment {
   }
 
   #memberOf({ draft, isColocated }: Placed): ProjectService {
-    const { drafts } = this.#input.scope;
-    const dependants = [...drafts.values()]
+    const { drafts, skipped } = this.#input.scope;
+    const dependants = [...drafts.values(), ...skipped.values()]
       .flatMap(({ dependsOn }) => dependsOn)
       .filter(({ name }) => name === draft.key);
     return {
       key: draft.key,
       dependsOn: draft.dependsOn.map(({ name, condition, isRequired }) => ({
-        name: drafts.get(name)?.name ?? name,
+        name: (drafts.get(name) ?? skipped.get(name))?.name ?? name,
         condition,
         isRequired,
       })),

@@ -35,7 +35,7 @@ type Stored = Pick<ServiceRecord, 'name' | 'owner' | 'spec' | 'project' | 'membe
  * @returns The networks that the project newly shares with others, in the form of `outsideAccessOf`.
  */
 export function shareNetworks(
-  { project, drafts }: Scope,
+  { project, drafts, skipped }: Scope,
   owner: string,
   stored: readonly Stored[],
 ): AccessItem[] {
@@ -75,7 +75,15 @@ export function shareNetworks(
     const inherited = isExternal(at) ? known.find(({ name }) => name === nameOf(key)) : undefined;
     return [key, inherited ?? readNetworkSettings(nameOf(key), at)] as const;
   });
-  applyNetworkSettings(drafts, new Map(settings), neighbours);
+  // A service inherits the isolation of a skipped one whose network namespace it shares.
+  const all = [...project.services.keys()].flatMap(
+    (key) => drafts.get(key) ?? skipped.get(key) ?? [],
+  );
+  applyNetworkSettings(
+    new Map(all.map((draft) => [draft.key, draft])),
+    new Map(settings),
+    neighbours,
+  );
   if (router === project.name) return [];
 
   for (const { spec } of drafts.values())

@@ -96,7 +96,8 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
     const isCopied = bind.access !== 'shared' && around.hostPath(bind) === undefined;
     return isCopied && local?.type !== 'file' && !local?.is_too_large;
   };
-  const allBinds = () => [...scope.drafts.values()].flatMap(({ binds }) => binds);
+  const allBinds = () =>
+    [...scope.skipped.values(), ...scope.drafts.values()].flatMap(({ binds }) => binds);
   const versionOf = (entries: readonly TreeEntry[] = [], more: readonly unknown[] = []) =>
     `@${around.hash(JSON.stringify([...entries.map(withoutTime), ...more])).slice(0, 8)}`;
 

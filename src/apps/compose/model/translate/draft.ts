@@ -92,6 +92,8 @@ export interface Scope {
   readonly source: ProjectSource;
   /** The services translated so far. */
   readonly drafts: Map<string, Draft>;
+  /** The dependencies that `--no-deps` leaves as they are. */
+  readonly skipped: Map<string, Draft>;
   /** The values of the secrets that the deployment sets, by their names in the cluster. */
   readonly secrets: Map<string, string>;
   readonly externalVolumes: Map<string, Value>;

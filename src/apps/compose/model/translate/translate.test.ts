@@ -5,6 +5,7 @@ import { hostMountsOf, volumesOf } from '../../../../domain/tasks/storage-spec.t
 import { samples } from '../../testing/samples.ts';
 import { directory, translated } from '../../testing/workspace.ts';
 import { serviceKeys } from './service-keys.ts';
+import { translateProject } from './translate.ts';
 
 const app = (lines: string, rest = '') =>
   `services:\n  app:\n    image: app\n${lines.replace(/^/gm, '    ')}\n${rest}`;
@@ -25,6 +26,27 @@ test('all problems are reported at once, each with its file and line', () => {
       'compose.yaml, line 5: services.app.ports: expected [[ADDRESS',
     ],
   );
+});
+
+test('a skipped dependency lends its volumes, keeps its secrets and does not block', () => {
+  const text = app(
+    'volumes_from: [db]\ndepends_on: {db: {condition: service_healthy}}',
+    '  db: {image: db, volumes: [/data], secrets: [key]}\nsecrets: {key: {environment: KEY}}',
+  );
+  const { project, drafts, secrets } = translateProject(
+    {
+      directory,
+      read: (path) => (path.endsWith('.yaml') ? text : undefined),
+      variable: (name) => (name === 'KEY' ? 'new' : undefined),
+      describe: () => undefined,
+    },
+    { files: ['compose.yaml'], services: ['app'], skipsDependencies: true },
+  );
+  assert.deepEqual(project.diagnostics.problems, []);
+  assert.deepEqual([...drafts.keys()], ['app']);
+  assert.equal(secrets.size, 0);
+  assert.equal(drafts.get('app')?.volumes[0]?.target, '/data');
+  assert.equal(drafts.get('app')?.dependsOn[0]?.isRequired, false);
 });
 
 test('the samples that Docker Compose rejects are rejected', () => {

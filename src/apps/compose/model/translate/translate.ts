@@ -21,13 +21,21 @@ import {
 const itemsMax = serviceLimits.composeListItemsMax;
 const commandKeys = ['command', 'entrypoint'];
 
+interface TranslateOptions extends LoadOptions {
+  /** Replica counts that override those of the files, by service. */
+  readonly scale?: Readonly<Record<string, number>> | undefined;
+  /** Leave out the dependencies of `services`. */
+  readonly skipsDependencies?: boolean | undefined;
+}
+
 /** Loads and translates a project. Problems and notes are in `project.diagnostics` of the result. */
-export function translateProject(source: ProjectSource, options: LoadOptions): Scope {
+export function translateProject(source: ProjectSource, options: TranslateOptions): Scope {
   const project = loadProject(source, options);
   const scope: Scope = {
     project,
     source,
     drafts: new Map(),
+    skipped: new Map(),
     secrets: new Map(),
     secretOrigins: new Map(),
     externalVolumes: new Map(),
@@ -59,7 +67,33 @@ export function translateProject(source: ProjectSource, options: LoadOptions): S
     if (twin) at.problem(`${twin.key} also gets the name ${draft.name}: set x-muster.name`);
     scope.drafts.set(key, draft);
   }
+  if (options.skipsDependencies && options.services?.length)
+    skipDependencies(scope, options.services);
+  for (const [key, replicas] of Object.entries(options.scale ?? {})) {
+    const draft = scope.drafts.get(key);
+    if (draft === undefined)
+      root.problem(`--scale: the service "${key}" is not defined, or not selected`);
+    else if (draft.replicas === 'each')
+      draft.at.problem('--scale cannot be used with a global service');
+    else draft.replicas = replicas;
+  }
   return scope;
+}
+
+/** Runs after the translation, because keys such as `volumes_from` read the drafts of dependencies. */
+function skipDependencies({ drafts, skipped, secrets }: Scope, selected: readonly string[]): void {
+  for (const [key, draft] of drafts) if (!selected.includes(key)) skipped.set(key, draft);
+  for (const key of skipped.keys()) drafts.delete(key);
+  const used = [...drafts.values()].flatMap(({ spec }) => Object.keys(spec.secrets ?? {}));
+  for (const name of secrets.keys()) if (!used.includes(name)) secrets.delete(name);
+  for (const { dependsOn, spec } of drafts.values()) {
+    for (const [index, dependency] of dependsOn.entries()) {
+      if (!skipped.has(dependency.name)) continue;
+      // The entry remains, because it also wakes a sleeping dependency and orders a shutdown.
+      const isRequired = dependency.name === spec.project_network?.share;
+      dependsOn[index] = { ...dependency, condition: 'service_started', isRequired };
+    }
+  }
 }
 
 function translateService(key: string, at: Value, scope: Scope, traefik: TraefikContext): Draft {
