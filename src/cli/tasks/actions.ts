@@ -22,7 +22,7 @@ import {
   showNewestArrays,
   waitForArray,
 } from '../arrays/actions.ts';
-import { resolveArrayId } from '../arrays/find-array.ts';
+import { resolveArrayId, withWholeArrays } from '../arrays/find-array.ts';
 import type { Cli } from '../cli.ts';
 import { showProgress } from '../progress.ts';
 import { canPrompt, confirm } from '../prompt.ts';
@@ -388,7 +388,7 @@ export async function retryTasks(cli: Cli, ids: Arguments, options: RetryOptions
       ? await client.retryTask(id, changes)
       : endOfArray(await client.request('POST /arrays/:id/retry', { id: array, ...changes }));
   };
-  const { done, failure } = await forEach(ids, work);
+  const { done, failure } = await forEach(await withWholeArrays(client, ids), work);
   if (cli.format === 'table') await cli.out.write(done.map(({ id }) => `${id}\n`).join(''));
   else await cli.showList(taskEndView, done, '');
   if (failure) throw failure;
