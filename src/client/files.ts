@@ -42,6 +42,9 @@ import { retryDuringFailover } from './reconnecting.ts';
 /** Progress callback, called with the size of each transferred chunk. */
 export type OnBytes = (count: number) => void;
 
+/** Called before the verified temporary file `downloaded` becomes the output at `path`. */
+export type BeforeSave = (path: string, downloaded: string | Buffer) => Promise<void>;
+
 /** A task input whose hash has not been computed yet. */
 export type UnhashedFile = Omit<TreeEntry, 'sha256'>;
 
@@ -303,7 +306,12 @@ export async function saveOutput(
   {
     onBytes = () => {},
     signal,
-  }: { readonly onBytes?: OnBytes; readonly signal?: AbortSignal } = {},
+    beforeSave,
+  }: {
+    readonly onBytes?: OnBytes;
+    readonly signal?: AbortSignal;
+    readonly beforeSave?: BeforeSave | undefined;
+  } = {},
 ): Promise<string> {
   let temporary: string | Buffer = '';
   let content: Readable | undefined;
@@ -324,6 +332,7 @@ export async function saveOutput(
     } finally {
       await handle.close();
     }
+    await beforeSave?.(file.path, temporary);
     await chmod(temporary, (file.mode ?? 0o644) & 0o777);
     if (file.modified_at_ms !== undefined)
       await utimes(temporary, new Date(), new Date(file.modified_at_ms));
@@ -455,7 +464,9 @@ export async function saveOutputs(
     layout,
     onBytes = () => {},
     signal,
+    beforeSave,
   }: {
+    readonly beforeSave?: BeforeSave | undefined;
     readonly isWanted: (path: string, isDirectory: boolean) => boolean;
     /** Receives the directories and links. */
     readonly layout?: LayoutWriter;
@@ -474,7 +485,7 @@ export async function saveOutputs(
       const inner = timeMs === undefined ? packed : { ...packed, modified_at_ms: timeMs };
       if (!isWanted(inner.path, inner.directory === true)) return;
       if (!isRegularFile(inner)) return await layout?.add(inner);
-      await saveOutput(async () => bytes, inner, root, signal === undefined ? {} : { signal });
+      await saveOutput(async () => bytes, inner, root, { beforeSave, ...(signal && { signal }) });
     });
   } catch (error) {
     throw downloadError(error, root);

@@ -35,6 +35,7 @@ import {
   storedOutputs,
 } from '../tasks/outputs.ts';
 import { decisiveRank, followRanks } from './follow-ranks.ts';
+import { keepReplaced } from './replaced-files.ts';
 
 /** Long-poll timeout for the next result. */
 const waitMs = 20_000;
@@ -419,7 +420,9 @@ async function fetchFilesOf(
     if (content === undefined) return await client.readOutput(task.id, path, cli.openHandover);
     return Readable.from([Buffer.from(content, 'base64')]);
   };
-  await fetchOutputs(cli, client, task.id, { files, directory: into, globs, read });
+  const beforeSave =
+    array.outputs_keyed_by === 'name' ? keepReplaced(cli, array.id, into) : undefined;
+  await fetchOutputs(cli, client, task.id, { files, directory: into, globs, read, beforeSave });
   onFiles?.(files.filter(isRegularFile).length);
 }
 

@@ -172,6 +172,36 @@ test('each sweep has its own directory, with the parameters of its items', async
   }
 });
 
+test('a sweep keeps the earlier results that its named outputs replace', async () => {
+  const sweep = async (items: string) =>
+    (await map(`-o 'out/r{#}' --into @named 'mkdir -p out; echo {} >out/r{#}' ::: ${items}`))
+      .stderr;
+  assert.doesNotMatch(await sweep('a same'), /replacing/);
+  const stderr = await sweep('b same');
+  const [, kept = stderr, id = ''] = /versions are in (\S+\/(g\d+)\.replaced)/.exec(stderr) ?? [];
+  const named = join(directory, 'named');
+  await writeFile(join(named, 'out/r1'), 'edited\n');
+  await runCliToCompletion(['fetch', id, '--into', named], { home });
+  const versions = [kept, `${kept}-2`, named].map((top) => readFile(join(top, 'out/r1'), 'utf8'));
+  assert.deepEqual(await Promise.all(versions), ['a\n', 'edited\n', 'b\n']);
+  await assert.rejects(readFile(join(kept, 'out/r2')), { code: 'ENOENT' });
+});
+
+test('retrying all failed items of a job array continues its pipeline', async () => {
+  const muster = async (line: string) =>
+    (await runCliToCompletion(wordsOf(line), { home, env })).stdout.trim();
+  const script = 'test {} = ok || test -e state/tried || { touch state/tried; exit 1; }';
+  const id = await muster(`map -d --checkpoint state 'mkdir -p state; ${script}' ::: a ok b`);
+  await muster(`run -d --name report --after ${id}:ok -- echo continued`);
+  await muster(`wait ${id} report`);
+  const completed = await muster(`tasks show -q ${id}.2`);
+  // A retry of the array would also run the third item.
+  assert.match(await muster(`retry ${id}.1 ${id}.2`), /^\w{10,}\n\w{10,}$/);
+  assert.equal(await muster(`retry ${id}.1 ${id}.3`), id);
+  assert.equal(await muster('logs --follow report'), 'continued');
+  assert.equal(await muster(`tasks show -q ${id}.2`), completed);
+});
+
 test('a failed task is reported with its item or index', async () => {
   const { code, stderr } = await map("'test {1} = fig' ::: fig 'ripe pear' ::: 7");
   assert.equal(code, 1);

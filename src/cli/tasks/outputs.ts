@@ -4,6 +4,7 @@ import { existsSync } from 'node:fs';
 import { access, constants, mkdir, stat } from 'node:fs/promises';
 import { dirname, posix } from 'node:path';
 import type { Readable } from 'node:stream';
+import type { BeforeSave } from '../../client/files.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import { handoverBytesMin } from '../../core/task-files/model/handover.ts';
 import { type TaskView } from '../../core/tasks/api/tasks.ts';
@@ -117,6 +118,7 @@ export async function fetchOutputs(
     files,
     directory,
     globs,
+    beforeSave,
     read = (path) =>
       client.readOutput(
         taskId,
@@ -124,6 +126,7 @@ export async function fetchOutputs(
         files.some((file) => file.size_bytes >= handoverBytesMin) ? cli.openHandover : undefined,
       ),
   }: {
+    readonly beforeSave?: BeforeSave | undefined;
     readonly read?: (path: string) => Promise<Readable>;
     readonly files: readonly StoredEntry[];
     readonly directory: string;
@@ -146,7 +149,8 @@ export async function fetchOutputs(
       await withInterruptCleanup(cli.remoteCaller, (signal) => {
         const save = file.packed_files === undefined ? saveOutput : saveOutputs;
         return retryTransfer<unknown>(
-          (onBytes) => save(open, file, directory, { onBytes, isWanted, layout, signal }),
+          (onBytes) =>
+            save(open, file, directory, { onBytes, isWanted, layout, signal, beforeSave }),
           bar.add,
         );
       });
