@@ -5,6 +5,7 @@ import { stripVTControlCharacters } from 'node:util';
 import { type BuildOptions, buildArguments } from '../../../domain/runtimes/build-options.ts';
 import {
   canonicalImageName,
+  type ImageReference,
   isLoopbackRegistry,
   parseImageName,
 } from '../../../domain/runtimes/image-reference.ts';
@@ -196,10 +197,7 @@ export class EngineImages {
     const tagged = canonicalImageName({ ...reference, digest: null });
     // Podman prefixes locally built images with `localhost/`.
     const names = [tagged, `localhost/${tagged.replace(/^docker\.io\/(library\/)?/, '')}`];
-    // The digest of a local build is its id.
-    const pinned =
-      digest === null ? [] : [canonicalImageName(reference), musterTag(digest), digest];
-    for (const each of digest === null ? names : pinned) {
+    for await (const each of digest === null ? names : this.#pinnedNames(reference, digest)) {
       const image = await inspectUnlessKept(this.#engine, each);
       if (image === null) continue;
       const { Id: id, Size: sizeBytes } = image;
@@ -210,6 +208,22 @@ export class EngineImages {
       return { digest: idDigest, sizeBytes, ...(registryDigest && { registryDigest }) };
     }
     return null;
+  }
+
+  /** Yields the names and ids under which the engine may have the image with this digest. */
+  async *#pinnedNames(reference: ImageReference, digest: string): AsyncGenerator<string> {
+    // The digest of a local build is its id.
+    yield* [canonicalImageName(reference), musterTag(digest), digest];
+    if (this.#engine.program !== 'podman') return;
+    // Podman no longer resolves NAME@DIGEST once that name has moved to another image.
+    const listed = await this.#engine.request([
+      'images',
+      '--all',
+      '--format',
+      '{{.Digest}} {{.ID}}',
+    ]);
+    for (const line of listed.split('\n'))
+      if (line.startsWith(`${digest} `)) yield line.slice(digest.length + 1);
   }
 
   /** Builds an image once. Its tag is derived from the context and the options. */
