@@ -93,6 +93,10 @@ describe('image tags in projects', () => {
       });
       await node.expect('backup', 'shop', `--to=${node.name}`);
       assert.equal(await versionAfter('deploy --yes'), '18');
+      await until('the files of the old container are deleted', async () => {
+        const { stdout } = await node.machine.execute(program, ['images'], { env });
+        return !stdout.includes('muster-container');
+      });
       // Since the pull, only the node has known the digest.
       assert.equal(await versionAfter('restore shop'), '16');
       await remove();

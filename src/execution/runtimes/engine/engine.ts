@@ -59,6 +59,7 @@ interface InspectResults {
     readonly RepoTags?: readonly string[] | null;
     readonly RepoDigests?: readonly string[] | null;
     readonly Size: number;
+    readonly Parent?: string;
     readonly RootFS: { readonly Layers: readonly string[] };
     readonly Architecture: string;
     readonly Config: ImageConfig;

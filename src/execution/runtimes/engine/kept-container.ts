@@ -7,7 +7,7 @@
  */
 import { createHash } from 'node:crypto';
 import { join } from 'node:path';
-import { MusterError } from '../../../lib/errors.ts';
+import { MusterError, succeeds } from '../../../lib/errors.ts';
 import { Directory } from '../../../lib/linux/directory.ts';
 import { directoryLabel } from './create-arguments.ts';
 import type { Engine } from './engine.ts';
@@ -79,7 +79,7 @@ async function saveContainer(
   await engine.remove(name);
   // The engine refuses this while the new image is based on the old one.
   if (saved && saved.Id !== (await engine.inspect('image', tag))?.Id)
-    await engine.request(['rmi', saved.Id]).catch(() => undefined);
+    await removeCommits(engine, saved.Id, image).catch(() => undefined);
 }
 
 /** Deletes the layer's container and image. Rejects with UNAVAILABLE. */
@@ -88,7 +88,30 @@ export async function freeContainer(engine: Engine | null, layer: string): Promi
   if (last === undefined) return;
   if (engine === null) throw new MusterError('UNAVAILABLE', 'no container engine is available');
   await engine.remove(last.name);
-  if (await engine.inspect('image', tagOf(layer))) await engine.request(['rmi', tagOf(layer)]);
+  if (await engine.inspect('image', tagOf(layer)))
+    await removeCommits(engine, tagOf(layer), last.image);
+}
+
+/**
+ * Deletes an image and the commits beneath it. A plain `rmi` would also delete a base whose tag has moved,
+ * which a rollback or a restore may need.
+ */
+async function removeCommits(engine: Engine, name: string, baseId?: string): Promise<void> {
+  const untagged = async (id: string | undefined) => {
+    const image = id ? await engine.inspect('image', id) : null;
+    return image?.RepoTags?.length ? null : image;
+  };
+  const removeOnly = (id: string) => succeeds(engine.request(['rmi', '--no-prune', id]));
+  const base = await untagged(baseId);
+  const top = base && (await engine.inspect('image', name));
+  // Podman has had `--no-prune` since version 4.3.
+  if (!top || !(await removeOnly(name))) {
+    await engine.request(['rmi', name]);
+    return;
+  }
+  let parent = await untagged(top.Parent);
+  while (parent && parent.Id !== base.Id && (await removeOnly(parent.Id)))
+    parent = await untagged(parent.Parent);
 }
 
 /** Kills the running containers whose name contains this text, without removing them. */
