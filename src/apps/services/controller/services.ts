@@ -491,6 +491,9 @@ export class Services implements Reconciler {
     this.#memories.set(id, plan.memory);
     this.#planBefore(id, plan.dueAtMs);
     if (service !== state.service) out.steps.push(this.#services.put(name, service));
+    // The step applies after this round, so only another round releases the containers of the other version.
+    if (service.member && service.isProven && !state.service.isProven)
+      this.#planBefore(id, state.at.nowMs);
     if (generation < state.service.generation)
       out.steps.push(...this.#historySteps([service], [], null));
     out.stop.push(...plan.stop);
