@@ -20,10 +20,12 @@ import { encodeFrameHead } from '../../../src/lib/rpc/frames.ts';
 import { until } from '../../support/until.ts';
 import { startClients } from '../support/clients-in-failover.ts';
 import { controllersOf, untilLeader, untilRedundant } from '../support/controllers.ts';
+import { busyMachineEnv } from '../support/machine-loss.ts';
 import type { MusterNode } from '../support/muster-node.ts';
 import { type TestBed, useTestBed } from '../support/test-bed.ts';
 import { Tunnel } from '../support/tunnel.ts';
 
+const startOptions = { env: busyMachineEnv };
 const echoSecret = ['run', '--secret', 'WORD', '--', 'sh', '-c', 'echo "$WORD"'];
 
 async function setSecret(node: MusterNode, value: string): Promise<void> {
@@ -66,7 +68,7 @@ describe('three controllers', () => {
 
   useTestBed(async (testBed) => {
     bed = testBed;
-    const [one, two, three, four] = await bed.cluster(['one', 'two', 'three', 'worker']);
+    const [one, two, three, four] = await bed.cluster(['one', 'two', 'three', 'worker'], startOptions);
     all = [one, two, three];
     worker = four;
     await setSecret(one, 'first');
@@ -149,7 +151,7 @@ describe('three controllers', () => {
     const route = ['blackhole', bed.lan.addressOf(leader.machine)];
     await follower.stop();
     await follower.machine.execute('ip', ['route', 'add', ...route]);
-    await follower.up();
+    await follower.up(startOptions);
     const refusal = await until('the node has taken up its role', async () => {
       const client = await follower.client();
       const outcome = await client.promote({ dry_run: true }).then(() => 'allowed', errorText);
@@ -170,7 +172,7 @@ describe('three controllers', () => {
       const database = new DatabaseSync(join(follower.home, 'store.sqlite'));
       database.exec(sql);
       database.close();
-      await follower.up();
+      await follower.up(startOptions);
     }
     await restartWith(`insert into schema_migrations values (9999, 'future', '', 0)`);
     await until('the cause is reported', async () =>
@@ -252,7 +254,7 @@ describe('three controllers', () => {
     // The old leader misses a CA rotation, and must receive the new key when it returns.
     await successor.expect('ca', 'regen', '--yes');
     await bed.powerOn(leader);
-    await leader.up();
+    await leader.up(startOptions);
     await untilRedundant(worker);
     await successor.expect('controllers', 'transfer', leader.name);
     assert.equal(await leader.expect(...echoSecret), 'second\n');
@@ -301,7 +303,7 @@ describe('three controllers', () => {
     await standby.expect('promote', '--yes');
     assert.equal(await standby.expect(...echoSecret), 'third\n');
     await bed.powerOn(leader);
-    await leader.up();
+    await leader.up(startOptions);
     await until('the old leader has given up its keys', () => !existsSync(join(leader.home, 'ca')));
     assert.ok(readdirSync(leader.home).some((name) => name.startsWith('superseded-')));
     assert.equal(await standby.expect('run', '--on', leader.name, '--', 'echo', 'hi'), 'hi\n');
@@ -315,7 +317,7 @@ describe('three controllers', () => {
     await until('etcd has stopped', () => !runsEtcd(leader));
     await setSecret(leader, 'fourth');
     await leader.stop();
-    await leader.up();
+    await leader.up(startOptions);
     assert.equal(await leader.expect(...echoSecret), 'fourth\n');
   });
 });
