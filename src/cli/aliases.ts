@@ -195,9 +195,11 @@ function forCompose(words: readonly string[], isInProject: boolean): readonly st
   return forProject(command);
 }
 
-/** Whether the line is a `down` that would mean the project in a Compose directory. */
-export function isPlainDown(argv: readonly string[]): boolean {
-  return argv[firstArgument(argv)] === 'down' && !argv.some((flag) => nodeFlag.test(flag));
+/** The line's `up` or `down`, if it would mean the project in a Compose directory. */
+export function plainUpOrDown(argv: readonly string[]): 'up' | 'down' | undefined {
+  if (argv.some((flag) => nodeFlag.test(flag))) return undefined;
+  const verb = argv[firstArgument(argv)];
+  return verb === 'up' || verb === 'down' ? verb : undefined;
 }
 
 export function isComposeCommand(argv: readonly string[]): boolean {

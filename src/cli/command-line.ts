@@ -6,16 +6,16 @@ import {
   composeVariables,
   expandAlias,
   isComposeCommand,
-  isPlainDown,
   isSlurmCommand,
+  plainUpOrDown,
   withSystemCommands,
 } from './aliases.ts';
 import { Cli, type GlobalOptions } from './cli.ts';
 import { globalOptions, type Run, restrictToRemoteCommands } from './command.ts';
 import {
+  checkEnclosingProject,
   isInProject,
   requireComposeFiles,
-  requireUnambiguousDown,
 } from './compose/compose-directory.ts';
 import type { CliContext } from './environment.ts';
 import { OutputClosed, painter } from './output.ts';
@@ -42,7 +42,8 @@ export async function runCommandLine(words: readonly string[], given: CliContext
       const command = received.at(-1) as Command;
       cli = new Cli(context, { ...globalOptions(command), isCompose: isComposeCommand(words) });
       requireComposeFiles(variables);
-      if (isPlainDown(words)) requireUnambiguousDown(context);
+      const verb = plainUpOrDown(words);
+      if (verb) await checkEnclosingProject(cli, verb);
       const handler = await load();
       try {
         // commander's options are untyped; each handler declares the type of its own flags.

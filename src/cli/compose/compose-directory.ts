@@ -3,6 +3,7 @@ import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { shellWords } from '../../lib/command-text.ts';
 import { MusterError } from '../../lib/errors.ts';
+import { printable } from '../../lib/printable.ts';
 import type { Cli } from '../cli.ts';
 
 export const composeFileNames = [
@@ -27,17 +28,23 @@ export function enclosingProject(directory = process.cwd()): string | undefined 
     : enclosingProject(parent);
 }
 
-/** Throws below a project's directory, where Docker Compose's `down` would mean that project. */
-export function requireUnambiguousDown(cli: Pick<Cli, 'env' | 'remoteCaller'>): void {
+/**
+ * Below a project's directory, Docker Compose would apply the verb to that project. Throws for `down`, and
+ * only warns for `up`, which interrupts nothing.
+ */
+export async function checkEnclosingProject(cli: Cli, verb: 'up' | 'down'): Promise<void> {
   const project = cli.remoteCaller === null && !isInProject(cli) && enclosingProject();
-  if (project)
-    throw new MusterError(
-      'INVALID_ARGUMENT',
-      `down could mean the node or the project in ${project}`,
-      {
-        suggestion: `run \`muster system down\` for the node, or for the project: ${shellWords(['cd', project])} && muster down`,
-      },
-    );
+  if (!project) return;
+  const forProject = `for the project: ${shellWords(['cd', project])} && muster ${verb}`;
+  if (verb === 'up')
+    return await cli.note(printable(`muster: up starts the node here; ${forProject}`));
+  throw new MusterError(
+    'INVALID_ARGUMENT',
+    `down could mean the node or the project in ${project}`,
+    {
+      suggestion: `run \`muster system down\` for the node, or ${forProject}`,
+    },
+  );
 }
 
 /** After a mistyped `-f`, the name of a service would otherwise refer to a workload outside the project. */

@@ -1,4 +1,4 @@
-/** Tests the welcome message of `muster up`, and what `muster down` refers to. */
+/** Tests the welcome message of `muster up`, and what `up` and `down` refer to. */
 import assert from 'node:assert/strict';
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -48,7 +48,7 @@ test('a failed sign-in link produces a warning, but a forbidden one is omitted s
   assert.doesNotMatch(denied, /Warning|Console|Join/);
 });
 
-test('below the directory of a project, down stops the node only on request', async (t) => {
+test('below the directory of a project, up warns, and down stops the node only on request', async (t) => {
   const project = mkdtempSync(join(tmpdir(), 'shop-'));
   t.after(() => rmSync(project, { recursive: true }));
   const cwd = join(project, 'data');
@@ -56,6 +56,9 @@ test('below the directory of a project, down stops the node only on request', as
   writeFileSync(join(project, 'compose.yaml'), '');
   const errorOf = async (line: string) => (await runCli(line.split(' '), { cwd })).stderr;
   assert.match(await errorOf('down'), /could mean the node.*cd \S+shop-\w+ && muster down/s);
+  // The invalid setting keeps a node from starting.
+  const up = await runCli(['up'], { cwd, env: { MUSTER_CONTROLLERS_LEASE: 'invalid' } });
+  assert.match(up.stderr, /starts the node here.*&& muster up/);
   for (const line of ['system down', 'down --stop-tasks'])
     assert.doesNotMatch(await errorOf(line), /could mean/, line);
 });
