@@ -68,7 +68,10 @@ describe('three controllers', () => {
 
   useTestBed(async (testBed) => {
     bed = testBed;
-    const [one, two, three, four] = await bed.cluster(['one', 'two', 'three', 'worker'], startOptions);
+    const [one, two, three, four] = await bed.cluster(
+      ['one', 'two', 'three', 'worker'],
+      startOptions,
+    );
     all = [one, two, three];
     worker = four;
     await setSecret(one, 'first');

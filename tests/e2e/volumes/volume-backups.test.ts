@@ -271,6 +271,40 @@ describe('volume transfers and backups', () => {
     assert.equal(listing(filesOf(nas, aside[0]?.name ?? '')), expected);
   });
 
+  for (const kind of ['service', 'project'])
+    test(`a restored ${kind} that fails does not return to the undone update`, {
+      skip,
+    }, async () => {
+      const name = `undone-${kind}`;
+      const cwd = await bed.sharedDirectory(name);
+      async function succeed(args: readonly string[], stdin = '') {
+        const { exitCode, stderr } = await controller.muster(args, { cwd, stdin });
+        assert.equal(exitCode, 0, stderr);
+      }
+      async function deploy(script: string) {
+        const command = ['sh', '-c', script];
+        const flags = ['--secret', 'GATE', '--volume', `${name}:/data`];
+        if (kind === 'service') return await succeed(['deploy', name, ...flags, '--', ...command]);
+        const web = { command, secrets: ['GATE'], 'x-muster': { name: `${name}-web` } };
+        const project = { name, services: { web }, secrets: { GATE: { external: true } } };
+        await writeFile(join(cwd, 'compose.yaml'), JSON.stringify(project));
+        await succeed(['deploy', '--yes', '--allow', 'secret:GATE']);
+      }
+      await succeed(['secrets', 'set', 'GATE'], 'open');
+      await deploy('(printenv GATE || cat /run/secrets/GATE) | grep -q open && exec sleep 600');
+      await succeed(['backup', name, '--to', 'nas']);
+      await succeed(['secrets', 'set', 'GATE'], 'closed');
+      await deploy('exec sleep 600');
+      await succeed(['restore', name, '--yes']);
+      const service = kind === 'service' ? name : `${name}-web`;
+      const { failure: rollback } = await until('the restored version has failed', async () => {
+        const view = await controller.json<ServiceView>('services', 'show', service);
+        return (view.state.startsWith('fail') || Boolean(view.failure)) && view;
+      });
+      await succeed([`${kind}s`, 'remove', name, '--yes']);
+      assert.equal(rollback, null);
+    });
+
   test('uninstall names every volume that it would delete', async () => {
     const { stderr } = await nas.start(['uninstall', '--data', '--force']).ended;
     assert.match(stderr, /will be deleted permanently:\n(.*\n)* {2}volume data\n/);

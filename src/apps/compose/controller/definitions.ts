@@ -234,7 +234,7 @@ async function planService(
     mayWrite: () => false,
     async apply(commit) {
       const { service, related } = prepared();
-      await services.save(service, commit, related);
+      await services.save({ ...service, recoveredGeneration: service.generation }, commit, related);
     },
   };
 }

@@ -456,6 +456,7 @@ export class Deployment {
         const service = {
           ...(imageVolumes && { imageVolumes }),
           ...next,
+          ...(this.#input.restored && { recoveredGeneration: next.generation }),
           member,
           location: placed.location,
           isStopped: this.#input.request.service_settings?.[key]?.stopped ?? false,

@@ -92,7 +92,10 @@ export interface ServiceRecord extends ServiceVersion, Owned {
   readonly isStopped: boolean;
   /** The version that was stopped after a restore, because the service had changed since the backup. */
   readonly outdatedGeneration?: number;
-  /** An update that a recovery has adopted. It may lack its input files, so it is never rolled back. */
+  /**
+   * A version that is never rolled back automatically. One that a recovery has adopted may lack its input
+   * files. One from a backup would return to the update that its restore has undone.
+   */
   readonly recoveredGeneration?: number;
   /** The API request that last changed the service. New replicas are logged under this id. */
   readonly requestId?: string;
