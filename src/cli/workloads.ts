@@ -421,7 +421,7 @@ export async function wait(
 
 /** Resolves with null, or with the reason why the service will not become ready. Rejects with TIMEOUT. */
 async function waitUntilReady(cli: Cli, { name, version }: ServiceView, deadline: number) {
-  const { outcomeOf } = await projects();
+  const { outcomeOf } = await import('./services/deployment.ts');
   for (;;) {
     const service = await cli.request('GET /services/:id', { id: name });
     const outcome = service.state === 'stopped' ? 'stopped' : outcomeOf(service, version);

@@ -1,8 +1,6 @@
 /** Handlers for `muster projects`. */
-import { setTimeout as delay } from 'node:timers/promises';
 import type { ProjectView } from '../../apps/compose/api.ts';
 import type { ServiceView } from '../../apps/services/api.ts';
-import { toleratedRestarts } from '../../apps/services/projects/model/coordination.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import { deleteProject, stopProjectAndWait } from '../../client/projects.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -11,14 +9,17 @@ import { type Cli, listing } from '../cli.ts';
 import { confirm } from '../prompt.ts';
 import { ago, columnsOf, columnsWithin, sparseViewOf } from '../render/column.ts';
 import { ready, state, stateTones } from '../services/columns.ts';
-import { noteAccessWithoutMdns, withAddress, withInterruptNote } from '../services/deployment.ts';
+import {
+  noteAccessWithoutMdns,
+  untilSettled,
+  withAddress,
+  withInterruptNote,
+} from '../services/deployment.ts';
 import { printReplicaLogs } from '../services/replica-logs.ts';
 import type { LogOptions } from '../tasks/log-history.ts';
 
 type Arguments = readonly string[];
 type ProjectServiceView = ProjectView['services'][number];
-
-const pollMs = 300;
 
 const listed = (names: readonly string[]) => names.join(', ') || null;
 
@@ -78,21 +79,6 @@ export async function showProject(cli: Cli, [id = '']: Arguments): Promise<void>
   await (await import('../volumes/transfer-actions.ts')).showProtection(cli, id);
 }
 
-/** Returns why the service will not become ready, null if it is done, and undefined if it needs time. */
-export function outcomeOf(
-  service: ServiceView,
-  deployedVersion: number,
-): string | null | undefined {
-  const { state: current, reason, failure, tasks = [] } = service;
-  if (failure?.version === deployedVersion)
-    return `the update failed and was rolled back: ${failure.reason}`;
-  if (service.reason_code === 'dependency_blocked') return reason;
-  if (current === 'starting' || current === 'updating') return undefined;
-  if (current !== 'failing' && current !== 'failed') return null;
-  const mayRecover = tasks.some(({ restarts }) => restarts > 0 && restarts <= toleratedRestarts);
-  return current === 'failing' && mayRecover ? undefined : `${current}: ${reason}`;
-}
-
 /**
  * Waits until the services are ready or one of them has failed, and prints the project.
  * @returns The exit status.
@@ -116,7 +102,9 @@ async function pollUntilReady(
   first: ProjectView,
   keys: readonly string[],
 ): Promise<number> {
-  const { project, problems } = await untilSettled(cli, client, first, keys);
+  const { project, problems } = await untilSettled(cli, first, keys, () =>
+    client.request('GET /projects/:id', { id: first.name }),
+  );
   const services = await Promise.all(
     project.services.map(async ({ key, service }) => ({
       key,
@@ -128,39 +116,6 @@ async function pollUntilReady(
   for (const problem of problems) await cli.note(printable(`muster: ${problem}`));
   if (problems.length > 0) await cli.note(`muster: see muster projects logs ${project.name}`);
   return problems.length === 0 ? 0 : 1;
-}
-
-/** Prints the progress of the services until they are ready or one of them has failed. */
-export async function untilSettled(
-  cli: Cli,
-  client: MusterClient,
-  first: ProjectView,
-  keys: readonly string[],
-) {
-  const versions = new Map(first.services.map(({ key, service }) => [key, service.version]));
-  const printed = new Map<string, string>();
-  for (
-    let project = first;
-    ;
-    project = await client.request('GET /projects/:id', { id: first.name })
-  ) {
-    const members = project.services.filter(({ key }) => keys.includes(key));
-    for (const { key, service } of members) {
-      const line = `${key}: ${service.state}${service.reason === null ? '' : ` (${service.reason})`}`;
-      // Progress counters would otherwise print a line for each step.
-      const gist = line.replace(/[\d.]+/g, '');
-      if (printed.get(key) !== gist) await cli.note(printable(line));
-      printed.set(key, gist);
-    }
-    const outcomes = members.map(({ key, service }) => ({
-      key,
-      outcome: outcomeOf(service, versions.get(key) ?? 0),
-    }));
-    const problems = outcomes.flatMap(({ key, outcome }) => (outcome ? `${key}: ${outcome}` : []));
-    if (problems.length > 0 || outcomes.every(({ outcome }) => outcome === null))
-      return { project, problems };
-    await delay(pollMs);
-  }
 }
 
 export async function startProject(cli: Cli, [id = '']: Arguments): Promise<number> {

@@ -3,10 +3,10 @@
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Cli } from '../cli.ts';
+import { untilSettled } from '../services/deployment.ts';
 import { takesStdin } from '../tasks/follow-task.ts';
 import { runSpec } from '../tasks/run.ts';
 import { commandOf } from '../terminals/actions.ts';
-import { untilSettled } from './actions.ts';
 import { localProject } from './local-source.ts';
 
 interface OneOffOptions {
@@ -65,9 +65,9 @@ async function startServices(cli: Cli, id: string, names: readonly string[]): Pr
   }
   const { problems } = await untilSettled(
     cli,
-    client,
     await show(),
     needed.map(({ key }) => key),
+    show,
   );
   if (problems.length === 0) return;
   throw new MusterError('UNAVAILABLE', 'a dependency of the service is not ready', {

@@ -2,7 +2,9 @@
 
 import { once } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
+import type { ProjectView } from '../../apps/compose/api.ts';
 import type { ServiceView } from '../../apps/services/api.ts';
+import { toleratedRestarts } from '../../apps/services/projects/model/coordination.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import { untilStopped } from '../../client/services.ts';
 import { publicPortNames } from '../../domain/tasks/port-spec.ts';
@@ -47,6 +49,53 @@ export async function untilReady(cli: Cli, client: MusterClient, first: ServiceV
   const failingText = `${summary}. See: muster services show ${name}; muster services logs ${name}`;
   const problem = state === 'failing' ? failingText : null;
   return { service, problem };
+}
+
+/** Returns why the service will not become ready, null if it is done, and undefined if it needs time. */
+export function outcomeOf(
+  service: ServiceView,
+  deployedVersion: number,
+): string | null | undefined {
+  const { state: current, reason, failure, tasks = [] } = service;
+  if (failure?.version === deployedVersion)
+    return `the update failed and was rolled back: ${failure.reason}`;
+  if (service.reason_code === 'dependency_blocked') return reason;
+  if (current === 'starting' || current === 'updating') return undefined;
+  if (current !== 'failing' && current !== 'failed') return null;
+  const mayRecover = tasks.some(({ restarts }) => restarts > 0 && restarts <= toleratedRestarts);
+  return current === 'failing' && mayRecover ? undefined : `${current}: ${reason}`;
+}
+
+/**
+ * Prints the progress of the services until they are ready or one of them has failed. They are watched
+ * together, because the dependants of a failed service would wait forever.
+ */
+export async function untilSettled<Project extends Pick<ProjectView, 'services'>>(
+  cli: Cli,
+  first: Project,
+  keys: readonly string[],
+  reload: () => Promise<Project>,
+) {
+  const versions = new Map(first.services.map(({ key, service }) => [key, service.version]));
+  const printed = new Map<string, string>();
+  for (let project = first; ; project = await reload()) {
+    const members = project.services.filter(({ key }) => keys.includes(key));
+    for (const { key, service } of members) {
+      const line = `${key}: ${service.state}${service.reason === null ? '' : ` (${service.reason})`}`;
+      // Progress counters would otherwise print a line for each step.
+      const gist = line.replace(/[\d.]+/g, '');
+      if (printed.get(key) !== gist) await cli.note(printable(line));
+      printed.set(key, gist);
+    }
+    const outcomes = members.map(({ key, service }) => ({
+      key,
+      outcome: outcomeOf(service, versions.get(key) ?? 0),
+    }));
+    const problems = outcomes.flatMap(({ key, outcome }) => (outcome ? `${key}: ${outcome}` : []));
+    if (problems.length > 0 || outcomes.every(({ outcome }) => outcome === null))
+      return { project, problems };
+    await delay(pollMs);
+  }
 }
 
 /** Waits for the service's URL. Gateways start listening only once there is a service to serve. */

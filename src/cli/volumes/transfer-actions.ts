@@ -22,11 +22,12 @@ import {
 import { shellWords } from '../../lib/command-text.ts';
 import { errorText, MusterError } from '../../lib/errors.ts';
 import { definedFields } from '../../lib/pick.ts';
+import { printable } from '../../lib/printable.ts';
 import type { Cli } from '../cli.ts';
 import { suggestProjectFiles } from '../compose/recover-files.ts';
 import { confirm, requireConfirmation } from '../prompt.ts';
 import { viewOf } from '../render/column.ts';
-import { untilReady, withInterruptNote } from '../services/deployment.ts';
+import { untilSettled, withInterruptNote } from '../services/deployment.ts';
 import { withPassword } from './repository-password.ts';
 
 type Arguments = readonly string[];
@@ -106,25 +107,40 @@ async function printWarnings(cli: Cli, operation: VolumeOperationView | null | u
   for (const warning of operation?.warnings ?? []) await cli.note(`muster: warning: ${warning}`);
 }
 
-/** Waits for the services that `--stop` interrupted. Their failure does not undo the operation. */
-async function untilServicesReady(cli: Cli, volume: string): Promise<void> {
+/** Like `untilAllReady`, for the services of a project, service or volume. */
+async function untilServicesReady(cli: Cli, volume: string): Promise<number> {
   const volumes = await cli.request('GET /volumes');
-  await untilAllReady(cli, [
+  return await untilAllReady(cli, [
     volume,
     ...(volumes.find(({ name }) => name === volume)?.used_by ?? []),
   ]);
 }
 
-async function untilAllReady(cli: Cli, users: readonly string[]): Promise<void> {
-  const client = await cli.client();
-  for (const service of await client.all('GET /services')) {
-    const isNamed = users.includes(service.name) || users.includes(service.project ?? '');
-    if (!isNamed || !['starting', 'updating'].includes(service.state)) continue;
-    const { problem } = await untilReady(cli, client, service);
-    await cli.note(
-      problem === null ? `${service.name}: ready` : `muster: ${service.name}: ${problem}`,
-    );
-  }
+/**
+ * Waits for the named services and projects after an operation on their data.
+ * @returns The exit status of a recovery: 1 if a service has failed. That does not undo the operation.
+ */
+async function untilAllReady(cli: Cli, users: readonly string[]): Promise<number> {
+  const names = (await (await cli.client()).all('GET /services'))
+    .filter(({ name, project }) => users.includes(name) || users.includes(project ?? ''))
+    .map(({ name }) => name);
+  const load = async () => ({
+    services: await Promise.all(
+      names.map(async (id) => ({
+        key: id,
+        service: await cli.request('GET /services/:id', { id }),
+      })),
+    ),
+  });
+  const { problems } = await withInterruptNote(
+    cli,
+    'muster: stopped waiting; the data is in place, and the services are still starting',
+    async () => untilSettled(cli, await load(), names, load),
+  );
+  if (problems.length === 0) return 0;
+  for (const problem of problems) await cli.note(printable(`muster: ${problem}`));
+  await cli.note('muster: the data is in place, but a service is not ready; see muster logs NAME');
+  return 1;
 }
 
 const fileError = (action: 'read' | 'write', path: string) => (error: unknown) => {
@@ -360,7 +376,8 @@ export async function restoreVolume(
   const started = await withPassword(cli, flags, () =>
     cli.request('POST /volumes/:id/restore', { id, ...options }),
   );
-  await follow(cli, started, true);
+  await follow(cli, started);
+  const status = await untilServicesReady(cli, started.volume);
   if (!into) await suggestProjectFiles(cli, id);
   // A backup does not contain its own settings, so a new cluster has no schedule.
   if (
@@ -371,7 +388,7 @@ export async function restoreVolume(
     await cli.note(
       `muster: no backup of ${id} is scheduled on this cluster; see muster backup --help`,
     );
-  return 0;
+  return status;
 }
 
 const replicationView = viewOf<ReplicationView>('name', {
@@ -481,6 +498,5 @@ export async function promoteVolume(
   const after = await cli.request('GET /volumes/:id/replication', { id: before.name });
   await cli.showOne(replicationView, after);
   await cli.note(`muster: ${after.last_promotion}`);
-  await untilAllReady(cli, after.services);
-  return 0;
+  return await untilAllReady(cli, after.services);
 }

@@ -272,7 +272,7 @@ describe('volume transfers and backups', () => {
   });
 
   for (const kind of ['service', 'project'])
-    test(`a restored ${kind} that fails does not return to the undone update`, {
+    test(`a restored ${kind} that fails is reported, and does not return to the undone update`, {
       skip,
     }, async () => {
       const name = `undone-${kind}`;
@@ -285,8 +285,19 @@ describe('volume transfers and backups', () => {
         const command = ['sh', '-c', script];
         const flags = ['--secret', 'GATE', '--volume', `${name}:/data`];
         if (kind === 'service') return await succeed(['deploy', name, ...flags, '--', ...command]);
-        const web = { command, secrets: ['GATE'], 'x-muster': { name: `${name}-web` } };
-        const project = { name, services: { web }, secrets: { GATE: { external: true } } };
+        const healthcheck = { test: ['CMD', 'sleep', '1'], interval: '1s' };
+        const web = {
+          command,
+          healthcheck,
+          secrets: ['GATE'],
+          'x-muster': { name: `${name}-web` },
+        };
+        // The restore must not keep waiting for this dependant, which also changes with each version.
+        const client = {
+          command: ['sh', '-c', 'exec sleep 600', script],
+          depends_on: { web: { condition: 'service_healthy' } },
+        };
+        const project = { name, services: { client, web }, secrets: { GATE: { external: true } } };
         await writeFile(join(cwd, 'compose.yaml'), JSON.stringify(project));
         await succeed(['deploy', '--yes', '--allow', 'secret:GATE']);
       }
@@ -295,13 +306,15 @@ describe('volume transfers and backups', () => {
       await succeed(['backup', name, '--to', 'nas']);
       await succeed(['secrets', 'set', 'GATE'], 'closed');
       await deploy('exec sleep 600');
-      await succeed(['restore', name, '--yes']);
+      const restore = await controller.muster(['restore', name, '--yes'], { cwd });
       const service = kind === 'service' ? name : `${name}-web`;
-      const { failure: rollback } = await until('the restored version has failed', async () => {
-        const view = await controller.json<ServiceView>('services', 'show', service);
-        return (view.state.startsWith('fail') || Boolean(view.failure)) && view;
-      });
+      const { failure: rollback } = await controller.json<ServiceView>('services', 'show', service);
       await succeed([`${kind}s`, 'remove', name, '--yes']);
+      assert.equal(restore.exitCode, 1, restore.stderr);
+      assert.match(
+        restore.stderr,
+        new RegExp(`muster: ${service}: fail.*the data is in place`, 's'),
+      );
       assert.equal(rollback, null);
     });
 
