@@ -411,23 +411,36 @@ export async function wait(
   const deadline = performance.now() + timeout;
   const { taskNames, others } = await findAll(cli, names, 'all');
   let status = taskNames.length > 0 ? await tasks.waitTasks(cli, taskNames, { timeout }) : 0;
-  for (const service of others.flatMap(servicesOf)) {
-    const problem = await waitUntilReady(cli, service, deadline);
-    await cli.note(printable(`${service.name}: ${problem ?? 'ready'}`));
-    if (problem !== null) status ||= 1;
-  }
+  for (const workload of others)
+    if (!(await waitUntilReady(cli, servicesOf(workload), deadline))) status ||= 1;
   return status;
 }
 
-/** Resolves with null, or with the reason why the service will not become ready. Rejects with TIMEOUT. */
-async function waitUntilReady(cli: Cli, { name, version }: ServiceView, deadline: number) {
+/**
+ * Prints the outcome of each service, and resolves with whether all became ready. It ends at the first
+ * failure, because dependants would wait forever. Rejects with TIMEOUT.
+ */
+async function waitUntilReady(cli: Cli, all: readonly ServiceView[], deadline: number) {
   const { outcomeOf } = await import('./services/deployment.ts');
+  const pending = new Set(all);
   for (;;) {
-    const service = await cli.request('GET /services/:id', { id: name });
-    const outcome = service.state === 'stopped' ? 'stopped' : outcomeOf(service, version);
-    if (outcome !== undefined) return outcome;
+    let hasFailed = false;
+    let awaited: ServiceView | undefined;
+    for (const first of pending) {
+      const service = await cli.request('GET /services/:id', { id: first.name });
+      const outcome = service.state === 'stopped' ? 'stopped' : outcomeOf(service, first.version);
+      if (outcome === undefined) {
+        awaited ??= service;
+        continue;
+      }
+      await cli.note(printable(`${service.name}: ${outcome ?? 'ready'}`));
+      hasFailed ||= outcome !== null;
+      pending.delete(first);
+    }
+    if (hasFailed || awaited === undefined) return !hasFailed;
     if (performance.now() >= deadline) {
-      throw new MusterError('TIMEOUT', `timed out waiting for ${name}, which is ${service.state}`, {
+      const { name, state } = awaited;
+      throw new MusterError('TIMEOUT', `timed out waiting for ${name}, which is ${state}`, {
         suggestion: `see: muster why ${name}`,
       });
     }

@@ -292,12 +292,17 @@ describe('volume transfers and backups', () => {
           secrets: ['GATE'],
           'x-muster': { name: `${name}-web` },
         };
-        // The restore must not keep waiting for this dependant, which also changes with each version.
+        // No command may keep waiting for these dependants, which also change with each version.
         const client = {
           command: ['sh', '-c', 'exec sleep 600', script],
           depends_on: { web: { condition: 'service_healthy' } },
         };
-        const project = { name, services: { client, web }, secrets: { GATE: { external: true } } };
+        const proxy = { ...client, depends_on: ['client'] };
+        const project = {
+          name,
+          services: { client, proxy, web },
+          secrets: { GATE: { external: true } },
+        };
         await writeFile(join(cwd, 'compose.yaml'), JSON.stringify(project));
         await succeed(['deploy', '--yes', '--allow', 'secret:GATE']);
       }
@@ -307,6 +312,7 @@ describe('volume transfers and backups', () => {
       await succeed(['secrets', 'set', 'GATE'], 'closed');
       await deploy('exec sleep 600');
       const restore = await controller.muster(['restore', name, '--yes'], { cwd });
+      const wait = await controller.muster(['wait', name, '--timeout', '30s'], { cwd });
       const service = kind === 'service' ? name : `${name}-web`;
       const { failure: rollback } = await controller.json<ServiceView>('services', 'show', service);
       await succeed([`${kind}s`, 'remove', name, '--yes']);
@@ -315,6 +321,8 @@ describe('volume transfers and backups', () => {
         restore.stderr,
         new RegExp(`muster: ${service}: fail.*the data is in place`, 's'),
       );
+      assert.equal(wait.exitCode, 1, wait.stderr);
+      assert.match(wait.stderr, new RegExp(`${service}: fail`));
       assert.equal(rollback, null);
     });
 
