@@ -58,6 +58,7 @@ export class Controller {
   /** With several controllers: whether the store would accept a commit from this one. */
   mayCommit = () => true;
   readonly #world: World;
+  readonly #held = new Set<string>();
   readonly #oracle: Oracle;
   readonly #store: SimStore;
   readonly #timing: Timing;
@@ -133,6 +134,7 @@ export class Controller {
       wake: () => scheduler.queue.wake(),
       addressOf: (nodeId) => scheduler.nodeDirectory.addressOf(nodeId),
       mayCreateVolumes: () => true,
+      replicaRule: ({ name }) => (this.#held.has(name) ? 'held' : undefined),
       publishRoutes: () => this.#oracle.publishes(services.routes ?? { services: [] }),
     });
     const scheduler = createScheduler({
@@ -144,7 +146,8 @@ export class Controller {
       volumes,
       ...(this.ownNodeId !== null && { ownNodeId: this.ownNodeId }),
       defer: (run) => host.after(0, run),
-      createDispatcher: (...args) => new RefereedDispatcher(world, this.#oracle, ...args),
+      createDispatcher: (...args) =>
+        new RefereedDispatcher(world, this.#oracle, () => services.all, ...args),
       failed: (error) => world.abort(error),
     });
     const checkpoints = new Checkpoints({
@@ -270,6 +273,13 @@ export class Controller {
     const { name, generation, replicas } = service;
     this.#world.note('controller', `saves ${name}: version ${generation}, ${replicas} replicas`);
     this.#request(({ services }) => services.save(service, commitWith()));
+  }
+
+  /** Keeps a service from starting replicas, as a backup or a restore does, or lets it start them again. */
+  holdService(name: string, isHeld: boolean): void {
+    if (isHeld) this.#held.add(name);
+    else this.#held.delete(name);
+    this.#process?.services.replan();
   }
 
   removeService(service: ServiceRecord): void {

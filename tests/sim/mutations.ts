@@ -447,6 +447,12 @@ export const mutations: readonly Mutation[] = [
     to: '[...idle,',
   },
   {
+    name: 'service: a reservation blocks a replica',
+    file: 'src/core/scheduler/reservation.ts',
+    from: 'if (task.demand.isService) return false;',
+    to: '',
+  },
+  {
     name: 'service: a failed update is not rolled back',
     file: 'src/apps/services/model/plan.ts',
     from: 'if (steps.failure !== null) {',

@@ -1,5 +1,6 @@
 /** The production dispatcher, with every input passed to the mirror and every batch to the referee. */
 
+import type { ServiceRecord } from '../../src/apps/services/model/service.ts';
 import type { OwnerOf } from '../../src/core/scheduler/active-task.ts';
 import { Dispatcher, type DispatcherInput } from '../../src/core/scheduler/dispatcher.ts';
 import type { Batch, ImmediateEvent } from '../../src/core/scheduler/outbox.ts';
@@ -8,16 +9,19 @@ import { defaultTiming, type Moment } from '../../src/domain/tasks/timing.ts';
 import { Mirror } from './mirror.ts';
 import type { Oracle } from './oracle.ts';
 import { Referee } from './referee.ts';
+import { ReplicaReferee } from './replica-referee.ts';
 import type { World } from './world.ts';
 
 export class RefereedDispatcher extends Dispatcher {
   readonly #world: World;
   readonly #mirror: Mirror;
   readonly #referee: Referee;
+  readonly #replicaReferee: ReplicaReferee;
 
   constructor(
     world: World,
     oracle: Oracle,
+    services: () => readonly ServiceRecord[],
     timing = defaultTiming,
     volumes?: VolumeLocations,
     ownerOf?: OwnerOf,
@@ -27,6 +31,7 @@ export class RefereedDispatcher extends Dispatcher {
     this.#world = world;
     this.#mirror = new Mirror(timing, ownNodeId);
     this.#referee = new Referee(world, oracle, timing, this, this.#mirror);
+    this.#replicaReferee = new ReplicaReferee(world, this.view, services);
   }
 
   override restore(...args: Parameters<Dispatcher['restore']>): readonly ImmediateEvent[] {
@@ -54,6 +59,7 @@ export class RefereedDispatcher extends Dispatcher {
     const isTickOverdue = (this.wakeAt() ?? Number.POSITIVE_INFINITY) <= at.nowMs;
     const batch = super.drain(at);
     this.#referee.drained(at.nowMs, batch, isTickOverdue);
+    this.#replicaReferee.drained(batch);
     return batch;
   }
 }

@@ -175,10 +175,20 @@ export class ActiveTask implements ReadyTask {
     this.demandKey = this.#demandKey();
   }
 
-  /** An array that is at its limit must not block other tasks with the same requirements. */
+  /**
+   * Tasks with the same requirements must not block each other if only one of them is in an array that is at
+   * its limit, or has a vacancy.
+   */
   #demandKey(): string {
     const key = demandKey(this.demand, this.record.priority);
-    return this.array?.maxRunning ? `${key} ${this.array.id}` : key;
+    const groupId = this.array?.maxRunning ? this.array.id : this.serviceId;
+    return groupId === undefined ? key : `${key} ${groupId}`;
+  }
+
+  /** Undefined unless the task is a replica. */
+  get serviceId(): string | undefined {
+    const { group } = this.record;
+    return group?.kind === 'service' ? group.id : undefined;
   }
 
   get id(): string {

@@ -58,6 +58,7 @@ import { claimantKind, mayPreempt, Preemption } from './preemption.ts';
 import { Reservation } from './reservation.ts';
 import type { EnrolledNode, SchedulerNode } from './scheduler-node.ts';
 import type { UsageRow } from './usage-meter.ts';
+import { type ServiceVacancies, Vacancies } from './vacancies.ts';
 import { countVote } from './verification.ts';
 import { DispatcherView } from './view.ts';
 import { isResult, type Vote, voteOf } from './votes.ts';
@@ -90,6 +91,7 @@ export type DispatcherInput =
     }
   /** The end of a lookup from `Batch.lookups`. `earlier` is the task whose result can be reused. */
   | { readonly type: 'lookup'; readonly taskId: string; readonly earlier: TaskRecord | null }
+  | ({ readonly type: 'vacancies' } & ServiceVacancies)
   /** A volume has been unlocked or moved. */
   | { readonly type: 'volumes' }
   /** Replaces the limits of all accounts. Unlisted accounts have weight 1 and no limit. */
@@ -127,10 +129,11 @@ export class Dispatcher {
   readonly #nodes: NodeSet;
   /** Whether something has changed that may allow a waiting task to be placed. */
   #isPlacementDue = false;
-  readonly #shares = new Shares();
+  readonly #shares = new Shares((account) => this.#vacancies.demandsOf(account));
+  readonly #vacancies: Vacancies;
   readonly #reservation: Reservation;
   readonly #preemption: Preemption;
-  /** The nodes on which a claim has ended since the last placement pass began. */
+  /** The nodes on which a claim or a vacancy has ended since the last placement pass began. */
   readonly #unclaimed = new Set<SchedulerNode>();
   /** The assignments of the current placement pass. They are sent once their bundles are complete. */
   readonly #unsent = new Map<ActiveTask, SchedulerNode>();
@@ -152,13 +155,22 @@ export class Dispatcher {
     this.#timing = timing;
     this.#ownerOf = ownerOf;
     this.#tasks = new ActiveTasks(timing, this.#outbox, ownerOf);
+    this.#vacancies = new Vacancies({
+      taskOf: (id) => this.#tasks.get(id),
+      nodeOf: (id) => this.#nodes.get(id),
+      accountOf: (owner) => ownerOf(owner).account,
+      demandOf: (spec, owner) => this.view.demandFor(spec, owner),
+      onReleased: (node) => this.#unclaimed.add(node),
+    });
     this.#reservation = new Reservation(
       (id) => this.#tasks.get(id),
       (task) => this.#isAtLimit(task),
+      this.#vacancies,
     );
     this.#preemption = new Preemption(
       (id) => this.#tasks.get(id),
       (node) => this.#unclaimed.add(node),
+      this.#vacancies,
     );
     this.#nodes = new NodeSet(
       timing,
@@ -175,6 +187,8 @@ export class Dispatcher {
       bundles: this.#bundles,
       reservation: this.#reservation,
       preemption: this.#preemption,
+      vacancies: this.#vacancies,
+      volumes,
       outbox: this.#outbox,
       ownerOf,
       elasticCapacity: () => this.elasticCapacity,
@@ -295,6 +309,8 @@ export class Dispatcher {
         });
       case 'lookup':
         return this.#finishLookup(at, input.taskId, input.earlier);
+      case 'vacancies':
+        return this.#vacancies.set(input);
       case 'volumes':
         this.#nodes.reconsiderAll();
         this.#isPlacementDue = true;
@@ -413,7 +429,10 @@ export class Dispatcher {
     const claimed = this.#preemption.claimedBy(task);
     const isOpen = (node: SchedulerNode) =>
       node === claimed || !this.#reservation.isBlocked(at, task, node);
-    const mayUse = (node: SchedulerNode) => isOpen(node) && !this.#preemption.blockerOf(task, node);
+    const mayUse = (node: SchedulerNode) =>
+      isOpen(node) &&
+      this.#vacancies.blockerOf(task, node) === null &&
+      !this.#preemption.blockerOf(task, node);
     const isGang = task.record.spec.nodes !== undefined;
     // Wait until all ranks are queued, because their start times can pass in different ticks.
     if (isGang && this.#tasks.gangOf(task).some(({ record }) => record.state !== 'queued'))
@@ -469,6 +488,7 @@ export class Dispatcher {
     this.#bundles.open(at, task, node);
     this.#shares.hold(task.account, task.demand);
     this.#preemption.hold(node, task);
+    this.#vacancies.fill(task, node);
   }
 
   #free(node: SchedulerNode, task: ActiveTask): void {

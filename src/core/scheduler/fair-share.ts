@@ -16,12 +16,26 @@ interface Amounts {
 
 const zero = (): Amounts => ({ tasks: 0, milliCpus: 0, memoryBytes: 0, gpus: 0 });
 
+function addTo(amounts: Amounts, { resources, gpus }: Demand, sign: 1 | -1): void {
+  amounts.tasks += sign;
+  amounts.milliCpus += sign * resources.milliCpus;
+  amounts.memoryBytes += sign * resources.memoryBytes;
+  amounts.gpus += sign * (gpus?.count ?? 0);
+}
+
 /** Tracks each account's share of the cluster: its largest fraction of CPUs, memory or GPUs. */
 export class Shares {
   readonly #held = new Map<string, Amounts>();
   #all = zero();
   /** The limits of each account. An unlisted account has weight 1 and no limit. */
   limits: ReadonlyMap<string, AccountLimits> = new Map();
+
+  readonly #vacanciesOf: (account: string) => readonly Demand[];
+
+  /** @param vacanciesOf Returns the demands for which the account's jobs must leave room in its quota. */
+  constructor(vacanciesOf: (account: string) => readonly Demand[]) {
+    this.#vacanciesOf = vacanciesOf;
+  }
 
   hold(account: string, demand: Demand): void {
     this.#add(account, demand, 1);
@@ -31,12 +45,9 @@ export class Shares {
     this.#add(account, demand, -1);
   }
 
-  #add(account: string, { resources, gpus }: Demand, sign: 1 | -1): void {
+  #add(account: string, demand: Demand, sign: 1 | -1): void {
     const held = this.#held.get(account) ?? zero();
-    held.tasks += sign;
-    held.milliCpus += sign * resources.milliCpus;
-    held.memoryBytes += sign * resources.memoryBytes;
-    held.gpus += sign * (gpus?.count ?? 0);
+    addTo(held, demand, sign);
     if (held.tasks > 0) this.#held.set(account, held);
     else this.#held.delete(account);
   }
@@ -56,7 +67,8 @@ export class Shares {
   reachedLimitOf(account: string, demand: Demand): string | null {
     const limits = this.limits.get(account);
     if (limits === undefined) return null;
-    const held = this.#held.get(account) ?? zero();
+    const held = { ...(this.#held.get(account) ?? zero()) };
+    if (!demand.isService) for (const kept of this.#vacanciesOf(account)) addTo(held, kept, 1);
     if (held.tasks + demand.nodeCount > (limits.maxRunning ?? Number.POSITIVE_INFINITY))
       return `${limits.name} has reached the limit of ${limits.maxRunning} running tasks`;
     const exceeded = exceededQuota(limits, held, demand);

@@ -4,7 +4,7 @@
  *
  * Invariants: a claimant is never preempted, so tasks cannot preempt each other in a cycle. Nothing
  * is preempted unless the claimant then fits. No other task is placed on resources that a claim
- * needs. Claims are not stored: a new controller decides again.
+ * needs, except into a vacancy. Claims are not stored: a new controller decides again.
  */
 
 import { priorities } from '../../domain/tasks/spec.ts';
@@ -14,6 +14,7 @@ import { fitsWithout } from './placement/fits-without.ts';
 import { rules } from './placement/rules.ts';
 import { transientRules } from './reservation.ts';
 import type { SchedulerNode } from './scheduler-node.ts';
+import type { Applicant, Vacancies } from './vacancies.ts';
 
 /** A node on which a claimant fits once the victims, and the tasks that are stopping, have ended. */
 export interface PreemptionPlan {
@@ -27,7 +28,7 @@ interface Claim {
 }
 
 /** A waiting task, or a spec that has not been submitted. */
-export type Claimant = Pick<ActiveTask, 'account' | 'demand' | 'demandKey'>;
+export type Claimant = Applicant & Pick<ActiveTask, 'account' | 'demandKey'>;
 
 /** The queue tries only the first of an account's identical tasks, so those tasks share one claim. */
 const keyOf = ({ account, demandKey }: Claimant) => `${account}\u0000${demandKey}`;
@@ -45,6 +46,7 @@ export function claimantKind({ demand }: Claimant): string {
 export class Preemption {
   readonly #taskOf: (id: string) => ActiveTask | undefined;
   readonly #onReleased: (node: SchedulerNode) => void;
+  readonly #vacancies: Vacancies;
   /** The preemptible tasks on each node that has any. */
   readonly #preemptible = new Map<SchedulerNode, Set<ActiveTask>>();
   /** The claims by `keyOf`, oldest first. */
@@ -54,7 +56,9 @@ export class Preemption {
   constructor(
     taskOf: (id: string) => ActiveTask | undefined,
     onReleased: (node: SchedulerNode) => void,
+    vacancies: Vacancies,
   ) {
+    this.#vacancies = vacancies;
     this.#taskOf = taskOf;
     this.#onReleased = onReleased;
   }
@@ -104,7 +108,7 @@ export class Preemption {
 
   /** Returns a task whose claim leaves too little of the node for this task, or null. */
   blockerOf(task: Claimant, node: SchedulerNode): ActiveTask | null {
-    if (this.#claims.size === 0) return null;
+    if (this.#claims.size === 0 || this.#vacancies.awaits(task, node)) return null;
     const own = keyOf(task);
     const other = this.#claims.entries().find(([key, claim]) => claim.node === node && key !== own);
     if (other === undefined) return null;
@@ -160,10 +164,13 @@ export class Preemption {
     return { node, victims };
   }
 
-  /** The demands of the node's claims in order, followed by the task's unless it is among them. */
+  /** The demands of the node's vacancies and claims, followed by the task's unless it is among them. */
   #demandsOn(node: SchedulerNode, task: Claimant): readonly Demand[] {
-    const claims = [...this.#claims.values()].filter((claim) => claim.node === node);
-    const demands = claims.map((claim) => claim.task.demand);
+    const vacancies = this.#vacancies.aheadOf(task, node);
+    const claimants = [...this.#claims.values()]
+      .flatMap((claim) => (claim.node === node ? claim.task : []))
+      .filter(({ serviceId }) => !vacancies.some((one) => one.serviceId === serviceId));
+    const demands = [...vacancies, ...claimants].map(({ demand }) => demand);
     return this.claimedBy(task) === node ? demands : [...demands, task.demand];
   }
 }

@@ -145,7 +145,7 @@ class AccountBuckets<Task extends ReadyTask> {
   /** Number of entries in `#sorted` that this pass has visited. */
   #visitedCount = 0;
   readonly #new = new Heap<Entry<Task>>(
-    (a, b) => isOlder(a.task, b.task),
+    (a, b) => isAhead(a.task, b.task),
     ({ isStale }) => !isStale,
   );
   /** Entries that this pass has visited without finding a node. */
@@ -209,7 +209,7 @@ class AccountBuckets<Task extends ReadyTask> {
       else if (other?.isStale) this.#new.pop();
       else {
         const isSortedFirst =
-          other === undefined || (sorted !== undefined && isOlder(sorted.task, other.task));
+          other === undefined || (sorted !== undefined && isAhead(sorted.task, other.task));
         const entry = isSortedFirst ? sorted : other;
         if (entry === undefined) return undefined;
         if (entry.retryAtMs > 0 && !by.shouldRetry(entry)) this.skip(entry, entry.retryAtMs);
@@ -254,10 +254,11 @@ function waitsIn(demandKey: string, task: ReadyTask): boolean {
 
 function isBefore<Task extends ReadyTask>(a: AccountHead<Task>, b: AccountHead<Task>): boolean {
   const isEqual = a.task.priority === b.task.priority && a.share !== b.share;
-  return isEqual ? a.share < b.share : isOlder(a.task, b.task);
+  return isEqual ? a.share < b.share : isAhead(a.task, b.task);
 }
 
-/** Orders the tasks of one account by priority, then by age. */
-function isOlder(a: ReadyTask, b: ReadyTask): boolean {
-  return a.priority === b.priority ? a.order < b.order : a.priority > b.priority;
+/** Orders the tasks of one account by priority, then replicas before jobs, then by age. */
+function isAhead(a: ReadyTask, b: ReadyTask): boolean {
+  if (a.priority !== b.priority) return a.priority > b.priority;
+  return a.demand.isService === b.demand.isService ? a.order < b.order : a.demand.isService;
 }

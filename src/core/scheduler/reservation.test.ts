@@ -18,6 +18,7 @@ test('releasing a reservation triggers a placement pass only if it blocked anoth
   const reservation = new Reservation(
     () => undefined,
     () => false,
+    { aheadOf: () => [] },
   );
   const late = { nowMs: 1e6, wallMs: 1e6 };
   const needsAnotherPass = (isTried: boolean) => {

@@ -6,10 +6,10 @@
 import { timedSpec } from '../../domain/tasks/assignment.ts';
 import type { Moment } from '../../domain/tasks/timing.ts';
 import type { ActiveTask } from './active-task.ts';
-
-import { addResources, noResources } from './placement/candidate.ts';
+import { fitsWithout } from './placement/fits-without.ts';
 import { rules } from './placement/rules.ts';
 import type { SchedulerNode } from './scheduler-node.ts';
+import { jobsOn, type Vacancies } from './vacancies.ts';
 
 /** Age at which a task that fits nowhere may get a reservation. */
 const reserveAfterMs = 30_000;
@@ -29,7 +29,7 @@ export const transientRules = new Set(['cpus', 'memory', 'gpus', 'attempts']);
 /**
  * Reserves one node for the longest-waiting task that fits nowhere because smaller tasks take every
  * freed resource. Other tasks may use the node (backfill) only if they will end before the waiting
- * task can start.
+ * task can start. Replicas are exempt, because their wait would be an outage.
  *
  * A multi-node job reserves all the nodes that it needs, or none. Only one task holds a reservation at a
  * time, so two such jobs never wait for each other's nodes.
@@ -44,6 +44,7 @@ export class Reservation {
   readonly #taskOf: (id: string) => ActiveTask | undefined;
 
   readonly #isAtLimit: (task: ActiveTask) => boolean;
+  readonly #vacancies: Pick<Vacancies, 'aheadOf'>;
   #scans = 0;
   /**
    * Caches the resource requests (by `demandKey`) that no node could satisfy even with a
@@ -54,7 +55,9 @@ export class Reservation {
   constructor(
     taskOf: (id: string) => ActiveTask | undefined,
     isAtLimit: (task: ActiveTask) => boolean,
+    vacancies: Pick<Vacancies, 'aheadOf'>,
   ) {
+    this.#vacancies = vacancies;
     this.#taskOf = taskOf;
     this.#isAtLimit = isAtLimit;
   }
@@ -132,8 +135,7 @@ export class Reservation {
   isBlocked({ wallMs }: Moment, task: ActiveTask, node: SchedulerNode): boolean {
     const other = this.taskFor(node);
     if (other === null || other === task || task.priority > other.priority) return false;
-    // A replica would preempt that task as soon as it had started.
-    if (task.demand.isService && other.record.spec.preemptible) return false;
+    if (task.demand.isService) return false;
     // The queue tries identical tasks of one account strictly in order. If this task is identical
     // to the one that holds the reservation, it must be ahead of that task, so it may use the node.
     if (task.demandKey === other.demandKey && task.account === other.account) return false;
@@ -151,25 +153,12 @@ export class Reservation {
   }
 
   /** Whether the task would fit once everything on the node except services has ended. */
-  #couldHost(node: SchedulerNode, { demand }: ActiveTask): boolean {
+  #couldHost(node: SchedulerNode, waiting: ActiveTask): boolean {
+    const { demand } = waiting;
     if (!rules.every((rule) => transientRules.has(rule.name) || rule.passes(node, demand)))
       return false;
-    let held = noResources;
-    const ending = new Set<string>();
-    for (const id of node.allocation.tasks.keys()) {
-      const task = this.#taskOf(id);
-      if (task?.record.spec.lifetime === 'service')
-        held = addResources(held, task.demand.resources);
-      else ending.add(id);
-    }
-    const { milliCpus, memoryBytes } = demand.resources;
-    const endingBytes = node.reserved.memoryBytes - held.memoryBytes;
-    return (
-      milliCpus <= node.capacity.milliCpus - held.milliCpus &&
-      memoryBytes <= node.capacity.memoryBytes - held.memoryBytes &&
-      memoryBytes <= node.memoryFreeBytes + endingBytes &&
-      (demand.gpus === null || node.gpus.without(ending).pick(demand.gpus) !== null)
-    );
+    const kept = this.#vacancies.aheadOf(waiting, node).map((vacancy) => vacancy.demand);
+    return fitsWithout(node, jobsOn(node, this.#taskOf), [...kept, demand]);
   }
 
   /** Like `#freeAt`, but allows for a node that already has room for one rank of a multi-node job. */

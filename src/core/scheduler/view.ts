@@ -28,9 +28,11 @@ import { unlockedWriterWarning } from './placement/remote-mounts.ts';
 import { permanentPolicyRefusal, policyRefusal } from './placement/rules.ts';
 import { type Estimate, kindOf } from './placement/run-history.ts';
 import { isTrustedFor } from './placement/trust.ts';
+import type { VolumeLocations } from './placement/volume-locations.ts';
 import { mayPreempt, type Preemption } from './preemption.ts';
 import type { Reservation } from './reservation.ts';
 import type { SchedulerNode } from './scheduler-node.ts';
+import type { Vacancies } from './vacancies.ts';
 import { explainPreemption, whyWaiting } from './wait-reason.ts';
 
 /** The dispatcher's live state, which the view never changes. */
@@ -41,6 +43,8 @@ interface DispatcherState {
   readonly bundles: Bundles;
   readonly reservation: Reservation;
   readonly preemption: Preemption;
+  readonly vacancies: Vacancies;
+  readonly volumes: Pick<VolumeLocations, 'nodeOf'>;
   readonly outbox: Pick<Outbox, 'undrained'>;
   readonly ownerOf: OwnerOf;
   elasticCapacity(): ElasticCapacity;
@@ -136,6 +140,10 @@ export class DispatcherView {
 
   node(nodeId: string): Readonly<SchedulerNode> | undefined {
     return this.#state.nodeSet.get(nodeId);
+  }
+
+  nodeOfVolume(name: string): string | undefined {
+    return this.#state.volumes.nodeOf(name);
   }
 
   accountOf(owner: string): string {
@@ -338,6 +346,7 @@ export class DispatcherView {
       nodes: [...this.#state.nodeSet.values()],
       reservation: this.#state.reservation,
       claimOn: (node: SchedulerNode) => this.#state.preemption.blockerOf(claimant, node),
+      vacancyOn: (node: SchedulerNode) => this.#state.vacancies.blockerOf(claimant, node),
       reachedLimit:
         (active && this.#state.bundles.reachedLimitOf(active)) ??
         this.#state.shares.reachedLimitOf(owner.account, demandOf(spec)),
@@ -354,7 +363,7 @@ export class DispatcherView {
     const isWaiting = context.reachedLimit === null && !found.nodes.some(({ fits }) => fits);
     const mayUse = (node: SchedulerNode) => {
       const other = this.#state.reservation.taskFor(node);
-      return other === null || other.priority < priority || other.record.spec.preemptible === true;
+      return other === null || other.priority < priority || demand.isService;
     };
     const plan =
       isWaiting &&

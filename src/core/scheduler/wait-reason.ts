@@ -17,6 +17,8 @@ interface WaitContext {
   readonly reservation: Reservation;
   /** Returns the task for which preemption has freed what this task needs on the node. */
   claimOn(node: SchedulerNode): ActiveTask | null;
+  /** Returns the name of a service whose next replica needs what this task would take on the node. */
+  vacancyOn(node: SchedulerNode): string | null;
   /** Describes the account's limit that holds the task back, or is null. */
   readonly reachedLimit: string | null;
   taskOf(id: string): ActiveTask | undefined;
@@ -36,6 +38,12 @@ export function whyWaiting(context: WaitContext, demand: Demand, taskId?: string
   if (reachedLimit !== null && nodes.length > 0) return explainAccountLimit(found, reachedLimit);
   const verdicts = found.nodes.map((verdict, index) => {
     const node = nodes[index];
+    const service = node && verdict.fits ? context.vacancyOn(node) : null;
+    if (service !== null) {
+      const detail = `the free resources are reserved for the next replica of ${service}`;
+      const rule: RuleVerdict = { rule: 'vacancy', pass: false, detail };
+      return { ...verdict, fits: false, rules: [...verdict.rules, rule] };
+    }
     const claimant = node && verdict.fits ? context.claimOn(node) : null;
     if (claimant) {
       const detail = `the free resources are reserved for the ${claimantKind(claimant)} ${nameOf(claimant)}`;
@@ -43,7 +51,7 @@ export function whyWaiting(context: WaitContext, demand: Demand, taskId?: string
       return { ...verdict, fits: false, rules: [...verdict.rules, rule] };
     }
     const other = node && reservation.taskFor(node);
-    if (!other || other.id === taskId) return verdict;
+    if (!other || other.id === taskId || demand.isService) return verdict;
     const detail = `the node is reserved for ${nameOf(other)}, which has waited longest`;
     const rule: RuleVerdict = { rule: 'reserved', pass: false, detail };
     return { ...verdict, fits: false, rules: [...verdict.rules, rule] };

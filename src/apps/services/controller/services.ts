@@ -6,6 +6,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { QueueSlotBudget } from '../../../core/scheduler/active-tasks.ts';
 import type { Batch } from '../../../core/scheduler/outbox.ts';
+import type { ServiceVacancies } from '../../../core/scheduler/vacancies.ts';
 import type { DispatcherView } from '../../../core/scheduler/view.ts';
 import type {
   ReconcileChanges,
@@ -14,7 +15,7 @@ import type {
 } from '../../../core/tasks/controller/reconciler.ts';
 import { derivedSpec } from '../../../domain/tasks/admitted-spec.ts';
 import { publicPortNames } from '../../../domain/tasks/port-spec.ts';
-import { blobsOf, hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
+import { blobsOf, hostMountsOf, mountedVolumesOf } from '../../../domain/tasks/storage-spec.ts';
 import { defaultTiming, type Moment } from '../../../domain/tasks/timing.ts';
 import { toHex } from '../../../lib/bytes.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
@@ -51,6 +52,7 @@ import { addressReservations } from '../model/project-routes.ts';
 import { publishedPortsOf } from '../model/published-ports.ts';
 import {
   areReplicasReported,
+  desiredReplicaCount,
   homeNodeOf,
   type ObservedProject,
   observeService,
@@ -69,6 +71,7 @@ import {
   keptContainersOf,
   type ServiceRecord,
 } from '../model/service.ts';
+import { planVacancies } from '../model/vacancies.ts';
 import type { DependencyWait } from '../projects/model/coordination.ts';
 import type { ProjectRecord } from '../projects/model/project.ts';
 import { planRelocation } from '../projects/model/relocation.ts';
@@ -120,6 +123,8 @@ export class Services implements Reconciler {
   readonly #due = new Map<string, number>();
   /** By service id. */
   readonly #memories = new Map<string, ServiceMemory>();
+  /** By service id. See `planVacancies`. */
+  readonly #footprints = new Map<string, readonly string[]>();
   #routes: ServiceRoutes | null = null;
   #replicaNodes: ReplicaNodes = new Map();
   #containers: readonly { readonly id: string; readonly nodeId: string | null }[] | null = null;
@@ -375,7 +380,8 @@ export class Services implements Reconciler {
   }
 
   reconcile(at: Moment, tasks: DispatcherView, changed: ReconcileChanges): ReconcileResult {
-    const result: ReconcileResult = { start: [], stop: [], steps: [] };
+    const vacancies: ServiceVacancies[] = [];
+    const result: ReconcileResult = { start: [], stop: [], steps: [], vacancies };
     const ids = this.#takeDue(at, changed);
     if (ids.size === 0 && !changed.haveNodesChanged) return result;
     const byId = new Map(this.all.map((service) => [service.id, service]));
@@ -404,6 +410,7 @@ export class Services implements Reconciler {
         randomHex: () => this.newId(),
       };
       const plan = planService(state);
+      vacancies.push(this.#vacanciesOf({ ...state, service: plan.service }, tasks));
       const fallsAsleep = plan.service.isAsleep && !service.isAsleep;
       const next = fallsAsleep ? withSleepers(plan.service, tasks) : plan.service;
       this.#apply(
@@ -515,7 +522,28 @@ export class Services implements Reconciler {
     }
   }
 
-  #stopRemoved(serviceId: string, tasks: DispatcherView, { stop }: ReconcileResult): void {
+  #vacanciesOf({ service, replicas, project }: PlannerInput, tasks: DispatcherView) {
+    const { vacancies, footprint } = planVacancies({
+      service,
+      replicas,
+      wanted: desiredReplicaCount(service, tasks),
+      footprint: this.#footprints.get(service.id),
+      homeId:
+        homeNodeOf(service, project?.nodeId ?? null) ??
+        service.dataNode?.nodeId ??
+        tasks.nodeOfVolume(mountedVolumesOf(service.spec)[0] ?? ''),
+    });
+    this.#footprints.set(service.id, footprint);
+    return vacancies;
+  }
+
+  #stopRemoved(
+    serviceId: string,
+    tasks: DispatcherView,
+    { stop, vacancies }: ReconcileResult,
+  ): void {
+    vacancies?.push({ serviceId, name: '', owner: '', specs: [], nodeIds: [] });
+    this.#footprints.delete(serviceId);
     this.#memories.delete(serviceId);
     for (const { record } of tasks.tasksInGroup(serviceId)) {
       if (record.cancelReason !== null) continue;

@@ -676,7 +676,7 @@ const noSteps: Steps = {
 };
 
 const isReady = (replica: ReplicaState) => replica.isReady;
-const isPlaced = ({ state }: ReplicaState) => state === 'assigned' || state === 'running';
+export const isPlaced = ({ state }: ReplicaState) => state === 'assigned' || state === 'running';
 const idsOf = (tasks: readonly ReplicaState[]) => tasks.map(({ taskId }) => taskId);
 
 /** Orders replicas for scale-down: unplaced ones first, then unready ones, then the youngest. */

@@ -27,6 +27,7 @@ interface Gate extends Conditions {
   readonly job: JobRecord;
 }
 
+type GateChanges = Required<Omit<ReconcileResult, 'vacancies'>>;
 type Tasks = readonly Readonly<ActiveTask>[];
 
 const hasDependencies = (it: Conditions) => it.unstarted.length + it.corresponding.length > 0;
@@ -89,7 +90,7 @@ export class JobGates implements Reconciler {
 
   reconcile(_at: Moment, view: DispatcherView): ReconcileResult {
     this.#isDue = false;
-    const out: Required<ReconcileResult> = { start: [], stop: [], steps: [], ended: [], gates: [] };
+    const out: GateChanges = { start: [], stop: [], steps: [], ended: [], gates: [] };
     for (const [key, stored] of this.#gates.all()) {
       const { isArray, owner } = stored.job;
       const array = isArray ? this.#arrays.withKey(owner, key) : undefined;
@@ -109,7 +110,7 @@ export class JobGates implements Reconciler {
     return out;
   }
 
-  #apply(view: DispatcherView, gate: Gate, tasks: Tasks, out: Required<ReconcileResult>): void {
+  #apply(view: DispatcherView, gate: Gate, tasks: Tasks, out: GateChanges): void {
     const results = gate.corresponding.map((id) => this.#arrays.resultsOf(id, view));
     const common = commonReasonOf(gate);
     for (const { id: taskId, record, gate: current } of tasks) {

@@ -5,9 +5,9 @@ import type { Demand } from './demand.ts';
 
 /** Whether all the demands fit on the node together, once the `ended` tasks have left it. */
 export function fitsWithout(
-  node: Candidate,
+  node: Pick<Candidate, 'capacity' | 'reserved' | 'memoryFreeBytes' | 'attemptCount' | 'gpus'>,
   ended: readonly { readonly id: string; readonly demand: Demand }[],
-  demands: readonly Demand[],
+  demands: readonly Pick<Demand, 'resources' | 'gpus'>[],
 ): boolean {
   const { capacity, reserved, memoryFreeBytes, attemptCount } = node;
   const added = (name: keyof Demand['resources']) =>

@@ -45,6 +45,10 @@ export class VolumeLocations {
     this.#locations.set(name, { nodeId, users: new Map() });
   }
 
+  nodeOf(name: string): string | undefined {
+    return this.#locations.get(name)?.nodeId;
+  }
+
   delete(name: string): void {
     this.#locations.delete(name);
     this.#created.delete(name);

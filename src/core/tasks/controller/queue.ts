@@ -762,9 +762,11 @@ export class Queue implements NodeTracker {
         steps,
         ended = [],
         gates = [],
+        vacancies = [],
       } = one.reconcile(at, this.dispatcher, changed);
       for (const group of ended) handle({ type: 'ended', ...group });
       for (const gate of gates) handle({ type: 'gate', ...gate });
+      for (const service of vacancies) handle({ type: 'vacancies', ...service });
       for (const task of stop) handle({ type: 'cancel', ...task });
       const tasks = start.map((task) => this.#newTask(task));
       if (tasks.length > 0) handle({ type: 'submit', tasks });

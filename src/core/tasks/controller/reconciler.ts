@@ -9,6 +9,7 @@ import type { Step } from '../../../platform/store/controller/collection.ts';
 import type { ArrayTerms } from '../../scheduler/active-task.ts';
 import type { QueueSlotBudget } from '../../scheduler/active-tasks.ts';
 import type { Batch } from '../../scheduler/outbox.ts';
+import type { ServiceVacancies } from '../../scheduler/vacancies.ts';
 import type { DispatcherView } from '../../scheduler/view.ts';
 
 /** A task that a reconciler creates. */
@@ -31,6 +32,8 @@ export interface ReconcileResult {
   readonly steps: Step[];
   /** Changes of `ActiveTask.gate`. They are not stored, so a restarted controller needs them again. */
   readonly gates?: { readonly taskId: string; readonly reason: string | null }[];
+  /** Replaces the vacancies of these services. Like gates, they are not stored. */
+  readonly vacancies?: ServiceVacancies[];
   /** Job arrays that have finished, so that tasks that depend on them can proceed. */
   readonly ended?: readonly {
     readonly id: string;
