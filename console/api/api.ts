@@ -77,11 +77,29 @@ export async function request<R extends Route>(
   const { method, path, query = {}, json } = buildApiRequest(route, input);
   const search = Object.keys(query).length === 0 ? '' : `?${new URLSearchParams(query)}`;
   const body = json === undefined ? {} : { body: json };
-  const payload = await envelope<unknown>(method, path + search, { ...options, ...body });
+  const payload = await whenPrepared(() =>
+    envelope<unknown>(method, path + search, { ...options, ...body }),
+  );
   const { data, pagination } = payload;
   const output = pagination === undefined ? data : { items: data, total: pagination.total_items };
   // The response follows the endpoint's output schema.
   return output as OutputOf<R>;
+}
+
+/** What the controller is doing before it can apply a change, such as fetching an image, or null. */
+export const preparation = signal<string | null>(null);
+
+/** Repeats a change for as long as it is being prepared. See src/domain/changes/preparing.ts. */
+async function whenPrepared<Result>(send: () => Promise<Result>): Promise<Result> {
+  try {
+    return await send();
+  } catch (error) {
+    if (!(error instanceof ApiError) || error.reasonCode !== 'preparing') throw error;
+    preparation.value = error.details;
+    return await whenPrepared(send).finally(() => {
+      preparation.value = null;
+    });
+  }
 }
 
 /** Calls a path under `/api/v1` that has no typed endpoint. Throws the same errors as `request`. */

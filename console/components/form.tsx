@@ -4,7 +4,7 @@ import { type Signal, useSignal } from '@preact/signals';
 import { CircleX, X } from 'lucide-preact';
 import { type ComponentChildren, createContext, type JSX } from 'preact';
 import { useContext, useEffect, useId, useRef } from 'preact/hooks';
-import { toApiError } from '../api/api.ts';
+import { preparation, toApiError } from '../api/api.ts';
 import { useAction } from '../api/use-action.ts';
 import { sanitise, size } from '../model/format.ts';
 import { ErrorMessage } from './feedback.tsx';
@@ -64,6 +64,11 @@ export function Form({
     >
       <FieldErrorContext.Provider value={fieldError.value}>{children}</FieldErrorContext.Provider>
       <ErrorMessage error={error} />
+      {isBusy && preparation.value !== null ? (
+        <p class="muted" role="status">
+          {preparation.value}
+        </p>
+      ) : null}
       <div class="buttons">
         <button type="button" onClick={onCancel}>
           {cancel}

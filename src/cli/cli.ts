@@ -111,7 +111,12 @@ export class Cli {
       if (!hasReportedLimit) void this.note(`waiting: ${errorText(cause)}`).catch(() => {});
       hasReportedLimit = true;
     };
-    this.#remote ??= await connect({ ...options, onRateLimit });
+    let lastProgress = '';
+    const onPreparing = (progress: string) => {
+      if (progress !== lastProgress) void this.note(progress).catch(() => {});
+      lastProgress = progress;
+    };
+    this.#remote ??= await connect({ ...options, onRateLimit, onPreparing });
     return this.#remote;
   }
 

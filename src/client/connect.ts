@@ -35,6 +35,8 @@ export type ConnectOptions = {
   readonly tracestate?: string;
   /** Called before each wait for a request rate limit. */
   readonly onRateLimit?: (error: MusterError) => void;
+  /** Called every few seconds while a change waits for its preparations, such as the download of an image. */
+  readonly onPreparing?: (progress: string) => void;
   /** The local name of the login that the key comes from, for error messages. */
   readonly loginName?: string;
 } & (
@@ -271,6 +273,7 @@ export async function connect(
   const common = {
     trace: parseTraceContext(options.traceparent, options.tracestate),
     onRateLimit: options.onRateLimit,
+    onPreparing: options.onPreparing,
     apiKey: options.apiKey,
     loginName: options.loginName,
     ...(options.timeoutMs !== undefined && { responseTimeoutMs: options.timeoutMs }),

@@ -8,6 +8,7 @@ import type { Readable } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ConnectionOptions } from 'node:tls';
 import type { WebSocket } from 'ws';
+import { untilPrepared } from '../domain/changes/preparing.ts';
 import { checkController } from '../domain/cluster/certificates.ts';
 import { MusterError, reworded } from '../lib/errors.ts';
 import { limits } from '../lib/limits.ts';
@@ -166,7 +167,8 @@ export class Transport {
 
   /** Returns the `data` and `pagination` of a JSON response. */
   async json<Data>(call: Call): Promise<JsonResponse<Data>> {
-    return this.#parse(await this.text(call), `${call.method ?? 'GET'} ${call.path}`);
+    const text = await untilPrepared(() => this.text(call), this.#endpoint.onPreparing);
+    return this.#parse(text, `${call.method ?? 'GET'} ${call.path}`);
   }
 
   /** Submits tasks, and repeats the request with the same idempotency key if its response is lost. */
@@ -432,6 +434,7 @@ export interface Endpoint extends Omit<HttpTarget, 'tls'> {
   readonly onControllers?: ((origins: readonly string[]) => void) | undefined;
   /** Called before each wait for a request rate limit. */
   readonly onRateLimit?: ((error: MusterError) => void) | undefined;
+  readonly onPreparing?: ((progress: string) => void) | undefined;
   /** Response timeout. Defaults to one minute. */
   readonly responseTimeoutMs?: number;
   readonly tls?: {

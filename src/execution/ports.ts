@@ -96,6 +96,8 @@ export interface ImageSource {
   };
   /** Reject with NOT_FOUND unless the driver already has the image. */
   readonly isOffline?: boolean;
+  /** The images that must not be deleted to make room for this one. See `KeptImages.ids`. */
+  readonly keptIds?: readonly string[];
   /** Set if `archive` is a build context, which only a container engine can build. */
   readonly build?: BuildOptions;
   /** Aborted when the attempt is to be stopped. A download has no other time limit. */
@@ -122,6 +124,11 @@ export interface ImageRequest extends Omit<ImageSource, 'content' | 'isOffline'>
   readonly prefersLocal?: boolean;
   /** With `prefersLocal`, the service whose replica this is. The node records its image. */
   readonly service?: string | undefined;
+  /**
+   * Set if the replica belongs to a version that may never run, so that the node does not record the image as
+   * the service's. The tag is resolved as it would be after `renewTag` with `renewal`.
+   */
+  readonly prefetch?: { readonly renewal: TagRenewal | undefined };
 }
 
 export interface TaggedImage {
@@ -147,6 +154,8 @@ export interface NodeImages {
   resolveTag(service: string, name: string): Promise<TaggedImage | null>;
   /** Makes the service's next replica resolve the tag again, if it has no digest. */
   renewTag(service: string, name: string, source: TagRenewal): Promise<void>;
+  /** Replaces the list of images that later pulls must not delete, however long they have been unused. */
+  keep(needed: readonly NeededImage[]): void;
   /** Looks up an image that another node can verify against its digest. Null if there is none. */
   find(name: string): Promise<HeldImage | null>;
   /** Streams that image in `docker save` format. Rejects with NOT_FOUND. */

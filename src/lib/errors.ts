@@ -60,6 +60,7 @@ export const reasonCodes = [
   'invalid_policy',
   'not_signed_in',
   'path_missing',
+  'preparing',
   'proxy_failed',
   'store_damaged',
   'untrusted_node',

@@ -298,6 +298,7 @@ export const privilegedOperations = {
       isolationLevel,
       ...optional({
         isOffline: Flag,
+        keptIds: Texts,
         archiveSha256: matching('^[0-9a-f]{64}$'),
         content: fields({
           digest: Digest,

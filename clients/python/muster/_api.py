@@ -164,6 +164,8 @@ class Api:
                 raise self._unreachable(error) from error
             if 200 <= response.status < 300:
                 return payload
+            if _is_preparing(payload):
+                continue
             if response.getheader("muster-rate-limited") == "true":
                 # The request has had no effect, so it can be repeated whatever its method.
                 seconds = response.getheader("retry-after", "")
@@ -490,6 +492,14 @@ def _fingerprint_of(api_key: str) -> bytes:
         ) from None
     # 26 base32 characters hold 130 bits; the last two are padding.
     return (number >> 2).to_bytes(_FINGERPRINT_BYTES, "big")
+
+
+def _is_preparing(payload: bytes) -> bool:
+    """Whether a change waits for an image or a backup, and must be repeated. The controller paces the requests."""
+    try:
+        return json.loads(payload)["reason_code"] == "preparing"
+    except (ValueError, KeyError, TypeError):
+        return False
 
 
 def _decode_error(status: int, payload: bytes) -> MusterError:

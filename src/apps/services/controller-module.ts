@@ -38,6 +38,7 @@ interface ServicesDeps {
     | 'admission'
     | 'granted'
     | 'blobAccess'
+    | 'imageRelay'
     | 'arrays'
     | 'schedules'
     | 'identities'
@@ -61,9 +62,9 @@ export function servicesModule(
     addressOf: (nodeId) => nodeDirectory.addressOf(nodeId),
     mayCreateVolumes: (owner) => isBelowOwnerQuota(volumes.all, owner, taskLimits.volumesMax),
     replicaRule: (service, all) => volumes.replicaRule(service, all),
-    publishContainers() {
+    publishKept() {
       for (const nodeId of links.nodeIds)
-        for (const message of containersFor(nodeId)) links.get(nodeId)?.send(message);
+        for (const message of keptFor(nodeId)) links.get(nodeId)?.send(message);
     },
     publishRoutes(nodeIds) {
       (nodeIds ?? links.nodeIds).forEach(sendRoutes);
@@ -103,9 +104,14 @@ export function servicesModule(
     return [{ message_type: 'service_routes', data }];
   }
 
-  function containersFor(nodeId: string): OutgoingMessage[] {
-    const ids = services.keptContainersOn(nodeId);
-    return ids ? [{ message_type: 'kept_containers', data: { ids } }] : [];
+  function keptFor(nodeId: string): OutgoingMessage[] {
+    const kept = services.keptOn(nodeId);
+    if (kept === undefined) return [];
+    const messages: OutgoingMessage[] = [
+      { message_type: 'kept_containers', data: { ids: kept.containers } },
+      { message_type: 'kept_images', data: { images: kept.images } },
+    ];
+    return messages.filter(({ message_type: type }) => links.maySend(nodeId, type));
   }
 
   function sendRoutes(nodeId: string): void {
@@ -126,6 +132,7 @@ export function servicesModule(
     (created ??= new ServiceOperations({
       ...later(),
       nodeDirectory,
+      links,
       services,
       volumes,
       clock,
@@ -146,7 +153,7 @@ export function servicesModule(
       endpoints.add(serviceEndpoints, operations().endpoints);
     },
     linkHandlers: { service_used: ({ name }) => services.markUsed(name) },
-    onRegister: (nodeId) => [...routesFor(nodeId), ...containersFor(nodeId)],
+    onRegister: (nodeId) => [...routesFor(nodeId), ...keptFor(nodeId)],
     onNodeChanged(node) {
       const hasRole = node.state === 'active' && isGateway(node);
       if (cachedGateways === null || cachedGateways.includes(node.id) === hasRole)

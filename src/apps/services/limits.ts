@@ -11,6 +11,8 @@ export const serviceLimits = {
   changeHistoryBytesMax: 32 << 10,
   /** Attempts whose state a node that serves shares requests at once. It sends further requests for more. */
   shareAttemptsPerRequestMax: 256,
+  /** Images that a node fetches at once for the pending updates of one account. Further ones wait. */
+  imagePrefetchesMax: 8,
   /** Services per Compose project. */
   projectServicesMax: 100,
   /**

@@ -60,7 +60,10 @@ export function volumesModule(
 
 interface TransfersModuleDeps
   extends TaskCreators,
-    Pick<ReplicationDeps, 'events' | 'accountOf' | 'controllerStates' | 'daemonStartedAt'>,
+    Pick<
+      ReplicationDeps,
+      'events' | 'accountOf' | 'controllerStates' | 'daemonStartedAt' | 'images'
+    >,
     Pick<BackupDeps, 'definitions' | 'identities'>,
     Pick<RepositoryDeps, 'blobs' | 'files'> {
   readonly services: Services;

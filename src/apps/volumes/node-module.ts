@@ -1,12 +1,11 @@
 /** Node module that runs the controller's jobs on this node's volumes. */
 
 import { pipeline, Readable, Transform } from 'node:stream';
-import { type MachineMode, type SharedDirectories } from '../../core/nodes/inventory/ports.ts';
+import type { SharedDirectories } from '../../core/nodes/inventory/ports.ts';
 import type { FrozenAttempts } from '../../core/worker/model/frozen-attempts.ts';
-import { mayUsePrivateImages } from '../../core/worker/node/hooks/image.ts';
 import { userRefusal } from '../../domain/nodes/served-shares.ts';
 import type { Shares } from '../../domain/nodes/shares.ts';
-import type { NodeImages, VolumeJobs } from '../../execution/ports.ts';
+import type { VolumeJobs } from '../../execution/ports.ts';
 import { JobOutputDecoder } from '../../execution/volumes/model/job-output.ts';
 import { encodeFailure, hasInput, withResolvedPaths } from '../../execution/volumes/model/jobs.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
@@ -16,19 +15,14 @@ import type { NodeContext } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
 import { parseSnapshotReport } from './model/snapshot-report.ts';
 
-/** How long a request waits for its image. It is below the timeout of the control link. */
-const imageWaitMs = 2000;
-
 export interface VolumeAdapters {
-  readonly images: NodeImages;
   readonly volumeJobs: VolumeJobs;
-  readonly machineMode: MachineMode;
   readonly sharedDirectories: SharedDirectories;
 }
 
 export function volumeJobsModule(
-  { log, clock, config }: NodeContext,
-  { images, volumeJobs, sharedDirectories, machineMode }: VolumeAdapters,
+  { log, clock }: NodeContext,
+  { volumeJobs, sharedDirectories }: VolumeAdapters,
   {
     client,
     shares,
@@ -84,31 +78,6 @@ export function volumeJobsModule(
     return pipeline(output, watched, () => resume());
   }
 
-  /** The downloads in progress, by request. */
-  const pulls = new Map<string, Promise<unknown>>();
-  const stopped = new AbortController();
-
-  async function prepareImage(request: DataOf<'image_prepare'>) {
-    const { name, isolation, account, role, login, archive, build } = request;
-    const key = JSON.stringify(request);
-    const isShared = config['worker.private_images'].text === 'everyone';
-    const source = {
-      ...{ name, account, login, isolationLevel: isolation, abort: stopped.signal },
-      isPublicOnly: !(isShared || mayUsePrivateImages(role, machineMode)),
-      ...(archive && {
-        archive: {
-          sha256: archive.sha256,
-          fetch: () => client.openBlob(archive.sha256, archive.size_bytes),
-        },
-      }),
-      ...(build && { build }),
-    };
-    const pull = pulls.get(key) ?? images.pull(source, () => {}).finally(() => pulls.delete(key));
-    pulls.set(key, pull);
-    const late = new Promise<false>((resolve) => clock.after(imageWaitMs, () => resolve(false)));
-    return { is_ready: await Promise.race([pull.then(() => true), late]) };
-  }
-
   /** Never rejects: on failure, the controller sees the stream end early. */
   async function run(request: DataOf<'volume_job'>): Promise<void> {
     const output = await start(request).catch((error: unknown) =>
@@ -125,7 +94,6 @@ export function volumeJobsModule(
   }
 
   return {
-    stop: async () => stopped.abort(),
-    linkHandlers: { image_prepare: prepareImage, volume_job: (request) => void run(request) },
+    linkHandlers: { volume_job: (request) => void run(request) },
   };
 }

@@ -3,6 +3,7 @@
 import { gatewayModule } from '../../apps/gateway/node-module.ts';
 import { memoryModule } from '../../apps/memory/node-module.ts';
 import { recoveryModule } from '../../apps/recovery/node-module.ts';
+import { serviceImagesModule } from '../../apps/services/node-module.ts';
 import { sharesModule } from '../../apps/shares/node-module.ts';
 import { slurmHook } from '../../apps/slurm/attempt-hook.ts';
 import { slurmModule } from '../../apps/slurm/node-module.ts';
@@ -146,6 +147,7 @@ export function createWorkerModules(
     lending,
     tasks,
     drivers: driversModule(context, adapters, { client }),
+    serviceImages: serviceImagesModule(context, adapters, { client }),
     volumeJobs: volumeJobsModule(context, adapters, {
       client,
       frozen,

@@ -56,13 +56,13 @@ export class ImageStore {
 
   /** See `RuntimeImages.pullImage`. */
   async pullImage(source: ImageSource, onProgress: (progress: string) => void): Promise<string> {
-    const { name, isOffline, abort: stop } = source;
+    const { name, isOffline, keptIds = [], abort: stop } = source;
     const { id: hash, download } = downloadOf(source) ?? throwImageNotFound(name);
     const id = this.#format === 'container' ? hash + containerSuffix : hash;
     if (this.#has(id)) return id;
     if (isOffline) throwImageNotFound(name);
     try {
-      await this.#unpack(id, download, { onProgress, stop, clock: this.#clock });
+      await this.#unpack(id, download, keptIds, { onProgress, stop, clock: this.#clock });
       return id;
     } catch (error) {
       throw unusableImageError(name, error);
@@ -114,11 +114,12 @@ export class ImageStore {
   async #unpack(
     id: string,
     download: Download,
+    keptIds: readonly string[],
     context: Omit<DownloadContext, 'directory'>,
   ): Promise<void> {
     using store = await Directory.create(this.#directory, 0o711);
     await store.chmod('', 0o711);
-    await this.#sweep(store);
+    await this.#sweep(store, keptIds);
     const pending = `${randomUUID()}.new`;
     this.#pending.add(pending);
     try {
@@ -148,22 +149,26 @@ export class ImageStore {
     using store = Directory.find(this.#directory);
     if (store === undefined) return;
     for (const id of await store.list('')) {
-      const isKept = id.endsWith('.new') || keptIds.includes(basename(id, containerSuffix));
+      const isKept = id.endsWith('.new') || isListed(id, keptIds);
       if (!isKept && !(await isUsed(store, id))) await removeImage(store, id);
     }
   }
 
-  /** Deletes unused images. */
-  async #sweep(store: Directory): Promise<void> {
+  /** Deletes the images that are not listed and have not been used for some time. */
+  async #sweep(store: Directory, keptIds: readonly string[]): Promise<void> {
     const before =
       this.#clock.wallNow() - (isNearlyFull(store.statfs()) ? 60_000 : unusedRetentionMs);
     for (const id of await store.list('')) {
-      if (this.#pending.has(id)) continue;
+      if (this.#pending.has(id) || isListed(id, keptIds)) continue;
       const { mtimeMs = 0 } =
         (id.endsWith('.new') ? undefined : store.stat(join(id, configFile))) ?? {};
       if (mtimeMs < before && !(await isUsed(store, id))) await removeImage(store, id);
     }
   }
+}
+
+function isListed(id: string, keptIds: readonly string[]): boolean {
+  return keptIds.includes(id) || keptIds.includes(basename(id, containerSuffix));
 }
 
 /** Returns '' if the file is missing. */

@@ -35,6 +35,7 @@ export class RemoteImages implements RuntimeImages {
       name,
       isolationLevel,
       ...(build && { build }),
+      ...(image.keptIds && { keptIds: image.keptIds }),
       ...(image.isOffline && { isOffline: true }),
       ...(content && {
         content: {

@@ -232,6 +232,7 @@ async function planService(
   return {
     specs: [locatedSpec(prepared().service)],
     mayWrite: () => false,
+    requireImages: () => operations.images.require([{ service: prepared().service, nodeId }]),
     async apply(commit) {
       const { service, related } = prepared();
       await services.save({ ...service, recoveredGeneration: service.generation }, commit, related);

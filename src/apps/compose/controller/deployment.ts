@@ -8,6 +8,7 @@ import { stalePlan } from '../../../domain/changes/plan.ts';
 import { overlaps } from '../../../domain/nodes/shares.ts';
 import { type ApiRole, hasRole, userOfActor } from '../../../domain/roles.ts';
 import { derivedSpec } from '../../../domain/tasks/admitted-spec.ts';
+import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import {
   hostMountsOf,
   mountedVolumesOf,
@@ -19,6 +20,7 @@ import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import {
   type AuditedCommit,
   checkOwnerQuota,
+  type Step,
 } from '../../../platform/store/controller/collection.ts';
 import { gatewayLimits } from '../../gateway/limits.ts';
 import type { ProjectBatch } from '../../services/controller/validation.ts';
@@ -70,10 +72,24 @@ import {
   translateDeployment,
 } from './deployment-input.ts';
 import { forRestore, importedVolumes, placeDeployment } from './deployment-placement.ts';
+import type { ImageChoice } from './images.ts';
 import type { ProjectDeps } from './project-deps.ts';
 import { sealSource } from './source.ts';
 
 type Placed = Placement['services'][number];
+
+interface Renewal {
+  readonly spec: TaskSpec;
+  readonly source: NonNullable<ImageChoice['renewal']>;
+}
+
+/** The result of the first phase of validation. See `ServiceValidation.prepare`. */
+interface Prepared {
+  /** Checks the services against the present state, and returns them as they would be stored. */
+  finish(this: void): { readonly service: ServiceRecord; readonly related: readonly Step[] }[];
+  /** The tags that nodes must resolve again, by the name of the service. */
+  readonly renewals: ReadonlyMap<string | undefined, Renewal>;
+}
 
 /** One request to plan or deploy a project. */
 export class Deployment {
@@ -119,7 +135,7 @@ export class Deployment {
     // Skip the checks of the services if the project is invalid, because they would only report
     // follow-on errors.
     if (this.#input.scope.project.diagnostics.problems.length > 0) return this.#view([]);
-    const records = (await this.#prepare(true))().map(({ service }) => service);
+    const records = (await this.#prepare(true)).finish().map(({ service }) => service);
     return this.#view([...records, ...this.#reconnected(records)]);
   }
 
@@ -143,6 +159,7 @@ export class Deployment {
       mayWrite: (path) =>
         approved.some(({ source }) => source === path) ||
         request.allow?.includes(`write:${path}`) === true,
+      requireImages: async () => await this.#requireImages(await this.#prepare(false)),
       apply: (commit) => this.apply(commit),
     };
   }
@@ -157,9 +174,14 @@ export class Deployment {
     )) {
       await files.storeBlob(this.#input.caller, hash(text), Readable.from([Buffer.from(text)]));
     }
-    if (allows(this.#input.request, 'storage-change') && !this.#input.restored)
-      await forgetMounts(this.#input);
-    const finish = await this.#prepare(false);
+    const { finish, renewals } = await this.#prepare(false);
+    if (!this.#input.restored) {
+      await this.#requireImages({ finish, renewals });
+      if (allows(this.#input.request, 'storage-change')) await forgetMounts(this.#input);
+    }
+    await Promise.all(
+      renewals.values().map(({ spec, source }) => renewTag(this.#input, spec, source)),
+    );
     // Nothing is awaited from here until the commit, so the checks still hold when it is applied.
     this.#checkOwner();
     const prepared = finish();
@@ -223,6 +245,19 @@ export class Deployment {
     };
     await services.saveProject(name, project, changes, commit.withAuditFields({ subject: name }));
     return plan;
+  }
+
+  /** See `ServiceImages.require`. */
+  async #requireImages({ finish, renewals }: Prepared): Promise<void> {
+    const { deps, placement, scope } = this.#input;
+    await deps.operations.images.require(
+      finish().map(({ service }) => ({
+        service,
+        nodeId: service.member?.isColocated ? placement.node?.id : undefined,
+        renewal: renewals.get(service.name)?.source,
+        secrets: scope.secrets,
+      })),
+    );
   }
 
   #throwIfRefused({ problems, permissions }: ProjectPlanView): void {
@@ -372,11 +407,11 @@ export class Deployment {
   }
 
   /** Validates the services. See `ServiceValidation.prepare` for the two phases. */
-  async #prepare(isPlanOnly: boolean) {
+  async #prepare(isPlanOnly: boolean): Promise<Prepared> {
     const { operations, services, secrets } = this.#input.deps;
     const { drafts, externalVolumes } = this.#input.scope;
     const records: ServiceRecord[] = [];
-    const renewed = new Set<string | undefined>();
+    const renewals = new Map<string | undefined, Renewal>();
     // The name of an image can carry a variable to any registry, and a lookup sends the registry secret.
     const mayLeak = unapproved(newAccess(this.#input), this.#input.request.allow).some(({ name }) =>
       /^(env:|file:|secret:|adopt$)/.test(name),
@@ -389,8 +424,7 @@ export class Deployment {
         if (mayLeak && !recorded) return services.find(spec.name ?? '')?.image ?? null;
         const { image, renewal } =
           recorded ?? (await chooseServiceImage(this.#input, spec, isPlanOnly, fromRegistry));
-        if (renewal) renewed.add(spec.name);
-        if (renewal && !isPlanOnly) await renewTag(this.#input, spec, renewal);
+        if (renewal) renewals.set(spec.name, { spec, source: renewal });
         return image;
       },
       externalVolumes: new Set(externalVolumes.keys()),
@@ -424,7 +458,8 @@ export class Deployment {
           .catch((error: unknown) => this.#report(draft.at, error));
       }),
     );
-    return () => {
+    const finish = () => {
+      records.length = 0;
       this.#checkSecrets();
       const restarted = new Set<string>();
       return this.#input.placement.services.flatMap((placed, at) => {
@@ -442,7 +477,7 @@ export class Deployment {
         const { force_recreate: recreates = false } = this.#input.request;
         const mustRestart =
           recreates ||
-          renewed.has(name) ||
+          renewals.has(name) ||
           dependsOn.some((one) => one.followsUpdates && restarted.has(one.name)) ||
           changedSecrets(this.#input, known).length > 0;
         if (!isSame || mustRestart) restarted.add(key);
@@ -465,6 +500,7 @@ export class Deployment {
         return { service, related: prepared.related };
       });
     };
+    return { finish, renewals };
   }
 
   #checkSecrets(): void {

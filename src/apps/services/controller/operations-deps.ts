@@ -13,6 +13,7 @@ import type { ServiceHosts } from '../../gateway/controller/hosts.ts';
 import type { Gateways } from '../../gateway/controller/reports.ts';
 import type { ServiceView } from '../api.ts';
 import type { GrantedAccess } from '../grants/controller.ts';
+import type { ServiceImagesDeps } from './images.ts';
 import type { Services } from './services.ts';
 import type { TaskCreators } from './spec-references.ts';
 import type { ServiceVolume, ServiceVolumes } from './storage.ts';
@@ -23,7 +24,9 @@ import type { ServiceVolume, ServiceVolumes } from './storage.ts';
  */
 export type ImageByDigest = (name: string | undefined, login?: string) => Promise<string | null>;
 
-export interface ServiceOperationsDeps extends TaskCreators {
+export interface ServiceOperationsDeps
+  extends TaskCreators,
+    Pick<ServiceImagesDeps, 'links' | 'imageRelay'> {
   readonly access: Authoriser;
   readonly gateways: Gateways;
   readonly hosts: ServiceHosts;

@@ -2,7 +2,7 @@
 
 import { randomUUID } from 'node:crypto';
 import { specWithoutSecrets } from '../../../core/tasks/controller/task-views.ts';
-import { checkPlan } from '../../../domain/changes/plan.ts';
+import { checkPlan, type PlanConsent } from '../../../domain/changes/plan.ts';
 import { compareNames } from '../../../lib/compare-names.ts';
 import { isoTimeOrNull } from '../../../lib/wall-time.ts';
 import type { Call } from '../../../platform/controller.ts';
@@ -19,6 +19,7 @@ import {
 import { checkServiceRemoval } from '../projects/admission.ts';
 import { checkVolumeProjects } from '../projects/controller.ts';
 import { debugSpec } from '../projects/model/one-off.ts';
+import { ServiceImages } from './images.ts';
 import type { ServiceOperationsDeps } from './operations-deps.ts';
 import { ServiceValidation, scaled } from './validation.ts';
 import { historyView, ServiceViews } from './views.ts';
@@ -30,11 +31,13 @@ export class ServiceOperations {
   readonly #deps: ServiceOperationsDeps;
   readonly validation: ServiceValidation;
   readonly views: ServiceViews;
+  readonly images: ServiceImages;
 
   constructor(deps: ServiceOperationsDeps) {
     this.#deps = deps;
     this.validation = new ServiceValidation(deps);
     this.views = new ServiceViews(deps);
+    this.images = new ServiceImages(deps);
   }
 
   readonly endpoints: Operations<typeof endpoints, Call> = {
@@ -98,7 +101,9 @@ export class ServiceOperations {
       return this.views.planOf(caller, service, request);
     },
     deploy: async (request, { caller, commit }) => {
-      const { service, related } = (await this.validation.prepare(request, caller))();
+      const finish = await this.validation.prepare(request, caller);
+      if (!request.dry_run) await this.#prepareChange(finish().service, request, caller);
+      const { service, related } = finish();
       checkPlan(service.name, this.views.planOf(caller, service, request), request);
       if (!request.dry_run) await this.#deps.services.save(service, commit, related);
       const warnings = this.#deps.queue.policyWarnings([service.spec], service.owner);
@@ -113,7 +118,9 @@ export class ServiceOperations {
       return this.views.planOf(caller, service, request);
     },
     update: async (request, { caller, commit }) => {
-      const service = (await this.validation.prepareUpdate(request, caller))();
+      const finish = await this.validation.prepareUpdate(request, caller);
+      await this.#prepareChange(finish(), request, caller);
+      const service = finish();
       checkPlan(service.name, this.views.planOf(caller, service, request), request);
       const view = await this.#save(service, { caller, commit });
       return { ...view, ...this.views.firewallWarnings(service.spec) };
@@ -143,7 +150,9 @@ export class ServiceOperations {
         request,
       ),
     rollback: async (request, { caller, commit }) => {
-      const service = (await this.validation.prepareRollback(request, caller))();
+      const finish = await this.validation.prepareRollback(request, caller);
+      await this.#prepareChange(finish(), request, caller);
+      const service = finish();
       checkPlan(service.name, this.views.planOf(caller, service, request), request);
       return await this.#save(service, { caller, commit });
     },
@@ -169,6 +178,16 @@ export class ServiceOperations {
       return this.views.view({ ...service, isStopped: true, isAsleep: false });
     },
   };
+
+  /** Runs the slow steps that precede a change. The caller must check the change again afterwards. */
+  async #prepareChange(
+    service: ServiceRecord,
+    request: Parameters<ServiceViews['planOf']>[2] & PlanConsent,
+    caller: Call['caller'],
+  ): Promise<void> {
+    checkPlan(service.name, this.views.planOf(caller, service, request), request);
+    await this.images.require([{ service }]);
+  }
 
   /** Stores a change that leaves the service in its current Compose project. */
   async #save(

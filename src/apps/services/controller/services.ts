@@ -39,6 +39,7 @@ import {
 import { withCreatedPaths } from '../model/created-paths.ts';
 import { type DataLocation, standInFor } from '../model/data-location.ts';
 import { planEvictions } from '../model/gpu-eviction.ts';
+import { type KeptImage, keptImagesOf } from '../model/kept-images.ts';
 import { PlacedLinks } from '../model/placed-links.ts';
 import {
   emptyMemory,
@@ -84,6 +85,12 @@ const evictionRetryMs = 1000;
 /** Number of earlier versions whose input files are retained, in addition to the current version. */
 const versionsWithFiles = 2;
 
+/** What a node must not delete, although no replica may be using it. */
+interface KeptFiles {
+  readonly containers: string[];
+  readonly images: KeptImage[];
+}
+
 export interface ServicesDeps {
   readonly store: Store;
   readonly clock: Clock;
@@ -94,8 +101,8 @@ export interface ServicesDeps {
   addressOf(nodeId: string): string | undefined;
   /** Sends the routing table to these nodes, or to all. Called whenever the table changes. */
   publishRoutes(nodeIds?: readonly string[]): void;
-  /** Called whenever the result of `keptContainersOn` changes. */
-  publishContainers?(): void;
+  /** Called whenever the result of `keptOn` changes. */
+  publishKept?(): void;
   /** Whether the owner is below the quota of volumes. */
   mayCreateVolumes(owner: string): boolean;
   /** See `Volumes.replicaRule`. Call `replan` when a service is no longer held. */
@@ -127,7 +134,8 @@ export class Services implements Reconciler {
   readonly #footprints = new Map<string, readonly string[]>();
   #routes: ServiceRoutes | null = null;
   #replicaNodes: ReplicaNodes = new Map();
-  #containers: readonly { readonly id: string; readonly nodeId: string | null }[] | null = null;
+  /** For each service. Without a node, it may run on any. */
+  #kept: readonly (KeptFiles & { readonly nodeId: string | null })[] | null = null;
   readonly placedLinks = new PlacedLinks();
   /** Until when nodes may still be reconnecting after this controller started, in monotonic ms. */
   #graceEndMs = 0;
@@ -428,7 +436,7 @@ export class Services implements Reconciler {
     }
     this.#evictForGpus(tasks, at);
     this.#publishRoutes(tasks, at);
-    this.#publishContainers();
+    this.#publishKept(tasks);
     return result;
   }
 
@@ -590,22 +598,28 @@ export class Services implements Reconciler {
     this.#deps.publishRoutes();
   }
 
-  /** The containers whose files a node must keep. Undefined until the first reconciliation. */
-  keptContainersOn(node: string): string[] | undefined {
-    return this.#containers?.flatMap(({ id, nodeId }) => ((nodeId ?? node) === node ? id : []));
+  /** Undefined until the first reconciliation. */
+  keptOn(node: string): KeptFiles | undefined {
+    const kept = this.#kept?.filter(({ nodeId }) => (nodeId ?? node) === node);
+    return (
+      kept && {
+        containers: kept.flatMap(({ containers }) => containers),
+        images: kept.flatMap(({ images }) => images),
+      }
+    );
   }
 
-  #publishContainers(): void {
-    const containers = this.all.flatMap((service) => {
-      const nodeId = homeNodeOf(
-        service,
-        this.findProject(service.project?.name ?? '')?.nodeId ?? null,
-      );
-      return keptContainersOf(service).map((id) => ({ id, nodeId }));
-    });
-    if (isDeepStrictEqual(containers, this.#containers)) return;
-    this.#containers = containers;
-    this.#deps.publishContainers?.();
+  #publishKept(tasks: DispatcherView): void {
+    const kept = this.all
+      .map((service) => ({
+        nodeId: homeNodeOf(service, this.findProject(service.project?.name ?? '')?.nodeId ?? null),
+        containers: keptContainersOf(service),
+        images: keptImagesOf(service, tasks.accountOf(service.owner)),
+      }))
+      .filter(({ images }) => images.length > 0);
+    if (isDeepStrictEqual(kept, this.#kept)) return;
+    this.#kept = kept;
+    this.#deps.publishKept?.();
   }
 
   newId(): string {

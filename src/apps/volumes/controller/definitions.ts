@@ -24,6 +24,8 @@ export interface PlannedDefinition {
   readonly project?: ComposeProject;
   /** Whether a path that no service mounts for writing may be restored. */
   mayWrite(source: string): boolean;
+  /** See `ServiceImages.require`. */
+  requireImages(this: void): Promise<void>;
   /** Checks the deployment again, and stores it with `commit`. */
   apply(commit: AuditedCommit): Promise<unknown>;
 }

@@ -27,6 +27,7 @@ import { isoTime } from '../../../lib/wall-time.ts';
 import type { Call } from '../../../platform/controller.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import type { Store } from '../../../platform/store/ports.ts';
+import type { ServiceImages } from '../../services/controller/images.ts';
 import { serviceLimits } from '../../services/limits.ts';
 import { replicaSpec } from '../../services/model/service.ts';
 import type { ReplicateRequest, ReplicationView } from '../api.ts';
@@ -53,10 +54,11 @@ import {
 import { holdText, roundedDuration } from '../model/replication-text.ts';
 import type { Content } from './copier.ts';
 import type { MoveDeps, Moves } from './moves.ts';
-import { type ImageDeps, obstaclesTo, prepareImage } from './standby.ts';
+import { obstaclesTo } from './standby.ts';
 import type { Operation, Warnings } from './transfers.ts';
 
-export interface ReplicationDeps extends MoveDeps, Omit<ImageDeps, 'queue'> {
+export interface ReplicationDeps extends MoveDeps {
+  images(this: void): Pick<ServiceImages, 'poll'>;
   readonly store: Store;
   readonly moves: Moves;
   /** When this daemon started, in wall-clock ms. */
@@ -898,7 +900,7 @@ export class VolumeReplications {
     if (delays.versions === versions && clock.now() < delays.images) return true;
     let isReady = true;
     for (const service of services)
-      isReady = (await prepareImage(this.#deps, service, record.toId)) && isReady;
+      isReady = (await this.#deps.images().poll({ service }, record.toId)) === null && isReady;
     if (isReady) Object.assign(delays, { versions, images: clock.now() + imageCheckMs });
     return isReady;
   }

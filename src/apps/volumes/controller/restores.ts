@@ -1,10 +1,12 @@
 /**
  * Restores a project, service or volume from a backup.
  *
- * A restore plans the deployment in the backup like any other, fetches the data while the services still run,
- * and stops them. One commit then stores the deployment and an activation, which sets the old data aside.
+ * A restore plans the deployment in the backup like any other, fetches the images and data while the services
+ * still run, and stops them. One commit then stores the deployment and an activation, which sets the old data
+ * aside.
  */
 
+import { untilPrepared } from '../../../domain/changes/preparing.ts';
 import { isInside, overlaps } from '../../../domain/nodes/shares.ts';
 import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
 import { shellWords } from '../../../lib/command-text.ts';
@@ -312,6 +314,7 @@ export class Restores {
       stopping,
     } = this.#deps;
     const { anchor, nodeId, definition } = plan;
+    if (definition) await untilPrepared(definition.requireImages, () => stopping.throwIfAborted());
     using temporary = await copier.temporary(nodeId);
     const warnings = await repositories.loadData(place, set, temporary.id);
     const activation = this.#activationOf(plan, temporary.id);

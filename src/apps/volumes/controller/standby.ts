@@ -1,16 +1,9 @@
-/** Checks that a node could take over an application, and has it fetch the images. */
+/** Checks that a node could take over an application. */
 
-import type { AccountOf } from '../../../core/scheduler/active-tasks.ts';
-import { chooseLevel } from '../../../core/scheduler/placement/node-policy.ts';
 import { rules } from '../../../core/scheduler/placement/rules.ts';
 import type { DispatcherView } from '../../../core/scheduler/view.ts';
 import { overlaps } from '../../../domain/nodes/shares.ts';
-import { registrySecretOf } from '../../../domain/tasks/registry-secret.ts';
-import { inputOfImage } from '../../../domain/tasks/spec.ts';
 import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
-import { errorText, MusterError } from '../../../lib/errors.ts';
-import type { Links } from '../../../platform/link/controller/links.ts';
-import type { Secrets } from '../../secrets/controller.ts';
 import { replicaSpec, type ServiceRecord } from '../../services/model/service.ts';
 import { type Application, tieOf, withoutLocalData } from '../model/application.ts';
 
@@ -56,40 +49,4 @@ export function obstaclesTo(
       ? [`the services reserve more CPUs or memory than ${node.name} has`]
       : [];
   return [...unfit, ...size, ...others];
-}
-
-export interface ImageDeps {
-  readonly queue: { readonly dispatcher: DispatcherView };
-  readonly links: Links;
-  readonly secrets: Pick<Secrets, 'open'>;
-  readonly accountOf: AccountOf;
-}
-
-/** Resolves with whether the node has the service's image. If not, its download continues. */
-export async function prepareImage(
-  { queue, links, secrets, accountOf }: ImageDeps,
-  service: ServiceRecord,
-  nodeId: string,
-): Promise<boolean> {
-  const spec = replicaSpec(service);
-  const { image: name, build } = spec;
-  const node = queue.dispatcher.node(nodeId);
-  if (name === undefined || node === undefined) return true;
-  const { isolationLevels, role } = queue.dispatcher.demandFor(spec, service.owner);
-  const isolation = chooseLevel(node.isolationLevels, isolationLevels);
-  const secret = registrySecretOf(spec);
-  const input = spec.inputs?.findLast(({ path }) => path === inputOfImage(name));
-  const request = {
-    ...{ name, isolation, role, account: accountOf(service.owner) },
-    ...(secret !== undefined && { login: secrets.open(secret) }),
-    ...(input && { archive: { sha256: input.sha256, size_bytes: input.size_bytes } }),
-    ...(build && { build }),
-  };
-  try {
-    return (await links.request(nodeId, 'image_prepare', request)).is_ready;
-  } catch (error) {
-    throw new MusterError('UNAVAILABLE', `${node.name} cannot get the image of ${service.name}`, {
-      details: errorText(error),
-    });
-  }
 }

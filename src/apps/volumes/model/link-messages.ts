@@ -1,11 +1,8 @@
 /** Control link messages for volumes and caches. */
 
-import { apiRoles } from '../../../domain/roles.ts';
-import { BuildOptions } from '../../../domain/runtimes/build-options.ts';
-import { isolationNames } from '../../../domain/runtimes/isolation.ts';
-import { Sha256, VolumeName } from '../../../domain/tasks/spec.ts';
+import { VolumeName } from '../../../domain/tasks/spec.ts';
 import { VolumeJob } from '../../../execution/volumes/model/jobs.ts';
-import { optional, Type } from '../../../lib/schema.ts';
+import { Type } from '../../../lib/schema.ts';
 import { defineMessages, Id, text } from '../../../platform/link/model/define-messages.ts';
 
 /** The messages by type. */
@@ -27,22 +24,6 @@ export const volumeMessages = defineMessages({
       /** On whose behalf the job uses host paths. A share with `--user` must admit all of them. */
       accounts: Type.Optional(Type.Array(text(512))),
     },
-  },
-
-  /** Starts to fetch an image that a failover would need. The request is repeated until it is ready. */
-  image_prepare: {
-    data: {
-      name: text(4096),
-      isolation: Type.Enum([...isolationNames]),
-      account: text(512),
-      role: Type.Enum([...apiRoles]),
-      ...optional({
-        login: text(64 << 10),
-        archive: Type.Object({ sha256: Sha256, size_bytes: Type.Integer({ minimum: 0 }) }),
-        build: BuildOptions,
-      }),
-    },
-    response: Type.Object({ is_ready: Type.Boolean() }),
   },
 
   /** From a node: its daemon is about to stop, so its absence will not be a failure. */

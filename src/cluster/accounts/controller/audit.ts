@@ -70,7 +70,9 @@ export class Audit {
       if (!commit.isDone) await this.#limiterFor(caller, change, 'ok').add(caller, change);
       return result;
     } catch (error) {
-      const { code, message } = toMusterError(error);
+      const { code, message, reason } = toMusterError(error);
+      // The request that ends the wait is recorded.
+      if (reason?.code === 'preparing') throw error;
       const failed = { ...change, details: `${code}: ${message}` };
       await this.#limiterFor(caller, change, 'failed').add(caller, failed);
       throw error;

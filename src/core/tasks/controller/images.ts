@@ -1,5 +1,6 @@
 /** Relays container images between nodes when no registry provides them. */
 
+import { createHash } from 'node:crypto';
 import type { Identities } from '../../../cluster/accounts/controller/identities.ts';
 import { hasRole } from '../../../domain/roles.ts';
 import { parseImageName } from '../../../domain/runtimes/image-reference.ts';
@@ -27,6 +28,12 @@ const capShareMin = 1 / 64;
  * nodes. The wait is limited because a stalled node never responds.
  */
 const otherNodesTimeoutMs = 1000;
+
+/** How long a permit outlives its last renewal. */
+const permitMs = 60_000;
+
+/** A task, or a replica that is about to be created. */
+type Work = Pick<TaskRecord, 'spec' | 'owner' | 'attempt'>;
 
 interface ImagesDeps {
   readonly nodeDirectory: Pick<NodeDirectory, 'list' | 'live'>;
@@ -57,18 +64,44 @@ export class Images {
   readonly #deps: ImagesDeps;
   /** Active transfers and their waiters, by id of the source node. */
   readonly #senders = new Map<string, { count: number; readonly waiting: (() => void)[] }>();
+  readonly #permits = new Map<
+    string,
+    Work & { readonly nodeId: string; readonly cancel: () => void }
+  >();
 
   constructor(deps: ImagesDeps) {
     this.#deps = deps;
   }
 
-  /** Opens the task's image. Only the node that is running the attempt may call this. */
+  /**
+   * Lets a node open the image of work that it does not have yet, or renews that permit.
+   * @returns An id that stands in for that of a task.
+   */
+  permit(nodeId: string, { spec, owner }: Omit<Work, 'attempt'>): string {
+    const id = createHash('sha256')
+      .update(JSON.stringify([nodeId, owner, spec.image]))
+      .digest('hex')
+      .slice(0, 32);
+    this.#permits.get(id)?.cancel();
+    const cancel = this.#deps.clock.after(permitMs, () => this.#permits.delete(id));
+    this.#permits.set(id, { nodeId, spec, owner, attempt: 1, cancel });
+    return id;
+  }
+
+  async #workOf(caller: Caller, id: string, attempt: number): Promise<Work | undefined> {
+    const permit = this.#permits.get(id);
+    if (permit?.nodeId === requireNode(caller)) return permit;
+    const task = await this.#deps.tasks.find(id);
+    return isAttemptOf(caller, task, attempt) ? task : undefined;
+  }
+
+  /** Opens the task's image. Only the node that runs the attempt, or that has a permit, may call this. */
   async open(caller: Caller, taskId: string, attempt: number): Promise<ImageTransfer> {
     const nodeId = requireNode(caller);
-    const task = await this.#deps.tasks.find(taskId);
-    const { image: name, inputs = [] } = task.spec;
+    const task = await this.#workOf(caller, taskId, attempt);
+    const { image: name, inputs = [] } = task?.spec ?? {};
     const isFile = name !== undefined && inputs.some(({ path }) => path === inputOfImage(name));
-    if (!isAttemptOf(caller, task, attempt) || name === undefined || isFile) {
+    if (task === undefined || name === undefined || isFile) {
       throw new MusterError(
         'PERMISSION_DENIED',
         'this node is not running an attempt that needs this image',
@@ -104,7 +137,7 @@ export class Images {
    * therefore covers only the node from which the task was submitted, and the nodes that currently accept
    * tasks and let the task's owner use their private images.
    */
-  async #find(task: TaskRecord, name: string, nodeId: string): Promise<ImageSource> {
+  async #find(task: Work, name: string, nodeId: string): Promise<ImageSource> {
     const { nodeDirectory, links, clock } = this.#deps;
     const nodes = nodeDirectory.list();
     const requester = nodes.find(({ id }) => id === nodeId);
@@ -156,7 +189,7 @@ export class Images {
    * comes first, then the controller's, then nodes with an operator's login. Infinity means that the
    * node may not supply the image. Untrusted nodes are never queried at all.
    */
-  #rank({ id }: NodeStatus, { owner }: TaskRecord): number {
+  #rank({ id }: NodeStatus, { owner }: Work): number {
     const logins = this.#deps.identities.loginsByNode().get(id) ?? [];
     if (logins.some(({ user }) => owner === `user:${user}`)) return 0;
     if (this.#deps.identities.isController(id)) return 1;

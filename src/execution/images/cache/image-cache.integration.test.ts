@@ -2,7 +2,15 @@
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  utimesSync,
+  writeFileSync,
+} from 'node:fs';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
@@ -76,6 +84,7 @@ function startNode(t: TestContext, plainHttpRegistries: string[] = []) {
   const images = imageCacheFor(store, cache, { clock, plainHttpRegistries });
   return {
     time,
+    images,
     files: (kind: string) =>
       readdirSync(cache)
         .filter((file) => file.startsWith(kind))
@@ -102,6 +111,22 @@ test('images share the download of a layer for as long as the node has one of th
   const image = await node.pull(registry.push('3', base, first, second));
   assert.deepEqual([base, first, second].map(registry.downloadsOf), [1, 2, 1]);
   assert.ok(base.includes(readFileSync(join(image, 'root', 'base'))));
+});
+
+test('a pull deletes the images that have long been unused, except those of a rollback', async (t) => {
+  const [registry, node] = [await startRegistry(t), startNode(t)];
+  const previous = registry.push('1', layerWith('previous'));
+  const old = [
+    await node.pull(previous),
+    await node.pull(registry.push('other', layerWith('other'))),
+  ];
+  for (const image of old) utimesSync(join(image, 'config.json'), 1, 1);
+  node.images.keep([{ name: previous, account: 'ann' }]);
+  await node.pull(registry.push('2', layerWith('next')));
+  assert.deepEqual(
+    old.map((image) => existsSync(image)),
+    [true, false],
+  );
 });
 
 for (const hasRanges of [true, false]) {

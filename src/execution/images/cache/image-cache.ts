@@ -35,6 +35,8 @@ const publicHolder = 'public';
 const loginHolder = (account: string | undefined) => `login of ${account}`;
 /** Manifests for other nodes are fetched in the background, where no caller can cancel the request. */
 const manifestTimeoutMs = 60_000;
+/** More than the images of a large project. */
+const prefetchedMax = 64;
 const publicOnlyHint =
   'the docker login and the local images of a node require the operator role, unless its owner sets worker.private_images = "everyone" and runs muster system restart';
 
@@ -62,6 +64,9 @@ export class ImageCache implements NodeImages {
   readonly #downloads: Downloads;
   readonly #pulls = new SharedPulls();
   #pruning: Promise<unknown> | undefined;
+  #keptIds: Promise<readonly string[]> = Promise.resolve([]);
+  /** The images of deployments that are not stored yet, and so are missing from `#keptIds`. Newest first. */
+  #prefetchedIds: readonly string[] = [];
 
   constructor(deps: ImageCacheDeps) {
     this.#deps = deps;
@@ -71,12 +76,33 @@ export class ImageCache implements NodeImages {
 
   async pull(request: ImageRequest, onProgress: Waiter['onProgress']): Promise<string> {
     if (this.#pruning) await this.#pruning;
-    const { name, service, prefersLocal } = request;
+    const keptIds = [...(await this.#keptIds), ...this.#prefetchedIds];
+    const id = await this.#pullForService({ ...request, keptIds }, onProgress);
+    if (request.prefetch)
+      this.#prefetchedIds = [...new Set([id, ...this.#prefetchedIds])].slice(0, prefetchedMax);
+    return id;
+  }
+
+  keep(needed: readonly NeededImage[]): void {
+    const earlier = this.#keptIds;
+    this.#keptIds = Promise.all(needed.map((image) => this.#possibleIds(image))).then(
+      (ids) => [...new Set(ids.flat())],
+      () => earlier,
+    );
+    this.#prefetchedIds = [];
+  }
+
+  async #pullForService(request: ImageRequest, onProgress: Waiter['onProgress']): Promise<string> {
+    const { name, service, prefersLocal, prefetch } = request;
     const reference = parseImageName(name);
     if (!prefersLocal || !reference) return await this.#pull(request, onProgress);
     const tag = name.replace(/@.*/, '');
     const key = service && hashOf(service, tag);
-    const last = key ? await this.#files.read('tag', key) : undefined;
+    const renewed =
+      service && prefetch?.renewal
+        ? await this.#renewedTag(service, tag, prefetch.renewal)
+        : undefined;
+    const last = renewed ?? (key ? await this.#files.read('tag', key) : undefined);
     const inEngine = await this.#deps.driver.findImage?.(tag);
     const digest =
       reference.digest ?? (last?.needsPull ? undefined : (last?.digest ?? digestOf(inEngine)));
@@ -84,7 +110,7 @@ export class ImageCache implements NodeImages {
     const { isEngine } = runtimeFor(request.isolationLevel);
     const held = digest && isEngine ? await this.#held(pinned) : undefined;
     const id = held ?? (await this.#pull(pinned, onProgress));
-    if (!key) return id;
+    if (!key || prefetch) return id;
     if (digest === undefined)
       await this.#files.write('tag', key, await this.#pulledTag(request, reference, id));
     else if (digest !== last?.digest || digest === digestOf(inEngine))
@@ -121,11 +147,19 @@ export class ImageCache implements NodeImages {
   }
 
   async renewTag(service: string, name: string, source: TagRenewal): Promise<void> {
-    await this.#files.write('tag', hashOf(service, name), {
+    await this.#files.write(
+      'tag',
+      hashOf(service, name),
+      await this.#renewedTag(service, name, source),
+    );
+  }
+
+  async #renewedTag(service: string, name: string, source: TagRenewal) {
+    return {
       digest: (typeof source === 'string' ? await this.resolveTag(service, name) : source)?.digest,
       engineId: (await this.#deps.driver.findImage?.(name))?.digest,
       needsPull: source === 'registry',
-    });
+    };
   }
 
   async #pull(request: ImageRequest, onProgress: Waiter['onProgress']): Promise<string> {
@@ -232,7 +266,7 @@ export class ImageCache implements NodeImages {
 
   /** Gives an image to the driver. It is downloaded only if the driver asks for it. */
   async #import(
-    { name, isolationLevel }: ImageRequest,
+    { name, isolationLevel, keptIds = [] }: ImageRequest,
     origin: Origin,
     { stop, onProgress }: Omit<Transfer, 'pins'>,
   ): Promise<string> {
@@ -249,7 +283,13 @@ export class ImageCache implements NodeImages {
       }
     };
     try {
-      const source = { name, isolationLevel, content: { ...content, sender, fetch }, abort: stop };
+      const source = {
+        name,
+        isolationLevel,
+        keptIds,
+        content: { ...content, sender, fetch },
+        abort: stop,
+      };
       const id = await this.#deps.driver.pullImage(source, onProgress);
       if (downloaded)
         await this.#files.write('image', contentId(content), {

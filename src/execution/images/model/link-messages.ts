@@ -1,10 +1,15 @@
 /** Control link messages for looking up images, and copying them between nodes. */
 
+import { apiRoles } from '../../../domain/roles.ts';
+import { BuildOptions } from '../../../domain/runtimes/build-options.ts';
+import { isolationNames } from '../../../domain/runtimes/isolation.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
-import { Count, Type } from '../../../lib/schema.ts';
+import { Sha256 } from '../../../domain/tasks/spec.ts';
+import { Count, optional, Type } from '../../../lib/schema.ts';
 import { defineMessages, Id, text } from '../../../platform/link/model/define-messages.ts';
 
 const Digest = Type.String({ pattern: '^sha256:[0-9a-f]{64}$' });
+const Renewal = Type.Union([Type.Enum(['machine', 'registry']), Type.Object({ digest: Digest })]);
 const serviceTag = {
   service: text(taskLimits.taskNameLengthMax),
   name: text(taskLimits.pathLengthMax),
@@ -43,9 +48,45 @@ export const imageMessages = defineMessages({
   image_tag_renew: {
     data: {
       ...serviceTag,
-      source: Type.Union([Type.Enum(['machine', 'registry']), Type.Object({ digest: Digest })]),
+      source: Renewal,
     },
     response: Type.Object({}),
+  },
+
+  /** Starts to fetch an image that a replica will need. The request is repeated until the image is ready. */
+  image_prepare: {
+    data: {
+      name: text(taskLimits.pathLengthMax),
+      isolation: Type.Enum([...isolationNames]),
+      account: text(512),
+      role: Type.Enum([...apiRoles]),
+      prefers_local: Type.Boolean(),
+      ...optional({
+        service: serviceTag.service,
+        renewal: Renewal,
+        login: text(64 << 10),
+        archive: Type.Object({ sha256: Sha256, size_bytes: Count }),
+        build: BuildOptions,
+        /** Stands in for the id of a task when the node requests the image from another node. */
+        permit: Id,
+      }),
+    },
+    /** `progress` is null once the image is ready. */
+    response: Type.Object({ progress: Type.Union([Type.String(), Type.Null()]) }),
+  },
+
+  /** See `NodeImages.keep`. */
+  kept_images: {
+    data: {
+      images: Type.Array(
+        Type.Object({
+          name: text(taskLimits.pathLengthMax),
+          account: text(512),
+          ...optional({ archive: Sha256 }),
+        }),
+      ),
+    },
+    isResentOnRegister: true,
   },
 
   /** Requests an upload of an image over HTTPS to `/internal/streams/{stream_id}`. */

@@ -4,6 +4,7 @@ import { type ApiRole, hasRole } from '../../../../domain/roles.ts';
 import type { Assignment } from '../../../../domain/tasks/assignment.ts';
 import { registrySecretOf } from '../../../../domain/tasks/registry-secret.ts';
 import { omittedPrefix } from '../../../../execution/images/model/image-paths.ts';
+import { localTagUse } from '../../../../execution/images/model/local-tags.ts';
 import type { ImageRequest, NodeImages } from '../../../../execution/ports.ts';
 import { errorText, toMusterError } from '../../../../lib/errors.ts';
 import type { Log } from '../../../../lib/ports/log.ts';
@@ -44,8 +45,7 @@ export function imageHook({
         abort,
         account,
         isPublicOnly,
-        prefersLocal: role === 'admin' && (spec.container_id ?? spec.project_network) !== undefined,
-        service: spec.container_id && spec.name,
+        ...localTagUse(spec, role),
         login: await loginOf(link, assignment),
         ...origin,
       };
@@ -88,6 +88,15 @@ function originOf(
       ...(spec.build && { build: spec.build }),
     };
   }
+  return fromPeerNode(files, taskId, attempt);
+}
+
+/** Lets a pull fall back to the copy of another node, which the controller relays. */
+export function fromPeerNode(
+  files: Deps['files'],
+  taskId: string,
+  attempt: number,
+): Pick<ImageRequest, 'fetchFromPeerNode'> {
   return {
     async fetchFromPeerNode() {
       try {
