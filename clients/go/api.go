@@ -36,7 +36,7 @@ type Error struct {
 
 const (
 	// failoverTimeout is how long an idempotent request is repeated while the cluster's leader changes.
-	failoverTimeout = 15 * time.Second
+	failoverTimeout = 25 * time.Second
 	failoverPause   = 250 * time.Millisecond
 	// rateLimitTimeout is how long a request is repeated while a request rate limit rejects it.
 	rateLimitTimeout = 10 * time.Minute

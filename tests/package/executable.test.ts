@@ -331,7 +331,6 @@ describe('the single executable', () => {
       const settings = {
         MUSTER_NAME: name,
         MUSTER_BIND: `127.0.78.${21 + at}`,
-        MUSTER_CONTROLLERS_LEASE: '10s',
       };
       const env = { ...process.env, ...noEngines, ...settings, MUSTER_HOME: home };
       return { home, env, run: (...args: string[]) => execute(path, args, { env }) };

@@ -27,7 +27,7 @@ _DEFAULT_PORT = 7443
 #: Connection timeout while another controller remains to be tried.
 _CONNECT_SECONDS = 3.0
 #: How long an idempotent request is repeated while the cluster's leader changes.
-_FAILOVER_SECONDS = 15.0
+_FAILOVER_SECONDS = 25.0
 _FAILOVER_PAUSE_SECONDS = 0.25
 #: How long a request is repeated while a request rate limit rejects it.
 _RATE_LIMIT_SECONDS = 600.0

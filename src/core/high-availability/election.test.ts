@@ -5,7 +5,7 @@ import { setImmediate as settle } from 'node:timers/promises';
 import { ManualClock } from '../../cluster/membership/enrolment/testing.ts';
 import { Election } from './election.ts';
 
-const leaseMs = 3000;
+const leaseMs = 10_000;
 
 test('a successor gets a full lease duration to take over, even after a slow step-down', async () => {
   const clock = new ManualClock();
@@ -87,25 +87,11 @@ function startElection(stepDown = () => Promise.resolve()) {
   return { election, state, durations, advance };
 }
 
-test('an overloaded controller settles on a longer lease, and shortens it after the load', async () => {
+test('a leader whose renewals take several seconds keeps its first lease', async () => {
   const { election, state, durations, advance } = startElection();
-  state.delayMs = 4000;
-  await advance(700_000);
-  assert.deepEqual([durations, election.holdsLease], [[3000, 9000], true]);
-  state.delayMs = 0;
-  await advance(700_000);
-  assert.deepEqual([durations, election.holdsLease], [[3000, 9000, 3000], true]);
-});
-
-test('a sudden loss lengthens the lease only if it is repeated', async () => {
-  const { state, durations, advance } = startElection();
-  await advance(10_000);
-  state.untilMs = 0;
-  await advance(10_000);
-  assert.deepEqual(durations, [3000, 3000]);
-  state.untilMs = 0;
-  await advance(10_000);
-  assert.deepEqual(durations, [3000, 3000, 9000]);
+  state.delayMs = 6000;
+  await advance(120_000);
+  assert.deepEqual([durations, election.holdsLease], [[leaseMs], true]);
 });
 
 test('an urgent handover frees the lease although the controller never closes', async () => {

@@ -7,9 +7,6 @@
  * A renewal starts on schedule even if earlier ones are still pending. A lost request therefore
  * delays nothing, and a slow response still counts.
  *
- * A controller that loses the lease through overload requests a longer one next time, so that elections end.
- * After a calm period, it starts a new term with the configured lease.
- *
  * Invariant: `holdsLease` counts from when a request was sent, so the lease expires here before
  * the storage engine gives it to another controller.
  */
@@ -23,12 +20,6 @@ const campaignIntervalMs = 200;
 /** Delay after a failed renewal. */
 const retryMs = 100;
 const renewalsPerLease = 4;
-const leaseGrowth = 3;
-/** The longest automatic lease. A failover must end before the leases of exclusive tasks do. */
-const grownLeaseMsMax = 15_000;
-/** A lease that is lost this soon after a slow renewal was lost through overload. */
-const overloadMs = 30_000;
-const calmMs = 600_000;
 
 export interface ElectionDeps {
   readonly nodeId: string;
@@ -48,7 +39,6 @@ export interface ElectionDeps {
 
 interface Term {
   readonly leaseMs: number;
-  readonly startMs: number;
   /** When the lease expires, on the monotonic clock. */
   validUntilMs: number;
   opening: Promise<void>;
@@ -62,24 +52,17 @@ export class Election {
   #term: Term | null = null;
   #waitUntilMs = 0;
   #successor: { readonly id: string; untilMs: number } | null = null;
-  /** The duration of the next lease that this controller requests. */
-  #nextLeaseMs: number;
-  #lastSlowMs = Number.NEGATIVE_INFINITY;
   #lastHeldMs = Number.NEGATIVE_INFINITY;
-  #lastLossMs = Number.NEGATIVE_INFINITY;
   #isStopping = false;
   #failure: MusterError | null = null;
 
   constructor(deps: ElectionDeps) {
     this.#deps = deps;
-    this.#nextLeaseMs = deps.leaseMs;
   }
 
   /** Applies from the next term. */
   setLease(leaseMs: number): void {
-    if (leaseMs === this.#deps.leaseMs) return;
     this.#deps = { ...this.#deps, leaseMs };
-    this.#nextLeaseMs = leaseMs;
   }
 
   /** Whether the current term began before `setLease` raised the duration. */
@@ -186,27 +169,9 @@ export class Election {
     return !this.#isStopping;
   }
 
-  #isCalm(): boolean {
-    return this.#deps.clock.now() - this.#lastSlowMs > calmMs;
-  }
-
-  /** Lengthens the next lease if renewals were slow before this term was lost, or if it hardly began. */
-  #adaptToLoss({ leaseMs, startMs }: Term): void {
-    const nowMs = this.#deps.clock.now();
-    const wasShort = this.#lastHeldMs < startMs + leaseMs;
-    // Renewals that time out are never slow. A lease that was regained at once was not lost to an outage.
-    const isRepeated = startMs - this.#lastLossMs < leaseMs && nowMs - startMs < calmMs;
-    this.#lastLossMs = nowMs;
-    if (!wasShort && !isRepeated && nowMs - this.#lastSlowMs > overloadMs) return;
-    this.#lastSlowMs = nowMs;
-    this.#nextLeaseMs = Math.max(leaseMs, Math.min(leaseGrowth * leaseMs, grownLeaseMsMax));
-  }
-
   async #campaign(): Promise<number> {
-    const { clock, log, lease, nodeId, mayCampaign, lead } = this.#deps;
+    const { clock, log, lease, leaseMs, nodeId, mayCampaign, lead } = this.#deps;
     const sentMs = clock.now();
-    if (this.#isCalm()) this.#nextLeaseMs = this.#deps.leaseMs;
-    const leaseMs = this.#nextLeaseMs;
     const isWaiting = sentMs < this.#waitUntilMs || (this.successorId ?? nodeId) !== nodeId;
     if (!this.#isRunning() || isWaiting || !mayCampaign()) return campaignIntervalMs;
     const epoch = await lease.acquire(nodeId, leaseMs).catch(async (error: unknown) => {
@@ -233,14 +198,12 @@ export class Election {
 
   /** Starts a renewal, and waits for it until the next one is due. */
   async #keep(term: Term): Promise<number> {
-    const { clock, leaseMs } = this.#deps;
+    const { clock } = this.#deps;
     if (term.isLost) {
       await term.ending;
       return campaignIntervalMs;
     }
-    if (term.leaseMs > leaseMs && term.ending === null && this.#isCalm())
-      void this.resignFor(this.#deps.nodeId);
-    const intervalMs = Math.min(leaseMs, term.leaseMs) / renewalsPerLease;
+    const intervalMs = term.leaseMs / renewalsPerLease;
     const dueMs = clock.now() + intervalMs;
     const { promise, resolve } = Promise.withResolvers<boolean | null>();
     const cancel = clock.after(intervalMs, () => resolve(null));
@@ -260,7 +223,6 @@ export class Election {
       const lateMs = Math.round(clock.now() - term.validUntilMs);
       if (lateMs > 0 && term.ending === null)
         log.warn('the leader lease was renewed late', { lateMs });
-      if (lateMs + leaseMs > (this.#deps.leaseMs * 2) / 3) this.#lastSlowMs = clock.now();
       this.#lastHeldMs = Math.max(this.#lastHeldMs, sentMs);
       term.validUntilMs = Math.max(term.validUntilMs, sentMs + leaseMs);
       return true;
@@ -268,10 +230,7 @@ export class Election {
     // Keep trying for one more lease duration, because a late renewal that succeeds proves that the
     // lease never expired.
     if (isHeld === null && clock.now() < term.validUntilMs + leaseMs) return false;
-    if (term.ending === null) {
-      log.warn('this controller lost the leader lease', {});
-      this.#adaptToLoss(term);
-    }
+    if (term.ending === null) log.warn('this controller lost the leader lease', {});
     void this.#end(term, true);
     return false;
   }
@@ -303,7 +262,6 @@ export class Election {
 function newTerm(startMs: number, leaseMs: number): Term {
   return {
     leaseMs,
-    startMs,
     validUntilMs: startMs + leaseMs,
     opening: Promise.resolve(),
     ending: null,

@@ -74,7 +74,7 @@ const leaderContactMs = pollWaitMs + 500;
 /** Time for the response to a transfer request to reach the client. */
 const resignDelayMs = 200;
 /** A promotion must wait for this long after the leader's last response. */
-const failoverMs = 10_000;
+const failoverMs = 20_000;
 /** New settings wait this long after a controller was added, so that its request gets a response. */
 const joinMs = 45_000;
 /** Keeps controllers whose disks stall in turn from passing the leadership around. */

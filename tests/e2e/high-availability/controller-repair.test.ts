@@ -1,14 +1,14 @@
 /** End-to-end tests of faults that three controllers repair by themselves. The soak has the longer ones. */
 import { describe, test } from 'node:test';
 import { testDiskSkipReason } from '../../../src/platform/store/testing/disk.ts';
-import { busyMachineEnv } from '../support/machine-loss.ts';
+import { shortLeaseEnv } from '../support/machine-loss.ts';
 import { Outages } from '../support/outages.ts';
 import { useTestBed } from '../support/test-bed.ts';
 
 describe('three unequal controllers', { skip: testDiskSkipReason() }, () => {
   let outages: Outages;
   useTestBed(async (bed) => {
-    outages = await Outages.start(bed, 3, busyMachineEnv);
+    outages = await Outages.start(bed, 3, shortLeaseEnv);
   });
 
   test('a leader with a full disk hands over', (t) => outages.breakDisk(t, 'leader', 'full'));

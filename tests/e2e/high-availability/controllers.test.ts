@@ -20,12 +20,12 @@ import { encodeFrameHead } from '../../../src/lib/rpc/frames.ts';
 import { until } from '../../support/until.ts';
 import { startClients } from '../support/clients-in-failover.ts';
 import { controllersOf, untilLeader, untilRedundant } from '../support/controllers.ts';
-import { busyMachineEnv } from '../support/machine-loss.ts';
+import { shortLeaseEnv } from '../support/machine-loss.ts';
 import type { MusterNode } from '../support/muster-node.ts';
 import { type TestBed, useTestBed } from '../support/test-bed.ts';
 import { Tunnel } from '../support/tunnel.ts';
 
-const startOptions = { env: busyMachineEnv };
+const startOptions = { env: shortLeaseEnv };
 const echoSecret = ['run', '--secret', 'WORD', '--', 'sh', '-c', 'echo "$WORD"'];
 
 async function setSecret(node: MusterNode, value: string): Promise<void> {

@@ -1,8 +1,8 @@
 /** End-to-end tests of power cuts and other failures of controllers that use etcd. */
-import { busyMachineEnv, describeMachineLossOnEtcd } from '../support/machine-loss.ts';
+import { describeMachineLossOnEtcd, shortLeaseEnv } from '../support/machine-loss.ts';
 
 describeMachineLossOnEtcd({
-  env: { ...busyMachineEnv, MUSTER_MEMORY_LEND: '64m' },
+  env: { ...shortLeaseEnv, MUSTER_MEMORY_LEND: '64m' },
   powerCuts: 2,
   freezeMs: 0,
   partitionUntil: 'stopped',

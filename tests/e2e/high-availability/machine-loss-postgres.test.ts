@@ -1,4 +1,4 @@
 /** End-to-end tests of power cuts and other failures of controllers that use PostgreSQL. */
-import { busyMachineEnv, describeMachineLossOnPostgres } from '../support/machine-loss.ts';
+import { describeMachineLossOnPostgres, shortLeaseEnv } from '../support/machine-loss.ts';
 
-describeMachineLossOnPostgres({ env: busyMachineEnv, powerCuts: 2, freezeMs: 0 });
+describeMachineLossOnPostgres({ env: shortLeaseEnv, powerCuts: 2, freezeMs: 0 });

@@ -28,8 +28,8 @@ import { secondsSinceBoot, Witness } from './witness.ts';
 /** A witness that has written nothing for this many seconds has been stopped. */
 const silenceS = 2;
 
-/** Tests that share the machine with others need a longer lease than the default of 3 s. */
-export const busyMachineEnv = { MUSTER_CONTROLLERS_LEASE: '5s' };
+/** Half of the default lease, which shortens each failover. The soak measures the default. */
+export const shortLeaseEnv = { MUSTER_CONTROLLERS_LEASE: '5s' };
 
 export interface Intensity {
   /** Settings of all nodes, as environment variables. */

@@ -32,8 +32,6 @@ const script = `chown 999 /uploads\n${postgresScript} -c cluster_name="$1 $(cat 
 const env = {
   // The machines would share the state of the host's Podman.
   MUSTER_WORKER_ISOLATION_MAX: 'sandbox',
-  // Three controllers share the host's CPUs with the database and its copies.
-  MUSTER_CONTROLLERS_LEASE: '10s',
 };
 
 /**

@@ -269,7 +269,7 @@ const table = [
   {
     key: 'controllers.lease',
     kind: 'duration',
-    default: '3s',
+    default: '10s',
     description:
       'how long the leader lease lasts, from 2s to 1m; a longer lease tolerates slower machines but delays failover',
   },

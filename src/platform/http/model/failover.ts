@@ -13,5 +13,5 @@ export const shouldRetryHeader = 'muster-should-retry';
  */
 export const controllersHeader = 'muster-controllers';
 
-/** How long a node holds a request for a leader, and a client retries. A failover takes less than 10 s. */
-export const failoverMsMax = 15_000;
+/** How long a node holds a request for a leader, and a client retries. A failover takes less than 20 s. */
+export const failoverMsMax = 25_000;
