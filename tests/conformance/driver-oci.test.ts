@@ -275,7 +275,7 @@ describe('an image in an OCI container', () => {
         (await world.driver.stdin(attempt.key)).end('input\n');
         assert.equal((await attempt.exited).exitCode, 0, await attempt.stderr());
         assert.equal(await attempt.stdout(), 'input\nhidden\n');
-        const eater = ['dd', 'if=/dev/zero', 'of=/dev/null', 'bs=128M', 'count=1'];
+        const eater = ['dd', 'if=/dev/zero', 'of=/dev/null', 'ibs=4096', 'obs=128M', 'count=32768'];
         const { exit } = await world.run(eater, { ...base, ...mode, memoryBytes: 16 << 20 });
         assert.equal(exit.signal, 'SIGKILL');
         const seconds = uniqueSeconds();

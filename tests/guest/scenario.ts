@@ -68,7 +68,8 @@ export function restartTests(node: UnitNode): void {
   });
 
   test('a task is killed at its memory limit', async () => {
-    const output = await node.run('! muster run --memory 16m -- dd if=/dev/zero bs=64M');
+    // User-Mode Linux can panic if a process runs out of memory inside read(), so dd copies small blocks.
+    const output = await node.run('! muster run --memory 16m -- dd if=/dev/zero ibs=4096 obs=64M');
     assert.match(output, /OOM killed: the attempt used more than its 16 MiB of memory/);
   });
 
@@ -77,9 +78,9 @@ export function restartTests(node: UnitNode): void {
     test("the owner's caps apply to the sum of all tasks", async () => {
       await node.run('muster lend set --cpus 0.8 --memory 200m');
       // Each of the two tasks stays below both caps.
-      const start = `muster run --quiet --detach --cpus 0.4 -- sh -c 'dd if=/dev/zero bs=120M | sleep 999'`;
+      const start = `muster run --quiet --detach --cpus 0.4 -- sh -c 'dd if=/dev/zero ibs=64k obs=120M | sleep 999'`;
       const first = await node.run(start);
-      const group = await node.groupOf('dd if=/dev/zero bs=120M');
+      const group = await node.groupOf('dd if=/dev/zero ibs=64k obs=120M');
       const [base] = /.*\/muster-workloads.scope\/[^/]+/.exec(group) ?? assert.fail(group);
       const second = await node.run(start);
       assert.equal(await node.run(`cd ${base}; cat cpu.max memory.max`), '80000 100000\n209715200');

@@ -79,9 +79,14 @@ export class Machine {
     const command = `sh -ec ${quote(script)}`;
     const session =
       account === 'root' ? `sudo ${command}` : `runuser -l ${account} -c ${quote(command)}`;
-    const response = await this.#send(
+    const sent = this.#send(
       `cd /root; output=$(${session} </dev/null 2>&1); printf '%s %s' $? "$output"`,
     );
+    // A machine whose kernel has panicked closes no connection, so the response would never end.
+    const stopped = this.#stopped?.then((exit) =>
+      assert.fail(`the machine stopped during: ${script}\n${exit.output}`),
+    );
+    const response = await Promise.race([sent, stopped ?? sent]);
     const [, status, output = ''] =
       /^(\d+) ?(.*)/s.exec(response.output) ?? assert.fail(`no shell: ${response.output}`);
     return { status: Number(status), output };
