@@ -214,6 +214,22 @@ function tasksText({ tasks }: StatusView): string {
   return parts.map((state) => `${tasks[state]} ${state}`).join(', ') || 'none yet';
 }
 
+function servicesText({ services: { total, up, down } }: StatusView): string {
+  const inactive = total - up - down.length;
+  const parts = [
+    up > 0 && `${up} up`,
+    inactive > 0 && `${inactive} stopped or asleep`,
+    down.length > 0 &&
+      `${down.length} down (${down.join(', ')}); see: ${commandName()} why ${down[0]}`,
+  ];
+  return parts.filter(Boolean).join(', ') || 'none';
+}
+
+function schedulesText({ schedules: { total, failing } }: StatusView): string {
+  if (failing.length === 0) return total === 0 ? 'none' : `${total}, none failing`;
+  return `${failing.length} of ${total} failing (${failing.join(', ')}); see: ${commandName()} alerts list`;
+}
+
 function controllersText({
   node,
   controllers: { total, online, survives_failure },
@@ -252,6 +268,18 @@ const statusView: View<StatusView> = {
       tone: ({ nodes }) => (nodes.online === nodes.total ? 'ok' : 'warning'),
     },
     { key: 'tasks', value: ({ tasks }) => tasks.running, text: tasksText },
+    {
+      key: 'services',
+      value: ({ services }) => services.up,
+      text: servicesText,
+      tone: ({ services }) => (services.down.length > 0 ? 'danger' : 'plain'),
+    },
+    {
+      key: 'schedules',
+      value: ({ schedules }) => schedules.total,
+      text: schedulesText,
+      tone: ({ schedules }) => (schedules.failing.length > 0 ? 'danger' : 'plain'),
+    },
     {
       key: 'orphans',
       value: ({ orphans }) => orphans,

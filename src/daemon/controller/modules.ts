@@ -9,6 +9,7 @@ import { ownedWork } from '../../apps/services/controller/owned-work.ts';
 import { type ServicesAdapters, servicesModule } from '../../apps/services/controller-module.ts';
 import { GrantedAccess, hostPathTerms } from '../../apps/services/grants/controller.ts';
 import { grantsModule } from '../../apps/services/grants/controller-module.ts';
+import { serviceCounts } from '../../apps/services/model/replicas.ts';
 import { rememberedSharesModule } from '../../apps/shares/controller.ts';
 import { sharesModule } from '../../apps/shares/controller-module.ts';
 import { JobGates } from '../../apps/slurm/controller/gates.ts';
@@ -403,7 +404,15 @@ export function createControllerModules(
     caFingerprint: () => ca.fingerprint,
   });
   const backup = () => backups.backups.view();
+  const workloadHealth = {
+    services: () =>
+      serviceCounts(services.services.all, dispatcher, context.clock.wallNow(), (name) =>
+        volumes.volumes.isHeld(name),
+      ),
+    schedules: () => schedules.schedules.health(),
+  };
   const alerts = alertsModule(context, {
+    ...workloadHealth,
     backup,
     replications: () => volumeTransfers.replications.list(),
     dataProblems: () => volumeTransfers.dataProblems(),
@@ -411,12 +420,11 @@ export function createControllerModules(
     pools: () => pools.pools.failureStates(),
     events,
     nodeDirectory,
-    tasks: dispatcher,
-    services: services.services,
     certificates: gateway.certificateExpiries,
     controllerStates,
   });
   const cluster = clusterModule(context, {
+    ...workloadHealth,
     ca,
     events,
     nodeDirectory,

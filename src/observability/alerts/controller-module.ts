@@ -1,11 +1,8 @@
 /** Controller module for alerts. */
 
-import type { Services } from '../../apps/services/controller/services.ts';
-import { serviceCounts } from '../../apps/services/model/replicas.ts';
 import type { Events } from '../../cluster/events/controller.ts';
 import type { ControllersView } from '../../core/high-availability/api.ts';
 import type { NodeDirectory } from '../../core/nodes/controller/directory.ts';
-import type { DispatcherView } from '../../core/scheduler/view.ts';
 import type { NodeRecord } from '../../domain/nodes/node-record.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
@@ -24,8 +21,8 @@ export interface AlertsAdapters {
 interface AlertsModuleDeps {
   readonly events: Events;
   readonly nodeDirectory: NodeDirectory;
-  readonly tasks: DispatcherView;
-  readonly services: Services;
+  services(this: void): ReadingInputs['services'];
+  schedules(this: void): NonNullable<ReadingInputs['schedules']>;
   certificates(this: void): ReadingInputs['certificates'];
   backup(this: void): ReadingInputs['backup'];
   controllerStates(): ControllersView;
@@ -40,8 +37,8 @@ export function alertsModule(
   {
     events,
     nodeDirectory,
-    tasks,
     services,
+    schedules,
     certificates,
     backup,
     volumeBackups,
@@ -60,7 +57,8 @@ export function alertsModule(
     channels: alertChannels,
     cluster: { id: cluster.id, name: cluster.name },
     nodes: () => nodeDirectory.list(),
-    services: () => serviceCounts(services.all, tasks, clock.wallNow()),
+    services,
+    schedules,
     certificates,
     backup,
     controllers: controllerStates,

@@ -33,6 +33,10 @@ export const Status = namedObject('Status', {
     cancelled: Count,
     timeout: Count,
   }),
+  /** `down` names the services that should be running and have no ready replica. */
+  services: Type.Object({ total: Count, up: Count, down: Texts }),
+  /** `failing` names the schedules whose latest due run has failed or is overdue. */
+  schedules: Type.Object({ total: Count, failing: Texts }),
   orphans: Type.Integer({
     minimum: 0,
     description: 'running attempts that the store has no record of; see `GET /orphans`',

@@ -12,9 +12,9 @@ import type { Uploads } from '../../core/tasks/controller/uploads.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller.ts';
 import type { Alerts } from '../alerts/controller/alerts.ts';
 import { cluster as clusterEndpoints, type StatusView } from './api.ts';
-import { clusterOperations, type TaskSummary } from './controller.ts';
+import { type ClusterOperationsDeps, clusterOperations, type TaskSummary } from './controller.ts';
 
-interface ClusterDeps {
+interface ClusterDeps extends Pick<ClusterOperationsDeps, 'services' | 'schedules'> {
   readonly ca: ClusterCa;
   readonly alerts: Alerts;
   readonly events: Events;

@@ -2,6 +2,7 @@
  * Controller handlers for the cluster-wide endpoints: the status summary and the cluster details.
  */
 
+import type { ServiceCount } from '../../apps/services/model/service.ts';
 import type { ControllerView } from '../../cluster/membership/enrolment/api.ts';
 import type { Authority } from '../../cluster/membership/identity/ports.ts';
 import type { ControllersView } from '../../core/high-availability/api.ts';
@@ -10,6 +11,7 @@ import type { NodeStatus } from '../../core/scheduler/node-status.ts';
 import type { Blobs } from '../../core/task-files/ports/blobs.ts';
 import type { Retention } from '../../core/tasks/controller/retention.ts';
 import type { Uploads } from '../../core/tasks/controller/uploads.ts';
+import type { ScheduleHealth } from '../../core/tasks/schedules/model.ts';
 import type { ClusterRecord } from '../../domain/nodes/node-record.ts';
 import type { TaskState } from '../../domain/tasks/states.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -41,6 +43,8 @@ export interface ClusterOperationsDeps {
   readonly uploads: Pick<Uploads, 'accountBytesMax'>;
   readonly cluster: ClusterRecord;
   readonly ca: Pick<Authority, 'fingerprint'>;
+  services(): readonly ServiceCount[];
+  schedules(): readonly ScheduleHealth[];
   node(): ThisNode;
   consoleOrigin(): string;
   backup(): StatusView['backup'];
@@ -77,6 +81,8 @@ export function clusterOperations(
         controllers: controllerCounts(deps.controllerStates()),
         nodes: nodeCounts(nodes),
         tasks: allCounts(await tasks.counts()),
+        services: serviceSummary(deps.services()),
+        schedules: scheduleSummary(deps.schedules()),
         orphans: tasks.orphans().length,
         resources: resourceSums(online),
         footprint: footprintOf(online),
@@ -96,6 +102,18 @@ export function clusterOperations(
     },
     show: () => clusterView({ ...cluster, caFingerprint: ca.fingerprint }, controllers()),
   };
+}
+
+function serviceSummary(all: readonly ServiceCount[]): StatusView['services'] {
+  return {
+    total: all.length,
+    up: all.filter(({ ready }) => ready > 0).length,
+    down: all.flatMap(({ name, ready, replicas }) => (ready === 0 && replicas > 0 ? name : [])),
+  };
+}
+
+function scheduleSummary(all: readonly ScheduleHealth[]): StatusView['schedules'] {
+  return { total: all.length, failing: all.flatMap(({ name, problem }) => (problem ? name : [])) };
 }
 
 function controllerCounts({

@@ -218,16 +218,22 @@ export function desiredReplicaCount(service: ServiceRecord, tasks: DispatcherVie
   return Math.max(1, openNodesFor(replicaSpec(service), service.owner, tasks).length);
 }
 
-/** The ready and desired replica counts of every service. */
+/**
+ * The ready and desired replica counts of every service.
+ * @param isHeld Whether an operation, such as a backup, has stopped the service on purpose.
+ */
 export function serviceCounts(
   services: readonly ServiceRecord[],
   tasks: DispatcherView,
   wallMs: number,
+  isHeld: (name: string) => boolean = () => false,
 ): readonly ServiceCount[] {
   return services.map((service) => {
     const ready = tasks.tasksInGroup(service.id).filter((task) => isUsable(task, wallMs)).length;
     const completed = service.exits?.filter(({ problem }) => problem === null).length ?? 0;
     const replicas = Math.max(0, desiredReplicaCount(service, tasks) - completed);
-    return { name: service.name, ready, replicas };
+    const hasWorked = service.isProven || service.earlier.length > 0;
+    const isDown = hasWorked && replicas > 0 && ready === 0 && !isHeld(service.name);
+    return { name: service.name, ready, replicas, isDown };
   });
 }

@@ -424,6 +424,8 @@ export interface ServiceCount {
   readonly name: string;
   readonly replicas: number;
   readonly ready: number;
+  /** The service has worked before and should be running, but no replica is ready. */
+  readonly isDown: boolean;
 }
 
 export const serviceStates = [

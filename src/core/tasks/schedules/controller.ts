@@ -14,7 +14,15 @@ import type { Store } from '../../../platform/store/ports.ts';
 import type { Batch } from '../../scheduler/outbox.ts';
 import type { DispatcherView } from '../../scheduler/view.ts';
 import type { ReconcileChanges, ReconcileResult, Reconciler } from '../controller/reconciler.ts';
-import { dueRun, neverRun, type ScheduleProgress, type ScheduleRecord } from './model.ts';
+import {
+  dueRun,
+  neverRun,
+  problemOf,
+  type ScheduleHealth,
+  type ScheduleProgress,
+  type ScheduleRecord,
+  withRunState,
+} from './model.ts';
 
 /** Key of the only document in `schedule-numbers`, which holds the last schedule number issued. */
 const lastNumberKey = 'last';
@@ -58,6 +66,14 @@ export class Schedules implements Reconciler {
 
   progressOf({ id }: Pick<ScheduleRecord, 'id'>): ScheduleProgress {
     return this.#progress.get(id) ?? neverRun;
+  }
+
+  health(): readonly ScheduleHealth[] {
+    return this.all.map((schedule) => ({
+      id: schedule.id,
+      name: schedule.spec.name ?? schedule.id,
+      problem: problemOf(schedule, this.progressOf(schedule), this.#clock.wallNow()),
+    }));
   }
 
   /** Returns the hashes of the input files that the schedules need. */
@@ -165,13 +181,14 @@ export class Schedules implements Reconciler {
   /** Records the state of each schedule's latest run, in the commit that stores the task. */
   stepsForBatch(_at: Moment, { inserts, updates }: Batch): readonly Step[] {
     if (this.#schedules.size === 0) return [];
-    return [...inserts, ...updates].flatMap(({ id: taskId, group, state }) => {
-      const schedule = group && this.find(group.id);
-      if (!schedule) return [];
-      const progress = this.progressOf(schedule);
-      if (group.generation !== progress.runs) return [];
-      return [this.#progress.put(schedule.id, { ...progress, last: { taskId, state } })];
-    });
+    const changed = new Map<string, ScheduleProgress>();
+    for (const { id: taskId, group, state } of [...inserts, ...updates]) {
+      if (!group || !this.find(group.id)) continue;
+      const before = changed.get(group.id) ?? this.progressOf(group);
+      const progress = withRunState(before, group.generation, taskId, state);
+      if (progress !== before) changed.set(group.id, progress);
+    }
+    return [...changed].map(([id, progress]) => this.#progress.put(id, progress));
   }
 }
 

@@ -2,7 +2,15 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { admitted } from '../../../domain/testing.ts';
-import { dueRun, neverRun, nextRun, type ScheduleRecord } from './model.ts';
+import {
+  dueRun,
+  neverRun,
+  nextRun,
+  problemOf,
+  type ScheduleProgress,
+  type ScheduleRecord,
+  withRunState,
+} from './model.ts';
 
 const berlin = { cron: '30 2 * * *', zone: 'Europe/Berlin' };
 
@@ -101,4 +109,28 @@ test('pausing a schedule clears its due time', () => {
   assert.equal(paused.progress.nextAt, null);
   const again = dueRun(daily(), paused.progress, 2000, false);
   assert.deepEqual([again.isStarted, again.progress.nextAt !== null], [false, true]);
+});
+
+const hourMs = 3_600_000;
+const becomeDue = (progress: ScheduleProgress, hour: number, isRunning = false) =>
+  dueRun(daily(), { ...progress, nextAt: hour * hourMs }, hour * hourMs, isRunning).progress;
+const problemAt = (progress: ScheduleProgress, hour: number) =>
+  problemOf(daily(), progress, hour * hourMs) ?? 'none';
+
+test('a failed run is a problem until a later one succeeds, unless the schedule is paused', () => {
+  const failed = withRunState(becomeDue(neverRun, 0), 1, 't1', 'timeout');
+  assert.match(problemAt(failed, 0), /muster logs t1/);
+  assert.equal(problemOf(daily({ isPaused: true }), failed, 0), null);
+  const again = withRunState(becomeDue(failed, 24), 2, 't2', 'running');
+  assert.match(problemAt(again, 24), /muster logs t1/);
+  assert.equal(problemAt(withRunState(again, 2, 't2', 'completed'), 47), 'none');
+});
+
+test('a run that stays queued or never ends is a problem, but one that takes long is not', () => {
+  const queued = withRunState(becomeDue(neverRun, 0), 1, 't1', 'queued');
+  assert.equal(problemAt(queued, 5), 'none');
+  assert.match(problemAt(queued, 7), /has been due since 1970.*muster why t1/);
+  const running = withRunState(queued, 1, 't1', 'running');
+  assert.equal(problemAt(running, 23), 'none');
+  assert.match(problemAt(becomeDue(running, 24, true), 24), /muster why t1/);
 });

@@ -2,11 +2,13 @@
  * The state of a schedule, and the rules that decide when a run starts, is skipped or replaces
  * another.
  */
+
 import { Cron } from 'croner';
 import type { AdmittedSpec } from '../../../domain/tasks/admitted-spec.ts';
-import type { TaskState } from '../../../domain/tasks/states.ts';
+import { isTerminal, type TaskState } from '../../../domain/tasks/states.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Owned } from '../../../lib/principals.ts';
+import { isoTime } from '../../../lib/wall-time.ts';
 
 /**
  * What to do if a run is due while the previous one is active: skip it, run both, or cancel the old
@@ -41,6 +43,10 @@ export interface ScheduleProgress {
   readonly runs: number;
   readonly skipped: number;
   readonly last: { readonly taskId: string; readonly state: TaskState } | null;
+  /** The runs that have become due since the last success, whether they started or were skipped. */
+  readonly owed?: { readonly sinceAt: number; readonly runs: number } | undefined;
+  /** The last run that failed or timed out, until a later one succeeds. */
+  readonly failedTaskId?: string | undefined;
 }
 
 /**
@@ -96,7 +102,8 @@ export function dueRun(
 ): DueRun {
   const { nextAt, runs, skipped } = progress;
   const idle = { isStarted: false, isReplacing: false };
-  if (schedule.isPaused) return { ...idle, progress: { ...progress, nextAt: null } };
+  if (schedule.isPaused)
+    return { ...idle, progress: { ...progress, nextAt: null, owed: undefined } };
   if (nextAt !== null && nextAt > wallMs) {
     // Correct a due time that was computed while the clock was ahead. Otherwise the schedule would
     // not run until that distant time.
@@ -106,10 +113,51 @@ export function dueRun(
   }
   const next = { ...progress, nextAt: nextRun(schedule, wallMs) };
   if (nextAt === null) return { ...idle, progress: next };
+  const owed = { sinceAt: progress.owed?.sinceAt ?? nextAt, runs: (progress.owed?.runs ?? 0) + 1 };
   const isMissed = wallMs - nextAt > lateToleranceMs && schedule.missed === 'skip';
   if (isMissed || (isRunning && schedule.overlap === 'skip')) {
-    return { ...idle, progress: { ...next, skipped: skipped + 1 } };
+    return { ...idle, progress: { ...next, owed, skipped: skipped + 1 } };
   }
   const isReplacing = isRunning && schedule.overlap === 'replace';
-  return { isStarted: true, isReplacing, progress: { ...next, runs: runs + 1 } };
+  return { isStarted: true, isReplacing, progress: { ...next, owed, runs: runs + 1 } };
+}
+
+/** Records a change of state of one of the schedule's tasks. `run` counts from 1. */
+export function withRunState(
+  progress: ScheduleProgress,
+  run: number,
+  taskId: string,
+  state: TaskState,
+): ScheduleProgress {
+  const next = run === progress.runs ? { ...progress, last: { taskId, state } } : progress;
+  // With overlapping runs, an older one can end last.
+  if (run < progress.runs && progress.last && isTerminal(progress.last.state)) return next;
+  if (state === 'completed') return { ...next, owed: undefined, failedTaskId: undefined };
+  return state === 'failed' || state === 'timeout' ? { ...next, failedTaskId: taskId } : next;
+}
+
+/** How long a due run may wait, or be skipped, before that counts as a problem. The same as for backups. */
+const overdueMs = 6 * 3_600_000;
+
+/** Describes why the schedule's latest due run has not succeeded. Null if it has, or is still on time. */
+export function problemOf(
+  { id, isPaused }: ScheduleRecord,
+  { last, owed, failedTaskId }: ScheduleProgress,
+  wallMs: number,
+): string | null {
+  if (isPaused) return null;
+  if (failedTaskId !== undefined) return `its last run failed; see: muster logs ${failedTaskId}`;
+  if (owed === undefined || wallMs - owed.sinceAt < overdueMs) return null;
+  // A long run is late only once the next one is due.
+  if (owed.runs === 1 && last?.state === 'running') return null;
+  const next = last && !isTerminal(last.state) ? `why ${last.taskId}` : `schedules show ${id}`;
+  return `a run has been due since ${isoTime(owed.sinceAt)}; see: muster ${next}`;
+}
+
+/** A schedule for `status` and the alerts. */
+export interface ScheduleHealth {
+  readonly id: string;
+  readonly name: string;
+  /** See `problemOf`. */
+  readonly problem: string | null;
 }

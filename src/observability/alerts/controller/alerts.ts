@@ -74,6 +74,7 @@ interface AlertsDeps {
   readonly cluster: { readonly id: string; readonly name: string };
   nodes(): readonly NodeStatus[];
   services(): readonly ServiceCount[];
+  schedules?(): NonNullable<ReadingInputs['schedules']>;
   certificates(): ReadingInputs['certificates'];
   backup(): ReadingInputs['backup'];
   controllers(): ReadingInputs['controllers'];
@@ -287,6 +288,7 @@ export class Alerts {
     const changed = this.#tracker.evaluate(moment, {
       readings: readingsOf(all, {
         services: this.#deps.services(),
+        schedules: this.#deps.schedules?.() ?? [],
         certificates: this.#deps.certificates(),
         backup: this.#deps.backup(),
         replications: this.#deps.replications?.() ?? [],

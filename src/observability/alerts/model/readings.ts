@@ -6,6 +6,7 @@ import {
   needsAttention,
 } from '../../../core/high-availability/backups/model/status.ts';
 import type { NodeStatus } from '../../../core/scheduler/node-status.ts';
+import type { ScheduleHealth } from '../../../core/tasks/schedules/model.ts';
 import type { Gpu } from '../../../domain/nodes/inventory.ts';
 import { printable } from '../../../lib/printable.ts';
 import type { AlertRuleName } from './rules.ts';
@@ -31,6 +32,7 @@ export interface ReadingInputs {
   /** The number of recently failed tasks. */
   readonly failures: number;
   readonly services: readonly ServiceCount[];
+  readonly schedules?: readonly ScheduleHealth[];
   /** Uploaded certificates, which users must renew themselves. */
   readonly certificates: readonly {
     readonly name: string;
@@ -118,7 +120,8 @@ export function readingsOf(
       }),
     ),
     ...(inputs.pools ?? []).map(poolReading),
-    ...inputs.services.map((service) => serviceReading(service, inputs.isStarting)),
+    ...inputs.services.flatMap((service) => serviceReadings(service, inputs.isStarting)),
+    ...(inputs.schedules ?? []).map(scheduleReading),
     ...inputs.certificates.map(certificateReading),
   ];
 }
@@ -233,14 +236,31 @@ function poolReading({ name, hasFailed }: NonNullable<ReadingInputs['pools']>[nu
   };
 }
 
-function serviceReading({ name, ready, replicas }: ServiceCount, isStarting: boolean): Reading {
+function serviceReadings(
+  { name, ready, replicas, isDown }: ServiceCount,
+  isStarting: boolean,
+): Reading[] {
+  const about = { subject: name, node: null, nodeId: null };
+  const text = `${ready} of ${replicas} replicas of ${name} are ready`;
+  return [
+    {
+      ...about,
+      rule: 'service_down',
+      value: isStarting ? null : Number(isDown),
+      text: isDown ? `${name} is down; see: muster why ${name}` : text,
+    },
+    { ...about, rule: 'service_short', value: isStarting ? null : Number(ready < replicas), text },
+  ];
+}
+
+function scheduleReading({ id, name, problem }: ScheduleHealth): Reading {
   return {
-    rule: 'service_short',
-    subject: name,
+    rule: 'schedule_failed',
+    subject: id,
     node: null,
     nodeId: null,
-    value: isStarting ? null : Number(ready < replicas),
-    text: `${ready} of ${replicas} replicas of ${name} are ready`,
+    value: Number(problem !== null),
+    text: printable(`the schedule ${name}${problem === null ? ' is on time' : `: ${problem}`}`),
   };
 }
 
