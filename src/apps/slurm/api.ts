@@ -95,9 +95,7 @@ export const slurm = defineEndpoints('tasks', {
         partition: list('as for `--partition`: names'),
         constraint: list('as for `--constraint`: features'),
         exclude: list('names of nodes that the job must not use'),
-        notify: Type.Boolean({
-          description: 'send a notification at the end, if a channel exists',
-        }),
+        mail_type: list('as for `--mail-type`: the events to report, if a channel exists'),
         hold: Type.Boolean({ description: 'keep the job pending until it is released' }),
         exclusive: Type.Boolean({ description: 'reserve all CPUs of a node' }),
       }),

@@ -105,7 +105,7 @@ export async function submit(cli: Cli, program: 'sbatch' | 'srun', options: Opti
     exclude: exclude && expandHosts(exclude).join(),
     hold: 'hold' in options,
     exclusive: isExclusive(options),
-    notify: /\b(all|end|fail|time_limit)\b/i.test(mail),
+    mail_type: mail,
     idempotency_key: crypto.randomUUID(),
   });
   const warnings = [...submitted.warnings];

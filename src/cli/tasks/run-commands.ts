@@ -6,7 +6,7 @@ import { Option } from 'commander';
 import { parseArraySelection } from '../../core/tasks/arrays/model/index-ranges.ts';
 import { missedRuns, overlaps } from '../../core/tasks/schedules/model.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
-import { TaskSpec, taskNotificationChannels } from '../../domain/tasks/spec.ts';
+import { notifiedStates, TaskSpec, taskNotificationChannels } from '../../domain/tasks/spec.ts';
 import { invalidFlagValue, leaf, type MusterCommand, parseNumber, type Run } from '../command.ts';
 
 /** Schemas that supply the choices of the flags. */
@@ -234,6 +234,9 @@ export function defineOutcome(command: MusterCommand): void {
       'notify through an alert channel or the browser when the task ends',
       [...taskNotificationChannels],
     )
+    .choices('--notify-on <state>', 'notify only when the task reaches this state', [
+      ...notifiedStates,
+    ])
     .choice('--priority <level>', 'scheduling priority', priority.enum)
     .option('--private', 'hide the command, logs and outputs from other submitters')
     .option('--preemptible', 'let services and urgent tasks stop and requeue this task')

@@ -49,6 +49,7 @@ export interface RunOptions extends ContainerFlags {
   readonly cache?: readonly string[];
   readonly workdir?: string;
   readonly notify?: NonNullable<TaskSpec['notify']>;
+  readonly notifyOn?: NonNullable<TaskSpec['notify_on']>;
   readonly link?: readonly string[];
   /** Not a flag: replaces the command in the search for a local program to upload. */
   readonly programWords?: readonly string[];
@@ -295,7 +296,8 @@ export function taskSpec(
     caches: options.cache && [...options.cache],
     workdir: options.workdir,
     setup: options.setup,
-    notify: options.notify && [...options.notify],
+    notify: options.notify ?? (options.notifyOn && ['all' as const]),
+    notify_on: options.notifyOn && [...new Set(options.notifyOn)],
     ports: options.port && portsOf(options.port),
     links: options.link && linksOf(options.link),
     stdin: deps.stdin ? ('stream' as const) : undefined,

@@ -236,6 +236,9 @@ export const OutputFile = Type.Object(
 );
 export type OutputFile = Static<typeof OutputFile>;
 
+/** The states of a task or job array that a notification can report. */
+export const notifiedStates = ['running', 'completed', 'failed', 'timeout', 'cancelled'] as const;
+
 /** Notification channels, with the same names as for alerts. */
 export const taskNotificationChannels = [
   'all',
@@ -334,6 +337,11 @@ export const TaskSpec = Type.Object(
         maxItems: 4,
         description:
           'notification channels to use when the task ends: the cluster’s alert channels and browsers',
+      }),
+      notify_on: Type.Array(Type.Enum([...notifiedStates]), {
+        minItems: 1,
+        maxItems: notifiedStates.length,
+        description: 'the states that `notify` reports; default: all except `running`',
       }),
       caches: Type.Array(VolumeName, {
         maxItems: taskLimits.cachesPerTaskMax,

@@ -1,10 +1,12 @@
 /** Tests of alerts, rules, silences and notification channels through the HTTP API. */
+
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import { until } from '../../../tests/support/until.ts';
 import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import type { JobArrayView } from '../../core/tasks/arrays/api.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
+import { forServices, TestWorker } from '../../daemon/testing/worker.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { StatusView } from '../status/api.ts';
 import type { AlertRuleView, SilenceView } from './api.ts';
@@ -114,4 +116,57 @@ test('a task or job array with `notify` sends one notification when it finishes'
   const { text: metrics } = await client.call('GET', '/metrics', { key });
   const sent = `muster_alert_messages_total{channel="webhook",result="sent"} ${notifications.length}\n`;
   assert.ok(metrics.includes(sent), 'task notifications are counted too');
+});
+
+const create = async (path: string, json: object = {}) => {
+  const response = await client.call('POST', `/api/v1${path}`, { key, json });
+  assert.ok(response.status < 300, response.text);
+  return response.json.data;
+};
+const sentText = () => notifications.map(({ title, text }) => `${title}\n${text}`).join('\n');
+
+async function startWorker(t: TestContext, name: string) {
+  const worker = new TestWorker(cluster, await cluster.join(name), forServices);
+  t.after(worker.stayOnline());
+  return { worker, spec: { command: ['x'], requirements: { node: name } } };
+}
+
+test('a notification reports only the states that were asked for', async (t) => {
+  const { worker, spec } = await startWorker(t, 'gpu');
+  const notifying = { ...spec, notify: ['webhook'], notify_on: ['running', 'failed'] };
+  for (const [name, code, state] of [
+    ['good', 0, 'completed'],
+    ['bad', 1, 'failed'],
+  ] as const) {
+    await create('/tasks', { ...notifying, name });
+    const running = await worker.run();
+    await until('the start is reported', () => sentText().includes(`${name} has started`));
+    worker.end(running, { exit_code: code }, state);
+  }
+  await until('the failure is reported', () => sentText().includes('bad has failed'));
+  assert.doesNotMatch(sentText(), /good has completed/);
+});
+
+test('the status names a service that is down and a failing schedule, which raises an alert', async (t) => {
+  const { worker, spec } = await startWorker(t, 'nas');
+  const status = async (): Promise<StatusView> =>
+    (await client.call('GET', '/api/v1/status', { key })).json.data;
+  const { id } = await create('/schedules', { cron: '@yearly', spec: { ...spec, name: 'dump' } });
+  await create(`/schedules/${id}/run`);
+  worker.end(await worker.run(), { exit_code: 1 }, 'failed');
+  await until('the schedule is failing', async () =>
+    (await status()).schedules.failing.includes('dump'),
+  );
+  await cluster.alerts.evaluate();
+  await until('its alert is sent', () =>
+    sentText().includes('the schedule dump: its last run failed'),
+  );
+
+  await create('/services', { name: 'db', spec });
+  const replica = await worker.run();
+  await until('the service is up', async () => (await status()).services.up === 1);
+  worker.end(replica, { exit_code: 1 }, 'failed');
+  await until('the service is down', async () => (await status()).services.down.includes('db'));
+  await create('/services/db/stop');
+  assert.deepEqual((await status()).services, { total: 1, up: 0, down: [] });
 });

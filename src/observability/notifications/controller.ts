@@ -1,4 +1,4 @@
-/** Notifications for finished tasks and job arrays. */
+/** Notifications about the start and the end of tasks and job arrays. */
 
 import type { Events } from '../../cluster/events/controller.ts';
 import type { Batch } from '../../core/scheduler/outbox.ts';
@@ -6,10 +6,10 @@ import type { ReconcileResult, Reconciler } from '../../core/tasks/controller/re
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { causeOf, publicTitle, type TaskRecord } from '../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
-import { isTerminal } from '../../domain/tasks/states.ts';
+import { isTerminal, type TaskState } from '../../domain/tasks/states.ts';
 import type { Moment } from '../../domain/tasks/timing.ts';
 import { formatDuration } from '../../lib/duration.ts';
-import { MusterError } from '../../lib/errors.ts';
+import { invalidField, MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import { printable } from '../../lib/printable.ts';
@@ -27,6 +27,8 @@ interface Notice {
   /** The path of the related console page. */
   readonly path: string;
 }
+
+type Subject = Omit<Notice, 'channel'> & { readonly id: string };
 
 const browser = 'browser';
 
@@ -64,6 +66,8 @@ export interface TaskNotificationsDeps {
 export class TaskNotifications implements Reconciler {
   readonly #deps: TaskNotificationsDeps;
   readonly #pending = new Collection<Notice>('notices');
+  /** The unfinished tasks and job arrays whose start has been reported, by id. */
+  readonly #started = new Collection<true>('notified-starts');
   readonly #senders: readonly ChannelSender<readonly [id: string, notice: Notice]>[];
 
   constructor(deps: TaskNotificationsDeps) {
@@ -85,6 +89,7 @@ export class TaskNotifications implements Reconciler {
 
   async start(): Promise<void> {
     await this.#pending.load(this.#deps.store);
+    await this.#started.load(this.#deps.store);
     this.wake();
   }
 
@@ -98,7 +103,9 @@ export class TaskNotifications implements Reconciler {
   }
 
   /** Throws INVALID_ARGUMENT if the spec names a notification channel that is not configured. */
-  checkChannels({ notify = [] }: TaskSpec): void {
+  checkChannels({ notify = [], notify_on: states }: TaskSpec): void {
+    if (states && notify.length === 0)
+      throw invalidField('notify_on', { details: 'it has no effect without a channel in notify' });
     const names = this.#deps.channels.map(({ name }) => name);
     const unknown = notify.find((name) =>
       // `all` requires at least one configured channel besides the browser channel, because that
@@ -121,25 +128,49 @@ export class TaskNotifications implements Reconciler {
   }
 
   stepsForBatch(at: Moment, { inserts, updates }: Batch): readonly Step[] {
-    const ended = [...inserts, ...updates].filter(
+    const changed = [...inserts, ...updates].filter(({ spec }) => spec.notify);
+    const ended = changed.filter(
       // A job array sends one notification, not one per element.
-      ({ state, spec, group }) => spec.notify && isTerminal(state) && group?.index === undefined,
+      ({ state, group }) => isTerminal(state) && group?.index === undefined,
     );
-    return ended.flatMap((record) => {
-      const { id, spec } = record;
+    const endSteps = ended.flatMap((record) => {
+      const { id, spec, state } = record;
       const text = `${publicTitle(spec) || id} ${describeOutcome(record, at)}`;
-      return this.ended(spec, { id, path: `/tasks/${id}`, text });
+      return this.ended(spec, { id, path: `/tasks/${id}`, text }, state);
     });
+    return [...this.#startSteps(changed), ...endSteps];
+  }
+
+  #startSteps(changed: readonly TaskRecord[]): readonly Step[] {
+    const starts = new Map<string, readonly Step[]>();
+    for (const { id: taskId, state, spec, group } of changed) {
+      if (state !== 'running' || !spec.notify_on?.includes(state)) continue;
+      const id = group?.index === undefined ? taskId : group.id;
+      if (this.#started.get(id)) continue;
+      const path = id === taskId ? `/tasks/${id}` : `/tasks?q=array:${id}`;
+      const text = `${publicTitle(spec) || id} has started`;
+      starts.set(id, [
+        this.#started.put(id, true),
+        ...this.#queue(spec, { id: `${id}/start`, path, text }),
+      ]);
+    }
+    return [...starts.values()].flat();
+  }
+
+  /** Returns the store changes for the end of a task or job array. */
+  ended(spec: TaskSpec, subject: Subject, state: TaskState): readonly Step[] {
+    const isWanted = spec.notify_on?.some((one) => one === state) ?? true;
+    return [
+      ...(this.#started.get(subject.id) ? [this.#started.delete(subject.id)] : []),
+      ...(isWanted ? this.#queue(spec, subject) : []),
+    ];
   }
 
   /**
    * Returns the store changes that queue a notification on each channel that the spec requests.
    * Notifications beyond `taskLimits.pendingNotificationsMax` are dropped.
    */
-  ended(
-    { notify = [] }: TaskSpec,
-    { id, path, text }: { readonly id: string; readonly path: string; readonly text: string },
-  ): readonly Step[] {
+  #queue({ notify = [] }: TaskSpec, { id, path, text }: Subject): readonly Step[] {
     const names = this.#deps.channels.map(({ name }) => name);
     const selected = names.filter((name) => notify.some((one) => one === name || one === 'all'));
     const capacity = taskLimits.pendingNotificationsMax - this.#pending.size;

@@ -19,6 +19,7 @@ import type { slurm } from '../api.ts';
 import { slurmLimits } from '../limits.ts';
 import { cpuVariablesOf, definedVariables } from '../model/allocation.ts';
 import { detailVariables } from '../model/job-state.ts';
+import { statesOfMailType } from '../model/mail-type.ts';
 import {
   canMountAll,
   isLocal,
@@ -91,7 +92,7 @@ export async function submitJob(deps: SlurmDeps, input: Submission, call: Call) 
     ...withMounts(selected, required.mounts, origin.id),
     isolation: 'sandbox',
     ...(requested.env?.[detailVariables.requeue] === '0' && { restart: 'no' }),
-    ...(input.notify && notificationOf(deps)),
+    ...notificationOf(deps, input.mail_type),
     ...(Object.keys(after).length > 0 && { after }),
   });
   const { equipped, missing } = withSoftware(deps, caller, connected, input.paths);
@@ -165,11 +166,16 @@ function passes(check: () => void): boolean {
   }
 }
 
-function notificationOf({ notifications }: SlurmDeps): Pick<TaskSpec, 'notify'> {
+function notificationOf(
+  { notifications }: SlurmDeps,
+  mailType = '',
+): Pick<TaskSpec, 'notify' | 'notify_on'> {
+  const states = statesOfMailType(mailType);
+  if (states.length === 0) return {};
   const channel = (['email', 'all'] as const).find((name) =>
     passes(() => notifications.checkChannels({ command: [], notify: [name] })),
   );
-  return channel ? { notify: [channel] } : {};
+  return channel ? { notify: [channel], notify_on: states } : {};
 }
 
 /** Returns the node that has the caller's paths, and the shares. A job can pass on only its own mounts. */

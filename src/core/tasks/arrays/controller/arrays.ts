@@ -3,6 +3,7 @@
 import { derivedSpec } from '../../../../domain/tasks/admitted-spec.ts';
 import { taskLimits } from '../../../../domain/tasks/limits.ts';
 import type { TaskSpec } from '../../../../domain/tasks/spec.ts';
+import type { TaskState } from '../../../../domain/tasks/states.ts';
 import { isTerminal } from '../../../../domain/tasks/states.ts';
 import { blobsOf } from '../../../../domain/tasks/storage-spec.ts';
 import type { Moment } from '../../../../domain/tasks/timing.ts';
@@ -40,6 +41,7 @@ export interface EndNotifier {
   ended(
     spec: TaskSpec,
     notice: { readonly id: string; readonly path: string; readonly text: string },
+    state: TaskState,
   ): readonly Step[];
 }
 
@@ -309,7 +311,9 @@ export class JobArrays implements Reconciler {
     const state = endStateOf(array, progress);
     const verb = state === 'cancelled' ? 'was cancelled' : state;
     const text = `${spec.name ?? id} ${verb}: ${progress.done} of ${count} tasks completed`;
-    return this.#notifications?.ended(spec, { id, path: `/tasks?q=array:${id}`, text }) ?? [];
+    return (
+      this.#notifications?.ended(spec, { id, path: `/tasks?q=array:${id}`, text }, state) ?? []
+    );
   }
 
   /**

@@ -52,7 +52,7 @@ const ignored: ReadonlySet<string> = new Set<keyof TaskSpec>([
     'retry_delay_ms',
   ] as const),
   ...(['on_disconnect', 'replace_after_ms', 'queue_if_unsatisfiable', 'receipt', 'reuse'] as const),
-  ...(['preemptible', 'private', 'fresh_sandbox'] as const),
+  ...(['preemptible', 'private', 'fresh_sandbox', 'notify_on'] as const),
 ]);
 
 /**
