@@ -192,7 +192,7 @@ export async function stop(
   return (taskNames.length > 0 && (await tasks.cancelTasks(cli, taskNames, options))) || status;
 }
 
-/** A task cannot start twice, so both verbs submit it again. `restart` first cancels it. */
+/** A task that has ended cannot start again, so both verbs submit a copy of it. */
 export function startHandler(verb: 'start' | 'restart') {
   return async (cli: Cli, names: Arguments): Promise<number> => {
     const { taskNames, others } = await findAll(cli, names, 'active');
@@ -203,12 +203,6 @@ export function startHandler(verb: 'start' | 'restart') {
         suggestion: `if that service still exists, run: muster ${verb} service/${replica.name}`,
       });
     }
-    const piped = found.find((one) => 'outputs' in one && one.spec?.stdin === 'stream');
-    if (piped && verb === 'restart') {
-      throw new MusterError('CONFLICT', `cannot restart ${piped.id}, whose stdin was streamed`, {
-        suggestion: 'stop it, and submit a new task with the same input',
-      });
-    }
     let status = 0;
     for (const { kind, name } of others) {
       status |=
@@ -216,16 +210,17 @@ export function startHandler(verb: 'start' | 'restart') {
           ? await (await projects())[`${verb}Project`](cli, [name])
           : await (await services()).serviceActionHandler(verb)(cli, [name]);
     }
-    for (const { id, state } of found) {
-      if (!isTerminal(state) && verb === 'start') {
-        await cli.note(`${id} is already ${state}`);
-        continue;
+    for (const one of found) {
+      const { id, state } = one;
+      if (isTerminal(state)) await tasks.retryTasks(cli, [id], {});
+      else if (verb === 'start') await cli.note(`${id} is already ${state}`);
+      else {
+        const restarted = await cli.request(
+          `POST /${'outputs' in one ? 'tasks' : 'arrays'}/:id/restart`,
+          { id },
+        );
+        await (cli.format === 'json' ? cli.writeJson(restarted) : cli.out.write(`${id}\n`));
       }
-      if (!isTerminal(state)) {
-        await tasks.cancelTasks(cli, [id], {});
-        await tasks.waitTasks(cli, [id], {});
-      }
-      await tasks.retryTasks(cli, [id], {});
     }
     return status;
   };

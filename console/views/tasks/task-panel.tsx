@@ -171,6 +171,9 @@ function TaskActions({
           {task.checkpoint?.saved_at && task.state !== 'completed' ? 'Resume' : 'Run again'}
         </button>
       ) : null}
+      {task.state === 'running' && !task.is_replica ? (
+        <ConfirmButton {...restartOf(task)} onClosed={onChanged} />
+      ) : null}
       {task.timeout_ms === undefined ? null : (
         <DialogButton label="Extend timeout…" onClosed={onChanged}>
           {(onClose) => <ExtendTimeout task={task} onClose={onClose} />}
@@ -206,6 +209,17 @@ function deletionOf(task: TaskView) {
       await request('DELETE /tasks/:id', { id: task.id });
       navigate(`/tasks${search({ tab: null, attempt: null })}`);
     },
+  };
+}
+
+function restartOf(task: TaskView) {
+  return {
+    label: 'Restart…',
+    title: `Restart ${titleOf(task)}?`,
+    action: 'Restart task',
+    cancel: 'Keep running',
+    children: <p>The task is stopped and queued again. It loses the work that it has not saved.</p>,
+    onConfirm: () => request('POST /tasks/:id/restart', { id: task.id }),
   };
 }
 

@@ -304,6 +304,14 @@ export const tasks = defineEndpoints('tasks', {
     output: refTo(Task),
     audit: ({ id }) => ({ action: 'task.cancel', subject: id }),
   }),
+  restart: endpoint({
+    route: 'POST /tasks/:id/restart',
+    summary: 'Stop a running task and queue it again, under the same id',
+    role: 'owner',
+    input: { id: Id },
+    output: refTo(Task),
+    audit: ({ id }) => ({ action: 'task.restart', subject: id }),
+  }),
   remove: endpoint({
     route: 'DELETE /tasks/:id',
     summary: 'Remove a finished task',

@@ -205,6 +205,14 @@ export const arrays = defineEndpoints('tasks', {
     output: refTo(JobArray),
     audit: ({ id }) => ({ action: 'array.cancel', subject: id }),
   }),
+  restart: endpoint({
+    route: 'POST /arrays/:id/restart',
+    summary: 'Stop the running elements of a job array and queue them again',
+    role: 'owner',
+    input: { id: Id },
+    output: refTo(JobArray),
+    audit: ({ id }) => ({ action: 'array.restart', subject: id }),
+  }),
   retry: endpoint({
     route: 'POST /arrays/:id/retry',
     summary: 'Retry the failed and cancelled elements of a job array',

@@ -50,6 +50,7 @@ import type { Schedules } from '../schedules/controller.ts';
 import type { BlobAccess } from './blob-access.ts';
 import { findTask } from './find-task.ts';
 import type { Queue } from './queue.ts';
+import { restartTasks } from './restart.ts';
 import { filesOf, type Retention } from './retention.ts';
 import { type AdmitAll, idsOfKey, SubmitOnce } from './submit-once.ts';
 import {
@@ -326,6 +327,15 @@ export class TaskOperations {
         caller,
         await this.#deps.queue.cancel(task.id, reason, signal, caller.request?.id),
       );
+    },
+    restart: async ({ id }, { caller }) => {
+      const task = await this.findAuthorised(caller, id, activeStates);
+      if (isTerminal(task.state))
+        throw new MusterError('CONFLICT', `the task is already ${task.state}`, {
+          suggestion: `run it again with: muster retry ${task.id}`,
+        });
+      await restartTasks(this.#deps.queue, [task], caller.principal.actor);
+      return await this.#detail(caller, await this.find(task.id));
     },
     remove: async ({ id }, { caller, commit }) => {
       const { store, events, retention, clock, queue, links } = this.#deps;

@@ -1,6 +1,8 @@
 /** Tests of submitting, finding, cancelling, retrying and listing tasks through the HTTP API. */
+
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
+import { until } from '../../../../tests/support/until.ts';
 import { startCluster } from '../../../daemon/testing/setup.ts';
 import { outputTail, TestWorker } from '../../../daemon/testing/worker.ts';
 import { admitted } from '../../../domain/testing.ts';
@@ -211,6 +213,25 @@ test('a cancelled task on an unreachable node reports that it is waiting to be s
   worker.end(running, { exit_code: null, signal: 'SIGTERM' }, 'cancelled');
   const { reason } = (await get(`/tasks/${id}/wait`)).json.data as TaskView;
   assert.match(reason ?? '', /^cancelled by/);
+});
+
+test('one request restarts a task, even if its program exits with 0 on the signal', async () => {
+  const { id } = await submit();
+  let running = await worker.run();
+  for (const attempt of [2, 3]) {
+    await until(
+      'the task runs',
+      async () => ((await get(`/tasks/${id}`)).json.data as TaskView).state === 'running',
+    );
+    assert.equal((await post(`/tasks/${id}/restart`)).status, 200);
+    await worker.next('task_preempt');
+    worker.end(running, { exit_code: 0 }, 'completed');
+    running = await worker.run();
+    assert.deepEqual(running, { task_id: id, attempt });
+  }
+  worker.end(running, { exit_code: 0 }, 'completed');
+  await get(`/tasks/${id}/wait`);
+  assert.match((await post(`/tasks/${id}/restart`)).text, /muster retry/);
 });
 
 test('cancel passes the requested signal to the node', async () => {

@@ -27,6 +27,7 @@ import { checkFields } from '../../admission/steps.ts';
 import { waitMsMax } from '../../api/tasks.ts';
 import type { BlobAccess } from '../../controller/blob-access.ts';
 import type { Queue } from '../../controller/queue.ts';
+import { restartTasks } from '../../controller/restart.ts';
 import type { TaskOperations } from '../../controller/tasks.ts';
 import { withRetryChanges } from '../../model/retry-changes.ts';
 import { type arrays as endpoints, type JobArrayResultView, type JobArrayView } from '../api.ts';
@@ -80,7 +81,7 @@ export interface ArrayOperationsDeps {
   readonly store: Store;
   readonly clock: Clock;
   readonly blobs: Pick<Blobs, 'get'>;
-  readonly queue: Pick<Queue, 'checkCapacity' | 'checkPolicies' | 'watch'> & {
+  readonly queue: Pick<Queue, 'checkCapacity' | 'checkPolicies' | 'watch' | 'requeue'> & {
     readonly dispatcher: DispatcherView;
   };
 }
@@ -168,6 +169,14 @@ export class ArrayOperations {
       const cancelReason = `cancelled by ${caller.principal.actor}`;
       await this.#deps.arrays.save({ ...array, cancelReason }, commit);
       return this.#view(this.#find(id));
+    },
+    restart: async ({ id }, { caller }) => {
+      const { arrays, queue } = this.#deps;
+      const array = this.#findForUpdate(caller, id);
+      if (arrays.progressOf(array).endedAt !== null) throw hasEnded(array);
+      const tasks = queue.dispatcher.tasksInGroup(array.id).map(({ record }) => record);
+      await restartTasks(queue, tasks, caller.principal.actor);
+      return this.#view(array);
     },
     retry: async ({ id, ...changes }, { caller, commit }) => {
       const array = this.#findForUpdate(caller, id);
