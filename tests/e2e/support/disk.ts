@@ -45,15 +45,15 @@ export class Disk {
   #device = '';
   #isSlow = false;
 
-  private constructor(parent: string) {
-    this.#image = join(parent, 'disk.img');
-    this.#mountPoint = join(parent, 'disk');
+  private constructor(parent: string, name: string) {
+    this.#image = join(parent, `${name}.img`);
+    this.#mountPoint = join(parent, name);
     this.directory = join(this.#mountPoint, 'files');
   }
 
   /** Creates and formats a disk whose image is in `parent`. The image is sparse. */
-  static async create(parent: string, imageSize = '2G'): Promise<Disk> {
-    const disk = new Disk(parent);
+  static async create(parent: string, imageSize = '2G', name = 'disk'): Promise<Disk> {
+    const disk = new Disk(parent, name);
     await mkdir(disk.#mountPoint);
     await run('mkfs.ext4', '-q', '-E', 'lazy_journal_init=1', disk.#image, imageSize);
     return disk;

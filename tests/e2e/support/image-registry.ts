@@ -3,7 +3,10 @@ import { until } from '../../support/until.ts';
 import type { Running } from './execute.ts';
 import type { Machine } from './machine.ts';
 
-/** A registry that serves the image of an archive from `makeImage` under every name. */
+/**
+ * A registry that serves the image of an archive from `makeImage` under every name, with two exceptions: the
+ * tag `missing` does not exist, and the tag `next` has the same files under another digest.
+ */
 const registry = `
 import hashlib, http.server, json, sys, tarfile
 archive, blobs, prefix = tarfile.open(sys.argv[1]), {}, 'application/vnd.oci.image.'
@@ -14,8 +17,11 @@ def add(body, kind):
 config = add(archive.extractfile('config.json').read(), 'config.v1+json')
 layer = add(archive.extractfile('layer.tar').read(), 'layer.v1.tar')
 manifest = add(json.dumps({'schemaVersion': 2, 'config': config, 'layers': [layer]}).encode(), 'manifest.v1+json')
+later = add(blobs[config['digest']][1] + b' ', 'config.v1+json')
+blobs['next'] = blobs[add(json.dumps({'schemaVersion': 2, 'config': later, 'layers': [layer]}).encode(), 'manifest.v1+json')['digest']]
 class Handler(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
+        if self.path.endswith('/missing'): return self.send_error(404)
         entry, body = blobs.get(self.path.split('/')[-1], blobs[manifest['digest']])
         self.send_response(200)
         self.send_header('content-type', entry['mediaType'])

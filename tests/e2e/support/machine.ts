@@ -6,7 +6,7 @@ import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { until } from '../../support/until.ts';
-import type { Disk } from './disk.ts';
+import { Disk } from './disk.ts';
 import { type Ended, type ExecuteOptions, Running, userEnvironment } from './execute.ts';
 
 /** Init process of a machine. It adopts and reaps orphaned processes. */
@@ -42,6 +42,8 @@ export class Machine {
   /** Directory that holds the machine's files. */
   readonly directory: string;
   readonly disk: Disk | undefined;
+  /** The system disk `disk`, and those of `addDisk`. */
+  readonly disks: Disk[];
   /** Programs that start from now on get one CPU, and yield it to those of other machines. */
   hasSlowCpu = false;
   #unshareProcess: ChildProcess | undefined;
@@ -55,6 +57,15 @@ export class Machine {
     this.name = name;
     this.directory = directory;
     this.disk = disk;
+    this.disks = disk ? [disk] : [];
+  }
+
+  /** Adds a data disk of a size such as `4G`, and returns a directory on it. */
+  async addDisk(name: string, size: string): Promise<string> {
+    const disk = await Disk.create(this.directory, size, name);
+    await disk.mount(this.firstPid);
+    this.disks.push(disk);
+    return disk.directory;
   }
 
   /** Host PID of the machine's init process, which identifies its namespaces. */
@@ -93,8 +104,8 @@ export class Machine {
     if (String(line) !== 'booted\n') throw new Error(`${this.name} failed to boot: ${errorOutput}`);
     this.#unshareProcess = unshareProcess;
     this.#firstPid = childOf(unshareProcess);
+    for (const disk of this.disks) await disk.mount(this.#firstPid);
     if (!this.disk) return;
-    await this.disk.mount(this.#firstPid);
     await this.expect('sh', '-c', resetVolatileState, 'sh', this.directory, randomUUID());
   }
 
@@ -105,7 +116,7 @@ export class Machine {
   async powerOff(): Promise<void> {
     const unshareProcess = this.#unshareProcess;
     if (!unshareProcess) return;
-    if (this.disk) await this.disk.resetDevice();
+    for (const disk of this.disks) await disk.resetDevice();
     const ended = once(unshareProcess, 'exit');
     process.kill(this.#firstPid, 'SIGKILL');
     this.#unshareProcess = undefined;
@@ -117,7 +128,7 @@ export class Machine {
     resumeAll(this.#frozenParents);
     this.#frozen.clear();
     this.#frozenParents.clear();
-    await this.disk?.untilDetached();
+    for (const disk of this.disks) await disk.untilDetached();
   }
 
   /**

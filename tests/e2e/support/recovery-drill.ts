@@ -1,121 +1,33 @@
 /**
- * The recovery drill: PostgreSQL on `./data` and files in `./uploads` outlast one failure after another.
+ * The recovery drill: the application of a household outlasts one failure after another.
  * Each recovery uses only the commands that Muster prints.
  */
 import assert from 'node:assert/strict';
-import { chown, mkdir, readdir, rm, writeFile } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
-import { after, test } from 'node:test';
+import { readdir, rm, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { before, test } from 'node:test';
 import type { ReplicationView, VolumeView } from '../../../src/apps/volumes/api.ts';
 import { defaultTiming } from '../../../src/domain/tasks/timing.ts';
-import { succeeds } from '../../../src/lib/errors.ts';
-import { applicationImage } from '../../support/application-image.ts';
 import { until } from '../../support/until.ts';
-import { untilRedundant } from './controllers.ts';
-import { serveImage } from './image-registry.ts';
+import type { Household } from './household.ts';
 import type { MusterNode } from './muster-node.ts';
-import { postgresScript } from './replicated-shop.ts';
-import { type TestBed, untilOnline, useTestBed } from './test-bed.ts';
-
-const composeOf = (release: string) => `services:
-  db:
-    image: 127.0.0.1:5000/apps:1
-    restart: always
-    entrypoint: [sh, /scripts/db, ${release}]
-    stop_signal: SIGINT
-    ports: ["5432:5432"]
-    secrets: [token]
-    volumes: [./data:/var/lib/postgresql/data, ./uploads:/uploads, ./db:/scripts/db:ro]
-secrets: {token: {file: ./token}}
-`;
-const script = `chown 999 /uploads\n${postgresScript} -c cluster_name="$1 $(cat /run/secrets/token) $MUSTER_NODE"`;
-const env = {
-  // The machines would share the state of the host's Podman.
-  MUSTER_WORKER_ISOLATION_MAX: 'sandbox',
-};
 
 /**
- * Adds the drill to the enclosing `describe`. Returns its last step, which the caller declares as a test,
- * because the security page links to that test by its file and name.
- * @param others The names of the machines beyond the first two.
+ * Adds the drill to the enclosing `describe`, for a household with a backup. Returns its last step, which the
+ * caller declares as a test, because the security page links to that test by its file and name.
  */
-export function useRecoveryDrill(others: readonly string[]): () => Promise<void> {
-  let bed: TestBed;
-  let main: MusterNode;
+export function useRecoveryDrill(household: () => Household): () => Promise<void> {
+  let house: Household;
   let home: MusterNode;
   let standby: MusterNode;
   let isAutomatic: boolean;
-  let archive: string;
-  let directory: string;
-  let repository: string;
-  /** The writes that the database has acknowledged, without those whose loss Muster has reported. */
-  const acknowledged: number[] = [];
-  let count = 0;
-  const cleaners: (() => Promise<void>)[] = [];
-  after(() => Promise.all(cleaners.map((clean) => clean())));
-
-  useTestBed(async (testBed) => {
-    bed = testBed;
-    [main, home] = await bed.cluster(['main', 'home', ...others], { hasDisk: true, env });
-    archive = await applicationImage({ after: (clean) => cleaners.push(clean) });
-    for (const { machine } of bed.nodes) await serveImage(machine, archive);
-    directory = join(home.home, '..', 'shop');
-    repository = await bed.sharedDirectory('usb');
-    await chown(repository, 12_345, 12_345);
-    if (others.length > 0) await main.expect('controllers', 'add', 'home', ...others);
-    await untilWhole();
+  before(() => {
+    house = household();
+    home = house.home;
   });
 
-  const sql = async ({ machine }: MusterNode, text: string) =>
-    (
-      await machine.expect(
-        'psql',
-        '-qAt',
-        'host=127.0.0.1 user=postgres connect_timeout=3',
-        '-c',
-        text,
-      )
-    ).trim();
-
-  async function write(node: MusterNode): Promise<void> {
-    const n = ++count;
-    const upload = `dd of=/uploads/${n} conv=fsync status=none`;
-    await sql(node, `copy (select ${n}) to program '${upload}'; insert into t values (${n})`);
-    acknowledged.push(n);
-  }
-
-  /** Keeps writing through the first node that responds. */
-  async function whileWriting(work: () => Promise<unknown>): Promise<void> {
-    const ended = new AbortController();
-    const client = async () => {
-      while (!ended.signal.aborted)
-        await until(
-          'a write is acknowledged',
-          async () => (await succeeds(write(home))) || (await succeeds(write(standby))),
-        );
-    };
-    await Promise.all([client(), work().finally(() => ended.abort())]);
-  }
-
-  const untilServing = (node: MusterNode, release = 'v1') =>
-    until(
-      `${node.name} serves ${release}`,
-      async () => (await sql(node, 'show cluster_name')) === `${release} secret ${node.name}`,
-    );
-
-  async function untilIntact(node: MusterNode): Promise<void> {
-    await untilServing(node);
-    const rows = await sql(node, "select n from t where pg_read_file('/uploads/' || n)::int = n");
-    const found = rows.split('\n').map(Number);
-    assert.deepEqual(
-      acknowledged.filter((n) => !found.includes(n)),
-      [],
-      'acknowledged writes are lost',
-    );
-  }
-
   async function output(...args: readonly string[]): Promise<string> {
-    const { stdout, stderr } = await main.muster(args);
+    const { stdout, stderr } = await house.main.muster(args);
     return stdout + stderr;
   }
 
@@ -129,88 +41,52 @@ export function useRecoveryDrill(others: readonly string[]): () => Promise<void>
   function paste(text: string, start: string, ...flags: readonly string[]) {
     const [, command = ''] =
       new RegExp(`muster (${start}[^\`\n]*)`).exec(text) ?? assert.fail(text);
-    return main.expect(...command.trim().split(' '), ...flags);
+    return house.main.expect(...command.trim().split(' '), ...flags);
   }
 
-  async function deploy(release: string, ...flags: readonly string[]): Promise<string> {
-    await mkdir(directory, { recursive: true });
-    for (const [name, text] of Object.entries({
-      'compose.yaml': composeOf(release),
-      db: script,
-      token: 'secret',
-    }))
-      await writeFile(join(directory, name), text);
-    const { exitCode, stderr } = await home.muster(
-      ['deploy', '-f', directory, '--yes', ...flags],
-      {},
-    );
-    assert.equal(exitCode, 0, stderr);
-    return stderr;
-  }
-
-  async function untilWhole(): Promise<void> {
-    await untilOnline(main, bed.nodes.length);
-    if (others.length > 0) await untilRedundant(main);
-  }
-
-  async function boot(node: MusterNode): Promise<void> {
-    await bed.powerOn(node);
-    await serveImage(node.machine, archive);
-    await node.up({ env });
-    await untilWhole();
-  }
-
-  const copy = () => until('a copy is complete', () => main.expect('volumes', 'replicate', 'shop'));
-  const setPassword = async () =>
-    await (await main.client()).request('POST /secrets', {
-      name: 'RESTIC_PASSWORD',
-      value: 'pw',
-    });
+  const copy = () =>
+    until('a copy is complete', () => house.main.expect('volumes', 'replicate', 'shop'));
   const setAside = async (path: string) =>
-    (await main.json<VolumeView[]>('volumes', 'list')).filter(
-      (it) => it.set_aside_from === join(directory, path),
+    (await house.main.json<VolumeView[]>('volumes', 'list')).filter(
+      (it) => it.set_aside_from === join(house.directory, path),
     );
 
   async function returnHome(): Promise<void> {
     await paste(await output('nodes', 'undrain', 'home'), 'volumes promote', '--yes');
-    await untilServing(home);
+    await house.untilServing(home);
   }
 
-  test('the project is replicated and backed up', async () => {
-    await deploy('v1');
-    await untilServing(home);
-    // Neither the project's files nor those of `initdb --no-sync` are on disk yet.
-    await home.machine.expect('sync', '-f', directory);
-    await sql(home, 'create table t (n integer primary key)');
-    await write(home);
+  test('the project is replicated', async () => {
+    await house.queueBacklog(5);
+    // A replication copies every mount to the system disk.
+    house.usesLibrary = false;
+    await house.deploy('v1', '--allow=storage-change');
+    await house.untilIntact(home);
     await paste(await output('status'), 'volumes replicate', '--max-pause=60s');
-    const [replication] = await main.json<ReplicationView[]>('volumes', 'replicate');
-    standby = bed.nodes.find(({ name }) => name === replication?.to) ?? assert.fail();
+    const [replication] = await house.main.json<ReplicationView[]>('volumes', 'replicate');
+    standby = house.bed.nodes.find(({ name }) => name === replication?.to) ?? assert.fail();
     isAutomatic = replication?.failover === 'auto';
-    await setPassword();
-    const backUp = ['backup', 'shop', `--to=main:${repository}`, '--max-pause=60s'];
-    await until('the backup succeeds', () => main.expect(...backUp));
   });
 
   test('a dead source loses only the writes since the copy, and sets them aside when it returns', async () => {
-    await whileWriting(copy);
+    await house.whileWriting(copy);
     await copy();
-    await write(home);
-    const lost = acknowledged.pop();
-    await bed.cutPower(home);
+    await house.write(home);
+    const lost = house.acknowledged.pop();
+    await house.bed.cutPower(home);
     if (!isAutomatic)
       await paste(
         await untilPrints(/run: muster volumes promote/, 'status'),
         'volumes promote shop',
         '--yes',
       );
-    await untilIntact(standby);
-    await write(standby);
-    await boot(home);
+    await house.untilIntact(standby);
+    await house.write(standby);
+    await house.boot(home);
     await returnHome();
-    await untilIntact(home);
+    await house.untilIntact(home);
     const [kept] = await setAside('uploads');
-    await main.expect('run', `--volume=${kept?.name}:/v`, '--', 'test', '-e', `/v/${lost}`);
+    await house.main.expect('run', `--volume=${kept?.name}:/v`, '--', 'test', '-e', `/v/${lost}`);
     await paste(
       await untilPrints(/firing +data_loss/, 'alerts', 'list'),
       'volumes replicate shop --acknowledge',
@@ -223,46 +99,46 @@ export function useRecoveryDrill(others: readonly string[]): () => Promise<void>
 
   test('a replaced disk is filled from the copy', async () => {
     await copy();
-    await main.expect('projects', 'stop', 'shop');
-    await rm(directory, { recursive: true });
-    await main.muster(['projects', 'start', 'shop']);
+    await house.main.expect('projects', 'stop', 'shop');
+    await rm(house.directory, { recursive: true });
+    await house.main.muster(['projects', 'start', 'shop']);
     await paste(
       await untilPrints(/the copy is kept/, 'volumes', 'replicate', 'shop'),
       'volumes promote',
       '--yes',
     );
-    await untilIntact(standby);
+    await house.untilIntact(standby);
     await returnHome();
-    await untilIntact(home);
+    await house.untilIntact(home);
   });
 
   test('a clean reboot loses nothing', async () => {
     await copy();
-    await write(home);
+    await house.write(home);
     await home.expect('down', '--stop-tasks');
-    await bed.cutPower(home);
-    if (isAutomatic) await untilIntact(standby);
-    await boot(home);
+    await house.bed.cutPower(home);
+    if (isAutomatic) await house.untilIntact(standby);
+    await house.boot(home);
     if (isAutomatic) await returnHome();
-    await untilIntact(home);
+    await house.untilIntact(home);
   });
 
   test('a dead copy does not interrupt the application', async () => {
     await copy();
-    await bed.cutPower(standby);
-    const since = await sql(home, 'select now()');
+    await house.bed.cutPower(standby);
+    const since = await house.sql(home, 'select now()');
     for (let isOver = false; !isOver; ) {
-      await write(home);
+      await house.write(home);
       isOver =
-        (await sql(
+        (await house.sql(
           home,
           `select now() > timestamptz '${since}' + '${defaultTiming.leaseMs + 5000} ms' from pg_sleep(0.5)`,
         )) === 't';
     }
-    if (others.length > 0)
+    if (house.bed.nodes.length > 2)
       assert.match(await home.expect('status'), /the node of its copy is not online/);
-    await boot(standby);
-    await untilIntact(home);
+    await house.boot(standby);
+    await house.untilIntact(home);
   });
 
   test('a drain and a return lose nothing, and set aside only what has changed at home', async () => {
@@ -272,41 +148,38 @@ export function useRecoveryDrill(others: readonly string[]): () => Promise<void>
     ];
     const [data = 0, uploads = 0] = await counts();
     assert.match(await output('nodes', 'remove', 'home', '--yes'), /exists nowhere else[^]*shop/);
-    await whileWriting(async () => {
-      await main.expect('nodes', 'drain', 'home');
-      await untilServing(standby);
-      await writeFile(join(directory, 'uploads', 'stray'), '');
+    await house.whileWriting(async () => {
+      await house.main.expect('nodes', 'drain', 'home');
+      await house.untilServing(standby);
+      await writeFile(join(house.directory, 'uploads', 'stray'), '');
       await returnHome();
-    });
-    await untilIntact(home);
-    await write(home);
-    assert.ok((await readdir(join(directory, 'uploads'))).includes(String(count)));
+    }, [home, standby]);
+    await house.untilIntact(home);
+    await house.write(home);
+    assert.ok(
+      (await readdir(join(house.directory, 'uploads'))).includes(String(house.acknowledged.at(-1))),
+    );
     assert.deepEqual(await counts(), [data, uploads + 1]);
   });
 
   test('a bad update is undone together with its data', async () => {
-    const printed = await deploy('v2', '--pull');
-    await untilServing(home, 'v2');
-    await sql(home, 'drop table t');
+    const printed = await house.deploy('v2', '--pull');
+    await house.untilServing(home, 'v2');
+    await house.sql(home, 'drop table t');
     await paste(printed, 'restore');
-    await untilIntact(home);
+    await house.untilIntact(home);
     await copy();
   });
 
   return async () => {
-    await write(home);
-    await main.expect('backup', 'shop');
-    await Promise.all(bed.nodes.map((node) => node.powerOff()));
-    // The parent is a link to the lost disk.
-    await rm(dirname(directory));
-    [main] = await bed.cluster(['new'], { env });
-    await serveImage(main.machine, archive);
-    await setPassword();
-    const restore = ['restore', 'shop', `--from=${repository}`];
+    await house.write(home);
+    await house.main.expect('backup', 'shop');
+    await house.replaceMachines();
+    const restore = ['restore', 'shop', `--from=${house.repository}`];
     const refusal = await untilPrints(/Repeat the command with/, ...restore);
-    await assert.rejects(readdir(directory), { code: 'ENOENT' });
+    await assert.rejects(readdir(house.directory), { code: 'ENOENT' });
     const [, flags = ''] = /Repeat the command with: (.*)/.exec(refusal) ?? [];
-    await main.expect(...restore, ...flags.replaceAll("'", '').split(' '));
-    await untilIntact(main);
+    await house.main.expect(...restore, ...flags.replaceAll("'", '').split(' '));
+    await house.untilIntact(house.main);
   };
 }

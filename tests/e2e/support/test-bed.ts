@@ -111,7 +111,7 @@ export class TestBed {
     // Freeze first, so that no process acts on a missing link or a failing disk.
     machine.freeze();
     await this.lan.cut(machine);
-    await machine.disk?.discardUnsynced();
+    for (const disk of machine.disks) await disk.discardUnsynced();
     await node.powerOff();
     await removeCgroups(node);
   }
