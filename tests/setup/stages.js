@@ -426,7 +426,7 @@ export const stages = [
   },
   {
     name: 'soak',
-    about: 'long runs of all randomised tests with fresh seeds, and a 30-minute endurance test',
+    about: 'long runs of all randomised tests with fresh seeds, and two endurance tests',
     tests: ['tests/soak'],
     alone: 'tests/soak',
     soak: ['tests', 'src', 'console', 'tools'],
@@ -444,13 +444,14 @@ export const stages = [
       'postgresql',
       'python3',
       'redis-server',
+      'restic',
       'rsync',
       'runc',
       'slirp4netns',
       'sqlite3',
       'keepalived',
     ],
-    // A single test may use half of this, and the longest takes 30 minutes by design.
+    // A single test may use half of this, and the longest takes 45 minutes by design.
     minutesMax: 130,
   },
   {

@@ -1,58 +1,13 @@
 /**
  * Endurance test: runs a mixed workload for a long time and checks the daemons for resource leaks.
  */
-import assert from 'node:assert/strict';
-import { readdirSync, readFileSync } from 'node:fs';
+
 import { describe, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { MusterNode } from '../e2e/support/muster-node.ts';
 import { type TestBed, useTestBed } from '../e2e/support/test-bed.ts';
+import { assertNoLeaks } from './leaks.ts';
 
-/** Every code path has run by this time, so later growth indicates a leak. */
-const baselineMinutes = Number(process.env['SOAK_BASELINE_MINUTES'] ?? 5);
 const minutes = Number(process.env['SOAK_MINUTES'] ?? 30);
-/** Memory has more headroom because JIT-compiled code keeps accumulating after the baseline. */
-const growthMax = { megabytes: 1.25, descriptors: 1.1, threads: 1.1 };
-
-/** A daemon's resource usage. */
-interface Usage {
-  readonly megabytes: number;
-  readonly descriptors: number;
-  readonly threads: number;
-}
-
-async function usageOf(node: MusterNode): Promise<Usage> {
-  const pid = await node.pid();
-  const status = readFileSync(`/proc/${pid}/status`, 'utf8');
-  const read = (name: string) => Number(new RegExp(`^${name}:\\s+(\\d+)`, 'm').exec(status)?.[1]);
-  return {
-    megabytes: read('VmRSS') / 1024,
-    threads: read('Threads'),
-    descriptors: readdirSync(`/proc/${pid}/fd`).length,
-  };
-}
-
-/** Returns the median of each field over one minute, because a single sample may hit a burst. */
-async function measureForMinute(node: MusterNode): Promise<Usage> {
-  const samples: Usage[] = [];
-  for (let second = 0; second < 60; second += 3) {
-    samples.push(await usageOf(node));
-    await delay(3000);
-  }
-  const median = (read: (held: Usage) => number) =>
-    samples.map(read).toSorted((one, other) => one - other)[samples.length >> 1] ?? Number.NaN;
-  return {
-    megabytes: median((held) => held.megabytes),
-    descriptors: median((held) => held.descriptors),
-    threads: median((held) => held.threads),
-  };
-}
-
-async function watch(node: MusterNode): Promise<{ name: string; held: readonly Usage[] }> {
-  const held: Usage[] = [];
-  while (held.length < minutes) held.push(await measureForMinute(node));
-  return { name: node.name, held };
-}
 
 describe(`${minutes} minutes of mixed workload`, () => {
   let bed: TestBed;
@@ -62,47 +17,24 @@ describe(`${minutes} minutes of mixed workload`, () => {
 
   test('do not leak memory, file descriptors or threads on a controller or a worker', async (t) => {
     const [controller, worker, guest] = await bed.cluster(['controller', 'worker', 'guest']);
-    const abort = new AbortController();
-    const repeat = async (act: () => Promise<unknown>): Promise<void> => {
-      while (!abort.signal.aborted) await act();
-    };
-    const busy = [
-      repeat(() => controller.expect('run', '--on', 'worker', '--', 'sh', '-c', 'seq 2000')),
-      repeat(() => worker.expect('tasks', 'list', '--limit', '50')),
-      repeat(async () => {
+    await assertNoLeaks(t, { nodes: [controller, worker], minutes }, [
+      () => controller.expect('run', '--on', 'worker', '--', 'sh', '-c', 'seq 2000'),
+      () => worker.expect('tasks', 'list', '--limit', '50'),
+      async () => {
         const id = await controller.submit(['--on', 'worker'], 'sh', '-c', 'sleep 5; seq 100');
         const followed = worker.expect('logs', '--follow', id);
         const terminal = controller.startAtTerminal(['attach', id, '--', 'true']);
         await Promise.all([followed, terminal.ended]);
-      }),
+      },
       // A node that crashes, restarts, leaves the cluster and joins again as a new node.
-      repeat(async () => {
+      async () => {
         await guest.kill();
         await guest.up();
         await guest.expect('leave', '--force', '--yes');
         const { code } = await (await controller.client()).request('POST /join/codes');
         await guest.up({ join: code });
-        await delay(5000, undefined, { signal: abort.signal }).catch(() => {});
-      }),
-    ];
-    const failed = Promise.all(busy);
-    const watched = Promise.all([watch(controller), watch(worker)]);
-    const histories = await Promise.race([watched, failed.then(() => assert.fail())]);
-    abort.abort();
-    await failed;
-    const grown: string[] = [];
-    for (const { name, held } of histories) {
-      for (const metric of ['megabytes', 'descriptors', 'threads'] as const) {
-        const series = held.map((one) => one[metric]);
-        // Print the whole series, because a leak and a one-time step have the same end points.
-        const line = `${name}, ${metric} per minute: ${series.map(Math.round).join(' ')}`;
-        t.diagnostic(line);
-        const [before = 0, after = Infinity] = [series[baselineMinutes - 1], series.at(-1)];
-        // An unreadable value is NaN, which fails this comparison.
-        const isBounded = after <= before * growthMax[metric];
-        if (!isBounded) grown.push(line);
-      }
-    }
-    assert.deepEqual(grown, [], `usage grew beyond the limit after minute ${baselineMinutes}`);
+        await delay(5000);
+      },
+    ]);
   });
 });
