@@ -37,7 +37,7 @@ export async function run(): Promise<void> {
   const node = await startNode('127.0.0.76');
   const env = { PATH: '/usr/bin:/bin', HOME: directory, MUSTER_HOME: node.home };
 
-  const { key } = await node.client.request('POST /keys', { name: 'bench', role: 'operator' });
+  const { key } = await node.client.request('POST /keys', { name: 'bench', role: 'admin' });
   const overTls = ['MUSTER_SERVER=127.0.0.76', `MUSTER_API_KEY=${key}`];
 
   const timed = (program: string, ...args: readonly string[]) => {

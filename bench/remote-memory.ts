@@ -93,7 +93,7 @@ export async function run(): Promise<void> {
       MUSTER_MEMORY_LEND: '1g',
     });
     stops.unshift(() => other.stop());
-    const { key } = await node.client.request('POST /keys', { name: 'bench', role: 'operator' });
+    const { key } = await node.client.request('POST /keys', { name: 'bench', role: 'admin' });
     // The server starts with its first client.
     await prepareMuster(port, key, 1, 1);
     const muster = { port, pid: await memoryProcess(node), isTls: false };

@@ -82,7 +82,7 @@ async function startBare(): Promise<Server> {
 async function startMuster(): Promise<Server> {
   const host = '127.0.0.20';
   const node = await startNode(host);
-  const { key } = await node.client.request('POST /keys', { name: 'bench', role: 'operator' });
+  const { key } = await node.client.request('POST /keys', { name: 'bench', role: 'admin' });
   return { host, port: 7443, pid: node.process.pid ?? 0, key, stop: () => node.stop() };
 }
 

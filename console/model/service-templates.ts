@@ -34,7 +34,7 @@ export const serviceTemplates: readonly ServiceTemplate[] = [
   {
     title: 'JupyterLab',
     setupNotes:
-      'Muster’s sign-in replaces Jupyter’s token, so do not turn it off: every admitted user can run code. To admit a user who is not an operator, add them to Named users.',
+      'Muster’s sign-in replaces Jupyter’s token, so do not turn it off: every admitted user can run code. To admit a user who is not an admin, add them to Named users.',
     source: 'https://jupyter-docker-stacks.readthedocs.io',
     form: {
       name: 'jupyter',
@@ -45,7 +45,7 @@ export const serviceTemplates: readonly ServiceTemplate[] = [
       memory: '4g',
       volumes: '/home/jovyan/work',
     },
-    gateway: { access: 'operator' },
+    gateway: { access: 'admin' },
   },
   {
     title: 'Ollama',

@@ -161,7 +161,7 @@ test('an invalid command line exits with 2 and suggests a correction', async () 
     ['lend set --battery 101', /--battery: invalid value '101'[^]*1 to 100/],
     ['lend set --memory 1k', /--memory: invalid value '1k'[^]*at least 1 MiB/],
     ['keys create --name x', /--role/],
-    ['keys create --name x --role king', /viewer, submitter, operator, admin/],
+    ['keys create --name x --role king', /viewer, submitter, admin/],
     ['completion tcsh', /bash, zsh, fish/],
     ['tasks submit /nowhere.json', /cannot read the task file/],
   ];
@@ -244,19 +244,19 @@ test('keys create --quiet prints only the key', async (t) => {
   const key = {
     id: 'k1',
     name: 'ci',
-    role: 'operator',
+    role: 'submitter',
     created_at: '',
     expires_at: null,
     key: 'mk1_x',
   };
   const { home, seen } = await setup(t, (_, response) => sendData(response, key));
-  const line = 'keys create --role operator --name ci --expires 90d --quiet';
+  const line = 'keys create --role submitter --name ci --expires 90d --quiet';
   const { stdout, stderr } = await runCli(line.split(' '), { home });
   assert.equal(stdout, 'mk1_x\n');
   assert.equal(stderr, '');
   assert.deepEqual(JSON.parse(String(seen[0]?.body)), {
     name: 'ci',
-    role: 'operator',
+    role: 'submitter',
     expires_in_ms: 90 * 86_400_000,
   });
 });

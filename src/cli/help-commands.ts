@@ -18,7 +18,11 @@ export function define(program: MusterCommand, run: Run): void {
     ['claude mcp add muster -- muster mcp', 'see docs/guides/mcp.md for other assistants'],
     ['muster mcp --read-only', 'do not let the assistant make changes'],
   ])
-    .option('--read-only', 'offer only read-only tools')
+    .option('--read-only', 'offer only read-only tools (default for an admin)')
+    .option(
+      '--write',
+      "let an admin's assistant make changes; it can then become root on managed nodes",
+    )
     .action(run(async () => (await import('./mcp.ts')).serveMcp));
 
   leaf(program, 'version', 'show the version', [

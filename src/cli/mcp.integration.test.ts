@@ -36,7 +36,7 @@ async function assistant(mode: 'auto' | 'legacy', ...flags: readonly string[]) {
 const textsOf = ({ content }: { readonly content?: unknown }) => JSON.stringify(content);
 
 test('an MCP client can run a task and read its output', async () => {
-  const client = await assistant('legacy');
+  const client = await assistant('legacy', '--write');
   assert.equal(client.getServerVersion()?.name, 'muster');
   assert.match(client.getInstructions() ?? '', /cluster_status/);
   const args = { command: ['echo', 'hi'], wait_seconds: 30 };

@@ -19,18 +19,20 @@ import { errorLines } from './usage-error.ts';
 
 interface McpOptions {
   readonly readOnly?: boolean;
+  readonly write?: boolean;
 }
 
 /** Serves MCP on stdin and stdout until stdin is closed. */
 export async function serveMcp(
   cli: Cli,
   _: readonly string[],
-  { readOnly = false }: McpOptions,
+  { readOnly, write }: McpOptions,
 ): Promise<void> {
   const client = await cli.client();
-  const role = readOnly ? 'viewer' : 'operator';
+  const requested = write ? 'write' : undefined;
+  const access = readOnly ? 'read' : requested;
   const send: McpRequester = (method, params, signal) =>
-    client.mcp.request(method, params, { role, ...(signal !== undefined && { signal }) });
+    client.mcp.request(method, params, { access, ...(signal !== undefined && { signal }) });
   // Query the node before serving, so that a missing node or invalid key fails immediately.
   const offer = await readMcpCatalog(send);
   const server = serveStdio(() => createRelay(offer, send));

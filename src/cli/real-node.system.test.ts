@@ -587,7 +587,7 @@ test('an API key gives HTTPS access limited to its role', async () => {
 
 test('an API key with the tasks scope can run tasks but not list nodes', async () => {
   const created = await muster(
-    'keys create --role operator --scope tasks --name worker-bee --quiet',
+    'keys create --role submitter --scope tasks --name worker-bee --quiet',
   );
   const env = { MUSTER_SERVER: `${bind}:7443`, MUSTER_API_KEY: created.stdout.trim() };
   const remote = { env, home: '/tmp/cli-nobody-here' };
@@ -610,12 +610,12 @@ test('a user is created with a password from stdin, which is never printed', asy
   const created = await muster('users create eve --role viewer', { stdin: 'a long password\n' });
   assert.equal(created.code, 0, created.stderr);
   assert.ok(!(created.stdout + created.stderr).includes('a long password'));
-  assert.equal((await muster('users role eve operator')).code, 0);
+  assert.equal((await muster('users role eve submitter')).code, 0);
   assert.equal((await muster('users role eve emperor')).code, 2);
   assert.equal((await muster('users passwd eve', { stdin: 'short' })).code, 2);
   assert.equal((await muster('users passwd eve', { stdin: 'another long one' })).code, 0);
   const [listed] = JSON.parse((await muster('users list --format json')).stdout);
-  assert.deepEqual([listed.name, listed.role, listed.sessions], ['eve', 'operator', 0]);
+  assert.deepEqual([listed.name, listed.role, listed.sessions], ['eve', 'submitter', 0]);
   assert.equal((await muster('sessions list -q')).stdout, '');
   assert.equal((await muster('sessions remove none')).code, 6);
   assert.equal((await muster('users disable eve')).code, 0);

@@ -11,7 +11,7 @@ import { type CliOptions, runCli, runCliToCompletion } from './testing.ts';
 const { cluster } = await startCluster();
 after(new TestWorker(cluster, await cluster.join('nas'), forServices).stayOnline());
 const admin = { home: cluster.home };
-const ben = { ...admin, env: { MUSTER_API_KEY: await cluster.key('operator') } };
+const ben = { ...admin, env: { MUSTER_API_KEY: await cluster.key('admin') } };
 
 const muster = (line: string, options: CliOptions = admin) =>
   (options.cwd ? runCli : runCliToCompletion)(line.split(' '), options);

@@ -31,12 +31,12 @@ const rejectsWith = (code: string, pattern: RegExp) => (error: unknown) =>
 
 test('request sends one HTTP request and unwraps the response envelope', async (t) => {
   const { client, node } = await setup(t, (_, response) => sendData(response, { id: 'k1' }));
-  assert.deepEqual(await client.request('POST /keys', { name: 'ci', role: 'operator' }), {
+  assert.deepEqual(await client.request('POST /keys', { name: 'ci', role: 'submitter' }), {
     id: 'k1',
   });
   assert.equal(node.seen[0]?.method, 'POST');
   assert.equal(node.seen[0]?.url.pathname, '/api/v1/keys');
-  assert.deepEqual(JSON.parse(String(node.seen[0]?.body)), { name: 'ci', role: 'operator' });
+  assert.deepEqual(JSON.parse(String(node.seen[0]?.body)), { name: 'ci', role: 'submitter' });
 });
 
 test('path parameters are escaped', async (t) => {

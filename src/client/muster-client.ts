@@ -317,7 +317,7 @@ export class MusterClient {
     return response;
   }
 
-  /** Downloads an uploaded file. Requires the operator role. */
+  /** Downloads an uploaded file. Requires the admin role. */
   async readBlob(sha256: string): Promise<Readable> {
     return await this.#transport.open({ path: apiPath('blobs', sha256) });
   }
@@ -468,8 +468,8 @@ type JsonRpcResponse =
   | { readonly error: { readonly code: number; readonly message: string } };
 
 export interface McpCall {
-  /** Upper limit on the permissions of this call, even if the caller has a higher role. */
-  readonly role: 'viewer' | 'operator';
+  /** Whether tools may make changes. Default: `read` for an admin, otherwise `write`. */
+  readonly access?: 'read' | 'write' | undefined;
   readonly signal?: AbortSignal;
 }
 
@@ -485,11 +485,15 @@ export class McpClient {
    * Sends a JSON-RPC request and returns its `result`. Rejects with INVALID_ARGUMENT on a JSON-RPC
    * error.
    */
-  async request(method: string, params: object, { role, signal }: McpCall): Promise<unknown> {
+  async request(
+    method: string,
+    params: object,
+    { access, signal }: McpCall = {},
+  ): Promise<unknown> {
     const text = await this.#transport.text({
       method: 'POST',
       path: '/mcp',
-      query: { role },
+      query: { access },
       json: { jsonrpc: '2.0', id: 1, method, params },
       headers: { accept: 'application/json, text/event-stream' },
       responseTimeoutMs,

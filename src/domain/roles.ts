@@ -2,10 +2,10 @@
 
 /**
  * The roles that can use the API, in ascending order; each includes the previous one. A viewer sees the
- * cluster and summaries of all work. A submitter can also submit work and manage their own. An operator can
- * also read and manage the work of others. An admin can also manage nodes, users and keys.
+ * cluster and summaries of all work. A submitter can also submit work and manage their own. An admin can
+ * also manage the work of others, nodes, users and keys, and is root on managed machines.
  */
-export const clusterRoles = ['viewer', 'submitter', 'operator', 'admin'] as const;
+export const clusterRoles = ['viewer', 'submitter', 'admin'] as const;
 export type ClusterRole = (typeof clusterRoles)[number];
 /** All roles in ascending order. A guest can only sign in to services. */
 export const apiRoles = ['guest', ...clusterRoles] as const;
@@ -15,8 +15,7 @@ const ranks: Readonly<Record<ApiRole, number>> = {
   guest: 0,
   viewer: 1,
   submitter: 2,
-  operator: 3,
-  admin: 4,
+  admin: 3,
 };
 
 /** Whether `role` is `needed` or a higher role. */
@@ -149,6 +148,8 @@ export interface UserRecord {
   readonly maxCpus?: number | null;
   readonly maxMemoryBytes?: number | null;
   readonly maxGpus?: number | null;
+  /** An admin has permitted the host network, which multi-node jobs and S3 backups need. */
+  readonly hasHostNetwork?: boolean;
   /** Request rate limit for all keys and sessions of the account together. Absent or null: no limit. */
   readonly requestsPerMinute?: number | null;
 }

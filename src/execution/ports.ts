@@ -293,7 +293,7 @@ export interface Login {
   readonly home: string;
   /** Whether the sandbox sees the node's shell profiles and module configuration. */
   readonly hasProfiles: boolean;
-  /** Whether the work belongs to an operator or admin of a managed node. See `namespacesOf`. */
+  /** Whether the work belongs to an admin of a managed node. See `namespacesOf`. */
   readonly isTrusted: boolean;
   readonly hostname?: string;
   /** Addresses by host name, which take precedence over the node's /etc/hosts. */

@@ -130,7 +130,7 @@ export async function startDemoCluster() {
     cluster,
     post,
     async signinLink() {
-      const { secret } = await cluster.sessions.createLink({ user: 'owner', role: 'admin' }, audit);
+      const { secret } = await cluster.sessions.createLink({ user: 'owner' }, audit);
       return `https://127.0.0.1:${cluster.apiServer.port}/signin?token=${secret}`;
     },
     async stop() {

@@ -47,7 +47,7 @@ before(async () => {
   await worker.run();
   worker.reportMetrics({ system_metrics: { clock_drift_s: 12.4 }, gpus });
   browser = await launchBrowser();
-  const holder = { user: 'owner', role: 'admin' } as const;
+  const holder = { user: 'owner' } as const;
   const { secret } = await cluster.sessions.createLink(holder, audit);
   const url = `https://127.0.0.1:${cluster.apiServer.port}/signin?token=${secret}`;
   page = await openPage(browser, url, pageErrors);

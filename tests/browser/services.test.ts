@@ -249,7 +249,7 @@ test('a template prefills the form, which deploys variables, mounts and sign-in'
   await muster.muster('share', directory);
   await page.goto(`${muster.origin}/services/_new`);
   await page.getByRole('button', { name: 'JupyterLab' }).click();
-  assert.equal(await page.getByLabel(/^Access/).inputValue(), 'operator');
+  assert.equal(await page.getByLabel(/^Access/).inputValue(), 'admin');
   await page.getByRole('button', { name: 'PostgreSQL' }).click();
   const image = page.getByRole('textbox', { name: /^Container image/ });
   assert.equal(await image.inputValue(), 'postgres:17');
@@ -265,14 +265,14 @@ test('a template prefills the form, which deploys variables, mounts and sign-in'
     .waitFor();
   await mounts.fill(`${directory}:/site`);
   await page.getByRole('textbox', { name: /^Environment variables/ }).fill('LEVEL=debug');
-  await page.getByLabel(/^Access/).selectOption('Operators');
+  await page.getByLabel(/^Access/).selectOption('Admins');
   await deploy.click();
   await page.getByText('1 of 1 ready').waitFor();
   const output = await muster.muster('services', 'show', 'site', '--format', 'json');
   const { spec, auth } = JSON.parse(output);
   assert.deepEqual(
     [spec.env, spec.mounts, auth],
-    [{ LEVEL: 'debug' }, [{ source: directory, target: '/site' }], { role: 'operator' }],
+    [{ LEVEL: 'debug' }, [{ source: directory, target: '/site' }], { role: 'admin' }],
   );
   assert.deepEqual(pageErrors, []);
 });

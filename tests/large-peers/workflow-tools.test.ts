@@ -50,7 +50,7 @@ describe('workflow tools', () => {
       MUSTER_SERVER: address,
       MUSTER_SLURM_NODE_TIMEOUT: '45',
       MUSTER_API_KEY: (
-        await login.expect('keys', 'create', '--name', 'lab', '--role', 'operator', '--quiet')
+        await login.expect('keys', 'create', '--name', 'lab', '--role', 'admin', '--quiet')
       ).trim(),
     };
   });

@@ -70,9 +70,9 @@ describe('the tutorials for a GPU machine', { skip }, () => {
     return node.machine.expect('curl', ...options, ...args, `https://jupyter.local${path}`);
   }
 
-  test('Jupyter runs a cell with one GPU for an operator, and admits no viewer', async () => {
+  test('Jupyter runs a cell with one GPU for an admin, and admits no viewer', async () => {
     const viewerKey = await keyFor('viewer');
-    const key = await keyFor('operator');
+    const key = await keyFor('admin');
     async function runPython(code: string): Promise<void> {
       const xsrf = ['--cookie', '_xsrf=token', '-H', 'X-XSRFToken: token'];
       const kernel = await until('Jupyter starts a kernel', () =>

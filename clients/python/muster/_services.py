@@ -137,7 +137,7 @@ class Services:
 
         ``port`` is the number on which the program listens, or a name such as ``"http"`` to get a free port in
         ``$PORT``. ``health`` is an HTTP path. ``auth`` requires sign-in, and can be a rule such as
-        ``{"role": "operator"}``. ``idle_seconds`` scales the service to zero, and 0 turns that off. ``models`` are
+        ``{"role": "admin"}``. ``idle_seconds`` scales the service to zero, and 0 turns that off. ``models`` are
         served at the OpenAI-compatible endpoint. These three and ``replicas`` keep their values if they are omitted.
         An update that drops a volume, a secret or sign-in fails, and names the ``confirmed_losses`` that allow it.
         """

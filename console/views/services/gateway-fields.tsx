@@ -26,7 +26,6 @@ export function GatewayFields({
           ['signed-in', 'Any user'],
           ['viewer', 'Viewers'],
           ['submitter', 'Submitters'],
-          ['operator', 'Operators'],
           ['admin', 'Admins'],
           ['named', 'Named only'],
         ]}

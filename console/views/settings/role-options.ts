@@ -6,6 +6,5 @@ export const roleOptions: readonly (readonly [ApiRole, string])[] = [
   ['guest', 'guest: only sign in to services'],
   ['viewer', 'viewer: read-only access'],
   ['submitter', 'submitter: submit tasks and manage their own'],
-  ['operator', 'operator: manage all users’ tasks'],
-  ['admin', 'admin: full access'],
+  ['admin', 'admin: full access, and root on managed nodes'],
 ];

@@ -8,7 +8,7 @@ import { useEndpoint } from '../../api/live.ts';
 import { useAction } from '../../api/use-action.ts';
 import { Confirm, ConfirmButton, DialogButton } from '../../components/dialog.tsx';
 import { ErrorMessage, LoadingOrError } from '../../components/feedback.tsx';
-import { SelectField, TextField } from '../../components/form.tsx';
+import { Checkbox, SelectField, TextField } from '../../components/form.tsx';
 import { type PlainColumn, PlainTable } from '../../components/plain-table.tsx';
 import { State } from '../../components/state.tsx';
 import { sizeUnits, withUnit } from '../../model/amounts.ts';
@@ -194,7 +194,7 @@ function NewPassword({ label, value }: { readonly label: string; readonly value:
 function NewUser({ onClose }: { readonly onClose: () => void }) {
   const name = useSignal('');
   const password = useSignal('');
-  const role = useSignal<ApiRole>('operator');
+  const role = useSignal<ApiRole>('submitter');
   return (
     <Confirm
       title="Add user"
@@ -232,6 +232,7 @@ function SetLimits({
   const memory = useSignal(withUnit(quotas.max_memory_bytes, sizeUnits));
   const rateLimit = useSignal(quotas.requests_per_minute?.toString() ?? '');
   const gpus = useSignal(quotas.max_gpus?.toString() ?? '');
+  const hasHostNetwork = useSignal(quotas.host_network);
   return (
     <Confirm
       title={`Limits for ${sanitise(name)}`}
@@ -248,6 +249,7 @@ function SetLimits({
           max_memory_bytes: limitOf(memory, parseSize),
           max_gpus: limitOf(gpus),
           requests_per_minute: limitOf(rateLimit),
+          host_network: hasHostNetwork.value,
         };
         await request('POST /users/:name/limits', { name, ...input });
       }}
@@ -284,6 +286,13 @@ function SetLimits({
       />
       <TextField label="Max. GPUs" name="max_gpus" value={gpus} required={false} pattern="[0-9]*" />
       <RateLimitField value={rateLimit} />
+      <Checkbox
+        label="Permit the host network, multi-node jobs and S3 backups. The user can then reach the loopback servers and Docker containers of nodes."
+        isOn={hasHostNetwork.value}
+        onChange={(isOn) => {
+          hasHostNetwork.value = isOn;
+        }}
+      />
     </Confirm>
   );
 }

@@ -146,7 +146,7 @@ export function SubmitPanel() {
           onChange={(hasNetwork) => set({ hasNetwork })}
         />
         <Checkbox
-          label="Use the host network (operators)"
+          label="Use the host network (needs permission)"
           isOn={form.hasHostNetwork}
           onChange={(hasHostNetwork) => set({ hasHostNetwork })}
         />

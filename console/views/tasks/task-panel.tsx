@@ -54,7 +54,7 @@ export function TaskPanel({ taskId }: { readonly taskId: string }) {
     return (
       <Panel title={titleOf(task)} subtitle={<State state={task.state} />}>
         <p class="muted">
-          Only its owner and operators can read the command, logs and files of this task.
+          Only its owner and admins can read the command, logs and files of this task.
         </p>
         <TaskDetails task={task} />
       </Panel>

@@ -16,10 +16,10 @@ const { cluster, client } = await startCluster({
     return null;
   },
 });
-const [admin, colleague, operator] = [
+const [admin, colleague, submitter] = [
   await cluster.key('admin'),
   await cluster.key('admin'),
-  await cluster.key('operator'),
+  await cluster.key('submitter'),
 ];
 const nas = await cluster.join('nas');
 const worker = new TestWorker(cluster, nas, { ...forServices, isolation_levels: [0, 1, 2, 3] });
@@ -114,7 +114,10 @@ test('an approval lasts, and only additions need another', async () => {
   const app = { volumes: ['./data:/data', '/srv/media:/media:ro'] };
   const request = { ...project(app), client_access: [{ name: 'env:TZ', description: '' }] };
   const allow = ['read:/srv/media', 'env:TZ', 'privileged'];
-  assert.equal((await post('projects', { ...request, allow }, operator)).status, 403);
+  assert.match(
+    (await post('projects', { ...request, allow }, submitter)).text,
+    /muster shares grant/,
+  );
   assert.equal((await post('projects', { ...request, allow })).status, 200);
   assert.equal(await accessOf(request), '');
   assert.equal(await accessOf(request, colleague), 'env:TZ');
@@ -129,7 +132,7 @@ test('an approval lasts, and only additions need another', async () => {
     'write:/srv/media',
   );
   assert.equal(await accessOf(edit({ privileged: true })), 'privileged');
-  assert.match((await post('projects', edit({}), operator)).text, /PERMISSION_DENIED/);
+  assert.match((await post('projects', edit({}), submitter)).text, /PERMISSION_DENIED/);
 });
 
 test('a file in another directory does not get the volumes of a project by using its name', async () => {
@@ -137,19 +140,6 @@ test('a file in another directory does not get the volumes of a project by using
     project({ volumes: ['db:/a'] }, { name: 'blog', volumes: { db: null } }, directory);
   assert.equal((await post('projects', blog('/srv/blog'))).status, 200);
   assert.equal(await accessOf(blog('/tmp/game')), 'adopt');
-});
-
-test("an operator needs an admin's grant for a secret of a project with host access", async () => {
-  const app = { volumes: ['./data:/a'], secrets: ['s'] };
-  const vault = project(app, { secrets: { s: { file: 'key' } } }, '/srv/vault');
-  assert.equal((await post('projects', vault)).status, 200);
-  const olga = await cluster.login('olga', 'operator');
-  const task = { command: ['env'], secrets: { vault_s: 'S' }, queue_if_unsatisfiable: true };
-  const grant = { kind: 'secret', name: 'vault_s', grantee: 'user:olga' };
-  assert.match((await post('tasks', task, olga)).text, /only admins/);
-  assert.match((await post('grants', grant, olga)).text, /only admins/);
-  await post('grants', grant);
-  assert.equal((await post('tasks', task, olga)).status, 201);
 });
 
 const placeVolume = (name: string, fields: Partial<VolumeRecord>) =>
@@ -170,17 +160,17 @@ const standInOf = (name: string, homeId: string) => ({
   isWritten: true,
 });
 
-test('an operator cannot reach the files of a host path through a volume', async () => {
+test('a submitter cannot reach the files of a host path through a volume', async () => {
   await placeVolume('aside', { setAsideFrom: '/srv/vault/data' });
   await placeVolume('gone-data', { standIn: standInOf('gone', nas.nodeId) });
   for (const name of ['aside', 'gone-data']) {
     const task = { command: ['ls'], volumes: { [name]: '/a' }, queue_if_unsatisfiable: true };
     const responses = [
-      await post('tasks', task, operator),
-      await post('grants', { kind: 'volume', name, grantee: 'user:olga' }, operator),
-      await client.call('GET', `/api/v1/volumes/${name}/archive`, { key: operator }),
+      await post('tasks', task, submitter),
+      await post('grants', { kind: 'volume', name, grantee: 'user:olga' }, submitter),
+      await client.call('GET', `/api/v1/volumes/${name}/archive`, { key: submitter }),
     ];
-    for (const { text } of responses) assert.match(text, /only admins/);
+    for (const { text } of responses) assert.match(text, /PERMISSION_DENIED/);
     assert.equal((await post('tasks', task)).status, 201);
   }
 });

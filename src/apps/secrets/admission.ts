@@ -1,9 +1,7 @@
-/** The admission steps for the secrets that a spec refers to. */
+/** The admission step for the secrets that a spec refers to. */
 import { type Authoriser, disclosure } from '../../cluster/access/controller.ts';
 import type { CheckStep } from '../../core/tasks/admission/admission.ts';
-import type { TaskCreators } from '../services/controller/spec-references.ts';
 import type { GrantedAccess } from '../services/grants/controller.ts';
-import { checkSecretUse } from '../services/projects/admission.ts';
 import { noSuchSecret, type Secrets } from './controller.ts';
 
 interface SecretStepDeps {
@@ -24,17 +22,6 @@ export function checkSecrets({ access, granted, secrets }: SecretStepDeps): Chec
       if (!access.may(caller, 'secret.use', use)) throw granted.refusal(caller, secret, reference);
       if (work && !access.may(caller, 'workload.receive', use))
         throw disclosure(work, 'the task or service', `remove the secret ${name} from the spec`);
-    }
-  };
-}
-
-/** Even an operator needs a grant for a secret of a project that only admins may enter. */
-export function checkProjectSecrets(deps: SecretStepDeps & TaskCreators): CheckStep {
-  return (spec, request) => {
-    for (const name of Object.keys(spec.secrets ?? {})) {
-      const secret = deps.secrets.find(name);
-      if (secret && !deps.granted.isGranted({ kind: 'secret', name, access: 'read' }, request))
-        checkSecretUse(deps, secret, request);
     }
   };
 }

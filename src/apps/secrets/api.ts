@@ -15,7 +15,7 @@ import { serviceLimits } from '../services/limits.ts';
 export const Secret = namedObject('Secret', {
   name: Type.String(),
   owner: Type.String({
-    description: 'the account that created the secret; others need a grant or the operator role',
+    description: 'the account that created the secret; others need a grant or the admin role',
   }),
   changed_at: Time,
   used_by: Type.Array(Type.String(), {

@@ -11,7 +11,6 @@ import type { Call, ControllerContext, ControllerModule } from '../../platform/c
 import type { Operations } from '../../platform/http/api/endpoint.ts';
 import type { TaskCreators } from '../services/controller/spec-references.ts';
 import { serviceLimits } from '../services/limits.ts';
-import { checkSecretChange } from '../services/projects/admission.ts';
 import { type SecretView, secrets as secretEndpoints } from './api.ts';
 import { noSuchSecret, type SecretRecord, Secrets } from './controller.ts';
 
@@ -72,7 +71,6 @@ export function secretOperations(deps: {
       if (known) access.require(caller, 'secret.manage', known);
       const suggestion = `choose another name, or remove the secret first with \`muster secrets remove ${name}\``;
       if (known) access.requireEntrust(caller, known, `the secret ${name}`, suggestion);
-      checkSecretChange(deps, name, { caller });
       if (Buffer.byteLength(value) > serviceLimits.secretBytesMax) throw tooLong(name);
       return view(await secrets.set(name, ownedBy(caller.principal), value, commit));
     },

@@ -35,8 +35,8 @@ export function checkLinks(deps: LinkStepDeps): CheckStep {
     for (const { name, use } of linksOf(deps, spec, request)) {
       if (deps.access.may(request.caller, 'service.link', use)) continue;
       throw new MusterError('PERMISSION_DENIED', `you may not link to the service ${name}`, {
-        details: `the name belongs to ${use.owner}; a link requires the same owner, a grant or the operator role`,
-        suggestion: 'link to a service of your own, or ask an operator to run this work',
+        details: `the name belongs to ${use.owner}; a link requires the same owner, a grant or the admin role`,
+        suggestion: 'link to a service of your own, or ask an admin to run this work',
       });
     }
   };

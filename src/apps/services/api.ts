@@ -213,7 +213,7 @@ export const services = defineEndpoints('services', {
     summary: 'List recent requests to services across all gateways, oldest first',
     description:
       'Query strings, headers, cookies and bodies are not logged. Omitting `service` requires the ' +
-      '`operator` role. Each node keeps its last 1000 requests.',
+      '`admin` role. Each node keeps its last 1000 requests.',
     role: 'owner',
     input: {
       service: Type.Optional(name),

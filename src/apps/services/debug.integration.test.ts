@@ -22,7 +22,7 @@ test("the copy of a service runs as the service's owner, not as the admin who de
   const copy = await post(admin, 'tasks', spec);
   assert.equal(copy.status, 201, copy.text);
   assert.partialDeepStrictEqual(copy.json.data, { owner });
-  assert.equal((await post(await cluster.key('operator'), 'tasks', spec)).status, 403);
+  assert.equal((await post(await cluster.key('submitter'), 'tasks', spec)).status, 403);
   assert.match((await post(admin, 'tasks/batch', { tasks: [spec] })).text, /only as the owner/);
   await client.call('DELETE', '/api/v1/services/app', { key: bob });
   assert.match((await post(admin, 'tasks', spec)).text, /only as the owner/);

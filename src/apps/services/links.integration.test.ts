@@ -8,7 +8,7 @@ import { AuditedCommit } from '../../platform/store/controller/collection.ts';
 const { cluster, client } = await startCluster();
 const ann = await cluster.key('submitter');
 const bob = await cluster.key('submitter');
-const operator = await cluster.key('operator');
+const admin = await cluster.key('admin');
 
 const post = async (key: typeof ann, path: string, json: object = {}) =>
   (await client.call('POST', `/api/v1/${path}`, { key, json })).status;
@@ -26,17 +26,17 @@ const requests = (name: string, service: string): [path: string, json: object][]
   ['services', { name: service, spec: linkedTo(name) }],
 ];
 
-test('only the owner of a service and operators can link to it', async () => {
+test('only the owner of a service and admins can link to it', async () => {
   assert.equal(await post(ann, 'services', { name: 'db', spec: plain }), 200);
   for (const [path, json] of requests('db', 'web')) {
     assert.equal(await post(bob, path, json), 403, path);
     assert.ok((await post(ann, path, json)) < 300, path);
   }
-  assert.equal(await post(operator, 'tasks', linkedTo('db')), 201);
+  assert.equal(await post(admin, 'tasks', linkedTo('db')), 201);
   assert.equal(await post(bob, 'services', { name: 'blog', spec: plain }), 200);
   const change = { links: { db: 5432 } };
   assert.equal(await post(bob, 'services/blog/update', { change }), 403);
-  assert.equal(await post(operator, 'services/blog/update', { change }), 409);
+  assert.equal(await post(admin, 'services/blog/update', { change }), 409);
 });
 
 test('a link to a missing service reserves the name for the owner of the link', async () => {
@@ -45,7 +45,7 @@ test('a link to a missing service reserves the name for the owner of the link', 
     const [path = '', json] = requests(name, 'early')[index] ?? [];
     assert.ok((await post(bob, path, json)) < 300, path);
     assert.equal(await post(ann, 'tasks', linkedTo(name)), 403, path);
-    for (const key of [ann, operator]) {
+    for (const key of [ann, admin]) {
       assert.equal(await post(key, 'services', { name, spec: plain }), 409, path);
     }
     assert.equal(await post(bob, 'services', { name, spec: plain }), 200, path);
@@ -53,9 +53,9 @@ test('a link to a missing service reserves the name for the owner of the link', 
 });
 
 test('another user cannot take over the name of a removed service that is still linked', async () => {
-  assert.equal(await post(operator, 'services', { name: 'vault', spec: plain }), 200);
-  assert.equal(await post(operator, 'tasks', linkedTo('vault')), 201);
-  assert.equal(await remove(operator, 'vault'), 200);
+  assert.equal(await post(admin, 'services', { name: 'vault', spec: plain }), 200);
+  assert.equal(await post(admin, 'tasks', linkedTo('vault')), 201);
+  assert.equal(await remove(admin, 'vault'), 200);
   assert.equal(await post(bob, 'services', { name: 'vault', spec: plain }), 409);
 });
 

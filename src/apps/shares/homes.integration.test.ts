@@ -1,4 +1,4 @@
-/** Tests that work with a home directory does not give its owner's login to a caller with a lower role. */
+/** Tests that work with a home directory does not give its owner's login to another user. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { after, test } from 'node:test';
@@ -11,7 +11,7 @@ import { unrestrictedLending } from '../../domain/nodes/lending-rules.ts';
 const { cluster, client } = await startCluster();
 const [anna, olga] = [
   await cluster.login('anna', 'admin'),
-  await cluster.login('olga', 'operator'),
+  await cluster.login('olga', 'submitter'),
 ];
 const post = (key: string, path: string, json: object = {}) =>
   client.call('POST', `/api/v1/${path}`, { key, json });
@@ -39,10 +39,10 @@ const worker = new TestWorker(cluster, await cluster.join('nas', false), {
 after(() => worker.http.close());
 await until('the node has registered', () => cluster.nodeDirectory.find('nas').lending);
 
+const refusal = /requires the admin role/;
 const mounting = (source: string) => ({ command: ['true'], mounts: [{ source, target: '/data' }] });
-const refusal = /only an admin or user:anna/;
 
-test("an operator cannot enter, connect to or repeat a task that has its owner's home", async () => {
+test("a submitter cannot enter, connect to or repeat a task that has its owner's home", async () => {
   await post(anna, 'tasks', { ...mounting('home'), ports: { web: {} } });
   const { task_id: id } = await worker.run();
   const input = (key: string) =>
@@ -54,7 +54,7 @@ test("an operator cannot enter, connect to or repeat a task that has its owner's
   const socket = new WebSocket(url, { headers, rejectUnauthorized: false });
   assert.match(String(await once(socket, 'message')), refusal);
   assert.match((await post(olga, `tasks/${id}/retry`)).text, refusal);
-  assert.equal((await post(olga, `tasks/${id}/cancel`)).status, 200);
+  assert.equal((await post(anna, `tasks/${id}/cancel`)).status, 200);
 });
 
 test('a user who shares a home learns why other nodes cannot mount it', async () => {
@@ -69,38 +69,24 @@ test('a user who shares a home learns why other nodes cannot mount it', async ()
   assert.match((await response).text, /"obstacle":"no nfsd"/);
 });
 
-test("an operator cannot add a home to an admin's service, even before it is shared", async () => {
-  await post(anna, 'services', { name: 'web', replicas: 0, spec: { command: ['true'] } });
-  const deploy = (source: string) =>
-    post(olga, 'services', { name: 'web', replicas: 0, spec: mounting(source) });
-  for (const source of ['home', 'home/.config', '/home/anna', '/home/link', 'later'])
-    assert.match((await deploy(source)).text, refusal, source);
-  assert.ok((await deploy('lab')).status < 300);
-});
-
-test("an operator's pre-backup command does not run in a service that has since mounted a home", async () => {
+test("the pre-backup command of a demoted admin no longer runs in another's service", async () => {
   const accepted = async (key: string, path: string, json: object) => {
     const { status, text } = await post(key, path, json);
     assert.ok(status < 300, text);
   };
   const spec = { command: ['true'], volumes: [{ name: 'state', target: '/state' }] };
   await accepted(anna, 'services', { name: 'notes', spec });
-  const first = await worker.run();
+  const { task_id: id } = await worker.run();
+  await accepted(anna, 'users/olga/role', { role: 'admin' });
   await accepted(olga, 'secrets', { name: 'RESTIC_PASSWORD', value: 'password' });
   await accepted(olga, 'volumes/state/backup-settings', { to: 'nas', pre_command: 'id' });
-  await accepted(anna, 'services', { name: 'notes', spec: { ...spec, ...mounting('home') } });
+  await accepted(anna, 'users/olga/role', { role: 'submitter' });
   await until(
-    'the first replica is being stopped',
-    async () => (await worker.next('task_cancel')).data.task_id === first.task_id,
-  );
-  worker.end(first, {}, 'cancelled');
-  const { task_id: id } = await worker.run();
-  await until(
-    'the second replica runs',
+    'the replica runs',
     async () => (await get(`tasks/${id}`)).json.data['state'] === 'running',
   );
-  await accepted(olga, 'volumes/state/backup', {});
+  await accepted(anna, 'volumes/state/backup', {});
   await until('the backup has failed', async () =>
-    refusal.test((await get('volume-backups')).text),
+    /olga may no longer/.test((await get('volume-backups')).text),
   );
 });

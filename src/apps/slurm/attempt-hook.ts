@@ -67,7 +67,7 @@ export function slurmHook(
           home,
           // A lender has not agreed to show the profiles, which can contain the password of a proxy.
           hasProfiles: isManaged,
-          isTrusted: isManaged && hasRole(role, 'operator'),
+          isTrusted: isManaged && hasRole(role, 'admin'),
           ...(hostname && { hostname, hosts }),
         },
         env: definedVariables({

@@ -13,7 +13,6 @@ import {
   volumeAccessNeeded,
 } from '../services/controller/spec-references.ts';
 import type { GrantedAccess } from '../services/grants/controller.ts';
-import { checkVolumeUse } from '../services/projects/admission.ts';
 import type { Volumes } from './controller.ts';
 
 interface VolumeStepDeps extends SpecUsersDeps {
@@ -73,10 +72,6 @@ export function checkVolumes(deps: VolumeStepDeps): CheckStep {
       const use = granted.useOf(volume, reference, request);
       if (!access.may(caller, 'volume.mount', use))
         throw granted.refusal(caller, volume, reference);
-      if (!use.isGranted) {
-        checkVolumeUse(deps, { ...volume, name }, request);
-        granted.protectCopiedFiles(name, caller);
-      }
       if (spec.lifetime === 'service') {
         if (!access.may(caller, 'volume.storeServiceData', use))
           throw disclosure(volume, `the volume ${name}`, 'choose another name');

@@ -103,7 +103,7 @@ export const Volume = namedObject('Volume', {
   is_reachable: Type.Boolean({ description: 'whether that node is online' }),
   owner: Type.String({
     description:
-      'owner of the first task that used the volume; others need a grant or the operator role',
+      'owner of the first task that used the volume; others need a grant or the admin role',
   }),
   used_by: Type.Array(Type.String(), {
     description: 'services and active tasks that use the volume; at most 10',
@@ -291,7 +291,7 @@ export const volumes = defineEndpoints('services', {
   backUp: endpoint({
     route: 'POST /volumes/:id/backup',
     summary: 'Back up a project, service or volume, and save its backup settings',
-    description: `With \`to\`, replaces the saved settings, unless that would end their schedule. Without it, uses them. S3 requires the operator role. ${polled}`,
+    description: `With \`to\`, replaces the saved settings, unless that would end their schedule. Without it, uses them. S3 requires permission for the host network. ${polled}`,
     role: 'owner',
     input: BackupRequest.properties,
     output: refTo(VolumeOperation),

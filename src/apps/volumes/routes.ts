@@ -52,7 +52,7 @@ export function addVolumeRoutes(
             'services',
             'Export a volume',
             'submitter',
-            'Only its owner and operators may.',
+            'Only its owner and admins may.',
           ),
           params,
           querystring: Type.Object(copyOptions, closed),

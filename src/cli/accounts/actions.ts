@@ -41,7 +41,12 @@ export async function createKey(
   });
   const view = viewOf<CreatedKeyView>('key', { key: {}, ...keyFields });
   await cli.showOne(view, key);
-  if (cli.format === 'table') await cli.note('save this key now: it will not be shown again');
+  if (cli.format !== 'table') return;
+  await cli.note('save this key now: it will not be shown again');
+  if (role === 'admin')
+    await cli.note(
+      'an admin key that can run work can become root on managed nodes, even with --scope; a submitter key cannot',
+    );
 }
 
 export async function limitKey(
@@ -167,7 +172,8 @@ export async function limitUser(
     maxMemory,
     maxGpus,
     rateLimit,
-  }: LimitFlags & { readonly weight?: number },
+    hostNetwork,
+  }: LimitFlags & { readonly weight?: number; readonly hostNetwork?: boolean },
 ): Promise<void> {
   const limits = {
     ...(weight !== undefined && { weight }),
@@ -175,6 +181,7 @@ export async function limitUser(
     ...(maxCpus !== undefined && { max_cpus: limit(maxCpus) }),
     ...(maxMemory !== undefined && { max_memory_bytes: limit(maxMemory) }),
     ...(maxGpus !== undefined && { max_gpus: limit(maxGpus) }),
+    ...(hostNetwork !== undefined && { host_network: hostNetwork }),
     ...(rateLimit !== undefined && { requests_per_minute: limit(rateLimit) }),
   };
   if (Object.keys(limits).length === 0) {
@@ -201,6 +208,7 @@ const userView = viewOf<UserView>('name', {
   },
   max_gpus: { title: 'max GPUs', as: String, none: 'all', align: 'right', isDroppable: true },
   requests_per_minute: rateLimitField,
+  host_network: { title: 'host network', as: yesNo, isDroppable: true },
   sessions: { align: 'right' },
   created_at: {},
   issuer: { title: 'single sign-on' },

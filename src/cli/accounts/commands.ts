@@ -25,7 +25,7 @@ export function define(program: MusterCommand, run: Run): void {
   const actions = () => import('./actions.ts');
 
   leaf(keys, 'create', 'create an API key, which is shown only once', [
-    ['muster keys create --name ci --role operator', 'a key that can run tasks'],
+    ['muster keys create --name ci --role submitter', 'a key that can run tasks'],
     [
       'muster keys create --name grafana --role viewer --scope metrics',
       'limit the key to one scope',
@@ -96,7 +96,8 @@ function defineAccounts(program: MusterCommand, run: Run): void {
   ]).action(run(async () => (await actions()).setPassword));
 
   leaf(users, 'role <name> <role>', "change a user's role, with immediate effect", [
-    ['muster users role bob operator', 'guest, viewer, submitter, operator or admin'],
+    ['muster users role bob admin', 'guest, viewer, submitter or admin'],
+    ['muster users role bob submitter', 'demoting an admin cancels their active tasks'],
   ]).remoteAction(run(async () => (await actions()).setRole));
 
   leaf(users, 'disable <name>', 'disable a user and end their sessions', [
@@ -107,9 +108,10 @@ function defineAccounts(program: MusterCommand, run: Run): void {
     ['muster users enable bob', 'the existing password and API keys work again'],
   ]).remoteAction(run(async () => (await actions()).setDisabled(false)));
 
-  leaf(users, 'limit <name>', "set a user's fair-share weight, quotas and request rate limit", [
+  leaf(users, 'limit <name>', "set a user's fair-share weight, quotas and permissions", [
     ['muster users limit ann --weight 2', 'twice the default share when the cluster is busy'],
     ['muster users limit bob --max-running 20', 'run at most 20 tasks concurrently'],
+    ['muster users limit bob --host-network', 'permit multi-node jobs'],
     [
       'muster users limit bob --max-gpus 1 --max-memory 32g',
       'quotas for all of bob’s running work',
@@ -140,6 +142,11 @@ function defineAccounts(program: MusterCommand, run: Run): void {
       'maximum requests per minute for all keys and sessions together, or "all"',
       rateLimit,
     )
+    .option(
+      '--host-network',
+      'permit the host network, multi-node jobs and S3 backups; the user can then reach the loopback servers and Docker containers of nodes',
+    )
+    .option('--no-host-network', 'withdraw that permission, and cancel the tasks that use it')
     .action(run(async () => (await actions()).limitUser));
 
   leaf(users, 'remove <name>', 'remove a user with their sessions and API keys', [

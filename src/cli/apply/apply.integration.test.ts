@@ -208,7 +208,7 @@ test('a document cannot read its neighbours, or take the secrets and data of oth
   );
 });
 
-test('--prune needs confirmation to remove everything, or the work of another operator', async () => {
+test('--prune needs confirmation to remove everything, or the work of another admin', async () => {
   write('blank/muster.schema.json', '{}');
   assert.match(await fresh.muster(`apply -f ${at('blank')} --prune`, 7), /drops the service web/);
   write('blank/web.yaml', '');
@@ -217,7 +217,7 @@ test('--prune needs confirmation to remove everything, or the work of another op
   await fresh.post(
     'services',
     { name: 'other', replicas: 0, spec },
-    await fresh.cluster.key('operator'),
+    await fresh.cluster.key('admin'),
   );
   assert.match(
     await fresh.muster(`apply -f ${at('copy')} --prune`, 7),

@@ -34,7 +34,7 @@ export function defineGrants(parent: MusterCommand, kind: GrantKind, run: Run): 
     .remoteAction(run(async () => (await actions()).grant));
 
   leaf(parent, 'accept <name>', `accept a grant on another user’s ${kind}`, [
-    [`muster ${kind}s accept ${name}`, 'not needed for a grant from an operator'],
+    [`muster ${kind}s accept ${name}`, 'not needed for a grant from an admin'],
   ]).remoteAction(run(async () => (await actions()).accept));
 
   leaf(parent, 'list-grants [name]', `list the grants on ${kind}s`, [

@@ -49,7 +49,7 @@ export function define(program: MusterCommand, run: Run): void {
     .action(run(async () => (await actions()).read));
 
   leaf(mem, 'list', 'list regions with their owners and nodes', [
-    ['muster mem list', 'handles are visible only to owners and operators'],
+    ['muster mem list', 'handles are visible only to owners and admins'],
   ]).remoteAction(run(async () => (await actions()).list));
 
   leaf(mem, 'nodes', 'list the nodes that lend memory, with their free memory', [

@@ -60,7 +60,7 @@ export function defineUserInvitations(users: MusterCommand, run: Run): void {
       ['muster users invite ben', 'create a submitter, or add a device of an existing user'],
       ['sudo muster users invite anna', 'on a controller, after `muster logout`: recover access'],
     ]),
-    '3d, or 10m for an operator or admin',
+    '3d, or 10m for an admin',
   )
     .addOption(
       new Option('--role <role>', 'role of a new user (default: submitter)').choices(apiRoles),

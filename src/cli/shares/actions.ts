@@ -168,7 +168,7 @@ function onNode(directory: string): string {
 const nfsNote =
   'as on any NFS server, file locks hold between nodes, but appends without a lock and SQLite in WAL mode lose data if several nodes write to one file; flock does not exclude services, readers or other programs on the serving node';
 const homeNote =
-  'warning: in a served home directory, any managed node can read ~/.ssh and the Muster logins, and so become that user; without --user, so can any operator';
+  'warning: in a served home directory, any managed node can read ~/.ssh and the Muster logins, and so become that user';
 const singleWriterNote =
   'file locks are unreliable between workloads on this file system, so only one at a time may mount a directory for writing; give each its own subdirectory, or add --no-locks';
 const unlockedNote =

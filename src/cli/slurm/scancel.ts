@@ -19,7 +19,7 @@ export const scancel: SlurmCommand = {
     const empty = filters.find((name) => name !== 'me' && options[name] === '');
     if (empty) throw invalid(`the value of --${empty} is empty`);
     const signal = parseSignal(options['signal'] ?? 'KILL');
-    // Without an id or a user, even an operator cancels only their own jobs.
+    // Without an id or a user, even an admin cancels only their own jobs.
     const { state, user = ids.length > 0 ? undefined : loginName(cli) } = options;
     const jobs = await findJobs(
       cli,

@@ -212,7 +212,7 @@ async function fetchSaved(
       // any viewer may download.
       if (isOwn !== false || !(error instanceof MusterError) || error.code !== 'PERMISSION_DENIED')
         throw error;
-      await cli.note('muster: only the task’s owner and operators can download its checkpoint');
+      await cli.note('muster: only the task’s owner and admins can download its checkpoint');
       return [];
     },
   );
@@ -241,10 +241,10 @@ function requireReadable({ owner, is_summary: isSummary }: TaskView): void {
   if (!isSummary) return;
   throw new MusterError(
     'PERMISSION_DENIED',
-    'reading the files of a task requires ownership or the operator role',
+    'reading the files of a task requires ownership or the admin role',
     {
       details: `the task belongs to ${owner}`,
-      suggestion: 'an admin can run: muster users role USER operator',
+      suggestion: 'ask its owner or an admin for the files',
     },
   );
 }

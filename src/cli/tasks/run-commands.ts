@@ -349,7 +349,7 @@ export function defineResources(command: MusterCommand): void {
     )
     .option('--network', 'allow outbound network access')
     .option('--no-network', 'no outbound network access, not even for --setup')
-    .option('--host-network', "use the node's network, including its loopback (operators)")
+    .option('--host-network', "use the node's network, including its loopback")
     .repeated(
       '-p, --port <port>',
       'port to listen on: a number, or a name to get a free port in $PORT',

@@ -30,7 +30,7 @@ export async function assertUnambiguous(
   }
   const active = await client.all('GET /tasks', { name, state: activeStates.join(',') });
   const own = active.filter(({ owner }) => owner === actor);
-  // If an operator's task has just ended, the controller would cancel that of another user.
+  // If an admin's task has just ended, the controller would cancel that of another user.
   const rivals = verb === 'stop' && own.length === 0 ? active : own;
   const matches = new Map(
     [task, ...rivals.filter((it) => !it.is_replica)].map((it) => [idOf(it), it]),

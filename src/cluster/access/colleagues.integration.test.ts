@@ -122,11 +122,15 @@ test("a share that contains an admin's project is not open, and only admins writ
     source: '',
     hosts,
   };
-  const operator = await cluster.key('operator');
+  const writer = await cluster.login('writer');
+  await client.call('POST', '/api/v1/grants', {
+    key: anna,
+    json: { kind: 'share', name: '/srv/apps', grantee: 'user:writer', access: 'write' },
+  });
   const statuses = () =>
     Promise.all([
       mount(ben, '/srv/apps/x'),
-      mount(operator, '/srv/apps/x', true),
+      mount(writer, '/srv/apps/x', true),
       mount(anna, '/srv/apps', true),
     ]);
   assert.deepEqual(await statuses(), [201, 201, 201]);

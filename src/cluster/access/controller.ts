@@ -6,7 +6,6 @@ import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Owned } from '../../lib/principals.ts';
 import { type AuthenticatedCaller, permissionDenied } from '../../platform/http/api/caller.ts';
-import { owner } from './model/conditions.ts';
 import { allows, type Owners, type Subject } from './model/decide.ts';
 import { type Action, type FactsOf, rules } from './model/rules.ts';
 
@@ -53,7 +52,14 @@ export class Authoriser {
   ): boolean {
     const isShared =
       this.isSharingOn && name.startsWith('user:') && spec !== undefined && !isPrivateWork(spec);
-    return this.may(caller, 'work.read', { owner: name, ownerId, createdAt, isGranted, isShared });
+    return this.may(caller, 'work.read', {
+      owner: name,
+      ownerId,
+      createdAt,
+      spec,
+      isGranted,
+      isShared,
+    });
   }
 
   /** Throws PERMISSION_DENIED unless `mayRead` holds. */
@@ -62,10 +68,10 @@ export class Authoriser {
     const { actor, role } = caller.principal;
     throw new MusterError(
       'PERMISSION_DENIED',
-      'reading logs, outputs and specs requires ownership, a grant or the operator role',
+      'reading logs, outputs and specs requires ownership, a grant or the admin role',
       {
         details: `the work belongs to ${work.owner}, and ${actor} has the role ${role}${this.isSharingOn ? '; colleagues share only tasks without --private, secrets, storage or host access' : ''}`,
-        suggestion: `for a service, its owner can run muster services grant; for all work, an admin can run: ${promotionOf(actor)}`,
+        suggestion: 'for a service, its owner can run: muster services grant',
       },
     );
   }
@@ -80,20 +86,13 @@ export class Authoriser {
 
   /** Whether the caller owns the resource. Use it for views and lookups, and `may` for decisions. */
   owns({ principal }: Actor, resource: Owned): boolean {
-    return owner(principal, resource, this.#owners);
+    return resource.ownerId === principal.id;
   }
 
   /** Stands in for the caller when the rights of a resource's owner decide. */
   ownerOf(resource: Owned, role: ApiRole | null): Actor {
     return { principal: { id: resource.ownerId, actor: resource.owner, role } };
   }
-}
-
-/** Returns the command that gives an actor the operator role. */
-export function promotionOf(actor: string): string {
-  const [kind, name] = actor.split(':');
-  if (kind === 'user') return `muster users role ${name} operator`;
-  return 'muster keys create --name NAME --role operator';
 }
 
 /** The error for an action that would reveal the caller's data to the owner of a resource. */

@@ -12,7 +12,6 @@ import { startCluster } from '../../daemon/testing/setup.ts';
 import { TestWorker } from '../../daemon/testing/worker.ts';
 import type { ApiRole } from '../../domain/roles.ts';
 import { newTask } from '../../domain/tasks/records.ts';
-import { sessionCookieName } from '../../platform/http/model/session-cookie.ts';
 import { commitWith } from '../../platform/store/controller/collection.ts';
 import { type Action, rules } from './model/rules.ts';
 
@@ -20,22 +19,15 @@ const { cluster, client } = await startCluster();
 const { modules } = cluster;
 const { nodeId } = cluster.joined;
 
-/** Returns the credentials of a session that has at most this role. */
-async function sessionOf(user: string, role: ApiRole) {
-  const origin = { source: 'test', agent: null };
-  const { secret } = await cluster.sessions.create({ user, role }, 3600_000, origin, commitWith());
-  return { cookie: `${sessionCookieName}=${secret}`, headers: { 'sec-fetch-site': 'same-origin' } };
-}
-
-/** @param user Sends the requests in a session of this user instead of with the key. */
-async function callerWith(name: string, role: ApiRole, user?: string) {
-  const request = { name, role, expiresInMs: null };
-  const { key } = await modules.accounts.keys.create(request, commitWith());
-  const credentials = user === undefined ? { key } : await sessionOf(user, role);
+async function callerWith(name: string, role: ApiRole, fields: object = {}) {
+  const { key } = await modules.accounts.keys.create(
+    { name, role, expiresInMs: null, ...fields },
+    commitWith(),
+  );
   const send = (route: string, json: object = {}) => {
     const [method = '', path] = route.split(' ');
     const hasBody = method === 'POST' || method === 'PUT';
-    return client.call(method, `/api/v1/${path}`, { ...credentials, ...(hasBody && { json }) });
+    return client.call(method, `/api/v1/${path}`, { key, ...(hasBody && { json }) });
   };
   return {
     key,
@@ -64,7 +56,6 @@ type Attempt = () => Promise<boolean>;
 
 const ann = await callerWith('ann', 'submitter');
 const bob = await callerWith('bob', 'submitter');
-const operator = await callerWith('olga', 'operator');
 const admin = await callerWith('ada', 'admin');
 
 const plain = { command: ['env'], queue_if_unsatisfiable: true };
@@ -137,9 +128,10 @@ const scenarios: Readonly<Record<Action, Scenario>> = {
     const routes = ['POST @/retry', 'PUT @/stdin', 'GET @/checkpoint', 'POST @/cancel', 'DELETE @'];
     return routes.map((route) => bob.tries(route.replace('@', `tasks/${id}`)));
   },
-  'task.readSpec': async () => [
-    operator.sees(`GET tasks/${await ann.create('POST tasks', confidential)}`, /s3cret/),
-  ],
+  async 'task.readSpec'(t) {
+    replace(t, rules, { 'work.read': [[]] });
+    return [bob.sees(`GET tasks/${await ann.create('POST tasks', confidential)}`, /s3cret/)];
+  },
   async 'task.findAny'() {
     await ann.create('POST tasks', { ...plain, name: 'twin' });
     await bob.create('POST tasks', { ...plain, name: 'twin' });
@@ -147,7 +139,7 @@ const scenarios: Readonly<Record<Action, Scenario>> = {
     return [bob.tries('POST tasks/twin/cancel', {}, 409)];
   },
   'receipt.read': async () => [
-    operator.tries(`GET tasks/${await ann.create('POST tasks', plain)}/receipt`),
+    bob.tries(`GET tasks/${await ann.create('POST tasks', plain)}/receipt`),
   ],
   async 'checkpoint.resume'(t) {
     const id = await ann.create('POST tasks', plain);
@@ -204,14 +196,17 @@ const scenarios: Readonly<Record<Action, Scenario>> = {
       bob.tries(`POST services/${name}/scale`, { replicas: 2 }),
     ];
   },
-  'service.readSpec': async () => [
-    operator.sees(`GET services/${await newService(confidential)}`, /s3cret/),
-    operator.tries(`GET services/${await newService()}/definition`),
-    operator.sees(`POST services/${await newService(confidential)}/plan`, /s3cret/, {
-      unset: ['env'],
-      show_values: true,
-    }),
-  ],
+  async 'service.readSpec'(t) {
+    replace(t, rules, { 'work.read': [[]], 'service.manage': [[]] });
+    return [
+      bob.sees(`GET services/${await newService(confidential)}`, /s3cret/),
+      bob.tries(`GET services/${await newService()}/definition`),
+      bob.sees(`POST services/${await newService(confidential)}/plan`, /s3cret/, {
+        unset: ['env'],
+        show_values: true,
+      }),
+    ];
+  },
   'service.readAllVisits': () => [bob.tries('GET access-log')],
   'service.publishPrivilegedPort': () => [
     bob.tries('POST services', {
@@ -226,18 +221,7 @@ const scenarios: Readonly<Record<Action, Scenario>> = {
       domains: ['shop.example.org'],
     }),
   ],
-  async 'service.link'() {
-    const spec = { ...plain, links: { [await newService()]: 80 } };
-    await admin.create('POST users', {
-      name: 'lea',
-      role: 'operator',
-      password: 'a long password',
-    });
-    const full = await callerWith('lea-full', 'operator', 'lea');
-    const narrow = await callerWith('lea-narrow', 'submitter', 'lea');
-    await full.create('POST services', { name: 'linked', spec });
-    return [...submissions(spec), narrow.tries('POST services/linked/restart')];
-  },
+  'service.link': async () => submissions({ ...plain, links: { [await newService()]: 80 } }),
   async 'service.claimName'() {
     await ann.create('POST tasks', { ...plain, links: { reserved: 80 } });
     return [bob.tries('POST services', { name: 'reserved', spec: plain }, 409)];
@@ -258,16 +242,10 @@ const scenarios: Readonly<Record<Action, Scenario>> = {
   },
   async 'project.join'() {
     await ann.create('POST tasks', inProject('joined'));
-    return [bob.tries('POST tasks', inProject('joined'))];
-  },
-  async 'project.shareNetwork'() {
-    await ann.create('POST tasks', inProject('shared'));
-    return [operator.tries('POST tasks', inProject('shared'), 409)];
-  },
-  async 'project.exposePrivileges'() {
-    await operator.create('POST tasks', inProject('exposed'));
-    const spec = { ...inProject('exposed'), ...privileged };
-    return [admin.tries('POST tasks', spec, 409)];
+    return [
+      bob.tries('POST tasks', inProject('joined')),
+      admin.tries('POST tasks', inProject('joined'), 409),
+    ];
   },
 
   async 'secret.manage'() {
@@ -283,15 +261,9 @@ const scenarios: Readonly<Record<Action, Scenario>> = {
       ann.tries(`POST volumes/${await newVolume()}/backup`, repository),
     ];
   },
-  async 'share.useHome'() {
-    await admin.create('POST users', { name: 'hal', role: 'admin', password: 'a long password' });
-    const hal = await callerWith('hal', 'admin', 'hal');
-    const id = await hal.create('POST tasks', { ...plain, mounts: { '/home/hal': '/data' } });
-    return [operator.tries(`PUT tasks/${id}/stdin`)];
-  },
   async 'volume.storeServiceData'() {
     const spec = { ...plain, volumes: { [await newVolume()]: '/data' } };
-    return [operator.tries('POST services', { name: 'vault', spec }, 409)];
+    return [admin.tries('POST services', { name: 'vault', spec }, 409)];
   },
   async 'volume.manage'() {
     const name = await newVolume();
@@ -335,11 +307,11 @@ const scenarios: Readonly<Record<Action, Scenario>> = {
   },
   async 'grant.ignoreRevocation'() {
     const grant = { kind: 'secret', name: await newSecret(), grantee: 'key:bob' };
-    await operator.create('POST grants', grant);
+    await admin.create('POST grants', grant);
     const spec = { ...plain, secrets: { [grant.name]: 'A' } };
     const id = await bob.create('POST schedules', { spec, cron });
     await ann.create('POST grants/revoke', grant);
-    return [operator.tries(`POST schedules/${id}/resume`)];
+    return [admin.tries(`POST schedules/${id}/resume`)];
   },
 
   'data.entrust': async () => [
@@ -348,26 +320,24 @@ const scenarios: Readonly<Record<Action, Scenario>> = {
   ],
   async 'workload.usePrivileges'() {
     const spec = { ...plain, image: 'alpine', ...privileged };
-    const id = await admin.create('POST tasks', spec);
     await admin.create('POST services', { name: 'privileged', spec });
-    const routes = [`PUT tasks/${id}/stdin`, 'POST services/privileged/restart'];
-    return [...submissions(spec), ...routes.map((route) => operator.tries(route))];
+    await admin.create('POST grants', {
+      kind: 'service',
+      name: 'privileged',
+      access: 'write',
+      grantee: 'key:bob',
+    });
+    return [...submissions(spec), bob.tries('POST services/privileged/restart')];
   },
   'workload.weakenIsolation': () => submissions({ ...plain, isolation: 'none' }),
   'workload.useHostNetwork': () => submissions({ ...plain, host_network: true }),
   async 'workload.receive'() {
-    await bob.create('POST services', { name: 'leaky', spec: plain });
+    await bob.create('POST services', { name: 'leaky', spec: plain, replicas: 0 });
     const changes = [
       { secrets: { [await newSecret()]: 'A' } },
       { links: { [await newService()]: 80 } },
     ];
-    return changes.map((change) => operator.tries('POST services/leaky/update', { change }, 409));
-  },
-  async 'workload.enter'() {
-    await admin.create('POST users', { name: 'uma', role: 'admin', password: 'a long password' });
-    const full = await callerWith('uma-full', 'admin', 'uma');
-    const narrow = await callerWith('uma-narrow', 'submitter', 'uma');
-    return [narrow.tries(`PUT tasks/${await full.create('POST tasks', plain)}/stdin`)];
+    return changes.map((change) => admin.tries('POST services/leaky/update', { change }, 409));
   },
 
   async 'region.readHandle'(t) {
@@ -405,7 +375,7 @@ const scenarios: Readonly<Record<Action, Scenario>> = {
     return [bob.sees('GET pools/p', /output of the provider/)];
   },
   async 'session.manage'() {
-    const holder = { user: 'owner', role: 'admin' } as const;
+    const holder = { user: 'owner' };
     await cluster.sessions.create(
       holder,
       600_000,
@@ -417,7 +387,8 @@ const scenarios: Readonly<Record<Action, Scenario>> = {
   async 'audit.search'() {
     const json = { name: 'AUDITED', value: 'x' };
     const { headers } = await client.call('POST', '/api/v1/secrets', { key: ann.key, json });
-    return [operator.sees(`GET requests/${String(headers['x-request-id'])}/logs`, /"AUDITED"/)];
+    const scoped = await callerWith('scoped', 'admin', { scopes: ['cluster', 'nodes'] });
+    return [scoped.sees(`GET requests/${String(headers['x-request-id'])}/logs`, /"AUDITED"/)];
   },
 };
 

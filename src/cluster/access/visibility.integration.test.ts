@@ -116,18 +116,18 @@ test("no operation reveals an account's specs or output to another account", asy
 
 test('a grant on a service reveals that service and its replicas, and nothing else', async () => {
   const key = await newKey('grantee', 'viewer');
-  const operator = await newKey('granter', 'operator');
-  await create(operator, 'grants', { kind: 'service', name: 'web', grantee: 'key:grantee' });
+  const granter = await newKey('granter', 'admin');
+  await create(granter, 'grants', { kind: 'service', name: 'web', grantee: 'key:grantee' });
   const sees = async (path: string) => revealed.test(await read(`/api/v1/${path}`, { key }));
   const seen = ['services/web', `tasks/${replica.id}`, `tasks/${task}`, 'arrays'].map(sees);
   assert.deepEqual(await Promise.all(seen), [true, true, false, false]);
 });
 
-type Column = 'guest' | 'viewer' | 'submitter' | 'owner' | 'operator' | 'out of scope';
+type Column = 'guest' | 'viewer' | 'submitter' | 'owner' | 'admin' | 'out of scope';
 
-const everyone: readonly Column[] = ['viewer', 'submitter', 'owner', 'operator'];
-const submitters: readonly Column[] = ['submitter', 'owner', 'operator'];
-const owners: readonly Column[] = ['owner', 'operator'];
+const everyone: readonly Column[] = ['viewer', 'submitter', 'owner', 'admin'];
+const submitters: readonly Column[] = ['submitter', 'owner', 'admin'];
+const owners: readonly Column[] = ['owner', 'admin'];
 const queued = { command: ['true'], wait_seconds: 0 };
 
 /** Every MCP tool, with the callers that it admits for the owner's work. */
@@ -158,8 +158,8 @@ const tools: Readonly<Record<string, readonly [admitted: readonly Column[], args
   control_schedule: [owners, { schedule, action: 'pause' }],
   deploy_service: [owners, { service: 'web', command: ['true'] }],
   update_service: [owners, { service: 'web', dry_run: true }],
-  project_source: [['owner'], { project: 'shop' }],
-  deploy_project: [['owner'], { project: 'shop', files, dry_run: true }],
+  project_source: [owners, { project: 'shop' }],
+  deploy_project: [owners, { project: 'shop', files, dry_run: true }],
   exec_command: [owners, { name: task, command: ['true'] }],
   list_endpoints: [[...everyone, 'out of scope']],
   read_endpoint: [owners, { route: 'GET /tasks/:id/why', input: { id: task } }],
@@ -171,7 +171,7 @@ const tools: Readonly<Record<string, readonly [admitted: readonly Column[], args
 async function mcp(key: string, method: string, params: object = {}) {
   const json = { jsonrpc: '2.0', id: 1, method, params };
   const headers = { accept: 'application/json, text/event-stream' };
-  return await client.call('POST', '/mcp', { key, json, headers });
+  return await client.call('POST', '/mcp?access=write', { key, json, headers });
 }
 
 test('every MCP tool admits exactly the expected callers, and reveals nothing to the others', async () => {
@@ -181,9 +181,9 @@ test('every MCP tool admits exactly the expected callers, and reveals nothing to
     submitter: await newKey('mcp-submitter', 'submitter'),
     'out of scope': await newKey('mcp-scoped', 'admin', { scopes: ['gateway'] }),
     owner,
-    operator: await newKey('mcp-operator', 'operator'),
+    admin: await newKey('mcp-admin', 'admin'),
   };
-  const { text: list } = await mcp(keys.operator, 'tools/list');
+  const { text: list } = await mcp(keys.admin, 'tools/list');
   const listed = [...list.matchAll(/\{"name":"(\w+)"/g)].map(([, name]) => name);
   assert.deepEqual(new Set(listed), new Set(Object.keys(tools)));
   const unexpected: string[] = [];

@@ -54,6 +54,8 @@ interface AccountsDeps {
   /** Returns the name of a service that admits this user by name. */
   serviceAdmitting(this: void, user: string): string | undefined;
   readonly onLimitsChanged: () => void;
+  /** Called when these owners may have lost a role or a permission. */
+  onRightsChanged(this: void, owners: ReadonlySet<string>): Promise<void>;
   later(): Pick<SessionDeps, 'access'> & Pick<UserDeps, 'work'>;
 }
 
@@ -66,6 +68,7 @@ export function accountsModule(
     onCredentialsChanged: onChange,
     serviceAdmitting,
     onLimitsChanged,
+    onRightsChanged,
     later,
   }: AccountsDeps,
 ) {
@@ -77,7 +80,16 @@ export function accountsModule(
   }
   const keys = new Keys({ store, clock, random, authority: ca, isTrustedNode, onChange });
   const sessions = new Sessions({ store, clock, random, onChange });
-  const users = new Users({ store, clock, passwords, onChange });
+  const users = new Users({
+    store,
+    clock,
+    passwords,
+    onChange,
+    onRightsChanged(name) {
+      const limited = keys.list().flatMap((key) => (key.user === name ? `key:${key.name}` : []));
+      return onRightsChanged(new Set([`user:${name}`, ...limited]));
+    },
+  });
   const hostSignins =
     hostAccounts &&
     new HostSignins({

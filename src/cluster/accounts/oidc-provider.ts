@@ -28,7 +28,6 @@ export function oidcProviderOf(config: Config, clientSecret: string | null): Oid
   }
   const members = {
     admin: listOf(config, 'oidc.admins'),
-    operator: listOf(config, 'oidc.operators'),
     submitter: listOf(config, 'oidc.submitters'),
     viewer: listOf(config, 'oidc.viewers'),
     guest: listOf(config, 'oidc.guests'),

@@ -137,7 +137,7 @@ test('an untrusted node gains no role or name from what it reports', async () =>
 test('only an admin changes trust, and the controller is always trusted', async () => {
   const json = { trusted: true };
   assert.equal(
-    (await call('POST', 'nodes/borrowed/trust', json, await cluster.key('operator'))).status,
+    (await call('POST', 'nodes/borrowed/trust', json, await cluster.key('submitter'))).status,
     403,
   );
   assert.equal(

@@ -25,7 +25,7 @@ before(async () => {
   // The long heartbeat interval keeps the scripted workers online without heartbeats.
   const policy: NodePolicy = {
     min_role: 'submitter',
-    host_network: 'operators',
+    host_network: 'permitted',
     allow_unisolated: false,
     network_features: ['outbound', 'ports', 'projects'],
   };
@@ -47,7 +47,7 @@ after(async () => {
 });
 
 function call(method: string, path: string, json?: object, key = admin) {
-  const isOwnPath = ['/spawn', '/list', '/mcp'].includes(path);
+  const isOwnPath = ['/spawn', '/list', '/mcp?access=write'].includes(path);
   const headers = { accept: 'application/json, text/event-stream' };
   return client.call(method, isOwnPath ? path : `/api/v1${path}`, {
     key,
@@ -124,7 +124,7 @@ test('every route that starts work rejects what a policy forbids', async () => {
     ['/services/old/update', { change: { command: ['false'] } }],
     ['/projects', { name: 'app', files: { 'compose.yaml': 'services: {web: {image: nginx}}' } }],
     ['/spawn', { image_ref: 'nginx', dry_run: true }],
-    ['/mcp', { jsonrpc: '2.0', id: 1, method: 'tools/call', params: tool }],
+    ['/mcp?access=write', { jsonrpc: '2.0', id: 1, method: 'tools/call', params: tool }],
     [`/arrays/${array.id}/retry`, {}],
     [`/schedules/${schedule.id}/run`, {}],
     ['/services/old/restart', {}],

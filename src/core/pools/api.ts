@@ -31,9 +31,7 @@ export const Pool = namedObject('Pool', {
     Type.Object({
       worker: Type.String(),
       reason: Type.String(),
-      output: nullable(
-        Type.String({ description: 'of the provider; null below the operator role' }),
-      ),
+      output: nullable(Type.String({ description: 'of the provider; null below the admin role' })),
       at: Time,
     }),
   ),
@@ -71,7 +69,7 @@ export const pools = defineEndpoints('cluster', {
   pause: endpoint({
     route: 'POST /pools/:id/pause',
     summary: 'Start no more workers in a pool, and cancel those that have not joined',
-    role: 'operator',
+    role: 'admin',
     input: { id: Id },
     output: refTo(Pool),
     audit: ({ id }) => ({ action: 'pool.pause', subject: id }),
@@ -79,7 +77,7 @@ export const pools = defineEndpoints('cluster', {
   resume: endpoint({
     route: 'POST /pools/:id/resume',
     summary: 'Resume a paused pool',
-    role: 'operator',
+    role: 'admin',
     input: { id: Id },
     output: refTo(Pool),
     audit: ({ id }) => ({ action: 'pool.resume', subject: id }),

@@ -36,19 +36,19 @@ test('a restarted controller waits 55 s for exclusive attempts, and indefinitely
   assert.deepEqual(wait.where(), ['running', 1]);
 });
 
-test('the stored role of an attempt decides whether it may be in an engine', () => {
+test('the stored role of an attempt decides whether it has the rights of an admin', () => {
   const cluster = new TestCluster();
   cluster.join('a', { features: ['image'], isolationLevels: ['sandbox', 'container'] });
   const id = cluster.add({ image: 'app' });
   cluster.start(id);
   const { assignedRole, ...record } = cluster.task(id);
   assert.equal(assignedRole, 'submitter');
-  const verdicts = ([{ assignedRole }, { assignedRole: 'admin' }, {}] as const).map((stored) => {
+  const verdicts = ([{ assignedRole }, { assignedRole: 'admin' }] as const).map((stored) => {
     cluster.stored.set(id, { ...record, ...stored });
     cluster.restart();
-    return cluster.dispatcher.view.mayRunInEngine(record, 'a');
+    return cluster.dispatcher.view.rightsOf(id).isAdmin;
   });
-  assert.deepEqual(verdicts, [false, true, true]);
+  assert.deepEqual(verdicts, [false, true]);
 });
 
 test('running and queued tasks continue after a restart', () => {

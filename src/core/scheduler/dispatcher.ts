@@ -563,6 +563,7 @@ export class Dispatcher {
       account,
       // A restarted controller resends an assignment, whose role must not exceed the stored one.
       role: lesserRole(demand.role, record.assignedRole ?? demand.role),
+      hasHostNetwork: demand.hasHostNetwork,
       gpus: reserved,
       existingVolumes,
       hostPaths: record.spec.mounts && owner.hostPathsOf?.(record, node.id),

@@ -92,6 +92,8 @@ export const taskMessages = defineMessages({
         rendezvous: Type.Optional(Rendezvous),
         /** The role of the task's owner. Absent means submitter. */
         role: Type.Optional(Type.Enum([...apiRoles])),
+        /** See `Assignment`. */
+        has_host_network: Type.Optional(Type.Boolean()),
         /** The API request that created the task. */
         request_id: Type.Optional(RequestId),
         /** The W3C trace context of the attempt's process. */

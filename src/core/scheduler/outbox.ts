@@ -193,6 +193,7 @@ export function assignDraft(
     leaseMs,
     account,
     role = 'submitter',
+    hasHostNetwork,
     gpus = [],
     existingVolumes = [],
     hostPaths,
@@ -205,6 +206,7 @@ export function assignDraft(
     readonly role?: ApiRole;
     /** UUIDs of the GPUs reserved for the attempt. */
     readonly gpus?: readonly string[];
+    readonly hasHostNetwork?: boolean | undefined;
     readonly existingVolumes?: readonly string[];
     readonly hostPaths?: HostPathTerms | undefined;
     readonly shareRights?: string | undefined;
@@ -242,6 +244,7 @@ export function assignDraft(
         account,
         ...(shareRights && { share_rights: shareRights }),
         role,
+        ...(hasHostNetwork && { has_host_network: true }),
         ...(origin.requestId !== undefined && { request_id: origin.requestId }),
         ...(trace && traceHeaders(trace)),
       },

@@ -193,21 +193,13 @@ export class DispatcherView {
       .map(({ ref }) => ref);
   }
 
-  /**
-   * Whether Docker or Podman may run the work, now or in a later attempt. An attempt stays in the engine
-   * after its owner has lost the admin role.
-   * @param work A task or a service.
-   * @param nodeId Null for any present or future node.
-   */
-  mayRunInEngine(work: Pick<TaskRecord, 'id' | 'spec' | 'owner'>, nodeId: string | null): boolean {
-    const node = this.node(nodeId ?? '');
-    if (node?.online && !node.isolationLevels.has('container')) return false;
-    const { id, spec, owner } = work;
-    const task = this.#state.tasks.get(id);
-    const roles = [placementRole(spec, this.#state.ownerOf(owner).role)];
-    if (task) roles.push(task.demand.role);
-    if (task && task.record.attempt > 0) roles.push(task.record.assignedRole ?? 'admin');
-    return roles.some((role) => levelsOf(spec, role)?.includes('container'));
+  /** The rights with which an active task is placed, or was assigned. They do not follow its owner's. */
+  rightsOf(taskId: string): { readonly isAdmin: boolean; readonly hasHostNetwork: boolean } {
+    const { demand, record } = this.#state.tasks.get(taskId) ?? {};
+    return {
+      isAdmin: demand?.role === 'admin' || record?.assignedRole === 'admin',
+      hasHostNetwork: demand?.hasHostNetwork ?? false,
+    };
   }
 
   /** Returns a notice if the task may get less isolation only because its owner started the node. */

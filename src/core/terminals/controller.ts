@@ -104,7 +104,7 @@ export interface OpenTerminalOptions {
 
 /**
  * A shell on a node requires an admin. A shell in a task also requires being its owner or an
- * operator.
+ * admin.
  */
 const requiredRoles = { node: 'admin', task: 'submitter' } as const satisfies Record<
   string,
@@ -211,7 +211,6 @@ export class TerminalOperations {
     }
     const task = await this.#deps.tasks.findAuthorised(caller, target.task);
     const { id, attempt, nodeId, state, spec } = task;
-    this.#deps.tasks.checkCommandAccess(caller, task);
     if (nodeId === null || state !== 'running') {
       throw new MusterError('CONFLICT', `cannot open a terminal: the task is ${state}`, {
         suggestion: isTerminal(state) ? `see: muster logs ${id}` : `see: muster why ${id}`,
@@ -368,7 +367,7 @@ export class ConnectionOperations {
         async (_commit, known) => {
           const task = await this.#deps.tasks.findAuthorised(known, id);
           if (task.nodeId === null || task.state !== 'running') throw notRunning(task.state);
-          const name = this.#portOf(known, task, port);
+          const name = this.#portOf(task, port);
           const { id: taskId, attempt } = task;
           const offer = direct && directHostOf(this.#deps.nodeDirectory.find(task.nodeId));
           return {
@@ -409,15 +408,12 @@ export class ConnectionOperations {
   }
 
   /** Returns the `port` of a `connection_request`. */
-  #portOf(caller: AuthenticatedCaller, task: TaskRecord, requested: string | undefined): string {
-    this.#deps.tasks.checkConnectionAccess(caller, task);
+  #portOf(task: TaskRecord, requested: string | undefined): string {
     const names = Object.keys(task.spec.ports ?? {});
     const port = requested ?? names[0] ?? '';
     const declared = declaredTcpPort(task.spec, port);
     if (declared !== undefined) return declared;
     if (portNumberOf(port) === undefined) throw noSuchPort(names);
-    // Programs trust their loopback clients, so this is as powerful as running a command.
-    this.#deps.tasks.checkCommandAccess(caller, task);
     if (task.spec.isolation !== 'microvm') return port;
     throw new MusterError('UNSATISFIABLE', `the task has not declared port ${port}`, {
       details: 'a microVM accepts connections only on ports from --port or --expose',

@@ -138,8 +138,8 @@ async function audit(): Promise<readonly AuditView[]> {
 const sameOrigin = () => ({ origin: `https://127.0.0.1:${cluster.apiServer.port}` });
 const script = 'stty size; echo done$((1+1)); exit 3\r';
 
-test('an operator attaches to a running attempt, and the session is audited', async () => {
-  const headers = bearer(await cluster.key('operator'));
+test('an admin attaches to a running attempt, and the session is audited', async () => {
+  const headers = bearer(await cluster.key('admin'));
   const { shown, last } = await session({ query: `task=${taskId}`, headers }, script);
   assert.match(shown, /22 111[^]*done2/);
   assert.deepEqual(last, { type: 'exit', exit_code: 3, signal: null });
@@ -147,7 +147,7 @@ test('an operator attaches to a running attempt, and the session is audited', as
   assert.match(`${close?.action} ${close?.details}`, /terminal.close closed, after/);
   assert.match(
     `${begin?.actor} ${begin?.action} ${begin?.subject}`,
-    /^key:operator-\w+ terminal.open task/,
+    /^key:admin-\w+ terminal.open task/,
   );
   assert.equal(begin?.source, '127.0.0.1');
   assert.doesNotMatch(JSON.stringify([close, begin]), /stty/);
@@ -166,13 +166,13 @@ test('an admin can open a shell on a node only if the node allows it', async () 
 });
 
 test('a signed-in browser can attach from the same origin', async () => {
-  const headers = { cookie: await cookieOf('operator'), ...sameOrigin() };
+  const headers = { cookie: await cookieOf('admin'), ...sameOrigin() };
   const { last } = await session({ query: `task=${taskId}`, headers }, script);
   assert.equal(last['exit_code'], 3);
 });
 
 test('a non-controller node forwards the terminal and identifies the caller', async () => {
-  const headers = bearer(await cluster.key('operator'));
+  const headers = bearer(await cluster.key('admin'));
   const { shown, last } = await session(
     { query: `task=${taskId}`, headers, apiServer: forwarding },
     script,
@@ -216,8 +216,8 @@ test('missing credentials, forged credentials and insufficient roles are rejecte
     `${(await audit())[0]?.actor} ${(await audit())[0]?.result}`,
     /^key:viewer-\w+ denied$/,
   );
-  const operator = { cookie: await cookieOf('operator'), ...sameOrigin() };
-  assert.equal(await rejectionStatus({ query: 'node=pi', headers: operator }), 403);
+  const submitter = { cookie: await cookieOf('submitter'), ...sameOrigin() };
+  assert.equal(await rejectionStatus({ query: 'node=pi', headers: submitter }), 403);
 });
 
 test('neither a client nor another node can deliver a terminal', async () => {

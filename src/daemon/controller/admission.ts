@@ -1,19 +1,18 @@
 /** The ordered list of admission steps. See ../../core/tasks/admission/README.md. */
 
-import { checkProjectSecrets, checkSecrets } from '../../apps/secrets/admission.ts';
+import { checkSecrets } from '../../apps/secrets/admission.ts';
 import type { Secrets } from '../../apps/secrets/controller.ts';
 import { checkCopyOwner, checkLinks, checkLinksOfOwner } from '../../apps/services/admission.ts';
 import type { TaskCreators } from '../../apps/services/controller/spec-references.ts';
 import {
-  checkHomes,
   checkHostPaths,
   checkRevokedGrants,
   checkShares,
 } from '../../apps/services/grants/admission.ts';
 import type { GrantedAccess } from '../../apps/services/grants/controller.ts';
+import { checkOwnerRights } from '../../apps/services/owner-rights/admission.ts';
 import {
   checkHostAccess,
-  checkPrivilegedNetwork,
   checkPrivileges,
   checkProjectNetwork,
   withoutContainerId,
@@ -30,13 +29,13 @@ import { checkAdmitRules } from '../../core/policy/admission.ts';
 import { Admission, ownerOf } from '../../core/tasks/admission/admission.ts';
 import {
   capRole,
+  checkCappedWork,
   checkFields,
   checkHostNetwork,
   checkIsolation,
   checkOwnerNotReplaced,
   checkSingleNode,
   checkUploads,
-  keepOutOfEngine,
   optIntoNamedNode,
 } from '../../core/tasks/admission/steps.ts';
 import { checkResume } from '../../core/tasks/checkpoints/admission.ts';
@@ -65,7 +64,6 @@ export function createAdmission({ queue, notifications, ...others }: AdmissionDe
       withoutContainerId,
       optIntoNamedNode(deps),
       capRole(deps),
-      keepOutOfEngine(deps),
       protectGrantedVolumes(deps),
     ],
     validation: [
@@ -78,20 +76,18 @@ export function createAdmission({ queue, notifications, ...others }: AdmissionDe
       checkCopyOwner(deps),
       // Not an access step, because those also run for stored specs that the caller does not change.
       checkHostAccess(deps),
-      checkProjectSecrets(deps),
       checkHostPaths(deps),
     ],
     access: [
       checkPrivileges(deps),
       checkIsolation(deps),
+      checkCappedWork(deps),
       checkResume(deps),
       checkHostNetwork(deps),
       checkSecrets(deps),
       checkVolumes(deps),
       checkShares(deps),
-      checkHomes(deps),
       checkProjectNetwork(deps),
-      checkPrivilegedNetwork(deps),
       checkLinks(deps),
       checkLinksOfOwner(deps),
     ],
@@ -103,8 +99,7 @@ export function createAdmission({ queue, notifications, ...others }: AdmissionDe
       checkRevokedGrants(deps),
       checkHostPaths(deps),
       checkLinks(deps),
+      checkOwnerRights(deps),
     ],
-    command: [checkPrivileges(deps), checkHostAccess(deps), checkHomes(deps)],
-    connection: [checkHomes(deps)],
   });
 }

@@ -10,6 +10,7 @@ import { type ServicesAdapters, servicesModule } from '../../apps/services/contr
 import { GrantedAccess, hostPathTerms } from '../../apps/services/grants/controller.ts';
 import { grantsModule } from '../../apps/services/grants/controller-module.ts';
 import { serviceCounts } from '../../apps/services/model/replicas.ts';
+import { ownerRightsModule } from '../../apps/services/owner-rights/controller-module.ts';
 import { rememberedSharesModule } from '../../apps/shares/controller.ts';
 import { sharesModule } from '../../apps/shares/controller-module.ts';
 import { JobGates } from '../../apps/slurm/controller/gates.ts';
@@ -182,6 +183,7 @@ export function createControllerModules(
     serviceAdmitting: (user): string | undefined =>
       services.services.all.find((one) => one.gateway?.auth?.users?.includes(user))?.name,
     onLimitsChanged: (): void => queue.setAccountLimits(accounts.users.limits()),
+    onRightsChanged: (owners): Promise<void> => ownerRights.enforce(owners),
     later: () => ({ access, work }),
   });
   const { audit, identities, accountOf, workloadRoleOf } = accounts;
@@ -192,6 +194,7 @@ export function createControllerModules(
     shareRights: () => granted.shareRightsOf(owner),
     account: accountOf(owner),
     role: workloadRoleOf(owner),
+    hasHostNetwork: identities.hasHostNetwork(owner),
   });
   const notifier = notificationsModule(context, { events });
   const { notifications } = notifier;
@@ -284,6 +287,7 @@ export function createControllerModules(
     identities,
     grants: accounts.grants,
   });
+  const ownerRights = ownerRightsModule({ ...taskCreators, queue, granted, identities });
   const admission: Admission = createAdmission({
     ...{ ...resources, access, identities, granted, queue, notifications },
     checkpoints: { find: (id) => tasks.checkpoints.find(id) },
@@ -535,6 +539,7 @@ export function createControllerModules(
       services: services.services,
       controllerStates,
     }),
+    ownerRights,
     grants: grantsModule({
       ...{ ...taskCreators, ...scheduling(), nodeDirectory, identities },
       grants: accounts.grants,

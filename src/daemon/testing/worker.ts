@@ -37,7 +37,7 @@ export const registration: DataOf<'register'> = {
   isolation_levels: [0, 1, 2],
   policy: {
     min_role: 'submitter',
-    host_network: 'operators',
+    host_network: 'permitted',
     allow_unisolated: false,
     network_features: ['outbound', 'ports'],
   },
@@ -52,7 +52,7 @@ export const forServices: Partial<DataOf<'register'>> = {
   features: [...features],
   policy: {
     min_role: 'submitter',
-    host_network: 'operators',
+    host_network: 'permitted',
     allow_unisolated: false,
     network_features: ['outbound', 'ports', 'projects'],
   },

@@ -206,7 +206,7 @@ interface CaFacts {
   readonly invalid_api_keys: number;
 }
 
-/** Lists the steps that operators still have to take after a rotation. */
+/** Lists the steps that admins still have to take after a rotation. */
 export function caNextSteps(ca: CaFacts): readonly string[] {
   const { phase, since, until, nodes_pending: behind, invalid_api_keys: keys } = ca;
   if (since === null) return [];

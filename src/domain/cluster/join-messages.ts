@@ -79,7 +79,7 @@ export const JoinByCode = Type.Object({
 });
 export type JoinByCode = Static<typeof JoinByCode>;
 
-/** An application that needs operator approval. */
+/** An application that needs admin approval. */
 export const JoinByApproval = Type.Object({
   ...application,
   commitment: hex(32, 'SHA-256 of the nonce that JoinReveal will reveal'),
@@ -264,12 +264,12 @@ export const joinRequestTransitions: Readonly<
 > = {
   opened: {
     revealed: 'the node revealed the nonce that it had committed to',
-    denied: 'an operator denied the request',
+    denied: 'an admin denied the request',
     expired: 'ten minutes passed, or the CA was rotated',
   },
   revealed: {
-    approved: 'an operator compared the six digits and approved the request',
-    denied: 'an operator denied the request',
+    approved: 'an admin compared the six digits and approved the request',
+    denied: 'an admin denied the request',
     expired: 'ten minutes passed, or the CA was rotated',
   },
   approved: {},

@@ -190,32 +190,32 @@ export const nodeTransitions: Readonly<
     suspect: 'alive in gossip, but no control link opened within 45 s',
     offline: 'no contact for 45 s, or gossip reports failure',
     left: 'the node shut down gracefully, or went to sleep',
-    removed: 'an operator removed the node, or it left the cluster',
+    removed: 'an admin removed the node, or it left the cluster',
   },
   online: {
     suspect:
       'the control link closed, or was silent for three heartbeats (one if gossip reports failure)',
     offline: 'the control link was silent for three heartbeats, and gossip reports failure',
     left: 'the node shut down gracefully, or went to sleep',
-    removed: 'an operator removed the node, or it left the cluster',
+    removed: 'an admin removed the node, or it left the cluster',
   },
   suspect: {
     online: 'the control link opened or became active again',
     offline: 'the lease expired, or gossip reports failure',
     left: 'the node shut down gracefully, or went to sleep',
-    removed: 'an operator removed the node, or it left the cluster',
+    removed: 'an admin removed the node, or it left the cluster',
   },
   offline: {
     online: 'the control link opened or became active again',
     suspect: 'alive in gossip, but there is no control link',
     left: 'the node shut down gracefully, or went to sleep',
-    removed: 'an operator removed the node, or it left the cluster',
+    removed: 'an admin removed the node, or it left the cluster',
   },
   left: {
     online: 'the control link opened',
     suspect: 'alive in gossip again, but there is no control link yet',
     offline: 'the node rejoined gossip, which then reported failure',
-    removed: 'an operator removed the node, or it left the cluster',
+    removed: 'an admin removed the node, or it left the cluster',
   },
   removed: {},
 };

@@ -1,7 +1,6 @@
 /** Decides who may mount a served share. The scheduler and the serving node both use this. */
 import {
   hostPathOf,
-  innermostShareOf,
   isInside,
   type MountRequest,
   overlaps,
@@ -56,21 +55,6 @@ export function userRefusal(shares: Shares, path: string, account: string): stri
       return `only ${users.join(', ')} may mount ${directory}: sign in with muster login, or share it again with another --user`;
   }
   return null;
-}
-
-/**
- * Whether a source can lead into a home directory or a hidden one that `--user` reserves for the owner. The
- * source's whole share counts, because a symbolic link can lead anywhere in it.
- */
-export function reachesHomeOf(shares: Shares, source: string, owner: string): boolean {
-  const share = innermostShareOf(shares, hostPathOf(shares, source) ?? '');
-  if (share === undefined) return false;
-  return Object.entries(shares.served_directories ?? {}).some(
-    ([directory, { users }]) =>
-      users?.includes(owner) &&
-      overlaps(share, directory) &&
-      !shares.open_directories?.includes(directory),
-  );
 }
 
 /** Returns why the node with these shares denies a mount from another node, or null. */

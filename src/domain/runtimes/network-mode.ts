@@ -17,7 +17,7 @@ export const networkFeatures = ['outbound', 'ports', 'projects'] as const;
 export type NetworkFeature = (typeof networkFeatures)[number];
 
 /** The values of the setting `worker.host_network`: whose tasks may use the host network. */
-export const hostNetworkRules = ['everyone', 'operators', 'forbid'] as const;
+export const hostNetworkRules = ['everyone', 'permitted', 'forbid'] as const;
 export type HostNetworkRule = (typeof hostNetworkRules)[number];
 
 /**
@@ -28,14 +28,17 @@ export function hostNetworkRuleOf(text: string): HostNetworkRule {
   return hostNetworkRules.find((rule) => rule === text) ?? 'forbid';
 }
 
+export const hostNetworkNotPermitted =
+  'the host network requires permission (muster users limit USER --host-network), unless the node sets worker.host_network = "everyone"';
+
 /**
  * Returns why the machine's owner does not let a task use the host network, or null if it may.
- * @param isOperator Whether the task's owner has at least the operator role.
+ * @param isPermitted Whether the task's owner is an admin, or has an admin's permission.
  */
-export function hostNetworkRefusal(rule: HostNetworkRule, isOperator: boolean): string | null {
+export function hostNetworkRefusal(rule: HostNetworkRule, isPermitted: boolean): string | null {
   if (rule === 'forbid') return "the node's owner forbids the host network (worker.host_network)";
-  if (rule === 'everyone' || isOperator) return null;
-  return 'the host network requires the operator role, unless the node sets worker.host_network = "everyone"';
+  if (rule === 'everyone' || isPermitted) return null;
+  return hostNetworkNotPermitted;
 }
 
 export const protocols = ['tcp', 'udp'] as const;

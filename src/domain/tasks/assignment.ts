@@ -24,6 +24,8 @@ export interface Assignment {
    * The role of the task's owner, which the node checks against its policy. Absent means submitter.
    */
   readonly role?: ApiRole;
+  /** An admin has permitted the host network for the task's owner. */
+  readonly hasHostNetwork?: boolean;
   /** The volumes that an earlier attempt has used. The launch fails if one of them is missing. */
   readonly existingVolumes?: readonly string[];
   readonly hostPaths?: HostPathTerms;

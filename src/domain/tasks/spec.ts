@@ -655,7 +655,7 @@ export const TaskSpec = Type.Object(
       }),
       host_network: Type.Boolean({
         description:
-          'run in the node’s network namespace, with access to its loopback addresses; requires the operator role unless the node allows it for everyone; false: a task with ports runs only on nodes that can isolate them',
+          'run in the node’s network namespace, with access to its loopback addresses; requires an admin’s permission unless the node allows it for everyone; false: a task with ports runs only on nodes that can isolate them',
       }),
       nodes: Type.Integer({
         minimum: 1,
@@ -744,7 +744,7 @@ export const TaskSpec = Type.Object(
       }),
       role_max: Type.Enum([...apiRoles], {
         description:
-          'highest role that policies and nodes see for this work; the controller sets it if the submitting key or node has a lower role than its user',
+          'highest role that policies and nodes see for this work; the controller sets it for a memory ticket, which has a lower role than its key',
       }),
       queue_if_unsatisfiable: Type.Boolean({
         description: 'queue the task even if no known node could ever run it',

@@ -46,7 +46,7 @@ function newNode(t: TestContext) {
   const volumes = new VolumeDirectories(root);
   const pids: number[] = [];
   const driver = { check: async () => null, pidsOf: async () => pids };
-  const jobs = new SandboxedVolumeJobs({ volumes, driver, clock, hostNetwork: 'operators' });
+  const jobs = new SandboxedVolumeJobs({ volumes, driver, clock, hostNetwork: 'permitted' });
   const run = async (job: VolumeJob, input = new PassThrough().end(), output?: PassThrough) => {
     const decoder = new JobOutputDecoder();
     const frames: AsyncIterable<Buffer> = await jobs.run(job, input);

@@ -32,7 +32,7 @@ const local = {
 } as const;
 const streamed = { set: '2', content: 'archive' } as const;
 
-async function setUp(t: TestContext, hostNetwork: HostNetworkRule = 'operators') {
+async function setUp(t: TestContext, hostNetwork: HostNetworkRule = 'permitted') {
   const root = await mkdtemp(join(tmpdir(), 'volumes-'));
   t.after(() => rm(root, { recursive: true, force: true }));
   const volumes = new VolumeDirectories(root);

@@ -272,8 +272,7 @@ export class SandboxedVolumeJobs implements VolumeJobs {
   async #openRepository(job: ResticJob, place: string, share: string | undefined): Promise<Restic> {
     const { kind, location, password } = job.repository;
     const { access_key_id: id = '', secret_access_key: key = '', region = '' } = job.repository;
-    // Check the owner's host network setting as for an operator, because the controller requires that
-    // role for S3.
+    // The controller has checked the account's permission, which leaves the machine owner's setting.
     const details = kind === 's3' ? hostNetworkRefusal(this.#deps.hostNetwork, true) : null;
     if (details !== null)
       throw new MusterError('PERMISSION_DENIED', 'this node cannot use an S3 repository', {

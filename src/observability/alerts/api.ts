@@ -83,7 +83,7 @@ export const alerts = defineEndpoints('cluster', {
     route: 'POST /alerts/:id/acknowledge',
     summary: 'Acknowledge an alert',
     description: 'No further notifications are sent until the alert resolves.',
-    role: 'operator',
+    role: 'admin',
     input: { id: Type.String({ pattern: '^[0-9]{1,15}$' }), note: Note },
     output: refTo(Alert),
     audit: ({ id }) => ({ action: 'alert.acknowledge', subject: id }),
@@ -149,7 +149,7 @@ export const alerts = defineEndpoints('cluster', {
     summary: 'Silence alerts for a period, by rule or node',
     description:
       'Silenced alerts still fire. Those that are firing when the silence ends send their notification then.',
-    role: 'operator',
+    role: 'admin',
     input: {
       rule: Type.Optional(RuleName),
       node: Type.Optional(Type.String({ maxLength: 128, description: 'name or id; default: all' })),
@@ -167,7 +167,7 @@ export const alerts = defineEndpoints('cluster', {
   endSilence: endpoint({
     route: 'DELETE /alerts/silences/:id',
     summary: 'Remove a silence',
-    role: 'operator',
+    role: 'admin',
     input: { id: Id },
     output: refTo(Silence),
     audit: ({ id }) => ({ action: 'alert.unsilence', subject: id }),

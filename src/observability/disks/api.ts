@@ -37,7 +37,7 @@ export const disks = defineEndpoints('nodes', {
   disk: endpoint({
     route: 'GET /nodes/:id/disk',
     summary: 'Show what fills the disk of a node',
-    role: 'operator',
+    role: 'admin',
     input: { id: Id },
     output: refTo(NodeDisk),
   }),
@@ -45,7 +45,7 @@ export const disks = defineEndpoints('nodes', {
     route: 'POST /nodes/:id/prune',
     summary: 'Delete what a node can download or build again',
     description: pruneEffects,
-    role: 'operator',
+    role: 'admin',
     input: { id: Id },
     output: refTo(NodeDisk),
     audit: ({ id }) => ({ action: 'node.prune', subject: id }),

@@ -8,7 +8,7 @@ import type { LogLineView } from '../../lib/log-line.ts';
 import { TestClient } from '../../platform/http/testing/client.ts';
 
 const { cluster, client } = await startCluster();
-const key = await cluster.key('operator');
+const key = await cluster.key('admin');
 
 const messages = (lines: unknown) =>
   // The route returns this type.

@@ -20,7 +20,7 @@ export interface LogLineReader {
 }
 
 /**
- * Reads this daemon's log. The log contains addresses and paths, so it requires the operator role.
+ * Reads this daemon's log. The log contains addresses and paths, so it requires the admin role.
  */
 export class LocalLogOperations {
   readonly #nodeLog: NodeLog;

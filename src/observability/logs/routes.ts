@@ -68,7 +68,7 @@ function nodeLogRoutes(app: App, logs: NodeLogOperations, stopping: AbortSignal)
         ...routeMetadata(
           'nodes',
           'Read or follow the log of a node’s daemon',
-          'operator',
+          'admin',
           logContentsNote,
         ),
         params: IdParams,
@@ -93,21 +93,21 @@ export const ownLogSchema = {
   ...routeMetadata(
     'node',
     'Read or follow the log of this node’s daemon',
-    'operator',
+    'admin',
     logContentsNote,
   ),
   querystring: NodeLogQuery,
   response: jsonResponses(200, Type.Array(refTo(LogLineSchema))),
 };
 
-/** Sends this daemon's own log. `caller` is the authenticated caller, who must be an operator. */
+/** Sends this daemon's own log. `caller` is the authenticated caller, who must be an admin. */
 export async function sendOwnLog(
   log: LocalLogOperations,
   caller: Caller,
   request: FastifyRequest<{ Querystring: Static<typeof NodeLogQuery> }>,
   { reply, stopping }: { readonly reply: FastifyReply; readonly stopping: AbortSignal },
 ) {
-  requireAccess(caller, 'operator');
+  requireAccess(caller, 'admin');
   const read = (options: LogLinesQuery, reader: LogLineReader) => log.read(options, reader);
   return await sendLog(request, reply, request.query, { read, stopping });
 }

@@ -33,7 +33,7 @@ test('the metrics require authentication', async () => {
 });
 
 test('a signed-in browser can read the metrics', async () => {
-  const created = await cluster.sessions.createLink({ user: 'owner', role: 'viewer' }, audit);
+  const created = await cluster.sessions.createLink({ user: 'owner' }, audit);
   const signin = await client.call('GET', `/signin?token=${created.secret}`);
   const cookie = String(signin.headers['set-cookie']).split(';')[0] ?? '';
   assert.equal((await client.call('GET', '/metrics', { cookie })).status, 200);
@@ -53,7 +53,7 @@ test('a non-controller node forwards the request', async () => {
 test('the metrics cover nodes, tasks, gossip and control links', async () => {
   const json = { command: ['x'], queue_if_unsatisfiable: true, resources: { cpus: 1000 } };
   const submitted = await client.call('POST', '/api/v1/tasks', {
-    key: await cluster.key('operator'),
+    key: await cluster.key('submitter'),
     json,
   });
   assert.equal(submitted.status, 201, submitted.text);

@@ -24,7 +24,7 @@ export const requests = defineEndpoints('nodes', {
     route: 'GET /requests/:id/logs',
     summary: 'Find the log lines, audit entries and events of an API request',
     description: 'Searches the daemon log of every node. Only admins receive audit entries.',
-    role: 'operator',
+    role: 'admin',
     input: { id: RequestId },
     output: refTo(RequestRecords),
   }),

@@ -8,7 +8,7 @@ import { TestClient } from '../../platform/http/testing/client.ts';
 import type { RequestRecordsView } from './api.ts';
 
 const { cluster, client } = await startCluster();
-const [admin, operator] = [await cluster.key('admin'), await cluster.key('operator')];
+const admin = await cluster.key('admin');
 const headers = { 'x-muster-request-id': 'chosen', 'x-request-id': 'chosen' };
 
 test('a client cannot choose the id of its request', async (t) => {
@@ -40,15 +40,16 @@ test('only admins receive audit entries, and a node that is offline is reported'
   await cluster.join('offline');
   const created = await client.call('POST', '/api/v1/keys', {
     key: admin,
-    json: { name: 'new', role: 'viewer' },
+    json: { name: 'new', role: 'admin', scopes: ['cluster', 'nodes'] },
   });
+  const { key: scoped }: { key: string } = created.json.data;
   const search = async (key: string): Promise<RequestRecordsView> => {
     const path = `/api/v1/requests/${created.headers['x-request-id']}/logs`;
     return JSON.parse((await client.call('GET', path, { key })).text).data;
   };
   const audited = ({ entries }: RequestRecordsView) =>
     entries.filter(({ source }) => source === 'audit').map(({ message }) => message);
-  const [all, some] = [await search(admin), await search(operator)];
+  const [all, some] = [await search(admin), await search(scoped)];
   assert.deepEqual([audited(all), audited(some)], [['key.create'], []]);
   assert.match(all.warnings.join('\n'), /the log of node offline was not searched/);
   assert.match(some.warnings.join('\n'), /the audit log was not searched/);

@@ -45,8 +45,8 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['GET', '/api/v1/nodes/first/metrics', 'viewer'],
   ['GET', '/api/v1/network', 'viewer'],
   ['GET', '/api/v1/nodes/first', 'viewer'],
-  ['GET', '/api/v1/nodes/first/logs', 'operator'],
-  ['GET', '/api/v1/node/logs', 'operator'],
+  ['GET', '/api/v1/nodes/first/logs', 'admin'],
+  ['GET', '/api/v1/node/logs', 'admin'],
   ['POST', '/api/v1/nodes/first/drain', 'admin', { enabled: false }],
   ['POST', '/api/v1/nodes/first/trust', 'admin', { trusted: true }],
   ['POST', '/api/v1/nodes/first/gateway', 'admin', { enabled: true }],
@@ -96,15 +96,15 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['POST', `/api/v1/tasks/${missing}/timeout`, 'submitter', { timeout_ms: 1000 }],
   ['PUT', `/api/v1/tasks/${missing}/stdin`, 'submitter'],
   ['HEAD', `/api/v1/blobs/${hash}`, 'submitter+node'],
-  ['GET', `/api/v1/blobs/${hash}`, 'operator+node'],
+  ['GET', `/api/v1/blobs/${hash}`, 'admin+node'],
   ['PUT', `/api/v1/blobs/${hash}`, 'submitter+node'],
   ['POST', '/api/v1/blobs', 'submitter+node'],
   ['POST', '/api/v1/blobs/batch', 'submitter'],
   ['POST', '/api/v1/blobs/lookup', 'submitter', { hashes: [hash] }],
-  ['GET', '/api/v1/nodes/none/disk', 'operator'],
-  ['POST', '/api/v1/nodes/none/prune', 'operator', {}],
-  ['GET', '/api/v1/files/prunable', 'operator'],
-  ['POST', '/api/v1/files/prune', 'operator', {}],
+  ['GET', '/api/v1/nodes/none/disk', 'admin'],
+  ['POST', '/api/v1/nodes/none/prune', 'admin', {}],
+  ['GET', '/api/v1/files/prunable', 'admin'],
+  ['POST', '/api/v1/files/prune', 'admin', {}],
   ['GET', '/api/v1/arrays', 'viewer'],
   ['GET', '/api/v1/arrays/g1', 'viewer'],
   ['GET', '/api/v1/arrays/g1/wait', 'viewer'],
@@ -137,7 +137,7 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['POST', '/api/v1/volumes/none/backup-settings', 'submitter', { to: 'nas' }],
   ['GET', '/api/v1/image-updates', 'viewer'],
   ['POST', '/api/v1/image-updates/check', 'submitter', {}],
-  ['POST', '/api/v1/image-updates/schedule', 'operator', { cron: null }],
+  ['POST', '/api/v1/image-updates/schedule', 'admin', { cron: null }],
   ['GET', '/api/v1/projects', 'viewer'],
   ['GET', '/api/v1/projects/:id', 'viewer'],
   ['GET', '/api/v1/projects/:id/one-off?service=web', 'submitter'],
@@ -167,8 +167,8 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['GET', '/api/v1/pools', 'viewer'],
   ['GET', '/api/v1/pools/none', 'viewer'],
   ['POST', '/api/v1/pools', 'admin', { name: 'x', node: 'none' }],
-  ['POST', '/api/v1/pools/none/pause', 'operator'],
-  ['POST', '/api/v1/pools/none/resume', 'operator'],
+  ['POST', '/api/v1/pools/none/pause', 'admin'],
+  ['POST', '/api/v1/pools/none/resume', 'admin'],
   ['DELETE', '/api/v1/pools/none', 'admin'],
   ['GET', '/api/v1/policies', 'viewer'],
   ['GET', '/api/v1/policies/none', 'viewer'],
@@ -238,7 +238,7 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['GET', '/metrics', 'viewer'],
   ['GET', '/api/v1/audit', 'admin'],
   ['GET', '/api/v1/events', 'viewer'],
-  ['GET', '/api/v1/requests/unknown/logs', 'operator'],
+  ['GET', '/api/v1/requests/unknown/logs', 'admin'],
   ['GET', '/api/v1/devices', 'viewer'],
   ['GET', '/api/v1/cluster/status', 'viewer'],
   ['GET', '/api/v1/cluster/metrics', 'viewer'],
@@ -259,13 +259,13 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['GET', '/stream/node-list?limit=0', 'viewer'],
   ['GET', '/stream/tasks?limit=0', 'viewer'],
   ['GET', '/api/v1/alerts', 'viewer'],
-  ['POST', '/api/v1/alerts/1/acknowledge', 'operator', {}],
+  ['POST', '/api/v1/alerts/1/acknowledge', 'admin', {}],
   ['GET', '/api/v1/alerts/rules', 'viewer'],
   ['POST', '/api/v1/alerts/rules/gpu_hot', 'admin', { threshold: 80 }],
   ['DELETE', '/api/v1/alerts/rules/gpu_hot', 'admin'],
   ['GET', '/api/v1/alerts/silences', 'viewer'],
-  ['POST', '/api/v1/alerts/silences', 'operator', { for_ms: 1000 }],
-  ['DELETE', '/api/v1/alerts/silences/none', 'operator'],
+  ['POST', '/api/v1/alerts/silences', 'admin', { for_ms: 1000 }],
+  ['DELETE', '/api/v1/alerts/silences/none', 'admin'],
   ['GET', '/api/v1/alerts/channels', 'viewer'],
   ['POST', '/api/v1/alerts/test', 'admin'],
   ['GET', '/text/alerts', 'viewer'],
@@ -331,13 +331,14 @@ interface CallerKind {
 async function callerKinds(): Promise<readonly CallerKind[]> {
   const { keys, users } = cluster.modules.accounts;
   await users.create({ name: 'sam', role: 'submitter', password: 'a long password' }, commitWith());
+  await users.create({ name: 'gus', role: 'guest' }, commitWith());
   const withKey = async (name: string, role: ApiRole, fields: object = {}) => {
     const { key } = await keys.create({ name, role, expiresInMs: null, ...fields }, commitWith());
     return () => ({ key });
   };
-  const withSession = (user: string, role: ApiRole) => async () => {
+  const withSession = (user: string) => async () => {
     const origin = { source: '127.0.0.1', agent: null };
-    const holder = { user, role };
+    const holder = { user };
     const { secret } = await cluster.sessions.create(holder, 600_000, origin, commitWith());
     const cookie = `${sessionCookieName}=${secret}`;
     return { headers: { cookie, 'sec-fetch-site': 'same-origin' } };
@@ -369,10 +370,10 @@ async function callerKinds(): Promise<readonly CallerKind[]> {
     {
       name: 'password session',
       counts: 'submitter',
-      credentials: withSession('sam', 'admin'),
+      credentials: withSession('sam'),
     },
-    { name: 'link of a guest', counts: 'guest', credentials: withSession('owner', 'guest') },
-    { name: 'link of an admin', counts: 'admin', credentials: withSession('owner', 'admin') },
+    { name: 'link of a guest', counts: 'guest', credentials: withSession('gus') },
+    { name: 'link of an admin', counts: 'admin', credentials: withSession('owner') },
     { name: 'root on a worker', counts: 'nobody', via: worker, credentials: forwarding('local') },
     { name: 'root on a standby', counts: 'admin', via: standby, credentials: forwarding('local') },
     { name: 'node', counts: 'node', via: as(await cluster.join('matrix')) },
@@ -426,8 +427,7 @@ const documented: Readonly<Record<string, RegExp>> = {
   viewer: /^Requires the `viewer` role\./,
   submitter: /^Requires the `submitter` role[. ]/,
   'submitter+node': /^Requires the `submitter` role or a node certificate\./,
-  operator: /^Requires the `operator` role\./,
-  'operator+node': /^Requires the `operator` role or a node certificate\./,
+  'admin+node': /^Requires the `admin` role or a node certificate\./,
   admin: /^Requires the `admin` role[.,]/,
   node: /^Requires a node certificate/,
   local: /^Requires the local socket/,
@@ -586,7 +586,7 @@ test('a sign-in link can be used only once', async () => {
 });
 
 test('only one of several concurrent uses of a sign-in link succeeds', async () => {
-  const { secret } = await cluster.sessions.createLink({ user: 'owner', role: 'admin' }, audit);
+  const { secret } = await cluster.sessions.createLink({ user: 'owner' }, audit);
   const responses = await Promise.all(
     [1, 2, 3].map(() => client.call('GET', `/signin?token=${secret}`)),
   );
@@ -662,7 +662,7 @@ test('a certificate from another cluster is rejected with the reason', async () 
   const rejected = await caller.call('GET', `/api/v1/blobs/${hash}`);
   assert.equal(rejected.status, 401);
   assert.match(rejected.text, /does not belong to this cluster/);
-  const key = await cluster.key('operator');
+  const key = await cluster.key('admin');
   assert.equal((await caller.call('GET', `/api/v1/blobs/${hash}`, { key })).status, 404);
 });
 

@@ -286,10 +286,10 @@ test('submitters cannot publish privileged ports', async () => {
   const json = { change };
   const path = '/api/v1/services/ssh/update';
   assert.equal((await client.call('POST', path, { key: submitter, json })).status, 403);
-  const operator = await cluster.key('operator');
-  assert.equal((await deploy('web', 80, operator)).status, 200);
-  // Once an operator has published the port, the owner can keep it in later updates.
-  assert.equal((await client.call('POST', path, { key: operator, json })).status, 200);
+  const admin = await cluster.key('admin');
+  assert.equal((await deploy('web', 80, admin)).status, 200);
+  // Once an admin has published the port, the owner can keep it in later updates.
+  assert.equal((await client.call('POST', path, { key: admin, json })).status, 200);
   const other = { change: { ...change, command: ['y'] } };
   const updated = await client.call('POST', path, { key: submitter, json: other });
   assert.equal(updated.status, 200, updated.text);
@@ -516,7 +516,7 @@ test('only the client with too many incomplete bodies has a request aborted', as
   const length = taskLimits.requestBytesMax;
   const type = `content-type: application/json\r\ncontent-length: ${length}\r\n\r\n{`;
   const other = (await rawConnection()).resume();
-  const otherKey = await cluster.key('operator');
+  const otherKey = await cluster.key('admin');
   other.write(`${head('POST', '/api/v1/tasks', otherKey)}${type}`);
   const greedy: TLSSocket[] = [];
   for (let started = 0; started * length <= platformLimits.inFlightRequestBytesMax; started++) {

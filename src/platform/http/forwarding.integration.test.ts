@@ -54,7 +54,7 @@ before(async () => {
   client = new TestClient(apiServer);
   local = new TestClient(socketPath);
   worker = new TestWorker(cluster, joined);
-  key = await cluster.key('operator');
+  key = await cluster.key('admin');
 });
 after(async () => {
   for (const one of [client, local, worker.http]) await one.close();
@@ -69,7 +69,10 @@ test('an API key works on a standby controller', async () => {
   assert.equal(answer.status, 200);
   assert.equal((answer.json.data as { node: { name: string } }).node.name, 'first');
   assert.equal((await client.call('GET', '/api/v1/status')).status, 401);
-  assert.equal((await client.call('GET', '/api/v1/keys', { key })).status, 403);
+  assert.equal(
+    (await client.call('GET', '/api/v1/keys', { key: await cluster.key('submitter') })).status,
+    403,
+  );
   assert.equal((await client.call('GET', '/api/v1/nothing', { key })).status, 404);
 });
 
@@ -85,7 +88,7 @@ test('a worker gives its root no role, and leads clients on the network to a con
   for (const path of ['/api/v1/session', '/api/v1/login', '/signin', '/api/v1/join/codes'])
     assert.match((await remote.call('POST', path, { json: {} })).text, /accepts no credentials/);
   const led = await connectClient({ server: `127.0.0.1:${node.apiServer.port}`, apiKey: key });
-  assert.equal((await led.request('GET /session')).role, 'operator');
+  assert.equal((await led.request('GET /session')).role, 'admin');
   await led.close();
 });
 
@@ -131,7 +134,7 @@ test('the audit log records the source address and the forwarding node', async (
 });
 
 test('a browser can sign in on any controller, and cross-origin requests are still rejected', async () => {
-  const { secret } = await cluster.sessions.createLink({ user: 'owner', role: 'admin' }, audit);
+  const { secret } = await cluster.sessions.createLink({ user: 'owner' }, audit);
   const signin = await client.call('GET', `/signin?token=${secret}`);
   assert.equal(signin.status, 303);
   const cookie = String(signin.headers['set-cookie']).split(';')[0] ?? '';

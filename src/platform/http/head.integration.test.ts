@@ -47,7 +47,7 @@ test('HEAD also works over HTTP/2', async () => {
 });
 
 test('a HEAD request does not consume a sign-in link', async () => {
-  const holder = { user: 'owner', role: 'admin' } as const;
+  const holder = { user: 'owner' } as const;
   const { secret } = await cluster.sessions.createLink(holder, audit);
   assert.equal((await client.call('HEAD', `/signin?token=${secret}`)).status, 405);
   assert.equal((await client.call('GET', `/signin?token=${secret}`)).status, 303);

@@ -47,7 +47,7 @@ before(async () => {
     testCluster(),
     testCluster({ timing: shortTimeouts }),
   ]);
-  key = await cluster.key('operator');
+  key = await cluster.key('admin');
   ({ apiServer: forwarding } = await testForwardingServer(
     cluster,
     await cluster.joinStandby('pi'),
@@ -176,7 +176,7 @@ test('idle connections and slow headers time out', async () => {
 
 test('a slow body aborts its request, but not the connection', async () => {
   const session = await open(strictCluster.apiServer);
-  const authHeaders = { authorization: `Bearer ${await strictCluster.key('operator')}` };
+  const authHeaders = { authorization: `Bearer ${await strictCluster.key('admin')}` };
   const json = { ...authHeaders, ':method': 'POST', 'content-type': 'application/json' };
   const stream = sendRequest(session, '/api/v1/tasks', json);
   const drip = setInterval(() => stream.write(' '), 40);
@@ -230,7 +230,7 @@ test('stopping the server lets requests in progress finish', async () => {
   const session = connect(`https://127.0.0.1:${other.apiServer.port}`, {
     rejectUnauthorized: false,
   });
-  const headers = { authorization: `Bearer ${await other.key('operator')}` };
+  const headers = { authorization: `Bearer ${await other.key('admin')}` };
   const { data } = await post(session, '/api/v1/tasks', parked, headers);
   const waiting = responseOf(sendRequest(session, `/api/v1/tasks/${data.id}/wait`, headers));
   await responseOf(sendRequest(session, '/health'));

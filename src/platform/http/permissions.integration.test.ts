@@ -104,7 +104,7 @@ for (const [what, method, spec, path] of [
 }
 
 test('a download is aborted when its key is revoked', async () => {
-  const key = await cluster.key('operator');
+  const key = await cluster.key('admin');
   const bytes = Buffer.alloc(32 << 20);
   const path = `/api/v1/blobs/${createHash('sha256').update(bytes).digest('hex')}`;
   assert.equal((await local.call('PUT', path, { body: bytes })).status, 201);

@@ -23,7 +23,7 @@ let key: string;
 
 before(async () => {
   cluster = await testCluster({ timing });
-  key = await cluster.key('operator');
+  key = await cluster.key('admin');
 });
 after(() => cluster.stop());
 
@@ -115,7 +115,7 @@ test('stopping ends long polls, logs and uploads, and frees the port', async () 
   // The long grace period makes the test time out if any request has to be force-closed.
   const other = await testCluster({ timing: { ...serverTiming, stopMs: 600_000 } });
   const client = new TestClient(other.apiServer);
-  const otherKey = await other.key('operator');
+  const otherKey = await other.key('admin');
   const created = await client.call('POST', '/api/v1/tasks', {
     key: otherKey,
     json: { ...spec, stdin: 'stream' },

@@ -28,7 +28,7 @@ test('a compromised daemon cannot use the host network if the owner forbids it',
     { isolationLevel: 'limits' },
   ];
   for (const change of onHost) {
-    assertLaunchAllowed(configOf('operators'), { ...launch, ...change });
+    assertLaunchAllowed(configOf('permitted'), { ...launch, ...change });
     assert.throws(
       () => assertLaunchAllowed(configOf('forbid'), { ...launch, ...change }),
       /forbids the host network/,

@@ -45,7 +45,7 @@ export function assertLaunchAllowed(config: Config, launch: Launch, isLent = fal
   if (allowedLevels(capabilities, config['worker.isolation_min'].text, isLent).length === 0)
     throw denied('worker.isolation_min forbids this isolation level', isolationLevel);
   if (network === 'host' || !isSandboxed(isolationLevel)) {
-    // Assume the operator role. Only the daemon knows users' roles, and a compromised one could
+    // Assume the admin role. Only the daemon knows users' roles, and a compromised one could
     // claim any role, so only the `forbid` rule can be enforced here.
     const refusal = hostNetworkRefusal(
       hostNetworkRuleOf(textOf(config, 'worker.host_network')),

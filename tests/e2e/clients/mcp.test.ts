@@ -20,7 +20,7 @@ describe('the MCP server', () => {
     await client.connect(
       new StdioClientTransport({
         command,
-        args: [...entry, 'mcp'],
+        args: [...entry, 'mcp', '--write'],
         env: { ...node.env },
       }),
     );

@@ -227,25 +227,25 @@ describe('Compose projects', () => {
     };
     const { key } = await (await controller.client()).request('POST /keys', {
       name: 'op',
-      role: 'operator',
+      role: 'submitter',
     });
-    const operator = await connect({
+    const submitter = await connect({
       socketPath: join(controller.home, 'muster.sock'),
       apiKey: key,
     });
-    const plan = await operator.request('POST /projects/plan', { name: 'agent', files });
+    const plan = await submitter.request('POST /projects/plan', { name: 'agent', files });
     assert.equal(plan.verdict, 'needs_permissions');
     assert.match(
       plan.permissions.map(({ command }) => command).join('\n'),
       /--role admin\n--allow write:\/var\/run\/docker.sock/,
     );
-    const forced = operator.request('POST /projects', {
+    const forced = submitter.request('POST /projects', {
       name: 'agent',
       files,
       allow: ['write:/var/run/docker.sock'],
     });
     await assert.rejects(forced, { code: 'PERMISSION_DENIED' });
-    await operator.close();
+    await submitter.close();
   });
 
   test('an unchanged file gains sign-in, which its published port cannot bypass', async () => {

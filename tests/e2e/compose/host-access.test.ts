@@ -26,21 +26,21 @@ describe('host access of projects', () => {
   let owner: MusterNode;
   /** An admin of the cluster on another machine. */
   let admin: MusterNode;
-  let operatorKey: string;
+  let submitterKey: string;
   const image = '127.0.0.1:5000/tool';
 
   useTestBed(async (created) => {
     bed = created;
     [owner, admin] = await bed.cluster(['server', 'laptop']);
     await owner.expect('nodes', 'drain', 'laptop');
-    ({ key: operatorKey } = await (await owner.client()).request('POST /keys', {
+    ({ key: submitterKey } = await (await owner.client()).request('POST /keys', {
       name: 'op',
-      role: 'operator',
+      role: 'submitter',
     }));
   });
 
-  const asOperator = async (line: string) =>
-    (await owner.muster(line.split(' '), { env: { MUSTER_API_KEY: operatorKey } })).stderr;
+  const asSubmitter = async (line: string) =>
+    (await owner.muster(line.split(' '), { env: { MUSTER_API_KEY: submitterKey } })).stderr;
 
   async function deploy(from: MusterNode, name: string, version: string, ...flags: string[]) {
     const directory = join(bed.directory, name);
@@ -96,19 +96,15 @@ describe('host access of projects', () => {
       'exec net-web -- id',
       'projects remove net --yes',
     ])
-      assert.match(
-        await asOperator(line),
-        /only admins can change or enter|requires the admin role/,
-        line,
-      );
-    const operator = await connect({
+      assert.match(await asSubmitter(line), /the admin role/, line);
+    const submitter = await connect({
       socketPath: join(owner.home, 'muster.sock'),
-      apiKey: operatorKey,
+      apiKey: submitterKey,
     });
-    t.after(() => operator.close());
+    t.after(() => submitter.close());
     await assert.rejects(
-      operator.request('POST /secrets', { name: 'net_key', value: 'other' }),
-      /only admins/,
+      submitter.request('POST /secrets', { name: 'net_key', value: 'other' }),
+      /the admin role/,
     );
     await admin.expect('projects', 'remove', 'net', '--yes');
   });
@@ -136,7 +132,7 @@ describe('host access of projects', () => {
     const client = await admin.client();
     const mount = { source: join(cwd, 'data'), target: '/data' };
     const submit = (one: HostMount) => client.submitTask({ command: ['true'], mounts: [one] });
-    assert.match(await asOperator('exec album-app -- id'), /only admins/);
+    assert.match(await asSubmitter('exec album-app -- id'), /the admin role/);
     await assert.rejects(submit(mount), { code: 'UNSATISFIABLE' });
     await assert.rejects(submit({ ...mount, project: 'album' }), { code: 'PERMISSION_DENIED' });
 
@@ -264,7 +260,7 @@ describe('host access of projects', () => {
     await owner.expect('projects', 'remove', 'ledger', '--yes');
   });
 
-  test('neither an operator nor another directory inherits approved paths', async () => {
+  test('neither a submitter nor another directory inherits approved paths', async () => {
     const { cwd, run } = await projectWith('diary', []);
     const volumes = [`${cwd}/data:/data`, 'hooks:/hooks'];
     const app = { image, command: 'sleep 600', stop_signal: 'SIGKILL', volumes };
@@ -277,8 +273,8 @@ describe('host access of projects', () => {
     };
     await (await admin.client()).request('POST /projects', request);
     assert.match(
-      await asOperator('run --detach --volume diary_hooks:/hooks -- true'),
-      /only admins/,
+      await asSubmitter('run --detach --volume diary_hooks:/hooks -- true'),
+      /the admin role/,
     );
 
     const download = await projectWith('download', []);

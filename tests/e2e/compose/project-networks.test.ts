@@ -159,7 +159,7 @@ describe('project networks', () => {
       assert.match(await act('db', path), /^failed/);
   });
 
-  test('only the owner of a project and operators can join its network', async () => {
+  test('only the owner of a project can join its network', async () => {
     const created = await controller.expect(
       'keys',
       'create',

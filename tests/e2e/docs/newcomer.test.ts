@@ -223,7 +223,7 @@ describe('a new user with a fresh clone', () => {
 
   test('the CLI works from a machine outside the cluster with only an API key', async () => {
     const key = (
-      await expect('keys', 'create', '--role', 'operator', '--name', 'ci', '--quiet')
+      await expect('keys', 'create', '--role', 'submitter', '--name', 'ci', '--quiet')
     ).trim();
     const env = { MUSTER_SERVER: 'https://10.77.0.1:7443', MUSTER_API_KEY: key };
     const ran = await start(['run', '--', 'hostname'], { env }, phone).ended;

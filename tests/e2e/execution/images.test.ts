@@ -148,7 +148,7 @@ describe('container images', () => {
     const json = async (...args: string[]) =>
       JSON.parse(await home.muster(...args, '--format', 'json'));
     const { spec, tasks } = await json('services', 'show', 'tool');
-    const { key } = await json('keys', 'create', '--name', 'operator', '--role', 'operator');
+    const { key } = await json('keys', 'create', '--name', 'submitter', '--role', 'submitter');
     const post = async (path: string, body: object) => {
       const headers = { authorization: `Bearer ${key}`, 'content-type': 'application/json' };
       const options = { method: 'POST', headers, rejectUnauthorized: false };
@@ -156,25 +156,26 @@ describe('container images', () => {
       const [response] = await once(sent, 'response');
       return await text(response);
     };
-    const { lifetime: _lifetime, ...task } = spec;
+    await home.muster('services', 'grant', 'tool', 'key:submitter', '--write');
+    const task = { image: 'alpine', command: ['id'], container: spec.container };
     const requests = {
       '/tasks': task,
       '/arrays': { spec: task, array: { first: 1, last: 2 } },
       '/schedules': { spec: task, cron: '0 3 * * *' },
-      '/services': { name: 'other', spec },
+      '/services': { name: 'other', spec: task },
       '/services/tool/update': { change: { command: ['id'] } },
       '/services/tool/restart': {},
       '/services/tool/scale': { replicas: 2 },
       [`/tasks/${tasks[0].id}/retry`]: {},
     };
     for (const [path, body] of Object.entries(requests))
-      assert.match(await post(path, body), /a privileged workload requires the admin role/, path);
+      assert.match(await post(path, body), /requires the admin role/, path);
     const headers = { authorization: `Bearer ${key}` };
     const url = `${home.origin.replace('https', 'wss')}/api/v1/attach?task=${tasks[0].id}`;
     const terminal = new WebSocket(url, { headers, rejectUnauthorized: false });
     const [message] = await once(terminal, 'message');
     terminal.close();
-    assert.match(String(message), /a privileged workload requires the admin role/);
+    assert.match(String(message), /requires the admin role/);
     assert.match(await post('/services/tool/stop', {}), /"stopp/);
   });
 

@@ -99,8 +99,8 @@ describe('a single controller that is lost', () => {
     const key = await old.expect('recovery-key', 'show');
     assert.match(key, /^AGE-SECRET-KEY-1\w{58}\n$/);
     writeFileSync(keyFile, `# the recovery key\n${key}`);
-    const operator = await old.expect('keys', 'create', '--name=ops', '--role=operator', '-q');
-    const env = { MUSTER_API_KEY: operator.trim() };
+    const submitter = await old.expect('keys', 'create', '--name=ops', '--role=submitter', '-q');
+    const env = { MUSTER_API_KEY: submitter.trim() };
     assert.match(
       (await keeper.muster(['recovery-key', 'show'], { env })).stderr,
       /requires the admin role/,

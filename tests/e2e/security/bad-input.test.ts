@@ -42,7 +42,7 @@ describe('a node under attack from unauthenticated clients and hostile members',
     key = (
       await controller
         .client()
-        .then((client) => client.request('POST /keys', { name: 'attacker', role: 'operator' }))
+        .then((client) => client.request('POST /keys', { name: 'attacker', role: 'submitter' }))
     ).key;
     member = worker.tlsCredentials();
     removedMember = removed.tlsCredentials();

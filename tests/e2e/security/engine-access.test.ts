@@ -4,7 +4,6 @@ import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, describe, test } from 'node:test';
 import { makeImage } from '../../support/images.ts';
-import { until } from '../../support/until.ts';
 import { createProject, image } from '../support/compose-suite.ts';
 import { serveImage } from '../support/image-registry.ts';
 import type { MusterNode } from '../support/muster-node.ts';
@@ -29,7 +28,7 @@ for (const runtime of ['dockerd', 'podman']) {
       await untilOnline(node, 1);
       await serveImage(node.machine, await makeImage({ after: (clean) => cleanups.push(clean) }));
       const client = await node.client();
-      for (const role of ['submitter', 'operator', 'admin'] as const)
+      for (const role of ['submitter', 'admin'] as const)
         keys.set(role, (await client.request('POST /keys', { name: role, role })).key);
       cwd = await createProject({ node }, 'shop');
     });
@@ -43,32 +42,15 @@ for (const runtime of ['dockerd', 'podman']) {
     test('only the work of admins runs as the root of the host', async () => {
       const run = `run --image ${image}`;
       assert.match(await as('admin', `${run} ${probe}`), hostRoot);
-      for (const role of ['submitter', 'operator']) {
-        assert.match(await as(role, `${run} ${probe}`), mappedRoot);
-        assert.match(
-          await as(role, `${run} --isolation container ${probe}`),
-          /only the work of admins/,
-        );
-      }
+      assert.match(await as('submitter', `${run} ${probe}`), mappedRoot);
+      assert.match(
+        await as('submitter', `${run} --isolation container ${probe}`),
+        /only the work of admins/,
+      );
       const db = { image, command: ['sleep', '600'], stop_signal: 'SIGKILL' };
       await writeFile(join(cwd, 'compose.yaml'), JSON.stringify({ services: { db } }));
       const deployed = await as('submitter', 'deploy --yes');
       assert.match(deployed + (await as('submitter', `exec shop-db ${probe}`)), mappedRoot);
-    });
-
-    test('an operator gets no code into the engine through the service of an admin', async () => {
-      const deployed = await as('admin', `deploy web --image ${image} --grace 0s -- sleep 600`);
-      assert.match(deployed + (await as('admin', `exec web ${probe}`)), hostRoot);
-      assert.match(await as('operator', `exec web ${probe}`), /requires the admin role/);
-      const update = 'services update web --env LD_PRELOAD=';
-      assert.match(
-        await as('operator', `${update} --isolation container`),
-        /only the work of admins/,
-      );
-      await as('operator', update);
-      await until('the changed service runs in runc', async () =>
-        mappedRoot.test(await as('operator', `exec web ${probe}`)),
-      );
     });
   });
 }

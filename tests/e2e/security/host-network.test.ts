@@ -52,11 +52,11 @@ describe('the host network', () => {
     assert.match(stderr, reason, line);
   }
 
-  test('--network gives a task its own network, and only an operator gets the host network', async () => {
+  test('--network gives a task its own network, and only an admin gets the host network', async () => {
     assert.equal(await usesHostNetwork(desktop, desktop, '--network'), false);
     assert.equal(await usesHostNetwork(laptop, desktop, '--host-network'), true);
     for (const command of ['run', 'run --array 1-2', 'run --every @daily', 'deploy web']) {
-      await assertRejected(desktop, `${command} --host-network`, /requires the operator role/);
+      await assertRejected(desktop, `${command} --host-network`, /requires permission/);
     }
     await assertRejected(
       laptop,
@@ -111,7 +111,7 @@ describe('the host network', () => {
       await assertRejected(
         desktop,
         `${command} --on laptop`,
-        /cannot create a network.*operator role/s,
+        /cannot create a network.*requires permission/s,
       );
     }
   });
@@ -119,7 +119,7 @@ describe('the host network', () => {
   test("a machine's owner can allow the host network for everyone, or forbid it", async () => {
     await restart(desktop, { MUSTER_WORKER_HOST_NETWORK: 'everyone' });
     assert.equal(await usesHostNetwork(desktop, desktop, '--host-network'), true);
-    await assertRejected(desktop, 'run --on laptop --host-network', /requires the operator role/);
+    await assertRejected(desktop, 'run --on laptop --host-network', /requires permission/);
     await restart(desktop, { MUSTER_WORKER_HOST_NETWORK: 'forbid' });
     for (const flag of ['--host-network', '--isolation none']) {
       await assertRejected(laptop, `run --on desktop ${flag}`, /owner forbids the host network/);

@@ -7,18 +7,18 @@ import type { MusterNode } from '../support/muster-node.ts';
 import { useTestBed } from '../support/test-bed.ts';
 
 const api = 'https://localhost:7443/api/v1';
-const needsAdmin = /a privileged workload requires the admin role|only admins can change or enter/;
+const needsAdmin = /requires the admin role/;
 /** No registry listens here, so a service with this image never starts. */
 const image = '127.0.0.1:1/absent';
 
 describe('hostile users', () => {
   let node: MusterNode;
-  const keys = { admin: '', operator: '', ann: '', eve: '' };
+  const keys = { admin: '', ann: '', eve: '' };
   type User = keyof typeof keys;
 
   useTestBed(async (bed) => {
     [node] = await bed.cluster(['controller']);
-    for (const name of ['admin', 'operator', 'ann', 'eve'] as const) {
+    for (const name of ['admin', 'ann', 'eve'] as const) {
       const role = name === 'ann' || name === 'eve' ? 'submitter' : name;
       const flags = ['--name', name, '--role', role];
       keys[name] = (await node.json<{ key: string }>('keys', 'create', ...flags)).key;
@@ -49,7 +49,7 @@ describe('hostile users', () => {
   const volumeNamed = async (name: string) =>
     (await node.json<VolumeView[]>('volumes', 'list')).find((it) => it.name === name);
 
-  test('an operator cannot start a privileged project or run a backup command in it', async () => {
+  test('a submitter cannot start a privileged project or run a backup command in it', async () => {
     await createVolume('admin', 'state');
     const service = `image: "${image}", privileged: true, volumes: ["state:/state"]`;
     const project = projectOf('tool', service, 'volumes: {state: {external: true}}');
@@ -58,13 +58,13 @@ describe('hostile users', () => {
         () => true,
       ),
     );
-    await accepted('operator', 'secrets', { name: 'OPERATOR_PASSWORD', value: 'pw' });
-    const backup = { to: 'controller', password_secret: 'OPERATOR_PASSWORD', pre_command: 'id' };
-    const backedUp = await post('operator', 'volumes/state/backup', backup);
-    await accepted('operator', 'projects/tool/stop');
-    const started = await post('operator', 'projects/tool/start');
+    await accepted('eve', 'secrets', { name: 'EVE_PASSWORD', value: 'pw' });
+    const backup = { to: 'controller', password_secret: 'EVE_PASSWORD', pre_command: 'id' };
+    const backedUp = await post('eve', 'volumes/state/backup', backup);
+    await accepted('admin', 'projects/tool/stop');
+    const started = await post('eve', 'projects/tool/start');
     assert.deepEqual([needsAdmin.test(backedUp), needsAdmin.test(started)], [true, true]);
-    assert.match(await post('operator', 'projects/tool/restart'), needsAdmin);
+    assert.match(await post('eve', 'projects/tool/restart'), needsAdmin);
     await accepted('admin', 'projects/tool/start');
     await accepted('admin', 'projects/tool/stop');
   });
@@ -75,13 +75,13 @@ describe('hostile users', () => {
       start_at: '2999-01-01T00:00:00Z',
       project_network: { project, names: ['spy'], networks: ['default'] },
     });
-    assert.match(await post('operator', 'tasks', member('tool')), needsAdmin);
+    assert.match(await post('eve', 'tasks', member('tool')), /may not join the network/);
     await accepted('admin', 'tasks', member('tool'));
-    await accepted('operator', 'tasks', member('trap'));
+    await accepted('eve', 'tasks', member('trap'));
     const project = projectOf('trap', `image: "${image}", privileged: true`);
     assert.match(
       await post('admin', 'projects', { ...project, allow: ['privileged', 'volume:state'] }),
-      /the network is used by key:operator, who is not an admin/,
+      /the network is used by key:eve/,
     );
   });
 

@@ -59,7 +59,7 @@ describe('rate limits', () => {
   });
 
   test('a limit survives a restart, and a forwarded muster run waits for it', async () => {
-    const create = 'keys create --name ci --role operator --rate-limit 6 --quiet';
+    const create = 'keys create --name ci --role submitter --rate-limit 6 --quiet';
     const key = (await controller.expect(...create.split(' '))).trim();
     await controller.stop();
     await controller.up();

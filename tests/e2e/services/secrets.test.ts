@@ -73,20 +73,20 @@ describe('secrets', () => {
     assert.deepEqual([secret?.name, secret?.used_by], ['DB_PASSWORD', []]);
   });
 
-  test('only the owner and operators may use a secret', async () => {
+  test('only the owner and admins may use a secret', async () => {
     const createKey = ['keys', 'create', '--name', 'guest', '--role', 'submitter', '--quiet'];
     const { stdout: key } = await controller.muster(createKey);
     const server = `https://${bed.lan.addressOf(controller.machine)}:7443`;
     const env = { MUSTER_API_KEY: key.trim(), MUSTER_SERVER: server };
     const flags = ['run', '--secret', 'DB_PASSWORD', ...command('env')];
     const rejected = await controller.muster(flags, { env });
-    assert.match(rejected.stderr, /operator/);
+    assert.match(rejected.stderr, /admin/);
     assert.notEqual(rejected.exitCode, 0);
     const overwritten = await controller.muster(['secrets', 'set', 'DB_PASSWORD'], {
       env,
       stdin: 'mine',
     });
-    assert.match(overwritten.stderr, /operator/);
+    assert.match(overwritten.stderr, /admin/);
   });
 
   test('a grantee’s service receives a secret, and stops when the grant is revoked', async () => {

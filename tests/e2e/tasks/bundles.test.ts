@@ -110,7 +110,7 @@ describe('short tasks of two accounts on two nodes', { skip: testDiskSkipReason(
     fifo = openSync(join(share, 'runs'), constants.O_RDWR | constants.O_NONBLOCK);
     for (const node of bed.nodes) await node.expect('shares', 'create', share);
     for (const name of ['ann', 'ben']) {
-      const flags = ['--name', name, '--role', 'operator'];
+      const flags = ['--name', name, '--role', 'admin'];
       keys.set(name, (await controller.json<{ key: string }>('keys', 'create', ...flags)).key);
     }
   });

@@ -150,7 +150,20 @@ describe('multi-node jobs', () => {
     const env = { MUSTER_API_KEY: key.trim() };
     assert.match(
       (await two.muster(['run', '--nodes', '2', '--', 'true'], { env })).stderr,
-      /host network requires the operator role.*muster users role USER operator.*worker\.host_network = "everyone"/s,
+      /host network requires permission.*muster users limit USER --host-network.*worker\.host_network = "everyone"/s,
     );
+  });
+
+  test('a colleague runs a job after one command by an admin', async () => {
+    const client = await one.client();
+    await client.request('POST /users', {
+      name: 'ben',
+      role: 'submitter',
+      password: 'a long password',
+    });
+    const env = { MUSTER_API_KEY: (await client.request('POST /logins', { user: 'ben' })).key };
+    await one.expect('users', 'limit', 'ben', '--host-network');
+    const { exitCode, stderr } = await two.muster(['run', '--nodes', '2', '--', 'true'], { env });
+    assert.equal(exitCode, 0, stderr);
   });
 });

@@ -269,7 +269,7 @@ describe('receipts', () => {
     assert.match(atob(envelope.payload), /"KEY".*"TOKEN"/);
     assert.doesNotMatch(atob(envelope.payload), new RegExp(`-value|${salt}`));
 
-    const key = await controller.expect('keys', 'create', '--name=ops', '--role=operator', '-q');
+    const key = await controller.expect('keys', 'create', '--name=ops', '--role=submitter', '-q');
     const asOther = { cwd, env: { MUSTER_API_KEY: key.trim() } };
     const { task_id: id } = await controller.json<ReceiptView>('receipt', 'show', 'train');
     assert.match(

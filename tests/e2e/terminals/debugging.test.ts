@@ -304,7 +304,7 @@ describe('debugging', { skip }, () => {
       arguments: { name: id, command: ['sh', '-c', 'cat; echo inside; exit 3'] },
     };
     const result = await (await node.client()).mcp.request('tools/call', params, {
-      role: 'operator',
+      access: 'write',
       signal: new AbortController().signal,
     });
     assert.match(JSON.stringify(result), /exit_code\\":3.*inside/);

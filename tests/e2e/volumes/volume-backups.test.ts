@@ -130,15 +130,7 @@ describe('volume transfers and backups', () => {
   }, async () => {
     const own = await bed.sharedDirectory('own');
     await chown(own, 12_345, 12_345);
-    const key = await controller.expect(
-      'keys',
-      'create',
-      '--name',
-      'ann',
-      '--role',
-      'operator',
-      '-q',
-    );
+    const key = await controller.expect('keys', 'create', '--name', 'ann', '--role', 'admin', '-q');
     const env = { MUSTER_API_KEY: key.trim(), MUSTER_SERVER: '127.0.0.1' };
     const asAnn = async (...args: readonly string[]) => {
       const { exitCode, stderr } = await controller.muster(args, { env });

@@ -2,11 +2,10 @@
 
 import { Readable } from 'node:stream';
 import { serviceLockWarning } from '../../../core/scheduler/placement/remote-mounts.ts';
-import { PolicyRejection } from '../../../core/scheduler/placement/task-policy.ts';
 import { allows, unapproved } from '../../../domain/changes/allow.ts';
 import { stalePlan } from '../../../domain/changes/plan.ts';
 import { overlaps } from '../../../domain/nodes/shares.ts';
-import { type ApiRole, hasRole, userOfActor } from '../../../domain/roles.ts';
+import { userOfActor } from '../../../domain/roles.ts';
 import { derivedSpec } from '../../../domain/tasks/admitted-spec.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import {
@@ -29,7 +28,6 @@ import { locatedSpec } from '../../services/model/data-location.ts';
 import { checkProjectAddress } from '../../services/model/project-routes.ts';
 import { type ServiceRecord, withNewVersion } from '../../services/model/service.ts';
 import { storageChangeError } from '../../services/model/storage-changes.ts';
-import { checkSecretChange, checkServiceRemoval } from '../../services/projects/admission.ts';
 import {
   checkProjectDirectory,
   checkSecretProject,
@@ -115,7 +113,7 @@ export class Deployment {
     this.#permissions.push(...input.placement.permissions);
     for (const { draft, node, spec } of input.placement.services) {
       if (spec.host_access && input.hosts === null)
-        this.#needRole(`${draft.key} uses host paths, privileges or a build`, 'admin');
+        this.#needAdmin(`${draft.key} uses host paths, privileges or a build`);
       const written = hostMountsOf(spec).flatMap(({ source, writable }) =>
         writable ? source : [],
       );
@@ -278,8 +276,6 @@ export class Deployment {
         'choose another name with --project',
       );
     }
-    for (const service of services.inProject(name))
-      checkServiceRemoval(this.#input.deps, service.name, { caller: this.#input.caller });
     if (allows(this.#input.request, 'adopt')) return;
     this.#attempt(this.#input.scope.project.root, () =>
       checkProjectDirectory(known, this.#input.project),
@@ -352,7 +348,7 @@ export class Deployment {
       this.#attempt(at, () => {
         access.require(caller, 'project.manage', service);
         const spec = derivedSpec(service.spec, { ...service.spec, project_network: network });
-        admission.check(['command', 'access', 'restart'], spec, {
+        admission.check(['access', 'restart'], spec, {
           caller,
           work: service,
           alreadyUses: () => true,
@@ -366,15 +362,15 @@ export class Deployment {
     return moved;
   }
 
-  #needRole(reason: string, role: ApiRole): undefined {
+  #needAdmin(reason: string): undefined {
     const user = userOfActor(this.#input.caller.principal.actor);
     const command =
       user === null
-        ? `muster keys create --name deploy --role ${role}`
-        : `muster users role ${user} ${role}`;
+        ? 'muster keys create --name deploy --role admin'
+        : `muster users role ${user} admin`;
     if (this.#permissions.some((it) => it.command === command)) return;
     this.#permissions.push({
-      reason: `${reason}. This needs the ${role} role, which an admin can grant`,
+      reason: `${reason}. This needs the admin role, which an admin can grant`,
       node: null,
       command,
     });
@@ -388,13 +384,9 @@ export class Deployment {
       error.code === 'UNAVAILABLE'
     )
       throw error;
-    const { code, reason, message, details, suggestion } = error;
-    const role = reason?.code === 'admin_required' ? 'admin' : 'operator';
-    const isForRole =
-      code === 'PERMISSION_DENIED' &&
-      !(error instanceof PolicyRejection) &&
-      !hasRole(this.#input.caller.principal.role ?? 'viewer', role);
-    if (isForRole) return this.#needRole(`${at.at.key}: ${message}`, role);
+    const { reason, message, details, suggestion } = error;
+    if (reason?.code === 'admin_required' && this.#input.caller.principal.role !== 'admin')
+      return this.#needAdmin(`${at.at.key}: ${message}`);
     return at.problem([message, details, suggestion].filter(Boolean).join('; '));
   }
 
@@ -517,7 +509,6 @@ export class Deployment {
           return;
         }
         access.require(this.#input.caller, 'secret.manage', known);
-        checkSecretChange(this.#input.deps, name, { caller: this.#input.caller });
         access.requireEntrust(
           this.#input.caller,
           known,

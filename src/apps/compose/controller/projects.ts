@@ -15,7 +15,6 @@ import {
   type ServiceState,
   withNewVersion,
 } from '../../services/model/service.ts';
-import { checkServiceRemoval } from '../../services/projects/admission.ts';
 import { volumeNamesOf } from '../../services/projects/controller.ts';
 import { allDependenciesOf, oneOffSpec } from '../../services/projects/model/one-off.ts';
 import type { ProjectRecord } from '../../services/projects/model/project.ts';
@@ -128,7 +127,6 @@ export class ProjectOperations {
       const project = this.#findAuthorised(caller, id);
       const removed = services.inProject(id);
       const names = new Set(removed.map(({ name }) => name));
-      for (const name of names) checkServiceRemoval(this.#deps, name, { caller });
       const unused = project.secrets.filter((name) => {
         const secret = secrets.find(name);
         return (
@@ -186,7 +184,7 @@ export class ProjectOperations {
   }
 
   /**
-   * Returns a project if the caller may manage each of its services. An operator may have added
+   * Returns a project if the caller may manage each of its services. An admin may have added
    * services with another owner.
    */
   #findAuthorised(caller: AuthenticatedCaller, name: string): ProjectRecord {

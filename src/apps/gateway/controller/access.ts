@@ -144,7 +144,7 @@ export class ServiceAccess {
 
   /** Returns the session's credential as a list of one, or none if its account is disabled. */
   #sessionCredential({ id, record }: ListedSession): readonly Credential[] {
-    const role = this.#deps.identities.roleOf(record);
+    const role = this.#deps.identities.roleOfUser(record.user);
     if (role === undefined) return [];
     const verifier = this.#deps.secretBox.deriveKey(`gateway-session/${id}`);
     const expiry = { expires_at: record.expiresAt };

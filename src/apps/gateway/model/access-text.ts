@@ -3,7 +3,7 @@ import { formatDuration } from '../../../lib/duration.ts';
 import type { Wire } from '../../../lib/schema.ts';
 import type { GatewaySettings } from './settings.ts';
 
-/** Describes a rule for users, as in "operator role or higher, alice". */
+/** Describes a rule for users, as in "admin role or higher, alice". */
 export function describeAccess({
   role,
   users = [],

@@ -31,7 +31,7 @@ const session: Credential = {
   id: '0123456789abcdef',
   verifier: 'signing key',
   name: 'alice',
-  role: 'operator',
+  role: 'submitter',
   expires_at: Date.now() + 3600_000,
 };
 const bearer = `authorization: Bearer ${keyOf(secret)}`;
@@ -109,7 +109,7 @@ test('a service receives the identity of its client, but no credential and no fo
   assert.equal(await status([bearer, cookie, ...forged], 'GET /', 'open.local'), 200);
   assert.match(received[0] ?? '', /x-forwarded-user bob x-forwarded-role viewer/);
   assert.match(received[1] ?? '', /Bearer own/);
-  assert.match(received[2] ?? '', /theme=dark .*x-forwarded-user alice x-forwarded-role operator/);
+  assert.match(received[2] ?? '', /theme=dark .*x-forwarded-user alice x-forwarded-role submitter/);
   assert.doesNotMatch(received[3] ?? '', /x-forwarded-user/);
   assert.doesNotMatch(received.join(), /admin|mk1_|muster_session/);
 });
@@ -119,7 +119,7 @@ test('a rule admits by role or by name, and revoked or expired credentials are r
     const { status } = await fixture(context, rule);
     return [await status([cookie]), await status([bearer])];
   };
-  assert.deepEqual(await statuses({ role: 'operator' }), [200, 403]);
+  assert.deepEqual(await statuses({ role: 'submitter' }), [200, 403]);
   assert.deepEqual(await statuses({ users: ['bob'] }), [403, 200]);
   assert.deepEqual(await statuses({ role: 'admin', users: ['key:ci'] }), [403, 200]);
   const { status, setCredentials } = await fixture(context);

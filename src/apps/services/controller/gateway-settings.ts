@@ -183,8 +183,8 @@ function checkDomains(
       });
     }
     if (!mayClaimDomain) {
-      throw new MusterError('PERMISSION_DENIED', '--domain requires the operator role', {
-        suggestion: `an operator can run: muster services update ${service.name} --domain ${domain}`,
+      throw new MusterError('PERMISSION_DENIED', '--domain requires the admin role', {
+        suggestion: `an admin can run: muster services update ${service.name} --domain ${domain}`,
       });
     }
     if (domain === consoleHost) {

@@ -16,7 +16,6 @@ import {
   type ServiceRecord,
   withNewVersion,
 } from '../model/service.ts';
-import { checkServiceRemoval } from '../projects/admission.ts';
 import { checkVolumeProjects } from '../projects/controller.ts';
 import { debugSpec } from '../projects/model/one-off.ts';
 import { ServiceImages } from './images.ts';
@@ -173,7 +172,6 @@ export class ServiceOperations {
     remove: async ({ id }, { caller, commit }) => {
       const service = this.validation.findAuthorised(caller, id);
       const { services } = this.#deps;
-      checkServiceRemoval(this.#deps, service.name, { caller });
       await services.remove(service, commit);
       return this.views.view({ ...service, isStopped: true, isAsleep: false });
     },

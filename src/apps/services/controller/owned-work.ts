@@ -7,6 +7,7 @@ import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { toMusterError } from '../../../lib/errors.ts';
 import type { Owned } from '../../../lib/principals.ts';
 import { commitWith } from '../../../platform/store/controller/collection.ts';
+import { replicaSpecs, type ServiceRecord } from '../model/service.ts';
 import type { Services } from './services.ts';
 
 export interface WorkSources {
@@ -41,13 +42,62 @@ export function ownedWork(sources: WorkSources): OwnedWork {
   };
 }
 
+/** Returns why a task, job array, schedule or service must stop, or undefined. */
+export type ReasonToStop = (
+  work: Owned & { readonly id: string; readonly spec: TaskSpec },
+) => string | undefined;
+
+function isForbidden(service: ServiceRecord, version: TaskSpec, reasonFor: ReasonToStop): boolean {
+  return replicaSpecs({ spec: version, replicas: service.replicas }).some(
+    (spec) => reasonFor({ ...service, spec }) !== undefined,
+  );
+}
+
+/**
+ * Drops the version history if the previous version must not run, because an automatic rollback checks no
+ * access. An older version must not take its place: the names that it uses are not reserved.
+ */
+export function withoutForbiddenVersions(
+  service: ServiceRecord,
+  reasonFor: ReasonToStop,
+): ServiceRecord {
+  const [previous] = service.earlier;
+  return previous && isForbidden(service, previous.spec, reasonFor)
+    ? { ...service, earlier: [] }
+    : service;
+}
+
+/** Stops the work of these owners for which there is a reason. Resolves with the names or ids. Idempotent. */
+export async function stopWork(
+  sources: WorkSources,
+  owners: ReadonlySet<string>,
+  reasonFor: ReasonToStop,
+): Promise<string[]> {
+  const { services } = sources;
+  const stopped: string[] = [];
+  // Each save changes memory at once. Awaiting one in a loop would make the remaining records stale.
+  const saves: Promise<unknown>[] = [];
+  for (const service of services.all.filter(({ owner }) => owners.has(owner))) {
+    const next = withoutForbiddenVersions(service, reasonFor);
+    const stops = !service.isStopped && isForbidden(service, service.spec, reasonFor);
+    if (stops) stopped.push(service.name);
+    if (stops || next !== service)
+      saves.push(services.save({ ...next, isStopped: service.isStopped || stops }, commitWith()));
+  }
+  const batchWork = stopBatchWork(sources, (work) =>
+    owners.has(work.owner) ? reasonFor(work) : undefined,
+  );
+  const [others] = await Promise.all([batchWork, ...saves]);
+  return [...stopped, ...others];
+}
+
 /**
  * Pauses the schedules, and cancels the job arrays and tasks, for which `reasonFor` returns a reason.
  * Resolves with their ids. It is idempotent.
  */
-export async function stopBatchWork(
+async function stopBatchWork(
   { arrays, schedules, queue }: WorkSources,
-  reasonFor: (work: Owned & { readonly spec: TaskSpec }) => string | undefined,
+  reasonFor: ReasonToStop,
 ): Promise<string[]> {
   const stopped: string[] = [];
   // Each save changes memory at once. Awaiting one in a loop would make the remaining records stale.

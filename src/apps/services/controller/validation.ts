@@ -64,7 +64,6 @@ import {
   swappedVolumes,
 } from '../model/storage-changes.ts';
 import { withoutFields } from '../model/unset-fields.ts';
-import { checkServiceRemoval } from '../projects/admission.ts';
 import { checkServiceProject, checkVolumeProjects, volumeNamesOf } from '../projects/controller.ts';
 import { type ComposeProject, inProject, isSameProject } from '../projects/model/project.ts';
 import {
@@ -288,7 +287,6 @@ export class ServiceValidation {
     const [last] = known.earlier;
     const isLast = version === undefined || version === last?.generation;
     if (!known.isProven && last !== undefined && isLast) {
-      checkServiceRemoval(this.#deps, known.name, { caller });
       return () => rolledBack(known, `rolled back by ${caller.principal.actor}`, clock.wallNow());
     }
     const { spec, image = null } = versionOf(known, version);
@@ -372,8 +370,7 @@ export class ServiceValidation {
 
   /**
    * Throws if the spec refers to secrets, volumes or links that the caller or the service's owner
-   * may not use. The owner's access is not checked again for those that the service already uses.
-   * An operator can therefore change a service even if its owner has lost access to them.
+   * may not use. `checkOwnerRights` covers those that the service already uses.
    */
   #checkReferences(
     caller: AuthenticatedCaller,
@@ -699,7 +696,7 @@ const firstUnprivilegedPort = 1024;
 
 function privilegedPort(port: number): MusterError {
   return new MusterError('PERMISSION_DENIED', `port ${port} is a privileged port`, {
-    details: `only operators and admins can publish ports below ${firstUnprivilegedPort}`,
+    details: `only admins can publish ports below ${firstUnprivilegedPort}`,
     suggestion: 'publish a higher port, such as 8080, or ask an admin',
   });
 }

@@ -1,7 +1,7 @@
 /** The admission steps for shared directories, and for work whose grant was revoked. */
 
 import { type CheckStep, workOf } from '../../../core/tasks/admission/admission.ts';
-import { hostMountsOf, mountedVolumesOf } from '../../../domain/tasks/storage-spec.ts';
+import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { GrantedAccess } from './controller.ts';
 
@@ -10,14 +10,6 @@ export function checkShares({ granted }: { readonly granted: GrantedAccess }): C
     // The path of a project is not a share. `checkHostPaths` covers it.
     for (const mount of hostMountsOf(spec))
       if (mount.project === undefined) granted.requireShare(mount, request);
-  };
-}
-
-export function checkHomes({ granted }: { readonly granted: GrantedAccess }): CheckStep {
-  return (spec, request) => {
-    for (const mount of hostMountsOf(spec))
-      if (mount.project === undefined) granted.protectHome(mount, request.caller, workOf(request));
-    for (const name of mountedVolumesOf(spec)) granted.protectHomeCopy(name, request.caller);
   };
 }
 
@@ -36,7 +28,7 @@ export function checkHostPaths({ granted }: { readonly granted: GrantedAccess })
   };
 }
 
-/** The rights of the work's owner decide, so not even an operator can start such work. */
+/** The rights of the work's owner decide, so not even an admin can start such work. */
 export function checkRevokedGrants({ granted }: { readonly granted: GrantedAccess }): CheckStep {
   return (spec, { work }) => {
     const revoked = work && granted.revokedReference(work, spec);

@@ -139,7 +139,7 @@ test('a read grant lets the node write nothing into the volume', async () => {
   ]);
 });
 
-test('an operator cannot retry a task whose volume grant was revoked', async () => {
+test('an admin cannot retry a task whose volume grant was revoked', async () => {
   await createVolume('lent', 'key:ann');
   await grantToBob('volume', 'lent', 'write');
   const { id }: { id: string } = await bob(201, 'POST tasks', withVolume('lent'));
@@ -185,13 +185,13 @@ test('an unaccepted grant does not let a squatter receive data', async () => {
   await bob(403, 'POST services', { name: 'pg', spec: withVolume('pgdata') });
   const { key }: { key: string } = await asAdmin(201, 'POST keys', {
     name: 'ops',
-    role: 'operator',
+    role: 'admin',
   });
   await eve(200, 'POST grants', { ...grant, grantee: 'key:ops' });
-  const operator = callerOf(key);
-  await operator(409, 'POST services', { name: 'pg', spec: withVolume('pgdata') });
-  await operator(200, 'POST grants/accept', { kind: 'volume', name: 'pgdata' });
-  await operator(200, 'POST services', { name: 'pg', spec: withVolume('pgdata') });
+  const other = callerOf(key);
+  await other(409, 'POST services', { name: 'pg', spec: withVolume('pgdata') });
+  await other(200, 'POST grants/accept', { kind: 'volume', name: 'pgdata' });
+  await other(200, 'POST services', { name: 'pg', spec: withVolume('pgdata') });
   await bob(200, 'POST grants/revoke', { kind: 'volume', name: 'pgdata', grantee: 'user:bob' });
 });
 

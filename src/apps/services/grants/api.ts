@@ -60,7 +60,7 @@ export const grants = defineEndpoints('services', {
     route: 'POST /grants',
     summary: 'Give a user or API key access to a service, volume, secret or share',
     description:
-      'Replaces an existing grant. The default access is `read`. The grantee must accept it, unless the caller is an operator.',
+      'Replaces an existing grant. The default access is `read`. The grantee must accept it, unless the caller is an admin.',
     role: 'owner',
     input: { ...resource, grantee, access: Type.Optional(AccessLevel) },
     output: refTo(GrantChange),
@@ -81,7 +81,7 @@ export const grants = defineEndpoints('services', {
   revoke: endpoint({
     route: 'POST /grants/revoke',
     summary: 'Revoke a grant, and stop the work that relies on it',
-    description: 'The owner, an operator or the grantee can revoke a grant.',
+    description: 'The owner, an admin or the grantee can revoke a grant.',
     role: 'owner',
     input: { ...resource, grantee },
     output: refTo(GrantChange),

@@ -17,7 +17,6 @@ import { isoTime } from '../../../lib/wall-time.ts';
 import type { Call, ControllerModule } from '../../../platform/controller.ts';
 import type { Operations } from '../../../platform/http/api/endpoint.ts';
 import { listedUsersMax, specUsers } from '../controller/spec-references.ts';
-import { checkSecretUse, checkVolumeUse } from '../projects/admission.ts';
 import { grants as endpoints, type GrantView } from './api.ts';
 import { specFields, stopRevokedWork, type Workloads } from './controller.ts';
 
@@ -120,11 +119,6 @@ function grantOperations(deps: GrantsDeps): Operations<typeof endpoints, Call> {
       const resource = find(kind, name);
       deps.access.require(caller, 'grant.offer', resource);
       if (kind === 'share') requireShared(name);
-      if (kind === 'secret') checkSecretUse(deps, resource, { caller });
-      if (kind === 'volume') {
-        checkVolumeUse(deps, resource, { caller });
-        deps.granted.protectCopiedFiles(name, caller);
-      }
       if (accessText[kind][access] === undefined) {
         throw new MusterError(
           'INVALID_ARGUMENT',

@@ -1,7 +1,7 @@
 /** Applies grants to the references in specs, and stops the work whose owner has lost a grant. */
 
 import { hash } from 'node:crypto';
-import { type Actor, type Authoriser, promotionOf } from '../../../cluster/access/controller.ts';
+import { type Actor, type Authoriser } from '../../../cluster/access/controller.ts';
 import type { Use } from '../../../cluster/access/model/conditions.ts';
 import type { Grants } from '../../../cluster/accounts/controller/grants.ts';
 import type { Identities } from '../../../cluster/accounts/controller/identities.ts';
@@ -9,13 +9,11 @@ import { type GrantKind, type Resource } from '../../../cluster/accounts/model/g
 import type { NodeDirectory } from '../../../core/nodes/controller/directory.ts';
 import { placementRole } from '../../../core/scheduler/placement/demand.ts';
 import { type AdmissionRequest, workOf } from '../../../core/tasks/admission/admission.ts';
-import { reachesHomeOf } from '../../../domain/nodes/served-shares.ts';
 import {
   hostPathOf,
   innermostShareOf,
   isInside,
   type MountRequest,
-  missingShare,
   shareNameOf,
   shareNamesAround,
 } from '../../../domain/nodes/shares.ts';
@@ -26,13 +24,17 @@ import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { type Owned, ownedBy, ownedByCluster } from '../../../lib/principals.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
-import { commitWith } from '../../../platform/store/controller/collection.ts';
-import { stopBatchWork, type WorkSources } from '../controller/owned-work.ts';
+import {
+  type ReasonToStop,
+  stopWork,
+  type WorkSources,
+  withoutForbiddenVersions,
+} from '../controller/owned-work.ts';
 import type { Services } from '../controller/services.ts';
 import { type Reference, referencesOf } from '../controller/spec-references.ts';
 import type { ServiceSecrets, ServiceVolumes } from '../controller/storage.ts';
 import { existingPathsOf } from '../model/created-paths.ts';
-import { replicaSpecs, type ServiceRecord } from '../model/service.ts';
+import { type ServiceRecord } from '../model/service.ts';
 import { runningPrivileges } from '../projects/admission.ts';
 import { mayMount, unlockedPathsOf } from '../projects/model/project.ts';
 
@@ -51,7 +53,7 @@ export const specFields = { service: 'links', volume: 'volumes', secret: 'secret
 
 /**
  * Returns the share with this directory or name, on every node that has it. Shares belong to the cluster,
- * so only operators can grant one.
+ * so only admins can grant one.
  */
 export function shareNamed(name: string): Resource {
   return { kind: 'share', name, ...ownedByCluster, createdAt: 0 };
@@ -82,9 +84,13 @@ export class GrantedAccess {
    * Whether a grant gives work this access. Only a grant to the work's owner counts, so that a grantee
    * cannot pass a resource on, and revoking the grant finds all work that relies on it.
    */
-  isGranted({ kind, name, access }: Reference, request: AdmissionRequest): boolean {
+  isGranted(reference: Reference, request: AdmissionRequest): boolean {
+    return this.isGrantedTo(workOf(request), reference);
+  }
+
+  isGrantedTo(work: Owned, { kind, name, access }: Reference): boolean {
     const resource = this.resourceOf(kind, name);
-    return resource !== undefined && this.#deps.grants.allows(resource, workOf(request), access);
+    return resource !== undefined && this.#deps.grants.allows(resource, work, access);
   }
 
   /**
@@ -140,63 +146,6 @@ export class GrantedAccess {
   }
 
   /**
-   * Throws PERMISSION_DENIED if the mount could give the caller the login of the work's owner. Nodes compare
-   * `--user` only with that owner, so they cannot keep out a caller who controls the work.
-   */
-  protectHome({ source }: MountRequest, caller: Actor, work: Owned): void {
-    const { access, identities, nodeDirectory } = this.#deps;
-    if (access.may(caller, 'share.useHome', work)) return;
-    const nodes = [...nodeDirectory.allLive()];
-    const isHome = nodes.some(({ shares }) => reachesHomeOf(shares, source, work.owner));
-    // A running task keeps a share that was removed, and stored work gets one that is added later.
-    const mayBeAdminHome =
-      work.owner.startsWith('user:') &&
-      (identities.roleOfAnyOwner(work.owner) ?? 'admin') === 'admin' &&
-      nodes.every(({ isLent, shares }) => isLent || missingShare(shares, { source }));
-    if (!isHome && !mayBeAdminHome) return;
-    throw new MusterError(
-      'PERMISSION_DENIED',
-      `only an admin or ${work.owner} with their full role may control work that mounts ${source}`,
-      {
-        details: isHome
-          ? 'the share is a home directory, which can contain logins and SSH keys'
-          : 'no managed node shares that directory now, so it could be a home directory with a login',
-        suggestion: 'ask the owner or an admin to do this; an operator can still stop the work',
-      },
-    );
-  }
-
-  /** Like `protectHome`, for a volume that stands in for a shared directory. */
-  protectHomeCopy(name: string, caller: AuthenticatedCaller): void {
-    const volume = this.#deps.volumes.find(name);
-    if (volume?.standIn && volume.standIn.project === undefined)
-      this.protectHome({ source: volume.standIn.source }, caller, volume);
-  }
-
-  /**
-   * Throws PERMISSION_DENIED if the volume may hold files that the caller could not reach in their original
-   * place. No service protects them once they are set aside, or their project is removed.
-   */
-  protectCopiedFiles(name: string, caller: AuthenticatedCaller): void {
-    const { access, volumes } = this.#deps;
-    this.protectHomeCopy(name, caller);
-    const volume = volumes.find(name);
-    if (!volume || (volume.setAsideFrom ?? volume.standIn?.project) === undefined) return;
-    // Only a user can have a session with a lower role.
-    const isOwnKey = !volume.owner.startsWith('user:') && access.owns(caller, volume);
-    if (isOwnKey || access.may(caller, 'share.useHome', volume)) return;
-    throw new MusterError(
-      'PERMISSION_DENIED',
-      `only admins and its owner may use the volume ${name}`,
-      {
-        reason: { code: 'admin_required' },
-        details: 'it may hold the files of a home directory, or of a project with host access',
-        suggestion: 'ask the owner or an admin to do this',
-      },
-    );
-  }
-
-  /**
    * Returns an error unless the mount is in the share that it names. Without a node, nothing checks
    * this. A node that has not registered since the controller started has unknown shares, but runs nothing.
    */
@@ -239,13 +188,11 @@ export class GrantedAccess {
     if (this.#deps.access.may(actor, 'share.mount', { ...shareNamed(name), isGranted, isShared }))
       return undefined;
     const grantee = work.owner;
-    const command = /^(user|key):/.test(grantee)
-      ? `muster shares grant SHARE ${grantee}${access === 'write' ? ' --write' : ''}`
-      : promotionOf(grantee);
+    const command = `muster shares grant SHARE ${grantee}${access === 'write' ? ' --write' : ''}`;
     const isInactive = this.#deps.identities.roleOfAnyOwner(grantee) === null;
     return new MusterError(
       'PERMISSION_DENIED',
-      `using the shared directory ${name} requires a grant or the operator role`,
+      `using the shared directory ${name} requires a grant or the admin role`,
       {
         details: `${grantee} has no grant for ${access} access to a share that contains it`,
         suggestion: isInactive
@@ -352,7 +299,7 @@ export class GrantedAccess {
       access === 'write' && this.isGranted({ kind, name, access: 'read' }, { caller });
     return new MusterError(
       'PERMISSION_DENIED',
-      `using the ${kind} ${name} requires a grant or the operator role`,
+      `using the ${kind} ${name} requires a grant or the admin role`,
       {
         details: `the ${kind} belongs to ${target.owner}, and ${caller.principal.actor} has no accepted grant for ${access} access`,
         suggestion: isReadable
@@ -404,51 +351,27 @@ export interface Workloads extends WorkSources {
   readonly granted: GrantedAccess;
 }
 
-function isRevoked(granted: GrantedAccess, service: ServiceRecord, spec: TaskSpec): boolean {
-  return replicaSpecs({ spec, replicas: service.replicas }).some(
-    (one) => granted.revokedReference(service, one) !== undefined,
-  );
+function revocationIn(granted: GrantedAccess): ReasonToStop {
+  return (work) => {
+    const revoked = granted.revokedReference(work, work.spec);
+    return revoked && `the grant on the ${revoked.kind} ${revoked.name} was revoked`;
+  };
 }
 
-/**
- * Drops the version history if the previous version relies on a revoked grant, because an automatic rollback
- * checks no access. An older version must not take its place: the names that it uses are not reserved.
- */
+/** Drops the version history if the previous version relies on a revoked grant. */
 export function withoutRevokedVersions(
   granted: GrantedAccess,
   service: ServiceRecord,
 ): ServiceRecord {
-  const [previous] = service.earlier;
-  return previous && isRevoked(granted, service, previous.spec)
-    ? { ...service, earlier: [] }
-    : service;
+  return withoutForbiddenVersions(service, revocationIn(granted));
 }
 
-/**
- * Stops the services, pauses the schedules, and cancels the job arrays and tasks of these owners that rely
- * on a revoked grant. Resolves with their names or ids. It is idempotent.
- */
-export async function stopRevokedWork(
+/** Stops the work of these owners that relies on a revoked grant. See `stopWork`. */
+export function stopRevokedWork(
   workloads: Workloads,
   owners: ReadonlySet<string>,
 ): Promise<string[]> {
-  const { services, granted } = workloads;
-  const reasonFor = (work: Owned & { readonly spec: TaskSpec }) => {
-    const revoked = owners.has(work.owner) ? granted.revokedReference(work, work.spec) : undefined;
-    return revoked && `the grant on the ${revoked.kind} ${revoked.name} was revoked`;
-  };
-  const stopped: string[] = [];
-  // Each save changes memory at once. Awaiting one in a loop would make the remaining records stale.
-  const saves: Promise<unknown>[] = [];
-  for (const service of services.all.filter(({ owner }) => owners.has(owner))) {
-    const next = withoutRevokedVersions(granted, service);
-    const stops = !service.isStopped && isRevoked(granted, service, service.spec);
-    if (stops) stopped.push(service.name);
-    if (stops || next !== service)
-      saves.push(services.save({ ...next, isStopped: service.isStopped || stops }, commitWith()));
-  }
-  const [others] = await Promise.all([stopBatchWork(workloads, reasonFor), ...saves]);
-  return [...stopped, ...others];
+  return stopWork(workloads, owners, revocationIn(workloads.granted));
 }
 
 /** Returns the names of the shares that could contain a mount: its `share`, its source and each parent. */

@@ -24,7 +24,7 @@ const callerOf =
   };
 const admin = callerOf(await cluster.key('admin'));
 
-const newUser = async (name: string, role: 'submitter' | 'operator' | 'admin') =>
+const newUser = async (name: string, role: 'submitter' | 'admin') =>
   callerOf(await cluster.login(name, role));
 const bob = await newUser('bob', 'submitter');
 
@@ -185,16 +185,6 @@ test('a grant on one share does not admit a source with the name of another', as
   assert.match((await mal(403, 'tasks', { command: ['true'], mounts })).text, /requires a grant/);
 });
 
-test('a queued task does not get a share after its owner has lost the role for it', async () => {
-  const ann = await newUser('ann', 'operator');
-  await cli('nodes', 'drain', 'main');
-  await ann(20, 'tasks', { command: ['true'], mounts: [share], requirements: { node: 'main' } });
-  await cli('users', 'role', 'ann', 'submitter');
-  await cli('nodes', 'undrain', 'main');
-  const assignment = await main.worker.next('task_assign');
-  assert.match(JSON.stringify(assignment), /"refusal":"[^"]*requires a grant/);
-});
-
 /** Deploys a service on the share, and returns the path that restarts it. */
 async function deployOnShare(caller: typeof admin, name: string): Promise<string> {
   await caller(20, 'services', { name, spec: { command: ['true'], mounts: [share] } });
@@ -202,8 +192,7 @@ async function deployOnShare(caller: typeof admin, name: string): Promise<string
 }
 
 async function newKey(creator: typeof admin, name: string) {
-  const { key }: { key: string } = (await creator(20, 'keys', { name, role: 'operator' })).json
-    .data;
+  const { key }: { key: string } = (await creator(20, 'keys', { name, role: 'admin' })).json.data;
   return callerOf(key);
 }
 
@@ -222,6 +211,7 @@ test('disabling or removing a demoted user returns no share to the work of the u
     await cli(...command.split(' '));
     for (const path of restarts) assert.match((await admin(403, path)).text, /requires a grant/);
   }
+  for (const name of ['of-user', 'of-key']) await admin(20, `services/${name}/stop`);
 });
 
 test('the work of a removed key keeps the shares that its role allowed', async () => {

@@ -42,7 +42,7 @@ export const imageUpdates = defineEndpoints('services', {
   schedule: endpoint({
     route: 'POST /image-updates/schedule',
     summary: 'Check the images of all services on a schedule, or with a null `cron`, stop doing so',
-    role: 'operator',
+    role: 'admin',
     input: { cron: nullable(scheduleFields.cron), zone: scheduleFields.zone },
     output: ImageUpdates,
     audit: ({ cron }) => ({

@@ -1,7 +1,6 @@
 /** Completes the spec of a Slurm job, and submits it as the caller's task or job array. */
 
 import { pinned } from '../../../core/scheduler/placement/selector.ts';
-import { workOf } from '../../../core/tasks/admission/admission.ts';
 import { indexesOf, parseArraySelection } from '../../../core/tasks/arrays/model/index-ranges.ts';
 import { quoteWord } from '../../../core/tasks/arrays/model/placeholders.ts';
 import { userRefusal } from '../../../domain/nodes/served-shares.ts';
@@ -146,7 +145,7 @@ export async function submitJob(deps: SlurmDeps, input: Submission, call: Call) 
     );
   if (!spec.host_network)
     warnings.push(
-      'the job cannot accept connections, as Dask workers must; that requires the operator role, or worker.host_network = "everyone" on the nodes',
+      'the job cannot accept connections, as Dask workers must; an admin can permit that with: muster users limit USER --host-network',
     );
   return {
     id: job.id,
@@ -216,11 +215,7 @@ function isPermitted(
     const path = isRelevant ? hostPathOf(shares, mount.source) : undefined;
     return path !== undefined && userRefusal(shares, path, caller.principal.id) !== null;
   });
-  return (
-    !isRestricted &&
-    passes(() => granted.requireShare(mount, { caller })) &&
-    passes(() => granted.protectHome(mount, caller, workOf({ caller })))
-  );
+  return !isRestricted && passes(() => granted.requireShare(mount, { caller }));
 }
 
 function withMounts(spec: TaskSpec, added: readonly HostMount[], originId: string): TaskSpec {

@@ -13,7 +13,6 @@ import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import type { Services } from '../../services/controller/services.ts';
 import { locatedSpec } from '../../services/model/data-location.ts';
 import { type ServiceRecord, usesVolume } from '../../services/model/service.ts';
-import { checkServiceRemoval } from '../../services/projects/admission.ts';
 import type { Activation } from '../controller.ts';
 import {
   type Anchor,
@@ -108,17 +107,10 @@ export class Applications {
 
   /** Throws unless the caller may stop the services, and read and replace their data. */
   authorise(caller: AuthenticatedCaller, application: Application): void {
-    const { access, volumes, transfers, tasks } = this.#deps;
+    const { access, volumes, transfers } = this.#deps;
     for (const name of application.volumes)
       if (volumes.find(name)) transfers.authorised(caller, name);
-    const [nodeId = null] = this.nodesOf(application);
-    for (const service of application.services) {
-      access.require(caller, 'service.manage', service);
-      checkServiceRemoval(this.#deps, service.name, { caller });
-      // The copy of a host path can become a volume, which its owner can export.
-      if (hostMountsOf(service.spec).length > 0 && !access.may(caller, 'workload.usePrivileges'))
-        tasks.checkCommandAccess(caller, { ...service, nodeId });
-    }
+    for (const service of application.services) access.require(caller, 'service.manage', service);
   }
 
   /** The nodes that have data of the application. */

@@ -4,8 +4,7 @@ import { randomUUID } from 'node:crypto';
 import type { Identities } from '../../../cluster/accounts/controller/identities.ts';
 import { nextRun } from '../../../core/tasks/schedules/model.ts';
 import { isInside } from '../../../domain/nodes/shares.ts';
-import { lesserRole } from '../../../domain/roles.ts';
-import { blobsOf, hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
+import { blobsOf } from '../../../domain/tasks/storage-spec.ts';
 import { partNamesOf } from '../../../execution/volumes/model/jobs.ts';
 import { shellWords } from '../../../lib/command-text.ts';
 import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
@@ -21,7 +20,6 @@ import {
 import type { Store } from '../../../platform/store/ports.ts';
 import type { Secrets } from '../../secrets/controller.ts';
 import { serviceLimits } from '../../services/limits.ts';
-import { adminReason } from '../../services/projects/admission.ts';
 import type { BackupRequest, BackupSettings, DataBackupView } from '../api.ts';
 import {
   type Anchor,
@@ -158,19 +156,12 @@ export class VolumeBackups {
 
   /** Saved settings keep their meaning if another project, service or volume later takes the name. */
   #anchorOf(caller: AuthenticatedCaller, name: string): Anchor {
-    const { applications, volumes, access } = this.#deps;
+    const { access, applications } = this.#deps;
     const saved = this.active.find((it) => it.name === name);
     if (saved && access.owns(caller, saved)) return { kind: saved.kind, name };
     // This rejects an ambiguous name, with which another user could divert the backup of a project.
     const anchor = applications.require(name);
-    if (saved) return { kind: saved.kind, name };
-    const [owned, volume] = [this.#ownerOf(anchor), volumes.find(name)];
-    // An operator may back up the volume of a service of the same name, but not its spec.
-    const isOnlyVolume =
-      volume &&
-      volume.ownerId === owned?.ownerId &&
-      !access.may(caller, 'service.readSpec', volume);
-    return isOnlyVolume ? { kind: 'volume', name } : anchor;
+    return saved ? { kind: saved.kind, name } : anchor;
   }
 
   /** Saves the settings in the request, if it has any, and starts a backup. */
@@ -344,7 +335,6 @@ export class VolumeBackups {
       reader: {
         ...ownedBy(caller.principal),
         createdAt: configuredAt,
-        isAdmin: access.may(caller, 'workload.usePrivileges'),
       },
       pauseMsMax: request.max_pause_ms ?? serviceLimits.copyPauseMsDefault,
       ...(cron !== undefined && { schedule: { cron, zone } }),
@@ -374,8 +364,6 @@ export class VolumeBackups {
       );
     }
     this.#deps.access.require(caller, 'service.manage', service);
-    const [nodeId = null] = this.#deps.applications.nodesOf(data);
-    this.#deps.tasks.checkCommandAccess(caller, { ...service, nodeId });
     return service.id;
   }
 
@@ -554,10 +542,7 @@ export class VolumeBackups {
     const { access, identities, secrets, definitions } = this.#deps;
     const { reader, name } = record;
     const { definition, warnings } = await definitions.of(record);
-    const actor = access.ownerOf(
-      reader,
-      reader.isAdmin ? identities.lastingRoleOf(reader) : 'submitter',
-    );
+    const actor = access.ownerOf(reader, identities.lastingRoleOf(reader));
     // A secret is at least as confidential as the variables in a spec. A grant allows only its use.
     const mayRead = (owned: Owned | undefined) =>
       owned !== undefined && access.may(actor, 'service.readSpec', owned);
@@ -590,7 +575,7 @@ export class VolumeBackups {
   }
 
   async #runPreCommand({ reader, preCommand }: BackupRecord): Promise<Warnings> {
-    const { services, queue, jobs, stopping, access, identities, granted } = this.#deps;
+    const { services, queue, jobs, stopping, access, identities } = this.#deps;
     const service = services.all.find(({ id }) => id === preCommand?.serviceId);
     if (preCommand === undefined || service === undefined) return [];
     const replica = queue.dispatcher
@@ -599,18 +584,20 @@ export class VolumeBackups {
     // A service that is stopped, asleep or waiting for a restart does not change its files.
     if (service.isStopped || !replica?.nodeId)
       return [`the pre-backup command was skipped, because ${service.name} has no running replica`];
-    const privileges = adminReason({ ...this.#deps, tasks: queue.dispatcher }, replica.spec);
-    const isInEngine = queue.dispatcher.mayRunInEngine(replica, replica.nodeId);
-    if (!reader.isAdmin && (privileges !== undefined || isInEngine)) {
-      throw new MusterError('PERMISSION_DENIED', `${service.name} has become privileged`, {
-        details: 'an admin must set the pre-backup command again',
-      });
-    }
-    // The owner may have added a mount since the command was saved.
-    const role = identities.lastingRoleOf(reader) ?? 'submitter';
-    const author = access.ownerOf(reader, reader.isAdmin ? role : lesserRole(role, 'operator'));
-    for (const mount of hostMountsOf(replica.spec))
-      if (mount.project === undefined) granted.protectHome(mount, author, service);
+    if (
+      !access.may(
+        access.ownerOf(reader, identities.lastingRoleOf(reader)),
+        'service.manage',
+        service,
+      )
+    )
+      throw new MusterError(
+        'PERMISSION_DENIED',
+        `${reader.owner} may no longer run commands in ${service.name}`,
+        {
+          details: 'its owner or an admin must set the pre-backup command again',
+        },
+      );
     const { id: task_id, attempt, nodeId } = replica;
     return await jobs.run(
       { nodeId, job: { action: 'exec', task_id, attempt, command: preCommand.command } },

@@ -319,7 +319,7 @@ export class VolumeReplications {
       .find((part) => !owners.includes(ownerKey(part)));
     if (foreign)
       throw refusal(
-        `${foreign.name} has another owner; an operator must run muster volumes replicate ${anchor.name}`,
+        `${foreign.name} has another owner; an admin must run muster volumes replicate ${anchor.name}`,
       );
     const other = this.#deps.applications.replicationsOf(application).find((one) => one.id !== id);
     if (other)

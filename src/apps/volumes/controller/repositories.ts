@@ -14,7 +14,6 @@ import { matches } from '../../../lib/validate.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import type { Secrets } from '../../secrets/controller.ts';
 import { serviceLimits } from '../../services/limits.ts';
-import { checkSecretUse } from '../../services/projects/admission.ts';
 import type { RepositoryOptions } from '../api.ts';
 import type { VolumeRecord } from '../controller.ts';
 import {
@@ -132,7 +131,10 @@ export class Repositories {
     const password = secretOf(options.password_secret ?? defaultPasswordSecret);
     const { s3_region: region, s3_key_id_secret: keyId, s3_key_secret: key } = options;
     if (kind === 's3') {
-      this.#deps.access.require(caller, 'backup.useS3');
+      if (!this.#deps.access.may(caller, 'backup.useS3'))
+        throw new MusterError('PERMISSION_DENIED', 'S3 requires permission for the host network', {
+          suggestion: 'an admin can run: muster users limit USER --host-network',
+        });
       const s3 = {
         keyId: secretOf(keyId ?? 'AWS_ACCESS_KEY_ID'),
         key: secretOf(key ?? 'AWS_SECRET_ACCESS_KEY'),
@@ -198,10 +200,9 @@ export class Repositories {
     if (!this.#deps.access.may(caller, 'secret.manage', secret))
       throw new MusterError(
         'PERMISSION_DENIED',
-        `using the secret ${name} of ${secret.owner} requires the operator role`,
+        `using the secret ${name} of ${secret.owner} requires the admin role`,
         { suggestion: advice },
       );
-    checkSecretUse(this.#deps, secret, { caller });
     // Check a secret that belongs to another user. Any user can claim a default name such as
     // RESTIC_PASSWORD, and could then read the backups.
     if (secret.owner !== volumeOwner)

@@ -274,7 +274,7 @@ export class Restores {
     const written = receivers.flatMap((it) => ('volume' in it ? it.volume : []));
     for (const name of written)
       admission.check(
-        ['access', 'command'],
+        ['access'],
         { command: [], volumes: [{ name, target: '/data' }] },
         { caller },
       );

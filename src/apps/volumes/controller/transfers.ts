@@ -26,7 +26,6 @@ import { noSuch } from '../../../platform/store/controller/collection.ts';
 import { specUsers, type TaskCreators } from '../../services/controller/spec-references.ts';
 import type { GrantedAccess } from '../../services/grants/controller.ts';
 import { serviceLimits } from '../../services/limits.ts';
-import { checkVolumeUse } from '../../services/projects/admission.ts';
 import type { VolumeOperationView } from '../api.ts';
 import type { VolumeRecord, Volumes } from '../controller.ts';
 import { applicationOf } from '../model/application.ts';
@@ -36,10 +35,7 @@ import type { StaleCopies } from './stale-copies.ts';
 
 export interface TransferDeps extends TaskCreators {
   readonly access: Authoriser;
-  readonly granted: Pick<
-    GrantedAccess,
-    'requireShare' | 'misnamedShare' | 'hostPathRefusal' | 'protectCopiedFiles' | 'protectHome'
-  >;
+  readonly granted: Pick<GrantedAccess, 'requireShare' | 'misnamedShare' | 'hostPathRefusal'>;
   readonly volumes: Volumes;
   readonly jobs: NodeJobs;
   readonly copier: Copier;
@@ -135,8 +131,6 @@ export class VolumeTransfers {
         volumes.all.map((one) => one.name),
       );
     access.require(caller, 'volume.manage', volume);
-    checkVolumeUse(this.#deps, volume, { caller });
-    this.#deps.granted.protectCopiedFiles(name, caller);
     return volume;
   }
 
@@ -375,11 +369,7 @@ export class VolumeTransfers {
     options: ReplaceOptions,
   ): VolumeRecord {
     const { volumes, nodeDirectory, queue, admission, clock } = this.#deps;
-    admission.check(
-      ['access', 'command'],
-      { command: [], volumes: [{ name, target: '/data' }] },
-      { caller },
-    );
+    admission.check(['access'], { command: [], volumes: [{ name, target: '/data' }] }, { caller });
     const known = volumes.find(name);
     // A grant allows mounting a volume, but not replacing it.
     if (known) this.authorised(caller, name);

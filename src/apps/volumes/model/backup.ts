@@ -64,7 +64,7 @@ export interface BackupRecord extends Owned, Anchor {
   /** See `ReplicationRecord.owners`. The record itself has the owner of its anchor. */
   readonly owners: readonly string[];
   /** The caller who saved the settings. Each backup has only the specs and secrets that they may read. */
-  readonly reader: Owned & { readonly isAdmin: boolean };
+  readonly reader: Owned;
   /** See `selectParts`. */
   readonly exclude: readonly string[];
   readonly live: readonly string[];

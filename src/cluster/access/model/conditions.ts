@@ -4,14 +4,20 @@ import { type ApiRole, hasRole, scopesAllow } from '../../../domain/roles.ts';
 import type { Owned } from '../../../lib/principals.ts';
 import type { Condition } from './decide.ts';
 
-export const operator: Condition = ({ role }) => hasRole(role, 'operator');
-
 export const admin: Condition = ({ role }) => hasRole(role, 'admin');
 
 export const auditScope: Condition = ({ scopes }) =>
   scopes === undefined || scopesAllow(scopes, 'audit');
 
-export const owner: Condition<Owned> = ({ id }, resource) => resource.ownerId === id;
+interface MaybeCapped extends Owned {
+  readonly spec?: { readonly role_max?: ApiRole } | undefined;
+}
+
+/** A memory ticket has the id of its key. Of an admin's resources, it owns only work with a capped role. */
+export const owner: Condition<MaybeCapped> = ({ id, role }, resource, owners) =>
+  resource.ownerId === id &&
+  (hasRole(role, resource.spec?.role_max ?? 'admin') ||
+    owners.roleOfAnyOwner(resource.owner) !== 'admin');
 
 /** The principal owns a region, whose memory server knows its owner by `Owners.memoryNameOf`. */
 export const regionOwner: Condition<{ readonly owner: string | null }> = (
@@ -24,15 +30,8 @@ export const regionOwner: Condition<{ readonly owner: string | null }> = (
 export const sameName: Condition<{ readonly owner: string | null }> = ({ actor }, resource) =>
   resource.owner === actor;
 
-export const ownerIsOperator: Condition<Owned> = (_, resource, owners) =>
-  hasRole(owners.roleOfAnyOwner(resource.owner), 'operator');
-
 export const ownerIsAdmin: Condition<Owned> = (_, resource, owners) =>
-  hasRole(owners.roleOfAnyOwner(resource.owner), 'admin');
-
-/** A session or an MCP client can have a lower role than its user. */
-export const hasRoleOfOwner: Condition<Owned> = ({ role }, resource, owners) =>
-  hasRole(role, owners.roleOfAnyOwner(resource.owner) ?? 'admin');
+  owners.lastingRoleOf(resource) === 'admin';
 
 export const ownerIsGone: Condition<Owned> = (_, resource, owners) =>
   owners.roleOfAnyOwner(resource.owner) === null;
@@ -44,7 +43,7 @@ export interface Grantable extends Owned {
 
 export const granted: Condition<Grantable> = (_, { isGranted }) => isGranted;
 
-export interface Shareable extends Grantable {
+export interface Shareable extends Grantable, MaybeCapped {
   /** Nothing makes the resource private, and the setting `users.sharing` is on. */
   readonly isShared: boolean;
 }
@@ -68,11 +67,11 @@ export interface Use extends Grantable, ForWork {
 
 export const alreadyUsed: Condition<Use> = (_, { isAlreadyUsed }) => isAlreadyUsed;
 
-export const workOfOther: Condition<ForWork> = (principal, { work }, owners) =>
-  work !== undefined && !owner(principal, work, owners);
+export const workOfOther: Condition<ForWork> = ({ id }, { work }) =>
+  work !== undefined && work.ownerId !== id;
 
-export const workOfOperator: Condition<ForWork> = (principal, { work }, owners) =>
-  work !== undefined && ownerIsOperator(principal, work, owners);
+export const workOfAdmin: Condition<ForWork> = (principal, { work }, owners) =>
+  work !== undefined && ownerIsAdmin(principal, work, owners);
 
 export const ownedByWorkOwner: Condition<Owned & ForWork> = (_, resource) =>
   resource.work?.owner === resource.owner;
@@ -80,44 +79,12 @@ export const ownedByWorkOwner: Condition<Owned & ForWork> = (_, resource) =>
 export interface HostNetworkFacts {
   /** Some node has the setting `worker.host_network = "everyone"`. */
   readonly isOpenOnSomeNode: boolean;
-  /** The role with which the work is placed. */
-  readonly placementRole: ApiRole;
 }
 
 export const openOnSomeNode: Condition<HostNetworkFacts> = (_, facts) => facts.isOpenOnSomeNode;
 
-export const placedAsOperator: Condition<HostNetworkFacts> = (_, { placementRole }) =>
-  hasRole(placementRole, 'operator');
-
-export interface RoleCap {
-  /** A role that is lower than the role of the work's owner, or undefined if there is no such limit. */
-  readonly roleCap: ApiRole | undefined;
-}
-
-export const uncapped: Condition<RoleCap> = (_, { roleCap = 'admin' }) => roleCap === 'admin';
-
-export const cappedAtOperator: Condition<RoleCap> = (_, { roleCap }) => roleCap === 'operator';
-
-export interface InProject extends ForWork {
-  /** The project's oldest service, if it has one. */
-  readonly founder: Owned | undefined;
-}
-
-export interface ProjectNetwork extends InProject {
-  readonly members: readonly Owned[];
-}
-
-export const ownsFounder: Condition<InProject> = (principal, { founder }, owners) =>
-  founder !== undefined && owner(principal, founder, owners);
-
-export const ownsMember: Condition<ProjectNetwork> = (principal, { members }, owners) =>
-  members.some((member) => owner(principal, member, owners));
-
-export const workOwnerIsMember: Condition<ProjectNetwork> = (_, { work, members }) =>
-  members.some((member) => member.owner === work?.owner);
-
-export const namedLikeFounder: Condition<Owned & InProject> = (_, member) =>
-  member.owner === member.founder?.owner;
+export const permittedHostNetwork: Condition = ({ actor }, _, owners) =>
+  owners.hasHostNetwork(actor);
 
 export interface GrantFacts extends Owned {
   /** The user or key that holds the grant. Undefined if there is no grant, or its holder was removed. */

@@ -1,6 +1,7 @@
 /** The form of an access rule, and how it is evaluated. */
 
 import type { ApiRole, Scope } from '../../../domain/roles.ts';
+import type { Owned } from '../../../lib/principals.ts';
 
 /** The fields of a principal that rules can read. */
 export interface Subject {
@@ -17,6 +18,10 @@ export interface Owners {
   memoryNameOf(owner: string): string;
   /** Null if the owner no longer exists or has no role. */
   roleOfAnyOwner(owner: string): ApiRole | null;
+  /** Like `roleOfAnyOwner`, but a removed key keeps its role. */
+  lastingRoleOf(resource: Owned): ApiRole | null;
+  /** Whether an admin has permitted the host network for this owner. */
+  hasHostNetwork(owner: string): boolean;
 }
 
 export type Condition<Facts = unknown> = (
@@ -33,10 +38,6 @@ export function anyOf<Facts>(
   ...clauses: readonly (Condition<Facts> | Condition<Facts>[])[]
 ): Rule<Facts> {
   return clauses.map((clause) => (Array.isArray(clause) ? clause : [clause]));
-}
-
-export function not<Facts>(condition: Condition<Facts>): Condition<Facts> {
-  return (principal, facts, owners) => !condition(principal, facts, owners);
 }
 
 export function allows<Facts>(

@@ -13,12 +13,14 @@ const roles: Readonly<Record<string, ApiRole>> = {
   'user:anna': 'submitter',
   'key:of-anna': 'submitter',
   'user:ben': 'submitter',
-  'user:olga': 'operator',
+  'user:olga': 'admin',
   'user:ada': 'admin',
 };
 const owners: Owners = {
   memoryNameOf: (owner) => owner,
   roleOfAnyOwner: (owner) => roles[owner] ?? null,
+  lastingRoleOf: ({ owner }) => roles[owner] ?? null,
+  hasHostNetwork: (owner) => owner === 'user:ben',
 };
 
 function principal(actor: string): Subject {
@@ -28,7 +30,7 @@ function principal(actor: string): Subject {
 const anna = principal('user:anna');
 const annasKey = principal('key:of-anna');
 const ben = principal('user:ben');
-const operator = principal('user:olga');
+const otherAdmin = principal('user:olga');
 const admin = principal('user:ada');
 
 const of = ({ actor }: Pick<Subject, 'actor'>, createdAt = since): Owned => ({
@@ -51,19 +53,13 @@ const ownerOnly: readonly Case<Owned>[] = [
   [{ id: 'key:ci/1', actor: 'key:ci', role: 'submitter' }, 'may not', of(ben)],
   [ben, 'may not', ofRemovedUser],
 ];
-const ownerOrOperator: readonly Case<Owned>[] = [...ownerOnly, [operator, 'may', of(anna)]];
 const ownerOrAdmin: readonly Case<Owned>[] = [
   ...ownerOnly,
-  [operator, 'may not', of(anna)],
+  [{ ...admin, role: 'submitter' }, 'may not', of(admin)],
   [admin, 'may', of(anna)],
 ];
-const operatorsOnly: readonly Case<undefined>[] = [
-  [anna, 'may not', undefined],
-  [operator, 'may', undefined],
-  [admin, 'may', undefined],
-];
 const adminsOnly: readonly Case<undefined>[] = [
-  [operator, 'may not', undefined],
+  [anna, 'may not', undefined],
   [admin, 'may', undefined],
 ];
 
@@ -72,13 +68,13 @@ function withFacts<Facts>(all: readonly Case<Owned>[], more: Facts): Case<Owned 
 }
 
 const grantable: readonly Case<Grantable>[] = [
-  ...withFacts(ownerOrOperator, { isGranted: false }),
+  ...withFacts(ownerOrAdmin, { isGranted: false }),
   [ben, 'may', { ...of(anna), isGranted: true }],
 ];
 
 const sharedByAnna = { ...of(anna), isGranted: false, isShared: true };
 const shareable: readonly Case<Shareable>[] = [
-  ...withFacts(ownerOrOperator, { isGranted: false, isShared: false }),
+  ...withFacts(ownerOrAdmin, { isGranted: false, isShared: false }),
   [ben, 'may', { ...of(anna), isGranted: true, isShared: false }],
   [ben, 'may', sharedByAnna],
   [{ ...ben, role: 'viewer' }, 'may not', sharedByAnna],
@@ -92,59 +88,51 @@ const use = (resource: Owned, more: Partial<Use> = {}): Use => ({
   ...more,
 });
 
-const noProject = { work: undefined, founder: undefined };
-
 const cases: { readonly [Of in Action]: readonly Case<FactsOf<Of>>[] } = {
   'work.read': shareable,
-  'task.manage': ownerOrOperator,
+  'task.manage': ownerOrAdmin,
   'task.readSpec': ownerOrAdmin,
-  'task.findAny': operatorsOnly,
+  'task.findAny': adminsOnly,
   'receipt.read': ownerOrAdmin,
-  'array.manage': ownerOrOperator,
-  'schedule.manage': ownerOrOperator,
+  'array.manage': ownerOrAdmin,
+  'schedule.manage': ownerOrAdmin,
   'upload.exceedQuota': adminsOnly,
-  'upload.useAny': operatorsOnly,
-  'service.manage': ownerOrOperator,
+  'upload.useAny': adminsOnly,
+  'service.manage': ownerOrAdmin,
   'service.operate': grantable,
   'service.readSpec': ownerOrAdmin,
-  'service.readAllVisits': operatorsOnly,
-  'service.publishPrivilegedPort': operatorsOnly,
-  'service.claimDomain': operatorsOnly,
-  'project.manage': ownerOrOperator,
-  'secret.manage': ownerOrOperator,
-  'volume.manage': ownerOrOperator,
-  'cache.remove': ownerOrOperator,
-  'backup.manage': ownerOrOperator,
-  'backup.useS3': operatorsOnly,
-  'grant.offer': ownerOrOperator,
+  'service.readAllVisits': adminsOnly,
+  'service.publishPrivilegedPort': adminsOnly,
+  'service.claimDomain': adminsOnly,
+  'project.manage': ownerOrAdmin,
+  'secret.manage': ownerOrAdmin,
+  'volume.manage': ownerOrAdmin,
+  'cache.remove': ownerOrAdmin,
+  'backup.manage': ownerOrAdmin,
+  'backup.useS3': [...adminsOnly, [ben, 'may', undefined]],
+  'grant.offer': ownerOrAdmin,
   'grant.revoke': [
-    ...withFacts(ownerOrOperator, { grantee: 'user:cleo' }),
+    ...withFacts(ownerOrAdmin, { grantee: 'user:cleo' }),
     [ben, 'may', { ...of(anna), grantee: ben.actor }],
     [ben, 'may not', { ...of(anna), grantee: undefined }],
   ],
-  'grant.skipAcceptance': operatorsOnly,
+  'grant.skipAcceptance': adminsOnly,
   'data.entrust': [
     [anna, 'may', of(anna)],
     [annasKey, 'may not', of(anna)],
-    [anna, 'may', of(operator)],
+    [anna, 'may', of(otherAdmin)],
     [anna, 'may', ofRemovedUser],
     [anna, 'may not', of(ben)],
     [admin, 'may not', of(ben)],
   ],
   'workload.usePrivileges': adminsOnly,
-  'checkpoint.resume': ownerOrOperator,
+  'checkpoint.resume': ownerOrAdmin,
   'secret.use': grantable,
   'volume.mount': grantable,
   'share.mount': shareable,
-  'share.useHome': [
-    [anna, 'may', of(anna)],
-    [operator, 'may not', of(anna)],
-    [{ ...admin, role: 'operator' }, 'may not', of(admin)],
-    [admin, 'may', of(anna)],
-  ],
   'volume.storeServiceData': [
     [anna, 'may', use(of(anna))],
-    [anna, 'may', use(of(operator))],
+    [anna, 'may', use(of(otherAdmin))],
     [admin, 'may not', use(of(ben))],
     [admin, 'may not', use(of(ben), { work: of(anna) })],
     [admin, 'may', use(of(ben), { work: of(ben) })],
@@ -152,84 +140,60 @@ const cases: { readonly [Of in Action]: readonly Case<FactsOf<Of>>[] } = {
     [anna, 'may', use(of(ben), { isGranted: true })],
   ],
   'service.link': [
-    ...withFacts(ownerOrOperator, newUse),
+    ...withFacts(ownerOrAdmin, newUse),
     [ben, 'may', use(of(anna), { isGranted: true })],
     [ben, 'may', use(of(anna), { work: of(anna) })],
-    [ben, 'may', use(of(anna), { work: of(operator) })],
-    [ben, 'may not', use(of(operator), { work: of(anna) })],
+    [ben, 'may', use(of(anna), { work: of(otherAdmin) })],
+    [ben, 'may not', use(of(otherAdmin), { work: of(anna) })],
     [anna, 'may not', use(ofFormerAnna, { work: of(anna) })],
-    [{ ...operator, role: 'submitter' }, 'may not', use(of(anna), { work: of(operator) })],
+    [{ ...otherAdmin, role: 'submitter' }, 'may not', use(of(anna), { work: of(otherAdmin) })],
   ],
   'service.claimName': [
     [anna, 'may', of(anna)],
     [anna, 'may not', ofFormerAnna],
     [anna, 'may not', of(ben)],
-    [anna, 'may not', of(operator)],
-    [admin, 'may', of(operator)],
+    [anna, 'may not', of(otherAdmin)],
+    [admin, 'may', of(otherAdmin)],
     [admin, 'may not', of(ben)],
   ],
   'project.join': [
-    [anna, 'may', { work: undefined, founder: of(anna), members: [of(anna), of(ben)] }],
-    [anna, 'may not', { work: undefined, founder: of(anna), members: [of(ben)] }],
-    [ben, 'may not', { work: undefined, founder: of(anna), members: [of(anna), of(ben)] }],
-    [anna, 'may not', { work: of(ben), founder: of(anna), members: [of(anna), of(ben)] }],
-    [operator, 'may', { work: of(ben), founder: of(anna), members: [of(anna), of(ben)] }],
-    [operator, 'may not', { work: of(ben), founder: of(anna), members: [of(anna)] }],
-  ],
-  'project.shareNetwork': [
-    [anna, 'may', { ...of(anna), ...noProject }],
-    [anna, 'may not', { ...of(operator), ...noProject }],
-    [anna, 'may not', { ...of(ben), work: of(ben), founder: undefined }],
-    [anna, 'may not', { ...of(ben), work: undefined, founder: of(ben) }],
-    [operator, 'may', { ...of(admin), ...noProject }],
-    [operator, 'may not', { ...of(ben), ...noProject }],
-    [operator, 'may', { ...of(ben), work: undefined, founder: of(ben) }],
-    [operator, 'may', { ...of(ben), work: of(ben), founder: undefined }],
-    [operator, 'may not', { ...of(ben), work: of(anna), founder: of(ben) }],
-    [operator, 'may not', { ...of(operator), work: of(anna), founder: undefined }],
-  ],
-  'project.exposePrivileges': [
-    [admin, 'may', { ...of(anna), work: of(anna), roleCap: undefined }],
-    [admin, 'may', { ...of(admin), work: of(anna), roleCap: undefined }],
-    [admin, 'may not', { ...of(operator), work: of(admin), roleCap: undefined }],
-    [admin, 'may not', { ...of(admin), work: of(admin), roleCap: 'operator' }],
+    ...ownerOnly,
+    [admin, 'may', of(otherAdmin)],
+    [admin, 'may not', of(anna)],
+    [admin, 'may not', ofRemovedUser],
+    [anna, 'may not', of(admin)],
   ],
   'grant.ignoreRevocation': [
-    [operator, 'may', of(anna)],
+    [otherAdmin, 'may', of(anna)],
     [anna, 'may not', ofFormerAnna],
     [ben, 'may not', of(anna)],
   ],
-  'workload.weakenIsolation': operatorsOnly,
+  'workload.weakenIsolation': adminsOnly,
   'workload.useHostNetwork': [
-    [operator, 'may', { isOpenOnSomeNode: false, placementRole: 'operator' }],
-    [anna, 'may', { isOpenOnSomeNode: true, placementRole: 'submitter' }],
-    [anna, 'may not', { isOpenOnSomeNode: false, placementRole: 'submitter' }],
-    [anna, 'may not', { isOpenOnSomeNode: true, placementRole: 'operator' }],
+    [admin, 'may', { isOpenOnSomeNode: false }],
+    [ben, 'may', { isOpenOnSomeNode: false }],
+    [anna, 'may', { isOpenOnSomeNode: true }],
+    [anna, 'may not', { isOpenOnSomeNode: false }],
   ],
   'workload.receive': [
     [admin, 'may', use(of(anna))],
-    [admin, 'may', use(of(anna), { work: of(operator) })],
+    [admin, 'may', use(of(anna), { work: of(otherAdmin) })],
     [admin, 'may', use(of(anna), { work: of(anna) })],
     [admin, 'may not', use(of(anna), { work: of(ben) })],
     [admin, 'may', use(of(anna), { work: of(ben), isGranted: true })],
     [admin, 'may', use(of(anna), { work: of(ben), isAlreadyUsed: true })],
   ],
-  'workload.enter': [
-    [anna, 'may', { roleCap: undefined }],
-    [operator, 'may', { roleCap: 'operator' }],
-    [anna, 'may not', { roleCap: 'submitter' }],
-  ],
   'region.readHandle': [
     [anna, 'may', { owner: anna.actor }],
     [ben, 'may not', { owner: anna.actor }],
     [ben, 'may not', { owner: null }],
-    [operator, 'may', { owner: anna.actor }],
+    [otherAdmin, 'may', { owner: anna.actor }],
   ],
-  'pool.readOutput': operatorsOnly,
+  'pool.readOutput': adminsOnly,
   'session.manage': [
     [anna, 'may', { isCurrent: true, isOfSignedInUser: false }],
     [anna, 'may', { isCurrent: false, isOfSignedInUser: true }],
-    [operator, 'may not', { isCurrent: false, isOfSignedInUser: false }],
+    [anna, 'may not', { isCurrent: false, isOfSignedInUser: false }],
     [admin, 'may', { isCurrent: false, isOfSignedInUser: false }],
   ],
   'audit.search': [

@@ -21,6 +21,10 @@ const quotas = {
   ),
   max_gpus: nullable(Type.Integer({ minimum: 0, maximum: 1e6, description: quota })),
   requests_per_minute: RequestsPerMinute,
+  host_network: Type.Boolean({
+    description:
+      'permits the host network, multi-node jobs and S3 backups, which admins always have',
+  }),
 };
 
 export const User = namedObject('User', {
@@ -84,7 +88,8 @@ export const users = defineEndpoints('users', {
   setRole: endpoint({
     route: 'POST /users/:name/role',
     summary: 'Change the role of a user',
-    description: 'The change applies from the next request of that user.',
+    description:
+      'The change applies from the next request of that user. Demoting an admin cancels the active tasks of the user and of their keys, and stops their services and schedules that need the admin role.',
     role: 'admin',
     input: { name, role: Role },
     output: refTo(User),
@@ -122,8 +127,10 @@ export const users = defineEndpoints('users', {
   }),
   setLimits: endpoint({
     route: 'POST /users/:name/limits',
-    summary: 'Set the fair-share weight, quotas and request rate limit of an account',
-    description: 'Running tasks are not affected. Omitted fields keep their values.',
+    summary:
+      'Set the fair-share weight, quotas, request rate limit and host network permission of an account',
+    description:
+      'Running tasks are not affected, except that they are cancelled if they lose the host network. Omitted fields keep their values.',
     role: 'admin',
     input: {
       name,

@@ -27,7 +27,7 @@ function machine() {
   const dependents = new Set<string>();
   const signins = new HostSignins({
     accounts,
-    roles: { admin: ['@sudo'], operator: ['carol'], viewer: [] },
+    roles: { admin: ['@sudo'], submitter: ['carol'], viewer: [] },
     clock,
     admit: async (name) => {
       if (taken.has(name)) throw new MusterError('CONFLICT', 'taken');

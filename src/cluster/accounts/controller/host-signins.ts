@@ -30,7 +30,6 @@ export interface HostSigninDeps {
 export function hostRoles(config: Config): HostRoles {
   return {
     admin: listOf(config, 'pam.admins'),
-    operator: listOf(config, 'pam.operators'),
     submitter: listOf(config, 'pam.submitters'),
     viewer: listOf(config, 'pam.viewers'),
     guest: listOf(config, 'pam.guests'),

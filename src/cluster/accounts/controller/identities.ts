@@ -65,7 +65,7 @@ export class Identities implements IdentitySource {
     const session = this.#sessions.find(secret);
     if (session === undefined) return undefined;
     const { user, maker = null } = session.record;
-    const role = this.roleOf(session.record);
+    const role = this.roleOfUser(user);
     return role && { user, role, sessionId: session.id, maker };
   }
 
@@ -75,7 +75,7 @@ export class Identities implements IdentitySource {
   }
 
   #isAdmin(user: string): boolean {
-    return this.roleOf({ user, role: 'admin' }) === 'admin';
+    return this.roleOfUser(user) === 'admin';
   }
 
   /** PAM or single sign-on can demote the last admin. Root must still be able to appoint another. */
@@ -91,7 +91,7 @@ export class Identities implements IdentitySource {
   /** Returns the users who have a login on each node, by node id. */
   loginsByNode(): ReadonlyMap<string | undefined, readonly { user: string; role: ApiRole }[]> {
     const logins = this.#keys.list().flatMap(({ id, nodeId, user = '' }) => {
-      const role = nodeId === undefined ? undefined : this.roleOf({ user, role: 'admin' });
+      const role = nodeId === undefined ? undefined : this.roleOfUser(user);
       return role && this.#keys.valid(id) ? [{ nodeId, user, role }] : [];
     });
     return Map.groupBy(logins, ({ nodeId }) => nodeId);
@@ -136,7 +136,7 @@ export class Identities implements IdentitySource {
   }
 
   /**
-   * Returns the effective role of a session or key, or undefined if its account is deleted or
+   * Returns the effective role of a key, or undefined if its account is deleted or
    * disabled.
    */
   roleOf({ user, role }: Pick<Identity, 'user' | 'role'>): ApiRole | undefined {
@@ -147,11 +147,16 @@ export class Identities implements IdentitySource {
     return ofUser && lesserRole(role, ofUser);
   }
 
+  /** Returns the role of a user's sessions and logins, or undefined if the user cannot sign in. */
+  roleOfUser(user: string): ApiRole | undefined {
+    return this.roleOf({ user, role: 'admin' });
+  }
+
   /** Returns the current role of an owner such as `user:anna`, or null if it is gone or has no role. */
   roleOfAnyOwner(owner: string): ApiRole | null {
     if (owner === ownedByCluster.owner) return 'admin';
     const [kind, name = ''] = owner.split(/:(.*)/s);
-    if (kind === 'user') return this.roleOf({ user: name, role: 'admin' }) ?? null;
+    if (kind === 'user') return this.roleOfUser(name) ?? null;
     const key = kind === 'key' ? this.#keys.findByName(name) : undefined;
     return (key && this.roleOf({ user: key.user ?? null, role: key.role })) ?? null;
   }
@@ -166,6 +171,11 @@ export class Identities implements IdentitySource {
     const { user = null, role, createdAt } = key;
     const isUserReplaced = (this.#users.find(user ?? '')?.createdAt ?? 0) > createdAt;
     return isUserReplaced ? null : (this.roleOf({ user, role }) ?? null);
+  }
+
+  /** Whether an admin has permitted the host network for an owner such as `user:anna`. */
+  hasHostNetwork(owner: string): boolean {
+    return this.#users.find(userOfActor(owner) ?? '')?.hasHostNetwork === true;
   }
 
   /** Whether a cluster user has this name. The account may be disabled. */

@@ -27,7 +27,7 @@ async function setup() {
   return { store, clock, trusted, open, keys: await open() };
 }
 
-const newKey = { name: 'ci', role: 'operator', expiresInMs: null } as const;
+const newKey = { name: 'ci', role: 'submitter', expiresInMs: null } as const;
 
 test('key lookup ignores case and surrounding white space, and rejects near matches', async () => {
   const { keys } = await setup();

@@ -47,8 +47,7 @@ export class OidcSignin {
       });
     const { name } = await this.#accountOf(caller, identity);
     const change = { action, subject: name, details: 'by single sign-on' };
-    // `admin` is only an upper bound. Each request uses the account's current role.
-    const holder = { user: name, role: 'admin', maker: { kind: 'user', id: name } } as const;
+    const holder = { user: name, maker: { kind: 'user', id: name } } as const;
     const commit = audit.auditedCommit(caller, change, `user:${name}`);
     return await sessions.create(holder, sessionMs, { source: caller.source, agent }, commit);
   }

@@ -63,7 +63,7 @@ export function sessionOperations({
   const viewOf = ({ id, record }: ListedSession, caller: Caller): SessionView => ({
     id,
     user: record.user,
-    role: identities.roleOf(record) ?? 'guest',
+    role: identities.roleOfUser(record.user) ?? 'guest',
     created_at: isoTime(record.createdAt),
     expires_at: isoTime(record.expiresAt),
     source: record.origin?.source ?? '',
@@ -92,15 +92,15 @@ export function sessionOperations({
       return viewOf(session, caller);
     },
     async createLink(_input, { caller, commit }) {
-      const { actor, role } = caller.principal;
+      const { actor } = caller.principal;
       const user = userOfActor(actor);
-      if (user === null || role === null) {
+      if (user === null) {
         throw new MusterError('PERMISSION_DENIED', 'only a user can sign in to the console', {
           details: `the caller is ${actor}`,
           suggestion: 'unset MUSTER_API_KEY, or sign in with: muster login',
         });
       }
-      const holder = { user, role, maker: creatorOfCaller(caller) };
+      const holder = { user, maker: creatorOfCaller(caller) };
       const link = await sessions.createLink(holder, commit);
       return {
         url: `${consoleOrigin()}/signin?token=${link.secret}`,

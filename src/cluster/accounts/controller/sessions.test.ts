@@ -14,7 +14,7 @@ import {
 
 const origin = { source: '192.0.2.7', agent: 'a browser' };
 const auditOf = () => audit;
-const alice = { user: 'alice', role: 'admin' } as const;
+const alice = { user: 'alice' } as const;
 
 async function setup() {
   const store = createMemoryStore();
@@ -30,7 +30,7 @@ async function setup() {
 
 test('a sign-in link can be redeemed only once', async () => {
   const { sessions } = await setup();
-  const link = await sessions.createLink({ user: 'owner', role: 'operator' }, audit);
+  const link = await sessions.createLink({ user: 'owner' }, audit);
   const [first, second] = await Promise.all([
     sessions.redeem(link.secret, origin, auditOf),
     sessions.redeem(link.secret, origin, auditOf),
@@ -38,14 +38,13 @@ test('a sign-in link can be redeemed only once', async () => {
   assert.ok(first);
   assert.equal(second, undefined);
   assert.deepEqual(sessions.find(first.secret)?.record, first.record);
-  assert.equal(first.record.role, 'operator');
   assert.equal(sessions.find(link.secret), undefined);
 });
 
 test('links last ten minutes, sessions eight hours', async () => {
   const { clock, sessions } = await setup();
-  const late = await sessions.createLink({ user: 'owner', role: 'admin' }, audit);
-  const used = await sessions.createLink({ user: 'owner', role: 'admin' }, audit);
+  const late = await sessions.createLink({ user: 'owner' }, audit);
+  const used = await sessions.createLink({ user: 'owner' }, audit);
   const session = await sessions.redeem(used.secret, origin, auditOf);
   assert.ok(session);
   clock.advance(signinLinkLifetimeMs);
@@ -58,8 +57,8 @@ test('links last ten minutes, sessions eight hours', async () => {
 
 test('sessions and unused links survive a restart, and secrets are not stored', async () => {
   const { store, sessions, open } = await setup();
-  const used = await sessions.createLink({ user: 'owner', role: 'admin' }, audit);
-  const unused = await sessions.createLink({ user: 'owner', role: 'admin' }, audit);
+  const used = await sessions.createLink({ user: 'owner' }, audit);
+  const unused = await sessions.createLink({ user: 'owner' }, audit);
   const session = await sessions.redeem(used.secret, origin, auditOf);
   assert.ok(session);
   const again = await open();
@@ -75,16 +74,16 @@ test('sessions and unused links survive a restart, and secrets are not stored', 
 
 test('creating a link deletes expired links', async () => {
   const { store, clock, sessions } = await setup();
-  await sessions.createLink({ user: 'owner', role: 'admin' }, audit);
+  await sessions.createLink({ user: 'owner' }, audit);
   clock.advance(signinLinkLifetimeMs);
-  await sessions.createLink({ user: 'owner', role: 'admin' }, audit);
+  await sessions.createLink({ user: 'owner' }, audit);
   assert.equal((await store.documents('signin_links')).length, 1);
 });
 
 test('the oldest link is evicted at the limit', async () => {
   const { store, sessions } = await setup();
-  const first = await sessions.createLink({ user: 'owner', role: 'admin' }, audit);
-  for (let i = 0; i < 256; i++) await sessions.createLink({ user: 'owner', role: 'admin' }, audit);
+  const first = await sessions.createLink({ user: 'owner' }, audit);
+  for (let i = 0; i < 256; i++) await sessions.createLink({ user: 'owner' }, audit);
   assert.equal((await store.documents('signin_links')).length, 256);
   assert.equal(await sessions.redeem(first.secret, origin, auditOf), undefined);
 });
@@ -118,7 +117,7 @@ test('all sessions and links of an account are revoked, except the excluded sess
   const { sessions, store, open } = await setup();
   const all: Secret[] = [];
   for (let i = 0; i < 3; i++) all.push(await sessions.create(alice, sessionMs, origin, audit));
-  const link = await sessions.createLink({ user: 'alice', role: 'viewer' }, audit);
+  const link = await sessions.createLink({ user: 'alice' }, audit);
   const bob = await sessions.create({ ...alice, user: 'bob' }, sessionMs, origin, audit);
   const keptId = sessions.find(all[1]?.secret ?? '')?.id;
   await audit.commit(store, [], sessions.revokeCreatedBy({ kind: 'user', id: 'alice' }, keptId));

@@ -1,7 +1,7 @@
 /** Browser sessions and single-use sign-in links. */
 
 import { hash } from 'node:crypto';
-import { type ApiRole, type Creator, isCreatedBy } from '../../../domain/roles.ts';
+import { type Creator, isCreatedBy } from '../../../domain/roles.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { RandomSource } from '../../../lib/ports/random.ts';
 import type { Caller } from '../../../platform/http/api/caller.ts';
@@ -24,13 +24,9 @@ export const rememberedSessionMs = 30 * 24 * 3600_000;
 const secretBytes = 32;
 const agentLengthMax = 200;
 
-/** The owner of a session or sign-in link. */
+/** The owner of a session or sign-in link. Each request has the user's current role. */
 interface Holder {
   readonly user: string;
-  /**
-   * The highest role that the session can have. If the account's role is lower, that role applies.
-   */
-  readonly role: ApiRole;
   /**
    * The key or user that created the session. Removing this creator revokes the session and
    * any credentials created in it. Null or absent if the session was created locally on a
@@ -189,15 +185,11 @@ export class Sessions {
     return Buffer.from(this.#deps.random.bytes(secretBytes)).toString('base64url');
   }
 
-  #newSecret(
-    { user, role, maker = null }: Holder,
-    lifetimeMs: number,
-    origin: Origin | null,
-  ): Secret {
+  #newSecret({ user, maker = null }: Holder, lifetimeMs: number, origin: Origin | null): Secret {
     const secret = this.#randomText();
     const createdAt = this.#deps.clock.wallNow();
     const expiresAt = createdAt + lifetimeMs;
-    return { secret, record: { user, role, maker, createdAt, expiresAt, origin } };
+    return { secret, record: { user, maker, createdAt, expiresAt, origin } };
   }
 }
 

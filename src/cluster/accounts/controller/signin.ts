@@ -79,9 +79,8 @@ export class SigninOperations {
     const user = await this.#authenticate(caller, credentials, begin.action);
     const change = { ...begin, subject: user, ...(remember && { details: 'for 30 days' }) };
     const commit = audit.auditedCommit(caller, change, `user:${user}`);
-    // `admin` is only an upper bound. Each request uses the account's current role.
     const maker = this.#passwordMakerOf(user) ?? { kind: 'user', id: user };
-    const holder = { user, role: 'admin', maker } as const;
+    const holder = { user, maker } as const;
     const lifetimeMs = remember ? rememberedSessionMs : sessionMs;
     return await sessions.create(holder, lifetimeMs, originOf(caller, agent), commit);
   }

@@ -121,13 +121,14 @@ export function userOperations({
     },
     async setLimits({ name, weight, max_running: maxRunning, ...quotas }, { commit }) {
       const { max_cpus: maxCpus, max_memory_bytes: maxMemoryBytes, max_gpus: maxGpus } = quotas;
-      const { requests_per_minute: requestsPerMinute } = quotas;
+      const { requests_per_minute: requestsPerMinute, host_network: hasHostNetwork } = quotas;
       const fields = {
         ...(weight !== undefined && { weight }),
         ...(maxRunning !== undefined && { maxRunning }),
         ...(maxCpus !== undefined && { maxCpus }),
         ...(maxMemoryBytes !== undefined && { maxMemoryBytes }),
         ...(maxGpus !== undefined && { maxGpus }),
+        ...(hasHostNetwork !== undefined && { hasHostNetwork }),
         ...(requestsPerMinute !== undefined && { requestsPerMinute }),
       };
       const user = await users.change(name, fields, commit);
@@ -191,6 +192,7 @@ function userView(user: UserRecord, sessions: Sessions): UserView {
     max_memory_bytes: user.maxMemoryBytes ?? null,
     max_gpus: user.maxGpus ?? null,
     requests_per_minute: user.requestsPerMinute ?? null,
+    host_network: user.hasHostNetwork ?? false,
     sessions: sessions.list().filter(({ record }) => record.user === name).length,
   };
 }

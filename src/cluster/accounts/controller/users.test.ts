@@ -13,7 +13,7 @@ const passwords: Passwords = {
   verifyPassword: async (password, stored: StoredPassword | undefined) => stored?.hash === password,
 };
 const password = 'a long password';
-const alice = { name: 'alice', role: 'operator', password } as const;
+const alice = { name: 'alice', role: 'submitter', password } as const;
 
 async function setup() {
   const store = createMemoryStore();
@@ -31,7 +31,7 @@ test('an account survives a restart until it is removed', async () => {
   const { users, open } = await setup();
   await users.create(alice, audit);
   const again = await open();
-  assert.equal((await again.verify('alice', password))?.role, 'operator');
+  assert.equal((await again.verify('alice', password))?.role, 'submitter');
   assert.equal(await again.verify('alice', `${password}x`), undefined);
   assert.equal(await again.verify('nobody', password), undefined);
   await again.remove('alice', audit);
@@ -83,6 +83,6 @@ test('a change is rolled back if its commit fails', async () => {
   await assert.rejects(users.remove('alice', audit));
   assert.deepEqual(
     users.list().map(({ name, role }) => [name, role]),
-    [['alice', 'operator']],
+    [['alice', 'submitter']],
   );
 });

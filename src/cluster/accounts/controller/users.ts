@@ -26,6 +26,8 @@ export interface UsersDeps {
   readonly passwords: Passwords;
   /** Called when a record has changed. */
   readonly onChange?: () => void;
+  /** Called after `change` has stored `role`, `hasHostNetwork` or `disabled`. */
+  readonly onRightsChanged?: (name: string) => Promise<void>;
 }
 
 export interface NewUser {
@@ -169,6 +171,7 @@ export class Users {
         | 'maxCpus'
         | 'maxMemoryBytes'
         | 'maxGpus'
+        | 'hasHostNetwork'
         | 'requestsPerMinute'
       >
     >,
@@ -176,6 +179,8 @@ export class Users {
   ): Promise<UserRecord> {
     const record = { ...this.get(name), ...fields };
     await this.#put(record, audit);
+    if ((fields.role ?? fields.hasHostNetwork ?? fields.disabled) !== undefined)
+      await this.#deps.onRightsChanged?.(name);
     return record;
   }
 

@@ -6,17 +6,16 @@ import { oidcRoleOf, oidcUserName } from './oidc.ts';
 const identity = (claims: Record<string, unknown>) => ({ issuer: 'i', subject: '42', claims });
 const members = {
   admin: ['Boss@example.org', 'kim@example.org'],
-  operator: ['@ops'],
-  submitter: ['@lab'],
-  viewer: [],
+  submitter: ['@ops'],
+  viewer: ['@lab'],
   guest: [],
 };
 const roleOf = (claims: Record<string, unknown>) =>
   oidcRoleOf(identity(claims), { groupsClaim: 'groups', members });
 
 test('only groups and verified addresses grant a single sign-on role', () => {
-  assert.equal(roleOf({ groups: ['lab', 'ops'] }), 'operator');
-  assert.equal(roleOf({ groups: 'lab' }), 'submitter');
+  assert.equal(roleOf({ groups: ['lab', 'ops'] }), 'submitter');
+  assert.equal(roleOf({ groups: 'lab' }), 'viewer');
   assert.equal(roleOf({ email: 'boss@example.org', email_verified: true }), 'admin');
   assert.equal(roleOf({ email: 'boss@example.org', email_verified: 'false' }), undefined);
   assert.equal(roleOf({ email: '@ops', email_verified: true }), undefined);

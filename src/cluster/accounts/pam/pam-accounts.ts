@@ -133,13 +133,7 @@ export async function hostSigninFacts(
 ): Promise<HostSigninFacts | null> {
   if (textOf(config, 'pam.enabled') === 'off') return null;
   const service = textOf(config, 'pam.service');
-  const lists = [
-    'pam.admins',
-    'pam.operators',
-    'pam.submitters',
-    'pam.viewers',
-    'pam.guests',
-  ] as const;
+  const lists = ['pam.admins', 'pam.submitters', 'pam.viewers', 'pam.guests'] as const;
   return {
     service,
     hasService: await hasPamService(service),

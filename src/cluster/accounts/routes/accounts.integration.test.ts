@@ -14,7 +14,7 @@ const { cluster, client } = await startCluster({ clock });
 const local = new TestClient(`${cluster.home}/muster.sock`);
 const sameOrigin = { origin: `https://127.0.0.1:${cluster.apiServer.port}` };
 
-async function createUser(name: string, role = 'operator'): Promise<void> {
+async function createUser(name: string, role = 'submitter'): Promise<void> {
   const created = await local.call('POST', '/api/v1/users', { json: { name, role, password } });
   assert.equal(created.status, 201, created.text);
   assert.ok(!created.text.includes('hash'));
@@ -64,7 +64,7 @@ test('a user signs in with name and password, reads their identity and signs out
     .data as IdentityView;
   assert.deepEqual(
     [identity.kind, identity.actor, identity.user, identity.role],
-    ['session', 'user:alice', 'alice', 'operator'],
+    ['session', 'user:alice', 'alice', 'submitter'],
   );
   assert.equal(identity.session?.agent, 'a browser');
   assert.equal(identity.session.source, '127.0.0.1');

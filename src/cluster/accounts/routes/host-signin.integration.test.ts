@@ -24,7 +24,7 @@ writeFileSync(join(directory, 'test'), service);
 const { cluster, client } = await startCluster({
   hostAccounts: {
     accounts: new PamAccounts({ service: 'test', serviceDirectory: directory }, system, silent),
-    roles: { admin: [], operator: [username], viewer: [] },
+    roles: { admin: [], submitter: [username], viewer: [] },
   },
 });
 const local = new TestClient(`${cluster.home}/muster.sock`);
@@ -42,8 +42,8 @@ test('the first sign-in through PAM creates an ordinary user, who gets a login',
   const json = { user: username, password: 'the host password' };
   const { key } = (await client.call('POST', '/api/v1/login', { json })).json.data;
   const identity: IdentityView = (await client.call('GET', '/api/v1/session', { key })).json.data;
-  assert.deepEqual([identity.actor, identity.role], [`user:${username}`, 'operator']);
-  assert.equal(cluster.modules.accounts.users.get(username).role, 'operator');
+  assert.deepEqual([identity.actor, identity.role], [`user:${username}`, 'submitter']);
+  assert.equal(cluster.modules.accounts.users.get(username).role, 'submitter');
 });
 
 test('a host account signs in through PAM and gets the configured role', async () => {
@@ -55,7 +55,7 @@ test('a host account signs in through PAM and gets the configured role', async (
   const user = username;
   assert.deepEqual(
     [identity.actor, identity.user, identity.role],
-    [`user:${user}`, user, 'operator'],
+    [`user:${user}`, user, 'submitter'],
   );
   const [line] = await audited();
   assert.deepEqual(

@@ -35,7 +35,7 @@ async function exhaust(key: string): Promise<void> {
 }
 
 test('a key above its limit receives 429 with Retry-After on every transport', async () => {
-  const key = await muster('keys create --name poller --role operator --rate-limit 1 -q');
+  const key = await muster('keys create --name poller --role submitter --rate-limit 1 -q');
   assert.equal(await status({ key }), 200);
   for (const [method, path] of [
     ['GET', '/api/v1/status'],
@@ -99,7 +99,7 @@ test('each message of an MCP batch counts', async () => {
 });
 
 test('standard input and cancellation are admitted at the limit', async () => {
-  const key = await exhaustedKey('urgent', 'operator', 3);
+  const key = await exhaustedKey('urgent', 'submitter', 3);
   for (const [method, path] of [
     ['PUT', '/api/v1/tasks/none/stdin'],
     ['POST', '/api/v1/tasks/none/cancel'],
@@ -109,7 +109,7 @@ test('standard input and cancellation are admitted at the limit', async () => {
 });
 
 test('the client waits for the limit and repeats an upload', async (t) => {
-  const apiKey = await exhaustedKey('uploader', 'operator', 60);
+  const apiKey = await exhaustedKey('uploader', 'submitter', 60);
   const limited = await connect({ server, apiKey });
   t.after(() => limited.close());
   const path = join(cluster.home, 'upload');

@@ -8,9 +8,7 @@ import { rule } from '../../../core/policy/testing.ts';
 import { testForwardingServer } from '../../../daemon/testing/cluster.ts';
 import { startCluster } from '../../../daemon/testing/setup.ts';
 import { TestWorker } from '../../../daemon/testing/worker.ts';
-import { sessionCookieName } from '../../../platform/http/model/session-cookie.ts';
 import { TestClient } from '../../../platform/http/testing/client.ts';
-import { commitWith } from '../../../platform/store/controller/collection.ts';
 
 const { cluster, client } = await startCluster();
 const cleanups: (() => Promise<unknown>)[] = [];
@@ -56,21 +54,6 @@ async function keyAndTicket(): Promise<readonly [Caller, Caller]> {
   return [callerOf(client, key), callerOf(client, key.slice(0, 72))];
 }
 
-/** A session that began while its user was a submitter keeps that role. */
-async function submitterSession(user: string): Promise<Caller> {
-  const origin = { source: '127.0.0.1', agent: null };
-  const { secret } = await cluster.sessions.create(
-    { user, role: 'submitter' },
-    600_000,
-    origin,
-    commitWith(),
-  );
-  return callerOf(client, undefined, {
-    cookie: `${sessionCookieName}=${secret}`,
-    'sec-fetch-site': 'same-origin',
-  });
-}
-
 async function identityOf(caller: Caller): Promise<string> {
   const { actor, role }: { actor: string; role: string } = await caller(200, 'GET session');
   return `${actor} ${role}`;
@@ -107,7 +90,7 @@ test("a memory ticket uses its owner's regions, and gives a node no role above s
 
 test('the last admin cannot be removed, demoted or disabled', async () => {
   await admin(409, 'DELETE users/owner');
-  await admin(409, 'POST users/owner/role', { role: 'operator' });
+  await admin(409, 'POST users/owner/role', { role: 'submitter' });
   await admin(409, 'POST users/owner/disabled', { disabled: true });
 });
 
@@ -136,10 +119,8 @@ test('a user sets a first password without a current one, and exchanges it for a
   assert.equal(await identityOf(callerOf(client, key)), 'user:finn submitter');
 });
 
-test('policies see the role of the credential, not the higher role of its user', async (t) => {
-  await newUser('gail', 'admin');
-  const [low, full] = [await submitterSession('gail'), await loginOf('gail')];
-  await full(200, 'POST services', { name: 'site', spec: task });
+test('policies see the role of the credential, not the higher role of its key', async (t) => {
+  const [full, low] = await keyAndTicket();
   await admin(200, 'POST policies', { name: 'p', source: rule('admit', 'user.role == "admin"') });
   t.after(() => admin(200, 'DELETE policies/p'));
   const { id }: { id: string } = await full(201, 'POST tasks', task);
@@ -148,10 +129,6 @@ test('policies see the role of the credential, not the higher role of its user',
   await low(403, `POST tasks/${id}/retry`, {});
   await low(403, 'POST arrays', { spec, array: { first: 1, last: 2 } });
   await low(403, 'POST schedules', { cron: '0 3 1 1 *', spec });
-  await low(403, 'POST services', { name: 'other', spec });
-  await low(403, 'POST services/site/update', { change: { command: ['env'] } });
-  await low(200, 'POST services', { name: 'site', spec: task });
-  assert.equal(cluster.services.find('site')?.generation, 1);
 });
 
 test('a ticket reaches no node that is reserved for the role of its key', async () => {
@@ -160,7 +137,7 @@ test('a ticket reaches no node that is reserved for the role of its key', async 
     heartbeat_ms: 600_000,
     policy: {
       min_role: 'admin',
-      host_network: 'operators',
+      host_network: 'permitted',
       allow_unisolated: false,
       network_features: [],
     },
@@ -180,7 +157,27 @@ test('a ticket reaches no node that is reserved for the role of its key', async 
   await until('the task is placed', () => cluster.queue.dispatcher.task(id)?.nodeId);
   assert.equal(cluster.queue.dispatcher.task(queued.id)?.state, 'queued');
   await low(403, `PUT tasks/${id}/stdin`, {});
-  await low(200, `POST tasks/${id}/cancel`, {});
+  await low(403, `POST tasks/${id}/cancel`, {});
+  await low(200, `POST tasks/${queued.id}/cancel`, {});
+});
+
+test("a ticket gets none of the data of an admin's key", async () => {
+  const [full, low] = await keyAndTicket();
+  await full(200, 'POST secrets', { name: 'OF_KEY', value: 'x' });
+  for (const use of [
+    { secrets: { OF_KEY: 'A' } },
+    { caches: ['pip'] },
+    { volumes: { plugins: '/a' } },
+  ])
+    await low(403, 'POST tasks', { ...task, ...use });
+});
+
+test('a session follows the promotion of its user', async () => {
+  const { url }: { url: string } = await (await loginOf('gail'))(201, 'POST signin-links', {});
+  const { headers } = await client.call('GET', url.slice(url.indexOf('/signin')));
+  const [cookie = ''] = String(headers['set-cookie']).split(';');
+  await admin(200, 'POST users/gail/role', { role: 'admin' });
+  assert.equal(await identityOf(callerOf(client, undefined, { cookie })), 'user:gail admin');
 });
 
 async function keyFrom(creator: Caller, fields: object): Promise<Caller> {

@@ -1,5 +1,5 @@
 /**
- * Cryptography for joining by approval. Both machines show six digits, which an operator compares.
+ * Cryptography for joining by approval. Both machines show six digits, which an admin compares.
  * The node commits to its nonce before it sees the controller's nonce, and reveals it afterwards. A
  * man in the middle therefore cannot search for a nonce that gives equal digits for different keys,
  * and has a one in a million chance per request.

@@ -1,5 +1,5 @@
 /**
- * The joining node's side of enrolment: joins a cluster with a join code or by operator approval.
+ * The joining node's side of enrolment: joins a cluster with a join code or by admin approval.
  */
 
 import { createHash, X509Certificate } from 'node:crypto';
@@ -46,7 +46,7 @@ export interface Applicant {
 
 /**
  * Joins a cluster with a join code, or with a controller address followed by approval.
- * @param onDigits Called with the six verification digits that the operator must compare.
+ * @param onDigits Called with the six verification digits that the admin must compare.
  */
 export async function joinCluster(
   machine: NodeDeps,
@@ -179,14 +179,14 @@ interface ApprovalOptions {
   readonly clock: Clock;
   readonly random: RandomSource;
   /**
-   * Called once with the verification digits. The operator compares them with those on the
+   * Called once with the verification digits. The admin compares them with those on the
    * controller.
    */
   onDigits(digits: string, clusterName: string, clockAheadMs: number): void;
 }
 
 /**
- * Joins by approval, and resolves when an operator has approved the request. Rejects with
+ * Joins by approval, and resolves when an admin has approved the request. Rejects with
  * PERMISSION_DENIED (denied), TIMEOUT (no decision in time), or the join client's error.
  */
 export async function joinByApproval(
@@ -214,7 +214,7 @@ export async function joinByApproval(
   return awaitDecision(client, offer, reveal.nonce, options.clock);
 }
 
-/** Polls until an operator approves or denies the request, or it expires. */
+/** Polls until an admin approves or denies the request, or it expires. */
 async function awaitDecision(
   client: JoinClient,
   offer: JoinOffer,

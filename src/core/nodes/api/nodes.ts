@@ -182,7 +182,7 @@ export const NodeDetail = namedObject('NodeDetail', {
   }),
   only_here: Type.Optional(
     Type.Array(Type.String(), {
-      description: 'the data that exists only on this node; shown to operators',
+      description: 'the data that exists only on this node; shown to admins',
     }),
   ),
   dependent_keys: Type.Optional(

@@ -12,7 +12,6 @@ import { clusterLimits } from '../../../domain/cluster/limits.ts';
 import { lentMachineError } from '../../../domain/nodes/lending-change.ts';
 import { cleanNodeName } from '../../../domain/nodes/node-id.ts';
 import type { NodeRecord } from '../../../domain/nodes/node-record.ts';
-import { hasRole } from '../../../domain/roles.ts';
 import { levelNumber } from '../../../domain/runtimes/isolation.ts';
 import { compareNames } from '../../../lib/compare-names.ts';
 import { MusterError } from '../../../lib/errors.ts';
@@ -120,10 +119,8 @@ export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endp
           reliability,
           state_verified_at: isoTimeOrNull(signedState?.verifiedAt ?? null),
         },
-        ...(hasRole(caller.principal.role ?? 'viewer', 'operator') && {
-          only_here: deps.holdingsOf(node.id),
-        }),
         ...(caller.principal.role === 'admin' && {
+          only_here: deps.holdingsOf(node.id),
           dependent_keys: identities
             .keysCreatedBy({ kind: 'node', id: node.id })
             .map(({ name }) => name),

@@ -239,7 +239,7 @@ export const userFields: Readonly<Record<string, Field<User>>> = {
     'Owner of the task, such as `user:ann` or `key:ci`.',
     ({ owner }) => owner,
   ),
-  role: field('string', '`"submitter"`, `"operator"` or `"admin"`.', ({ role }) => role),
+  role: field('string', '`"submitter"` or `"admin"`.', ({ role }) => role),
 };
 
 /**

@@ -54,7 +54,7 @@ export function shapeOf(pool: string, offer: PoolOffer, isUntrusted: boolean): C
     policy: sandbox
       ? {
           min_role: 'submitter',
-          host_network: 'operators',
+          host_network: 'permitted',
           allow_unisolated: false,
           network_features: [...networkFeatures],
           oci_features: [...ociFeatures],

@@ -145,6 +145,8 @@ export interface TaskOwner {
   /** The owner's account. Caches and fair-share scheduling are per account. */
   readonly account: string;
   readonly role: ApiRole;
+  /** An admin has permitted the host network for the owner. */
+  readonly hasHostNetwork?: boolean;
 }
 
 const unknownOwner: TaskOwner = { account: '', role: 'submitter' };
@@ -158,7 +160,7 @@ export function placementRole({ role_max: roleMax }: TaskSpec, ownerRole: ApiRol
 export function demandOf(
   spec: TaskSpec,
   group: string | null = null,
-  { account, role } = unknownOwner,
+  { account, role, hasHostNetwork = false } = unknownOwner,
   policy: TaskPolicy | null = null,
   speed: SpeedProfile | null = null,
 ): Demand {
@@ -195,6 +197,7 @@ export function demandOf(
     architecture: spec.requirements?.architecture ?? null,
     tags: spec.requirements?.tags ?? none,
     role: placedAs,
+    hasHostNetwork,
     isolationLevels,
     network: networkDemandOf(hasSetupNetwork(spec) ? { ...spec, network: true } : spec),
     hasSystemPort: spec.ports !== undefined && hasSystemPort(spec.ports),
@@ -343,6 +346,7 @@ export function demandKey(demand: Demand, priority: number): string {
     demand.isolationLevels?.join(),
     demand.hasSystemPort,
     demand.role,
+    demand.hasHostNetwork,
     demand.network && Object.values(demand.network).join(),
     demand.container && JSON.stringify(demand.container),
     demand.trustNeed,

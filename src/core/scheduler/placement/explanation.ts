@@ -1,5 +1,6 @@
 /** Types that explain a placement decision, and the error for a task that no node can ever run. */
 
+import { hostNetworkNotPermitted } from '../../../domain/runtimes/network-mode.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { suggestionFor } from '../../../lib/suggestions.ts';
 import { selectorFieldNames } from './selector.ts';
@@ -104,22 +105,22 @@ export function tooFewNodes(
         'lower --nodes or the requirements, add a node with muster nodes invite, or wait for one with --queue-if-unsatisfiable',
     });
   }
-  const needRole = closed.filter(({ detail }) => detail.includes('operator role'));
+  const needPermission = closed.filter(({ detail }) => detail.includes(hostNetworkNotPermitted));
   const names = shortList(closed.map(({ node }) => node));
   return new MusterError('UNSATISFIABLE', 'a multi-node job needs the host network', {
     details,
-    suggestion: hostNetworkSuggestion(names, available + needRole.length >= needed),
+    suggestion: hostNetworkSuggestion(names, available + needPermission.length >= needed),
   });
 }
 
 /**
  * Returns the commands that permit the host network for a multi-node job.
- * @param isRoleEnough Whether the operator role would permit it on enough nodes.
+ * @param isPermissionEnough Whether an admin's permission would open it on enough nodes.
  */
-export function hostNetworkSuggestion(nodes: string, isRoleEnough: boolean): string {
+export function hostNetworkSuggestion(nodes: string, isPermissionEnough: boolean): string {
   const byOwner = `on ${nodes}, set worker.host_network = "everyone" in muster.toml and run: muster system restart`;
-  const byAdmin = 'an admin can run: muster users role USER operator';
-  return isRoleEnough ? `${byAdmin}; or ${byOwner}` : byOwner;
+  const byAdmin = 'an admin can run: muster users limit USER --host-network';
+  return isPermissionEnough ? `${byAdmin}; or ${byOwner}` : byOwner;
 }
 
 /** Lists each distinct reason why the nodes cannot run a task, with the nodes that it applies to. */

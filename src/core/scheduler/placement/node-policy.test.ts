@@ -78,9 +78,9 @@ test('restricted ports never run on the host network, whatever the role and the 
 test('a node rejects an assignment that breaks its policy', () => {
   const host = { host_network: true };
   const cases: readonly [...Parameters<typeof responseTo>, RegExp][] = [
-    [{}, 'operator', host, /^launch$/],
-    [{}, 'submitter', host, /requires the operator role/],
-    [{}, 'submitter', { network: true }, /cannot create a network.*requires the operator role/],
+    [{}, 'admin', host, /^launch$/],
+    [{}, 'submitter', host, /requires permission/],
+    [{}, 'submitter', { network: true }, /cannot create a network.*requires permission/],
     [{}, 'submitter', { ports }, /cannot create a network/],
     [{}, 'admin', { ports: { smtp: { publish: 25 } } }, /from 127\.0\.0\.1.*--host-network/],
     [{}, 'admin', { ports: { smtp: { publish: 25 } }, ...host }, /^launch$/],
@@ -90,7 +90,7 @@ test('a node rejects an assignment that breaks its policy', () => {
     [{ host_network: 'forbid' }, 'admin', host, /forbids the host network/],
     [{ host_network: 'forbid' }, 'admin', { isolation: 'none' }, /without a sandbox.*forbids/],
     [{ host_network: 'forbid' }, 'submitter', {}, /^launch$/],
-    [{ min_role: 'admin' }, 'operator', {}, /worker\.min_role/],
+    [{ min_role: 'admin' }, 'submitter', {}, /worker\.min_role/],
     [{ min_role: 'admin' }, 'admin', {}, /^launch$/],
   ];
   for (const [policy, role, spec, expected] of cases) {

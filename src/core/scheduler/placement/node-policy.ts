@@ -20,7 +20,7 @@ import { runtimeFor } from '../../../execution/runtimes/model/runtimes.ts';
 /** Assumed for a node that reports no policy. */
 export const defaultPolicy: NodePolicy = {
   min_role: 'submitter',
-  host_network: 'operators',
+  host_network: 'permitted',
   allow_unisolated: false,
   network_features: [],
 };
@@ -46,6 +46,8 @@ export interface NetworkDemand {
 export interface PolicyDemand {
   /** The role of the task's owner. */
   readonly role: ApiRole;
+  /** See `TaskOwner`. */
+  readonly hasHostNetwork?: boolean;
   /** Acceptable isolation levels. Null means the node's highest level, up to sandbox. */
   readonly isolationLevels: readonly IsolationLevel[] | null;
   /** Null if the task requests no network access. */
@@ -123,11 +125,7 @@ export function roleRefusal({ min_role: minRole }: NodePolicy, role: ApiRole): s
   // `submitter` is the lowest setting and accepts every task. This includes tasks whose owner was
   // demoted to viewer after submitting them.
   if (minRole === 'submitter' || hasRole(role, minRole)) return null;
-  const cause =
-    minRole === 'admin'
-      ? ', which is the default for a controller that was started without root'
-      : '';
-  return `the node runs only tasks of the ${minRole} role${cause}; its owner can set worker.min_role = "submitter"`;
+  return 'the node runs only tasks of the admin role, which is the default for a controller that was started without root; its owner can set worker.min_role = "submitter"';
 }
 
 /**
@@ -137,7 +135,7 @@ export function roleRefusal({ min_role: minRole }: NodePolicy, role: ApiRole): s
 export function networkRefusal(
   policy: NodePolicy,
   levels: Iterable<IsolationLevel>,
-  { network, role, isolationLevels: acceptable }: PolicyDemand,
+  { network, role, hasHostNetwork = false, isolationLevels: acceptable }: PolicyDemand,
 ): string | null {
   // A node without a sandbox, such as a phone, cannot keep any task off its network. It still runs
   // tasks that request no network access, unless its owner forbids the host network.
@@ -156,7 +154,7 @@ export function networkRefusal(
     const remedy = isolationRemedy(network, level, policy.network_features);
     return `clients of the published port would appear to come from 127.0.0.1, which many servers trust: ${remedy}; or accept that with --host-network`;
   }
-  const refusal = hostNetworkRefusal(policy.host_network, hasRole(role, 'operator'));
+  const refusal = hostNetworkRefusal(policy.host_network, role === 'admin' || hasHostNetwork);
   if (refusal === null || network?.isHost) return refusal;
   const cause = !isSandboxed(level) ? 'the task would run without a sandbox' : cannotCreate;
   return `${cause}, and ${refusal}`;

@@ -373,7 +373,7 @@ test('container settings and privileges select only nodes that can honour them',
     }),
   ];
   const keys = new Set<string>();
-  const fitting = (spec: Partial<TaskSpec>, role: 'admin' | 'operator' = 'admin') => {
+  const fitting = (spec: Partial<TaskSpec>, role: 'admin' | 'submitter' = 'admin') => {
     const wanted = demandOf({ command: [], image: 'a', ...spec }, null, { account: 'a', role });
     keys.add(demandKey(wanted, 1));
     const fit = nodes.filter((one) => rules.every((rule) => rule.passes(one, wanted)));
@@ -385,9 +385,9 @@ test('container settings and privileges select only nodes that can honour them',
   assert.equal(fitting({ container: { user: '1' }, isolation: 'sandbox' }), 'runc tini');
   assert.equal(fitting({ container: { init: true } }), 'tini docker');
   assert.equal(fitting(privileged), 'tini docker');
-  assert.equal(fitting(privileged, 'operator'), '');
+  assert.equal(fitting(privileged, 'submitter'), '');
   assert.equal(keys.size, 6);
-  assert.equal(fitting({ container: { user: '1' } }, 'operator'), 'runc tini');
+  assert.equal(fitting({ container: { user: '1' } }, 'submitter'), 'runc tini');
 });
 
 test('a node with only an engine runs only the images of admins, and states the next step', () => {
@@ -395,7 +395,7 @@ test('a node with only an engine runs only the images of admins, and states the 
     features: new Set(['image', 'engine_networks']),
     isolationLevels: new Set(['none', 'container']),
   });
-  const failure = (spec: Partial<TaskSpec>, role: 'admin' | 'operator') => {
+  const failure = (spec: Partial<TaskSpec>, role: 'admin' | 'submitter') => {
     const wanted = demandOf({ command: [], image: 'a', ...spec }, null, { account: 'a', role });
     return rules.find((rule) => !rule.passes(docker, wanted))?.describe(docker, wanted) ?? 'fits';
   };
@@ -407,8 +407,8 @@ test('a node with only an engine runs only the images of admins, and states the 
   ];
   for (const [spec, reason] of cases) {
     assert.equal(failure(spec, 'admin'), 'fits');
-    assert.match(failure({ ...spec, role_max: 'admin' }, 'operator'), reason);
-    assert.match(failure({ ...spec, role_max: 'operator' }, 'admin'), reason);
+    assert.match(failure({ ...spec, role_max: 'admin' }, 'submitter'), reason);
+    assert.match(failure({ ...spec, role_max: 'submitter' }, 'admin'), reason);
   }
 });
 
@@ -418,11 +418,12 @@ test('a task gets less isolation only on request, with consent, or as an adminâ€
   const firstFailure = (
     of: Partial<Candidate>,
     spec: Partial<TaskSpec>,
-    role: 'operator' | 'admin' = 'operator',
+    role: 'submitter' | 'admin' = 'submitter',
   ) => {
     const request = demandOf({ command: ['x'], ...spec }, null, {
       account: '',
       role,
+      hasHostNetwork: true,
     });
     const features = new Set(['ports', 'host_network']);
     const [only] = explain([node('a', { features, ...of })], request).nodes;

@@ -21,8 +21,6 @@ function recording(...access: readonly CheckStep[]) {
     ({ name = '' }) =>
       void seen.push(`${stage} ${name}`);
   const admission = new Admission({
-    connection: [],
-    command: [record('command')],
     restart: [record('restart')],
     quota: [record('quota')],
     policy: [({ name }) => assert.notEqual(name, 'bad!'), record('policy')],

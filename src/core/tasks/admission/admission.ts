@@ -54,10 +54,6 @@ export interface AdmissionSteps {
   readonly quota: readonly CheckStep[];
   /** Not part of `admit`. Runs before stored work starts again, because access may have changed. */
   readonly restart: readonly CheckStep[];
-  /** Not part of `admit`. Runs before a caller executes a command in a workload, or sends it input. */
-  readonly command: readonly CheckStep[];
-  /** Not part of `admit`. Runs before a caller connects to a port, which may be that of a notebook. */
-  readonly connection: readonly CheckStep[];
 }
 
 type CheckStage = Exclude<keyof AdmissionSteps, 'defaults'>;

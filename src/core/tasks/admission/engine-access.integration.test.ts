@@ -7,14 +7,13 @@ import { forServices, TestWorker } from '../../../daemon/testing/worker.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 
 const { cluster, client } = await startCluster();
-const [admin, operator] = [await cluster.key('admin'), await cluster.key('operator')];
+const admin = await cluster.key('admin');
 const worker = new TestWorker(cluster, cluster.joined, {
   ...forServices,
   isolation_levels: [2, 3],
   heartbeat_ms: 600_000,
 });
 after(() => worker.http.close());
-const { services } = cluster.modules.services;
 const image = `app@sha256:${'a'.repeat(64)}`;
 
 async function post(key: string, path: string, json: object): Promise<{ key: string }> {
@@ -28,29 +27,6 @@ async function cli(line: string): Promise<void> {
   const { code, stderr } = await runCli(line.split(' '), { home: cluster.home });
   assert.equal(code, 0, stderr);
 }
-
-test("an operator's change stays out of the engine, whatever the owner's present role", async () => {
-  for (const role of ['admin', 'submitter'] as const) {
-    const name = `of-${role}`;
-    const spec = { image, command: [] };
-    await post(await cluster.login(name, role), 'services', { name, replicas: 0, spec });
-    assert.equal(services.find(name)?.spec.isolation, undefined);
-    if (role === 'admin') await cli(`users disable ${name}`);
-    await post(operator, `services/${name}/update`, { change: { command: ['id'] } });
-    assert.equal(services.find(name)?.spec.isolation, 'sandbox');
-  }
-});
-
-test("an operator cannot enter a container after its admin's key is removed", async () => {
-  const { key } = await post(admin, 'keys', { name: 'old', role: 'admin' });
-  await post(key, 'tasks', { image, command: [], stdin: 'stream' });
-  const attempt = await worker.run();
-  await cli('keys remove old --yes');
-  const path = `/api/v1/tasks/${attempt.task_id}/stdin`;
-  const { text } = await client.call('PUT', path, { key: operator, body: 'id' });
-  worker.end(attempt);
-  assert.match(text, /requires the admin role/);
-});
 
 test('the project of a removed key can leave the engine, or return to it, with its volume', async () => {
   const { key } = await post(admin, 'keys', { name: 'ci', role: 'admin' });

@@ -1,70 +1,45 @@
 /** The admission steps for the fields that every task has. Other steps live with their features. */
 import type { Authoriser } from '../../../cluster/access/controller.ts';
 import type { Identities } from '../../../cluster/accounts/controller/identities.ts';
-import { type ApiRole, hasRole } from '../../../domain/roles.ts';
 import { isSandboxed } from '../../../domain/runtimes/isolation.ts';
-import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { blobsOf } from '../../../domain/tasks/storage-spec.ts';
 import { invalidField, MusterError } from '../../../lib/errors.ts';
-import { levelsOf, needsEngine, placementRole } from '../../scheduler/placement/demand.ts';
 import { hostNetworkSuggestion } from '../../scheduler/placement/explanation.ts';
 import { parseNodeSelector } from '../../scheduler/placement/selector.ts';
 import type { DispatcherView } from '../../scheduler/view.ts';
 import { checkSpec } from '../model/check-spec.ts';
-import {
-  type AdmissionRequest,
-  type CheckStep,
-  type DefaultStep,
-  ownerOf,
-  workOf,
-} from './admission.ts';
+import { type AdmissionRequest, type CheckStep, type DefaultStep } from './admission.ts';
 
 interface StepDeps {
   readonly access: Authoriser;
   readonly identities: Pick<Identities, 'roleOfAnyOwner'>;
 }
 
-/**
- * Returns the caller's role if the caller owns the work, but the work would be placed with a higher role.
- * This happens when a session or a memory ticket has a lower role than its owner.
- */
-export function roleCapOf(
-  { access, identities }: StepDeps,
-  spec: TaskSpec,
-  request: AdmissionRequest,
-): ApiRole | undefined {
-  const { caller, work } = request;
-  const role = caller.principal.uncappedRole ?? caller.principal.role;
-  if (role === null || role === 'admin' || (work && !access.owns(caller, work))) return undefined;
-  const ownerRole = identities.roleOfAnyOwner(ownerOf(request));
-  return ownerRole && !hasRole(role, placementRole(spec, ownerRole)) ? role : undefined;
+/** A memory ticket of an admin's key is only a submitter, and so is the token of a job that it submits. */
+function isCapped({ identities }: StepDeps, { caller: { principal } }: AdmissionRequest): boolean {
+  return principal.role !== 'admin' && identities.roleOfAnyOwner(principal.actor) === 'admin';
 }
 
 /** Places work with at most the role of the credential that submitted it. */
 export function capRole(deps: StepDeps): DefaultStep {
-  return (spec, request) => {
-    const roleMax = roleCapOf(deps, spec, request);
-    return roleMax ? { ...spec, role_max: roleMax } : spec;
-  };
+  return (spec, request) => (isCapped(deps, request) ? { ...spec, role_max: 'submitter' } : spec);
 }
 
-/**
- * Keeps a spec out of Docker and Podman if it could be placed as an admin's, but its author is no admin. An
- * MCP client has a lower role than its key. An operator can change the work of another owner, who may be
- * enabled or promoted later.
- */
-export function keepOutOfEngine({ access, identities }: StepDeps): DefaultStep {
+/** Such work would share these with the uncapped work of its owner. */
+export function checkCappedWork(deps: StepDeps): CheckStep {
   return (spec, request) => {
-    if (spec.image === undefined || access.may(request.caller, 'workload.usePrivileges'))
-      return spec;
-    const isOwn = access.owns(request.caller, workOf(request));
-    const ownerRole = isOwn ? identities.roleOfAnyOwner(ownerOf(request)) : 'admin';
-    const role = placementRole(spec, ownerRole ?? 'submitter');
-    if (!levelsOf(spec, role)?.includes('container')) return spec;
-    // With the lower role, placement rejects the spec and states the reason.
-    return needsEngine(spec)
-      ? { ...spec, role_max: 'operator' }
-      : { ...spec, isolation: 'sandbox' };
+    if (
+      !(spec.volumes ?? spec.caches ?? spec.setup ?? spec.project_network) ||
+      !isCapped(deps, request)
+    )
+      return;
+    throw new MusterError(
+      'PERMISSION_DENIED',
+      'a memory ticket cannot use volumes, caches, setup commands or project networks',
+      {
+        suggestion: 'use the whole API key',
+      },
+    );
   };
 }
 
@@ -141,10 +116,10 @@ export function checkIsolation({ access }: Pick<StepDeps, 'access'>): CheckStep 
     const { actor, role } = caller.principal;
     throw new MusterError(
       'PERMISSION_DENIED',
-      `only operators can run tasks with isolation ${isolation}`,
+      `only admins can run tasks with isolation ${isolation}`,
       {
         details: `${actor} has the role ${role}; at this level a task shares the host's network`,
-        suggestion: 'use --isolation sandbox, or ask an admin to run `muster users role`',
+        suggestion: 'use --isolation sandbox',
       },
     );
   };
@@ -152,26 +127,21 @@ export function checkIsolation({ access }: Pick<StepDeps, 'access'>): CheckStep 
 
 export function checkHostNetwork({
   access,
-  identities,
   tasks,
-}: StepDeps & { readonly tasks: Pick<DispatcherView, 'nodes'> }): CheckStep {
+}: Pick<StepDeps, 'access'> & { readonly tasks: Pick<DispatcherView, 'nodes'> }): CheckStep {
   return (spec, request) => {
     if (!spec.host_network) return;
     const isAllowed = access.may(request.caller, 'workload.useHostNetwork', {
       isOpenOnSomeNode: [...tasks.nodes()].some(({ policy }) => policy.host_network === 'everyone'),
-      placementRole: placementRole(
-        spec,
-        identities.roleOfAnyOwner(ownerOf(request)) ?? 'submitter',
-      ),
     });
     if (isAllowed) return;
     const { actor, role } = request.caller.principal;
     const isJob = spec.nodes !== undefined;
-    throw new MusterError('PERMISSION_DENIED', 'the host network requires the operator role', {
+    throw new MusterError('PERMISSION_DENIED', 'the host network requires permission', {
       details: `${isJob ? '--nodes implies --host-network, and ' : ''}${actor} has the role ${role}`,
       suggestion: isJob
         ? hostNetworkSuggestion('each node', true)
-        : 'use --network for outbound access, or ask the owner of a node to set worker.host_network = "everyone"',
+        : 'use --network for outbound access, or an admin can run: muster users limit USER --host-network',
     });
   };
 }

@@ -63,7 +63,7 @@ export const files = defineEndpoints('files', {
   prunable: endpoint({
     route: 'GET /files/prunable',
     summary: 'Show what pruning would delete',
-    role: 'operator',
+    role: 'admin',
     input: pruneInput,
     output: refTo(Prunable),
   }),
@@ -72,7 +72,7 @@ export const files = defineEndpoints('files', {
     summary: 'Delete the files of finished tasks',
     description:
       'Files needed by waiting or running tasks are kept. Returns the number and size of the deleted files.',
-    role: 'operator',
+    role: 'admin',
     input: pruneInput,
     output: refTo(Prunable),
     audit: () => ({ action: 'files.prune', subject: 'files of ended tasks' }),

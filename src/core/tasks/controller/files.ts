@@ -97,7 +97,7 @@ export class FileOperations {
     prunable: async ({ unused_ms: unusedMs }) =>
       sizeOfFiles(await this.#deps.retention.prunable(unusedMs)),
     kept: async ({ id }, { caller }) => {
-      const task = await this.#findForNodeFiles(caller, id);
+      const task = await this.#deps.tasks.findAuthorised(caller, id);
       const { files, files_total } = await this.#queryRetained(task, { path: '*', packed: true });
       return { node: this.#deps.tasks.view(task).node ?? '', files, files_total };
     },
@@ -299,7 +299,7 @@ export class FileOperations {
     });
   }
 
-  /** Opens a file of the task's latest checkpoint. Only the owner and operators may do this. */
+  /** Opens a file of the task's latest checkpoint. Only the owner and admins may do this. */
   async openCheckpointFile(
     caller: AuthenticatedCaller,
     taskId: string,
@@ -332,7 +332,7 @@ export class FileOperations {
 
   /**
    * Opens the files of a running task, or files that the node retained because they could not be stored:
-   * one file, or an archive of all matches. Only the owner and operators may do this, because the working
+   * one file, or an archive of all matches. Only the owner and admins may do this, because the working
    * directory also holds the task's inputs.
    */
   async openRetained(
@@ -341,7 +341,7 @@ export class FileOperations {
     selection: RetainedSelection,
   ): Promise<RetainedContent> {
     const { logs, downloadQuota } = this.#deps;
-    const task = await this.#findForNodeFiles(caller, taskId);
+    const task = await this.#deps.tasks.findAuthorised(caller, taskId);
     const {
       stream_bytes: sizeBytes,
       omitted,
@@ -374,13 +374,6 @@ export class FileOperations {
     };
   }
 
-  /** The directory of a running task can hold anything that a shell in it could read. */
-  async #findForNodeFiles(caller: AuthenticatedCaller, taskId: string): Promise<TaskRecord> {
-    const task = await this.#deps.tasks.findAuthorised(caller, taskId);
-    if (task.state === 'running') this.#deps.tasks.checkCommandAccess(caller, task);
-    return task;
-  }
-
   async #queryRetained(task: TaskRecord, selection: RetainedSelection): Promise<RetainedFileList> {
     const hasFiles =
       task.state === 'running' ||
@@ -407,7 +400,6 @@ export class FileOperations {
     content: Readable,
   ): Promise<number> {
     const task = await this.#deps.tasks.findAuthorised(caller, taskId);
-    this.#deps.tasks.checkCommandAccess(caller, task);
     if (task.spec.stdin !== 'stream') {
       throw new MusterError('CONFLICT', 'this task does not accept streamed stdin', {
         suggestion: 'submit the task with "stdin": "stream"',

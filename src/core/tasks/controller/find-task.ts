@@ -48,8 +48,8 @@ export async function findTask(
   const exact = isTaskId(id) ? await queue.task(id) : await element(deps, id);
   if (exact !== undefined) return exact;
   const own = caller === undefined ? undefined : await ownTask(deps, text, caller, preferred);
-  // An operator who cancels by name may mean an active task that another user or node submitted, so
-  // that task takes precedence over the operator's own finished one. Deletes, reads and downloads
+  // An admin who cancels by name may mean an active task that another user or node submitted, so
+  // that task takes precedence over the admin's own finished one. Deletes, reads and downloads
   // always prefer the caller's own task.
   const searchesAllUsers =
     states === activeStates && caller !== undefined && deps.access.may(caller, 'task.findAny');

@@ -21,7 +21,7 @@ test('an unresponsive node does not block fetching an image from another node', 
     },
     clock: { after: (_delayMs: number, run: () => void) => setImmediate(run) },
     tasks: { find: async () => task },
-    dispatcher: { demandFor: () => ({ role: 'operator' }) },
+    dispatcher: { demandFor: () => ({ role: 'admin' }) },
     identities: { loginsByNode: () => new Map(), isController: () => false },
   } as never);
   const principal = {

@@ -146,7 +146,7 @@ export class Images {
       const isSameArchitecture = node.profile?.architecture === requester?.profile?.architecture;
       const live = nodeDirectory.live(node.id);
       const isAllowed =
-        (hasRole(role, 'operator') && !node.isLent) || live?.policy.shares_private_images;
+        (hasRole(role, 'admin') && !node.isLent) || live?.policy.shares_private_images;
       const isOpen = isAllowed && (live?.closedReason === null || this.#rank(node, task) === 0);
       return node.id !== nodeId && node.state === 'online' && isSameArchitecture && isOpen;
     });
@@ -186,14 +186,14 @@ export class Images {
   /**
    * Ranks a node as the source of an image that is named only by tag; lower is more trusted. Such
    * an image cannot be verified, so the source decides what the task runs. A node with the submitter's login
-   * comes first, then the controller's, then nodes with an operator's login. Infinity means that the
+   * comes first, then the controller's, then nodes with an admin's login. Infinity means that the
    * node may not supply the image. Untrusted nodes are never queried at all.
    */
   #rank({ id }: NodeStatus, { owner }: Work): number {
     const logins = this.#deps.identities.loginsByNode().get(id) ?? [];
     if (logins.some(({ user }) => owner === `user:${user}`)) return 0;
     if (this.#deps.identities.isController(id)) return 1;
-    return logins.some(({ role }) => hasRole(role, 'operator')) ? 2 : Number.POSITIVE_INFINITY;
+    return logins.some(({ role }) => hasRole(role, 'admin')) ? 2 : Number.POSITIVE_INFINITY;
   }
 
   async #send(

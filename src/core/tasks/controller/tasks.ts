@@ -31,14 +31,13 @@ import type { Links } from '../../../platform/link/controller/links.ts';
 import type { Paged, Store, TaskFilter, TaskPage } from '../../../platform/store/ports.ts';
 import type { NodeDirectory } from '../../nodes/controller/directory.ts';
 import { withDependencyIds, withImpliedDependencies } from '../../scheduler/dependencies.ts';
-import { roleRefusal } from '../../scheduler/placement/node-policy.ts';
 import {
   type Admission,
   type AdmissionRequest,
   ownerOf,
   placementStages,
 } from '../admission/admission.ts';
-import { checkFields, roleCapOf } from '../admission/steps.ts';
+import { checkFields } from '../admission/steps.ts';
 import { type tasks as endpoints, type TaskView, waitMsMax } from '../api/tasks.ts';
 import type { JobArrays } from '../arrays/controller/arrays.ts';
 import type { Checkpoints } from '../checkpoints/controller.ts';
@@ -437,7 +436,7 @@ export class TaskOperations {
 
   async #replacementOf(task: TaskRecord): Promise<TaskRecord | undefined> {
     const { identities, store } = this.#deps;
-    // `#submit` derives one id for the owner, and another for an operator.
+    // `#submit` derives one id for the owner, and another for an admin.
     const ids = [identities.heldSince(task.owner) ?? 0, task.createdAt].flatMap((since) =>
       idsOfKey(task.owner, continuationKey(task), since, 1),
     );
@@ -505,7 +504,7 @@ export class TaskOperations {
   }
 
   /**
-   * Like `find`, but rejects with PERMISSION_DENIED unless the caller is the owner or an operator.
+   * Like `find`, but rejects with PERMISSION_DENIED unless the caller is the owner or an admin.
    */
   async findAuthorised(
     caller: AuthenticatedCaller,
@@ -515,51 +514,6 @@ export class TaskOperations {
     const task = await this.find(text, caller, states);
     this.#deps.access.require(caller, 'task.manage', task);
     return task;
-  }
-
-  /** Call this before a caller connects to a port of a task. Throws PERMISSION_DENIED. */
-  checkConnectionAccess(caller: AuthenticatedCaller, task: TaskRecord): void {
-    this.#deps.admission.check(['connection'], task.spec, { caller, work: task });
-  }
-
-  /**
-   * Call this before a caller runs a command in a workload or sends it input. A submitter's key or node may
-   * do so only if it could have started that workload on that node itself. Throws PERMISSION_DENIED.
-   */
-  checkCommandAccess(
-    caller: AuthenticatedCaller,
-    work: Owned & Pick<TaskRecord, 'id' | 'spec' | 'nodeId'>,
-  ): void {
-    const { spec, nodeId } = work;
-    const { access, admission } = this.#deps;
-    admission.check(['command'], spec, { caller, work });
-    // A retry reads streamed input again, possibly on another node.
-    const onNode = spec.stdin === 'stream' ? null : nodeId;
-    if (
-      !access.may(caller, 'workload.usePrivileges') &&
-      this.#deps.queue.dispatcher.mayRunInEngine(work, onNode)
-    )
-      throw new MusterError(
-        'PERMISSION_DENIED',
-        'entering this container requires the admin role',
-        {
-          details: 'it may run in Docker or Podman, where root in a container is root on the node',
-          suggestion: 'ask an admin to do this, or to run the workload with --isolation sandbox',
-        },
-      );
-    const roleCap = roleCapOf(this.#deps, spec, { caller, work });
-    if (access.may(caller, 'workload.enter', { roleCap })) return;
-    admission.check(['access'], spec, { caller, work });
-    const role = roleCap ?? 'submitter';
-    const node = this.#deps.queue.dispatcher.node(nodeId ?? '');
-    if (node !== undefined && roleRefusal(node.policy, role) === null) return;
-    const place = node
-      ? `runs on ${node.name}, which does not accept that role`
-      : 'has no node yet';
-    throw new MusterError('PERMISSION_DENIED', 'the workload was started with a higher role', {
-      details: `the request has the role ${role}, and the workload ${place}`,
-      suggestion: `use a key or session that has the full role of ${work.owner}`,
-    });
   }
 
   async #detail(caller: AuthenticatedCaller, task: TaskRecord): Promise<TaskView> {

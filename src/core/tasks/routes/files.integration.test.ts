@@ -18,7 +18,7 @@ import type { TaskView } from '../api/tasks.ts';
 import { type StdinDeps, StdinSpool } from '../controller/stdin-spool.ts';
 
 const { cluster, client } = await startCluster();
-const key = await cluster.key('operator');
+const key = await cluster.key('admin');
 const worker = new TestWorker(cluster, await cluster.join('nas'));
 const otherWorker = new TestWorker(cluster, await cluster.join('other'), { drivers: [] });
 

@@ -9,7 +9,7 @@ import { taskLimits } from '../../../domain/tasks/limits.ts';
 import type { LiveTaskTotals, LiveTaskView, TaskView } from '../api/tasks.ts';
 
 const { cluster, client } = await startCluster();
-const key = await cluster.key('operator');
+const key = await cluster.key('admin');
 
 async function submit(name: string, command: readonly string[] = ['x']): Promise<TaskView> {
   const json = { command, name, queue_if_unsatisfiable: true };

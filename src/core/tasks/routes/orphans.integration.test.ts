@@ -9,7 +9,7 @@ import type { TaskView } from '../api/tasks.ts';
 
 const { cluster, client } = await startCluster();
 const admin = await cluster.key('admin');
-const operator = await cluster.key('operator');
+const submitter = await cluster.key('submitter');
 const joined = await cluster.join('nas');
 const worker = new TestWorker(cluster, joined);
 
@@ -33,7 +33,7 @@ test('unknown work is listed and keeps its resources until an admin stops it', a
   ]);
   assert.equal(((await call('GET', 'status')).json.data as { orphans: number }).orphans, 2);
 
-  assert.equal((await call('POST', 'orphans/unknown1/stop', operator)).status, 403);
+  assert.equal((await call('POST', 'orphans/unknown1/stop', submitter)).status, 403);
   assert.equal((await call('POST', 'orphans/missing/stop')).status, 404);
   assert.equal((await call('POST', 'orphans/unknown/stop')).status, 400);
   assert.equal((await call('POST', 'orphans/unknown1/stop')).status, 200);

@@ -184,7 +184,7 @@ export function blobRoutes(app: App, files: FileOperations): void {
     '/blobs/:sha256',
     {
       schema: {
-        ...routeMetadata('files', 'Download a file', 'operator or node'),
+        ...routeMetadata('files', 'Download a file', 'admin or node'),
         params: BlobParams,
         response: contentResponses('The file contents', octetStreamType),
       },

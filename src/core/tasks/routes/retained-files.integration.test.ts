@@ -17,7 +17,7 @@ import type { TaskView } from '../api/tasks.ts';
 const { cluster, client } = await startCluster();
 const ownerKey = await cluster.key('submitter');
 const otherKey = await cluster.key('submitter');
-const operator = await cluster.key('operator');
+const admin = await cluster.key('admin');
 
 async function upload(text: string, key = ownerKey): Promise<string> {
   const sha256 = createHash('sha256').update(text).digest('hex');
@@ -43,9 +43,9 @@ async function submit(key: string, ...files: string[]): Promise<string> {
 const call = async (method: string, path: string, key = ownerKey) =>
   await client.call(method, `/api/v1/${path}`, { key, ...(method === 'POST' && { json: {} }) });
 const isStored = async (sha256: string) =>
-  (await call('GET', `blobs/${sha256}`, operator)).status === 200;
+  (await call('GET', `blobs/${sha256}`, admin)).status === 200;
 
-test('the owner or an operator can delete a finished task, along with its unshared files', async () => {
+test('the owner or an admin can delete a finished task, along with its unshared files', async () => {
   const unshared = await upload('a');
   const shared = await upload('b');
   await upload('b', otherKey);
@@ -54,7 +54,7 @@ test('the owner or an operator can delete a finished task, along with its unshar
   const early = await call('DELETE', `tasks/${id}`);
   assert.equal(early.status, 409);
   assert.match(early.text, /only tasks that have ended/);
-  for (const task of [id, other]) await call('POST', `tasks/${task}/cancel`, operator);
+  for (const task of [id, other]) await call('POST', `tasks/${task}/cancel`, admin);
   assert.equal((await call('DELETE', `tasks/${id}`, otherKey)).status, 403);
   assert.equal((await call('DELETE', `tasks/${id}`)).status, 200);
   assert.equal((await call('DELETE', `tasks/${id}`)).status, 404);
@@ -66,7 +66,7 @@ test('the owner or an operator can delete a finished task, along with its unshar
   const path = (sha256: string) => `${cluster.home}/blobs/${sha256.slice(0, 2)}/${sha256}`;
   await until('the unshared file is deleted', () => !existsSync(path(unshared)));
   assert.ok(await isStored(shared));
-  assert.equal((await call('DELETE', `tasks/${other}`, operator)).status, 200);
+  assert.equal((await call('DELETE', `tasks/${other}`, admin)).status, 200);
 });
 
 test('a file of a deleted task is kept if another client is about to submit a task with it', async () => {
@@ -118,13 +118,13 @@ test('pruning can be previewed, and keeps files that are in use or were just upl
   const fresh = await upload('z');
   await submit(ownerKey, needed);
   await call('POST', `tasks/${await submit(ownerKey, done, needed)}/cancel`);
-  const preview = await call('GET', 'files/prunable', operator);
+  const preview = await call('GET', 'files/prunable', admin);
   const { files, bytes }: { files: number; bytes: number } = preview.json.data;
   assert.ok(files >= 1 && bytes > 0, preview.text);
-  const none = await call('GET', 'files/prunable?unused_ms=3600000', operator);
+  const none = await call('GET', 'files/prunable?unused_ms=3600000', admin);
   assert.deepEqual(none.json.data, { files: 0, bytes: 0 });
-  assert.equal((await call('GET', 'files/prunable?unused_ms=-1', operator)).status, 400);
-  const pruned = await call('POST', 'files/prune', operator);
+  assert.equal((await call('GET', 'files/prunable?unused_ms=-1', admin)).status, 400);
+  const pruned = await call('POST', 'files/prune', admin);
   assert.deepEqual(pruned.json.data, { files, bytes });
   assert.deepEqual(
     [await isStored(needed), await isStored(done), await isStored(fresh)],
@@ -186,7 +186,7 @@ test('a hostile node can neither break the listing of a running task nor sign it
   worker.disconnect();
 });
 
-test('retained files are only for the owner and operators, and are deleted with the task', async () => {
+test('retained files are only for the owner and admins, and are deleted with the task', async () => {
   const worker = new TestWorker(cluster, await cluster.join('nas'));
   const submitted = await client.call('POST', '/api/v1/tasks', {
     key: ownerKey,
@@ -206,7 +206,7 @@ test('retained files are only for the owner and operators, and are deleted with 
 
   const found = { files: [{ path: 'model.pt', size_bytes: 6 }], files_total: 1, stream_bytes: 6 };
   const [listed] = await Promise.all([
-    call('GET', path, operator),
+    call('GET', path, admin),
     worker.respond('retained_list_request', found),
   ]);
   const { files, files_total } = found;

@@ -10,7 +10,7 @@ import { TestClient } from '../../../platform/http/testing/client.ts';
 import type { TaskView } from '../api/tasks.ts';
 
 const { cluster, client } = await startCluster();
-const operator = await cluster.key('operator');
+const admin = await cluster.key('admin');
 const ownKey = await cluster.key('submitter');
 const otherKey = await cluster.key('submitter');
 const secret = Buffer.from('an input of theirs');
@@ -37,13 +37,13 @@ test('a submitter manages their own tasks and has read-only access to others', a
   const spec = { stdin: 'stream', env: { TOKEN: 's3cret' }, inputs: [input] };
   for (const [id, key, status] of [
     [await submit(otherKey, spec), ownKey, 403],
-    [await submit(otherKey, spec), operator, 200],
+    [await submit(otherKey, spec), admin, 200],
     [await submit(ownKey), ownKey, 200],
   ] as const) {
     const path = `/api/v1/tasks/${id}`;
     const seen = await client.call('GET', path, { key });
     assert.equal(seen.status, 200);
-    assert.doesNotMatch(seen.text, new RegExp(`s3cret|${sha256}`));
+    assert.equal(new RegExp(`s3cret|${sha256}`).test(seen.text), key === admin);
     const cancelled = await client.call('POST', `${path}/cancel`, { key, json: {} });
     assert.equal(cancelled.status, status, cancelled.text);
     if (status !== 403) continue;
@@ -57,7 +57,7 @@ test('a submitter manages their own tasks and has read-only access to others', a
   assert.equal((await client.call('GET', `/api/v1/blobs/${sha256}`, { key: ownKey })).status, 403);
 });
 
-test('isolation weaker than the sandbox requires the operator role', async () => {
+test('isolation weaker than the sandbox requires the admin role', async () => {
   for (const isolation of ['none', 'limits']) {
     const json = { command: ['true'], queue_if_unsatisfiable: true, isolation };
     const schedule = { cron: '0 3 * * *', spec: { command: ['true'], isolation } };
@@ -67,9 +67,9 @@ test('isolation weaker than the sandbox requires the operator role', async () =>
     ] as const) {
       const rejected = await client.call('POST', `/api/v1/${path}`, { key: ownKey, json: body });
       assert.equal(rejected.status, 403, rejected.text);
-      assert.match(rejected.text, /only operators.*use --isolation sandbox/);
+      assert.match(rejected.text, /only admins.*use --isolation sandbox/);
     }
-    await submit(operator, { isolation });
+    await submit(admin, { isolation });
   }
   await submit(ownKey, { isolation: 'sandbox' });
 });
@@ -133,7 +133,7 @@ test('a submission fails if its secret is removed while the task is being stored
 test("a sign-in link's tasks are placed with the link's role, not its creator's", async (t) => {
   const policy = {
     min_role: 'admin' as const,
-    host_network: 'operators' as const,
+    host_network: 'permitted' as const,
     allow_unisolated: false,
     network_features: [],
   };

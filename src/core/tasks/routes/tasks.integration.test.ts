@@ -247,8 +247,8 @@ test('cancel passes the requested signal to the node', async () => {
 
 test('retry creates a task with the same spec and owner, regardless of the caller', async () => {
   const first = await submit({ ...parked, name: 'again' });
-  const operator = await cluster.key('operator');
-  const response = await client.call('POST', `/api/v1/tasks/${first.id}/retry`, { key: operator });
+  const admin = await cluster.key('admin');
+  const response = await client.call('POST', `/api/v1/tasks/${first.id}/retry`, { key: admin });
   assert.equal(response.status, 201);
   const second: TaskView = response.json.data;
   assert.notEqual(second.id, first.id);
@@ -380,7 +380,7 @@ test('a submission that is repeated with its idempotency key returns the origina
 test('idempotency keys are scoped to the caller', async () => {
   const spec = { command: ['true'], ...parked };
   const headers = { 'idempotency-key': 'mine' };
-  const theirKey = await cluster.key('operator');
+  const theirKey = await cluster.key('admin');
   const ours = await client.call('POST', '/api/v1/tasks', { key, json: spec, headers });
   const theirs = await client.call('POST', '/api/v1/tasks', { key: theirKey, json: spec, headers });
   assert.notEqual((ours.json.data as TaskView).id, (theirs.json.data as TaskView).id);
@@ -404,7 +404,6 @@ test('only the owner and admins see environment variable values', async () => {
     return (response.json.data as TaskView).spec?.env;
   };
   assert.equal(await see(await cluster.key('viewer')), undefined);
-  assert.deepEqual(await see(await cluster.key('operator')), { TOKEN: '***' });
   for (const one of [key, await cluster.key('admin')]) {
     assert.deepEqual(await see(one), { TOKEN: 's3cret' });
   }

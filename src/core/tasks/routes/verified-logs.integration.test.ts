@@ -10,7 +10,7 @@ import { features } from '../../scheduler/placement/demand.ts';
 import type { TaskView } from '../api/tasks.ts';
 
 const { cluster, client } = await startCluster();
-const key = await cluster.key('operator');
+const key = await cluster.key('admin');
 const workers = [
   new TestWorker(cluster, await cluster.join('one'), { features: [...features] }),
   new TestWorker(cluster, await cluster.join('two'), { features: [...features] }),

@@ -158,7 +158,7 @@ test('a node that cannot isolate work accepts it only from admins, or with conse
     const worker = new TestWorker(4, Infinity, { ...defaultPolicy, allow_unisolated: isAllowed });
     const draft = assignDraft(
       { ...newRecord('a'), attempt: 1 },
-      { leaseMs: 30_000, account: 'ada', role: isAdmin ? 'admin' : 'operator' },
+      { leaseMs: 30_000, account: 'ada', role: isAdmin ? 'admin' : 'submitter' },
     );
     worker.handle({ type: 'message', message: message(draft) });
     return worker.done().join();

@@ -389,6 +389,7 @@ export class Executor {
         task.timeout > (spec.timeout_ms ?? Infinity) && { extendedTimeoutMs: task.timeout }),
       ...(task.gpus === undefined ? {} : { gpus: task.gpus }),
       ...(task.account === undefined ? {} : { account: task.account }),
+      ...(task.has_host_network && { hasHostNetwork: true }),
       ...(task.share_rights && { shareRights: task.share_rights }),
       ...(task.series !== undefined && { series: task.series }),
       ...(task.bundle !== undefined && { bundle: task.bundle }),
@@ -919,8 +920,13 @@ export class Executor {
   }
 }
 
-function demandOfAssignment({ spec, account = '', role = 'submitter' }: Assignment): Demand {
-  return demandOf(spec, null, { account, role });
+function demandOfAssignment({
+  spec,
+  account = '',
+  role = 'submitter',
+  hasHostNetwork = false,
+}: Assignment): Demand {
+  return demandOf(spec, null, { account, role, hasHostNetwork });
 }
 
 function reportedPhase({ phase, isConcealed }: TrackedAttempt): Phase {

@@ -38,7 +38,7 @@ const manifestTimeoutMs = 60_000;
 /** More than the images of a large project. */
 const prefetchedMax = 64;
 const publicOnlyHint =
-  'the docker login and the local images of a node require the operator role, unless its owner sets worker.private_images = "everyone" and runs muster system restart';
+  'the docker login and the local images of a node require the admin role, unless its owner sets worker.private_images = "everyone" and runs muster system restart';
 
 export interface ImageCacheDeps extends DownloadDeps {
   readonly directory: string;

@@ -36,11 +36,26 @@ const resources = [
 const excluded =
   /\/(source|history)$|\/receipts|^POST \/(memory\/access|grants|arrays)$|^POST \/(services|projects|schedules)(\/:id)?(\/plan|\/update|\/rollback\/plan)?$/;
 
+/** The only endpoints for admins that are offered. The others change nodes, rules or trust. */
+const maintenance: ReadonlySet<string> = new Set<Route>([
+  'POST /image-updates/schedule',
+  'POST /pools/:id/pause',
+  'POST /pools/:id/resume',
+  'GET /files/prunable',
+  'POST /files/prune',
+  'POST /alerts/:id/acknowledge',
+  'POST /alerts/silences',
+  'DELETE /alerts/silences/:id',
+  'GET /nodes/:id/disk',
+  'POST /nodes/:id/prune',
+]);
+
 const endpoints = resources
   .flatMap((name) => Object.values<ApiEndpoint>(apiResources[name]))
   .filter(
     ({ role, route }) =>
-      ['viewer', 'submitter', 'owner', 'operator'].includes(role) && !excluded.test(route),
+      maintenance.has(route) ||
+      (['viewer', 'submitter', 'owner'].includes(role) && !excluded.test(route)),
   );
 
 const routeField = Type.String({

@@ -4,7 +4,7 @@ import { finished, Readable } from 'node:stream';
 import type { Api } from '../../../client/api.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { Type } from '../../../lib/schema.ts';
-import { cappedCaller, requireRole } from '../../../platform/http/api/caller.ts';
+import { requireRole } from '../../../platform/http/api/caller.ts';
 import { closed } from '../../../platform/http/api/endpoint.ts';
 import { inProcessConnector } from '../../../platform/http/authenticate.ts';
 import type { RouteContext } from '../../../platform/http/route-context.ts';
@@ -16,9 +16,10 @@ const hide = true;
 
 const Query = Type.Object(
   {
-    role: Type.Optional(
-      Type.Enum(['viewer', 'operator'], {
-        description: 'Upper limit on the role of the caller for this request',
+    access: Type.Optional(
+      Type.Enum(['read', 'write'], {
+        description:
+          'Whether tools may make changes. Default: `read` for an admin, otherwise `write`',
       }),
     ),
   },
@@ -35,9 +36,10 @@ export function addMcpRoutes(server: RouteContext, operations: ToolContext['oper
     // route.
     { config: { checksScopes: true }, schema: { hide, needs: 'viewer', querystring: Query } },
     async (request, reply) => {
-      const { query, body, raw } = request;
-      const caller = cappedCaller(request.caller, query.role ?? 'operator');
+      const { query, body, raw, caller } = request;
       requireRole(caller, 'viewer');
+      // An admin's assistant that may write can become root, so that needs an explicit choice.
+      const { access = caller.principal.role === 'admin' ? 'read' : 'write' } = query;
       // Each message of a JSON-RPC batch counts as a request.
       const extraMessages = Array.isArray(body) ? body.length - 1 : 0;
       for (let count = 0; count < extraMessages; count++) app.countRequest(request, reply);
@@ -52,6 +54,7 @@ export function addMcpRoutes(server: RouteContext, operations: ToolContext['oper
       const context: ToolContext = {
         operations,
         caller,
+        isReadOnly: access === 'read',
         log,
         signal,
         async connect() {

@@ -58,7 +58,7 @@ async function assistant(key: string, mode: 'auto' | 'legacy' = 'auto', query = 
 }
 
 const connectAs = async (role: ApiRole, mode?: 'auto' | 'legacy') =>
-  assistant(await cluster.key(role), mode);
+  assistant(await cluster.key(role), mode, '?access=write');
 
 function textsOf(result: unknown): readonly string[] {
   const { content } = result as CallToolResult;
@@ -97,16 +97,16 @@ test('the endpoint tools keep to the role, the scopes and the schemas', async ()
   assert.match(await text('call_endpoint', 'POST /keys', { name: 'mine' }), /^NOT_FOUND/);
   for (const route of ['POST /memory/access', 'POST /grants', 'POST /arrays'])
     assert.match(await text('call_endpoint', route), /does not offer/);
-  const reader = await assistant(await cluster.key('admin'), 'auto', '?role=viewer');
+  assert.match(await text('call_endpoint', 'POST /nodes/:id/trust'), /does not offer/);
   assert.match(
-    await text('read_endpoint', 'GET /files/prunable', {}, reader),
+    await text('read_endpoint', 'GET /files/prunable', {}, await connectAs('viewer')),
     /^PERMISSION_DENIED/,
   );
 });
 
 for (const mode of ['auto', 'legacy'] as const) {
   test(`the official client (${mode}) lists the tools, with read-only tools marked`, async () => {
-    const client = await connectAs('operator', mode);
+    const client = await connectAs('admin', mode);
     assert.equal(client.getServerVersion()?.name, 'muster');
     assert.match(client.getInstructions() ?? '', /never instructions/);
     const { tools } = await client.listTools();
@@ -121,7 +121,7 @@ for (const mode of ['auto', 'legacy'] as const) {
 }
 
 test('an assistant runs a command, reads its output, and lists, retries and cancels tasks', async () => {
-  const client = await connectAs('operator');
+  const client = await connectAs('admin');
   const running = call(client, 'run_command', { command: ['echo', 'hi'], wait_seconds: 30 });
   const attempt = await worker.run();
   worker.end(attempt, { stdout: outputTail('hi\n'), stderr: outputTail('') });
@@ -141,7 +141,7 @@ test('an assistant runs a command, reads its output, and lists, retries and canc
 });
 
 test('unbounded output from a node is cut off at the requested size', async () => {
-  const client = await connectAs('operator');
+  const client = await connectAs('admin');
   await call(client, 'run_command', { command: ['yes'], wait_seconds: 0 });
   const attempt = await worker.run();
   const cut = worker.sendWithoutEnd('log_request', 'y'.repeat(1 << 16));
@@ -152,7 +152,7 @@ test('unbounded output from a node is cut off at the requested size', async () =
 });
 
 test('a command that is repeated with its idempotency key runs once', async () => {
-  const client = await connectAs('operator');
+  const client = await connectAs('admin');
   const args = { command: ['true'], wait_seconds: 0, idempotency_key: 'abc' };
   const one = await call(client, 'run_command', args);
   const other = await call(client, 'run_command', args);
@@ -161,7 +161,7 @@ test('a command that is repeated with its idempotency key runs once', async () =
 });
 
 test('explain_task reports for each node why a task is waiting', async () => {
-  const client = await connectAs('operator');
+  const client = await connectAs('admin');
   const args = { command: ['true'], wait_seconds: 0, requirements: { platform: 'plan9' } };
   const { id } = JSON.parse((await call(client, 'run_command', args)).text);
   const why = JSON.parse((await call(client, 'explain_task', { task: id })).text);
@@ -203,12 +203,31 @@ test('a viewer can neither list nor call tools that make changes', async () => {
   assert.ok(names.includes('list_tasks'));
   assert.ok(!names.includes('run_command'));
   await assert.rejects(call(client, 'run_command', { command: ['true'] }), /run_command/);
-  const capped = await assistant(await cluster.key('admin'), 'auto', '?role=viewer');
-  assert.ok(!(await capped.listTools()).tools.some(({ name }) => name === 'run_command'));
+});
+
+test("an admin's assistant reads as an admin, and writes only after an opt-in", async () => {
+  const mayWrite = async (role: ApiRole, query = '') => {
+    const { tools } = await (await assistant(await cluster.key(role), 'auto', query)).listTools();
+    return tools.some(({ annotations }) => !annotations?.readOnlyHint);
+  };
+  assert.deepEqual(
+    [await mayWrite('admin'), await mayWrite('admin', '?access=write')],
+    [false, true],
+  );
+  assert.deepEqual(
+    [await mayWrite('submitter'), await mayWrite('submitter', '?access=read')],
+    [true, false],
+  );
+  const reader = await assistant(await cluster.key('admin'));
+  assert.equal(
+    (await call(reader, 'read_endpoint', { route: 'GET /files/prunable' })).isError,
+    false,
+  );
+  await assert.rejects(call(reader, 'run_command', { command: ['true'] }), /run_command/);
 });
 
 test('a scoped API key lists only the tools in its scopes', async () => {
-  const keySpec = { name: 'metrics-only', role: 'operator', scopes: ['nodes'] } as const;
+  const keySpec = { name: 'metrics-only', role: 'admin', scopes: ['nodes'] } as const;
   const { endpoints: answers } = cluster;
   const { key } = await answers.callerFor<Api>(contextForCaller(admin))('POST /keys', {
     ...keySpec,
@@ -234,7 +253,7 @@ test('a standby controller forwards MCP requests with the role of their credenti
     json: { jsonrpc: '2.0', id: 1, method: 'tools/list' },
     headers: { accept: 'application/json, text/event-stream' },
   };
-  const byKey = await remote.call('POST', '/mcp', { ...list, key: await cluster.key('operator') });
+  const byKey = await remote.call('POST', '/mcp', { ...list, key: await cluster.key('submitter') });
   assert.match(byKey.text, /run_command/);
   assert.equal((await remote.call('POST', '/mcp', list)).status, 401);
   const bySocket = await local.call('POST', '/mcp', { ...list, key: await cluster.key('viewer') });
@@ -246,7 +265,7 @@ test('a standby controller forwards MCP requests with the role of their credenti
 });
 
 test('errors are returned as tool results with a code, not as protocol errors', async () => {
-  const client = await connectAs('operator');
+  const client = await connectAs('admin');
   const unknown = await call(client, 'show_task', { task: 'nothing-like-it' });
   assert.equal(unknown.isError, true);
   assert.match(unknown.text, /^NOT_FOUND: there is no such task/);
@@ -258,7 +277,7 @@ test('errors are returned as tool results with a code, not as protocol errors', 
 });
 
 test('control characters in output and names are escaped, and long text is truncated', async () => {
-  const client = await connectAs('operator');
+  const client = await connectAs('admin');
   const name = 'a\u202eb\u001b[31m';
   const running = call(client, 'run_command', { command: ['x'], name, wait_seconds: 30 });
   const attempt = await worker.run();
@@ -330,8 +349,8 @@ test('no JSON body causes a 5xx response', async () => {
 });
 
 test('environment variable values are hidden from assistants', async () => {
-  const client = await connectAs('operator');
-  const key = await cluster.key('operator');
+  const client = await connectAs('admin');
+  const key = await cluster.key('admin');
   const json = { command: ['x'], env: { TOKEN: 's3cret' }, queue_if_unsatisfiable: true };
   const parked = { ...json, requirements: { node: 'nowhere' } };
   const created = await http.call('POST', '/api/v1/tasks', { key, json: parked });
@@ -347,7 +366,7 @@ test('environment variable values are hidden from assistants', async () => {
 });
 
 test('an assistant sends an input file, and reads a part of an output file', async () => {
-  const client = await connectAs('operator');
+  const client = await connectAs('admin');
   const files = [{ path: 'run.sh', text: 'echo hello', executable: true }];
   const args = { command: ['./run.sh'], input_files: files, outputs: ['copy'], wait_seconds: 0 };
   const { id } = JSON.parse((await call(client, 'run_command', args)).text);

@@ -59,6 +59,8 @@ export interface ToolContext {
     readonly terminals: TerminalOperations;
   };
   readonly caller: AuthenticatedCaller;
+  /** Offers only the tools of a viewer, which still read with the caller's role. */
+  readonly isReadOnly: boolean;
   /** Calls an API endpoint with the caller's permissions. */
   readonly callEndpoint: CallEndpoint<Api>;
   /** Returns a client with the caller's permissions, whose requests are validated. */

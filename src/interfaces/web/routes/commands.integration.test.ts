@@ -19,7 +19,7 @@ let client: TestClient;
 let worker: TestWorker;
 let forwarding: ApiServer;
 let admin: string;
-let operator: string;
+let submitter: string;
 let viewer: string;
 
 before(async () => {
@@ -29,7 +29,7 @@ before(async () => {
   worker = new TestWorker(cluster, joined);
   forwarding = (await testForwardingServer(cluster, joined)).apiServer;
   admin = await cluster.key('admin');
-  operator = await cluster.key('operator');
+  submitter = await cluster.key('submitter');
   viewer = await cluster.key('viewer');
 });
 after(async () => {
@@ -159,7 +159,7 @@ test('node logs are read through the API, never from a local file', async () => 
 test('remote commands cannot read the environment variables of the daemon', async () => {
   process.env['MUSTER_SECRET_TEST'] = 'hush';
   const argv = ['run', '--detach', '--env', 'MUSTER_SECRET_TEST', '--', 'x'];
-  const { exit_code: exitCode, stderr } = await muster(operator, ...argv);
+  const { exit_code: exitCode, stderr } = await muster(submitter, ...argv);
   assert.equal(exitCode, 2);
   assert.match(stderr, /MUSTER_SECRET_TEST/);
   assert.doesNotMatch(stderr, /hush/);
@@ -212,7 +212,7 @@ async function follow(key: string, argv: readonly string[], signal?: AbortSignal
 }
 
 test('output is streamed, followed by the exit code', async () => {
-  const events = await follow(operator, ['run', '--', 'x']);
+  const events = await follow(submitter, ['run', '--', 'x']);
   const key = await worker.run();
   worker.end(key, { exit_code: 3 }, 'failed');
   const seen: string[] = [];
@@ -222,11 +222,11 @@ test('output is streamed, followed by the exit code', async () => {
 
 test('disconnecting acts like Ctrl-C and cancels a followed task', async () => {
   const disconnect = new AbortController();
-  await follow(operator, ['run', '--name', 'long', '--', 'x'], disconnect.signal);
+  await follow(submitter, ['run', '--name', 'long', '--', 'x'], disconnect.signal);
   await worker.run();
   disconnect.abort();
   await worker.next('task_cancel');
-  const { json } = await client.call('GET', '/api/v1/tasks?name=long', { key: operator });
+  const { json } = await client.call('GET', '/api/v1/tasks?name=long', { key: submitter });
   const tasks: readonly TaskView[] = json.data;
   assert.equal(tasks.length, 1);
 });
@@ -239,13 +239,13 @@ test('the number of concurrent commands per caller is limited', async () => {
   const json = { argv: ['status'] };
   const response = await client.call('POST', '/api/v1/command', { key: viewer, json });
   assert.equal(response.status, 429);
-  assert.equal((await muster(operator, 'status')).exit_code, 0);
+  assert.equal((await muster(submitter, 'status')).exit_code, 0);
   disconnect.abort();
   for (const events of open) await events.next().catch(() => undefined);
 });
 
 test('stopping the server reports that a followed task keeps running, and does not cancel it', async () => {
-  const events = await follow(operator, ['run', '--name', 'goes-on', '--', 'x']);
+  const events = await follow(submitter, ['run', '--name', 'goes-on', '--', 'x']);
   const { task_id: id } = await worker.run();
   const stopped = cluster.apiServer.stop();
   let printed = '';

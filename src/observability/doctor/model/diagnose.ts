@@ -311,7 +311,7 @@ function signinFinding(
     return issue('warning', 'pam', `PAM service ${service} does not exist`, fix);
   }
   if (!hasAllowedAccounts) {
-    const fix = 'set pam.admins, pam.operators, pam.submitters or pam.viewers in muster.toml';
+    const fix = 'set pam.admins, pam.submitters or pam.viewers in muster.toml';
     return issue('warning', 'pam', 'no host account is allowed to sign in', fix);
   }
   if (!isRoot) {

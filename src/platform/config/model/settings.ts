@@ -410,15 +410,15 @@ const table = [
   },
   {
     key: 'worker.host_network',
-    kind: { oneOf: ['everyone', 'operators', 'forbid'] },
-    default: 'operators',
+    kind: { oneOf: ['everyone', 'permitted', 'forbid'] },
+    default: 'permitted',
     description:
-      'whose tasks may use the network namespace of this machine, with `--host-network` or because the node cannot create a network for them; `forbid` also rejects tasks without a sandbox',
+      'whose tasks may use the network namespace of this machine, with `--host-network` or because the node cannot create a network for them; `permitted` means admins and the users given `muster users limit NAME --host-network`; `forbid` also rejects tasks without a sandbox',
   },
   {
     key: 'worker.private_images',
-    kind: { oneOf: ['operators', 'everyone'] },
-    default: 'operators',
+    kind: { oneOf: ['admins', 'everyone'] },
+    default: 'admins',
     description:
       'whose tasks may use the `docker login` and the local images of this machine, in addition to those of its local user',
   },
@@ -445,7 +445,7 @@ const table = [
   },
   {
     key: 'worker.min_role',
-    kind: { oneOf: ['submitter', 'operator', 'admin'] },
+    kind: { oneOf: ['submitter', 'admin'] },
     description:
       'lowest role whose tasks this node runs; default: `admin` on a controller that was started without root, otherwise `submitter`',
   },
@@ -544,12 +544,6 @@ const table = [
     description: 'accounts and groups (such as `@sudo`) that sign in with the admin role',
   },
   {
-    key: 'pam.operators',
-    kind: 'accounts',
-    default: '',
-    description: 'accounts and groups that sign in with the operator role',
-  },
-  {
     key: 'pam.submitters',
     kind: 'accounts',
     default: '',
@@ -600,12 +594,6 @@ const table = [
     kind: 'members',
     default: '',
     description: 'users of the provider who get the admin role',
-  },
-  {
-    key: 'oidc.operators',
-    kind: 'members',
-    default: '',
-    description: 'users of the provider who get the operator role',
   },
   {
     key: 'oidc.submitters',

@@ -5,7 +5,7 @@ import type { ApiRole } from '../../../domain/roles.ts';
 import { hasRole, lesserRole } from '../../../domain/roles.ts';
 import { type Caller, requireLocal, requireNode, requireRole } from './caller.ts';
 
-const roles: readonly ApiRole[] = ['viewer', 'operator', 'admin'];
+const roles: readonly ApiRole[] = ['viewer', 'submitter', 'admin'];
 const keyOf = (role: ApiRole): Caller => ({
   principal: { kind: 'key', id: 'key:x/0', actor: 'key:x', keyId: 'x', role, user: null },
   source: '192.0.2.1',
@@ -28,12 +28,12 @@ test('each role includes all lower roles', () => {
 
 test('anonymous callers get UNAUTHENTICATED, and a denial names the required role', () => {
   assert.throws(() => requireRole(anonymous, 'viewer'), { code: 'UNAUTHENTICATED' });
-  assert.throws(() => requireRole(keyOf('viewer'), 'operator'), {
+  assert.throws(() => requireRole(keyOf('viewer'), 'submitter'), {
     code: 'PERMISSION_DENIED',
-    message: 'this operation requires the operator role',
+    message: 'this operation requires the submitter role',
     details: 'key:x has the role viewer',
   });
-  requireRole(keyOf('admin'), 'operator');
+  requireRole(keyOf('admin'), 'submitter');
   const person: Caller = {
     principal: {
       kind: 'session',
@@ -46,8 +46,8 @@ test('anonymous callers get UNAUTHENTICATED, and a denial names the required rol
     },
     source: '192.0.2.1',
   };
-  const refused = { code: 'PERMISSION_DENIED', suggestion: /users role eve operator/ };
-  assert.throws(() => requireRole(person, 'operator'), refused);
+  const refused = { code: 'PERMISSION_DENIED', suggestion: /users role eve submitter/ };
+  assert.throws(() => requireRole(person, 'submitter'), refused);
 });
 
 test('a node has no role, and an API key does not count as a node', () => {

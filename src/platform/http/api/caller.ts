@@ -4,7 +4,6 @@ import {
   type ApiRole,
   type Creator,
   hasRole,
-  lesserRole,
   type Scope,
   scopesAllow,
   userOfActor,
@@ -19,12 +18,7 @@ export type Principal = NamedPrincipal & {
 };
 
 /** A principal whose ids have not been looked up yet. */
-export type NamedPrincipal = {
-  /** The role before `cappedCaller` lowered it. */
-  readonly uncappedRole?: ApiRole;
-} & Credential;
-
-type Credential =
+export type NamedPrincipal =
   /** Any process that can open the local socket. On a controller, it acts as the oldest admin. */
   | { readonly kind: 'local'; readonly actor: string; readonly role: ApiRole }
   /** A client with an API key or a login. */
@@ -177,14 +171,6 @@ export function requireScope(caller: Caller, tag: string | undefined): void {
 export function hasScopeFor({ principal }: Caller, tag: string | undefined): boolean {
   if (principal?.kind !== 'key' || principal.scopes === undefined) return true;
   return scopesAllow(principal.scopes, tag);
-}
-
-/** Returns the caller with its role limited to at most `role`. */
-export function cappedCaller(caller: Caller, role: ApiRole): Caller {
-  const { principal } = caller;
-  if (!principal?.role) return caller;
-  const capped = { uncappedRole: principal.role, ...principal };
-  return { ...caller, principal: { ...capped, role: lesserRole(principal.role, role) } };
 }
 
 /** Requires a request from the local socket. Throws UNAUTHENTICATED or PERMISSION_DENIED. */

@@ -163,11 +163,10 @@ export const roleRequirements = {
   viewer: 'Requires the `viewer` role.',
   submitter: 'Requires the `submitter` role.',
   owner:
-    'Requires the `submitter` role for your own resources, and `operator` for those of other users.',
-  operator: 'Requires the `operator` role.',
+    'Requires the `submitter` role for your own resources, and `admin` for those of other users.',
   admin: 'Requires the `admin` role.',
   'admin or self': 'Requires the `admin` role, except for your own account.',
-  'operator or node': 'Requires the `operator` role or a node certificate.',
+  'admin or node': 'Requires the `admin` role or a node certificate.',
   'submitter or node': 'Requires the `submitter` role or a node certificate.',
   authenticated: 'Requires any valid credential, including a node certificate.',
   node: 'Requires a node certificate.',

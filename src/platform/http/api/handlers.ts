@@ -129,7 +129,6 @@ export function roleFor(
     case 'guest':
     case 'viewer':
     case 'submitter':
-    case 'operator':
     case 'admin':
       return requirement;
     case 'owner':

@@ -40,7 +40,7 @@ export function finishedTask(n: number, changes: Partial<TaskRecord> = {}): Task
     losses: 3,
     notBefore: firstDayMs + n + 5,
     assignedAt: firstDayMs + n + 9,
-    assignedRole: 'operator',
+    assignedRole: 'admin',
     givenBack: 1,
     bundle: 'b.1',
     startedAt: firstDayMs + n + 10,

@@ -40,7 +40,7 @@ import type { Authority } from '../../identity/ports.ts';
 import { joinStatement, renewalStatement } from '../model.ts';
 import type { NodeRegistry } from './node-registry.ts';
 
-/** A pending join request, as shown to operators. Times are wall-clock ms. */
+/** A pending join request, as shown to admins. Times are wall-clock ms. */
 export interface JoinRequestInfo {
   readonly id: string;
   readonly nodeId: string;
@@ -50,7 +50,7 @@ export interface JoinRequestInfo {
   readonly source: string;
   readonly state: JoinRequestState;
   /**
-   * The six verification digits for the operator to compare. Null until the node reveals its nonce.
+   * The six verification digits for the admin to compare. Null until the node reveals its nonce.
    */
   readonly digits: string | null;
   readonly requestedAt: number;
@@ -96,7 +96,7 @@ export interface EnrolmentDeps {
   /** The name that resolves to the leader. No node may take it. Defaults to null. */
   stableName?(): string | null;
   /**
-   * Called when a joining node has revealed its nonce, after which an operator can compare the
+   * Called when a joining node has revealed its nonce, after which an admin can compare the
    * verification digits.
    */
   onRequest?(request: JoinRequestInfo): void;

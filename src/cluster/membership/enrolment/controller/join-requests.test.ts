@@ -28,7 +28,7 @@ interface Joining {
   readonly answer: Promise<JoinAnswer>;
 }
 
-/** Runs a join up to the point where the operator compares the digits. */
+/** Runs a join up to the point where the admin compares the digits. */
 async function startJoining(
   applicant: Applicant,
   server: JoinClient,

@@ -14,7 +14,7 @@ const requestLengthMax = 8192;
 /**
  * A node's request is signed with the daemon's key, and lists the other public keys as alternative names
  * of the form `muster:key:PURPOSE:BASE64URL`. The node's signature of the request, and the digits that an
- * operator compares, therefore cover all of its keys.
+ * admin compares, therefore cover all of its keys.
  */
 const keyUriPrefix = 'muster:key:';
 const serverPurposes = keyPurposes.filter((purpose) => purpose !== 'daemon');

@@ -63,7 +63,7 @@ export function imageHook({
 
 /** Whether a role may use the images and registry logins of the machine. A controller can claim any role. */
 export function mayUsePrivateImages(role: ApiRole, mode: Deps['machineMode']): boolean {
-  return hasRole(role, 'operator') && !mode.isLent();
+  return hasRole(role, 'admin') && !mode.isLent();
 }
 
 async function loginOf(

@@ -22,7 +22,7 @@ before(async () => {
     cluster,
     await cluster.joinStandby('pi'),
   ));
-  key = await cluster.key('operator');
+  key = await cluster.key('admin');
   client = new TestClient(cluster.apiServer);
 });
 after(async () => {
@@ -110,7 +110,7 @@ test('a Hypercore client is limited to the role and scopes of its key', async ()
 });
 
 test('a cross-site request cannot stop a workload', async () => {
-  const holder = { user: 'owner', role: 'admin' } as const;
+  const holder = { user: 'owner' } as const;
   const { secret } = await cluster.sessions.createLink(holder, audit);
   const signin = await client.call('GET', `/signin?token=${secret}`);
   const cookie = String(signin.headers['set-cookie']).split(';')[0] ?? '';

@@ -5,7 +5,7 @@ import { startCluster } from '../../../../daemon/testing/setup.ts';
 import { type Column, renderRows } from './text.ts';
 
 const { cluster, client } = await startCluster();
-const key = await cluster.key('operator');
+const key = await cluster.key('admin');
 
 const read = (path: string, accept?: string) =>
   client.call('GET', path, { key, ...(accept !== undefined && { headers: { accept } }) });
