@@ -220,12 +220,25 @@ export async function requestLogin(
 }
 
 /** Exchanges an invitation for its login. `server` is the controller that this machine has reached. */
-export function redeemInvitation(
+export async function redeemInvitation(
   { addresses, caFingerprint, codeId, secret }: JoinCode,
   device: string,
+  node: Pick<LocalNode, 'ca_pem' | 'node_id'> | null = null,
 ) {
-  const body = { code_id: toHex(codeId), secret: toHex(secret), device };
-  return postForLogin(addresses.map(serverOrigin), caFingerprint, apiPath('join', 'login'), body);
+  const { fingerprintOf } = await import('./trust.ts');
+  const isMember = node && toHex(fingerprintOf(node.ca_pem)).startsWith(toHex(caFingerprint));
+  const body = {
+    code_id: toHex(codeId),
+    secret: toHex(secret),
+    device,
+    ...(isMember && { node_id: node.node_id }),
+  };
+  return await postForLogin(
+    addresses.map(serverOrigin),
+    caFingerprint,
+    apiPath('join', 'login'),
+    body,
+  );
 }
 
 async function postForLogin(

@@ -266,7 +266,8 @@ function NodeActions({
   node,
   onChanged,
 }: {
-  readonly node: NodeView & Partial<Record<'dependent_keys' | 'only_here', readonly string[]>>;
+  readonly node: NodeView &
+    Partial<Record<'dependent_keys' | 'other_logins' | 'only_here', readonly string[]>>;
   readonly onChanged: () => void;
 }) {
   const { id, draining, only_here: holdings = [] } = node;
@@ -328,6 +329,12 @@ function NodeActions({
           Logins and API keys that are revoked:{' '}
           {sanitise(node.dependent_keys?.join(', ') || 'none')}
         </p>
+        {node.other_logins?.length ? (
+          <p>
+            These logins may also be on that machine, and stay valid until you revoke them in the
+            settings: {sanitise(node.other_logins.join(', '))}
+          </p>
+        ) : null}
       </ConfirmButton>
       <a class="button" href={`/terminal?node=${encodeURIComponent(node.name)}`}>
         Shell

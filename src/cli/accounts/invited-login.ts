@@ -1,6 +1,7 @@
 /** Signs in with an invitation, and offers to set a first password. */
 import { hostname } from 'node:os';
 import { connect, redeemInvitation } from '../../client/connect.ts';
+import { findLocalNode } from '../../client/local-node.ts';
 import { readLogins, saveLogin, writeLogins } from '../../client/logins.ts';
 import { decodeJoinCode } from '../../domain/cluster/join-code.ts';
 import { errorText, MusterError } from '../../lib/errors.ts';
@@ -18,7 +19,8 @@ export async function loginByInvitation(cli: Cli, text: string): Promise<void> {
   }
   // Fail before the invitation is used for a login that could not be saved.
   writeLogins(cli.env, readLogins(cli.env));
-  const { login, server } = await redeemInvitation(code.value, hostname());
+  const node = findLocalNode(cli.env, process.getuid?.());
+  const { login, server } = await redeemInvitation(code.value, hostname(), node);
   const cluster = saveLogin(cli.env, login, { server });
   await cli.note(printable(`signed in to ${cluster} as ${login.user} (${login.role})`));
   if (login.has_password || !canPrompt(cli)) return;

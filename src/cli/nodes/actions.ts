@@ -226,6 +226,10 @@ export async function removeNode(
     await cli.note(
       `removing the node revokes these logins and API keys: ${printable(node.dependent_keys.join(', '))}`,
     );
+  if (node.other_logins?.length)
+    await cli.note(
+      `these logins may also be on that machine, and stay valid: ${printable(node.other_logins.join(', '))}; revoke each with: muster keys remove NAME`,
+    );
   const question = `Remove ${printable(node.name)} from the cluster? It will have to join again to return.`;
   if (!options.yes && !isRefused && !(await confirm(cli, question, true))) return 1;
   await cli.showOne(

@@ -331,6 +331,7 @@ export const machineView = viewOf<NodeDetailView>('name', {
   ),
   addresses: {},
   dependent_keys: [],
+  other_logins: [],
   only_here: [],
   signed_state: [],
   // Hidden here, because `muster nodes metrics` shows the load of each attempt.

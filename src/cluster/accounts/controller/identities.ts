@@ -18,7 +18,7 @@ import type {
   SessionIdentity,
 } from '../../../platform/http/ports.ts';
 import type { Step } from '../../../platform/store/controller/collection.ts';
-import { type ApiKeyRecord, principalOfKey } from '../model/api-key.ts';
+import { type ApiKeyRecord, loginNameOf, principalOfKey } from '../model/api-key.ts';
 import type { HostSignins } from './host-signins.ts';
 import type { Keys } from './keys.ts';
 import type { Sessions } from './sessions.ts';
@@ -234,6 +234,16 @@ export class Identities implements IdentitySource {
     for (const { id } of found)
       for (const key of all) if (isCreatedBy(key, { kind: 'key', id })) found.add(key);
     return [...found];
+  }
+
+  /** Returns the logins that are named after a node's machine, but outlive the node: they predate its join. */
+  loginsOutliving(nodeId: string, hostNames: readonly string[]): readonly ApiKeyRecord[] {
+    const revoked = this.keysCreatedBy({ kind: 'node', id: nodeId });
+    const isNamesake = ({ name, user = '' }: ApiKeyRecord) =>
+      hostNames.some((host) => [name, name.replace(/-\d+$/, '')].includes(loginNameOf(user, host)));
+    return this.#keys
+      .list()
+      .filter((key) => isNamesake(key) && this.#keys.valid(key.id) && !revoked.includes(key));
   }
 
   /** Whether the creator of a join code is still an admin, or is the user whose device it invites. */

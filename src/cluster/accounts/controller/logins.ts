@@ -1,5 +1,5 @@
 /** Issues and revokes logins. A login is an API key that acts as its user, with the user's current role. */
-import { cleanNodeName } from '../../../domain/nodes/node-id.ts';
+
 import { type Creator, isCreatedBy } from '../../../domain/roles.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Call } from '../../../platform/controller.ts';
@@ -8,6 +8,7 @@ import type { Operations } from '../../../platform/http/api/endpoint.ts';
 import type { AuditedCommit, Step } from '../../../platform/store/controller/collection.ts';
 import type { logins as endpoints, LoginView } from '../api/logins.ts';
 import { accountLimits } from '../limits.ts';
+import { loginNameOf } from '../model/api-key.ts';
 import type { Identities } from './identities.ts';
 import type { Keys } from './keys.ts';
 import type { Sessions } from './sessions.ts';
@@ -53,8 +54,7 @@ export class Logins {
         suggestion: 'an admin can remove unused ones; list them with: muster keys list',
       });
     }
-    // The names of other keys cannot contain `@`.
-    const base = `${user.name}@${cleanNodeName(device).slice(0, 24)}`;
+    const base = loginNameOf(user.name, device);
     let name = base;
     for (let count = 2; keys.findByName(name); count++) name = `${base}-${count}`;
     // `admin` is only an upper bound. Each request uses the account's current role.

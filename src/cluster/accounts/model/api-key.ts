@@ -1,5 +1,6 @@
 /** The format, parsing and validation of API keys. */
 import { caFingerprintBytes } from '../../../domain/cluster/join-code.ts';
+import { cleanNodeName } from '../../../domain/nodes/node-id.ts';
 import { type ApiRole, type Creator, lesserRole, type Scope } from '../../../domain/roles.ts';
 import { decodeBase32, encodeBase32 } from '../../../lib/base32.ts';
 import { equalBytes, fromHex, type Sha256 } from '../../../lib/bytes.ts';
@@ -57,6 +58,11 @@ export interface ApiKeyRecord {
   readonly createdAt: number;
   /** Null if the key never expires. */
   readonly expiresAt: number | null;
+}
+
+/** The name of a login, to which a number is added if it is taken. Other keys have no `@` in their names. */
+export function loginNameOf(user: string, device: string): string {
+  return `${user}@${cleanNodeName(device).slice(0, 24)}`;
 }
 
 /** Returns the principal that a login acts as, or undefined if the key is its own principal. */

@@ -19,6 +19,7 @@ import {
   namedObject,
   refTo,
 } from '../../../platform/http/api/endpoint.ts';
+import { deviceFields } from '../../accounts/api/logins.ts';
 
 const lent = Type.Optional(
   Type.Boolean({
@@ -61,6 +62,7 @@ export const LoginByCode = Type.Object({
   code_id: JoinByCode.properties.code_id,
   secret: JoinByCode.properties.secret,
   device: Type.String({ maxLength: 255, description: 'host name of the client' }),
+  node_id: deviceFields.node_id,
 });
 export type LoginByCode = Wire<typeof LoginByCode>;
 

@@ -148,3 +148,18 @@ test('an invitation does not sign in a user who has since been promoted', async 
   await call(200, 'POST users/ben/role', owner, { role: 'admin' });
   await assert.rejects(signIn(spare), /higher role/);
 });
+
+test('removing a node revokes a login that was redeemed on it, and lists an earlier one', async () => {
+  const redeem = async (node?: Parameters<typeof redeemInvitation>[2]) =>
+    (await redeemInvitation(decoded((await inviteUser('zoe')).code), 'stolen', node)).login.key;
+  await redeem();
+  const { nodeId } = await cluster.join('stolen');
+  const key = await redeem({ node_id: nodeId, ca_pem: cluster.caPem });
+  const { data } = (await call(200, 'GET nodes/stolen', owner)).json;
+  assert.deepEqual(
+    [data['other_logins'], data['dependent_keys']],
+    [['zoe@stolen'], ['zoe@stolen-2']],
+  );
+  await call(200, 'DELETE nodes/stolen', owner);
+  await call(401, 'GET session', key);
+});

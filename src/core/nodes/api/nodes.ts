@@ -185,6 +185,12 @@ export const NodeDetail = namedObject('NodeDetail', {
       description: 'the data that exists only on this node; shown to admins',
     }),
   ),
+  other_logins: Type.Optional(
+    Type.Array(Type.String(), {
+      description:
+        'logins with the name of this machine that removing the node does not revoke; shown to admins',
+    }),
+  ),
   dependent_keys: Type.Optional(
     Type.Array(Type.String(), {
       description: 'logins and API keys that removing the node revokes; shown to admins',

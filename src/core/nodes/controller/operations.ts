@@ -121,6 +121,9 @@ export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endp
         },
         ...(caller.principal.role === 'admin' && {
           only_here: deps.holdingsOf(node.id),
+          other_logins: identities
+            .loginsOutliving(node.id, [node.name, node.profile?.hostname ?? node.name])
+            .map(({ name }) => name),
           dependent_keys: identities
             .keysCreatedBy({ kind: 'node', id: node.id })
             .map(({ name }) => name),

@@ -190,7 +190,7 @@ export class Invitations {
         user: user.name,
         device: message.device,
         maker: grant.maker ?? null,
-        ...(nodeId && { nodeId }),
+        nodeId: nodeId ?? message.node_id,
       };
       return this.#deps.accounts().logins.issue(login, commit);
     });
