@@ -29,6 +29,8 @@ test('a sign-in link opens the Overview page, which lists every node', async () 
     .getByText(/^MUSTER_JOIN=.*--pinnedpubkey/)
     .waitFor();
   await page.getByRole('dialog').getByLabel('Mode').selectOption('lent');
+  await page.getByRole('dialog').getByLabel('Node name').fill('pc');
+  await page.getByRole('button', { name: 'Create invitation' }).click();
   await page.getByText('adds a lent machine').waitFor();
   // The dialog has revoked its first code. The other managed code was printed by `muster up`.
   const codes: { kind: string }[] = JSON.parse(

@@ -7,7 +7,7 @@ import { request } from '../../api/api.ts';
 import { useAction } from '../../api/use-action.ts';
 import { Dialog, DialogButton } from '../../components/dialog.tsx';
 import { ErrorMessage, Loading } from '../../components/feedback.tsx';
-import { Checkbox } from '../../components/form.tsx';
+import { Checkbox, TextField } from '../../components/form.tsx';
 import { CopyText } from '../../components/share.tsx';
 import { Summary } from '../../components/summary.tsx';
 import { sanitise, until } from '../../model/format.ts';
@@ -34,23 +34,45 @@ function AddNodeDialog({ onClose }: { readonly onClose: () => void }) {
   const admission = useSignal(managedAdmission);
   const { lent } = admission.value;
   const grants = useSignal({ gateway: false, login: false });
-  const options = { lent, ...(!lent && grants.value) };
+  const typedName = useSignal('');
+  const name = useSignal('');
+  const lacksName = lent && name.value === '';
+  const options = lent ? { lent, name: name.value } : grants.value;
   const wanted = JSON.stringify(options);
   const requested = useSignal('');
   useEffect(() => {
     const previous = code.value;
-    if (isBusy || error !== null || requested.value === wanted) return;
+    if (isBusy || requested.value === wanted) return;
     requested.value = wanted;
     code.value = null;
     void run(async () => {
       // The previous code would admit a machine with other permissions. Revoking it fails if it was used.
       if (previous) await request('DELETE /join/codes/:id', { id: previous.id }).catch(() => null);
-      code.value = await request('POST /join/codes', options);
+      if (!lacksName) code.value = await request('POST /join/codes', options);
     });
   }, [wanted, isBusy]);
   return (
     <Dialog title="Add node" done="Close" onClose={onClose}>
       <ModeField admission={admission} />
+      {lent && (
+        <>
+          <TextField
+            label="Node name"
+            name="name"
+            value={typedName}
+            required={false}
+            hint="Work that names this node runs on it."
+          />
+          <button
+            type="button"
+            onClick={() => {
+              name.value = typedName.value.trim();
+            }}
+          >
+            Create invitation
+          </button>
+        </>
+      )}
       {!lent &&
         grantLabels.map(([grant, label]) => (
           <Checkbox
@@ -63,7 +85,7 @@ function AddNodeDialog({ onClose }: { readonly onClose: () => void }) {
           />
         ))}
       <ErrorMessage error={error} />
-      {code.value === null && error === null ? <Loading /> : null}
+      {code.value === null && error === null && !lacksName ? <Loading /> : null}
       {code.value === null ? null : <JoinCommands code={code.value} />}
     </Dialog>
   );

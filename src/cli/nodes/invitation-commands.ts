@@ -37,7 +37,10 @@ export function defineNodeInvitations(
     ]),
     '10m, or 3d with --lent',
   )
-    .option('--lent', 'the machine obeys only its owner, and gets only work that opts in')
+    .option(
+      '--lent',
+      'the machine obeys only its owner, and gets only work that opts in; needs a name',
+    )
     .option('--login', 'also sign the account that pastes the line in as you')
     .choices('--role <role>', 'roles of the new node (default: worker and memory)', roles)
     .option('--gateway', 'add the gateway role, to serve public domains and other nodes’ services')

@@ -63,7 +63,9 @@ async function showInvitation(
     `\nIt works once, and expires ${fromNow(expiresAt, Date.now())}. To revoke it: muster ${kind === 'user' ? 'users' : 'nodes'} uninvite ${id}`,
   );
   if (kind === 'managed' && user === null)
-    await cli.note('To sign in there too, add --login. For another person’s machine, use --lent.');
+    await cli.note(
+      'To sign in there too, add --login. For another person’s machine, use NAME --lent.',
+    );
 }
 
 const expires = { title: 'expires', as: fromNow };

@@ -130,7 +130,10 @@ test('an untrusted node gains no role or name from what it reports', async () =>
     ['borrowed', false, ['worker', 'memory'], null],
   );
   for (const grant of [{ roles: ['gateway'] }, { roles: ['controller'] }]) {
-    assert.equal((await call('POST', 'join/codes', { lent: true, ...grant })).status, 400);
+    assert.equal(
+      (await call('POST', 'join/codes', { name: 'spare', lent: true, ...grant })).status,
+      400,
+    );
   }
 });
 

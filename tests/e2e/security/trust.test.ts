@@ -13,7 +13,7 @@ describe('an untrusted node', () => {
   useTestBed(async (bed) => {
     [home] = await bed.cluster(['home']);
     borrowed = await bed.node('borrowed');
-    const code = await home.expect('nodes', 'invite', '--lent', '--quiet');
+    const code = await home.expect('nodes', 'invite', 'borrowed', '--lent', '--quiet');
     await borrowed.up({ join: code.trim(), env: { MUSTER_MEMORY_LEND: '64m' } });
     await untilOnline(home, 2);
   });

@@ -57,7 +57,7 @@ const minutesOf = (it: JoinCodeView) =>
   (Date.parse(it.expires_at) - Date.parse(it.created_at)) / 60_000;
 
 test('an invited machine gets the executable, and terms that only the token verifies', async () => {
-  const { id, code, install_command: line } = await inviteNode({ lent: true });
+  const { id, code, install_command: line } = await inviteNode({ name: 'spare', lent: true });
   const token = /^MUSTER_JOIN=(\w+)/.exec(line)?.[1] ?? '';
   const file = (await call(200, `GET ${download}/file?invitation=${id}`)).text;
   const [proof, ...words] = (await call(200, `GET ${download}?invitation=${id}`)).text
@@ -79,7 +79,12 @@ test('downloads without a valid invitation or platform are rejected', async () =
 });
 
 test('an invitation lasts ten minutes, or three days for a submitter or a lent machine', async () => {
-  const all = [inviteNode(), inviteUser('owner'), inviteNode({ lent: true }), inviteUser('ben')];
+  const all = [
+    inviteNode(),
+    inviteUser('owner'),
+    inviteNode({ name: 'spare', lent: true }),
+    inviteUser('ben'),
+  ];
   assert.deepEqual((await Promise.all(all)).map(minutesOf), [10, 10, 4320, 4320]);
 });
 
@@ -88,7 +93,8 @@ test('an invitation fixes the name and the address, and signs no user in by defa
   assert.equal((await join(invitation)).node.name, 'pc');
   await assert.rejects(signIn(invitation), /signs no user in/);
   await call(409, 'POST join/codes', owner, { name: 'pc' });
-  await call(400, 'POST join/codes', owner, { lent: true, login: true });
+  await call(400, 'POST join/codes', owner, { lent: true });
+  await call(400, 'POST join/codes', owner, { name: 'spare', lent: true, login: true });
   await call(400, 'POST join/codes', await cluster.key('admin'), { login: true });
   await call(400, 'POST join/codes', owner, { address: '$(id)' });
   assert.match((await inviteNode({ address: 'vpn:99' })).install_command, /https:\/\/vpn:99\/i /);

@@ -74,6 +74,16 @@ export class Invitations {
 
   readonly forNodes: Operations<typeof nodeInvitations, Call> = {
     invite: async ({ name, lent = false, roles = defaultRoles, ...input }, call) => {
+      if (lent && name === undefined)
+        throw new MusterError(
+          'INVALID_ARGUMENT',
+          'the invitation of a lent machine needs a node name',
+          {
+            details:
+              'its owner could otherwise choose a name that your scripts pass to --on, and receive their work',
+            suggestion: 'run: muster nodes invite NAME --lent',
+          },
+        );
       const options = {
         addresses: this.#addresses(input.address),
         ttlMs: input.ttl_ms ?? (lent ? clusterLimits.joinCodeMsMax : joinCodeMsDefault),
