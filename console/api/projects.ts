@@ -41,6 +41,8 @@ export interface ProjectForm {
   readonly profiles: string;
   readonly node: string;
   readonly allowUntrusted: boolean;
+  /** Undefined keeps that of the last deployment. */
+  readonly isolation?: 'sandbox' | 'container' | undefined;
   readonly allowStorageChange: boolean;
   readonly pull: boolean;
   readonly forceRecreate: boolean;
@@ -70,6 +72,7 @@ export async function storedForm(id: string): Promise<Partial<ProjectForm>> {
     node: stored.node ?? '',
     profiles: stored.profiles?.join(' ') ?? '',
     services: stored.services?.join(' ') ?? '',
+    isolation: stored.isolation,
     allowUntrusted: stored.allow_untrusted ?? false,
   };
 }
@@ -102,6 +105,7 @@ async function sourceOf(form: ProjectForm, gateway: GatewayForm) {
     files: Object.fromEntries(texts),
     paths: { ...stored?.paths, ...Object.fromEntries(added) },
     gateway: unwrapForm(changedSettings(gateway)).value,
+    ...(form.isolation && { isolation: form.isolation }),
     allow_untrusted: form.allowUntrusted,
     pull: form.pull,
     force_recreate: form.forceRecreate,

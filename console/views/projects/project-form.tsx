@@ -297,6 +297,7 @@ const advancedFields = [
 function AdvancedOptions({ form }: { readonly form: ProjectForm }) {
   const { value: isOpen } = useSignal(
     form.allowUntrusted ||
+      form.isolation === 'sandbox' ||
       form.pull ||
       form.forceRecreate ||
       form.allowStorageChange ||
@@ -323,6 +324,11 @@ function AdvancedOptions({ form }: { readonly form: ProjectForm }) {
         label="Replace or remove mounts that hold data (--allow storage-change)"
         isOn={form.allowStorageChange}
         onChange={(allowStorageChange) => set({ allowStorageChange })}
+      />
+      <Checkbox
+        label="Run in a sandbox, never in Docker or Podman"
+        isOn={form.isolation === 'sandbox'}
+        onChange={(isOn) => set({ isolation: isOn ? 'sandbox' : 'container' })}
       />
       <AllowUntrusted
         isOn={form.allowUntrusted}

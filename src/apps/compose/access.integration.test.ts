@@ -88,6 +88,25 @@ test('a file gets nothing outside its directory without an approval by name', as
   }
 });
 
+test('a service without an image needs approval beside the engine, but not in a sandboxed project', async () => {
+  const mixed = project(
+    {},
+    { services: { app: { image }, helper: { command: ['true'] } } },
+    '/srv/mixed',
+  );
+  assert.equal(await accessOf(mixed), 'no-image:mixed-helper');
+  assert.equal(await accessOf(mixed, submitter), '');
+  assert.equal((await post('projects', { ...mixed, services: ['helper'] })).status, 200);
+  assert.equal(await accessOf({ ...mixed, services: ['app'] }), 'no-image:mixed-helper');
+  for (const flags of [{ isolation: 'sandbox' }, {}, {}]) {
+    assert.equal((await post('projects', { ...mixed, ...flags })).status, 200);
+    assert.equal(cluster.services.find('mixed-app')?.spec.isolation, 'sandbox');
+  }
+  assert.equal(await accessOf({ ...mixed, isolation: 'container' }), 'no-image:mixed-helper');
+  const built = { ...project({ build: '.' }, {}, '/srv/mixed'), isolation: 'sandbox' };
+  assert.match((await post('projects', built)).text, /a build needs Docker/);
+});
+
 test('an exported file cannot choose the directory that needs no approval', async () => {
   const claim = {
     ...project({ volumes: ['./keys:/a'] }, {}, '/home/ann/.ssh'),

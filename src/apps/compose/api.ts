@@ -248,6 +248,10 @@ const source = {
           'for each new service, the `VOLUME` paths of its image whose data the client will import; see `new_volumes`',
       },
     ),
+    isolation: Type.Enum(['sandbox', 'container'], {
+      description:
+        '`sandbox` keeps the project out of Docker and Podman, and `container` allows them again; default: as in the last deployment',
+    }),
     allow_untrusted: Type.Boolean({ description: 'allow untrusted nodes' }),
     origin: Type.Object(
       {

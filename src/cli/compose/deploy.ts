@@ -53,6 +53,7 @@ const acceptedOptions = new Set([
     'node',
     'detach',
     'allowUntrusted',
+    'isolation',
   ],
   ...[
     'pull',
@@ -252,6 +253,7 @@ function optionFields(options: ComposeOptions) {
     ...(pull && { pull }),
     ...(copy && { copy }),
     gateway: gatewayFields(options),
+    ...(options.isolation && { isolation: projectIsolation(options.isolation) }),
     allow_untrusted: options.allowUntrusted ?? false,
     ...(name !== undefined && { name }),
     ...(node !== undefined && { node }),
@@ -395,4 +397,15 @@ function planText(cli: Cli, plan: ReviewedPlan): string {
     section('Missing permissions', plan.permissions.map(describePermission)),
     section('Problems', plan.problems.map(describeDiagnostic)),
   ].join('');
+}
+
+function projectIsolation(level: string): 'sandbox' | 'container' {
+  if (level === 'sandbox' || level === 'container') return level;
+  throw new MusterError(
+    'INVALID_ARGUMENT',
+    `--isolation ${level} cannot be used with a Compose file`,
+    {
+      suggestion: 'use --isolation sandbox or --isolation container',
+    },
+  );
 }

@@ -1,6 +1,7 @@
 /** The flags of `muster deploy` that apply to a Compose project. */
 
 import { gatewayLimits } from '../../apps/gateway/limits.ts';
+import type { IsolationLevel } from '../../domain/runtimes/isolation.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { invalidFlagValue, type MusterCommand } from '../command.ts';
 import type { GatewayFlags } from '../services/gateway-flags.ts';
@@ -25,6 +26,7 @@ export interface ComposeOptions extends GatewayFlags {
   readonly node?: string;
   readonly detach?: boolean;
   readonly allowUntrusted?: boolean;
+  readonly isolation?: IsolationLevel;
 }
 
 export function defineComposeFlags(command: MusterCommand): void {

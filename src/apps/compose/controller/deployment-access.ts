@@ -137,6 +137,35 @@ function accessOf(input: PlacedDeployment, spec: TaskSpec, node: Candidate, isBo
   });
 }
 
+/**
+ * A service without an image sees the node's system directories. It can pass their descriptors to a container
+ * in Docker or Podman, which opens the files in them as the host's root.
+ */
+function imagelessAccess(input: PlacedDeployment): AccessItem[] {
+  const { deps, project, placement } = input;
+  const deployed = placement.services.map(({ draft: { name }, spec }) => ({ name, spec }));
+  const replaced = [...deployed, ...obsoleteServices(input)].map(({ name }) => name);
+  const members = [
+    ...deployed,
+    ...deps.services.inProject(project.name).filter(({ name }) => !replaced.includes(name)),
+  ];
+  const imageless = members.filter(({ spec }) => spec.image === undefined);
+  // The project can move to another node without a new plan.
+  const mayUseEngine =
+    imageless.length > 0 &&
+    [...deps.queue.dispatcher.nodes()].some(({ isolationLevels }) =>
+      isolationLevels.has('container'),
+    ) &&
+    members.some(({ name, spec }) =>
+      demandFor(input, name, spec).isolationLevels?.includes('container'),
+    );
+  return (mayUseEngine ? imageless : []).map(({ name }) => ({
+    name: `no-image:${name}`,
+    description:
+      'the system files of the node, which a container beside it can read as root; --isolation sandbox avoids this',
+  }));
+}
+
 /** The access whose approval holds on every node. */
 function commonAccess(input: PlacedDeployment, isBound: boolean): AccessItem[] {
   const { deps, scope, placement } = input;
@@ -153,6 +182,7 @@ function commonAccess(input: PlacedDeployment, isBound: boolean): AccessItem[] {
       labelledDomainsOf(draft, deps.services.find(draft.name)?.gateway?.domains),
     ),
     ...input.joinedNetworks,
+    ...imagelessAccess(input),
   ];
 }
 

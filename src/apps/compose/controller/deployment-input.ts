@@ -10,12 +10,12 @@ import type { projects as endpoints } from '../api.ts';
 import { resolvePath } from '../model/loader/paths.ts';
 import type { Cluster, Placement } from '../model/placement.ts';
 import { shareNetworks } from '../model/shared-networks.ts';
-import type { Scope, ServiceOptions } from '../model/translate/draft.ts';
+import type { Draft, Scope, ServiceOptions } from '../model/translate/draft.ts';
 import { applyGatewayOptions, reportGatewayGaps } from '../model/translate/gateway.ts';
 import { translateProject } from '../model/translate/translate.ts';
 import type { ImageChoice } from './images.ts';
 import type { ProjectDeps } from './project-deps.ts';
-import { type StoredSource, withStoredValues } from './source.ts';
+import { openSource, type StoredSource, withStoredValues } from './source.ts';
 
 export type Request = Input<typeof endpoints.deploy>;
 
@@ -116,9 +116,13 @@ export function translateDeployment(
   reportGatewayGaps(scope, (service) => deps.services.find(service)?.gateway);
   const owner = deps.services.findProject(project.name)?.owner ?? caller.principal.actor;
   const joinedNetworks = shareNetworks(scope, owner, deps.services.all);
+  const earlier = openSource(deps, deps.services.findProject(project.name))?.options.isolation;
+  // Neither a forgotten flag nor a backup may move a project into the engine.
+  const isolation = restored ? (earlier ?? request.isolation) : (request.isolation ?? earlier);
+  if (isolation === 'sandbox') keepInSandbox(drafts);
   return {
     deps,
-    request,
+    request: { ...request, ...(isolation && { isolation }) },
     caller,
     scope,
     project: identity,
@@ -127,4 +131,12 @@ export function translateDeployment(
     declared,
     restored,
   };
+}
+
+function keepInSandbox(drafts: readonly Draft[]): void {
+  for (const { at, build, spec } of drafts) {
+    if (build)
+      at.problem('a build needs Docker or Podman: use an image, or pass --isolation container');
+    else spec.isolation = 'sandbox';
+  }
 }

@@ -151,6 +151,11 @@ function evaluate(
         draft,
         text: 'the node has not reported on the paths; select it with --on',
       });
+    if (onEngine && adjusted.isolation === 'sandbox')
+      obstacles.push({
+        draft,
+        text: 'the node has only Docker’s networks: run sudo muster setup on it, or pass --isolation container',
+      });
     if (network && !engine && cluster.keptNetworks.some((it) => it.engine))
       obstacles.push({ draft, text: 'the other services use Docker’s networks: deploy them too' });
     const spec = withSelector(adjusted, selector);

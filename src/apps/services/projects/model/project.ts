@@ -70,6 +70,7 @@ export const sourceOptions = [
   'node_directory',
   'copy',
   'allow_untrusted',
+  'isolation',
   'origin',
   'paths',
   'build_contexts',
