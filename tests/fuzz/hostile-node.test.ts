@@ -204,7 +204,7 @@ test('forged forwarding headers give a member no role', async () => {
   assert.equal((await call('GET', '/api/v1/session', {})).status, 401);
   const routes = await documentedRoutes(client, admin);
   const privileged = routes.filter(({ description }) =>
-    /^Requires the `admin` role/.test(description),
+    description.startsWith('Requires the `admin` role'),
   );
   assert.ok(privileged.length > 20);
   for (const { method, path, description } of privileged) {

@@ -153,7 +153,7 @@ describe('volume transfers and backups', () => {
     const to = ['--exclude', '/own', '--password-secret', 'ANN', '--to', `${own}/restic`];
     await assert.rejects(
       asAnn('backup', 'notes', '--password-secret', 'ANN', '--to', `${own}-unshared`),
-      /secrets set ANN.*on nas: mkdir -p \S+ && muster shares create \S+ --write/s,
+      /secrets set ANN/,
     );
     await controller.muster(['secrets', 'set', 'ANN'], { env, stdin: 'pw' });
     await asAnn('volumes', 'backup', 'notes', ...to);

@@ -1,4 +1,4 @@
-/** The admission step that limits stored work to the rights of its owner, whoever changes or starts it. */
+/** The admission step that limits stored work to the rights of its owner, for every caller. */
 
 import type { Identities } from '../../../cluster/accounts/controller/identities.ts';
 import type { CheckStep } from '../../../core/tasks/admission/admission.ts';

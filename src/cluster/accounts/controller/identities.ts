@@ -236,7 +236,7 @@ export class Identities implements IdentitySource {
     return [...found];
   }
 
-  /** Returns the logins that are named after a node's machine, but outlive the node: they predate its join. */
+  /** Returns the logins named after a node's machine that removing the node would not revoke. */
   loginsOutliving(nodeId: string, hostNames: readonly string[]): readonly ApiKeyRecord[] {
     const revoked = this.keysCreatedBy({ kind: 'node', id: nodeId });
     const isNamesake = ({ name, user = '' }: ApiKeyRecord) =>
