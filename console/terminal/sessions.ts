@@ -2,6 +2,7 @@
 
 import { signal } from '@preact/signals';
 import { readSse } from '../../src/client/sse.ts';
+import { translateCommand } from '../../src/interfaces/compat/retire-cluster/model/command.ts';
 import { splitWords } from '../../src/lib/command-text.ts';
 import { ApiError, call, isSignedOut, toApiError } from '../api/api.ts';
 import { readPreference, savePreference } from '../api/preferences.ts';
@@ -245,11 +246,10 @@ class CommandSession {
     await this.#draw();
   }
 
-  async #run([first = '', ...rest]: readonly string[]): Promise<void> {
+  async #run(words: readonly string[]): Promise<void> {
     const running = new AbortController();
     this.#running = running;
-    // Accept an optional leading `muster`, which users type out of habit.
-    const argv = first === 'muster' ? rest : [first, ...rest];
+    const argv = translateCommand(words);
     const print = (text: string) => this.#screen.write(text.replaceAll(/\r?\n/g, '\r\n'));
     try {
       const exitCode = await runCommand(argv, this.#screen.columns, print, running.signal);
@@ -332,7 +332,7 @@ async function runCommand(
   print: (text: string) => Promise<void>,
   abort: AbortSignal,
 ): Promise<number> {
-  const response = await fetchWithProof('/api/v1/command', {
+  const response = await fetchWithProof('/api/v1/commands', {
     method: 'POST',
     headers: { accept: 'text/event-stream', 'content-type': 'application/json' },
     body: JSON.stringify({ argv, columns }),
@@ -358,7 +358,7 @@ async function runCommand(
 /** Returns the completions for the last word. */
 async function completions(words: readonly string[]): Promise<readonly string[]> {
   const body = { argv: ['__complete', '--', ...words] };
-  const { stdout } = await call<{ readonly stdout: string }>('POST', '/command', { body });
+  const { stdout } = await call<{ readonly stdout: string }>('POST', '/commands', { body });
   return stdout
     .split('\n')
     .map((line) => line.split('\t', 1)[0] ?? '')

@@ -12,8 +12,8 @@ const legacyCommands: Readonly<Record<string, string>> = {
 const legacyPaths: readonly (readonly [start: string, now: string])[] = [
   ['/cli', 'the console: /'],
   ['/dashboard', 'the console: /'],
-  ['/api/v1/devices/', 'GET /api/v1/nodes/{id}'],
-  ['/api/v1/cluster/', 'GET /api/v1/status'],
+  ['/api/v1/devices/', 'GET /api/v1/nodes/{id}, or this path below /retire-cluster'],
+  ['/api/v1/cluster/', 'GET /api/v1/status, or this path below /retire-cluster'],
   ['/stream/', 'GET /stream/nodes, /stream/tasks or /stream/events'],
 ];
 

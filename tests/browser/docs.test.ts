@@ -41,11 +41,11 @@ test('the Help link opens the site, and a search finds a page', async () => {
 test('the API reference sends a request with the session of the user', async () => {
   await page.getByRole('link', { name: 'API reference' }).first().click();
   await page.getByText('REST API of the Muster cluster manager').waitFor();
-  await page.goto(`${muster.origin}/docs/api/#post-/api/v1/command`);
+  await page.goto(`${muster.origin}/docs/api/#post-/api/v1/commands`);
   await page.reload();
   await page.getByRole('button', { name: 'EXAMPLE', exact: true }).first().click();
   await page.locator('textarea:visible').first().fill('{"argv":["version"]}');
-  const response = page.waitForResponse(`${muster.origin}/api/v1/command`);
+  const response = page.waitForResponse(`${muster.origin}/api/v1/commands`);
   await page.getByRole('button', { name: /^try/i }).click();
   assert.equal((await response).status(), 200);
 });

@@ -121,7 +121,7 @@ const tasks: string[] = [];
 /** Runs a CLI command as an admin, and asserts that it succeeds. */
 async function muster(...argv: readonly string[]): Promise<void> {
   const json = { argv };
-  const response = await client.call('POST', '/api/v1/command', { key: admin, json });
+  const response = await client.call('POST', '/api/v1/commands', { key: admin, json });
   const { exit_code: exitCode, stderr }: { exit_code: number; stderr: string } = response.json.data;
   assert.equal(exitCode, 0, `muster ${argv.join(' ')}: ${stderr}`);
 }

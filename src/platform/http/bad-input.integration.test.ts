@@ -91,7 +91,6 @@ const badSpecs: readonly [what: string, spec: unknown, says: RegExp][] = [
   ['input not uploaded', { command, inputs: [input] }, /no file with the hash/],
   ['bad node', { command, requirements: { node: '' } }, /must not be empty/],
   ['bad tag', { command, requirements: { tags: ['a b'] } }, /letters, digits/],
-  ['a command and a task type', { command, task_type: 'echo' }, /unknown field command/],
   ['its command misspelt', { comand: ['ls'] }, /unknown field comand.*did you mean command\?/],
   [
     'a volume name reserved for caches',

@@ -41,7 +41,7 @@ test('a key above its limit receives 429 with Retry-After on every transport', a
     ['GET', '/api/v1/status'],
     ['GET', '/metrics'],
     ['POST', '/mcp'],
-    ['POST', '/api/v1/command'],
+    ['POST', '/api/v1/commands'],
   ] as const) {
     const response = await client.call(method, path, { key });
     assert.equal(response.status, 429, path);

@@ -1,4 +1,4 @@
-/** Tests of running CLI commands through `POST /command`. */
+/** Tests of running CLI commands through `POST /commands`. */
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { readSse } from '../../../client/sse.ts';
@@ -45,7 +45,7 @@ interface Result {
 }
 
 async function muster(key: string, ...argv: readonly string[]): Promise<Result> {
-  const { status, json, text } = await client.call('POST', '/api/v1/command', {
+  const { status, json, text } = await client.call('POST', '/api/v1/commands', {
     key,
     json: { argv },
   });
@@ -167,8 +167,8 @@ test('remote commands cannot read the environment variables of the daemon', asyn
 
 test('unauthenticated clients, nodes and invalid bodies are rejected', async () => {
   const json = { argv: ['status'] };
-  assert.equal((await client.call('POST', '/api/v1/command', { json })).status, 401);
-  assert.equal((await worker.http.call('POST', '/api/v1/command', { json })).status, 403);
+  assert.equal((await client.call('POST', '/api/v1/commands', { json })).status, 401);
+  assert.equal((await worker.http.call('POST', '/api/v1/commands', { json })).status, 403);
   for (const bad of [
     {},
     { argv: 'status' },
@@ -177,7 +177,7 @@ test('unauthenticated clients, nodes and invalid bodies are rejected', async () 
     { argv: [], evil: 1 },
   ]) {
     assert.equal(
-      (await client.call('POST', '/api/v1/command', { key: viewer, json: bad })).status,
+      (await client.call('POST', '/api/v1/commands', { key: viewer, json: bad })).status,
       400,
     );
   }
@@ -186,7 +186,7 @@ test('unauthenticated clients, nodes and invalid bodies are rejected', async () 
 test('a non-controller node forwards the command', async () => {
   const other = new TestClient(forwarding);
   const json = { argv: ['status', '-q'] };
-  const response = await other.call('POST', '/api/v1/command', { key: viewer, json });
+  const response = await other.call('POST', '/api/v1/commands', { key: viewer, json });
   assert.equal(response.status, 200);
   await other.close();
 });
@@ -201,7 +201,7 @@ test('completion offers only remotely available commands, and names from the clu
 
 /** Starts a command and returns its event stream. */
 async function follow(key: string, argv: readonly string[], signal?: AbortSignal) {
-  const { body, statusCode } = await client.open('POST', '/api/v1/command', {
+  const { body, statusCode } = await client.open('POST', '/api/v1/commands', {
     key,
     json: { argv, columns: 100 },
     headers: { accept: 'text/event-stream' },
@@ -237,7 +237,7 @@ test('the number of concurrent commands per caller is limited', async () => {
     Array.from({ length: 8 }, () => follow(viewer, ['events', '--follow'], disconnect.signal)),
   );
   const json = { argv: ['status'] };
-  const response = await client.call('POST', '/api/v1/command', { key: viewer, json });
+  const response = await client.call('POST', '/api/v1/commands', { key: viewer, json });
   assert.equal(response.status, 429);
   assert.equal((await muster(submitter, 'status')).exit_code, 0);
   disconnect.abort();

@@ -1,5 +1,5 @@
 /**
- * The `/command` route, which runs CLI commands for the console's terminal and other HTTP clients.
+ * The `/commands` route, which runs CLI commands for the console's terminal and other HTTP clients.
  */
 
 import { taskLimits } from '../../../domain/tasks/limits.ts';
@@ -41,11 +41,11 @@ const CommandResult = Type.Object({
   stderr: Type.String(),
 });
 
-/** Registers `POST /command`. */
+/** Registers `POST /commands`. */
 export function commandRoutes(app: App, commands: CommandOperations, stopping: AbortSignal): void {
   const connectAs = inProcessConnector(app);
   app.post(
-    '/command',
+    '/commands',
     {
       schema: {
         ...routeMetadata(

@@ -7,11 +7,11 @@ const prefixes: readonly (readonly [from: string, to: string])[] = [
   ['cluster status', 'status'],
   ['cluster health', 'status'],
   ['cluster metrics', 'status'],
-  ['cluster', 'status'],
   ['devices ping', 'nodes show'],
   ['devices', 'nodes'],
   ['device', 'nodes'],
   ['task', 'tasks'],
+  ['tasks list', 'tasks list'],
   ['export devices', 'nodes list'],
   ['export tasks', 'tasks list'],
   ['export logs', 'events'],
@@ -20,7 +20,6 @@ const prefixes: readonly (readonly [from: string, to: string])[] = [
   ['monitor logs', 'events'],
   ['monitor events', 'events'],
   ['monitor alerts', 'alerts list'],
-  ['muster', ''],
 ];
 
 /**
@@ -31,18 +30,24 @@ const prefixes: readonly (readonly [from: string, to: string])[] = [
 export function argumentsOf(line: string, format: string): readonly string[] {
   const words = splitWords(line);
   if (words === null) throw invalidCommand('it has an unclosed quote');
-  const end = words.includes('--') ? words.indexOf('--') : words.length;
-  if (words.slice(0, end).includes('|')) throw invalidCommand('pipelines are not supported');
-  const [from = '', to = ''] =
-    prefixes.find(([start]) => start.split(' ').every((word, at) => words[at] === word)) ?? [];
-  const own = [...wordsOf(to), ...words.slice(wordsOf(from).length, end).map(renameOption)];
-  const hasFormat = own.some((word) => /^--format(=|$)/.test(word));
-  const isDefault = hasFormat || format === 'text';
-  return [...(isDefault ? [] : ['--format', format]), ...own, ...words.slice(end)];
+  const own = words.slice(0, endOfOptions(words));
+  if (own.includes('|')) throw invalidCommand('pipelines are not supported');
+  const isDefault = format === 'text' || own.some((word) => /^--format(=|$)/.test(word));
+  return [...(isDefault ? [] : ['--format', format]), ...translateCommand(words)];
 }
 
-function wordsOf(text: string): readonly string[] {
-  return text === '' ? [] : text.split(' ');
+/** Like `argumentsOf`, for the words of a command. A leading `muster` is dropped. */
+export function translateCommand(words: readonly string[]): readonly string[] {
+  const [from, to = ''] =
+    prefixes.find(([start]) => start.split(' ').every((word, at) => words[at] === word)) ?? [];
+  if (from === undefined) return words[0] === 'muster' ? words.slice(1) : words;
+  const end = endOfOptions(words);
+  const options = words.slice(from.split(' ').length, end).map(renameOption);
+  return [...to.split(' '), ...options, ...words.slice(end)];
+}
+
+function endOfOptions(words: readonly string[]): number {
+  return words.includes('--') ? words.indexOf('--') : words.length;
 }
 
 function renameOption(word: string): string {

@@ -1,19 +1,13 @@
-/** Registers all routes for clients of Retire-Cluster. */
-import type { FastifyReply, FastifyRequest } from 'fastify';
+/** Registers the routes of Retire-Cluster's two servers: its dashboard and its REST API. */
 import type { EventOperations } from '../../../../cluster/events/controller.ts';
 import type { MetricsRoutesDeps } from '../../../../observability/metrics/routes.ts';
+import type { App } from '../../../../platform/http/app-types.ts';
 import type { RouteContext } from '../../../../platform/http/route-context.ts';
 import type { CommandOperations } from '../../../web/controller.ts';
-import { addDeviceRoutes, addLogStream } from './cluster.ts';
-import { commandHandler } from './command.ts';
+import { addDeviceRoutes, addLogStream, addStatusRoute } from './cluster.ts';
+import { addCommandRoute } from './command.ts';
 import { addDeviceDetailRoutes, type DeviceRoutesDeps } from './devices.ts';
-import {
-  addTaskRoutes,
-  isTaskListRequest,
-  listTasks,
-  submitTask,
-  type TaskRoutesDeps,
-} from './tasks.ts';
+import { addTaskRoutes, type TaskRoutesDeps } from './tasks.ts';
 import { addTextRoutes } from './text.ts';
 
 interface RetireClusterDeps extends TaskRoutesDeps, DeviceRoutesDeps {
@@ -22,30 +16,30 @@ interface RetireClusterDeps extends TaskRoutesDeps, DeviceRoutesDeps {
   readonly commands: CommandOperations;
 }
 
+/** The REST API uses the paths of Muster's own API and of the dashboard, with other formats. */
+const restBasePath = '/retire-cluster';
+
 export function addRetireClusterRoutes(context: RouteContext, deps: RetireClusterDeps): void {
+  const { app } = context;
   addTextRoutes(context, deps.metrics);
+  addStatusRoute(context);
   addDeviceRoutes(context);
-  addDeviceDetailRoutes(context, deps);
   addLogStream(context, deps.events);
-  addTaskRoutes(context, deps);
-  const runCommand = commandHandler(context, deps.commands);
-  // Both systems use these paths. A field that only Retire-Cluster sends selects its format.
-  context.app.addHook('preValidation', (request, reply, done) => {
-    if (isPosted(request, '/api/v1/tasks', 'task_type'))
-      respond(reply, submitTask(deps, request, reply));
-    else if (isPosted(request, '/api/v1/command', 'command'))
-      respond(reply, runCommand(request, reply));
-    else if (isTaskListRequest(request)) respond(reply, listTasks(context, request, reply));
-    else done();
-  });
-}
+  addCommandRoute(context, deps.commands);
 
-function isPosted({ body, routeOptions }: FastifyRequest, url: string, field: string): boolean {
-  return typeof body === 'object' && body !== null && field in body && routeOptions.url === url;
-}
-
-function respond(reply: FastifyReply, response: Promise<object>): void {
-  // Send errors too: if the payload is an error, Fastify calls the route's error handler.
-  const send = (payload: unknown) => void reply.send(payload);
-  response.then(send, send);
+  const rest: RouteContext = {
+    ...context,
+    api: (addRoutes) =>
+      void app.register(async (scope: App) => addRoutes(scope), {
+        prefix: `${restBasePath}/api/v1`,
+      }),
+  };
+  app.get(
+    `${restBasePath}/health`,
+    { config: { open: true }, schema: { hide: true } },
+    async () => ({ status: 'healthy' }),
+  );
+  addStatusRoute(rest);
+  addDeviceDetailRoutes(rest, deps);
+  addTaskRoutes(rest, deps);
 }

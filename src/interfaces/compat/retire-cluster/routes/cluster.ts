@@ -28,14 +28,9 @@ const deviceIntervalMs = 5000;
 
 const schemaFor = (tag: string) => ({ hide: true, tags: [tag], needs: 'viewer' }) as const;
 
-/** Adds `/api/v1/cluster/status`, `/api/v1/devices` and `/stream/devices`. */
-export function addDeviceRoutes(context: RouteContext): void {
-  const { app, api, clock } = context;
-  const deviceList = async (compat: CompatContext, query: DeviceQuery) => {
-    const devices = (await listNodes(compat, query)).map(deviceOf);
-    return { devices, count: devices.length, timestamp: isoTime(clock.wallNow()) };
-  };
-  api((scope) => {
+/** Adds `/cluster/status`, with the fields of both the dashboard and the REST API. */
+export function addStatusRoute(context: RouteContext): void {
+  context.api((scope) => {
     scope.get('/cluster/status', { schema: schemaFor('cluster') }, async (request, reply) => {
       const compat = compatContext(context, reply);
       const figures = await readStatusFigures(compat);
@@ -53,6 +48,17 @@ export function addDeviceRoutes(context: RouteContext): void {
         cluster_stats: deviceSummaryOf(await listNodes(compat, {})),
       });
     });
+  });
+}
+
+/** Adds the dashboard's `/api/v1/devices` and `/stream/devices`. */
+export function addDeviceRoutes(context: RouteContext): void {
+  const { app, api, clock } = context;
+  const deviceList = async (compat: CompatContext, query: DeviceQuery) => {
+    const devices = (await listNodes(compat, query)).map(deviceOf);
+    return { devices, count: devices.length, timestamp: isoTime(clock.wallNow()) };
+  };
+  api((scope) => {
     scope.get(
       '/devices',
       {

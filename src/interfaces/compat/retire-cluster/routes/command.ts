@@ -1,5 +1,4 @@
 /** Handles `POST /api/v1/command` with a command in one string. */
-import type { FastifyReply, FastifyRequest } from 'fastify';
 import { Type } from '../../../../lib/schema.ts';
 import { authenticatedCaller } from '../../../../platform/http/api/caller.ts';
 import { closed } from '../../../../platform/http/api/endpoint.ts';
@@ -8,7 +7,6 @@ import type { RouteContext } from '../../../../platform/http/route-context.ts';
 import { clientClosedSignal } from '../../../../platform/http/streams.ts';
 import type { CommandOperations } from '../../../web/controller.ts';
 import { webLimits } from '../../../web/limits.ts';
-import { assertBody } from '../../routes/request-body.ts';
 import { argumentsOf } from '../model/command.ts';
 
 const CommandRequest = Type.Object(
@@ -22,11 +20,13 @@ const CommandRequest = Type.Object(
 /** The exit code of the CLI for an unknown command or an invalid argument. */
 const usageExitCode = 2;
 
-/** Returns a handler that resolves with the response body. */
-export function commandHandler({ app, stopping }: RouteContext, commands: CommandOperations) {
+export function addCommandRoute(
+  { app, stopping }: RouteContext,
+  commands: CommandOperations,
+): void {
   const connectAs = inProcessConnector(app);
-  return async ({ body, caller }: FastifyRequest, reply: FastifyReply): Promise<object> => {
-    assertBody(CommandRequest, body);
+  const schema = { hide: true, tags: ['commands'], needs: 'viewer', body: CommandRequest } as const;
+  app.post('/api/v1/command', { schema }, async ({ body, caller }, reply) => {
     const { command, format = 'text' } = body;
     const printed = { stdout: '', stderr: '' };
     const exitCode = await commands.run(
@@ -50,5 +50,5 @@ export function commandHandler({ app, stopping }: RouteContext, commands: Comman
       error_code: exitCode === usageExitCode ? 'INVALID_COMMAND' : 'EXECUTION_ERROR',
       ...result,
     };
-  };
+  });
 }

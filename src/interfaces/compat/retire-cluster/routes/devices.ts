@@ -1,19 +1,71 @@
-/** Retire-Cluster's JSON routes for single devices and for their totals. */
+/** The routes of Retire-Cluster's REST API for devices and for their totals. */
+import { nodeStates } from '../../../../domain/nodes/liveness.ts';
+import { optional, Type } from '../../../../lib/schema.ts';
 import { isoTime } from '../../../../lib/wall-time.ts';
-import { success } from '../../../../platform/http/envelope.ts';
+import { closed, pageOf } from '../../../../platform/http/api/endpoint.ts';
+import { success, successPage } from '../../../../platform/http/envelope.ts';
 import type { RouteContext } from '../../../../platform/http/route-context.ts';
 import { IdParams } from '../../../../platform/http/route-schema.ts';
 import { type CompatContext, compatContext } from '../../routes/compat-context.ts';
-import { deviceOf, deviceSummaryOf, listNodes, readStatusFigures, rounded } from './views.ts';
+import {
+  deviceOf,
+  deviceSummaryOf,
+  listNodes,
+  readStatusFigures,
+  restPageFields,
+  rounded,
+} from './views.ts';
 
 export interface DeviceRoutesDeps {
   readonly pings: { ping(nodeId: string): Promise<number | null> };
 }
 
+const Text = Type.String({ maxLength: 128 });
+const ListQuery = Type.Object(
+  {
+    ...restPageFields,
+    ...optional({
+      status: Type.Enum([...nodeStates, 'all']),
+      role: Text,
+      platform: Text,
+      tags: Type.Union([Text, Type.Array(Text)]),
+    }),
+  },
+  closed,
+);
+
 export function addDeviceDetailRoutes(context: RouteContext, { pings }: DeviceRoutesDeps): void {
   const schema = { hide: true, tags: ['nodes'], needs: 'viewer' } as const;
   const byId = { schema: { ...schema, params: IdParams } };
   context.api((app) => {
+    app.get(
+      '/devices',
+      { schema: { ...schema, querystring: ListQuery } },
+      async (request, reply) => {
+        const { status = 'all', role, platform, tags = [], ...page } = request.query;
+        const nodes = await listNodes(
+          compatContext(context, reply),
+          status === 'all' ? {} : { status },
+        );
+        const devices = nodes
+          .map(deviceOf)
+          .filter(
+            (device) =>
+              (role ?? device.role) === device.role &&
+              (platform ?? device.platform) === device.platform &&
+              [tags].flat().every((tag) => device.tags.includes(tag)),
+          );
+        return successPage(request, page, pageOf(devices, page));
+      },
+    );
+    app.get(
+      '/cluster/health',
+      { schema: { ...schema, tags: ['cluster'] } },
+      async (request, reply) => {
+        const { status, online, total } = await readStatusFigures(compatContext(context, reply));
+        return success(request, { status, online_devices: online, total_devices: total });
+      },
+    );
     app.get('/devices/summary', { schema }, async (request, reply) =>
       success(request, await readSummary(compatContext(context, reply))),
     );

@@ -8,7 +8,8 @@ import { resultDataOf, specOf } from '../model/task-types.ts';
 
 const { cluster, client } = await startCluster();
 const key = await cluster.key('submitter');
-const post = (path: string, json: object) => client.call('POST', `/api/v1/${path}`, { key, json });
+const post = (path: string, json: object) =>
+  client.call('POST', `/retire-cluster/api/v1/${path}`, { key, json });
 
 test('each task type runs, and returns the result that Retire-Cluster documents', () => {
   const cases = [
@@ -57,7 +58,7 @@ test('a task with the same task_id is created once, and has no result while it w
     ({ text }) => /"task_id":"(\w+)"/.exec(text)?.[1],
   );
   assert.ok(ids[0] !== undefined && ids[0] === ids[1], String(ids));
-  const path = `/api/v1/tasks/${ids[0]}`;
+  const path = `/retire-cluster/api/v1/tasks/${ids[0]}`;
   assert.equal((await client.call('GET', `${path}/result`, { key })).status, 404);
   const headers = { 'content-type': 'application/json' };
   assert.equal((await client.call('POST', `${path}/cancel`, { key, headers })).status, 200);
@@ -99,7 +100,7 @@ test('an invalid or conflicting Idempotency-Key header is rejected', async () =>
     ['a', { task_type: 'echo', task_id: 'b' }],
   ] as const) {
     const options = { key, json, headers: { 'idempotency-key': value } };
-    const { status, text } = await client.call('POST', '/api/v1/tasks', options);
+    const { status, text } = await client.call('POST', '/retire-cluster/api/v1/tasks', options);
     assert.equal(status, 400, text);
     assert.match(text, /idempotency-key/i);
   }
@@ -107,15 +108,18 @@ test('an invalid or conflicting Idempotency-Key header is rejected', async () =>
 
 test('a submission by task type needs a key, and the submitter role', async () => {
   const json = { task_type: 'echo' };
-  assert.equal((await client.call('POST', '/api/v1/tasks', { json })).status, 401);
+  assert.equal((await client.call('POST', '/retire-cluster/api/v1/tasks', { json })).status, 401);
   const viewer = await cluster.key('viewer');
-  assert.equal((await client.call('POST', '/api/v1/tasks', { key: viewer, json })).status, 403);
+  assert.equal(
+    (await client.call('POST', '/retire-cluster/api/v1/tasks', { key: viewer, json })).status,
+    403,
+  );
 });
 
 test('a device can be shown, counted and pinged', async () => {
   await cluster.join('pi');
   const get = async (path: string) =>
-    (await client.call('GET', `/api/v1/${path}`, { key })).json.data;
+    (await client.call('GET', `/retire-cluster/api/v1/${path}`, { key })).json.data;
   for (const path of ['devices/pi', 'devices/pi/status'])
     assert.partialDeepStrictEqual(await get(path), { device_id: 'pi' });
   assert.partialDeepStrictEqual(await get('devices/summary'), { total_devices: 2 });
@@ -128,7 +132,8 @@ test('a device can be shown, counted and pinged', async () => {
 
 test('the task list can be filtered by status and type', async () => {
   await post('tasks', { task_type: 'sleep', payload: { duration: 1 } });
-  const list = (query: string) => client.call('GET', `/api/v1/tasks?${query}`, { key });
+  const list = (query: string) =>
+    client.call('GET', `/retire-cluster/api/v1/tasks?${query}`, { key });
   assert.partialDeepStrictEqual(
     (await list('status=queued&task_type=sleep&page_size=5')).json.data,
     [{ task_type: 'sleep', status: 'queued' }],
@@ -136,5 +141,28 @@ test('the task list can be filtered by status and type', async () => {
   assert.deepEqual((await list('status=success')).json.data, []);
   for (const query of ['status=done', 'status=queued&page=x'])
     assert.equal((await list(query)).status, 400);
-  assert.equal((await client.call('GET', '/api/v1/tasks?status=queued')).status, 401);
+  assert.equal(
+    (await client.call('GET', '/retire-cluster/api/v1/tasks?status=queued')).status,
+    401,
+  );
+});
+
+test('the REST API returns its lists in pages, also without a filter', async () => {
+  const list = async (path: string): Promise<readonly { task_id?: string }[]> => {
+    const { status, text, json } = await client.call('GET', `/retire-cluster/api/v1/${path}`, {
+      key,
+    });
+    assert.equal(status, 200, text);
+    return json.data;
+  };
+  const queries = ['status=all', 'page_size=1', 'role=mobile', 'tags=a', 'tags=a&tags=b'];
+  const counts = await Promise.all(
+    queries.map(async (query) => (await list(`devices?${query}`)).length),
+  );
+  assert.deepEqual(counts, [2, 1, 0, 0, 0]);
+  const [task] = await list('tasks');
+  assert.partialDeepStrictEqual((await post(`tasks/${task?.task_id}/retry`, {})).json.data, {
+    status: 'queued',
+  });
+  assert.equal((await client.call('GET', '/retire-cluster/health')).text, '{"status":"healthy"}');
 });

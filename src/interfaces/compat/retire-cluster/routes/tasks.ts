@@ -1,4 +1,5 @@
-/** Retire-Cluster's task routes: submission by task type, status, result and statistics. */
+/** The routes of Retire-Cluster's REST API for tasks, which it submits by task type. */
+
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { OutputStreamName } from '../../../../core/tasks/api/logs.ts';
 import type { TaskView } from '../../../../core/tasks/api/tasks.ts';
@@ -11,7 +12,7 @@ import { isTerminal, type TaskState } from '../../../../domain/tasks/states.ts';
 import { MusterError } from '../../../../lib/errors.ts';
 import { optional, Type } from '../../../../lib/schema.ts';
 import { authenticatedCaller } from '../../../../platform/http/api/caller.ts';
-import { closed, pageFields } from '../../../../platform/http/api/endpoint.ts';
+import { closed } from '../../../../platform/http/api/endpoint.ts';
 import { success, successPage } from '../../../../platform/http/envelope.ts';
 import type { RouteContext } from '../../../../platform/http/route-context.ts';
 import { IdParams } from '../../../../platform/http/route-schema.ts';
@@ -24,15 +25,16 @@ import {
   TaskRequest,
   taskTypeNames,
 } from '../model/task-types.ts';
+import { restPageFields } from './views.ts';
 
 export interface TaskRoutesDeps {
   readonly tasks: TaskOperations;
   readonly logs: LogOperations;
 }
 
-/** Handles `POST /api/v1/tasks` with a `task_type`. Resolves with the response body. */
-export async function submitTask(
-  { tasks }: TaskRoutesDeps,
+/** Resolves with the response body. */
+async function submitTask(
+  tasks: TaskOperations,
   request: FastifyRequest,
   reply: FastifyReply,
 ): Promise<object> {
@@ -51,7 +53,6 @@ export async function submitTask(
   const task = await tasks.submit(authenticatedCaller(caller), spec, key);
   reply.code(201);
   return success(request, {
-    ...task,
     task_id: task.id,
     task: statusOf(task),
     submitted_at: task.created_at,
@@ -60,42 +61,38 @@ export async function submitTask(
 
 const Text = Type.String({ maxLength: 128 });
 const listFilters = optional({ status: Text, task_type: Text, device_id: Text });
-const ListQuery = Type.Object({ ...listFilters, ...pageFields }, closed);
+const ListQuery = Type.Object({ ...listFilters, ...restPageFields }, closed);
 
-/** Whether the request lists tasks with a filter that only Retire-Cluster has. */
-export function isTaskListRequest({ method, query, routeOptions }: FastifyRequest): boolean {
-  if (method !== 'GET' || routeOptions.url !== '/api/v1/tasks') return false;
-  return Object.keys(query ?? {}).some((name) => Object.hasOwn(listFilters, name));
-}
-
-export async function listTasks(
-  context: RouteContext,
-  request: FastifyRequest,
-  reply: FastifyReply,
-): Promise<object> {
-  const given = Object.fromEntries<unknown>(Object.entries(request.query ?? {}));
-  // Retire-Cluster's pages have 20 tasks by default.
-  const page = { page: Number(given['page'] ?? 1), page_size: Number(given['page_size'] ?? 20) };
-  const query: unknown = { ...given, ...page };
-  assertBody(ListQuery, query);
-  const { status, task_type: name, device_id: node } = query;
-  const state = status === 'success' ? 'completed' : status;
-  const { items, total } = await compatContext(context, reply).call('GET /tasks', {
-    ...page,
-    ...(state && { state }),
-    ...(name && { name }),
-    ...(node && { node }),
-  });
-  return successPage(request, page, {
-    items: items.map((task) => ({ ...task, ...statusOf(task) })),
-    total,
-  });
-}
-
-export function addTaskRoutes(context: RouteContext, { logs }: TaskRoutesDeps): void {
+export function addTaskRoutes(context: RouteContext, deps: TaskRoutesDeps): void {
   const schema = { hide: true, tags: ['tasks'], needs: 'viewer' } as const;
   const byId = { schema: { ...schema, params: IdParams } };
+  const submitting = { ...schema, needs: 'submitter' } as const;
+  const changing = { schema: { ...submitting, params: IdParams } };
   context.api((app) => {
+    app.post('/tasks', { schema: submitting }, (request, reply) =>
+      submitTask(deps.tasks, request, reply),
+    );
+    app.get('/tasks', { schema: { ...schema, querystring: ListQuery } }, async (request, reply) => {
+      const { status, task_type: name, device_id: node, ...page } = request.query;
+      const state = status === 'success' ? 'completed' : status;
+      const { items, total } = await compatContext(context, reply).call('GET /tasks', {
+        ...page,
+        ...(state && { state }),
+        ...(name && { name }),
+        ...(node && { node }),
+      });
+      return successPage(request, page, { items: items.map(statusOf), total });
+    });
+    app.post('/tasks/:id/cancel', changing, async (request, reply) => {
+      const { call } = compatContext(context, reply);
+      return success(request, statusOf(await call('POST /tasks/:id/cancel', request.params)));
+    });
+    app.post('/tasks/:id/retry', changing, async (request) =>
+      success(
+        request,
+        statusOf(await deps.tasks.retry(authenticatedCaller(request.caller), request.params.id)),
+      ),
+    );
     app.get('/tasks/types', { schema }, async (request) =>
       success(request, {
         supported_types: taskTypeNames,
@@ -115,12 +112,13 @@ export function addTaskRoutes(context: RouteContext, { logs }: TaskRoutesDeps): 
         current_load: { pending_tasks: tasks.pending + tasks.queued, running_tasks: tasks.running },
       });
     });
-    app.get('/tasks/:id/status', byId, async (request, reply) => {
-      const { call } = compatContext(context, reply);
-      return success(request, statusOf(await call('GET /tasks/:id', request.params)));
-    });
+    for (const path of ['/tasks/:id', '/tasks/:id/status'])
+      app.get(path, byId, async (request, reply) => {
+        const { call } = compatContext(context, reply);
+        return success(request, statusOf(await call('GET /tasks/:id', request.params)));
+      });
     app.get('/tasks/:id/result', byId, async (request, reply) =>
-      success(request, await resultOf(compatContext(context, reply), logs, request.params.id)),
+      success(request, await resultOf(compatContext(context, reply), deps.logs, request.params.id)),
     );
   });
 }

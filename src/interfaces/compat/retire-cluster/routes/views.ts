@@ -15,6 +15,12 @@ export const DeviceQuery = Type.Object(
 );
 export type DeviceQuery = Static<typeof DeviceQuery>;
 
+/** Retire-Cluster's pages have 20 items by default. */
+export const restPageFields = {
+  page: Type.Integer({ minimum: 1, maximum: 1_000_000, default: 1 }),
+  page_size: Type.Integer({ minimum: 1, maximum: 1000, default: 20 }),
+};
+
 export async function listNodes(
   { call }: CompatContext,
   { status: state }: DeviceQuery,
