@@ -1,5 +1,7 @@
 /** Converts commander's parse errors to MusterErrors, and formats errors for printing. */
+
 import type { Command, CommanderError } from 'commander';
+import { equivalentOfHypercore } from '../interfaces/compat/hypercore/model/command-line.ts';
 import { shellWords } from '../lib/command-text.ts';
 import { errorMeanings, MusterError } from '../lib/errors.ts';
 import { printable } from '../lib/printable.ts';
@@ -161,6 +163,11 @@ export function usageError(
   }
   const [first = '', ...rest] = error.message.replace(/^error: /, '').split('\n');
   const word = error.code === 'commander.unknownCommand' ? unknownWord(first) : '';
+  const equivalent = word === argv[0] ? equivalentOfHypercore(argv) : undefined;
+  if (equivalent)
+    return new MusterError('INVALID_ARGUMENT', 'this is a command of Hypercore', {
+      suggestion: `run: ${equivalent}`,
+    });
   const replacement =
     word === ''
       ? undefined

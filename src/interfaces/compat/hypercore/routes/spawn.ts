@@ -28,7 +28,7 @@ import {
 } from '../../../../platform/http/streams.ts';
 import { type CompatContext, compatContext, unpaged } from '../../routes/compat-context.ts';
 import { assertBody } from '../../routes/request-body.ts';
-import { mappingsOf, type Ports, portsOf } from '../model.ts';
+import { mappingsOf, type Ports, portsOf } from '../model/ports.ts';
 import { attestationOf, proofOf } from './attestation.ts';
 
 /**

@@ -1,14 +1,14 @@
 /** Converts between Hypercore's port mappings and the ports of a service. */
 
-import type { TaskSpec } from '../../../domain/tasks/spec.ts';
-import { MusterError } from '../../../lib/errors.ts';
+import type { TaskSpec } from '../../../../domain/tasks/spec.ts';
+import { MusterError } from '../../../../lib/errors.ts';
 
 export type Ports = NonNullable<TaskSpec['ports']>;
 /** Container ports by host port. */
 type Mappings = Readonly<Record<string, number>>;
 
 /** The host ports on which a gateway routes by host name, so that workloads share them. */
-const webPorts = [80, 443];
+export const webPorts = [80, 443];
 const portMax = 65_535;
 
 /**
