@@ -41,7 +41,8 @@ async function submitTask(
   const { body, caller, headers } = request;
   assertBody(TaskRequest, body);
   assertBody(payloadSchemaOf(body.task_type), body.payload ?? {});
-  const spec = specOf(body);
+  // Retire-Cluster queues a task until a suitable device joins.
+  const spec = { ...specOf(body), queue_if_unsatisfiable: true };
   assertBody(TaskSpec, spec);
   assertBody(SubmitHeaders, headers);
   const { 'idempotency-key': key = body.task_id } = headers;
