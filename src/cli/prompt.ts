@@ -1,8 +1,10 @@
 /** Interactive prompts, and reading of passwords, secrets and files. */
+
 import { createReadStream } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { serviceLimits } from '../apps/services/limits.ts';
-import { MusterError, toMusterError } from '../lib/errors.ts';
+import { errorText, MusterError, toMusterError } from '../lib/errors.ts';
+import { printable } from '../lib/printable.ts';
 import type { Cli } from './cli.ts';
 
 /** Whether the command is interactive, so that it can prompt the user. */
@@ -45,6 +47,25 @@ export async function requireConfirmation(cli: Cli, why: string): Promise<boolea
     });
   }
   return await confirm(cli, 'Continue?', false);
+}
+
+/**
+ * Sends a request. If the controller reports a loss, prints it, and repeats the request once it is confirmed.
+ * @returns Null if the user declines.
+ */
+export async function confirmingLosses<Result>(
+  cli: Cli,
+  { yes }: { readonly yes?: boolean },
+  send: (consent: { readonly confirm_losses?: true }) => Promise<Result>,
+): Promise<Result | null> {
+  try {
+    return await send({});
+  } catch (error) {
+    if (toMusterError(error).reason?.code !== 'unconfirmed_loss') throw error;
+    await cli.err.write(`muster: ${printable(errorText(error))}\n`);
+    if (!yes && !(await requireConfirmation(cli, 'this change needs confirmation'))) return null;
+    return await send({ confirm_losses: true });
+  }
 }
 
 /**

@@ -63,6 +63,7 @@ export const reasonCodes = [
   'preparing',
   'proxy_failed',
   'store_damaged',
+  'unconfirmed_loss',
   'untrusted_node',
 ] as const;
 

@@ -262,15 +262,19 @@ function ProjectVolumes({ project }: ProjectProps) {
   if (data.value === null) return <LoadingOrError error={error.value} />;
   const own = (name: string) => project.volumes.find((volume) => volume.name === name);
   const volumes = data.value.filter(({ name }) => own(name) ?? project.bind_volumes.includes(name));
-  const backup = backups.data.value?.find(({ name }) => name === project.name) ?? null;
+  const saved = backups.data.value?.filter(({ name }) => name === project.name) ?? [];
   return (
     <>
-      <div>
-        Backup of the project, with its bind mounts: <BackupState backup={backup} />
-      </div>
-      <div class="buttons">
-        <DataButtons name={project.name} backup={backup} onClosed={backups.refresh} />
-      </div>
+      {(saved.length > 0 ? saved : [null]).map((backup, at) => (
+        // The first dialog must stay open when its backup appears in the list.
+        <div key={at === 0 ? '' : backup?.to}>
+          Backup of the project, with its bind mounts{backup && `, to ${sanitise(backup.to)}`}:{' '}
+          <BackupState backup={backup} />
+          <div class="buttons">
+            <DataButtons name={project.name} backup={backup} onClosed={backups.refresh} />
+          </div>
+        </div>
+      ))}
       <PlainTable
         label="Volumes of the project"
         rows={volumes}

@@ -7,6 +7,7 @@ import { useEndpoint } from '../../api/live.ts';
 import { Confirm, DialogButton, RemoveButton } from '../../components/dialog.tsx';
 import { Empty, LoadingOrError } from '../../components/feedback.tsx';
 import { TextField } from '../../components/form.tsx';
+import { useLossConsent } from '../../components/loss-consent.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
 import { sanitise } from '../../model/format.ts';
 import { GrantsButton } from './grants.tsx';
@@ -62,13 +63,18 @@ export function Secrets() {
 function NewSecret({ onClose }: { readonly onClose: () => void }) {
   const name = useSignal('');
   const value = useSignal('');
+  const loss = useLossConsent(name.value);
   return (
     <Confirm
       title="Set secret"
       action="Save"
       cancel="Cancel"
       onClose={onClose}
-      onConfirm={() => request('POST /secrets', { name: name.value, value: value.value })}
+      onConfirm={() =>
+        loss.send((consent) =>
+          request('POST /secrets', { name: name.value, value: value.value, ...consent }),
+        )
+      }
     >
       <TextField label="Name" name="name" value={name} hint="e.g. DB_PASSWORD" />
       <TextField
@@ -79,6 +85,7 @@ function NewSecret({ onClose }: { readonly onClose: () => void }) {
         autocomplete="new-password"
         hint="Running tasks and services keep the old value until they restart."
       />
+      {loss.checkbox}
     </Confirm>
   );
 }

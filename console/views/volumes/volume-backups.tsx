@@ -1,6 +1,7 @@
 /** The list of application backups, and the dialogs that back up, restore and move an application. */
 
 import { useSignal } from '@preact/signals';
+import { useEffect } from 'preact/hooks';
 import type { VolumeView } from '../../../src/client/client.ts';
 import { MusterError } from '../../../src/lib/errors.ts';
 import { request } from '../../api/api.ts';
@@ -8,6 +9,7 @@ import { useEndpoint, useLive } from '../../api/live.ts';
 import { Confirm, DialogButton } from '../../components/dialog.tsx';
 import { LoadingOrError } from '../../components/feedback.tsx';
 import { Checkbox, SelectField, TextField } from '../../components/form.tsx';
+import { useLossConsent } from '../../components/loss-consent.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
 import { State } from '../../components/state.tsx';
 import { ago, sanitise } from '../../model/format.ts';
@@ -38,14 +40,16 @@ async function untilEnded(started: Promise<NonNullable<VolumeView['operation']>>
     throw new MusterError('CONFLICT', `the ${operation.kind} failed`, { details: operation.error });
 }
 
-/** The state of a backup, with the time of the last success and any error. */
+/** The state of a backup, with the time of the last success and any problems. */
 export function BackupState({ backup }: Pick<DialogProps, 'backup'>) {
   if (backup === null) return <>none</>;
-  const { state, error, succeeded_at: succeededAt } = backup;
+  const { state, error, warnings, succeeded_at: succeededAt } = backup;
   return (
     <div>
       <State state={state} {...(succeededAt !== null && { note: ago(succeededAt, Date.now()) })} />
-      {error === null ? null : <div>{sanitise(error)}</div>}
+      {(error === null ? warnings : [error]).map((line) => (
+        <div key={line}>{sanitise(line)}</div>
+      ))}
     </div>
   );
 }
@@ -88,7 +92,7 @@ export function ApplicationBackups() {
       <PlainTable
         label="Backups"
         rows={data.value}
-        keyOf={({ name }) => name}
+        keyOf={({ name, to }) => `${name} ${to}`}
         columns={[
           { title: 'Name', isLong: true, cell: ({ name, kind }) => `${name} (${kind})` },
           { title: 'Data', isLong: true, cell: (it) => sanitise(it.data.join(', ')) },
@@ -119,32 +123,61 @@ function Move({ name: id, onClose }: DialogProps) {
   );
 }
 
+/** The interval for what a dialog loads only once. */
+const onceMs = 3_600_000;
+
 function BackUp({ name, backup, onClose }: DialogProps) {
   const subject = useSignal(name);
-  const secret = useSignal('RESTIC_PASSWORD');
-  const exclude = useSignal('');
-  const choice = useSignal<'saved' | 'new' | 'off'>(backup === null ? 'new' : 'saved');
-  const to = useSignal(backup?.to ?? '');
-  const schedule = useSignal(backup?.schedule ?? '');
+  const choice = useSignal<'saved' | 'change' | 'new' | 'off'>(backup === null ? 'new' : 'saved');
+  const to = useSignal('');
+  const secret = useSignal('');
+  const schedule = useSignal('');
+  const keep = useSignal('');
   const command = useSignal('');
+  const service = useSignal('');
+  const exclude = useSignal('');
   const live = useSignal('');
   const stop = useSignal(false);
+  const loss = useLossConsent(`${subject.value} ${to.value} ${keep.value}`);
+  const isChange = choice.value === 'change';
+  const load = async (signal: AbortSignal) =>
+    isChange ? await request('GET /volumes/:id/backup', { id: name }, { signal }) : [];
+  const settings = useLive(`backup of ${name} ${isChange}`, load, onceMs);
+  const saved = settings.data.value?.find((it) => it.to === backup?.to);
+  const initial = new Map([
+    [secret, saved?.password_secret ?? 'RESTIC_PASSWORD'],
+    [schedule, saved?.schedule ?? ''],
+    [keep, String(saved?.keep ?? '')],
+    [command, saved?.pre_command ?? ''],
+    [service, saved?.service ?? ''],
+    [exclude, saved?.exclude?.join(', ') ?? ''],
+    [live, saved?.live?.join(', ') ?? ''],
+  ]);
+  useEffect(() => {
+    for (const [field, text] of initial) field.value = text;
+    stop.value = saved?.stop ?? false;
+  }, [saved?.to]);
+  const isEdited = (field: typeof secret) => field.value !== initial.get(field);
+  // The controller keeps the settings that a request omits.
+  const changes = () => ({
+    ...(isEdited(secret) && { password_secret: secret.value }),
+    ...(isEdited(schedule) && { schedule: schedule.value || null }),
+    ...(keep.value !== '' && { keep: Number(keep.value) }),
+    ...(isEdited(command) && { pre_command: command.value || null }),
+    ...(isEdited(service) && service.value !== '' && { service: service.value }),
+    ...(isEdited(exclude) && { exclude: itemsOf(exclude.value) }),
+    ...(isEdited(live) && { live: itemsOf(live.value) }),
+    ...(stop.value !== (saved?.stop ?? false) && { stop: stop.value }),
+    default_time_zone: Intl.DateTimeFormat().resolvedOptions().timeZone,
+  });
   const send = () => {
-    const id = subject.value;
-    if (choice.value === 'off') return request('DELETE /volumes/:id/backup', { id });
-    if (choice.value === 'saved') return request('POST /volumes/:id/backup', { id });
-    const { timeZone } = Intl.DateTimeFormat().resolvedOptions();
+    const target = { id: subject.value, to: choice.value === 'new' ? to.value : backup?.to };
+    if (choice.value === 'off') return request('DELETE /volumes/:id/backup', target);
+    if (choice.value === 'saved') return request('POST /volumes/:id/backup', target);
     return untilEnded(
-      request('POST /volumes/:id/backup', {
-        id,
-        to: to.value,
-        password_secret: secret.value,
-        exclude: itemsOf(exclude.value),
-        live: itemsOf(live.value),
-        stop: stop.value,
-        ...(schedule.value !== '' && { schedule: schedule.value, time_zone: timeZone }),
-        ...(command.value !== '' && { pre_command: command.value }),
-      }),
+      loss.send((consent) =>
+        request('POST /volumes/:id/backup', { ...target, ...changes(), ...consent }),
+      ),
     );
   };
   const action = choice.value === 'off' ? 'Turn off' : 'Back up';
@@ -161,15 +194,17 @@ function BackUp({ name, backup, onClose }: DialogProps) {
           label="Settings"
           value={choice}
           options={[
-            ['saved', 'Use the saved settings'],
-            ['new', 'Replace the settings'],
-            ['off', 'Turn off backups, and keep the snapshots'],
+            ['saved', `Use the saved settings for ${sanitise(backup.to)}`],
+            ['change', 'Change the settings'],
+            ['new', 'Add another repository'],
+            ['off', 'Turn off these backups, and keep the snapshots'],
           ]}
         />
       )}
-      {choice.value === 'new' && (
+      {isChange && !saved && <LoadingOrError error={settings.error.value} />}
+      {(choice.value === 'new' || saved) && (
         <>
-          <TextField label="Repository" name="to" value={to} hint={repositoryHint} />
+          {!isChange && <TextField label="Repository" name="to" value={to} hint={repositoryHint} />}
           <TextField label="Password secret" name="password_secret" value={secret} />
           <TextField
             label="Schedule"
@@ -179,12 +214,28 @@ function BackUp({ name, backup, onClose }: DialogProps) {
             hint="Optional, e.g. @daily or 0 3 * * *"
           />
           <TextField
+            label="Snapshots to keep"
+            name="keep"
+            value={keep}
+            required={false}
+            hint="Optional. Default: 30."
+          />
+          <TextField
             label="Pre-backup command"
             name="pre_command"
             value={command}
             required={false}
             hint="Optional. It runs in the service, e.g. to dump a database into the volume."
           />
+          {command.value !== '' && (
+            <TextField
+              label="Service for the command"
+              name="service"
+              value={service}
+              required={false}
+              hint="Optional if only one service uses the data."
+            />
+          )}
           <TextField
             label="Exclude"
             name="exclude"
@@ -200,18 +251,18 @@ function BackUp({ name, backup, onClose }: DialogProps) {
             hint="Optional. Large media that is read without a pause, such as ./photos."
           />
           <Checkbox label={stopLabel} isOn={stop.value} onChange={(isOn) => (stop.value = isOn)} />
+          {loss.checkbox}
         </>
       )}
     </Confirm>
   );
 }
 
-/** Listing snapshots runs restic, so the list is loaded only once. */
-const onceMs = 3_600_000;
-
 function Restore({ name, backup, onClose }: DialogProps) {
   const load = async (signal: AbortSignal) =>
-    backup === null ? [] : await request('GET /volumes/:id/snapshots', { id: name }, { signal });
+    backup === null
+      ? []
+      : await request('GET /volumes/:id/snapshots', { id: name, from: backup.to }, { signal });
   const { data } = useLive(`snapshots of ${name}`, load, onceMs);
   const id = useSignal(name);
   const from = useSignal('');
@@ -228,7 +279,7 @@ function Restore({ name, backup, onClose }: DialogProps) {
         snapshot: snapshot.value,
         allow: itemsOf(allow.value),
         confirm_losses: confirmsLosses.value,
-        ...(backup === null && { from: from.value, password_secret: secret.value }),
+        ...(backup ? { from: backup.to } : { from: from.value, password_secret: secret.value }),
         ...(node.value !== '' && { node: node.value }),
         ...(directory.value !== '' && { node_directory: directory.value }),
       }),

@@ -1,5 +1,6 @@
 /** API schema and endpoints for secrets. */
 
+import { ConfirmLosses } from '../../domain/changes/losses.ts';
 import { SecretName } from '../../domain/tasks/spec.ts';
 import { Time, Type, type Wire } from '../../lib/schema.ts';
 import {
@@ -19,7 +20,7 @@ export const Secret = namedObject('Secret', {
   }),
   changed_at: Time,
   used_by: Type.Array(Type.String(), {
-    description: 'services and active tasks that use the secret; at most 10',
+    description: 'backups, services and active tasks that use the secret; at most 10',
   }),
 });
 export type SecretView = Wire<typeof Secret>;
@@ -35,7 +36,7 @@ export const secrets = defineEndpoints('services', {
     route: 'POST /secrets',
     summary: 'Create or replace a secret',
     description:
-      'Running tasks keep the old value, and new tasks get the new one. The value cannot be read back.',
+      'Running tasks keep the old value, and new tasks get the new one. The value cannot be read back. Replacing a secret of a backup needs `confirm_losses`.',
     role: 'owner',
     input: {
       name: SecretName,
@@ -44,6 +45,7 @@ export const secrets = defineEndpoints('services', {
         maxLength: serviceLimits.secretBytesMax,
         pattern: '^[^\\u0000]*$',
       }),
+      confirm_losses: ConfirmLosses,
     },
     output: refTo(Secret),
     audit: ({ name: subject }) => ({ action: 'secret.set', subject }),

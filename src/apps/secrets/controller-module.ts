@@ -12,13 +12,13 @@ import type { Operations } from '../../platform/http/api/endpoint.ts';
 import type { TaskCreators } from '../services/controller/spec-references.ts';
 import { serviceLimits } from '../services/limits.ts';
 import { type SecretView, secrets as secretEndpoints } from './api.ts';
-import { noSuchSecret, type SecretRecord, Secrets } from './controller.ts';
+import { noSuchSecret, type SecretRecord, Secrets, type SecretsDeps } from './controller.ts';
 
 export interface SecretsAdapters {
   readonly secretBox: SecretBox;
 }
 
-interface SecretsModuleDeps {
+interface SecretsModuleDeps extends Pick<SecretsDeps, 'backupsUsing'> {
   readonly access: Authoriser;
   readonly taskCreators: TaskCreators;
   readonly dispatcher: DispatcherView;
@@ -26,7 +26,7 @@ interface SecretsModuleDeps {
 
 export function secretsModule(
   { store, clock, secretBox }: ControllerContext & SecretsAdapters,
-  { taskCreators, dispatcher, access }: SecretsModuleDeps,
+  { taskCreators, dispatcher, access, backupsUsing }: SecretsModuleDeps,
 ) {
   const secrets = new Secrets({
     ...taskCreators,
@@ -34,6 +34,7 @@ export function secretsModule(
     clock,
     box: secretBox,
     tasks: dispatcher,
+    backupsUsing,
   });
   const module: ControllerModule = {
     start: () => secrets.start(),
@@ -66,12 +67,14 @@ export function secretOperations(deps: {
   });
   return {
     list: () => secrets.all.toSorted((a, b) => compareNames(a.name, b.name)).map(view),
-    set: async ({ name, value }, { caller, commit }) => {
+    set: async ({ name, value, confirm_losses: isConfirmed }, { caller, commit }) => {
       const known = secrets.find(name);
       if (known) access.require(caller, 'secret.manage', known);
       const suggestion = `choose another name, or remove the secret first with \`muster secrets remove ${name}\``;
       if (known) access.requireEntrust(caller, known, `the secret ${name}`, suggestion);
       if (Buffer.byteLength(value) > serviceLimits.secretBytesMax) throw tooLong(name);
+      const loss = secrets.lossOfReplacing(name, value);
+      if (loss && !isConfirmed) throw loss;
       return view(await secrets.set(name, ownedBy(caller.principal), value, commit));
     },
     remove: async ({ id }, { caller, commit }) => {

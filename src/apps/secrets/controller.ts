@@ -3,6 +3,7 @@
 import { createHmac } from 'node:crypto';
 import type { SecretBox } from '../../cluster/membership/identity/ports.ts';
 import type { DispatcherView } from '../../core/scheduler/view.ts';
+import { unconfirmedLoss } from '../../domain/changes/losses.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import type { AttemptKey } from '../../execution/ports.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -17,6 +18,7 @@ import {
 import type { Store } from '../../platform/store/ports.ts';
 import {
   listedUserIds,
+  listedUsersMax,
   type SpecUsersDeps,
   specUsers,
 } from '../services/controller/spec-references.ts';
@@ -35,6 +37,8 @@ export interface SecretsDeps extends SpecUsersDeps {
   readonly clock: Clock;
   readonly box: SecretBox;
   readonly tasks: Pick<DispatcherView, 'activeTasks' | 'task'>;
+  /** The names of the applications whose backups need the secret. */
+  backupsUsing(this: void, name: string): readonly string[];
 }
 
 /** Stores secrets. A value is released only to a node that requests it to start an attempt. */
@@ -75,6 +79,16 @@ export class Secrets {
     return secret !== undefined && this.#deps.box.open(name, secret.sealed) === value;
   }
 
+  /** The error for a new value that could make backups unreadable, if it has not been confirmed. */
+  lossOfReplacing(name: string, value: string): MusterError | undefined {
+    const backups = this.#deps.backupsUsing(name);
+    if (backups.length === 0 || !this.find(name) || this.holds(name, value)) return undefined;
+    return unconfirmedLoss(
+      `the backup of ${backups.join(', ')} uses the secret ${name}`,
+      'unless the repository accepts the new value, backups fail, and snapshots cannot be read without the old one',
+    );
+  }
+
   /** Returns 32 hex digits that identify a text, but do not help to guess the secrets in it. */
   digestOf(text: string): string {
     return createHmac('sha256', this.#deps.box.deriveKey('digest'))
@@ -109,6 +123,12 @@ export class Secrets {
   }
 
   async remove({ name }: SecretRecord, commit: AuditedCommit): Promise<void> {
+    const [backup] = this.#deps.backupsUsing(name);
+    if (backup !== undefined)
+      throw new MusterError('CONFLICT', `the secret ${name} is in use`, {
+        details: `the snapshots of ${backup} cannot be read without it`,
+        suggestion: `keep a copy of its value, and first run: muster backup ${backup} --off`,
+      });
     const [user] = this.usersOf(name);
     // A secret that is in use must not be removed: another user could create a secret with the same
     // name, and the work that refers to the name would then receive that value.
@@ -117,7 +137,11 @@ export class Secrets {
   }
 
   usersOf(name: string): string[] {
-    return listedUserIds(specUsers(this.#deps, 'secrets', name));
+    const backups = this.#deps.backupsUsing(name).map((it) => `backup of ${it}`);
+    return [...backups, ...listedUserIds(specUsers(this.#deps, 'secrets', name))].slice(
+      0,
+      listedUsersMax,
+    );
   }
 
   /**

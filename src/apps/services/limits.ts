@@ -54,6 +54,10 @@ export const serviceLimits = {
   volumeStreamsMax: 4,
   /** Backup settings. At the limit, the oldest settings of a removed volume are dropped. */
   volumeBackupsMax: 2000,
+  /** Repositories to which one application is backed up. A further one is rejected with HTTP 429. */
+  backupRepositoriesMax: 8,
+  /** How long a pre-backup command waits for a ready replica. Then the backup fails. */
+  preBackupWaitMsMax: 120_000,
   /** Removed projects whose directory is remembered. At the limit, one of them needs a new approval. */
   removedProjectsMax: 500,
   /** How long a consistent copy may pause the writers of a volume, unless `--max-pause` is set. */

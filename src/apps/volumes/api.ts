@@ -1,6 +1,7 @@
 /** API schema and endpoints for volumes and caches. */
 
 import { Allow } from '../../domain/changes/allow.ts';
+import { ConfirmLosses } from '../../domain/changes/losses.ts';
 import { driverLimits } from '../../domain/runtimes/limits.ts';
 import { SecretName, VolumeName } from '../../domain/tasks/spec.ts';
 import { nullable, optional, Time, Type, type Wire } from '../../lib/schema.ts';
@@ -41,6 +42,7 @@ const Backup = namedObject('VolumeBackup', {
   schedule: nullable(Type.String({ description: 'cron expression' })),
   state: Type.Enum([...backupStates]),
   error: nullable(Type.String()),
+  warnings: Type.Array(Type.String(), { description: 'what the last complete backup omitted' }),
   succeeded_at: nullable(Time),
   next_at: nullable(Time),
 });
@@ -111,7 +113,9 @@ export const Volume = namedObject('Volume', {
   size_bytes: nullable(
     Type.Integer({ description: 'disk space at the last measurement; null for a cache' }),
   ),
-  backup: nullable(Type.Object(Backup.properties)),
+  backup: nullable(
+    Type.Object(Backup.properties, { description: 'of several, one that needs attention' }),
+  ),
   ...optional({
     replication: Type.Object(Replication.properties),
     offered_by: Type.String({
@@ -206,14 +210,13 @@ export const replaceOptions = optional({
   stop,
 });
 
-const BackupRequest = Type.Object({
-  id: application,
+export const BackupSettings = Type.Object({
+  to: repository,
   ...repositoryOptions,
   max_pause_ms: copyOptions.max_pause_ms,
   ...optional({
     live,
     exclude: parts('the data that is neither saved nor restored'),
-    to: repository,
     schedule: text('cron expression', 256),
     time_zone: text('time zone of the schedule; default: UTC', 64),
     keep: Type.Integer({
@@ -226,11 +229,20 @@ const BackupRequest = Type.Object({
     stop,
   }),
 });
-export type BackupRequest = Wire<typeof BackupRequest>;
-
-const { id: _id, to: _to, ...backupOptions } = BackupRequest.properties;
-export const BackupSettings = Type.Object({ to: text('the repository'), ...backupOptions });
 export type BackupSettings = Wire<typeof BackupSettings>;
+
+const BackupRequest = Type.Object({
+  id: application,
+  ...BackupSettings.properties,
+  ...optional({
+    to: repository,
+    schedule: nullable(text('cron expression; null ends the schedule', 256)),
+    default_time_zone: text('time zone for a schedule that has none yet', 64),
+    pre_command: nullable(text('shell command to run before each backup; null removes it')),
+  }),
+  confirm_losses: ConfirmLosses,
+});
+export type BackupRequest = Wire<typeof BackupRequest>;
 
 const sourceOptions = {
   id: ApplicationName,
@@ -291,7 +303,7 @@ export const volumes = defineEndpoints('services', {
   backUp: endpoint({
     route: 'POST /volumes/:id/backup',
     summary: 'Back up a project, service or volume, and save its backup settings',
-    description: `With \`to\`, replaces the saved settings, unless that would end their schedule. Without it, uses them. S3 requires permission for the host network. ${polled}`,
+    description: `Each repository has its own settings, and omitted ones keep their values. Without \`to\`, uses the repositories that have a schedule, or else all. S3 requires permission for the host network. ${polled}`,
     role: 'owner',
     input: BackupRequest.properties,
     output: refTo(VolumeOperation),
@@ -303,7 +315,7 @@ export const volumes = defineEndpoints('services', {
   }),
   backups: endpoint({
     route: 'GET /volume-backups',
-    summary: 'List the projects, services and volumes that are backed up',
+    summary: 'List the projects, services and volumes that are backed up, once for each repository',
     role: 'viewer',
     output: Type.Array(refTo(Backup)),
   }),
@@ -312,23 +324,22 @@ export const volumes = defineEndpoints('services', {
     summary: 'Show the backup settings of a project, service or volume',
     role: 'owner',
     input: { id: application },
-    output: BackupSettings,
+    output: Type.Array(BackupSettings),
   }),
   configureBackup: endpoint({
     route: 'POST /volumes/:id/backup-settings',
-    summary:
-      'Replace the backup settings of a project, service or volume, without starting a backup',
+    summary: 'Replace the backup settings for one repository, without starting a backup',
     role: 'owner',
-    input: { id: application, ...BackupSettings.properties },
-    output: Type.Object({}),
+    input: { id: application, ...BackupSettings.properties, confirm_losses: ConfirmLosses },
+    output: refTo(Backup),
     audit: ({ id }) => ({ action: 'volume.backup.configure', subject: id }),
   }),
   forgetBackup: endpoint({
     route: 'DELETE /volumes/:id/backup',
     summary: 'Delete the backup settings of a project, service or volume',
-    description: 'The repository and its snapshots are kept.',
+    description: 'Without `to`, for all repositories. Their snapshots are kept.',
     role: 'owner',
-    input: { id: application },
+    input: { id: application, to: Type.Optional(repository) },
     output: Type.Object({}),
     audit: ({ id }) => ({ action: 'volume.backup.off', subject: id }),
   }),

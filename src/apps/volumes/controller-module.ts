@@ -196,6 +196,7 @@ export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndp
       ({ id }) => sizes.of({ ...volume, nodeId: id }) !== null,
     );
     const replication = replicated.find((one) => one.volumes.includes(volume.name));
+    const covering = backedUp.filter(({ data }) => data.includes(volume.name));
     const node = nodeOf(volume);
     return {
       name: volume.name,
@@ -205,7 +206,8 @@ export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndp
       is_reachable: node?.state === 'online',
       used_by: usersOf(volume.name),
       size_bytes: sizes.of(volume),
-      backup: backedUp.find(({ data }) => data.includes(volume.name)) ?? null,
+      backup:
+        covering.find(({ state }) => state !== 'ok' && state !== 'pending') ?? covering[0] ?? null,
       ...(offering && { offered_by: offering.name }),
       ...(volume.standIn && { stands_in_for: volume.standIn.source }),
       ...(replication && { replication }),
@@ -234,12 +236,9 @@ export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndp
       (await backups.backUp(request, caller, commit)).view,
     backups: () => backups.list(),
     backupSettings: ({ id }, { caller }) => backups.settingsOf(caller, id),
-    async configureBackup({ id, ...settings }, { caller, commit }) {
-      await backups.configure(caller, id, settings, commit);
-      return {};
-    },
-    async forgetBackup({ id }, { caller, commit }) {
-      await backups.forget(id, caller, commit);
+    configureBackup: (request, { caller, commit }) => backups.configure(request, caller, commit),
+    async forgetBackup({ id, to }, { caller, commit }) {
+      await backups.forget(id, to, caller, commit);
       return {};
     },
     snapshots: (request, { caller }) => restores.snapshots(caller, request),

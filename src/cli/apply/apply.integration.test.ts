@@ -203,7 +203,10 @@ test('a document cannot read its neighbours, or take the secrets and data of oth
     /--allow secret:THEIRS/,
   );
   assert.match(
-    await attempt('kind: backup\nname: data\nto: rest:https://example.org/\nkeep: 1', 7),
+    await attempt(
+      'kind: backup\nname: data\nrepositories: [{to: "rest:https://example.org/"}, {to: nas, keep: 1}]',
+      7,
+    ),
     /all but 1 snapshots[^]*--allow repository:rest:/,
   );
 });

@@ -52,7 +52,10 @@ export const documentSchemas = {
     ...scheduleFields,
     withheld,
   }),
-  backup: documentOf('backup', { name: ApplicationName, ...BackupSettings.properties }),
+  backup: documentOf('backup', {
+    name: ApplicationName,
+    repositories: Type.Array(Type.Object(BackupSettings.properties, closed), { minItems: 1 }),
+  }),
   replication: documentOf('replication', {
     name: ApplicationName,
     ...ReplicationSettings.properties,

@@ -2,7 +2,7 @@
 import { hash } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import { serviceLimits } from '../../apps/services/limits.ts';
-import type { ReplicationView } from '../../apps/volumes/api.ts';
+import type { BackupSettings, ReplicationView } from '../../apps/volumes/api.ts';
 import type { PoolView } from '../../core/pools/api.ts';
 import { planChange, stalePlan } from '../../domain/changes/plan.ts';
 import { MusterError, reworded, toMusterError } from '../../lib/errors.ts';
@@ -119,7 +119,7 @@ const volumePolls = 20;
 const volumePollMs = 500;
 
 /** Repeats a request while the data that it names may still be about to appear. */
-async function onceDataExists(request: () => Promise<unknown>): Promise<unknown> {
+async function onceDataExists<Result>(request: () => Promise<Result>): Promise<Result> {
   for (let polls = 0; ; polls++) {
     try {
       return await request();
@@ -133,55 +133,80 @@ async function onceDataExists(request: () => Promise<unknown>): Promise<unknown>
   }
 }
 
+const withBackupDefaults = (fields: BackupSettings) => ({
+  password_secret: 'RESTIC_PASSWORD',
+  ...(fields.to.startsWith('s3:') && {
+    s3_key_id_secret: 'AWS_ACCESS_KEY_ID',
+    s3_key_secret: 'AWS_SECRET_ACCESS_KEY',
+  }),
+  ...{ keep: serviceLimits.snapshotsDefault, stop: false, live: [], exclude: [] },
+  max_pause_ms: serviceLimits.copyPauseMsDefault,
+  ...(fields.schedule !== undefined && { time_zone: 'UTC' }),
+  ...fields,
+});
+
+const byRepository = (all: readonly BackupSettings[]) =>
+  Object.fromEntries(all.map(({ to, ...settings }) => [to, settings]));
+
 export const backup: Kind<Documents['backup']> = {
   directory: 'backups',
   async list(cli, skip) {
     const found = [];
-    for (const { name: id } of await cli.request('GET /volume-backups')) {
-      const settings = await cli
+    for (const id of new Set((await cli.request('GET /volume-backups')).map((it) => it.name))) {
+      const repositories = await cli
         .request('GET /volumes/:id/backup', { id })
         .catch(skipping(id, skip));
-      if (!settings) continue;
+      if (!repositories) continue;
       found.push({
-        document: { kind: 'backup' as const, name: id, ...settings },
+        document: { kind: 'backup' as const, name: id, repositories },
         remove: () => cli.request('DELETE /volumes/:id/backup', { id }),
       });
     }
     return found;
   },
-  async plan({ kind: _kind, name: id, ...fields }, { cli }) {
-    const settings = {
-      password_secret: 'RESTIC_PASSWORD',
-      ...(fields.to.startsWith('s3:') && {
-        s3_key_id_secret: 'AWS_ACCESS_KEY_ID',
-        s3_key_secret: 'AWS_SECRET_ACCESS_KEY',
-      }),
-      ...{ keep: serviceLimits.snapshotsDefault, stop: false, live: [], exclude: [] },
-      max_pause_ms: serviceLimits.copyPauseMsDefault,
-      ...(fields.schedule !== undefined && { time_zone: 'UTC' }),
-      ...fields,
-    };
+  async plan({ name: id, repositories }, { cli }) {
+    const find = () => cli.request('GET /volumes/:id/backup', { id }).catch(skipping(id));
+    const stored = (await find()) ?? [];
+    const entries = repositories.map((fields) => {
+      // The controller adds the node to a directory.
+      const known = stored.find(({ to }) => `:${to}`.endsWith(`:${fields.to}`));
+      const settings = withBackupDefaults({ ...fields, to: known?.to ?? fields.to });
+      return { settings, isNew: !known, keepsFewer: settings.keep < (known?.keep ?? 0) };
+    });
+    const desired = entries.map(({ settings }) => settings);
+    const dropped = stored.filter(({ to }) => !desired.some((it) => it.to === to));
     await requireValues(
       cli,
-      [
-        settings.password_secret,
-        settings.s3_key_id_secret ?? [],
-        settings.s3_key_secret ?? [],
-      ].flat(),
+      desired.flatMap((it) =>
+        [it.password_secret, it.s3_key_id_secret ?? [], it.s3_key_secret ?? []].flat(),
+      ),
     );
-    const read = () => cli.request('GET /volumes/:id/backup', { id }).catch(skipping(id));
-    const plan = await planLocally(id, settings, read, () =>
-      onceDataExists(() => cli.request('POST /volumes/:id/backup-settings', { id, ...settings })),
-    );
-    const changeOf = (field: string) => plan.changes.find((it) => it.field === field);
-    const keepsFewer = settings.keep < Number(changeOf('keep')?.before ?? 0);
+    const read = () => find().then((all) => all && byRepository(all));
+    const plan = await planLocally(id, byRepository(desired), read, async () => {
+      const saved = new Set<string>();
+      for (const { settings, keepsFewer } of entries) {
+        const request = { id, ...settings, confirm_losses: keepsFewer };
+        saved.add(
+          (await onceDataExists(() => cli.request('POST /volumes/:id/backup-settings', request)))
+            .to,
+        );
+      }
+      for (const { to } of dropped)
+        if (!saved.has(to)) await cli.request('DELETE /volumes/:id/backup', { id, to });
+    });
     return {
       ...plan,
-      losses: keepsFewer ? [`all but ${settings.keep} snapshots of ${id}`] : [],
-      access:
-        changeOf('to') && /[:/]/.test(settings.to)
-          ? [{ name: `repository:${settings.to}`, description: 'a destination of backups' }]
+      losses: [
+        ...entries.flatMap(({ settings: { keep, to }, keepsFewer }) =>
+          keepsFewer ? `all but ${keep} snapshots of ${id} in ${to}` : [],
+        ),
+        ...dropped.map(({ to }) => `the backup of ${id} to ${to}`),
+      ],
+      access: entries.flatMap(({ settings: { to }, isNew }) =>
+        isNew && /[:/]/.test(to)
+          ? { name: `repository:${to}`, description: 'a destination of backups' }
           : [],
+      ),
     };
   },
 };

@@ -5,7 +5,7 @@ import { readFile } from 'node:fs/promises';
 import type { SecretView } from '../../apps/secrets/api.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { type Cli, listing, showing } from '../cli.ts';
-import { readSecret } from '../prompt.ts';
+import { confirmingLosses, readSecret } from '../prompt.ts';
 import { viewOf } from '../render/column.ts';
 
 type Arguments = readonly string[];
@@ -39,9 +39,9 @@ export async function requireUnusedName(
   });
 }
 
-export async function createSecret(cli: Cli, [name = '', file = '-']: Arguments): Promise<void> {
+export async function createSecret(cli: Cli, [name = '', file = '-']: Arguments): Promise<number> {
   await requireUnusedName(cli, 'secrets', name);
-  if (file === '-') return await setSecret(cli, [name]);
+  if (file === '-') return await setSecret(cli, [name], {});
   const bytes = await readFile(file).catch(() => {
     // The argument may be the secret itself, so the error must not repeat it.
     throw new MusterError('INVALID_ARGUMENT', 'the second argument is not a readable file', {
@@ -57,18 +57,27 @@ export async function createSecret(cli: Cli, [name = '', file = '-']: Arguments)
     secretView,
     await cli.request('POST /secrets', { name, value: bytes.toString() }),
   );
+  return 0;
 }
 
-export async function setSecret(cli: Cli, [name = '']: Arguments): Promise<void> {
+export async function setSecret(
+  cli: Cli,
+  [name = '']: Arguments,
+  flags: { readonly yes?: boolean },
+): Promise<number> {
   const client = await cli.client();
   const value = await readSecret(cli, name, `muster secrets set ${name}`);
-  const secret = await client.request('POST /secrets', { name, value });
+  const secret = await confirmingLosses(cli, flags, (consent) =>
+    client.request('POST /secrets', { name, value, ...consent }),
+  );
+  if (secret === null) return 1;
   await cli.showOne(secretView, secret);
   const services = await client.all('GET /services');
   const users = services.filter((service) => secret.used_by.includes(service.name));
-  if (users.length === 0) return;
+  if (users.length === 0) return 0;
   const commands = users.map((service) => `muster services restart ${service.name}`);
   await cli.note(
     `muster: running replicas keep the old value until restarted: ${commands.join('; ')}`,
   );
+  return 0;
 }

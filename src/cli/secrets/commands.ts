@@ -16,10 +16,12 @@ export function define(program: MusterCommand, run: Run): void {
     ['muster secrets set DB_PASSWORD', 'prompt for the value without echoing it'],
     ['muster secrets set TLS_KEY < key.pem', 'read from a file; a final newline is removed'],
     ['muster deploy db --secret DB_PASSWORD -- ./db', 'pass it as an environment variable'],
-  ]).action(run(async () => (await actions()).setSecret));
+  ])
+    .option('-y, --yes', 'skip the confirmation for a secret that a backup uses')
+    .action(run(async () => (await actions()).setSecret));
 
   leaf(secrets, 'list', 'list secrets, without their values', [
-    ['muster secrets list', 'includes the services that use them'],
+    ['muster secrets list', 'includes the services and backups that use them'],
   ]).remoteAction(run(async () => (await actions()).listSecrets));
 
   leaf(secrets, 'remove <name...>', 'remove an unused secret', [

@@ -60,6 +60,7 @@ const volumeDetailView = sparseViewOf<VolumeView>('name', {
   backup: [
     { key: 'backup', value: (it) => it.backup?.state ?? null },
     { key: 'backup_error', value: (it) => it.backup?.error ?? null },
+    { key: 'backup_warnings', value: (it) => it.backup?.warnings.join('; ') || null },
     { key: 'backup_repository', value: (it) => it.backup?.to ?? null },
     { key: 'backup_schedule', value: (it) => it.backup?.schedule ?? null },
     { key: 'last_backup', value: (it) => it.backup?.succeeded_at ?? null },

@@ -12,11 +12,14 @@ interface PasswordFlags {
 /** Runs `use`. A new secret is removed if the repository rejects it, so that the user can try again. */
 export async function withPassword<Result>(
   cli: Cli,
-  { to, from, passwordSecret: name = defaultPasswordSecret }: PasswordFlags,
+  id: string,
+  { to, from, passwordSecret }: PasswordFlags,
   use: () => Promise<Result>,
 ): Promise<Result> {
+  const [repository, name] = [to ?? from, passwordSecret ?? defaultPasswordSecret];
   // A remote caller must not read the daemon's files or environment.
-  if ((to ?? from) === undefined || cli.remoteCaller !== null) return await use();
+  if (repository === undefined || cli.remoteCaller !== null) return await use();
+  if (passwordSecret === undefined && (await isSaved(cli, id, repository))) return await use();
   const value = await readIfMissing(cli, name, to !== undefined);
   if (!value) return await use();
   await cli.request('POST /secrets', { name, value });
@@ -32,6 +35,12 @@ export async function withPassword<Result>(
     }
     throw error;
   }
+}
+
+/** Saved settings name their own secret. */
+async function isSaved(cli: Cli, id: string, repository: string): Promise<boolean> {
+  const backups = await cli.request('GET /volume-backups').catch(() => []);
+  return backups.some(({ name, to }) => name === id && `:${to}`.endsWith(`:${repository}`));
 }
 
 async function readIfMissing(cli: Cli, name: string, isNew: boolean) {

@@ -25,7 +25,7 @@ import { definedFields } from '../../lib/pick.ts';
 import { printable } from '../../lib/printable.ts';
 import type { Cli } from '../cli.ts';
 import { suggestProjectFiles } from '../compose/recover-files.ts';
-import { confirm, requireConfirmation } from '../prompt.ts';
+import { confirm, confirmingLosses, requireConfirmation } from '../prompt.ts';
 import { viewOf } from '../render/column.ts';
 import { untilSettled, withInterruptNote } from '../services/deployment.ts';
 import { withPassword } from './repository-password.ts';
@@ -234,11 +234,6 @@ export async function moveVolume(
   );
 }
 
-interface SelectionFlags {
-  readonly live?: readonly string[];
-  readonly maxPause?: number;
-}
-
 const backupView = viewOf<DataBackupView>('name', {
   name: {},
   kind: {},
@@ -248,7 +243,12 @@ const backupView = viewOf<DataBackupView>('name', {
   succeeded_at: { title: 'last backup' },
   schedule: {},
   data: { value: ({ data }) => data.join(', '), mayShrink: true },
-  error: { mayShrink: true },
+  error: {
+    title: 'problem',
+    text: (it) => it.error ?? (it.warnings.join('; ') || '-'),
+    mayShrink: true,
+  },
+  warnings: [],
   next_at: [],
 });
 
@@ -274,60 +274,69 @@ export async function showProtection(cli: Cli, name: string): Promise<void> {
   await show('Replication', replicationView, replications);
 }
 
-interface BackupFlags extends RepositoryFlags, SelectionFlags {
-  readonly exclude?: readonly string[];
+/** The `--no-` form of a flag sets it to false. */
+interface BackupFlags extends RepositoryFlags {
+  readonly live?: readonly string[] | false;
+  readonly exclude?: readonly string[] | false;
+  readonly maxPause?: number;
   readonly to?: string;
-  readonly schedule?: string;
+  readonly schedule?: string | false;
   readonly timeZone?: string;
   readonly keep?: number;
-  readonly preCommand?: string;
+  readonly preCommand?: string | false;
   readonly service?: string;
   readonly stop?: boolean;
   readonly off?: boolean;
+  readonly yes?: boolean;
 }
 
 export async function backUpVolume(
   cli: Cli,
   [id = '']: Arguments,
   flags: BackupFlags,
-): Promise<void> {
-  const { to, schedule, keep, preCommand, service, stop, off } = flags;
-  const localZone = schedule && Intl.DateTimeFormat().resolvedOptions().timeZone;
+): Promise<number> {
+  const { schedule, keep, preCommand, service, stop, live, exclude, off } = flags;
+  const to = withAbsolutePath(flags.to);
   const settings = definedFields({
-    to: withAbsolutePath(to),
-    ...{ schedule, keep, service, stop, ...repositoryFields(flags) },
-    time_zone: flags.timeZone ?? localZone,
-    pre_command: preCommand,
-    live: flags.live,
-    exclude: flags.exclude,
+    ...{ keep, service, stop, ...repositoryFields(flags) },
+    schedule: schedule === false ? null : schedule,
+    time_zone: flags.timeZone,
+    default_time_zone: schedule ? Intl.DateTimeFormat().resolvedOptions().timeZone : undefined,
+    pre_command: preCommand === false ? null : preCommand,
+    live: live === false ? [] : live,
+    exclude: exclude === false ? [] : exclude,
     max_pause_ms: flags.maxPause,
   });
+  const hasSettings = Object.keys(settings).length > 0;
   if (!id) {
-    if (off || Object.keys(settings).length > 0)
+    if (off || to || hasSettings)
       throw new MusterError('INVALID_ARGUMENT', 'name the project, service or volume to back up');
-    return await cli.showList(
+    await cli.showList(
       backupView,
       await cli.request('GET /volume-backups'),
       'no backups; start one with: muster backup NAME --to DESTINATION',
     );
+    return 0;
   }
-  if (!off) {
-    const isChange = to === undefined && Object.keys(settings).length > 0;
-    const saved = isChange ? await cli.request('GET /volumes/:id/backup', { id }) : {};
-    await withPassword(cli, flags, async () =>
-      follow(
-        cli,
-        await cli.request('POST /volumes/:id/backup', { id, ...saved, ...settings }),
-        stop,
-      ),
+  if (off) {
+    if (hasSettings)
+      throw new MusterError('INVALID_ARGUMENT', '--off cannot be combined with backup settings');
+    await cli.request('DELETE /volumes/:id/backup', { id, to });
+    await cli.note(
+      `muster: ${id} is no longer backed up${to ? ` to ${to}` : ''}; its snapshots are kept`,
     );
-    if (isChange) await cli.note(`muster: these settings also apply to later backups of ${id}`);
-    return await showProtection(cli, id);
+    return 0;
   }
-  if (Object.keys(settings).length > 0)
-    throw new MusterError('INVALID_ARGUMENT', '--off cannot be combined with backup settings');
-  await cli.request('DELETE /volumes/:id/backup', { id });
-  await cli.note(`muster: ${id} is no longer backed up; its snapshots are kept`);
+  return await withPassword(cli, id, flags, async () => {
+    const started = await confirmingLosses(cli, flags, (consent) =>
+      cli.request('POST /volumes/:id/backup', { id, to, ...settings, ...consent }),
+    );
+    if (started === null) return 1;
+    await follow(cli, started, stop);
+    if (hasSettings) await cli.note(`muster: these settings also apply to later backups of ${id}`);
+    await showProtection(cli, id);
+    return 0;
+  });
 }
 
 export async function listSnapshots(
@@ -337,7 +346,7 @@ export async function listSnapshots(
 ) {
   const source = definedFields({ from: withAbsolutePath(flags.from), ...repositoryFields(flags) });
   const view = viewOf<SnapshotView>('id', { id: {}, created_at: { title: 'created' } });
-  const snapshots = await withPassword(cli, flags, () =>
+  const snapshots = await withPassword(cli, id, flags, () =>
     cli.request('GET /volumes/:id/snapshots', { id, ...source }),
   );
   await cli.showList(view, snapshots, `the repository has no snapshots of ${id}`);
@@ -373,7 +382,7 @@ export async function restoreVolume(
     confirm_losses: yes,
     ...repositoryFields(flags),
   });
-  const started = await withPassword(cli, flags, () =>
+  const started = await withPassword(cli, id, flags, () =>
     cli.request('POST /volumes/:id/restore', { id, ...options }),
   );
   await follow(cli, started);
@@ -419,7 +428,9 @@ const replicationView = viewOf<ReplicationView>('name', {
   losses: [],
 });
 
-interface ReplicateFlags extends SelectionFlags {
+interface ReplicateFlags {
+  readonly live?: readonly string[];
+  readonly maxPause?: number;
   readonly acknowledge?: boolean;
   readonly to?: string;
   readonly every?: number;

@@ -113,20 +113,26 @@ export function defineVolumeTransfers(volumes: MusterCommand, run: Run): void {
       ['muster backup data', 'back up now, with the saved settings'],
       ['muster backup', 'list the backups and their states'],
     ])
-      .option('--to <repository>', `${repository}; replaces the saved settings`)
+      .option('--to <repository>', `${repository}; each has its own settings`)
       .option('--schedule <cron>', "also back up at these times, e.g. '0 3 * * *' or @daily")
+      .option('--no-schedule', 'end the schedule')
       .option('--time-zone <zone>', 'time zone of the schedule (default: the local one)')
       .number('--keep <count>', 'number of snapshots to keep (default: 30)', {
         min: 1,
         max: 10_000,
       })
       .option('--pre-command <command>', 'shell command to run in the service before each backup')
+      .option('--no-pre-command', 'remove the saved command')
       .option('--service <name>', 'service for --pre-command, if several use the volume')
       .option(...stop)
+      .option('--no-stop', 'keep the services running')
       .duration(...maxPause)
       .repeated(...liveParts)
+      .option('--no-live', 'copy all data consistently')
       .repeated('--exclude <data>', 'omit this volume or bind mount')
-      .option('--off', 'delete the saved settings, and keep the snapshots'),
+      .option('--no-exclude', 'omit nothing')
+      .option('--off', 'delete the settings for --to, or for all repositories; the snapshots stay')
+      .option('-y, --yes', 'confirm that a lower --keep deletes snapshots'),
   ).remoteAction(run(async () => (await actions()).backUpVolume));
 
   withRepositoryFlags(

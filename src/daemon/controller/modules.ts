@@ -278,7 +278,12 @@ export function createControllerModules(
   const { queue } = scheduler;
   const { dispatcher } = queue;
   const work: OwnedWork = ownedWork({ ...taskCreators, queue });
-  const secrets = secretsModule(context, { taskCreators, dispatcher, access });
+  const secrets = secretsModule(context, {
+    taskCreators,
+    dispatcher,
+    access,
+    backupsUsing: (name): readonly string[] => volumeTransfers.backups.using(name),
+  });
   const resources = { ...taskCreators, secrets: secrets.secrets, volumes: volumes.volumes };
   const granted: GrantedAccess = new GrantedAccess({
     ...resources,

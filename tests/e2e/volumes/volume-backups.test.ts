@@ -99,11 +99,13 @@ describe('volume transfers and backups', () => {
     assert.equal((await stat(join(repository, 'config'))).uid, 12_345);
     assert.deepEqual(await (await controller.client()).request('GET /shares'), []);
 
+    await volumes('backup', 'data', '--off');
     await controller.expect('secrets', 'remove', 'RESTIC_PASSWORD');
     const restore = ['restore', 'data', '--from', repository, '--into', 'beside'];
     assert.match((await withPassword('typo', ...restore)).stderr, /wrong password/);
     const restored = await withPassword('pw', ...restore);
     assert.equal(restored.exitCode, 0, restored.stderr);
+    await volumes('backup', 'data', '--to', repository);
 
     // An unmounted disk leaves no directory, or an empty one.
     await rename(repository, `${repository}.away`);
@@ -214,7 +216,7 @@ describe('volume transfers and backups', () => {
     await untilReady();
     const files = filesOf((await show('live'))?.node === 'nas' ? nas : controller, 'live');
     assert.match(await readFile(join(files, 'log'), 'utf8'), /\ndump\nstart \w+\n/);
-    for (const flag of ['--to=controller', '--max-pause=9s']) {
+    for (const flag of ['--max-pause=9s', '--to=controller']) {
       await until('the backup succeeds', () => volumes('backup', 'live', flag));
       assert.equal((await show('live'))?.backup?.schedule, '* * * * *', flag);
     }

@@ -13,7 +13,7 @@ import {
   mountedVolumesOf,
   writesToShare,
 } from '../../../domain/tasks/storage-spec.ts';
-import { MusterError } from '../../../lib/errors.ts';
+import { MusterError, reworded } from '../../../lib/errors.ts';
 import { ownedBy } from '../../../lib/principals.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import {
@@ -499,7 +499,7 @@ export class Deployment {
     const { services, secrets, access } = this.#input.deps;
     const { root } = this.#input.scope.project;
     const stored: { readonly owner: string }[] = [...secrets.all];
-    for (const name of this.#input.scope.secrets.keys()) {
+    for (const [name, value] of this.#input.scope.secrets) {
       const known = secrets.find(name);
       this.#attempt(root.get('secrets') ?? root, () => {
         if (known === undefined) {
@@ -517,6 +517,8 @@ export class Deployment {
         );
         if (!allows(this.#input.request, 'adopt'))
           checkSecretProject(services.all, name, this.#input.project);
+        const loss = secrets.lossOfReplacing(name, value);
+        if (loss) throw reworded(loss, { suggestion: `first run: muster secrets set ${name}` });
       });
     }
   }

@@ -3,14 +3,15 @@
 import { randomUUID } from 'node:crypto';
 import type { Identities } from '../../../cluster/accounts/controller/identities.ts';
 import { nextRun } from '../../../core/tasks/schedules/model.ts';
+import { unconfirmedLoss } from '../../../domain/changes/losses.ts';
 import { isInside } from '../../../domain/nodes/shares.ts';
 import { blobsOf } from '../../../domain/tasks/storage-spec.ts';
 import { partNamesOf } from '../../../execution/volumes/model/jobs.ts';
 import { shellWords } from '../../../lib/command-text.ts';
-import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
+import { errorText, MusterError, reworded, toMusterError } from '../../../lib/errors.ts';
 import { type Owned, ownedBy, ownedByCluster } from '../../../lib/principals.ts';
 import { printable } from '../../../lib/printable.ts';
-import { isoTimeOrNull } from '../../../lib/wall-time.ts';
+import { isoTime, isoTimeOrNull } from '../../../lib/wall-time.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import {
   type AuditedCommit,
@@ -32,11 +33,21 @@ import {
   uncopiedStorageOf,
   without,
 } from '../model/application.ts';
-import { type BackupRecord, backupStatus, dueAt, isWrongPassword } from '../model/backup.ts';
-import type { Manifest } from '../model/backup-format.ts';
+import {
+  type BackupRecord,
+  backupStatus,
+  dueAt,
+  isWrongPassword,
+  keyOf,
+  optionsOf,
+  regularOf,
+  secretsOf,
+} from '../model/backup.ts';
+import { type Manifest, setsOf } from '../model/backup-format.ts';
+import { expiredSets, isShorter, planPruning, snapshotsOf } from '../model/retention.ts';
 import type { Definitions } from './definitions.ts';
 import type { MoveDeps } from './moves.ts';
-import type { Repositories, SetPlace } from './repositories.ts';
+import type { BackupPlace, Repositories, SetPlace } from './repositories.ts';
 import type { Operation, Warnings } from './transfers.ts';
 
 export interface BackupDeps extends MoveDeps {
@@ -51,6 +62,7 @@ export interface BackupDeps extends MoveDeps {
 const checkMs = 15_000;
 /** After a start of the controller, scheduled backups wait this long for the nodes to reconnect. */
 const firstCheckMs = 60_000;
+const replicaPollMs = 250;
 
 /** A consistent copy has exceeded the pause or the disk space. */
 class TooLarge extends MusterError {}
@@ -82,14 +94,15 @@ export class VolumeBackups {
     const { clock, transfers, links, applications } = this.#deps;
     this.#cancelCheck = clock.after(delayMs, () => {
       this.#checkIn(checkMs);
-      for (const record of this.active) {
+      // The retries of one repository must not starve the schedule of another.
+      for (const record of this.active.toSorted((a, b) => (a.endedAt ?? 0) - (b.endedAt ?? 0))) {
         if ((dueAt(record) ?? Infinity) > clock.wallNow() || transfers.isBusy(record.name))
           continue;
         const application = this.#dataOf(record);
         const isOnline = applications
           .nodesOf(application)
           .every((id) => links.get(id) !== undefined);
-        if (isOnline && !applications.isHeld(application)) this.#start(record);
+        if (isOnline && !applications.isHeld(application)) this.#start(record.name, [record]);
       }
     });
   }
@@ -113,45 +126,65 @@ export class VolumeBackups {
     return this.all.filter((record) => this.#ownerOf(record)?.owner === record.owner);
   }
 
+  /** The settings for the repository that the text of `--to` or `--from` names. */
+  find(name: string, text: string): BackupRecord | undefined {
+    const { applications, repositories } = this.#deps;
+    return this.all.find(
+      (it) =>
+        it.name === name &&
+        repositories.isNamedBy(it.repository, text, applications.nodesOf(this.#dataOf(it))[0]),
+    );
+  }
+
+  /** The names of the applications whose repositories need the secret. */
+  using(secret: string): readonly string[] {
+    const users = this.all.filter((it) =>
+      secretsOf(it.repository).some(({ name }) => name === secret),
+    );
+    return [...new Set(users.map(({ name }) => name))];
+  }
+
+  #repositoryOf({ repository }: BackupRecord): string {
+    return this.#deps.repositories.describe(repository);
+  }
+
   #statusOf(record: BackupRecord) {
     const { nodeDirectory, clock } = this.#deps;
     const { nodeId } = record.repository;
     return backupStatus(
       record,
       clock.wallNow(),
+      this.#repositoryOf(record),
       nodeId === undefined || nodeDirectory.live(nodeId)?.online === true,
     );
   }
 
   /** The state of each backup, for alerts. */
   get statuses() {
-    return this.active.map((record) => ({ name: record.name, ...this.#statusOf(record) }));
+    return this.active.map((record) => ({
+      name: `${record.name} to ${this.#repositoryOf(record)}`,
+      ...this.#statusOf(record),
+    }));
   }
 
   list(): readonly DataBackupView[] {
-    return this.active.map((record) => {
-      const {
-        name,
-        kind,
-        repository,
-        schedule,
-        succeededAt = null,
-        error = null,
-        snapshot = null,
-      } = record;
-      return {
-        name,
-        kind,
-        data: selectParts(this.#dataOf(record), ['*']),
-        to: this.#deps.repositories.describe(repository),
-        schedule: schedule?.cron ?? null,
-        state: this.#statusOf(record).state,
-        error,
-        snapshot,
-        succeeded_at: isoTimeOrNull(succeededAt),
-        next_at: isoTimeOrNull(dueAt(record)),
-      };
-    });
+    return this.active.map((record) => this.#viewOf(record));
+  }
+
+  #viewOf(record: BackupRecord): DataBackupView {
+    return {
+      name: record.name,
+      kind: record.kind,
+      data: selectParts(this.#dataOf(record), ['*']),
+      to: this.#repositoryOf(record),
+      schedule: record.schedule?.cron ?? null,
+      state: this.#statusOf(record).state,
+      error: record.error ?? null,
+      warnings: record.warnings ?? [],
+      snapshot: record.snapshot ?? null,
+      succeeded_at: isoTimeOrNull(record.succeededAt ?? null),
+      next_at: isoTimeOrNull(dueAt(record)),
+    };
   }
 
   /** Saved settings keep their meaning if another project, service or volume later takes the name. */
@@ -165,122 +198,217 @@ export class VolumeBackups {
   }
 
   /** Saves the settings in the request, if it has any, and starts a backup. */
-  async backUp(
-    { id: name, ...request }: BackupRequest,
-    caller: AuthenticatedCaller,
-    commit: AuditedCommit,
-  ) {
-    const { transfers, store } = this.#deps;
+  async backUp(request: BackupRequest, caller: AuthenticatedCaller, commit: AuditedCommit) {
+    const { transfers, applications, access, store } = this.#deps;
+    const {
+      id: name,
+      confirm_losses: isConfirmed,
+      default_time_zone: zone = 'UTC',
+      ...changes
+    } = request;
     const anchor = this.#anchorOf(caller, name);
     const owned = this.#ownerOf(anchor);
-    if (owned) this.#deps.access.require(caller, 'volume.manage', owned);
+    if (owned) access.require(caller, 'volume.manage', owned);
     transfers.assertNotBusy(name);
-    const { to } = request;
-    if (to === undefined) {
-      if (Object.keys(request).length > 0) throw needsDestination('--to');
-      const record = this.saved(caller, name);
-      if (record.owner !== owned?.owner) throw needsDestination('--to');
-      this.#deps.applications.authorise(caller, this.#dataOf(record));
-      return this.#start(record);
+    const own = this.active.filter((it) => it.name === name);
+    if (changes.to === undefined && own.length === 0) throw noSettings(name);
+    const named = changes.to === undefined ? undefined : this.#knownAt(name, changes.to);
+    // Selecting a saved repository changes nothing, not even whose rights apply.
+    if (Object.keys(changes).every((field) => field === 'to' && named)) {
+      const saved = this.#saved(caller, name);
+      const records = named ? [named] : regularOf(saved);
+      for (const record of records) applications.authorise(caller, this.#dataOf(record));
+      return this.#start(name, records);
     }
-    const record = this.#recordOf(caller, anchor, { ...request, to });
-    const known = this.#records.get(name);
-    if (known?.schedule && known.owner === record.owner && !record.schedule) {
-      const [scheduled, named] = [known, record].map((it) =>
-        this.#deps.repositories.describe(it.repository),
-      );
-      // A backup to another repository, such as a USB disk, leaves the saved settings as they are.
-      if (scheduled !== named) return this.#start(record);
-      throw new MusterError(
-        'CONFLICT',
-        `the new settings would end the scheduled backups of ${name}`,
-        {
-          suggestion: `omit --to, pass --schedule too, or first run: muster backup ${name} --off`,
-        },
-      );
-    }
-    await this.#store(record, commit);
+    const to = changes.to ?? this.#onlyRepository(caller, name);
+    const known = this.#knownAt(name, to);
+    if (known?.preCommand && changes.pre_command === undefined) this.#checkTakeover(caller, known);
+    const settings = { time_zone: zone, ...(known && this.#settingsOf(known)), ...changes, to };
+    // The saved service belongs to the saved command.
+    if (changes.pre_command === null && changes.service === undefined) delete settings.service;
+    const planned = this.#recordOf(caller, anchor, settings, known);
+    const record =
+      changes.keep === undefined
+        ? planned
+        : await this.#withRetentionChecked(planned, known, isConfirmed);
+    await this.#store(record, known, commit);
+    const key = keyOf(record);
     const undo = () =>
       commitWith().commit(
         store,
         [],
-        [known ? this.#records.put(name, known) : this.#records.delete(name)],
+        [known ? this.#records.put(key, known) : this.#records.delete(key)],
       );
-    return this.#start(record, undo);
+    return this.#start(name, [record], undo);
   }
 
-  async #store(record: BackupRecord, commit: AuditedCommit): Promise<void> {
-    const hasRoom =
-      this.#records.get(record.name) ?? this.#records.size < serviceLimits.volumeBackupsMax;
-    const excess = hasRoom ? [] : this.#records.all();
-    const unused = excess.find(([, other]) => this.#ownerOf(other) === undefined);
-    const evicted = unused ? [this.#records.delete(unused[0])] : [];
-    await commit.commit(this.#deps.store, [], [...evicted, this.#records.put(record.name, record)]);
+  /** Like `find`, but ignores the settings that an earlier owner of the name has left. */
+  #knownAt(name: string, to: string): BackupRecord | undefined {
+    const found = this.find(name, to);
+    return found && this.active.includes(found) ? found : undefined;
+  }
+
+  /** The repository whose settings a request without `to` changes. */
+  #onlyRepository(caller: AuthenticatedCaller, name: string): string {
+    const records = this.#saved(caller, name);
+    if (records.length > 1)
+      throw new MusterError('INVALID_ARGUMENT', `${name} is backed up to several repositories`, {
+        suggestion: this.#choiceOf(records),
+      });
+    this.#checkTakeover(caller, records[0]);
+    return this.#repositoryOf(records[0]);
+  }
+
+  #choiceOf(records: readonly BackupRecord[]): string {
+    return `pass --to with one of: ${records.map((it) => this.#repositoryOf(it)).join(', ')}`;
+  }
+
+  /** A saved command may contain a password. It and the repository get the rights of the next author. */
+  #checkTakeover(caller: AuthenticatedCaller, record: BackupRecord): void {
+    const { access } = this.#deps;
+    access.require(caller, 'service.readSpec', record);
+    access.requireEntrust(
+      caller,
+      record.reader,
+      `the backup of ${record.name}`,
+      `sign in as ${record.reader.owner}, or repeat its --to and any --pre-command`,
+    );
+  }
+
+  /** Rejects if a shorter retention would delete snapshots, unless the caller has confirmed that. */
+  async #withRetentionChecked(
+    record: BackupRecord,
+    known: BackupRecord | undefined,
+    isConfirmed = false,
+  ): Promise<BackupRecord> {
+    if (isConfirmed) return { ...record, isRetentionInForce: true };
+    // A new repository cannot be listed yet, so `#prune` protects any history in it.
+    if (known?.succeededAt === undefined) return record;
+    if (known.isRetentionInForce && !isShorter(record.retention, known.retention)) return record;
+    const sets = setsOf(await this.#ownSnapshots(this.#placeOf(record)));
+    const atMs = this.#deps.clock.wallNow();
+    const lost = expiredSets([...sets, { id: 'next', atMs }], record.retention);
+    const [first, last] = [lost.at(0), lost.at(-1)];
+    if (!first || !last) return { ...record, isRetentionInForce: true };
+    throw unconfirmedLoss(
+      `the next backup would delete ${lost.length} of the ${sets.length} snapshots of ${record.name} in ${this.#repositoryOf(record)}`,
+      `those from ${isoTime(first.atMs)} to ${isoTime(last.atMs)}`,
+    );
+  }
+
+  /** @param known The settings that the record replaces. */
+  async #store(
+    record: BackupRecord,
+    known: BackupRecord | undefined,
+    commit: AuditedCommit,
+  ): Promise<void> {
+    const { name } = record;
+    const { backupRepositoriesMax, volumeBackupsMax } = serviceLimits;
+    this.#deps.transfers.assertNotBusy(name);
+    const own = this.active.filter((it) => it.name === name);
+    if (own.find((it) => keyOf(it) === keyOf(record)) !== known)
+      throw new MusterError('CONFLICT', `the backup of ${name} has changed meanwhile; try again`);
+    if (!known && own.length >= backupRepositoriesMax)
+      throw new MusterError(
+        'RESOURCE_EXHAUSTED',
+        `${name} already has ${own.length} repositories`,
+        {
+          suggestion: `remove one: muster backup ${name} --off --to REPOSITORY`,
+        },
+      );
+    const isFull = !known && this.#records.size >= volumeBackupsMax;
+    const evicted = isFull ? this.all.find((it) => this.#ownerOf(it) === undefined) : undefined;
+    const dropped = this.all.filter(
+      (it) => it === evicted || (it.name === name && !own.includes(it)),
+    );
+    await commit.commit(
+      this.#deps.store,
+      [],
+      [
+        ...dropped.map((it) => this.#records.delete(keyOf(it))),
+        this.#records.put(keyOf(record), record),
+      ],
+    );
   }
 
   /** Starts no backup, which on a new cluster would make an empty volume the latest snapshot. */
   async configure(
+    { id: name, confirm_losses: isConfirmed, ...settings }: BackupRequest & BackupSettings,
     caller: AuthenticatedCaller,
-    name: string,
-    settings: BackupSettings,
     commit: AuditedCommit,
-  ) {
-    const record = this.#recordOf(caller, this.#anchorOf(caller, name), settings);
-    this.#deps.transfers.assertNotBusy(name);
-    await this.#store(record, commit);
+  ): Promise<DataBackupView> {
+    const known = this.#knownAt(name, settings.to);
+    const planned = this.#recordOf(caller, this.#anchorOf(caller, name), settings, known);
+    const record =
+      known && isShorter(planned.retention, known.retention)
+        ? await this.#withRetentionChecked(planned, known, isConfirmed)
+        : planned;
+    await this.#store(record, known, commit);
+    return this.#viewOf(record);
   }
 
-  settingsOf(caller: AuthenticatedCaller, name: string): BackupSettings {
-    const { access, services } = this.#deps;
-    const record = this.saved(caller, name);
-    // The command may contain a password, and would run with the rights of the caller who applies it.
-    access.require(caller, 'service.readSpec', record);
-    access.requireEntrust(caller, record, `the backup of ${name}`, 'sign in as its owner');
-    const { repository, schedule, keep, stops, pauseMsMax, preCommand, live, exclude } = record;
-    const { password, s3 } = repository;
-    const service = services.all.find(({ id }) => id === preCommand?.serviceId);
+  settingsOf(caller: AuthenticatedCaller, name: string): readonly BackupSettings[] {
+    const records = this.#saved(caller, name);
+    for (const record of records) this.#checkTakeover(caller, record);
+    return records.map((record) => this.#settingsOf(record));
+  }
+
+  #settingsOf(record: BackupRecord): BackupSettings {
+    const { repository, schedule, retention, stops, pauseMsMax, preCommand, live, exclude } =
+      record;
     return {
-      to: this.#deps.repositories.describe(repository),
+      to: this.#repositoryOf(record),
       ...(schedule && { schedule: schedule.cron, time_zone: schedule.zone }),
-      ...{
-        keep,
-        stop: stops,
-        live,
-        exclude,
-        max_pause_ms: pauseMsMax,
-        password_secret: password.name,
-      },
-      ...(s3 && { s3_key_id_secret: s3.keyId.name, s3_key_secret: s3.key.name }),
-      ...(s3?.region !== undefined && { s3_region: s3.region }),
-      ...(preCommand && { pre_command: preCommand.command }),
-      ...(service && { service: service.name }),
+      ...{ keep: retention.last, stop: stops, live, exclude, max_pause_ms: pauseMsMax },
+      ...optionsOf(repository),
+      ...(preCommand && { pre_command: preCommand.command, service: preCommand.service }),
     };
   }
 
-  async forget(name: string, caller: AuthenticatedCaller, commit: AuditedCommit): Promise<void> {
-    this.saved(caller, name);
-    await commit.commit(this.#deps.store, [], [this.#records.delete(name)]);
-  }
-
-  saved(caller: AuthenticatedCaller, name: string): BackupRecord {
-    const record = this.#records.get(name);
-    if (record === undefined) {
-      throw new MusterError('NOT_FOUND', `${name} has no backup settings`, {
-        suggestion:
-          'name the repository: --to for a backup, or --from to list or restore snapshots',
+  /** Deletes the settings for one repository, or for all. */
+  async forget(
+    name: string,
+    to: string | undefined,
+    caller: AuthenticatedCaller,
+    commit: AuditedCommit,
+  ): Promise<void> {
+    const records = this.#saved(caller, name);
+    const selected = records.filter((it) => to === undefined || it === this.find(name, to));
+    if (selected.length === 0)
+      throw new MusterError('NOT_FOUND', `${name} is not backed up to ${to}`, {
+        suggestion: this.#choiceOf(records),
       });
-    }
-    this.#deps.access.require(caller, 'backup.manage', record);
-    return record;
+    await commit.commit(
+      this.#deps.store,
+      [],
+      selected.map((it) => this.#records.delete(keyOf(it))),
+    );
   }
 
+  #saved(caller: AuthenticatedCaller, name: string): readonly [BackupRecord, ...BackupRecord[]] {
+    const [first, ...others] = this.all.filter((it) => it.name === name);
+    if (first === undefined) throw noSettings(name);
+    this.#deps.access.require(caller, 'backup.manage', first);
+    return [first, ...others];
+  }
+
+  /** The settings for the repository that has the last complete backup. */
+  latest(caller: AuthenticatedCaller, name: string): BackupRecord {
+    return this.#saved(caller, name).reduce((a, b) =>
+      (b.succeededAt ?? 0) > (a.succeededAt ?? 0) ? b : a,
+    );
+  }
+
+  /** @param known The earlier settings for the repository, whose results the record keeps. */
   #recordOf(
     caller: AuthenticatedCaller,
     anchor: Anchor,
     request: Omit<BackupRequest, 'id'> & { readonly to: string },
+    known: BackupRecord | undefined,
   ): BackupRecord {
     const { clock, applications, repositories, services, access } = this.#deps;
-    const { to, schedule: cron, time_zone: zone = 'UTC', pre_command: command } = request;
+    const to = known ? this.#repositoryOf(known) : request.to;
+    const { schedule: cron, time_zone: zone = 'UTC', pre_command: command } = request;
     const { keep = serviceLimits.snapshotsDefault, stop: stops = false } = request;
     const { live = [], exclude = [] } = request;
     const { name, kind } = anchor;
@@ -296,12 +424,7 @@ export class VolumeBackups {
     const [nodeId = to.startsWith('/') ? repositories.anyWorker(to) : undefined] =
       applications.nodesOf(data);
     const named = repositories.resolve(caller, to, request, { name, owner, nodeId });
-    const saved = this.#records.get(name)?.repository;
-    const mustExist =
-      saved?.mustExist === true &&
-      saved.nodeId === named.nodeId &&
-      saved.location === named.location;
-    const repository = { ...named, mustExist };
+    const repository = { ...named, mustExist: known?.repository.mustExist === true };
     const around = data.paths.find(
       ({ source }) => repository.nodeId === nodeId && isInside(repository.location, source),
     );
@@ -314,10 +437,16 @@ export class VolumeBackups {
         },
       );
     const configuredAt = clock.wallNow();
-    if (cron !== undefined) nextRun({ cron, zone }, configuredAt);
-    if (request.service !== undefined && command === undefined)
+    if (cron) nextRun({ cron, zone }, configuredAt);
+    if (request.service !== undefined && !command)
       throw new MusterError('INVALID_ARGUMENT', '--service requires --pre-command');
+    const {
+      schedule: _schedule,
+      preCommand: _command,
+      ...earlier
+    }: Partial<BackupRecord> = known ?? {};
     return {
+      ...earlier,
       ...{
         name,
         kind,
@@ -325,7 +454,7 @@ export class VolumeBackups {
         ownerId,
         createdAt,
         configuredAt,
-        keep,
+        retention: { last: keep },
         stops,
         live,
         exclude,
@@ -337,18 +466,15 @@ export class VolumeBackups {
         createdAt: configuredAt,
       },
       pauseMsMax: request.max_pause_ms ?? serviceLimits.copyPauseMsDefault,
-      ...(cron !== undefined && { schedule: { cron, zone } }),
-      ...(command !== undefined && {
-        preCommand: {
-          command,
-          serviceId: this.#serviceOf(caller, data, request.service),
-        },
+      ...(cron && { schedule: { cron, zone } }),
+      ...(command && {
+        preCommand: { command, ...this.#serviceOf(caller, data, request.service) },
       }),
     };
   }
 
-  /** Returns the id of the service in which the pre-backup command runs. */
-  #serviceOf(caller: AuthenticatedCaller, data: Application, name: string | undefined): string {
+  /** Identifies the service in which the pre-backup command runs. */
+  #serviceOf(caller: AuthenticatedCaller, data: Application, name: string | undefined) {
     const { services: users } = this.#deps.applications.withUsers(data);
     const [service, other] = users.filter(
       (it) => name === undefined || it.name === name || it.member?.key === name,
@@ -364,46 +490,67 @@ export class VolumeBackups {
       );
     }
     this.#deps.access.require(caller, 'service.manage', service);
-    return service.id;
+    return { service: service.name, ownerId: service.ownerId };
+  }
+
+  /** Backs up to each repository in turn, even if one fails. */
+  #start(name: string, records: readonly BackupRecord[], undo?: () => Promise<unknown>): Operation {
+    return this.#deps.transfers.start('backup', name, async () => {
+      const warnings: string[] = [];
+      const failures: MusterError[] = [];
+      for (const record of records) {
+        try {
+          warnings.push(...(await this.#runInTurn(record, undo)));
+        } catch (error) {
+          if (records.length === 1) throw error;
+          const message = `${this.#repositoryOf(record)}: ${toMusterError(error).message}`;
+          failures.push(reworded(error, { message }));
+        }
+      }
+      if (failures.length > 0)
+        throw new MusterError('CONFLICT', failures.map(errorText).join('; '));
+      return [...new Set(warnings)];
+    });
   }
 
   /** @param undo Restores the previous settings, if the new ones turn out to be unusable. */
-  #start(record: BackupRecord, undo?: () => Promise<unknown>): Operation {
+  async #runInTurn(record: BackupRecord, undo?: () => Promise<unknown>): Promise<Warnings> {
     const key = `${record.repository.nodeId} ${record.repository.location}`;
-    return this.#deps.transfers.start('backup', record.name, async () => {
-      const set = randomUUID().slice(0, 8);
-      const work = Promise.resolve(this.#turns.get(key)).then(() => this.#run(record, set));
-      const turn = work.catch(() => undefined);
-      this.#turns.set(key, turn);
-      try {
-        const warnings = await work;
-        await this.#recordEnd(record, { snapshot: set });
-        return warnings;
-      } catch (error) {
-        if (undo && isUnusable(error) && this.#records.get(record.name) === record) {
-          await undo();
-          throw new MusterError('UNSATISFIABLE', 'the backup settings were not saved', {
-            details: errorText(error),
-          });
-        }
-        if (!this.#deps.stopping.aborted)
-          await this.#recordEnd(record, {
-            error: printable(errorText(error)),
-            isTooLarge: error instanceof TooLarge,
-          });
-        throw error;
-      } finally {
-        if (this.#turns.get(key) === turn) this.#turns.delete(key);
+    const set = randomUUID().slice(0, 8);
+    const work = Promise.resolve(this.#turns.get(key)).then(() => this.#run(record, set));
+    const turn = work.catch(() => undefined);
+    this.#turns.set(key, turn);
+    try {
+      const result = await work;
+      await this.#recordEnd(record, { snapshot: set, ...result });
+      return result.warnings;
+    } catch (error) {
+      if (undo && isUnusable(error) && this.#records.get(keyOf(record)) === record) {
+        await undo();
+        throw new MusterError('UNSATISFIABLE', 'the backup settings were not saved', {
+          details: errorText(error),
+        });
       }
-    });
+      if (!this.#deps.stopping.aborted)
+        await this.#recordEnd(record, {
+          error: printable(errorText(error)),
+          isTooLarge: error instanceof TooLarge,
+        });
+      throw error;
+    } finally {
+      if (this.#turns.get(key) === turn) this.#turns.delete(key);
+    }
   }
 
   async #recordEnd(
     record: BackupRecord,
-    end: Pick<BackupRecord, 'snapshot' | 'error' | 'isTooLarge'>,
+    end: Pick<
+      BackupRecord,
+      'snapshot' | 'warnings' | 'isRetentionInForce' | 'error' | 'isTooLarge'
+    >,
   ): Promise<void> {
     const { clock, store } = this.#deps;
-    if (this.#records.get(record.name) !== record) return;
+    if (this.#records.get(keyOf(record)) !== record) return;
     const { error: _earlier, failures = 0, ...rest } = record;
     const endedAt = clock.wallNow();
     const result =
@@ -413,37 +560,69 @@ export class VolumeBackups {
     await commitWith().commit(
       store,
       [],
-      [this.#records.put(record.name, { ...rest, endedAt, ...end, ...result })],
+      [this.#records.put(keyOf(record), { ...rest, endedAt, ...end, ...result })],
     );
   }
 
-  async #run(record: BackupRecord, set: string): Promise<Warnings> {
-    const { applications, repositories, clusterId, stopping } = this.#deps;
-    const { name, keep, stops, repository } = record;
+  /** The host name of this cluster's snapshots. */
+  get #host(): string {
+    return `muster-${this.#deps.clusterId.slice(0, 8)}`;
+  }
+
+  /** The retention never applies to the snapshots of another cluster. */
+  async #ownSnapshots(place: BackupPlace) {
+    return (await this.#deps.repositories.list(place)).filter((it) => it.hostname === this.#host);
+  }
+
+  #placeOf(record: BackupRecord): BackupPlace {
+    const { applications, repositories } = this.#deps;
+    const { name, repository } = record;
     const [nodeId = repository.nodeId ?? repositories.anyWorker()] = applications.nodesOf(
       this.#affectedBy(record),
     );
-    const place = { name, repository, nodeId };
-    const host = `muster-${clusterId.slice(0, 8)}`;
+    return { name, repository, nodeId };
+  }
+
+  async #run(record: BackupRecord, set: string) {
+    const { applications, repositories, stopping } = this.#deps;
+    const { name, stops } = record;
+    const place = { ...this.#placeOf(record), host: this.#host, set };
     // Do not stop the services again while the repository is still unavailable.
     if (stops && record.error !== undefined)
       await repositories.list(place).catch((error: unknown) => {
         if (toMusterError(error).code === 'UNAVAILABLE' || isUnusable(error)) throw error;
       });
-    const skipped = await this.#runPreCommand(record);
-    const save = () => this.#saveData(record, { ...place, host, set });
+    await this.#runPreCommand(record);
+    const save = () => this.#saveData(record, place);
     const { manifest, warnings } = await (stops
       ? applications.whileStopped(this.#affectedBy(record), `the backup of ${name}`, stopping, save)
       : save());
-    await repositories.saveManifest({ ...place, host, set }, manifest);
-    await repositories.prune({ ...place, host, set }, keep).catch((error: unknown) => {
+    await repositories.saveManifest(place, manifest);
+    const spared = await this.#prune(record, place).catch((error: unknown) => {
       throw new MusterError(
         'CONFLICT',
         'the snapshot was saved, but old ones could not be deleted',
         { details: errorText(error) },
       );
     });
-    return [...new Set([...skipped, ...warnings])];
+    if (spared > 0)
+      warnings.push(
+        `${spared} snapshots exceed the retention, but earlier settings kept them; none is deleted until you repeat the backup with --keep`,
+      );
+    return {
+      warnings: [...new Set(warnings)].map((line) => printable(line)),
+      isRetentionInForce: spared === 0,
+    };
+  }
+
+  /** Returns the number of expired backups that stay, because their deletion needs confirmation. */
+  async #prune(record: BackupRecord, place: SetPlace): Promise<number> {
+    const snapshots = await this.#ownSnapshots(place);
+    const { expired, incomplete } = planPruning(snapshots, record.retention, place.set);
+    // One backup may always replace another.
+    const deleted = record.isRetentionInForce || expired.length === 1 ? expired : [];
+    await this.#deps.repositories.forget(place, [...deleted.flatMap(snapshotsOf), ...incomplete]);
+    return expired.length - deleted.length;
   }
 
   /** The data, and the services that the backup stops. Throws if the settings do not cover one of them. */
@@ -456,7 +635,7 @@ export class VolumeBackups {
       .find((it) => !record.owners.includes(ownerKey(it)));
     if (foreign === undefined) return affected;
     throw new MusterError('PERMISSION_DENIED', `${foreign.name} has another owner`, {
-      details: 'save the backup settings again with --to',
+      details: 'save the backup settings again, with --to and --password-secret',
     });
   }
 
@@ -551,7 +730,8 @@ export class VolumeBackups {
         'PERMISSION_DENIED',
         `${reader.owner} may no longer read the specs of ${name}`,
         {
-          details: 'its owner or an admin must save the backup settings again with --to',
+          details:
+            'its owner or an admin must save the backup settings again, with --to and --password-secret',
         },
       );
     const services = definition === null ? [] : this.#dataOf(record).services;
@@ -574,16 +754,37 @@ export class VolumeBackups {
     };
   }
 
-  async #runPreCommand({ reader, preCommand }: BackupRecord): Promise<Warnings> {
+  /** Waits for a replica in which the pre-backup command can run. */
+  async #replicaFor({ service: name, ownerId }: NonNullable<BackupRecord['preCommand']>) {
+    const { services, queue, clock, stopping } = this.#deps;
+    const deadlineMs = clock.now() + serviceLimits.preBackupWaitMsMax;
+    const failure = (problem: string, step: string) =>
+      new MusterError('CONFLICT', `the pre-backup command cannot run, because ${name} ${problem}`, {
+        details: `${step}, or remove the command with --no-pre-command`,
+      });
+    for (;;) {
+      stopping.throwIfAborted();
+      const service = services.find(name);
+      if (service?.ownerId !== ownerId)
+        throw failure(
+          service ? 'has another owner' : 'was removed',
+          'choose a service with --service',
+        );
+      if (service.isStopped || service.replicas === 0) throw failure('is stopped', 'start it');
+      const replica = queue.dispatcher
+        .tasksInGroup(service.id)
+        .find(({ isServing, record }) => isServing && record.cancelReason === null)?.record;
+      if (replica?.nodeId) return { service, replica: { ...replica, nodeId: replica.nodeId } };
+      if (clock.now() > deadlineMs) throw failure('has no ready replica', `see muster why ${name}`);
+      await new Promise<void>((resolve) => clock.after(replicaPollMs, resolve));
+    }
+  }
+
+  async #runPreCommand({ reader, preCommand }: BackupRecord): Promise<void> {
     const { services, queue, jobs, stopping, access, identities } = this.#deps;
-    const service = services.all.find(({ id }) => id === preCommand?.serviceId);
-    if (preCommand === undefined || service === undefined) return [];
-    const replica = queue.dispatcher
-      .tasksInGroup(service.id)
-      .find(({ record }) => record.state === 'running')?.record;
-    // A service that is stopped, asleep or waiting for a restart does not change its files.
-    if (service.isStopped || !replica?.nodeId)
-      return [`the pre-backup command was skipped, because ${service.name} has no running replica`];
+    if (preCommand === undefined) return;
+    using _ = services.keepAwake(services.find(preCommand.service)?.id);
+    const { service, replica } = await this.#replicaFor(preCommand);
     if (
       !access.may(
         access.ownerOf(reader, identities.lastingRoleOf(reader)),
@@ -599,7 +800,7 @@ export class VolumeBackups {
         },
       );
     const { id: task_id, attempt, nodeId } = replica;
-    return await jobs.run(
+    await jobs.run(
       { nodeId, job: { action: 'exec', task_id, attempt, command: preCommand.command } },
       stopping,
     );
@@ -611,8 +812,8 @@ function isUnusable(error: unknown): boolean {
   return toMusterError(error).code === 'UNSATISFIABLE' || isWrongPassword(error);
 }
 
-export function needsDestination(flag: string): MusterError {
-  return new MusterError('INVALID_ARGUMENT', `these backup options require ${flag}`, {
-    details: `${flag} replaces all saved settings`,
+function noSettings(name: string): MusterError {
+  return new MusterError('NOT_FOUND', `${name} has no backup settings`, {
+    suggestion: 'name the repository: --to for a backup, or --from to list or restore snapshots',
   });
 }

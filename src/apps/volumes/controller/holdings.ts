@@ -60,5 +60,5 @@ export function holdingsOf(deps: Deps, nodeId: string): readonly string[] {
   const shares = Object.keys(nodeDirectory.live(nodeId)?.shares.served_directories ?? {}).map(
     (path) => `the served share ${path}`,
   );
-  return [...data, ...copies, ...repositories, ...shares];
+  return [...data, ...copies, ...new Set(repositories), ...shares];
 }

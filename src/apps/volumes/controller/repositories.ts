@@ -1,5 +1,7 @@
 /** Authorises the use of restic repositories, and reads and writes the backups in them. */
+
 import { createHash } from 'node:crypto';
+import { posix } from 'node:path';
 import { Readable } from 'node:stream';
 import type { Identities } from '../../../cluster/accounts/controller/identities.ts';
 import type { Blobs } from '../../../core/task-files/ports/blobs.ts';
@@ -24,7 +26,6 @@ import {
 } from '../model/backup.ts';
 import {
   type BackupSet,
-  expiredSnapshots,
   Manifest,
   parseSnapshots,
   type ResticSnapshots,
@@ -98,6 +99,21 @@ export class Repositories {
     const node =
       this.#deps.nodeDirectory.list().find(({ id }) => id === nodeId)?.name ?? 'a removed node';
     return { s3: `s3:${location}`, directory: `${node}:${location}`, managed: node }[kind];
+  }
+
+  /**
+   * Whether the text of `--to` or `--from` refers to the repository.
+   * @param dataNodeId The node of a directory for which the text names none. Undefined matches every node.
+   */
+  isNamedBy(repository: RepositoryRef, text: string, dataNodeId: string | undefined): boolean {
+    if (text === this.describe(repository)) return true;
+    const named = parseDestination(text);
+    const isAt = (path: string) => posix.join(path, '/') === posix.join(repository.location, '/');
+    if (named.kind !== repository.kind) return false;
+    if (named.kind === 's3') return isAt(named.url);
+    const nodeId = named.node ? this.#deps.nodeDirectory.find(named.node).id : dataNodeId;
+    if (nodeId !== undefined && nodeId !== repository.nodeId) return false;
+    return named.kind === 'managed' || isAt(named.path);
   }
 
   /** Reports all missing secrets and shares in one error. */
@@ -222,7 +238,7 @@ export class Repositories {
         'PERMISSION_DENIED',
         `${chosenBy.owner} may no longer use ${location}`,
         {
-          details: 'an admin must name the repository again with --to or --from',
+          details: 'an admin must name the repository again, with --password-secret',
         },
       );
     const named = { source: location, writable: true, share };
@@ -236,7 +252,7 @@ export class Repositories {
       // name.
       if (secrets.find(name)?.createdAt === createdAt) return secrets.open(name);
       throw new MusterError('NOT_FOUND', `the secret ${name} has been removed`, {
-        details: 'set it again, and name the repository again with --to or --from',
+        details: 'set it again, and name the repository again, with --password-secret',
       });
     };
     const keys = s3 && { access_key_id: open(s3.keyId), secret_access_key: open(s3.key) };
@@ -331,13 +347,9 @@ export class Repositories {
     }
   }
 
-  async prune(place: SetPlace, keep: number): Promise<void> {
+  async forget(place: BackupPlace, ids: readonly string[]): Promise<void> {
     const { jobs, stopping } = this.#deps;
-    const snapshots = expiredSnapshots(await this.list(place), {
-      ...place,
-      keep,
-      latest: place.set,
-    }).slice(0, prunedMax);
+    const snapshots = ids.slice(0, prunedMax);
     const job = {
       action: 'forget',
       repository: this.#opened(place.repository),

@@ -26,6 +26,7 @@ import {
   ownDataOf,
   selectParts,
 } from '../model/application.ts';
+import { optionsOf } from '../model/backup.ts';
 import {
   type BackupSet,
   damagedBackup,
@@ -34,7 +35,7 @@ import {
   receiverOf,
   setsOf,
 } from '../model/backup-format.ts';
-import { type BackupDeps, needsDestination, type VolumeBackups } from './backups.ts';
+import { type BackupDeps, type VolumeBackups } from './backups.ts';
 import type { PlannedDefinition } from './definitions.ts';
 import type { BackupPlace } from './repositories.ts';
 import type { Operation, Warnings } from './transfers.ts';
@@ -68,7 +69,7 @@ export class Restores {
       .find((id) => applications.isMember(id));
   }
 
-  /** The repository that a request names, or else the one in the saved settings. */
+  /** The repository that a request names, or else that of the last backup. */
   #placeOf(caller: AuthenticatedCaller, request: RestoreRequest): BackupPlace {
     const {
       applications,
@@ -82,7 +83,9 @@ export class Restores {
     } = this.#deps;
     const { id: name, from, password_secret, s3_region, s3_key_id_secret, s3_key_secret } = request;
     const saved =
-      from === undefined ? backups.saved(caller, name) : backups.all.find((it) => it.name === name);
+      from === undefined
+        ? backups.latest(caller, name)
+        : backups.all.find((it) => it.name === name);
     const anchor = saved ?? applications.find(name);
     const homeId = anchor && this.#nodeOf(anchor);
     const nodeId =
@@ -102,23 +105,19 @@ export class Restores {
         anchor?.kind === 'volume' ? 'backup.manage' : 'service.readSpec',
         known,
       );
-    if (from !== undefined) {
-      const owner = known?.owner ?? caller.principal.actor;
-      return {
-        name,
-        nodeId,
-        repository: repositories.resolve(caller, from, request, { name, owner, nodeId }),
-      };
-    }
-    if ((password_secret ?? s3_region ?? s3_key_id_secret ?? s3_key_secret) !== undefined)
-      throw needsDestination('--from');
+    const same = (from === undefined ? saved : backups.find(name, from))?.repository;
+    const hasOptions =
+      (password_secret ?? s3_region ?? s3_key_id_secret ?? s3_key_secret) !== undefined;
+    if (saved && same && !hasOptions && access.may(caller, 'backup.manage', saved))
+      return { name, nodeId, repository: { ...same, account: accountOf(caller.principal.actor) } };
+    if (from === undefined)
+      throw new MusterError('INVALID_ARGUMENT', 'the options of a repository require --from');
+    const owner = known?.owner ?? caller.principal.actor;
+    const options = { ...(same && optionsOf(same)), ...request };
     return {
       name,
       nodeId,
-      repository: {
-        ...backups.saved(caller, name).repository,
-        account: accountOf(caller.principal.actor),
-      },
+      repository: repositories.resolve(caller, from, options, { name, owner, nodeId }),
     };
   }
 
@@ -142,9 +141,13 @@ export class Restores {
       ({ id }) => wanted === 'latest' || id.startsWith(wanted),
     );
     if (set === undefined)
-      throw new MusterError('NOT_FOUND', `the repository has no such snapshot of ${name}`, {
-        suggestion: `see: muster volumes snapshots ${name}`,
-      });
+      throw new MusterError(
+        'NOT_FOUND',
+        `${repositories.describe(place.repository)} has no such snapshot of ${name}`,
+        {
+          suggestion: `name another repository with --from, or see: muster volumes snapshots ${name}`,
+        },
+      );
     const manifest = await repositories.loadManifest(caller, place, set);
     const original: Anchor = { kind: manifest.kind, name };
     const anchor: Anchor = into === undefined ? original : { kind: 'volume', name: into };

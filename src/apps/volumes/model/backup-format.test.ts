@@ -1,28 +1,32 @@
 /** Tests the retention of backups, and the reading of untrusted manifests. */
+
 import assert from 'node:assert/strict';
 import { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
-import { expiredSnapshots, readManifest, receiverOf } from './backup-format.ts';
+import { readManifest, receiverOf } from './backup-format.ts';
+import { snapshotsOf as idsOf, planPruning } from './retention.ts';
 
-const snapshotsOf = (set: number, day: number, paths = ['/data', '/manifest'], hostname = 'own') =>
+const snapshotsOf = (set: number, day: number, paths = ['/data', '/manifest']) =>
   paths.map((path) => ({
     id: `${set}${path}`,
     time: `2020-01-0${day}`,
-    hostname,
+    hostname: 'own',
     paths: [path],
     tags: [`set=0000000${set}`],
   }));
 
-test('retention counts complete backups, and spares the latest one and those of other clusters', () => {
+test('retention counts complete backups, and spares the latest one', () => {
   const all = [
     ...snapshotsOf(1, 2),
     ...snapshotsOf(2, 3),
     ...snapshotsOf(3, 4, ['/data']),
     ...snapshotsOf(4, 1),
-    ...snapshotsOf(5, 1, undefined, 'other'),
   ];
-  const expired = (latest: string) => expiredSnapshots(all, { host: 'own', keep: 2, latest });
+  const expired = (latest: string) => {
+    const plan = planPruning(all, { last: 2 }, latest);
+    return [...plan.expired.flatMap(idsOf), ...plan.incomplete];
+  };
   assert.deepEqual(expired('00000004'), ['1/data', '1/manifest', '3/data']);
   assert.deepEqual(expired('00000003'), []);
 });

@@ -168,21 +168,6 @@ export function setsOf(snapshots: ResticSnapshots): readonly BackupSet[] {
   return sets.filter(({ atMs }) => atMs >= 0).toSorted((a, b) => a.atMs - b.atMs);
 }
 
-/**
- * The snapshots of this cluster that are incomplete or beyond the retention.
- * @param latest The backup that has just been saved. It stays even if a clock was wrong.
- */
-export function expiredSnapshots(
-  snapshots: ResticSnapshots,
-  { host, keep, latest }: { readonly host: string; readonly keep: number; readonly latest: string },
-): readonly string[] {
-  const own = snapshots.filter(({ hostname }) => hostname === host);
-  const sets = setsOf(own).toSorted((a, b) => Number(a.id === latest) - Number(b.id === latest));
-  if (sets.at(-1)?.id !== latest) return [];
-  const kept = new Set(sets.slice(-keep).flatMap(({ manifest, data }) => [manifest, data]));
-  return own.flatMap(({ id }) => (kept.has(id) ? [] : id));
-}
-
 /** The volume or host path that receives a part. */
 export type Receiver = { readonly part: string; readonly service: string } & (
   | { readonly volume: string }

@@ -23,7 +23,7 @@ test('a scheduled backup becomes stale when it is overdue, and stays failed unti
       ownerId: 'ann/0',
       createdAt: 0,
       configuredAt: 0,
-      keep: 1,
+      retention: { last: 1 },
       stops: false,
     },
     kind: 'volume',
@@ -33,13 +33,13 @@ test('a scheduled backup becomes stale when it is overdue, and stays failed unti
     schedule: { cron: '0 3 * * *', zone: 'UTC' },
   };
   const states = (at: BackupRecord) =>
-    [4, 10, 34].map((hour) => backupStatus(at, hour * hourMs, true).state);
+    [4, 10, 34].map((hour) => backupStatus(at, hour * hourMs, 'nas', true).state);
   assert.equal(dueAt(record), 3 * hourMs);
   assert.deepEqual(states(record), ['pending', 'stale', 'stale']);
   const done = { ...record, endedAt: 3.5 * hourMs, succeededAt: 3.5 * hourMs };
   assert.deepEqual(states(done), ['ok', 'ok', 'stale']);
   assert.deepEqual(states({ ...done, error: 'no space' }), ['failed', 'failed', 'failed']);
-  assert.equal(backupStatus(done, 4 * hourMs, false).state, 'unreachable');
+  assert.equal(backupStatus(done, 4 * hourMs, 'nas', false).state, 'unreachable');
   assert.equal(dueAt({ ...done, error: 'too slow', isTooLarge: true }), 27 * hourMs);
   const retryMs = (failures: number) =>
     (dueAt({ ...done, error: 'no space', failures }) ?? 0) - done.endedAt;

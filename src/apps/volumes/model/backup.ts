@@ -6,6 +6,7 @@ import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import type { Owned } from '../../../lib/principals.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
 import type { Anchor } from './application.ts';
+import type { Retention } from './retention.ts';
 
 export type Destination =
   | { readonly kind: 's3'; readonly url: string }
@@ -59,7 +60,22 @@ export interface RepositoryRef {
   readonly s3?: { readonly keyId: SecretRef; readonly key: SecretRef; readonly region?: string };
 }
 
-/** Stored by name. It outlives the application, so that a lost one can be restored. */
+export const secretsOf = ({ password, s3 }: RepositoryRef): readonly SecretRef[] =>
+  s3 ? [password, s3.keyId, s3.key] : [password];
+
+/** The fields of a request that name the secrets and the region of a repository. */
+export function optionsOf({ password, s3 }: RepositoryRef) {
+  return {
+    password_secret: password.name,
+    ...(s3 && { s3_key_id_secret: s3.keyId.name, s3_key_secret: s3.key.name }),
+    ...(s3?.region !== undefined && { s3_region: s3.region }),
+  };
+}
+
+/**
+ * The backups of one application to one repository. All records of a name have the same kind and owner.
+ * They outlive the application, so that a lost one can be restored.
+ */
 export interface BackupRecord extends Owned, Anchor {
   /** See `ReplicationRecord.owners`. The record itself has the owner of its anchor. */
   readonly owners: readonly string[];
@@ -69,12 +85,16 @@ export interface BackupRecord extends Owned, Anchor {
   readonly exclude: readonly string[];
   readonly live: readonly string[];
   readonly repository: RepositoryRef;
-  readonly keep: number;
+  readonly retention: Retention;
+  /** Until this is set, the repository may have a longer history, which earlier settings kept. */
+  readonly isRetentionInForce?: boolean;
   readonly stops: boolean;
   /** The limit for a consistent copy. */
   readonly pauseMsMax: number;
   readonly preCommand?: {
-    readonly serviceId: string;
+    /** Unlike its id, the name and owner of a service survive its removal and redeployment. */
+    readonly service: string;
+    readonly ownerId: string;
     readonly command: string;
   };
   readonly schedule?: { readonly cron: string; readonly zone: string };
@@ -88,8 +108,19 @@ export interface BackupRecord extends Owned, Anchor {
   readonly isTooLarge?: boolean;
   /** The id of the last complete backup. */
   readonly snapshot?: string;
+  /** What that backup has omitted. */
+  readonly warnings?: readonly string[];
   /** The number of consecutive backups that have failed. */
   readonly failures?: number;
+}
+
+export const keyOf = ({ name, repository }: BackupRecord): string =>
+  `${name} ${repository.nodeId ?? 's3'} ${repository.location}`;
+
+/** The records for a backup that names no repository. One without a schedule may be an unplugged disk. */
+export function regularOf(records: readonly BackupRecord[]): readonly BackupRecord[] {
+  const scheduled = records.filter(({ schedule }) => schedule);
+  return scheduled.length > 0 ? scheduled : records;
 }
 
 /** A backup is stale if it has not succeeded this long after it was due. */
@@ -113,14 +144,22 @@ export function dueAt(record: BackupRecord): number | null {
   );
 }
 
-/** @param isReachable Whether the node of the repository is online. */
-export function backupStatus(record: BackupRecord, wallMs: number, isReachable: boolean) {
+/**
+ * @param to Describes the repository.
+ * @param isReachable Whether the node of the repository is online.
+ */
+export function backupStatus(
+  record: BackupRecord,
+  wallMs: number,
+  to: string,
+  isReachable: boolean,
+) {
   const { name, error, succeededAt } = record;
   const last =
     succeededAt === undefined ? 'never succeeded' : `last succeeded at ${isoTime(succeededAt)}`;
   const status = (state: (typeof backupStates)[number], text: string) => ({
     state,
-    summary: `the backup of ${name} ${text}`,
+    summary: `the backup of ${name} to ${to} ${text}`,
   });
   if (!isReachable) return status('unreachable', 'is on a node that is offline or was removed');
   if (error !== undefined) return status('failed', `failed: ${error}`);

@@ -33,7 +33,7 @@ export function mayCreateRepository(job: Extract<VolumeJob, { repository: unknow
 export function missingRepository({ location, must_exist }: Repository): MusterError {
   return new MusterError('INVALID_ARGUMENT', `there is no repository in ${location}`, {
     details: must_exist
-      ? 'mount its disk; to start a new repository there, run muster backup with --off, and then with --to'
+      ? 'mount its disk; to start a new repository there, run muster backup with --off and --to, and then with only --to'
       : `mount its disk, or name the node that has it: NODE:${location}`,
   });
 }

@@ -1,0 +1,137 @@
+/** Tests backups through the CLI, with a real controller and a scripted node. */
+import assert from 'node:assert/strict';
+import { afterEach, test } from 'node:test';
+import { until } from '../../../../tests/support/until.ts';
+import { runCli } from '../../../cli/testing.ts';
+import { startCluster } from '../../../daemon/testing/setup.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import { setsOf } from '../model/backup-format.ts';
+import { storageNode } from '../testing.ts';
+
+const { cluster, client } = await startCluster();
+const node = await storageNode(cluster, 'nas');
+const { backups } = cluster.modules.volumeTransfers;
+const key = await cluster.key('admin');
+afterEach(() => {
+  node.intercept = () => undefined;
+});
+
+const post = (path: string, json: object = {}) =>
+  client.call('POST', `/api/v1/${path}`, { key, json });
+await post('secrets', { name: 'RESTIC_PASSWORD', value: 'pw' });
+
+async function muster(line: string, status = 0): Promise<string> {
+  const { code, stdout, stderr } = await runCli(line.split(' '), { home: cluster.home });
+  assert.equal(code, status, `${line}: ${stderr}`);
+  return stdout + stderr;
+}
+
+async function deploy(name: string): Promise<void> {
+  await muster(`deploy ${name} --detach --cpus 0.1 --memory 16m --volume ${name}-data:/data -- db`);
+  await until('the volume exists', () => cluster.modules.volumes.volumes.findUsed(`${name}-data`));
+}
+
+const snapshotsIn = (location: string) =>
+  setsOf(node.repositories.get(location) ?? []).map(({ id }) => id);
+const recordsOf = (name: string) => backups.all.filter((it) => it.name === name);
+
+function failBackupsTo(location: string): void {
+  node.intercept = (job) => {
+    if (job.action === 'backup' && job.repository.location === location)
+      throw new MusterError('CONFLICT', 'the disk has failed');
+  };
+}
+
+test('a flag changes only its own setting, however the repository is spelled', async () => {
+  await deploy('flags');
+  await muster(
+    'backup flags --to /flags --keep 365 --schedule @yearly --time-zone Asia/Tokyo --pre-command dump --live /data',
+  );
+  const settings = () =>
+    recordsOf('flags').map((it) => [
+      it.retention.last,
+      it.schedule,
+      it.preCommand?.command,
+      it.live,
+    ]);
+  for (const to of ['', ' --to /flags', ' --to nas://flags/']) {
+    await muster(`backup flags --schedule @monthly${to}`);
+    assert.deepEqual(settings(), [
+      [365, { cron: '@monthly', zone: 'Asia/Tokyo' }, 'dump', ['/data']],
+    ]);
+  }
+  await muster('backup flags --no-schedule --no-pre-command --no-live');
+  assert.deepEqual(settings(), [[365, undefined, undefined, []]]);
+});
+
+test('each repository has its own schedule, state and snapshots', async () => {
+  await deploy('two');
+  await muster('backup two --to /local --schedule @monthly');
+  await muster('backup two --to /remote --schedule @yearly');
+  await muster('backup two --to /usb');
+  assert.match(await muster('backup two --keep 50', 2), /one of: nas:.local, nas:.remote/);
+  failBackupsTo('/local');
+  assert.match(await muster('backup two', 1), /nas:.local: the disk has failed/);
+  assert.deepEqual(
+    ['/local', '/remote', '/usb'].map((it) => snapshotsIn(it).length),
+    [1, 2, 1],
+  );
+  assert.equal(await muster('snapshots two -q'), `${snapshotsIn('/remote').join('\n')}\n`);
+  await muster('backup two --off --to /usb');
+  assert.deepEqual(
+    backups.list().flatMap((it) => (it.name === 'two' ? `${it.schedule} ${it.state}` : [])),
+    ['@monthly failed', '@yearly ok'],
+  );
+});
+
+test('a shorter retention deletes nothing until it is confirmed, also after --off', async () => {
+  await deploy('old');
+  for (let count = 0; count < 4; count++) await muster('backup old --to /old');
+  assert.match(await muster('backup old --keep 3', 2), /delete 2 of the 4 snapshots.*--yes/s);
+  assert.match(
+    (await post('volumes/old/backup-settings', { to: '/old', keep: 3 })).text,
+    /unconfirmed_loss/,
+  );
+  assert.equal(recordsOf('old')[0]?.retention.last, 30);
+  await muster('backup old --keep 3 --yes');
+  assert.equal(snapshotsIn('/old').length, 3);
+
+  await muster('backup old --off');
+  await muster('backup old --to /old --keep 1');
+  assert.match(await muster('backup -o json'), /3 snapshots exceed the retention/);
+  assert.equal(snapshotsIn('/old').length, 4);
+  await muster('backup old --keep 1 --yes');
+  assert.equal(snapshotsIn('/old').length, 1);
+
+  const foreign = node.repositories.get('/old')?.map((it) => ({ ...it, hostname: 'other' }));
+  node.repositories.set('/old', foreign ?? []);
+  await muster('backup old');
+  assert.equal(snapshotsIn('/old').length, 2, 'the snapshots of another cluster stay');
+});
+
+test('the pre-backup command survives a redeployment, and fails the backup if it cannot run', async () => {
+  await deploy('db');
+  await muster('backup db-data --to /db --pre-command pg_dump');
+  await muster('services stop db');
+  assert.match(await muster('backup db-data', 1), /cannot run, because db is stopped/);
+  await muster('services remove db --yes');
+  assert.match(await muster('backup db-data', 1), /cannot run, because db was removed/);
+  await deploy('db');
+  await muster('backup db-data');
+  const dumps = node.jobs.filter((it) => it.action === 'exec' && it.command === 'pg_dump');
+  assert.deepEqual([dumps.length, snapshotsIn('/db').length], [2, 2]);
+});
+
+test('the secret of a backup cannot be removed, and is replaced only with confirmation', async () => {
+  await deploy('vault');
+  const set = (value: string, more = {}) => post('secrets', { name: 'VAULT', value, ...more });
+  await set('first');
+  await muster('backup vault --to /vault --password-secret VAULT');
+  await muster('services remove vault --yes');
+  assert.match(await muster('secrets remove VAULT', 1), /muster backup vault --off/);
+  assert.deepEqual((await set('first')).json.data['used_by'], ['backup of vault']);
+  assert.match((await set('second')).text, /unconfirmed_loss/);
+  assert.equal((await set('second', { confirm_losses: true })).status, 200);
+  await muster('backup vault --off');
+  await muster('secrets remove VAULT');
+});

@@ -1,0 +1,82 @@
+/** A scripted node for tests of backups. Its repositories are lists in memory. */
+import { hash } from 'node:crypto';
+import { PassThrough } from 'node:stream';
+import { after } from 'node:test';
+import type { TestCluster } from '../../daemon/testing/cluster.ts';
+import { forServices, TestWorker } from '../../daemon/testing/worker.ts';
+import {
+  copiesFeature,
+  encodeFailure,
+  encodeFrame,
+  snapshotPaths,
+  type VolumeJob,
+} from '../../execution/volumes/model/jobs.ts';
+import { toMusterError } from '../../lib/errors.ts';
+import type { DataOf } from '../../platform/link/model/messages.ts';
+import type { ResticSnapshots } from './model/backup-format.ts';
+
+/** Joins a node that starts and stops every replica at once, and completes every volume job. */
+export async function storageNode(cluster: TestCluster, name: string) {
+  const worker = new TestWorker(cluster, await cluster.join(name, false), {
+    ...forServices,
+    features: [...(forServices.features ?? []), copiesFeature],
+    heartbeat_ms: 600_000,
+  });
+  after(() => worker.http.close());
+  const node = {
+    worker,
+    jobs: new Array<VolumeJob>(),
+    /** By location. */
+    repositories: new Map<string, ResticSnapshots>(),
+    /** Runs before each job, and can delay it, fail it or add frames to its output. */
+    intercept: (_job: VolumeJob, _frames: PassThrough): unknown => undefined,
+  };
+
+  function outputOf(job: VolumeJob): unknown {
+    if (job.action === 'snapshot') return { pausing: [], taken: { files: [], at: 0, pause_ms: 0 } };
+    if (!('repository' in job)) return undefined;
+    const { location } = job.repository;
+    const stored = node.repositories.get(location) ?? [];
+    if (job.action === 'forget')
+      node.repositories.set(
+        location,
+        stored.filter(({ id }) => !job.snapshots.includes(id)),
+      );
+    if (job.action === 'backup') {
+      const snapshot = {
+        id: hash('sha256', job.set + job.content),
+        time: new Date().toISOString(),
+        hostname: job.host,
+        paths: [snapshotPaths[job.content]],
+        tags: [`set=${job.set}`],
+      };
+      node.repositories.set(location, [...stored, snapshot]);
+    }
+    return job.action === 'snapshots' ? stored : undefined;
+  }
+
+  async function runJob({ job, stream_id: id }: DataOf<'volume_job'>): Promise<void> {
+    const body = new PassThrough();
+    node.jobs.push(job);
+    body.write(encodeFrame('data'));
+    worker.http.call('POST', `/internal/streams/${id}`, { body }).catch(() => undefined);
+    try {
+      await node.intercept(job, body);
+      body.write(encodeFrame('data', JSON.stringify(outputOf(job))));
+      body.end(encodeFrame('done'));
+    } catch (error) {
+      body.end(encodeFailure(toMusterError(error)));
+    }
+  }
+
+  const forever = async (step: () => Promise<unknown>) => {
+    for (;;) await step();
+  };
+  void forever(async () => void runJob((await worker.next('volume_job')).data));
+  void forever(() => worker.run());
+  void forever(async () => {
+    const { task_id, attempt } = (await worker.next('task_cancel')).data;
+    worker.end({ task_id, attempt }, {}, 'cancelled');
+  });
+  return node;
+}
