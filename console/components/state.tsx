@@ -34,6 +34,7 @@ const badges: Readonly<Record<string, readonly [level: Level, icon: LucideIcon]>
   queued: ['warning', Clock],
   pending: ['warning', Clock],
   completed: ['off', CircleCheck],
+  succeeded: ['off', CircleCheck],
   cancelled: ['off', CircleMinus],
   failed: ['danger', CircleX],
   timeout: ['danger', CircleX],

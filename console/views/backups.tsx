@@ -1,4 +1,5 @@
 /** The Backups page. */
+
 import { useSignal } from '@preact/signals';
 import { needsAttention } from '../../src/core/high-availability/backups/model/status.ts';
 import { formatSize } from '../../src/lib/size.ts';
@@ -9,6 +10,7 @@ import { ErrorMessage, LoadingOrError } from '../components/feedback.tsx';
 import { PropertyList } from '../components/panel.tsx';
 import { CopyText } from '../components/share.tsx';
 import { ago, sanitise } from '../model/format.ts';
+import { Operations } from './volumes/operations.tsx';
 import { ApplicationBackups } from './volumes/volume-backups.tsx';
 
 export function Backups() {
@@ -18,6 +20,7 @@ export function Backups() {
         <h1>Backups</h1>
       </div>
       <ApplicationBackups />
+      <Operations />
       <div class="title second">
         <h2>Cluster state</h2>
       </div>

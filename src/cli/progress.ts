@@ -72,3 +72,25 @@ export function showTransfer(cli: Cli, label: string, totalBytes: number): Progr
     ? showProgress(cli, label, totalBytes, formatSize)
     : silent;
 }
+
+const statusLogMs = 30_000;
+
+/** Shows a line that is redrawn on a terminal. A log gets it for each new step, and then at an interval. */
+export function showStatus(cli: Cli) {
+  const { err } = cli;
+  const isRedrawn = err.isTty && !cli.quiet;
+  let logged = { step: '', atMs: 0 };
+  return {
+    async set(step: string, line: string): Promise<void> {
+      if (isRedrawn)
+        return await err.write(clearLine + truncateText(line, (err.columns ?? 80) - 1));
+      const atMs = performance.now();
+      if (step === logged.step && atMs - logged.atMs < statusLogMs) return;
+      logged = { step, atMs };
+      await cli.note(line);
+    },
+    async end(): Promise<void> {
+      if (isRedrawn) await err.write(clearLine);
+    },
+  };
+}

@@ -2,6 +2,7 @@
 
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ServiceView } from '../apps/services/api.ts';
+import { progressText } from '../apps/volumes/model/progress.ts';
 import { findWorkload, onlyServiceOf, servicesOf, type Workload } from '../client/workloads.ts';
 import type { TaskView } from '../core/tasks/api/tasks.ts';
 import { isTerminal } from '../domain/tasks/states.ts';
@@ -152,7 +153,12 @@ async function explain(cli: Cli, service: ServiceView) {
     if (replicaState === 'queued')
       details.push(`a replica waits for a node; see: muster why ${id}`);
   }
-  // The explanation is useful without this hint, which the caller's scopes may not allow.
+  // The explanation is useful without these hints, which the caller's scopes may not allow.
+  for (const one of await cli.request('GET /volume-operations').catch(() => [])) {
+    if (!one.progress || !one.services.includes(name)) continue;
+    details.push(`the ${one.kind} of ${one.name} is running: ${progressText(one.progress)}`);
+    if (!one.is_committed) details.push(`to end it, run: muster volumes cancel ${one.id}`);
+  }
   const replications = await cli.request('GET /volume-replications').catch(() => []);
   for (const one of replications.filter((it) => it.services.includes(name)))
     if (one.state === 'held' && one.error) details.push(one.error);

@@ -1,4 +1,5 @@
 /** The detail panel of a Compose project. */
+
 import { useSignal } from '@preact/signals';
 import type { ProjectView } from '../../../src/client/client.ts';
 import { request } from '../../api/api.ts';
@@ -16,6 +17,7 @@ import { State } from '../../components/state.tsx';
 import { ago, escapeInvisible, sanitise, size } from '../../model/format.ts';
 import { History } from '../services/changes.tsx';
 import { ServiceLink, ServiceLog } from '../services/service-panel.tsx';
+import { RunningOperations } from '../volumes/operations.tsx';
 import { BackupState, DataButtons } from '../volumes/volume-backups.tsx';
 
 interface ProjectProps {
@@ -50,6 +52,7 @@ export function ProjectPanel({ name }: { readonly name: string }) {
             onChanged={refresh}
             onRemove={() => (toRemove.value = project)}
           />
+          <RunningOperations name={name} />
           <Details project={project} />
         </>
       )}

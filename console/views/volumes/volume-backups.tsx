@@ -3,9 +3,9 @@
 import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import type { VolumeView } from '../../../src/client/client.ts';
-import { MusterError } from '../../../src/lib/errors.ts';
 import { request } from '../../api/api.ts';
 import { useEndpoint, useLive } from '../../api/live.ts';
+import { untilSucceeded } from '../../api/operations.ts';
 import { Confirm, DialogButton } from '../../components/dialog.tsx';
 import { LoadingOrError } from '../../components/feedback.tsx';
 import { Checkbox, SelectField, TextField } from '../../components/form.tsx';
@@ -13,6 +13,7 @@ import { useLossConsent } from '../../components/loss-consent.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
 import { State } from '../../components/state.tsx';
 import { ago, sanitise } from '../../model/format.ts';
+import { RunningOperations } from './operations.tsx';
 
 interface DialogProps {
   /** A project, service or volume. */
@@ -23,22 +24,10 @@ interface DialogProps {
 
 const stopLabel = 'Stop the services that use the data for the duration';
 const repositoryHint = '/DIRECTORY, NODE, NODE:/DIRECTORY or s3:URL';
-const pollMs = 500;
 
 /** Splits the text of a field at commas. */
 export const itemsOf = (text: string): string[] =>
   text.split(',').flatMap((item) => item.trim() || []);
-
-/** Waits for an operation, so that its dialog shows a failure. It continues if the dialog is closed. */
-async function untilEnded(started: Promise<NonNullable<VolumeView['operation']>>): Promise<void> {
-  let operation = await started;
-  while (operation.state === 'running') {
-    await new Promise((resolve) => setTimeout(resolve, pollMs));
-    operation = await request('GET /volume-operations/:id', { id: operation.id });
-  }
-  if (operation.error !== null)
-    throw new MusterError('CONFLICT', `the ${operation.kind} failed`, { details: operation.error });
-}
 
 /** The state of a backup, with the time of the last success and any problems. */
 export function BackupState({ backup }: Pick<DialogProps, 'backup'>) {
@@ -113,12 +102,15 @@ export function ApplicationBackups() {
 function Move({ name: id, onClose }: DialogProps) {
   const node = useSignal('');
   const stop = useSignal(false);
-  const send = () =>
-    untilEnded(request('POST /volumes/:id/move', { id, node: node.value, stop: stop.value }));
+  const send = async () =>
+    await untilSucceeded(
+      await request('POST /volumes/:id/move', { id, node: node.value, stop: stop.value }),
+    );
   return (
     <Confirm title={`Move ${id}`} action="Move" onClose={onClose} onConfirm={send}>
       <TextField label="New node" name="node" value={node} />
       <Checkbox label={stopLabel} isOn={stop.value} onChange={(isOn) => (stop.value = isOn)} />
+      <RunningOperations name={id} />
     </Confirm>
   );
 }
@@ -170,12 +162,12 @@ function BackUp({ name, backup, onClose }: DialogProps) {
     ...(stop.value !== (saved?.stop ?? false) && { stop: stop.value }),
     default_time_zone: Intl.DateTimeFormat().resolvedOptions().timeZone,
   });
-  const send = () => {
+  const send = async () => {
     const target = { id: subject.value, to: choice.value === 'new' ? to.value : backup?.to };
-    if (choice.value === 'off') return request('DELETE /volumes/:id/backup', target);
-    if (choice.value === 'saved') return request('POST /volumes/:id/backup', target);
-    return untilEnded(
-      loss.send((consent) =>
+    if (choice.value === 'off') return await request('DELETE /volumes/:id/backup', target);
+    if (choice.value === 'saved') return await request('POST /volumes/:id/backup', target);
+    return await untilSucceeded(
+      await loss.send((consent) =>
         request('POST /volumes/:id/backup', { ...target, ...changes(), ...consent }),
       ),
     );
@@ -254,6 +246,7 @@ function BackUp({ name, backup, onClose }: DialogProps) {
           {loss.checkbox}
         </>
       )}
+      <RunningOperations name={subject.value} />
     </Confirm>
   );
 }
@@ -272,9 +265,9 @@ function Restore({ name, backup, onClose }: DialogProps) {
   const directory = useSignal('');
   const allow = useSignal('');
   const confirmsLosses = useSignal(false);
-  const send = () =>
-    untilEnded(
-      request('POST /volumes/:id/restore', {
+  const send = async () =>
+    await untilSucceeded(
+      await request('POST /volumes/:id/restore', {
         id: id.value,
         snapshot: snapshot.value,
         allow: itemsOf(allow.value),
@@ -337,6 +330,7 @@ function Restore({ name, backup, onClose }: DialogProps) {
         isOn={confirmsLosses.value}
         onChange={(isOn) => (confirmsLosses.value = isOn)}
       />
+      <RunningOperations name={id.value} />
     </Confirm>
   );
 }

@@ -11,6 +11,7 @@ import { Field, TextField } from '../../components/form.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
 import { sanitise, size } from '../../model/format.ts';
 import { GrantsButton } from '../services/grants.tsx';
+import { detailsOf, Operations } from './operations.tsx';
 import { BackupState, DataButtons } from './volume-backups.tsx';
 import { Replications } from './volume-replication.tsx';
 
@@ -18,8 +19,8 @@ const archivePath = (name: string) => `/volumes/${encodeURIComponent(name)}/arch
 
 function operationText({ operation }: VolumeView): string {
   if (operation === null) return '–';
-  const { kind, state, error, warnings = [] } = operation;
-  const details = error ?? warnings.join('; ');
+  const { kind, state } = operation;
+  const details = detailsOf(operation);
   return sanitise(`${kind} ${state}${details && `: ${details}`}`);
 }
 
@@ -95,6 +96,7 @@ export function Volumes() {
         }
       />
       <Replications />
+      <Operations />
     </main>
   );
 }

@@ -46,6 +46,7 @@ interface ServicesDeps {
     | 'hosts'
     | 'acme'
     | 'isVolumeEmpty'
+    | 'holdOn'
   >;
 }
 

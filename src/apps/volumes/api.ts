@@ -18,15 +18,30 @@ import { replicationStates } from './model/replication-text.ts';
 export const VolumeOperation = namedObject('VolumeOperation', {
   id: Type.String(),
   kind: Type.Enum(['export', 'import', 'move', 'backup', 'restore', 'replication', 'promotion']),
-  volume: Type.String(),
-  state: Type.Enum(['running', 'succeeded', 'failed']),
-  error: nullable(Type.String()),
-  warnings: Type.Optional(
-    Type.Array(Type.String(), {
-      description: 'the files that a successful operation omitted, or that changed meanwhile',
-    }),
+  name: Type.String({ description: 'the project, service or volume' }),
+  owner: Type.String({ description: 'the account that may cancel it, besides admins' }),
+  services: Type.Array(Type.String()),
+  volumes: Type.Array(Type.String()),
+  state: Type.Enum(['running', 'succeeded', 'failed', 'cancelled']),
+  is_committed: Type.Boolean({ description: 'it has taken effect, and cannot be cancelled' }),
+  progress: nullable(
+    Type.Object(
+      {
+        step: Type.String(),
+        bytes: nullable(Type.Integer()),
+        total_bytes: nullable(Type.Integer({ description: 'an estimate' })),
+        bytes_per_second: nullable(Type.Integer()),
+        remaining_ms: nullable(Type.Integer()),
+      },
+      { description: 'the current step of a running operation' },
+    ),
   ),
+  error: nullable(Type.String()),
+  warnings: Type.Array(Type.String(), {
+    description: 'the files that a successful operation omitted, or that changed meanwhile',
+  }),
   started_at: Time,
+  ended_at: nullable(Time),
 });
 export type VolumeOperationView = Wire<typeof VolumeOperation>;
 
@@ -269,7 +284,8 @@ const RestoreRequest = Type.Object({
 });
 export type RestoreRequest = Wire<typeof RestoreRequest>;
 
-const polled = 'Returns at once. Poll `GET /volume-operations/{id}` for the result.';
+const asynchronous = 'Returns at once. `GET /volume-operations/{id}/wait` returns the result.';
+const operationId = text('an id, or a name for its running or last operation', 256);
 
 export const volumes = defineEndpoints('services', {
   list: endpoint({
@@ -290,7 +306,7 @@ export const volumes = defineEndpoints('services', {
   move: endpoint({
     route: 'POST /volumes/:id/move',
     summary: 'Move a project, service or volume to another node',
-    description: polled,
+    description: asynchronous,
     role: 'owner',
     input: {
       id: application,
@@ -303,7 +319,7 @@ export const volumes = defineEndpoints('services', {
   backUp: endpoint({
     route: 'POST /volumes/:id/backup',
     summary: 'Back up a project, service or volume, and save its backup settings',
-    description: `Each repository has its own settings, and omitted ones keep their values. Without \`to\`, uses the repositories that have a schedule, or else all. S3 requires permission for the host network. ${polled}`,
+    description: `Each repository has its own settings, and omitted ones keep their values. Without \`to\`, uses the repositories that have a schedule, or else all. S3 requires permission for the host network. ${asynchronous}`,
     role: 'owner',
     input: BackupRequest.properties,
     output: refTo(VolumeOperation),
@@ -353,7 +369,7 @@ export const volumes = defineEndpoints('services', {
   restore: endpoint({
     route: 'POST /volumes/:id/restore',
     summary: 'Restore a project, service or volume from a snapshot',
-    description: `Stops the services, and sets the present data aside. The backup needs the same approvals as a deployment. ${polled}`,
+    description: `Stops the services, and sets the present data aside. The backup needs the same approvals as a deployment. ${asynchronous}`,
     role: 'owner',
     input: RestoreRequest.properties,
     output: refTo(VolumeOperation),
@@ -375,7 +391,7 @@ export const volumes = defineEndpoints('services', {
   replicate: endpoint({
     route: 'POST /volumes/:id/replication',
     summary: 'Copy the data of an application to another node, now and at an interval',
-    description: `Omitted settings keep their values. ${polled}`,
+    description: `Omitted settings keep their values. ${asynchronous}`,
     role: 'owner',
     input: ReplicateRequest.properties,
     output: refTo(VolumeOperation),
@@ -401,7 +417,7 @@ export const volumes = defineEndpoints('services', {
   promote: endpoint({
     route: 'POST /volumes/:id/promote',
     summary: 'Move a replicated application to the node that has its copy',
-    description: polled,
+    description: asynchronous,
     role: 'owner',
     input: {
       id: application,
@@ -415,11 +431,38 @@ export const volumes = defineEndpoints('services', {
     output: refTo(VolumeOperation),
     audit: ({ id }) => ({ action: 'volume.promote', subject: id }),
   }),
+  operations: endpoint({
+    route: 'GET /volume-operations',
+    summary: 'List the running and recent operations on data, oldest first',
+    role: 'viewer',
+    output: Type.Array(refTo(VolumeOperation)),
+  }),
   operation: endpoint({
     route: 'GET /volume-operations/:id',
-    summary: 'Show an operation on a volume',
+    summary: 'Show an operation on data',
     role: 'viewer',
-    input: { id: Id },
+    input: { id: operationId },
     output: refTo(VolumeOperation),
+  }),
+  waitForOperation: endpoint({
+    route: 'GET /volume-operations/:id/wait',
+    summary: 'Wait for an operation on data',
+    description:
+      'Returns when it has ended, or after the timeout. Its outcome survives a restart of the controller.',
+    role: 'viewer',
+    input: {
+      id: operationId,
+      timeout_ms: Type.Optional(Type.Integer({ minimum: 0, maximum: 30_000, default: 30_000 })),
+    },
+    output: refTo(VolumeOperation),
+  }),
+  cancelOperation: endpoint({
+    route: 'POST /volume-operations/:id/cancel',
+    summary: 'Cancel an operation on data, and start the services that it stopped',
+    description: `Fails with 409 once the operation is committed. ${asynchronous}`,
+    role: 'owner',
+    input: { id: operationId },
+    output: refTo(VolumeOperation),
+    audit: ({ id }) => ({ action: 'volume.operation.cancel', subject: id }),
   }),
 });

@@ -33,6 +33,7 @@ import { Copier } from './controller/copier.ts';
 import { holdingsOf } from './controller/holdings.ts';
 import { Moves } from './controller/moves.ts';
 import { NodeJobs } from './controller/node-jobs.ts';
+import { DataOperations } from './controller/operations.ts';
 import { type ReplicationDeps, VolumeReplications } from './controller/replications.ts';
 import { Repositories, type RepositoryDeps } from './controller/repositories.ts';
 import { Restores } from './controller/restores.ts';
@@ -40,6 +41,7 @@ import { VolumeSizes } from './controller/sizes.ts';
 import { StaleCopies } from './controller/stale-copies.ts';
 import { VolumeTransfers } from './controller/transfers.ts';
 import { type CacheRecord, type VolumeRecord, Volumes } from './controller.ts';
+import { progressText } from './model/progress.ts';
 import { lossAlertText } from './model/replication-text.ts';
 
 interface VolumesDeps {
@@ -87,7 +89,18 @@ export function volumeTransfersModule(context: ControllerContext, given: Transfe
   const jobs = new NodeJobs(given.logs, given.nodeDirectory, clock);
   const staleCopies = new StaleCopies({ ...given, jobs, stopping: stopped.signal });
   const copier = new Copier({ ...given, jobs, staleCopies, clock });
-  const deps = { ...given, store, clock, log, jobs, staleCopies, copier, stopping: stopped.signal };
+  const operations = new DataOperations({ ...given, store, clock, log, stopping: stopped.signal });
+  const deps = {
+    ...given,
+    store,
+    clock,
+    log,
+    jobs,
+    operations,
+    staleCopies,
+    copier,
+    stopping: stopped.signal,
+  };
   const transfers = new VolumeTransfers(deps);
   const applications = new Applications({ ...deps, transfers });
   const activations = new Activations({ ...deps, transfers });
@@ -108,6 +121,9 @@ export function volumeTransfersModule(context: ControllerContext, given: Transfe
   const module: ControllerModule = {
     async start() {
       await backups.start();
+      await operations.load(async ({ activationId }, tracker) =>
+        activationId ? await activations.resume(activationId, tracker) : [],
+      );
       staleCopies.start(clock);
       activations.start();
       replications.start();
@@ -138,6 +154,7 @@ export function volumeTransfersModule(context: ControllerContext, given: Transfe
   return {
     ...module,
     transfers,
+    operations,
     backups,
     replications,
     sizes,
@@ -145,6 +162,14 @@ export function volumeTransfersModule(context: ControllerContext, given: Transfe
     applications,
     audit: given.audit,
     holdingsOf: (nodeId: string) => holdingsOf({ ...shared, backups }, nodeId),
+    holdOn(this: void, service: string): string | undefined {
+      if (!given.volumes.isHeld(service)) return undefined;
+      const { kind, name, progress } =
+        operations.running.find((it) => it.services.includes(service)) ?? {};
+      return progress
+        ? `stopped for the ${kind} of ${name}: ${progressText(progress)}`
+        : 'stopped until its data is in place; see muster volumes operations';
+    },
     /** For the alert `data_loss`. */
     dataProblems: () => [
       ...activations.problems,
@@ -164,6 +189,7 @@ interface VolumeDeps extends TaskCreators {
   readonly links: Pick<Links, 'request'>;
   readonly access: Authoriser;
   readonly transfers: VolumeTransfers;
+  readonly operations: DataOperations;
   readonly backups: VolumeBackups;
   readonly restores: Restores;
   readonly moves: Moves;
@@ -176,7 +202,7 @@ interface VolumeDeps extends TaskCreators {
 /** Handlers for the volume endpoints. */
 export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndpoints, Call> {
   const { volumes, nodeDirectory, queue, links, access, transfers, backups, sizes } = deps;
-  const { replications, staleCopies, restores, moves } = deps;
+  const { replications, staleCopies, restores, moves, operations } = deps;
   const usersOf = (name: string) =>
     listedUserIds(specUsers({ ...deps, tasks: queue.dispatcher }, 'volumes', name));
   const nodeOf = ({ nodeId }: VolumeRecord) => nodeDirectory.list().find(({ id }) => id === nodeId);
@@ -191,11 +217,13 @@ export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndp
     volume: VolumeRecord,
     replicated = replications.list(),
     backedUp = backups.list(),
+    recent = operations.list(),
   ): VolumeView => {
     const offering = candidatesFor(volume).find(
       ({ id }) => sizes.of({ ...volume, nodeId: id }) !== null,
     );
     const replication = replicated.find((one) => one.volumes.includes(volume.name));
+    const own = recent.filter((it) => it.volumes.includes(volume.name));
     const covering = backedUp.filter(({ data }) => data.includes(volume.name));
     const node = nodeOf(volume);
     return {
@@ -212,7 +240,7 @@ export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndp
       ...(volume.standIn && { stands_in_for: volume.standIn.source }),
       ...(replication && { replication }),
       ...(volume.setAsideFrom && { set_aside_from: volume.setAsideFrom }),
-      operation: transfers.latest(volume.name),
+      operation: own.find(({ state }) => state === 'running') ?? own.at(-1) ?? null,
       created_at: isoTime(volume.createdAt),
     };
   };
@@ -224,11 +252,8 @@ export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndp
         candidatesFor(volume).map(({ id }) => ({ ...volume, nodeId: id })),
       );
       await sizes.refresh([...volumes.all.filter(isReachable), ...sought], deps.stopping);
-      const [replicated, backedUp] = [replications.list(), backups.list()];
-      const all = [
-        ...volumes.all.map((volume) => view(volume, replicated, backedUp)),
-        ...caches.list(),
-      ];
+      const lists = [replications.list(), backups.list(), operations.list()] as const;
+      const all = [...volumes.all.map((volume) => view(volume, ...lists)), ...caches.list()];
       return all.toSorted((a, b) => compareNames(a.name, b.name));
     },
     move: ({ id, node, stop }, { caller }) => moves.move(caller, id, node, stop).view,
@@ -254,7 +279,11 @@ export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndp
       return {};
     },
     promote: ({ id, last_copy }, { caller }) => replications.promote(caller, id, last_copy).view,
-    operation: ({ id }) => transfers.operation(id),
+    operations: () => operations.list(),
+    operation: ({ id }) => operations.show(id),
+    waitForOperation: ({ id, timeout_ms: timeoutMs = 30_000 }, call) =>
+      operations.wait(id, call.abortSignal(), timeoutMs),
+    cancelOperation: ({ id }, { caller }) => operations.cancel(caller, id),
     remove: async ({ id: name }, call) => {
       const { caller, commit } = call;
       const volume = volumes.find(name);
@@ -263,7 +292,7 @@ export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndp
       await staleCopies.clear(volume);
       const [user = volumes.locations.lockOf(name)] = usersOf(name);
       if (user !== undefined) throw inUse('volume', name, user);
-      transfers.assertNotBusy(name);
+      operations.assertNotBusy(name);
       transfers.assertNotReplicated(name);
       const removed = view(volume);
       // Delete the files first, so that the next user of the name cannot read them.

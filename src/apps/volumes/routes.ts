@@ -61,8 +61,11 @@ export function addVolumeRoutes(
       },
       async ({ caller, params: { id }, query, raw }, reply) => {
         const change = { action: 'volume.export', subject: id };
-        const volume = await audit.change(caller, 'submitter', change, async (_commit, known) =>
-          transfers.authorised(known, id),
+        const { known, volume } = await audit.change(
+          caller,
+          'submitter',
+          change,
+          async (_commit, it) => ({ known: it, volume: transfers.authorised(it, id) }),
         );
         disableIdleTimeout(raw);
         const headers = {
@@ -72,7 +75,7 @@ export function addVolumeRoutes(
         return await sendChunks(
           reply,
           headers,
-          (...to) => transfers.export(volume, query, ...to),
+          (...to) => transfers.export(known, volume, query, ...to),
           stopping,
         );
       },

@@ -33,5 +33,19 @@ export function define(program: MusterCommand, run: Run): void {
     .remoteAction(run(async () => forEachName((await actions()).removeVolume)));
 
   defineVolumeTransfers(volumes, run);
+
+  const operations = () => import('./operations.ts');
+  leaf(volumes, 'operations', 'list running and recent backups, restores and other operations', [
+    ['muster volumes operations', 'with their progress or their error'],
+  ]).remoteAction(run(async () => (await operations()).listOperations));
+
+  leaf(volumes, 'wait <name>', 'wait for an operation, by its id or the name of its application', [
+    ['muster volumes wait shop', 'exits with 1 unless the operation succeeds'],
+  ]).remoteAction(run(async () => (await operations()).waitOperation));
+
+  leaf(volumes, 'cancel <name>', 'cancel an operation, by its id or the name of its application', [
+    ['muster volumes cancel shop', 'the services that it stopped start again'],
+  ]).remoteAction(run(async () => (await operations()).cancelOperation));
+
   defineGrants(volumes, 'volume', run);
 }

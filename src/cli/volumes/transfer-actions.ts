@@ -5,7 +5,6 @@ import { access, constants, open, rename, rm } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
 import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
-import { setTimeout as delay } from 'node:timers/promises';
 import { createGunzip, createGzip } from 'node:zlib';
 import type {
   DataBackupView,
@@ -28,6 +27,7 @@ import { suggestProjectFiles } from '../compose/recover-files.ts';
 import { confirm, confirmingLosses, requireConfirmation } from '../prompt.ts';
 import { viewOf } from '../render/column.ts';
 import { untilSettled, withInterruptNote } from '../services/deployment.ts';
+import { operationView, printWarnings, untilSucceeded } from './operations.ts';
 import { withPassword } from './repository-password.ts';
 
 type Arguments = readonly string[];
@@ -50,18 +50,6 @@ interface CopyFlags {
   readonly maxPause?: number;
 }
 
-const pollMs = 250;
-
-const operationView = viewOf<VolumeOperationView>('id', {
-  id: [],
-  volume: { title: 'name' },
-  kind: { title: 'operation' },
-  state: {},
-  error: [],
-  warnings: [],
-  started_at: [],
-});
-
 const withAbsolutePath = (repository: string | undefined) =>
   repository && /^\.\.?(\/|$)/.test(repository) ? resolve(repository) : repository;
 
@@ -74,38 +62,12 @@ function repositoryFields(flags: RepositoryFlags) {
   };
 }
 
-/** Waits for an operation, which continues on the controller if this command is interrupted. */
-async function untilEnded(cli: Cli, started: VolumeOperationView, suggestion?: string) {
-  let operation = started;
-  const note = `muster: stopped waiting, but the ${started.kind} continues; see muster volumes list`;
-  await withInterruptNote(cli, note, async () => {
-    while (operation.state === 'running') {
-      await delay(pollMs);
-      operation = await cli.request('GET /volume-operations/:id', { id: operation.id });
-    }
-  });
-  const { kind, volume, error } = operation;
-  if (error !== null)
-    throw new MusterError('CONFLICT', `the ${kind} of ${volume} failed`, {
-      details: error,
-      suggestion,
-    });
-  await printWarnings(cli, operation);
-  return operation;
-}
-
 async function follow(cli: Cli, started: VolumeOperationView, stop = false): Promise<void> {
-  await cli.showOne(operationView, await untilEnded(cli, started));
-  if (stop) await untilServicesReady(cli, started.volume);
+  await cli.showOne(operationView, await untilSucceeded(cli, started.id));
+  if (stop) await untilServicesReady(cli, started.name);
 }
 
-async function lastOperation(cli: Cli, volume: string) {
-  return (await cli.request('GET /volumes')).find(({ name }) => name === volume)?.operation;
-}
-
-async function printWarnings(cli: Cli, operation: VolumeOperationView | null | undefined) {
-  for (const warning of operation?.warnings ?? []) await cli.note(`muster: warning: ${warning}`);
-}
+const lastOperation = (cli: Cli, id: string) => cli.request('GET /volume-operations/:id', { id });
 
 /** Like `untilAllReady`, for the services of a project, service or volume. */
 async function untilServicesReady(cli: Cli, volume: string): Promise<number> {
@@ -386,7 +348,7 @@ export async function restoreVolume(
     cli.request('POST /volumes/:id/restore', { id, ...options }),
   );
   await follow(cli, started);
-  const status = await untilServicesReady(cli, started.volume);
+  const status = await untilServicesReady(cli, started.name);
   if (!into) await suggestProjectFiles(cli, id);
   // A backup does not contain its own settings, so a new cluster has no schedule.
   if (
@@ -477,9 +439,9 @@ export async function replicateVolume(
   }
   const started = await cli.request('POST /volumes/:id/replication', { id, ...settings });
   if (failover === 'auto') await cli.note(`muster: warning: ${failoverWarning}`);
-  await untilEnded(
+  await untilSucceeded(
     cli,
-    started,
+    started.id,
     `Muster will retry; to end that, run: muster volumes replicate ${id} --off`,
   );
   const replication = await cli.request('GET /volumes/:id/replication', { id });
@@ -501,9 +463,9 @@ export async function promoteVolume(
     id,
     last_copy: usesLastCopy,
   });
-  await untilEnded(
+  await untilSucceeded(
     cli,
-    started,
+    started.id,
     usesLastCopy ? undefined : 'if the current files are lost, pass --last-copy',
   );
   const after = await cli.request('GET /volumes/:id/replication', { id: before.name });

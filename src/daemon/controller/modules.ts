@@ -224,6 +224,7 @@ export function createControllerModules(
       acme: gateway.acme,
       imageRelay: tasks.operations.images,
       isVolumeEmpty: (volume): Promise<boolean> => volumeTransfers.sizes.isEmpty(volume),
+      holdOn: (service): string | undefined => volumeTransfers.holdOn(service),
       identities,
       secrets: secrets.secrets,
     }),

@@ -22,8 +22,15 @@ export const omittedFile =
  */
 const tarEndBytes = 1024;
 
+/** Makes the size of the files at `snapshotPaths.directory` the total of the job's progress. */
+export function estimateSize(mounts: readonly string[], { meter }: JobStreams): void {
+  const command = ['du', '-sb', snapshotPaths.directory] as const;
+  meter?.estimateTotal((streams) => runSandboxed({ command, mounts }, streams));
+}
+
 /** Outputs the files that `mounts` put at `snapshotPaths.directory`. */
 export function pack(mounts: readonly string[], streams: JobStreams): Promise<void> {
+  estimateSize(mounts, streams);
   const command = ['tar', '-cS', ...tarOptions, '-C', snapshotPaths.directory, '.'] as const;
   return runSandboxed(
     { command, mounts, tolerated: { status: 1, lines: changedFile } },

@@ -11,7 +11,7 @@ import { openSharedPath } from '../mounts/bind-mounts.ts';
 import { MountStage } from '../mounts/mount-stage.ts';
 import type { WorkerDriver } from '../ports.ts';
 import { activate } from './activation.ts';
-import { pack, unpack } from './archives.ts';
+import { estimateSize, pack, unpack } from './archives.ts';
 import { CopyDirectory, copyStep } from './copy-directory.ts';
 import { mappedInodes, thawListed, type Writer, whileFrozen } from './freezer.ts';
 import { type JobStreams, runSandboxed, warnOfTrustedXattrs } from './job-sandbox.ts';
@@ -115,15 +115,17 @@ export class VolumeCopies {
     }
     using copy = await this.#open(job.id);
     switch (job.action) {
-      case 'snapshot':
+      case 'snapshot': {
+        using _disk = streams.meter?.watchDisk(volumes.path);
         return await this.#snapshot(job, copy, streams, place);
+      }
       case 'send': {
         const { changed_since: since } = job;
         const args = since === undefined ? [] : [this.#secondsBefore(since)];
-        return await runSandboxed(
-          copyStep('send', args, await this.mountData(job, place)),
-          streams,
-        );
+        const mounts = await this.mountData(job, place);
+        // Only the first round sends everything.
+        if (since === 0) estimateSize(mounts, streams);
+        return await runSandboxed(copyStep('send', args, mounts), streams);
       }
       case 'pack':
         return await pack(await this.mountData(job, place), streams);

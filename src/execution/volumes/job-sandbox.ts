@@ -14,6 +14,7 @@ import { sendSignal } from '../../lib/system/process-table.ts';
 import { startProgram, systemPath } from '../../lib/system/programs.ts';
 import { serviceUids } from '../../lib/system/service-users.ts';
 import { isSeccompArchitecture, seccompFilter } from '../runtimes/bubblewrap/seccomp.ts';
+import type { JobMeter } from './job-meter.ts';
 
 export interface SandboxedCommand {
   readonly command: readonly [string, ...string[]];
@@ -41,6 +42,7 @@ export interface JobStreams {
   readonly output?: ((chunk: Buffer) => Promise<void>) | undefined;
   /** Receives each line of the error output. */
   readonly warn?: ((line: string) => void) | undefined;
+  readonly meter?: JobMeter | undefined;
   readonly signal: AbortSignal;
 }
 

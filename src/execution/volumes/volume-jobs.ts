@@ -15,6 +15,7 @@ import { MountStage } from '../mounts/mount-stage.ts';
 import type { VolumeJobs, WorkerDriver } from '../ports.ts';
 import { changedFile, omittedFile, pack, unpack } from './archives.ts';
 import { VolumeCopies } from './copies.ts';
+import { JobMeter } from './job-meter.ts';
 import {
   type JobStreams,
   runSandboxed,
@@ -77,7 +78,20 @@ export class SandboxedVolumeJobs implements VolumeJobs {
       input.destroy();
       resume();
     });
+    // Under backpressure, only the latest report is kept, and precedes the next data.
+    let unsent: Buffer | undefined;
+    const sendReport = () => {
+      if (!unsent || frames.destroyed || frames.writableNeedDrain) return;
+      frames.write(unsent);
+      unsent = undefined;
+    };
+    const meter = new JobMeter(this.#deps.clock, (progress) => {
+      unsent = encodeFrame('progress', JSON.stringify(progress));
+      sendReport();
+    });
     const output = async (chunk: Buffer) => {
+      meter.add(chunk.length);
+      sendReport();
       for (let start = 0; start < chunk.length; start += frameBytesMax) {
         ended.signal.throwIfAborted();
         if (!frames.write(encodeFrame('data', chunk.subarray(start, start + frameBytesMax))))
@@ -95,7 +109,7 @@ export class SandboxedVolumeJobs implements VolumeJobs {
       if (summaryLine.test(line) || warnings.length > warningsMax) return;
       warnings.push(warnings.length < warningsMax ? line.slice(0, 300) : 'and more');
     };
-    void this.#runCounted(job, { input, output, warn, signal: ended.signal }, share)
+    void this.#runCounted(job, { input, output, warn, meter, signal: ended.signal }, share)
       .then(
         () => encodeFrame('done', warnings.join('\n')),
         (error: unknown) => encodeFailure(toMusterError(error)),
@@ -108,12 +122,13 @@ export class SandboxedVolumeJobs implements VolumeJobs {
   }
 
   async #runCounted(job: VolumeJob, streams: JobStreams, share: string | undefined): Promise<void> {
-    if (this.#running >= driverLimits.volumeJobsMax)
-      throw new MusterError('RESOURCE_EXHAUSTED', 'too many volume operations on the node');
     // The name of the job among the users of a volume. It is also the key of its mount stage.
     const place = join(this.#deps.volumes.path, `job-${randomUUID()}`);
     this.#running += 1;
     try {
+      await using _ = streams.meter;
+      if (this.#running > driverLimits.volumeJobsMax)
+        throw new MusterError('RESOURCE_EXHAUSTED', 'too many volume operations on the node');
       await this.#run(job, streams, place, share);
     } finally {
       this.#running -= 1;
@@ -156,8 +171,10 @@ export class SandboxedVolumeJobs implements VolumeJobs {
       }
       case 'export':
         return await pack(await this.#read(job, place, streams), reading);
-      case 'import':
+      case 'import': {
+        using _ = streams.meter?.watchDisk(dirname(volumes.path));
         return await volumes.replace(job.name, place, (directory) => unpack(directory, streams));
+      }
       case 'exec': {
         const key = { taskId: job.task_id, attempt: job.attempt };
         const timeoutMs = driverLimits.preBackupCommandMsMax;
@@ -180,8 +197,10 @@ export class SandboxedVolumeJobs implements VolumeJobs {
     const isLocking = job.action === 'backup' || job.action === 'forget';
     using _ = await this.#deps.volumes.lock(isLocking ? [this.#hostName(job)] : []);
     const restic = await this.#openRepository(job, place, share);
-    const { input, output, warn, signal } = streams;
+    const { input, output, warn, meter, signal } = streams;
     if (job.action === 'dump') {
+      if (job.content !== 'manifest')
+        meter?.estimateTotal((own) => restic(['stats', '--no-lock', '--json', job.snapshot], own));
       if (job.content === 'directory') return await this.#restore(job, restic, streams, place);
       return await restic(['dump', '--no-lock', job.snapshot, snapshotPaths[job.content]], {
         output,
@@ -203,9 +222,9 @@ export class SandboxedVolumeJobs implements VolumeJobs {
     const mounts = await this.#copies.mountData(job.data, place);
     const tolerated = { status: 3, lines: changedFile };
     await restic(
-      ['backup', ...own, snapshotPaths.directory],
-      { warn, signal },
-      { mounts, tolerated },
+      ['backup', '--quiet=false', ...own, snapshotPaths.directory],
+      { warn, signal, output: async (chunk) => meter?.readRestic(String(chunk)) },
+      { mounts, tolerated, env: { RESTIC_PROGRESS_FPS: '1' } },
     );
     // restic skips sockets without a message.
     const sockets = 'find /data -type s 2>/dev/null | sed "s/$/: socket ignored/" >&2';
@@ -216,7 +235,7 @@ export class SandboxedVolumeJobs implements VolumeJobs {
   async #restore(
     { snapshot, into }: Job<'dump'>,
     restic: Restic,
-    { output, warn, signal }: JobStreams,
+    { output, warn, meter, signal }: JobStreams,
     place: string,
   ) {
     const { volumes } = this.#deps;
@@ -228,12 +247,14 @@ export class SandboxedVolumeJobs implements VolumeJobs {
       setsOwners: true,
       tolerated: { status: 1, lines: omittedFile },
     };
-    const fill = (path: string, stop = signal) =>
-      restic(
+    const fill = async (path: string, stop = signal) => {
+      using _ = meter?.watchDisk(path);
+      await restic(
         [],
         { warn, signal: stop },
         { ...options, mounts: ['--bind', path, `/restore${snapshotPaths.directory}`] },
       );
+    };
     if (into) return await this.#copies.fill(into, signal, fill);
     try {
       await volumes.replace(name, place, fill);
@@ -293,9 +314,9 @@ export class SandboxedVolumeJobs implements VolumeJobs {
         {
           ...access,
           command,
-          env,
           hostName: this.#hostName(job),
           ...options,
+          env: { ...env, ...options.env },
           mounts: [...access.mounts, ...mounts],
         },
         streams,

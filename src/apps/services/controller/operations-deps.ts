@@ -40,6 +40,8 @@ export interface ServiceOperationsDeps
   readonly clock: Clock;
   imageByDigest: ImageByDigest;
   isVolumeEmpty(volume: ServiceVolume): Promise<boolean>;
+  /** Describes the operation on its data that keeps a service stopped. */
+  holdOn(service: string): string | undefined;
   openSecret(name: string): string;
   /** See `Secrets.digestOf`. */
   digestOf(this: void, text: string): string;

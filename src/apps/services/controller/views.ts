@@ -50,7 +50,8 @@ export class ServiceViews {
     return {
       name: service.name,
       ...status,
-      reason: wait?.reason ?? status.reason ?? problems[0] ?? null,
+      reason:
+        this.#deps.holdOn(service.name) ?? wait?.reason ?? status.reason ?? problems[0] ?? null,
       ...(service.isStopped &&
         service.outdatedGeneration === service.generation && {
           reason:

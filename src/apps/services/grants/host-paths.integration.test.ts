@@ -119,9 +119,9 @@ test('a share is neither copied nor promoted after its grant is revoked', async 
   assert.match(await errorOfRound('old'), refusal);
   const { id }: { id: string } = (await bob(20, 'volumes/old/promote', { last_copy: true })).json
     .data;
-  const { transfers } = cluster.modules.volumeTransfers;
+  const { operations } = cluster.modules.volumeTransfers;
   assert.match(
-    await until('the promotion fails', () => transfers.operation(id).error ?? undefined),
+    await until('the promotion fails', () => operations.show(id).error ?? undefined),
     refusal,
   );
 });

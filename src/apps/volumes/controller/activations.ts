@@ -5,11 +5,14 @@
 import { errorText, MusterError } from '../../../lib/errors.ts';
 import { printable } from '../../../lib/printable.ts';
 import { type Repeater, repeat } from '../../../lib/repeat.ts';
-import type { Activation } from '../controller.ts';
+import type { Activation, VolumeRecord } from '../controller.ts';
 import type { ApplicationDeps } from './applications.ts';
-import type { Warnings } from './transfers.ts';
+import type { Tracker, Warnings } from './operations.ts';
 
 const [retryMs, unusedRetryMs] = [5000, 3_600_000];
+/** After a start of the controller, a node may need this long to reconnect. */
+const reconnectMsMax = 120_000;
+const pollMs = 100;
 
 export class Activations {
   readonly #deps: ApplicationDeps;
@@ -62,7 +65,8 @@ export class Activations {
   }
 
   /** Applies a stored activation, and names the files that were set aside. */
-  async apply(activation: Activation): Promise<Warnings> {
+  async apply(activation: Activation, { begin }: Tracker): Promise<Warnings> {
+    begin('putting the data in place');
     try {
       return await this.#once(activation);
     } catch (error) {
@@ -72,6 +76,21 @@ export class Activations {
         `${activation.name} stays stopped while Muster retries to write its data`,
         { details: errorText(error) },
       );
+    }
+  }
+
+  /** Like `apply`, for an activation of an earlier leader, which the loop is already repeating. */
+  async resume(id: string, tracker: Tracker): Promise<Warnings> {
+    const { volumes, clock } = this.#deps;
+    const deadlineMs = clock.now() + reconnectMsMax;
+    const asides = volumes.activations.get(id)?.asides ?? [];
+    tracker.begin('putting the data in place');
+    for (;;) {
+      tracker.signal.throwIfAborted();
+      const activation = volumes.activations.get(id);
+      if (!activation) return asides.filter(({ name }) => volumes.find(name)).map(asideText);
+      if (clock.now() > deadlineMs) return await this.apply(activation, tracker);
+      await new Promise<void>((resolve) => clock.after(pollMs, resolve));
     }
   }
 
@@ -98,9 +117,9 @@ export class Activations {
     services.replan();
     queue.volumesChanged();
     staleCopies.wake();
-    return kept.map(
-      ({ name, setAsideFrom }) =>
-        `the earlier files of ${setAsideFrom} are kept as the volume ${name}`,
-    );
+    return kept.map(asideText);
   }
 }
+
+const asideText = ({ name, setAsideFrom }: VolumeRecord) =>
+  `the earlier files of ${setAsideFrom} are kept as the volume ${name}`;

@@ -9,6 +9,7 @@ import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
 import { partNamesOf } from '../../../execution/volumes/model/jobs.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { suggestionFor } from '../../../lib/suggestions.ts';
+import { unlessAborted } from '../../../lib/unless-aborted.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import type { Services } from '../../services/controller/services.ts';
 import { locatedSpec } from '../../services/model/data-location.ts';
@@ -26,6 +27,7 @@ import {
 } from '../model/application.ts';
 import type { ReplicationRecord } from '../model/replication.ts';
 import type { Content } from './copier.ts';
+import type { Tracker } from './operations.ts';
 import type { TransferDeps, VolumeTransfers } from './transfers.ts';
 
 export interface ApplicationDeps extends TransferDeps {
@@ -294,7 +296,7 @@ export class Applications {
   async whileStopped<Result>(
     application: Application,
     purpose: string,
-    signal: AbortSignal,
+    { signal, begin }: Tracker,
     work: () => Promise<Result>,
   ): Promise<Result> {
     const { volumes, services, transfers, queue, stopping } = this.#deps;
@@ -317,7 +319,9 @@ export class Applications {
     for (const { name } of application.services) stopped.add(name);
     for (const name of application.volumes) locations.locks.set(name, purpose);
     try {
-      for (const source of selectParts(application, ['*'])) await transfers.rounds.get(source);
+      begin('stopping the services');
+      for (const source of selectParts(application, ['*']))
+        await unlessAborted(transfers.rounds.get(source), signal);
       // A service may write to its database while it stops.
       const isOnline = this.nodesOf(application).every((id) => queue.dispatcher.node(id)?.online);
       for (const group of [

@@ -1,16 +1,18 @@
 /** Tests backups through the CLI, with a real controller and a scripted node. */
+
 import assert from 'node:assert/strict';
 import { afterEach, test } from 'node:test';
 import { until } from '../../../../tests/support/until.ts';
 import { runCli } from '../../../cli/testing.ts';
 import { startCluster } from '../../../daemon/testing/setup.ts';
+import { encodeFrame } from '../../../execution/volumes/model/jobs.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { setsOf } from '../model/backup-format.ts';
 import { storageNode } from '../testing.ts';
 
 const { cluster, client } = await startCluster();
 const node = await storageNode(cluster, 'nas');
-const { backups } = cluster.modules.volumeTransfers;
+const { backups, operations } = cluster.modules.volumeTransfers;
 const key = await cluster.key('admin');
 afterEach(() => {
   node.intercept = () => undefined;
@@ -134,4 +136,45 @@ test('the secret of a backup cannot be removed, and is replaced only with confir
   assert.equal((await set('second', { confirm_losses: true })).status, 200);
   await muster('backup vault --off');
   await muster('secrets remove VAULT');
+});
+
+/** Lets the transfer of each backup report some progress, and then never end. */
+function stallBackups(): void {
+  node.intercept = (job, frames) => {
+    if (job.action !== 'backup') return undefined;
+    frames.write(encodeFrame('progress', JSON.stringify({ bytes: 1024, total_bytes: 4096 })));
+    return new Promise(() => {});
+  };
+}
+
+const untilStalled = (name: string) =>
+  until('the transfer has stalled', () =>
+    operations.running.some((it) => it.name === name && it.progress?.bytes),
+  );
+
+test('a stalled backup is visible, and its cancellation starts the services again', async () => {
+  await deploy('slow');
+  stallBackups();
+  const waiting = muster('backup slow --to /slow --stop', 1);
+  await untilStalled('slow');
+  assert.match(
+    await muster('why slow'),
+    /stopped for the backup of slow: saving to nas:.slow, 1 KiB of 4 KiB.*volumes cancel/s,
+  );
+  assert.match(await muster('volumes operations'), /slow +backup +running/);
+  assert.match(await muster('volumes show slow-data'), /operation.state\W+running/i);
+  const stranger = { key: await cluster.key('submitter'), json: {} };
+  assert.equal(
+    (await client.call('POST', '/api/v1/volume-operations/slow/cancel', stranger)).status,
+    403,
+  );
+  await muster('volumes cancel slow');
+  assert.match(await waiting, /the backup of slow was cancelled by/);
+  assert.equal(recordsOf('slow')[0]?.error, undefined);
+  await muster('wait slow');
+
+  await post('volumes/slow/backup');
+  await untilStalled('slow');
+  await muster('backup slow --off');
+  assert.match(await muster('volumes wait slow', 1), /was cancelled/);
 });

@@ -11,6 +11,7 @@ import { shellWords } from '../../../lib/command-text.ts';
 import { errorText, MusterError, reworded, toMusterError } from '../../../lib/errors.ts';
 import { type Owned, ownedBy, ownedByCluster } from '../../../lib/principals.ts';
 import { printable } from '../../../lib/printable.ts';
+import { unlessAborted } from '../../../lib/unless-aborted.ts';
 import { isoTime, isoTimeOrNull } from '../../../lib/wall-time.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import {
@@ -47,8 +48,8 @@ import { type Manifest, setsOf } from '../model/backup-format.ts';
 import { expiredSets, isShorter, planPruning, snapshotsOf } from '../model/retention.ts';
 import type { Definitions } from './definitions.ts';
 import type { MoveDeps } from './moves.ts';
+import type { Operation, Tracker, Warnings } from './operations.ts';
 import type { BackupPlace, Repositories, SetPlace } from './repositories.ts';
-import type { Operation, Warnings } from './transfers.ts';
 
 export interface BackupDeps extends MoveDeps {
   readonly store: Store;
@@ -91,18 +92,18 @@ export class VolumeBackups {
   }
 
   #checkIn(delayMs: number): void {
-    const { clock, transfers, links, applications } = this.#deps;
+    const { clock, operations, links, applications } = this.#deps;
     this.#cancelCheck = clock.after(delayMs, () => {
       this.#checkIn(checkMs);
       // The retries of one repository must not starve the schedule of another.
       for (const record of this.active.toSorted((a, b) => (a.endedAt ?? 0) - (b.endedAt ?? 0))) {
-        if ((dueAt(record) ?? Infinity) > clock.wallNow() || transfers.isBusy(record.name))
+        if ((dueAt(record) ?? Infinity) > clock.wallNow() || operations.isBusy(record.name))
           continue;
         const application = this.#dataOf(record);
         const isOnline = applications
           .nodesOf(application)
           .every((id) => links.get(id) !== undefined);
-        if (isOnline && !applications.isHeld(application)) this.#start(record.name, [record]);
+        if (isOnline && !applications.isHeld(application)) this.#start(record, [record]);
       }
     });
   }
@@ -199,7 +200,7 @@ export class VolumeBackups {
 
   /** Saves the settings in the request, if it has any, and starts a backup. */
   async backUp(request: BackupRequest, caller: AuthenticatedCaller, commit: AuditedCommit) {
-    const { transfers, applications, access, store } = this.#deps;
+    const { operations, applications, access, store } = this.#deps;
     const {
       id: name,
       confirm_losses: isConfirmed,
@@ -209,7 +210,7 @@ export class VolumeBackups {
     const anchor = this.#anchorOf(caller, name);
     const owned = this.#ownerOf(anchor);
     if (owned) access.require(caller, 'volume.manage', owned);
-    transfers.assertNotBusy(name);
+    operations.assertNotBusy(name);
     const own = this.active.filter((it) => it.name === name);
     if (changes.to === undefined && own.length === 0) throw noSettings(name);
     const named = changes.to === undefined ? undefined : this.#knownAt(name, changes.to);
@@ -218,7 +219,7 @@ export class VolumeBackups {
       const saved = this.#saved(caller, name);
       const records = named ? [named] : regularOf(saved);
       for (const record of records) applications.authorise(caller, this.#dataOf(record));
-      return this.#start(name, records);
+      return this.#start(saved[0], records);
     }
     const to = changes.to ?? this.#onlyRepository(caller, name);
     const known = this.#knownAt(name, to);
@@ -239,7 +240,7 @@ export class VolumeBackups {
         [],
         [known ? this.#records.put(key, known) : this.#records.delete(key)],
       );
-    return this.#start(name, [record], undo);
+    return this.#start(record, [record], undo);
   }
 
   /** Like `find`, but ignores the settings that an earlier owner of the name has left. */
@@ -304,7 +305,7 @@ export class VolumeBackups {
   ): Promise<void> {
     const { name } = record;
     const { backupRepositoriesMax, volumeBackupsMax } = serviceLimits;
-    this.#deps.transfers.assertNotBusy(name);
+    this.#deps.operations.assertNotBusy(name);
     const own = this.active.filter((it) => it.name === name);
     if (own.find((it) => keyOf(it) === keyOf(record)) !== known)
       throw new MusterError('CONFLICT', `the backup of ${name} has changed meanwhile; try again`);
@@ -383,6 +384,9 @@ export class VolumeBackups {
       [],
       selected.map((it) => this.#records.delete(keyOf(it))),
     );
+    const { operations } = this.#deps;
+    const running = operations.running.find((it) => it.name === name && it.kind === 'backup');
+    if (running && selected.length === records.length) operations.cancel(caller, running.id);
   }
 
   #saved(caller: AuthenticatedCaller, name: string): readonly [BackupRecord, ...BackupRecord[]] {
@@ -494,31 +498,48 @@ export class VolumeBackups {
   }
 
   /** Backs up to each repository in turn, even if one fails. */
-  #start(name: string, records: readonly BackupRecord[], undo?: () => Promise<unknown>): Operation {
-    return this.#deps.transfers.start('backup', name, async () => {
-      const warnings: string[] = [];
-      const failures: MusterError[] = [];
-      for (const record of records) {
-        try {
-          warnings.push(...(await this.#runInTurn(record, undo)));
-        } catch (error) {
-          if (records.length === 1) throw error;
-          const message = `${this.#repositoryOf(record)}: ${toMusterError(error).message}`;
-          failures.push(reworded(error, { message }));
+  #start(
+    anchor: Anchor & Owned,
+    records: readonly BackupRecord[],
+    undo?: () => Promise<unknown>,
+  ): Operation {
+    const { operations, applications, services } = this.#deps;
+    const covers = applications.withUsers(ownDataOf(anchor, services.all));
+    return operations.start(
+      { kind: 'backup', name: anchor.name, by: anchor, covers },
+      async (tracker) => {
+        const warnings: string[] = [];
+        const failures: MusterError[] = [];
+        for (const record of records) {
+          try {
+            warnings.push(...(await this.#runInTurn(record, tracker, undo)));
+          } catch (error) {
+            if (records.length === 1 || tracker.signal.aborted) throw error;
+            const message = `${this.#repositoryOf(record)}: ${toMusterError(error).message}`;
+            failures.push(reworded(error, { message }));
+          }
         }
-      }
-      if (failures.length > 0)
-        throw new MusterError('CONFLICT', failures.map(errorText).join('; '));
-      return [...new Set(warnings)];
-    });
+        if (failures.length > 0)
+          throw new MusterError('CONFLICT', failures.map(errorText).join('; '));
+        return [...new Set(warnings)];
+      },
+    );
   }
 
   /** @param undo Restores the previous settings, if the new ones turn out to be unusable. */
-  async #runInTurn(record: BackupRecord, undo?: () => Promise<unknown>): Promise<Warnings> {
+  async #runInTurn(
+    record: BackupRecord,
+    tracker: Tracker,
+    undo?: () => Promise<unknown>,
+  ): Promise<Warnings> {
     const key = `${record.repository.nodeId} ${record.repository.location}`;
     const set = randomUUID().slice(0, 8);
-    const work = Promise.resolve(this.#turns.get(key)).then(() => this.#run(record, set));
-    const turn = work.catch(() => undefined);
+    const earlier = this.#turns.get(key);
+    tracker.begin(`waiting for ${this.#repositoryOf(record)}`);
+    const work = unlessAborted(earlier, tracker.signal).then(() => this.#run(record, set, tracker));
+    const turn = Promise.allSettled([earlier, work]).then(() => {
+      if (this.#turns.get(key) === turn) this.#turns.delete(key);
+    });
     this.#turns.set(key, turn);
     try {
       const result = await work;
@@ -531,14 +552,11 @@ export class VolumeBackups {
           details: errorText(error),
         });
       }
+      const failure = { error: printable(errorText(error)), isTooLarge: error instanceof TooLarge };
+      // A cancelled backup has not failed, and is not repeated until it is due again.
       if (!this.#deps.stopping.aborted)
-        await this.#recordEnd(record, {
-          error: printable(errorText(error)),
-          isTooLarge: error instanceof TooLarge,
-        });
+        await this.#recordEnd(record, tracker.signal.aborted ? {} : failure);
       throw error;
-    } finally {
-      if (this.#turns.get(key) === turn) this.#turns.delete(key);
     }
   }
 
@@ -553,14 +571,14 @@ export class VolumeBackups {
     if (this.#records.get(keyOf(record)) !== record) return;
     const { error: _earlier, failures = 0, ...rest } = record;
     const endedAt = clock.wallNow();
-    const result =
-      end.error === undefined
-        ? { succeededAt: endedAt, repository: { ...record.repository, mustExist: true } }
-        : { failures: failures + 1 };
+    const repository = { ...record.repository, mustExist: true };
+    const result = end.snapshot
+      ? { ...rest, succeededAt: endedAt, repository }
+      : { ...record, ...(end.error && { failures: failures + 1 }) };
     await commitWith().commit(
       store,
       [],
-      [this.#records.put(keyOf(record), { ...rest, endedAt, ...end, ...result })],
+      [this.#records.put(keyOf(record), { ...result, ...end, endedAt })],
     );
   }
 
@@ -570,8 +588,10 @@ export class VolumeBackups {
   }
 
   /** The retention never applies to the snapshots of another cluster. */
-  async #ownSnapshots(place: BackupPlace) {
-    return (await this.#deps.repositories.list(place)).filter((it) => it.hostname === this.#host);
+  async #ownSnapshots(place: BackupPlace, signal?: AbortSignal) {
+    return (await this.#deps.repositories.list(place, signal)).filter(
+      (it) => it.hostname === this.#host,
+    );
   }
 
   #placeOf(record: BackupRecord): BackupPlace {
@@ -583,22 +603,25 @@ export class VolumeBackups {
     return { name, repository, nodeId };
   }
 
-  async #run(record: BackupRecord, set: string) {
-    const { applications, repositories, stopping } = this.#deps;
+  async #run(record: BackupRecord, set: string, tracker: Tracker) {
+    const { applications, repositories } = this.#deps;
+    const { signal } = tracker;
     const { name, stops } = record;
     const place = { ...this.#placeOf(record), host: this.#host, set };
     // Do not stop the services again while the repository is still unavailable.
     if (stops && record.error !== undefined)
-      await repositories.list(place).catch((error: unknown) => {
+      await repositories.list(place, signal).catch((error: unknown) => {
         if (toMusterError(error).code === 'UNAVAILABLE' || isUnusable(error)) throw error;
       });
-    await this.#runPreCommand(record);
-    const save = () => this.#saveData(record, place);
+    await this.#runPreCommand(record, tracker);
+    const save = () => this.#saveData(record, place, tracker);
     const { manifest, warnings } = await (stops
-      ? applications.whileStopped(this.#affectedBy(record), `the backup of ${name}`, stopping, save)
+      ? applications.whileStopped(this.#affectedBy(record), `the backup of ${name}`, tracker, save)
       : save());
-    await repositories.saveManifest(place, manifest);
-    const spared = await this.#prune(record, place).catch((error: unknown) => {
+    tracker.begin('completing the snapshot');
+    await repositories.saveManifest(place, manifest, signal);
+    tracker.begin('deleting old snapshots');
+    const spared = await this.#prune(record, place, signal).catch((error: unknown) => {
       throw new MusterError(
         'CONFLICT',
         'the snapshot was saved, but old ones could not be deleted',
@@ -616,12 +639,16 @@ export class VolumeBackups {
   }
 
   /** Returns the number of expired backups that stay, because their deletion needs confirmation. */
-  async #prune(record: BackupRecord, place: SetPlace): Promise<number> {
-    const snapshots = await this.#ownSnapshots(place);
+  async #prune(record: BackupRecord, place: SetPlace, signal: AbortSignal): Promise<number> {
+    const snapshots = await this.#ownSnapshots(place, signal);
     const { expired, incomplete } = planPruning(snapshots, record.retention, place.set);
     // One backup may always replace another.
     const deleted = record.isRetentionInForce || expired.length === 1 ? expired : [];
-    await this.#deps.repositories.forget(place, [...deleted.flatMap(snapshotsOf), ...incomplete]);
+    await this.#deps.repositories.forget(
+      place,
+      [...deleted.flatMap(snapshotsOf), ...incomplete],
+      signal,
+    );
     return expired.length - deleted.length;
   }
 
@@ -639,8 +666,8 @@ export class VolumeBackups {
     });
   }
 
-  async #saveData(record: BackupRecord, place: SetPlace) {
-    const { applications, copier, repositories, volumes, nodeDirectory, stopping } = this.#deps;
+  async #saveData(record: BackupRecord, place: SetPlace, tracker: Tracker) {
+    const { applications, copier, repositories, volumes, nodeDirectory } = this.#deps;
     using temporary = await copier.temporary(place.nodeId);
     const data = this.#dataOf(record);
     const { omitted, ...definition } = await this.#definitionOf(record);
@@ -662,7 +689,7 @@ export class VolumeBackups {
       isIdle ? ['*'] : record.live,
     );
     const source = { ...content, id: temporary.id, pauseMsMax: record.pauseMsMax };
-    const copy = await copier.snapshot(source, stopping).catch((error: unknown) => {
+    const copy = await copier.snapshot(source, tracker).catch((error: unknown) => {
       const { code } = toMusterError(error);
       if (code !== 'TIMEOUT' && code !== 'RESOURCE_EXHAUSTED') throw error;
       throw new TooLarge(code, `cannot take a consistent copy of ${record.name}`, {
@@ -679,7 +706,7 @@ export class VolumeBackups {
         (it) => `${it} is not in the backup; back it up separately`,
       ),
       ...copy.omissions,
-      ...(await repositories.saveData(place, source)),
+      ...(await repositories.saveData(place, source, tracker)),
     ];
     if (isIdle && mayChange() && selectParts(without(data, record.live), ['*']).length > 0)
       throw new MusterError('CONFLICT', `${record.name} was started during its backup; try again`);
@@ -755,15 +782,18 @@ export class VolumeBackups {
   }
 
   /** Waits for a replica in which the pre-backup command can run. */
-  async #replicaFor({ service: name, ownerId }: NonNullable<BackupRecord['preCommand']>) {
-    const { services, queue, clock, stopping } = this.#deps;
+  async #replicaFor(
+    { service: name, ownerId }: NonNullable<BackupRecord['preCommand']>,
+    signal: AbortSignal,
+  ) {
+    const { services, queue, clock } = this.#deps;
     const deadlineMs = clock.now() + serviceLimits.preBackupWaitMsMax;
     const failure = (problem: string, step: string) =>
       new MusterError('CONFLICT', `the pre-backup command cannot run, because ${name} ${problem}`, {
         details: `${step}, or remove the command with --no-pre-command`,
       });
     for (;;) {
-      stopping.throwIfAborted();
+      signal.throwIfAborted();
       const service = services.find(name);
       if (service?.ownerId !== ownerId)
         throw failure(
@@ -780,11 +810,15 @@ export class VolumeBackups {
     }
   }
 
-  async #runPreCommand({ reader, preCommand }: BackupRecord): Promise<void> {
-    const { services, queue, jobs, stopping, access, identities } = this.#deps;
+  async #runPreCommand(
+    { reader, preCommand }: BackupRecord,
+    { signal, begin }: Tracker,
+  ): Promise<void> {
+    const { services, queue, jobs, access, identities } = this.#deps;
     if (preCommand === undefined) return;
+    begin(`waiting for ${preCommand.service} to be ready`);
     using _ = services.keepAwake(services.find(preCommand.service)?.id);
-    const { service, replica } = await this.#replicaFor(preCommand);
+    const { service, replica } = await this.#replicaFor(preCommand, signal);
     if (
       !access.may(
         access.ownerOf(reader, identities.lastingRoleOf(reader)),
@@ -800,9 +834,10 @@ export class VolumeBackups {
         },
       );
     const { id: task_id, attempt, nodeId } = replica;
+    begin('running the pre-backup command');
     await jobs.run(
       { nodeId, job: { action: 'exec', task_id, attempt, command: preCommand.command } },
-      stopping,
+      signal,
     );
   }
 }

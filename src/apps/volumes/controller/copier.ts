@@ -1,4 +1,5 @@
 /** Runs the jobs of a consistent copy: a snapshot on the source, and its transfer to another node. */
+
 import { randomUUID } from 'node:crypto';
 import type { NodeDirectory } from '../../../core/nodes/controller/directory.ts';
 import { type DataVersion, parseVersions } from '../../../execution/volumes/model/data-versions.ts';
@@ -15,6 +16,7 @@ import type { Volumes } from '../controller.ts';
 import type { Copy } from '../model/replication.ts';
 import { parseSnapshotReport } from '../model/snapshot-report.ts';
 import type { NodeJobs, PlacedJob } from './node-jobs.ts';
+import type { Tracker } from './operations.ts';
 import type { StaleCopies } from './stale-copies.ts';
 
 interface Deps {
@@ -130,7 +132,7 @@ export class Copier {
     throw new MusterError('UNAVAILABLE', 'the node sent an invalid response');
   }
 
-  async snapshot(source: Source, signal: AbortSignal): Promise<Copy> {
+  async snapshot(source: Source, { signal, begin, report }: Tracker): Promise<Copy> {
     const {
       id,
       fromId,
@@ -151,9 +153,10 @@ export class Copier {
       pause_ms_max: pauseMsMax,
     } as const;
     const omissions: string[] = [];
+    begin('taking a consistent copy');
     const startedAt = clock.wallNow();
     const { pausing, taken } = parseSnapshotReport(
-      await jobs.read({ nodeId: fromId, job, accounts }, signal, omissions),
+      await jobs.read({ nodeId: fromId, job, accounts }, signal, omissions, report),
     );
     if (!pausing || !taken)
       throw new MusterError('UNAVAILABLE', 'the node sent an invalid response');
@@ -177,18 +180,19 @@ export class Copier {
     source: Source,
     toId: string,
     previous: Copy | null,
-    signal: AbortSignal,
+    tracker: Tracker,
   ): Promise<Copy> {
     const { id, fromId, names, paths, live, accounts, versioned } = source;
-    const copy = await this.snapshot(source, signal);
+    const copy = await this.snapshot(source, tracker);
     const omissions = [...copy.omissions];
     const versions = versioned
-      ? await this.sourceVersions(fromId, versioned, signal, omissions)
+      ? await this.sourceVersions(fromId, versioned, tracker.signal, omissions)
       : [];
     // A temporary copy has one generation, and a replication updates the older of two.
     const since = { changed_since: (versioned ? previous?.baseTime : previous?.sourceTime) ?? 0 };
     const generation = versioned && { versions, prepares_next: !source.isFinal };
     for (const isLast of [false, true]) {
+      tracker.begin(`copying to ${this.#deps.nodeDirectory.live(toId)?.name}`);
       const warnings = await this.#deps.jobs.pipe(
         {
           nodeId: fromId,
@@ -196,7 +200,7 @@ export class Copier {
           job: { action: 'send', id, names, paths, live, ...(!isLast && since) },
         },
         { nodeId: toId, job: { action: 'receive', id, is_last: isLast, ...generation } },
-        signal,
+        tracker,
       );
       omissions.push(...warnings);
     }

@@ -7,7 +7,7 @@ import { randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
 import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
-import { ownedByCluster } from '../../../lib/principals.ts';
+import { ownedBy, ownedByCluster } from '../../../lib/principals.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import type { Step } from '../../../platform/store/controller/collection.ts';
 import { specUsers } from '../../services/controller/spec-references.ts';
@@ -17,8 +17,8 @@ import { planDataMove } from '../model/relocation.ts';
 import type { Copy } from '../model/replication.ts';
 import type { Activations } from './activations.ts';
 import type { ApplicationDeps, Applications } from './applications.ts';
+import type { Operation, OperationContext, Warnings } from './operations.ts';
 import { obstaclesTo } from './standby.ts';
-import type { Operation, Warnings } from './transfers.ts';
 
 export interface MoveDeps extends ApplicationDeps {
   readonly applications: Applications;
@@ -78,7 +78,7 @@ export class Moves {
 
   /** Starts to move an application that is not replicated. */
   move(caller: AuthenticatedCaller, name: string, node: string, mayStop = false): Operation {
-    const { applications, transfers, copier } = this.#deps;
+    const { applications, transfers, operations, copier } = this.#deps;
     const anchor = applications.require(name);
     const application = this.#applicationOf(anchor);
     applications.authorise(caller, application);
@@ -90,8 +90,14 @@ export class Moves {
     const fromId = applications.nodesOf(application).find((id) => id !== toId);
     if (fromId === undefined)
       throw new MusterError('CONFLICT', `${name} has no data outside ${node}`);
+    const subject = {
+      kind: 'move',
+      name,
+      by: ownedBy(caller.principal),
+      covers: application,
+    } as const;
     if (!applications.isMember(fromId))
-      return transfers.start('move', name, () => this.#adopt(anchor, fromId, toId));
+      return operations.start(subject, (context) => this.#adopt(anchor, fromId, toId, context));
     const running = application.services.filter(
       (it) => applications.replicasOf({ services: [it] }).length > 0,
     );
@@ -103,8 +109,8 @@ export class Moves {
     for (const id of [fromId, toId]) copier.assertAble(id);
     // A stopped service may be deployed again with other placement rules.
     if (running.length > 0) this.assertMovable({ anchor, fromId, toId });
-    return transfers.start('move', name, () =>
-      this.#move(caller, { anchor, fromId, toId }, running.length > 0),
+    return operations.start(subject, (context) =>
+      this.#move(caller, { anchor, fromId, toId }, running.length > 0, context),
     );
   }
 
@@ -113,8 +119,9 @@ export class Moves {
     caller: AuthenticatedCaller,
     route: Pick<Relocation, 'anchor' | 'fromId' | 'toId'>,
     isInUse: boolean,
+    context: OperationContext,
   ): Promise<Warnings> {
-    const { applications, copier, staleCopies, stopping } = this.#deps;
+    const { applications, copier, staleCopies } = this.#deps;
     const { anchor, fromId, toId } = route;
     const left = this.#applicationOf(anchor).volumes;
     using temporary = await copier.temporary(fromId, toId);
@@ -130,7 +137,7 @@ export class Moves {
         fromId,
         isFinal && !previous ? ['*'] : [],
       );
-      const copy = await copier.round({ ...content, id, isFinal }, toId, previous, stopping);
+      const copy = await copier.round({ ...content, id, isFinal }, toId, previous, context);
       warnings.push(...copy.omissions);
       return copy;
     };
@@ -143,7 +150,7 @@ export class Moves {
       : null;
     const notes = await this.relocate(
       { ...route, id, copy: first, finalCopy: () => round(first, true), confirm: () => [] },
-      stopping,
+      context,
     );
     // A request that fails is retried.
     for (const name of left)
@@ -152,8 +159,13 @@ export class Moves {
   }
 
   /** Takes over the volumes of a removed node from the node as which its machine has joined again. */
-  async #adopt(anchor: Anchor, fromId: string, nodeId: string): Promise<Warnings> {
-    const { applications, volumes, services, jobs, staleCopies, stopping } = this.#deps;
+  async #adopt(
+    anchor: Anchor,
+    fromId: string,
+    nodeId: string,
+    context: OperationContext,
+  ): Promise<Warnings> {
+    const { applications, volumes, services, jobs, staleCopies } = this.#deps;
     const application = this.#applicationOf(anchor);
     const lost = application.volumes
       .flatMap((name) => volumes.find(name) ?? [])
@@ -161,7 +173,9 @@ export class Moves {
     const names = lost.flatMap(({ name, isUnused }) => (isUnused ? [] : name));
     for (const name of names) await staleCopies.clear({ name, nodeId });
     const found =
-      names.length > 0 ? await jobs.measure(nodeId, names, stopping) : new Map<string, number>();
+      names.length > 0
+        ? await jobs.measure(nodeId, names, context.signal)
+        : new Map<string, number>();
     const missing = names.filter((name) => !found.has(name));
     if (missing.length > 0)
       throw new MusterError(
@@ -171,12 +185,13 @@ export class Moves {
           details: 'join that machine again, or use muster restore',
         },
       );
-    await applications.whileStopped(application, `the move of ${anchor.name}`, stopping, () => {
+    await applications.whileStopped(application, `the move of ${anchor.name}`, context, () => {
       const current = this.#applicationOf(anchor).services;
       const standIns = lost.flatMap(({ standIn }) => standIn ?? []);
       return volumes.commit([
         ...lost.flatMap((it) => volumes.stepsToPlace({ ...it, nodeId }, true)),
         ...services.stepsToMove(current, { nodeId, standIns }),
+        context.stepToCommit(),
       ]);
     });
     staleCopies.wake();
@@ -185,7 +200,8 @@ export class Moves {
     );
   }
 
-  async relocate(relocation: Relocation, signal: AbortSignal): Promise<Warnings> {
+  async relocate(relocation: Relocation, context: OperationContext): Promise<Warnings> {
+    const { signal } = context;
     const { applications, activations, volumes, copier, staleCopies, transfers } = this.#deps;
     const { id, anchor, fromId, toId, finalCopy } = relocation;
     const token = randomUUID();
@@ -210,7 +226,7 @@ export class Moves {
     return await applications.whileStopped(
       application,
       `the move of ${anchor.name}`,
-      signal,
+      context,
       async () => {
         const content = applications.contentOf(anchor, application, fromId);
         const written = content.paths.filter(({ source }) =>
@@ -225,6 +241,7 @@ export class Moves {
           throw new MusterError('CONFLICT', `there is no complete copy of ${anchor.name} yet`);
         const prepared = this.#plan(relocation, copy, token, fingerprints).activation;
         for (const { name } of prepared.volumes) await staleCopies.clear({ name, nodeId: toId });
+        context.begin('setting the earlier data aside');
         await activations.run(prepared, 'prepare', signal);
         const earlier = transfers.setAsideWarnings(application.volumes);
         // Nothing is awaited from here until the commit.
@@ -237,11 +254,15 @@ export class Moves {
             'CONFLICT',
             `${anchor.name} was changed during its move; try again`,
           );
-        await volumes.commit([...steps, ...relocation.confirm(copy)]);
+        await volumes.commit([
+          ...steps,
+          ...relocation.confirm(copy),
+          context.stepToCommit({ activationId: id }),
+        ]);
         const setAside = transfers
           .setAsideWarnings(copy.volumes)
           .filter((it) => !earlier.includes(it));
-        return [...notes, ...setAside, ...(await activations.apply(activation))];
+        return [...notes, ...setAside, ...(await activations.apply(activation, context))];
       },
     );
   }

@@ -1,4 +1,5 @@
 /** Runs volume jobs on nodes, and connects the output of one job to the input of another. */
+
 import { PassThrough, type Readable } from 'node:stream';
 import type { NodeDirectory } from '../../../core/nodes/controller/directory.ts';
 import type { Logs } from '../../../core/tasks/controller/logs/logs.ts';
@@ -8,6 +9,7 @@ import { hasInput, keepAliveMs, type VolumeJob } from '../../../execution/volume
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { unexpectedCallbackError } from '../../../platform/link/controller/links.ts';
+import type { Tracker } from './operations.ts';
 
 export interface PlacedJob {
   readonly nodeId: string;
@@ -19,6 +21,7 @@ export interface PlacedJob {
 export interface JobStreams {
   readonly input?: Readable;
   readonly output?: (chunk: Buffer) => Promise<void>;
+  readonly report?: Tracker['report'] | undefined;
 }
 
 /** A node that sends nothing for this long has failed. */
@@ -43,9 +46,10 @@ export class NodeJobs {
   async run(
     { nodeId, job, accounts = [] }: PlacedJob,
     signal: AbortSignal,
-    { input, output }: JobStreams = {},
+    { input, output, report }: JobStreams = {},
   ) {
-    const decoder = new JobOutputDecoder();
+    signal.throwIfAborted();
+    const decoder = new JobOutputDecoder(report);
     const silent = new AbortController();
     const watch = () => this.#clock.after(silenceMsMax, () => silent.abort());
     let cancel = watch();
@@ -87,7 +91,12 @@ export class NodeJobs {
   }
 
   /** Returns the output of a job as text, and appends to `warnings`. */
-  async read(job: PlacedJob, signal: AbortSignal, warnings: string[] = []): Promise<string> {
+  async read(
+    job: PlacedJob,
+    signal: AbortSignal,
+    warnings: string[] = [],
+    report?: Tracker['report'],
+  ): Promise<string> {
     const chunks: Buffer[] = [];
     let bytes = 0;
     const output = async (chunk: Buffer) => {
@@ -96,7 +105,7 @@ export class NodeJobs {
         throw new MusterError('PAYLOAD_TOO_LARGE', 'the node’s response is too long');
       chunks.push(chunk);
     };
-    warnings.push(...(await this.run(job, signal, { output })));
+    warnings.push(...(await this.run(job, signal, { output, report })));
     return String(Buffer.concat(chunks));
   }
 
@@ -131,12 +140,17 @@ export class NodeJobs {
    * Passes the output of one job to another, and the reverse too if `from` has an input. An input ends only
    * if the other job has succeeded.
    */
-  async pipe(from: PlacedJob, to: PlacedJob, signal: AbortSignal): Promise<readonly string[]> {
+  async pipe(
+    from: PlacedJob,
+    to: PlacedJob,
+    { signal, report }: Tracker,
+  ): Promise<readonly string[]> {
     const failed = new AbortController();
     const either = AbortSignal.any([signal, failed.signal]);
     const [forward, back] = [channel(either), hasInput(from.job) ? channel(either) : undefined];
     const run = async (job: PlacedJob, reads: typeof back, writes: typeof back) => {
       const streams = {
+        ...(job === from && { report }),
         ...(reads && { input: reads.input }),
         ...(writes && { output: writes.output }),
       };

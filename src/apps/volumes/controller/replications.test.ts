@@ -20,8 +20,10 @@ test('the replication of a removed project names the command that ends it', asyn
     queue: { dispatcher: { node: () => ({ online: true }) } },
     services: { all: [] },
     stopping: new AbortController().signal,
-    transfers: {
-      start: (_kind: string, _name: string, work: () => unknown) => ({ ended: work() }),
+    operations: {
+      start: (_subject: object, work: (context: object) => unknown) => ({
+        ended: work({ signal: new AbortController().signal }),
+      }),
     },
     volumes: {
       activations: new Map(),

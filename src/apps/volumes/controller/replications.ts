@@ -54,8 +54,14 @@ import {
 import { holdText, roundedDuration } from '../model/replication-text.ts';
 import type { Content } from './copier.ts';
 import type { MoveDeps, Moves } from './moves.ts';
+import {
+  type Operation,
+  type OperationContext,
+  type Tracker,
+  untracked,
+  type Warnings,
+} from './operations.ts';
 import { obstaclesTo } from './standby.ts';
-import type { Operation, Warnings } from './transfers.ts';
 
 export interface ReplicationDeps extends MoveDeps {
   images(this: void): Pick<ServiceImages, 'poll'>;
@@ -396,15 +402,24 @@ export class VolumeReplications {
     checkSelection(application, settings.live);
     this.#contentOf(record);
     for (const nodeId of [fromId, toId]) copier.assertAble(nodeId, record.failover);
-    for (const one of [anchor.name, ...application.volumes]) transfers.assertNotBusy(one);
+    for (const one of [anchor.name, ...application.volumes])
+      this.#deps.operations.assertNotBusy(one);
     this.#assertNotPromoting(record);
     this.#deps.moves.assertMovable(record);
     await commit.commit(store, [], [volumes.replications.put(id, record)]);
     this.#delays.delete(id);
-    const operation = transfers.start('replication', anchor.name, () =>
-      this.#run(id, true, [fromId, toId], async (signal) => {
+    const subject = {
+      kind: 'replication',
+      name: anchor.name,
+      by: record,
+      covers: application,
+    } as const;
+    const operation = this.#deps.operations.start(subject, (context) =>
+      this.#runFor(context, id, true, [fromId, toId], async (tracker) => {
+        const { signal } = tracker;
         if (record.failover === 'manual') await this.#unfence(known);
-        const { warnings } = await this.#copy(id, signal, { acceptsSource });
+        const { warnings } = await this.#copy(id, tracker, { acceptsSource });
+        tracker.begin('fetching the images');
         while (!(await this.#prepareImages(id))) signal.throwIfAborted();
         await this.#update(id, { error: null });
         while (!(await this.#fence(this.#get(id)))) {
@@ -604,7 +619,7 @@ export class VolumeReplications {
         return this.#startPromotion(record, 'complete').ended;
       case 'copy':
         return this.#run(id, true, [fromId, toId], async (signal) => {
-          await this.#copy(id, signal);
+          await this.#copy(id, untracked(signal));
           this.#deps.moves.assertMovable(this.#get(id));
           await this.#prepareImages(id);
           await this.#update(id, { error: null });
@@ -625,7 +640,7 @@ export class VolumeReplications {
   }
 
   #factsOf(record: ReplicationRecord): ReplicationFacts {
-    const { clock, transfers, applications, moves, daemonStartedAt } = this.#deps;
+    const { clock, applications, moves, daemonStartedAt } = this.#deps;
     const { id, anchor, fromId, toId } = record;
     const [from, delays, nowMs] = [this.#node(fromId), this.#delaysOf(id), clock.now()];
     const isHeld = applications.isHeld(this.#applicationOf(record));
@@ -651,7 +666,8 @@ export class VolumeReplications {
         nowMs >= delays.round &&
         rounds.length < serviceLimits.replicationRoundsMax &&
         !this.#departing.has(toId),
-      mayPromote: !isHeld && nowMs >= delays.promotion && !transfers.isBusy(anchor.name),
+      mayPromote:
+        !isHeld && nowMs >= delays.promotion && !this.#deps.operations.isBusy(anchor.name),
     };
   }
 
@@ -700,10 +716,25 @@ export class VolumeReplications {
     return result;
   }
 
+  /** Like `#run`, for an operation, whose cancellation aborts the activity. */
+  #runFor(
+    context: OperationContext,
+    id: string,
+    isRound: boolean,
+    nodeIds: readonly string[],
+    work: (context: OperationContext) => Promise<Warnings>,
+  ): Promise<Warnings> {
+    const result = this.#run(id, isRound, nodeIds, (signal) => work({ ...context, signal }));
+    const activity = this.#activities.get(id);
+    const abort = () => activity?.abort.abort(context.signal.reason);
+    context.signal.addEventListener('abort', abort);
+    return result.finally(() => context.signal.removeEventListener('abort', abort));
+  }
+
   /** Runs one round. Rejects with CONFLICT if the copy is held. */
   async #copy(
     id: string,
-    signal: AbortSignal,
+    tracker: Tracker,
     { isFinal = false, acceptsSource = false } = {},
   ): Promise<{ readonly copy: Copy; readonly warnings: Warnings }> {
     const { copier, transfers, applications } = this.#deps;
@@ -718,10 +749,10 @@ export class VolumeReplications {
         record,
         content.paths,
         acceptsSource,
-        signal,
+        tracker.signal,
       );
       const source = { ...record, ...content, isFinal, versioned };
-      const copy = await copier.round(source, record.toId, record.copy, signal);
+      const copy = await copier.round(source, record.toId, record.copy, tracker);
       await this.#update(id, (current) => afterRound(current, copy));
       return { copy, warnings: [...warnings, ...copy.omissions] };
     })();
@@ -799,7 +830,7 @@ export class VolumeReplications {
     { source }: DataVersion,
     signal: AbortSignal,
   ) {
-    const { volumes, jobs, transfers, staleCopies } = this.#deps;
+    const { volumes, jobs, staleCopies } = this.#deps;
     const rotated = volumes.all
       .filter(
         (it) =>
@@ -823,7 +854,11 @@ export class VolumeReplications {
         ...application.services,
         ...this.#deps.applications.replicationsOf(application),
       ];
-      if (users.length === 0 && !transfers.isBusy(name) && volumes.find(name) === volume)
+      if (
+        users.length === 0 &&
+        !this.#deps.operations.isBusy(name) &&
+        volumes.find(name) === volume
+      )
         await volumes.discard(volume);
     }
     staleCopies.wake();
@@ -905,33 +940,40 @@ export class VolumeReplications {
     return isReady;
   }
 
-  #startPromotion({ id, anchor, fromId, toId }: ReplicationRecord, mode: PromotionMode): Operation {
-    return this.#deps.transfers.start('promotion', anchor.name, () => {
+  #startPromotion(record: ReplicationRecord, mode: PromotionMode): Operation {
+    const { id, anchor, fromId, toId } = record;
+    const subject = { name: anchor.name, by: record, covers: this.#applicationOf(record) };
+    return this.#deps.operations.start({ kind: 'promotion', ...subject }, (context) => {
       if (mode !== 'complete')
         this.#activities.get(id)?.abort.abort(new MusterError('CONFLICT', 'a promotion has begun'));
-      return this.#run(id, false, mode === 'complete' ? [fromId, toId] : [toId], (signal) =>
-        this.#promote(id, mode, signal),
+      return this.#runFor(
+        context,
+        id,
+        false,
+        mode === 'complete' ? [fromId, toId] : [toId],
+        (own) => this.#promote(id, mode, own),
       );
     });
   }
 
   /** Has the standby fetch the images and most of the changes, while the services still run. */
-  async #prepareHandOver(id: string, signal: AbortSignal): Promise<void> {
+  async #prepareHandOver(id: string, tracker: Tracker): Promise<void> {
     const { toId, overruns } = this.#get(id);
     if (!this.#acceptsWork(toId))
       throw new MusterError(
         'CONFLICT',
         `the node ${this.#node(toId)?.name} is drained, stopping or not lent`,
       );
-    while (!(await this.#prepareImages(id))) signal.throwIfAborted();
+    tracker.begin('fetching the images');
+    while (!(await this.#prepareImages(id))) tracker.signal.throwIfAborted();
     if (overruns) return;
-    await this.#copy(id, signal).catch((error: unknown) => {
+    await this.#copy(id, tracker).catch((error: unknown) => {
       // The final round needs no pause.
       if (toMusterError(error).code !== 'TIMEOUT') throw error;
     });
   }
 
-  async #promote(id: string, mode: PromotionMode, signal: AbortSignal): Promise<Warnings> {
+  async #promote(id: string, mode: PromotionMode, context: OperationContext): Promise<Warnings> {
     const { volumes, transfers, copier, moves, queue, events, clock, log } = this.#deps;
     const record = this.#get(id);
     const { anchor, fromId, toId } = record;
@@ -940,7 +982,7 @@ export class VolumeReplications {
     copier.assertAble(transfers.storageNode(toId));
     // On request, the last copy is promoted even if a service cannot start, because that recovers the data.
     if (mode !== 'last-copy') moves.assertMovable(record);
-    if (isComplete) await this.#prepareHandOver(id, signal);
+    if (isComplete) await this.#prepareHandOver(id, context);
     else if (record.copy === null)
       throw new MusterError('CONFLICT', `there is no complete copy of ${anchor.name} yet`);
     const from = this.#node(fromId);
@@ -957,10 +999,10 @@ export class VolumeReplications {
         volumes.replications.put(id, this.#promoted(this.#get(id), isComplete ? null : copy)),
       ];
     };
-    const finalCopy = async () => (await this.#copy(id, signal, { isFinal: true })).copy;
+    const finalCopy = async () => (await this.#copy(id, context, { isFinal: true })).copy;
     try {
       const relocation = { ...this.#get(id), finalCopy: isComplete ? finalCopy : null, confirm };
-      return [...obstacles, ...(await moves.relocate(relocation, signal))];
+      return [...obstacles, ...(await moves.relocate(relocation, context))];
     } finally {
       // The promotion is in effect once it is stored, even if its activation must be repeated.
       const { promotion: cause, fromId: nodeId } = this.#get(id);

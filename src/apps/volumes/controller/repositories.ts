@@ -33,7 +33,7 @@ import {
 } from '../model/backup-format.ts';
 import type { ApplicationDeps } from './applications.ts';
 import type { Content } from './copier.ts';
-import type { Warnings } from './transfers.ts';
+import type { Tracker, Warnings } from './operations.ts';
 
 export interface RepositoryDeps extends ApplicationDeps {
   readonly secrets: Pick<Secrets, 'find' | 'open'>;
@@ -268,14 +268,14 @@ export class Repositories {
     };
   }
 
-  async list(place: BackupPlace): Promise<ResticSnapshots> {
-    const { jobs, stopping } = this.#deps;
+  async list(place: BackupPlace, signal = this.#deps.stopping): Promise<ResticSnapshots> {
+    const { jobs } = this.#deps;
     const job = {
       action: 'snapshots',
       name: place.name,
       repository: this.#opened(place.repository),
     } as const;
-    return parseSnapshots(await jobs.read({ ...placeOf(place), job }, stopping));
+    return parseSnapshots(await jobs.read({ ...placeOf(place), job }, signal));
   }
 
   #backupJob({ name, set, host, repository }: SetPlace, content: keyof typeof snapshotPaths) {
@@ -292,9 +292,11 @@ export class Repositories {
   saveData(
     place: SetPlace,
     { id, names, paths, live, accounts }: Content & { readonly id: string },
+    tracker: Tracker,
   ): Promise<Warnings> {
-    const { jobs, stopping } = this.#deps;
+    const { jobs } = this.#deps;
     const [data, to] = [{ id, names, paths, live }, placeOf(place)];
+    tracker.begin(`saving to ${this.describe(place.repository)}`);
     // The job `snapshot` has checked `accounts`, which need no access to the repository.
     if (to.nodeId === place.nodeId)
       return jobs.run(
@@ -303,17 +305,18 @@ export class Repositories {
           accounts: to.accounts.length > 0 ? to.accounts : accounts,
           job: { ...this.#backupJob(place, 'directory'), data },
         },
-        stopping,
+        tracker.signal,
+        { report: tracker.report },
       );
     return jobs.pipe(
       { nodeId: place.nodeId, accounts, job: { action: 'pack', ...data } },
       { ...to, job: this.#backupJob(place, 'archive') },
-      stopping,
+      tracker,
     );
   }
 
-  async saveManifest(place: SetPlace, manifest: Manifest): Promise<void> {
-    const { jobs, blobs, stopping } = this.#deps;
+  async saveManifest(place: SetPlace, manifest: Manifest, signal: AbortSignal): Promise<void> {
+    const { jobs, blobs } = this.#deps;
     const line = Buffer.from(`${JSON.stringify(manifest)}\n`);
     if (
       line.length > serviceLimits.backupManifestBytesMax ||
@@ -337,7 +340,7 @@ export class Repositories {
     }
     const input = Readable.from(content(), { objectMode: false }).on('error', () => {});
     try {
-      await jobs.run({ ...placeOf(place), job: this.#backupJob(place, 'manifest') }, stopping, {
+      await jobs.run({ ...placeOf(place), job: this.#backupJob(place, 'manifest') }, signal, {
         input,
       });
     } catch (error) {
@@ -347,15 +350,15 @@ export class Repositories {
     }
   }
 
-  async forget(place: BackupPlace, ids: readonly string[]): Promise<void> {
-    const { jobs, stopping } = this.#deps;
+  async forget(place: BackupPlace, ids: readonly string[], signal: AbortSignal): Promise<void> {
+    const { jobs } = this.#deps;
     const snapshots = ids.slice(0, prunedMax);
     const job = {
       action: 'forget',
       repository: this.#opened(place.repository),
       snapshots,
     } as const;
-    if (snapshots.length > 0) await jobs.run({ ...placeOf(place), job }, stopping);
+    if (snapshots.length > 0) await jobs.run({ ...placeOf(place), job }, signal);
   }
 
   /** Returns the manifest of a backup, and stores its blobs as uploads of the caller. */
@@ -383,8 +386,9 @@ export class Repositories {
     place: BackupPlace,
     { data: snapshot, content }: BackupSet,
     id: string,
+    tracker: Tracker,
   ): Promise<Warnings> {
-    const { jobs, stopping } = this.#deps;
+    const { jobs } = this.#deps;
     const job = {
       action: 'dump',
       repository: this.#opened(place.repository),
@@ -392,12 +396,15 @@ export class Repositories {
       content,
     } as const;
     const from = placeOf(place);
+    tracker.begin(`reading from ${this.describe(place.repository)}`);
     if (from.nodeId === place.nodeId && content === 'directory')
-      return jobs.run({ ...from, job: { ...job, into: id } }, stopping);
+      return jobs.run({ ...from, job: { ...job, into: id } }, tracker.signal, {
+        report: tracker.report,
+      });
     return jobs.pipe(
       { ...from, job },
       { nodeId: place.nodeId, job: { action: 'unpack', id } },
-      stopping,
+      tracker,
     );
   }
 }

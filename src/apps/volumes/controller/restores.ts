@@ -37,8 +37,8 @@ import {
 } from '../model/backup-format.ts';
 import { type BackupDeps, type VolumeBackups } from './backups.ts';
 import type { PlannedDefinition } from './definitions.ts';
+import type { Operation, OperationContext, Warnings } from './operations.ts';
 import type { BackupPlace } from './repositories.ts';
-import type { Operation, Warnings } from './transfers.ts';
 
 interface Deps extends BackupDeps {
   readonly backups: VolumeBackups;
@@ -132,7 +132,7 @@ export class Restores {
 
   /** Rejects, without stopping any service, if the backup or its deployment is not acceptable. */
   async restore(caller: AuthenticatedCaller, request: RestoreRequest): Promise<Operation> {
-    const { repositories, definitions, transfers, secrets } = this.#deps;
+    const { repositories, definitions, operations, secrets } = this.#deps;
     const { id: name, into, snapshot: wanted = '' } = request;
     if (request.part !== undefined && into === undefined)
       throw new MusterError('INVALID_ARGUMENT', '--part requires --into');
@@ -174,9 +174,13 @@ export class Restores {
         ? volumeReceiver(manifest, request)
         : this.#receiversOf(manifest, anchor, nodeId, definition);
     const plan = { caller, anchor, nodeId, definition, receivers };
-    this.#authorise(plan);
-    return transfers.start('restore', anchor.name, async () => {
-      const warnings = await this.#run(plan, { ...place, nodeId }, set);
+    const subject = {
+      name: anchor.name,
+      by: ownedBy(caller.principal),
+      covers: this.#authorise(plan),
+    };
+    return operations.start({ kind: 'restore', ...subject }, async (context) => {
+      const warnings = await this.#run(plan, { ...place, nodeId }, set, context);
       // Comparing any other secret would let a forged backup test guesses of its value.
       const differing = manifest.secrets.filter(
         (it) =>
@@ -305,39 +309,40 @@ export class Restores {
     });
   }
 
-  async #run(plan: Plan, place: BackupPlace, set: BackupSet): Promise<Warnings> {
-    const {
-      copier,
-      repositories,
-      applications,
-      activations,
-      staleCopies,
-      transfers,
-      store,
-      stopping,
-    } = this.#deps;
+  async #run(
+    plan: Plan,
+    place: BackupPlace,
+    set: BackupSet,
+    context: OperationContext,
+  ): Promise<Warnings> {
+    const { copier, repositories, applications, activations, staleCopies, transfers, store } =
+      this.#deps;
     const { anchor, nodeId, definition } = plan;
     if (definition) await untilPrepared(definition.requireImages, () => stopping.throwIfAborted());
     using temporary = await copier.temporary(nodeId);
-    const warnings = await repositories.loadData(place, set, temporary.id);
+    const warnings = await repositories.loadData(place, set, temporary.id, context);
     const activation = this.#activationOf(plan, temporary.id);
-    await activations.run(activation, 'check', stopping);
+    await activations.run(activation, 'check', context.signal);
     const affected = this.#authorise(plan);
     using _ = applications.lockPaths(affected, replacedPathsOf(activation));
     return await applications.whileStopped(
       affected,
       `the restore of ${anchor.name}`,
-      stopping,
+      context,
       async () => {
         const earlier = transfers.setAsideWarnings(affected.volumes);
         for (const { name } of activation.volumes) await staleCopies.clear({ name, nodeId });
-        await activations.run(activation, 'prepare', stopping);
-        const commit = commitWith().with(() => this.#stepsOf(plan, activation));
+        context.begin('setting the earlier data aside');
+        await activations.run(activation, 'prepare', context.signal);
+        const commit = commitWith().with(() => [
+          ...this.#stepsOf(plan, activation),
+          context.stepToCommit({ activationId: activation.id }),
+        ]);
         await (definition ? definition.apply(commit) : commit.commit(store, []));
         const setAside = transfers
           .setAsideWarnings(affected.volumes)
           .filter((it) => !earlier.includes(it));
-        return [...warnings, ...setAside, ...(await activations.apply(activation))];
+        return [...warnings, ...setAside, ...(await activations.apply(activation, context))];
       },
     );
   }

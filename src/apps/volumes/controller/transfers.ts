@@ -1,12 +1,5 @@
-/**
- * Exports and imports volumes, and tracks all operations on data.
- *
- * Invariants: a volume has at most one operation at a time. An exclusive operation runs while no task is
- * placed with the volume. Operations exist only in memory, so a restart of the controller ends them, and
- * any services that they stopped start again.
- */
+/** Exports and imports volumes. An import runs while no task is placed with its volume. */
 
-import { randomUUID } from 'node:crypto';
 import type { Readable } from 'node:stream';
 import type { Authoriser } from '../../../cluster/access/controller.ts';
 import type { NodeDirectory } from '../../../core/nodes/controller/directory.ts';
@@ -18,8 +11,7 @@ import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
 import { ownedBy } from '../../../lib/principals.ts';
-import { printable } from '../../../lib/printable.ts';
-import { isoTime } from '../../../lib/wall-time.ts';
+import { unlessAborted } from '../../../lib/unless-aborted.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import type { Links } from '../../../platform/link/controller/links.ts';
 import { noSuch } from '../../../platform/store/controller/collection.ts';
@@ -31,6 +23,7 @@ import type { VolumeRecord, Volumes } from '../controller.ts';
 import { applicationOf } from '../model/application.ts';
 import type { Copier } from './copier.ts';
 import type { JobStreams, NodeJobs } from './node-jobs.ts';
+import type { DataOperations, Tracker, Warnings } from './operations.ts';
 import type { StaleCopies } from './stale-copies.ts';
 
 export interface TransferDeps extends TaskCreators {
@@ -38,6 +31,7 @@ export interface TransferDeps extends TaskCreators {
   readonly granted: Pick<GrantedAccess, 'requireShare' | 'misnamedShare' | 'hostPathRefusal'>;
   readonly volumes: Volumes;
   readonly jobs: NodeJobs;
+  readonly operations: DataOperations;
   readonly copier: Copier;
   readonly staleCopies: StaleCopies;
   readonly nodeDirectory: NodeDirectory;
@@ -65,23 +59,12 @@ interface CopyOptions {
   readonly max_pause_ms?: number | undefined;
 }
 
-export type Warnings = readonly string[];
-
-export interface Operation {
-  readonly view: VolumeOperationView;
-  /** Rejects if the operation fails. */
-  readonly ended: Promise<unknown>;
-}
-
 const stopPollMs = 100;
 /** How long an operation waits for the users of a volume to stop. */
 const stopMsMax = 10 * 60_000;
 
 export class VolumeTransfers {
   readonly #deps: TransferDeps;
-  /** The running and the recently ended operations by id, oldest first. */
-  readonly #operations = new Map<string, VolumeOperationView>();
-  readonly #running = new Map<string, VolumeOperationView>();
   /** The volumes of the running exports and imports, whose speed a client controls. */
   readonly #streamed: VolumeRecord[] = [];
 
@@ -90,34 +73,6 @@ export class VolumeTransfers {
 
   constructor(deps: TransferDeps) {
     this.#deps = deps;
-  }
-
-  /** Throws NOT_FOUND. */
-  operation(id: string): VolumeOperationView {
-    const found = this.#operations.get(id);
-    if (found) return found;
-    throw new MusterError('NOT_FOUND', 'there is no such operation', {
-      details: 'the controller may have restarted, which interrupts operations on volumes',
-      suggestion: 'check the volume with `muster volumes list`, and run the command again',
-    });
-  }
-
-  /** The volume's running operation, or else the last one that is still known. */
-  latest(name: string): VolumeOperationView | null {
-    return [...this.#operations.values()].findLast(({ volume }) => volume === name) ?? null;
-  }
-
-  isBusy(name: string): boolean {
-    return this.#running.has(name);
-  }
-
-  /** Throws CONFLICT while the volume has an operation. */
-  assertNotBusy(name: string): void {
-    const running = this.#running.get(name);
-    if (running === undefined) return;
-    throw new MusterError('CONFLICT', `the ${running.kind} of ${name} is still running`, {
-      suggestion: 'wait for it to finish; see: muster volumes list',
-    });
   }
 
   /** Returns a volume that the caller owns. Throws NOT_FOUND or PERMISSION_DENIED. */
@@ -143,60 +98,25 @@ export class VolumeTransfers {
     });
   }
 
-  /** Starts an operation. Throws CONFLICT if the volume already has one. */
-  start(
-    kind: VolumeOperationView['kind'],
-    volume: string,
-    work: () => Promise<Warnings>,
-  ): Operation {
-    this.assertNotBusy(volume);
-    const { clock, log } = this.#deps;
-    const id = randomUUID();
-    const view = {
-      id,
-      kind,
-      volume,
-      state: 'running',
-      error: null,
-      started_at: isoTime(clock.wallNow()),
-    } as const;
-    this.#operations.set(id, view);
-    this.#running.set(volume, view);
-    const [oldest] = this.#operations.values().filter(({ state }) => state !== 'running');
-    if (oldest && this.#operations.size > serviceLimits.volumeOperationsMax)
-      this.#operations.delete(oldest.id);
-    const ended = work().finally(() => this.#running.delete(volume));
-    ended.then(
-      (warnings) =>
-        this.#operations.set(id, {
-          ...view,
-          state: 'succeeded',
-          warnings: warnings.map((line) => printable(line)),
-        }),
-      (cause: unknown) => {
-        const error = printable(errorText(cause));
-        log.warn('a volume operation failed', { kind, volume, problem: error });
-        this.#operations.set(id, { ...view, state: 'failed', error });
-      },
-    );
-    return { view, ended };
-  }
-
   /** Runs `work` while no task uses the volume. Replicas that it stops start again afterwards. */
-  async #exclusively(name: string, work: () => Promise<Warnings>): Promise<Warnings> {
+  async #exclusively(
+    name: string,
+    signal: AbortSignal,
+    work: () => Promise<Warnings>,
+  ): Promise<Warnings> {
     const { volumes, queue, stopping } = this.#deps;
     const { locations } = volumes;
-    const purpose = `the ${this.#running.get(name)?.kind} operation`;
+    const purpose = 'the import operation';
     if (locations.lockOf(name))
       throw new MusterError('CONFLICT', `${locations.lockOf(name)} is using volume ${name}`);
     locations.locks.set(name, purpose);
     try {
       this.#assertStoppable(name, true);
-      await this.rounds.get(name);
+      await unlessAborted(this.rounds.get(name), signal);
       await this.stopAll(
         () => locations.usersOf(name),
         `stopped for ${purpose} on volume ${name}`,
-        stopping,
+        signal,
       );
       return await work();
     } finally {
@@ -212,6 +132,7 @@ export class VolumeTransfers {
     signal: AbortSignal,
   ): Promise<void> {
     const { queue, clock } = this.#deps;
+    signal.throwIfAborted();
     await Promise.allSettled(remaining().map((taskId) => queue.cancel(taskId, reason)));
     const deadlineMs = clock.now() + stopMsMax;
     while (remaining().length > 0) {
@@ -265,7 +186,7 @@ export class VolumeTransfers {
   async #readConsistently(
     { name, nodeId }: VolumeRecord,
     { live, max_pause_ms: pauseMsMax }: CopyOptions,
-    signal: AbortSignal,
+    tracker: Tracker,
     read: (source: { readonly copy?: string }) => Promise<Warnings>,
   ): Promise<Warnings> {
     const { copier } = this.#deps;
@@ -295,7 +216,7 @@ export class VolumeTransfers {
           accounts: [],
           pauseMsMax,
         },
-        signal,
+        tracker,
       )
       .catch(refuse);
     return [...new Set([...omissions, ...(await read({ copy: copy.id }))])];
@@ -321,7 +242,7 @@ export class VolumeTransfers {
     if (onNode.length >= max || own.length >= max / 2) {
       throw new MusterError('RESOURCE_EXHAUSTED', 'too many exports and imports on the node', {
         details: `the limit is ${max}, and half of that per owner`,
-        suggestion: 'wait for one to finish; see: muster volumes list',
+        suggestion: 'wait for one to finish; see: muster volumes operations',
       });
     }
     this.#streamed.push(volume);
@@ -331,6 +252,7 @@ export class VolumeTransfers {
   }
 
   async export(
+    caller: AuthenticatedCaller,
     volume: VolumeRecord,
     options: CopyOptions,
     output: NonNullable<JobStreams['output']>,
@@ -338,12 +260,16 @@ export class VolumeTransfers {
   ) {
     const { name, nodeId } = volume;
     const job = { action: 'export', name } as const;
-    const work = () =>
-      this.#readConsistently(volume, options, signal, (source) =>
-        this.#deps.jobs.run({ nodeId, job: { ...job, ...source } }, signal, { output }),
-      );
+    const { jobs, operations } = this.#deps;
     using _ = this.#claimStream(volume);
-    await this.start('export', name, work).ended;
+    await operations.start({ kind: 'export', ...subjectOf(caller, name) }, (context) => {
+      const tracker = { ...context, signal: AbortSignal.any([signal, context.signal]) };
+      return this.#readConsistently(volume, options, tracker, (source) => {
+        const { begin, report } = tracker;
+        begin('sending the archive');
+        return jobs.run({ nodeId, job: { ...job, ...source } }, tracker.signal, { output, report });
+      });
+    }).ended;
   }
 
   async import(
@@ -355,11 +281,25 @@ export class VolumeTransfers {
   ): Promise<VolumeOperationView> {
     const job = { action: 'import', name } as const;
     const volume = this.#planReplacement(caller, name, options);
-    const work = () => this.#deps.jobs.run({ nodeId: volume.nodeId, job }, signal, { input });
+    const { jobs, operations } = this.#deps;
     using _ = this.#claimStream(volume);
-    const { view, ended } = this.start('import', name, () => this.#replace(volume, work));
+    const { view, ended } = operations.start(
+      { kind: 'import', ...subjectOf(caller, name) },
+      (context) => {
+        const either = AbortSignal.any([signal, context.signal]);
+        return this.#replace(volume, either, () => {
+          context.begin('receiving the archive');
+          // The node replaces the files as soon as it has the whole archive.
+          input.once('end', () => either.aborted || context.stepToCommit().apply());
+          return jobs.run({ nodeId: volume.nodeId, job }, either, {
+            input,
+            report: context.report,
+          });
+        });
+      },
+    );
     await ended;
-    return this.operation(view.id);
+    return operations.show(view.id);
   }
 
   /** Checks a request to create or replace a volume, and returns the record that it will have. */
@@ -414,11 +354,15 @@ export class VolumeTransfers {
   }
 
   /** @param work Writes the volume's files on `volume.nodeId`. */
-  #replace(volume: VolumeRecord, work: () => Promise<Warnings>): Promise<Warnings> {
+  #replace(
+    volume: VolumeRecord,
+    signal: AbortSignal,
+    work: () => Promise<Warnings>,
+  ): Promise<Warnings> {
     const { volumes, staleCopies } = this.#deps;
     const { name, nodeId } = volume;
     const previousId = volumes.find(name)?.nodeId ?? nodeId;
-    return this.#exclusively(name, async () => {
+    return this.#exclusively(name, signal, async () => {
       const earlier = this.setAsideWarnings([name]);
       const warnings: string[] = [];
       const isNew = volumes.find(name) === undefined;
@@ -446,3 +390,9 @@ export class VolumeTransfers {
     );
   }
 }
+
+const subjectOf = ({ principal }: AuthenticatedCaller, name: string) => ({
+  name,
+  by: ownedBy(principal),
+  covers: { services: [], volumes: [name] },
+});

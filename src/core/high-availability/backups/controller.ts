@@ -8,6 +8,7 @@ import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
 import { Mutex } from '../../../lib/mutex.ts';
 import { printable } from '../../../lib/printable.ts';
 import { type Repeater, repeat } from '../../../lib/repeat.ts';
+import { unlessAborted } from '../../../lib/unless-aborted.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
 import type { Call, ControllerContext } from '../../../platform/controller.ts';
 import type { Operations } from '../../../platform/http/api/endpoint.ts';
@@ -377,19 +378,6 @@ export class Backups {
     } finally {
       this.#offer = null;
     }
-  }
-}
-
-/** Stops waiting for work that cannot be aborted, such as a call to a network file system that hangs. */
-async function unlessAborted<Result>(work: Result, signal: AbortSignal): Promise<Awaited<Result>> {
-  const aborted = Promise.withResolvers<never>();
-  const abort = () => aborted.reject(signal.reason);
-  if (signal.aborted) abort();
-  signal.addEventListener('abort', abort);
-  try {
-    return await Promise.race([work, aborted.promise]);
-  } finally {
-    signal.removeEventListener('abort', abort);
   }
 }
 

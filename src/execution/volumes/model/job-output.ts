@@ -1,13 +1,20 @@
 /** Reads the output of a volume job. `jobs.ts` describes its format. */
+
 import { type ErrorCode, errorMeanings, MusterError } from '../../../lib/errors.ts';
-import { frameBytesMax, frameTypes, headerBytes } from './jobs.ts';
+import { matches } from '../../../lib/validate.ts';
+import { frameBytesMax, frameTypes, headerBytes, JobProgress } from './jobs.ts';
 
 /** Decodes the output of a job. The sending node is not trusted to follow the format. */
 export class JobOutputDecoder {
+  readonly #report: (progress: JobProgress) => void;
   #pending: Buffer = Buffer.alloc(0);
   #isDone = false;
   /** What a successful job has omitted: the lines of its `done` frame. */
   warnings: readonly string[] = [];
+
+  constructor(report: (progress: JobProgress) => void = () => {}) {
+    this.#report = report;
+  }
 
   /** Returns the data of the complete frames. Throws the job's error. */
   push(chunk: Buffer): Buffer[] {
@@ -23,7 +30,8 @@ export class JobOutputDecoder {
       if (type === frameTypes.done) {
         this.#isDone = true;
         this.warnings = String(content.subarray(0, 8000)).split('\n').filter(Boolean);
-      } else if (type !== frameTypes.data) throw errorOf(String(content));
+      } else if (type === frameTypes.progress) this.#report(progressOf(String(content)));
+      else if (type !== frameTypes.data) throw errorOf(String(content));
       else if (content.length > 0) data.push(content);
     }
     return data;
@@ -33,6 +41,15 @@ export class JobOutputDecoder {
   end(nodeName = 'the node'): void {
     if (!this.#isDone)
       throw new MusterError('UNAVAILABLE', `${nodeName} did not finish the operation`);
+  }
+}
+
+function progressOf(text: string): JobProgress {
+  try {
+    const parsed: unknown = JSON.parse(text);
+    return matches(JobProgress, parsed) ? parsed : {};
+  } catch {
+    throw invalidOutput();
   }
 }
 

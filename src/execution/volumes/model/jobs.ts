@@ -270,12 +270,20 @@ export async function withResolvedPaths(
   return { job: { ...own, repository: { ...repository, location: path } }, share };
 }
 
+const ByteCount = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
+/** An omitted field keeps its value. */
+export const JobProgress = Type.Object(
+  optional({ bytes: ByteCount, total_bytes: ByteCount }),
+  closed,
+);
+export type JobProgress = Static<typeof JobProgress>;
+
 /**
  * A job's output is a sequence of frames: a type byte, a 32-bit length and the content. The last frame
  * is `done` or `failed`, so an interrupted job cannot be mistaken for a complete one. Empty `data` frames
- * show that the job is still running.
+ * show that the job is still running, and a `progress` frame has a `JobProgress` as JSON.
  */
-export const frameTypes = { data: 0, done: 1, failed: 2 } as const;
+export const frameTypes = { data: 0, done: 1, failed: 2, progress: 3 } as const;
 export const headerBytes = 5;
 export const frameBytesMax = 1 << 20;
 export const keepAliveMs = 5000;

@@ -1,0 +1,13 @@
+/** Waits for operations on data. */
+import type { MusterClient } from '../../src/client/muster-client.ts';
+import { requireSuccess, waitForOperation } from '../../src/client/operations.ts';
+import { request } from './api.ts';
+
+const client: Pick<MusterClient, 'request'> = {
+  request: (route, ...[input]) => request(route, input),
+};
+
+/** Rejects unless the operation succeeds. The operation continues if its form is closed. */
+export async function untilSucceeded({ id }: { readonly id: string }): Promise<void> {
+  requireSuccess(await waitForOperation(client, id));
+}

@@ -1,0 +1,80 @@
+/** Operations on data, with their progress and a button that cancels them. */
+import { progressText } from '../../../src/apps/volumes/model/progress.ts';
+import type { OutputOf } from '../../../src/client/client.ts';
+import { request } from '../../api/api.ts';
+import { useEndpoint } from '../../api/live.ts';
+import { useAction } from '../../api/use-action.ts';
+import { ErrorMessage } from '../../components/feedback.tsx';
+import { PlainTable } from '../../components/plain-table.tsx';
+import { State } from '../../components/state.tsx';
+import { ago, sanitise } from '../../model/format.ts';
+
+type Operation = OutputOf<'GET /volume-operations/:id'>;
+
+/** The number of operations that the table shows, besides older ones that are still running. */
+const recentMax = 10;
+
+export function detailsOf({ progress, error, warnings }: Operation): string {
+  return sanitise(progress ? progressText(progress) : (error ?? warnings.join('; ')));
+}
+
+function CancelButton({
+  operation: { id, kind, state, is_committed },
+}: {
+  readonly operation: Operation;
+}) {
+  const { isBusy, error, run } = useAction();
+  if (state !== 'running' || is_committed) return null;
+  const cancel = async () => void (await request('POST /volume-operations/:id/cancel', { id }));
+  return (
+    <>
+      <button type="button" disabled={isBusy} onClick={() => void run(cancel)}>
+        Cancel the {kind}
+      </button>
+      <ErrorMessage error={error} />
+    </>
+  );
+}
+
+/** The running operations of a project, service or volume. */
+export function RunningOperations({ name }: { readonly name: string }) {
+  const { data } = useEndpoint('GET /volume-operations');
+  const own = (data.value ?? []).filter(
+    (it) => it.state === 'running' && (it.name === name || it.services.includes(name)),
+  );
+  return (
+    <>
+      {own.map((it) => (
+        <div key={it.id} class="notice">
+          The {it.kind} of {it.name} is running: {detailsOf(it)} <CancelButton operation={it} />
+        </div>
+      ))}
+    </>
+  );
+}
+
+export function Operations() {
+  const { data } = useEndpoint('GET /volume-operations');
+  return (
+    <>
+      <div class="title second">
+        <h2>Operations</h2>
+      </div>
+      <PlainTable
+        label="Operations"
+        rows={(data.value ?? [])
+          .toReversed()
+          .filter((it, at) => at < recentMax || it.state === 'running')}
+        keyOf={({ id }) => id}
+        columns={[
+          { title: 'Operation', isLong: true, cell: ({ kind, name }) => `${kind} of ${name}` },
+          { title: 'State', cell: ({ state }) => <State state={state} /> },
+          { title: 'Started', cell: (it) => ago(it.started_at, Date.now()) },
+          { title: 'Details', isLong: true, cell: detailsOf },
+        ]}
+        actions={(operation) => <CancelButton operation={operation} />}
+        empty={<p class="muted">No backup, restore or move has run recently.</p>}
+      />
+    </>
+  );
+}

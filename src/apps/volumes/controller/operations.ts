@@ -1,0 +1,301 @@
+/**
+ * Tracks the operations on data, such as backups, restores and moves.
+ *
+ * States: `running`, and then `succeeded`, `failed` or `cancelled`.
+ *
+ * Invariants: a name has one operation at a time. An operation takes effect in one commit, which also marks
+ * it as committed. Before that, a cancellation or a restart of the controller ends it, and the services that
+ * it stopped start again. Afterwards it can only finish, if necessary under the next leader.
+ */
+
+import { randomUUID } from 'node:crypto';
+import type { Authoriser } from '../../../cluster/access/controller.ts';
+import type { JobProgress } from '../../../execution/volumes/model/jobs.ts';
+import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
+import { Notifier } from '../../../lib/notifier.ts';
+import type { Clock } from '../../../lib/ports/clock.ts';
+import type { Log } from '../../../lib/ports/log.ts';
+import type { Ownership } from '../../../lib/principals.ts';
+import { printable } from '../../../lib/printable.ts';
+import { unlessAborted } from '../../../lib/unless-aborted.ts';
+import { isoTime } from '../../../lib/wall-time.ts';
+import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
+import type { Step } from '../../../platform/store/controller/collection.ts';
+import type { Store, Write } from '../../../platform/store/ports.ts';
+import { serviceLimits } from '../../services/limits.ts';
+import type { VolumeOperationView } from '../api.ts';
+import type { Application } from '../model/application.ts';
+import { progressView, type StepProgress } from '../model/progress.ts';
+
+export type Warnings = readonly string[];
+
+export interface Operation {
+  readonly view: VolumeOperationView;
+  /** Rejects unless the operation succeeds. */
+  readonly ended: Promise<unknown>;
+}
+
+/** The work that follows the commit of an operation. */
+export interface Remainder {
+  readonly activationId?: string;
+}
+
+/** How work is cancelled, and where it reports its progress. */
+export interface Tracker {
+  readonly signal: AbortSignal;
+  /** Starts a step, such as `saving to nas`. */
+  begin(this: void, step: string): void;
+  report(this: void, progress: JobProgress): void;
+}
+
+/** For work that belongs to no operation. */
+export const untracked = (signal: AbortSignal): Tracker => ({ signal, begin() {}, report() {} });
+
+export interface OperationContext extends Tracker {
+  /** Throws if the operation was cancelled. Nothing may be awaited between this call and the commit. */
+  stepToCommit(this: void, remainder?: Remainder): Step;
+}
+
+interface Subject {
+  readonly kind: VolumeOperationView['kind'];
+  readonly name: string;
+  /** The account that may cancel the operation, besides admins. */
+  readonly by: Ownership;
+  readonly covers: Pick<Application, 'services' | 'volumes'>;
+}
+
+interface OperationRecord extends Omit<VolumeOperationView, 'progress' | 'is_committed'> {
+  readonly ownerId: string;
+  /** Set by the commit. */
+  readonly remainder?: Remainder;
+}
+
+interface Deps {
+  readonly store: Pick<Store, 'commit' | 'documents'>;
+  readonly access: Pick<Authoriser, 'require'>;
+  readonly clock: Clock;
+  readonly log: Pick<Log, 'warn'>;
+  /** Aborted when the controller stops. */
+  readonly stopping: AbortSignal;
+}
+
+const collection = 'volume_operations';
+const writeOf = (body: OperationRecord): Write => ({
+  kind: 'document.put',
+  collection,
+  id: body.id,
+  body,
+});
+
+export class DataOperations {
+  readonly #deps: Deps;
+  /** By id, oldest first. It is no `Collection`, because a full store must not prevent an export. */
+  readonly #records = new Map<string, OperationRecord>();
+  readonly #running = new Map<
+    string,
+    { readonly abort: AbortController; progress: StepProgress }
+  >();
+  readonly #ends = new Notifier();
+
+  constructor(deps: Deps) {
+    this.#deps = deps;
+  }
+
+  /** Loads the operations of earlier leaders, and gives each unfinished one its outcome. */
+  async load(finish: (remainder: Remainder, tracker: Tracker) => Promise<Warnings>): Promise<void> {
+    // This class is the only writer of the collection.
+    const stored = (await this.#deps.store.documents(collection)).map(
+      ({ body }) => body as OperationRecord,
+    );
+    for (const record of stored.toSorted((a, b) => a.started_at.localeCompare(b.started_at))) {
+      this.#records.set(record.id, record);
+      if (record.state !== 'running') continue;
+      this.#run(record, async (context) => {
+        if (record.remainder) return await finish(record.remainder, context);
+        throw new MusterError('UNAVAILABLE', 'the controller restarted before it was committed', {
+          suggestion: 'repeat the command',
+        });
+      });
+    }
+  }
+
+  /** Oldest first. */
+  list(): readonly VolumeOperationView[] {
+    return [...this.#records.keys()].map((id) => this.show(id));
+  }
+
+  get running(): readonly VolumeOperationView[] {
+    return [...this.#running.keys()].map((id) => this.show(id));
+  }
+
+  /** @param id An id, or a name, which selects its running or else its last operation. */
+  show(id: string): VolumeOperationView {
+    const { ownerId: _ownerId, remainder, ...record } = this.#find(id);
+    const progress = this.#running.get(record.id)?.progress;
+    return {
+      ...record,
+      is_committed: remainder !== undefined,
+      progress: progress ? progressView(progress, this.#deps.clock.now()) : null,
+    };
+  }
+
+  #find(id: string): OperationRecord {
+    const exact = this.#records.get(id);
+    if (exact) return exact;
+    const named = [...this.#records.values()].filter(({ name }) => name === id);
+    const found = named.find(({ state }) => state === 'running') ?? named.at(-1);
+    if (found) return found;
+    throw new MusterError('NOT_FOUND', 'there is no such operation', {
+      suggestion: 'see: muster volumes operations',
+    });
+  }
+
+  /** Resolves when the operation has ended, the time has passed or the signal is aborted. */
+  async wait(
+    nameOrId: string,
+    signal: AbortSignal,
+    timeoutMs?: number,
+  ): Promise<VolumeOperationView> {
+    const { id } = this.#find(nameOrId);
+    if (!this.#running.has(id)) return this.show(id);
+    const { promise, resolve } = Promise.withResolvers<void>();
+    const unsubscribe = this.#ends.subscribe(() => {
+      if (!this.#running.has(id)) resolve();
+    });
+    const cancelTimer =
+      timeoutMs === undefined ? undefined : this.#deps.clock.after(timeoutMs, resolve);
+    await unlessAborted(promise, signal).catch(() => undefined);
+    unsubscribe();
+    cancelTimer?.();
+    this.#deps.stopping.throwIfAborted();
+    return this.show(id);
+  }
+
+  /** Requests the cancellation. Throws CONFLICT if it is too late. */
+  cancel(caller: AuthenticatedCaller, nameOrId: string): VolumeOperationView {
+    const {
+      id,
+      kind,
+      name,
+      state,
+      remainder,
+      owner,
+      ownerId,
+      started_at: at,
+    } = this.#find(nameOrId);
+    this.#deps.access.require(caller, 'volume.manage', {
+      owner,
+      ownerId,
+      createdAt: Date.parse(at),
+    });
+    if (state === 'succeeded' || state === 'failed')
+      throw new MusterError('CONFLICT', `the ${kind} of ${name} has already ${state}`);
+    if (remainder)
+      throw new MusterError(
+        'CONFLICT',
+        `the ${kind} of ${name} is committed, and can only finish`,
+        {
+          suggestion: `run: muster volumes wait ${name}`,
+        },
+      );
+    this.#running
+      .get(id)
+      ?.abort.abort(new MusterError('CONFLICT', `cancelled by ${caller.principal.actor}`));
+    return this.show(id);
+  }
+
+  isBusy(name: string): boolean {
+    return this.running.some((it) => it.name === name);
+  }
+
+  /** Throws CONFLICT while the name has an operation. */
+  assertNotBusy(name: string): void {
+    const running = this.running.find((it) => it.name === name);
+    if (running === undefined) return;
+    throw new MusterError('CONFLICT', `the ${running.kind} of ${name} is still running`, {
+      suggestion: `run \`muster volumes wait ${name}\` or \`muster volumes cancel ${name}\``,
+    });
+  }
+
+  /** Throws CONFLICT if the name already has an operation. */
+  start(
+    { kind, name, by, covers }: Subject,
+    work: (context: OperationContext) => Promise<Warnings>,
+  ): Operation {
+    this.assertNotBusy(name);
+    const record: OperationRecord = {
+      ...{ id: randomUUID().slice(-12), kind, name, owner: by.owner, ownerId: by.ownerId },
+      services: covers.services.map((it) => it.name),
+      volumes: covers.volumes,
+      state: 'running',
+      error: null,
+      warnings: [],
+      started_at: isoTime(this.#deps.clock.wallNow()),
+      ended_at: null,
+    };
+    this.#save(record);
+    return this.#run(record, work);
+  }
+
+  #run(
+    { id, kind, name }: OperationRecord,
+    work: (context: OperationContext) => Promise<Warnings>,
+  ): Operation {
+    const { clock, log, stopping } = this.#deps;
+    const abort = new AbortController();
+    const running = { abort, progress: { step: 'starting', sinceMs: clock.now() } };
+    this.#running.set(id, running);
+    const signal = AbortSignal.any([stopping, abort.signal]);
+    const context: OperationContext = {
+      signal,
+      begin: (step) => void (running.progress = { step, sinceMs: clock.now() }),
+      report: (progress) => void (running.progress = { ...running.progress, ...progress }),
+      stepToCommit: (remainder = {}) => {
+        signal.throwIfAborted();
+        const before = this.#find(id);
+        const after = { ...before, remainder };
+        const apply = () => {
+          this.#records.set(id, after);
+          return () => void this.#records.set(id, before);
+        };
+        return { write: writeOf(after), apply };
+      },
+    };
+    const end = (outcome: Partial<OperationRecord>) => {
+      // The next leader decides the outcome, from what has reached the store.
+      if (stopping.aborted) return;
+      this.#running.delete(id);
+      this.#save({ ...this.#find(id), ...outcome, ended_at: isoTime(clock.wallNow()) });
+      this.#ends.notify();
+    };
+    const ended = Promise.try(work, context);
+    ended.then(
+      (warnings) => end({ state: 'succeeded', warnings: warnings.map((line) => printable(line)) }),
+      (thrown: unknown) => {
+        const { aborted: isCancelled } = abort.signal;
+        const cause = toMusterError(isCancelled ? abort.signal.reason : thrown);
+        const error = printable([errorText(cause), cause.suggestion ?? []].flat().join('; '));
+        if (!isCancelled)
+          log.warn('a volume operation failed', { kind, volume: name, problem: error });
+        end({ state: isCancelled ? 'cancelled' : 'failed', error });
+      },
+    );
+    return { view: this.show(id), ended };
+  }
+
+  #save(record: OperationRecord): void {
+    const { store, log } = this.#deps;
+    const writes = [writeOf(record)];
+    const oldest = this.#records.values().find(({ state }) => state !== 'running');
+    this.#records.set(record.id, record);
+    if (oldest && this.#records.size > serviceLimits.volumeOperationsMax) {
+      this.#records.delete(oldest.id);
+      writes.push({ kind: 'document.delete', collection, id: oldest.id });
+    }
+    store
+      .commit(writes)
+      .catch((error: unknown) =>
+        log.warn('cannot store the state of a volume operation', { problem: errorText(error) }),
+      );
+  }
+}

@@ -1,0 +1,50 @@
+/** Measures and describes the progress of an operation on data. */
+import type { JobProgress } from '../../../execution/volumes/model/jobs.ts';
+import { formatSize } from '../../../lib/size.ts';
+import { roundedDuration } from './replication-text.ts';
+
+/** The current step of an operation. */
+export interface StepProgress extends JobProgress {
+  readonly step: string;
+  /** Monotonic ms. */
+  readonly sinceMs: number;
+}
+
+/** The rate over a shorter time is mostly that of the start of a program. */
+const rateMsMin = 1000;
+
+/** The rate is the average of the step, so it falls while a transfer stalls. */
+export function progressView(
+  { step, sinceMs, bytes, total_bytes: estimate }: StepProgress,
+  nowMs: number,
+) {
+  const elapsedMs = nowMs - sinceMs;
+  const total = estimate && estimate >= (bytes ?? 0) ? estimate : null;
+  const hasRate = bytes !== undefined && bytes > 0 && elapsedMs >= rateMsMin;
+  return {
+    step,
+    bytes: bytes ?? null,
+    total_bytes: total,
+    bytes_per_second: hasRate ? Math.round((1000 * bytes) / elapsedMs) : null,
+    remaining_ms: hasRate && total ? Math.round(((total - bytes) * elapsedMs) / bytes) : null,
+  };
+}
+
+/** Such as `saving to nas, 1 GiB of 4 GiB, 50 MiB/s, 1m2s left`. */
+export function progressText(progress: ReturnType<typeof progressView>): string {
+  const {
+    step,
+    bytes,
+    total_bytes: total,
+    bytes_per_second: rate,
+    remaining_ms: leftMs,
+  } = progress;
+  return [
+    step,
+    bytes && formatSize(bytes) + (total ? ` of ${formatSize(total)}` : ''),
+    rate && `${formatSize(rate)}/s`,
+    leftMs && `${roundedDuration(leftMs)} left`,
+  ]
+    .filter(Boolean)
+    .join(', ');
+}

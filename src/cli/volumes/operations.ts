@@ -1,0 +1,81 @@
+/** Lists, follows and cancels operations on data. */
+import type { VolumeOperationView } from '../../apps/volumes/api.ts';
+import { progressText } from '../../apps/volumes/model/progress.ts';
+import { requireSuccess, waitForOperation } from '../../client/operations.ts';
+import { printable } from '../../lib/printable.ts';
+import { type Cli, listing, showing } from '../cli.ts';
+import { showStatus } from '../progress.ts';
+import { type Fields, viewOf } from '../render/column.ts';
+import { withInterruptNote } from '../services/deployment.ts';
+
+const fields: Fields<VolumeOperationView> = {
+  id: [],
+  name: {},
+  kind: { title: 'operation' },
+  state: { tone: ({ state }) => (state === 'failed' ? 'danger' : 'plain') },
+  started_at: [],
+  progress: [],
+  owner: [],
+  services: [],
+  volumes: [],
+  is_committed: [],
+  error: [],
+  warnings: [],
+  ended_at: [],
+};
+
+export const operationView = viewOf('id', fields);
+
+export const listOperations = listing(
+  viewOf<VolumeOperationView>('id', {
+    ...fields,
+    id: {},
+    started_at: { title: 'started' },
+    progress: {
+      title: 'details',
+      value: ({ progress, error }) => (progress ? progressText(progress) : error),
+      mayShrink: true,
+    },
+  }),
+  (cli) => cli.request('GET /volume-operations'),
+  'no recent backups, restores, moves or other operations',
+);
+
+export const waitOperation = showing(operationView, async (cli, id) =>
+  untilSucceeded(cli, (await cli.request('GET /volume-operations/:id', { id })).id),
+);
+
+export const cancelOperation = showing(operationView, async (cli, id) =>
+  untilEnded(cli, (await cli.request('POST /volume-operations/:id/cancel', { id })).id),
+);
+
+async function untilEnded(cli: Cli, id: string): Promise<VolumeOperationView> {
+  const status = showStatus(cli);
+  const show = (it: VolumeOperationView | null) =>
+    it?.progress
+      ? status.set(
+          it.progress.step,
+          printable(`${it.kind} of ${it.name}: ${progressText(it.progress)}`),
+        )
+      : status.set('lost', 'muster: the controller is unreachable; waiting for the outcome');
+  const note = `\nmuster: stopped waiting, but the operation continues; run \`muster volumes wait ${id}\` or \`muster volumes cancel ${id}\``;
+  const client = await cli.client();
+  return await withInterruptNote(cli, note, () =>
+    waitForOperation(client, id, show).finally(() => status.end()),
+  );
+}
+
+/**
+ * Shows the progress and the warnings of an operation, which continues if this command is interrupted.
+ * @param suggestion The next step if it fails.
+ */
+export async function untilSucceeded(cli: Cli, id: string, suggestion?: string) {
+  const operation = await untilEnded(cli, id);
+  requireSuccess(operation, suggestion);
+  await printWarnings(cli, operation);
+  return operation;
+}
+
+export async function printWarnings(cli: Cli, { warnings }: VolumeOperationView): Promise<void> {
+  for (const warning of warnings) await cli.note(`muster: warning: ${warning}`);
+}
