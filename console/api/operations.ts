@@ -11,3 +11,12 @@ const client: Pick<MusterClient, 'request'> = {
 export async function untilSucceeded({ id }: { readonly id: string }): Promise<void> {
   requireSuccess(await waitForOperation(client, id));
 }
+
+/** Waits until a change has taken effect, if a snapshot precedes it. */
+export async function untilApplied({
+  operation_id: id,
+}: {
+  readonly operation_id?: string;
+}): Promise<void> {
+  if (id !== undefined) await untilSucceeded({ id });
+}

@@ -8,18 +8,13 @@ import type {
   ProjectView,
   TaskView,
 } from '../../src/client/client.ts';
-import type { MusterClient } from '../../src/client/muster-client.ts';
-import {
-  backUpBeforeUpdate,
-  deleteProject,
-  deleteUnusedCopies,
-} from '../../src/client/projects.ts';
 import { splitWords } from '../../src/lib/command-text.ts';
 import { MusterError } from '../../src/lib/errors.ts';
 import { pick } from '../../src/lib/pick.ts';
 import { changedSettings, type GatewayForm } from '../model/gateway-form.ts';
 import { call, request, unwrapForm } from './api.ts';
 import { upload } from './files.ts';
+import { untilApplied, untilSucceeded } from './operations.ts';
 
 /** The values of the form that deploys a project. */
 export interface ProjectForm {
@@ -45,6 +40,7 @@ export interface ProjectForm {
   readonly isolation?: 'sandbox' | 'container' | undefined;
   readonly allowStorageChange: boolean;
   readonly pull: boolean;
+  readonly skipBackup: boolean;
   readonly forceRecreate: boolean;
   /** The names in a plan's `access` that the user has allowed. */
   readonly allowed: readonly string[];
@@ -77,10 +73,6 @@ export async function storedForm(id: string): Promise<Partial<ProjectForm>> {
   };
 }
 
-export const client: Pick<MusterClient, 'request'> = {
-  request: (route, ...[input]) => request(route, input),
-};
-
 async function sourceOf(form: ProjectForm, gateway: GatewayForm) {
   const [directory, node] = [form.directory.trim(), form.node.trim()];
   const profiles = form.profiles.split(/[\s,]+/).filter(Boolean);
@@ -108,6 +100,7 @@ async function sourceOf(form: ProjectForm, gateway: GatewayForm) {
     ...(form.isolation && { isolation: form.isolation }),
     allow_untrusted: form.allowUntrusted,
     pull: form.pull,
+    skip_backup: form.skipBackup,
     force_recreate: form.forceRecreate,
     allow: [...form.allowed, ...(form.allowStorageChange ? ['storage-change'] : [])],
     ...(directory !== '' && { directory }),
@@ -160,20 +153,19 @@ export async function planProject(
   return {
     plan,
     deploy: async () => {
-      if (source.pull) await backUpBeforeUpdate(client, plan);
       const deployed = await request('POST /projects', {
         ...source,
         plan_id: plan.plan_id,
         confirmed_losses: plan.losses,
       });
-      await deleteUnusedCopies(client, deployed);
+      await untilApplied(deployed);
       return deployed.project;
     },
   };
 }
 
-export const removeProject = (name: string, withData: boolean): Promise<ProjectView> =>
-  deleteProject(client, name, withData);
+export const removeProject = (name: string, withData: boolean): Promise<void> =>
+  request('DELETE /projects/:id', { id: name, volumes: withData }).then(untilSucceeded);
 
 /** Starts a one-off container of a service. An empty `line` runs the service's own command. */
 export async function runOneOff(

@@ -33,7 +33,7 @@ export function define(program: MusterCommand, run: Run): void {
   leaf(program, 'pull [name...]', 'update services to the current images of their tags', [
     ['muster pull shop', 'replaces the replicas whose image has changed'],
   ])
-    .option('--skip-backup', 'take no snapshot of a project that has a backup')
+    .option('--skip-backup', 'take no snapshot before an image changes')
     .option('--dry-run', 'print the plan, and change nothing')
     .option('-y, --yes', 'confirm what the plan drops, without a prompt')
     .remoteAction(run(async () => (await actions()).pull));

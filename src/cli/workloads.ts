@@ -387,8 +387,11 @@ export async function pull(
     });
   }
   let status = 0;
-  const options = { ...flags, pull: true, savedProjects: new Set<string>() };
-  for (const { name, image, state } of found.flatMap(servicesOf)) {
+  const savedProjects = new Set<string>();
+  for (const { name, image, state, project } of found.flatMap(servicesOf)) {
+    // A second snapshot would have half of the update.
+    const skipBackup = flags.skipBackup === true || savedProjects.has(project ?? '');
+    const options = { ...flags, pull: true, skipBackup, savedProjects };
     const { spec } = await cli.request('GET /services/:id', { id: name });
     // A summary hides the image. The update then reports the missing permission.
     if (spec && (image === null || image.startsWith('.') || spec.build))

@@ -1,5 +1,6 @@
-/** The operations that stop or remove a service and then wait for its replicas to exit. */
+/** The operations that stop or remove services and then wait for their replicas to exit. */
 
+import type { ProjectView } from '../apps/compose/api.ts';
 import type { ServiceView } from '../apps/services/api.ts';
 import { isTerminal } from '../domain/tasks/states.ts';
 import type { MusterClient } from './muster-client.ts';
@@ -13,7 +14,7 @@ const pollMs = 300;
  * Polls `read` until the replicas of its result have exited, and returns the last result. Replicas on nodes
  * that are not online cannot report their exit, so they are ignored.
  */
-export async function untilReplicasExit<View>(
+async function untilReplicasExit<View>(
   client: Client,
   read: () => Promise<View>,
   replicasOf: (view: View) => readonly Replica[],
@@ -33,7 +34,7 @@ export async function untilReplicasExit<View>(
 }
 
 /** The replicas of a service, unless another client has started the service again. */
-export function stoppingReplicas({ state, tasks = [] }: ServiceView): readonly Replica[] {
+function stoppingReplicas({ state, tasks = [] }: ServiceView): readonly Replica[] {
   return state === 'stopped' ? tasks : [];
 }
 
@@ -52,4 +53,14 @@ export async function deleteService(client: Client, id: string): Promise<Service
     Promise.all(active.map((replica) => client.request('GET /tasks/:id', { id: replica.id })));
   await untilReplicasExit(client, read, (replicas) => replicas);
   return { ...removed, ready: 0, reason: null };
+}
+
+/** Stops a project, and waits for its replicas to end unless their nodes are offline. */
+export async function stopProjectAndWait(client: Client, id: string): Promise<ProjectView> {
+  await client.request('POST /projects/:id/stop', { id });
+  return await untilReplicasExit(
+    client,
+    () => client.request('GET /projects/:id', { id }),
+    ({ services }) => services.flatMap(({ service }) => stoppingReplicas(service)),
+  );
 }

@@ -1,6 +1,8 @@
 /** Browser tests for Compose projects. */
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { until } from '../support/until.ts';
 import { openConsole } from './test-browser.ts';
 
 const { muster, page, pageErrors } = await openConsole('127.63.0.1');
@@ -139,6 +141,39 @@ test('runs a one-off command with the volumes of a service', async () => {
   await page.getByRole('textbox', { name: /^Command/ }).fill("sed 's/is up/was read/' /data/file");
   await button('Run').click();
   await page.getByText('the database was read').waitFor();
+});
+
+test('changes one setting of a backup, confirms a loss, and cancels a backup', async () => {
+  const dialog = page.getByRole('dialog');
+  await page.goto(`${muster.origin}/secrets`);
+  await page.getByRole('button', { name: /secret…$/ }).click();
+  await dialog.getByLabel('Name').fill('RESTIC_PASSWORD');
+  await dialog.getByLabel('Value').fill('password');
+  await button('Save').click();
+  await dialog.waitFor({ state: 'detached' });
+  const node = JSON.parse(await muster.muster('nodes', 'list', '--format', 'json'))[0].name;
+  await muster.muster('backup', 'shop', '--to', node, '--keep', '365', '--schedule', '@yearly');
+
+  await page.goto(`${muster.origin}/backups`);
+  await button('Back up…').click();
+  await dialog.getByLabel(/^Settings/).selectOption('Change the settings');
+  const keep = dialog.getByLabel('Snapshots to keep');
+  await until('the settings are loaded', async () => (await keep.inputValue()) === '365');
+  await keep.fill('1');
+  await dialog.getByLabel('Pre-backup command').fill('sleep 600');
+  await dialog.getByLabel('Service for the command').fill('db');
+  await button('Back up').click();
+  await dialog.getByText('would delete 1 of the 1 snapshots').waitFor();
+  await dialog.getByLabel('Accept the loss').check();
+  await button('Back up').click();
+  await dialog.getByRole('button', { name: 'Cancel the backup' }).click();
+  await dialog.getByText('the backup of shop was cancelled').waitFor();
+  assert.match(await muster.muster('backup'), /ok .*@yearly/);
+  // The browser logs the rejected request.
+  assert.deepEqual(
+    pageErrors.splice(0).filter((error) => !error.includes('409')),
+    [],
+  );
 });
 
 test('stops, starts, restarts and removes a project with its volumes', async () => {

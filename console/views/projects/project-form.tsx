@@ -1,4 +1,5 @@
 /** The form that plans and deploys a pasted Compose file, or edits a project. */
+
 import { signal, useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import { describeItem } from '../../../src/domain/changes/allow.ts';
@@ -31,6 +32,7 @@ import { type GatewayForm, unsetGatewayForm } from '../../model/gateway-form.ts'
 import { AllowUntrusted } from '../nodes/node-trust.tsx';
 import { ConfirmLosses } from '../services/changes.tsx';
 import { GatewayFields } from '../services/gateway-fields.tsx';
+import { CurrentOperations } from '../volumes/operations.tsx';
 import { Plan } from './project-plan.tsx';
 
 const emptyProject: ProjectForm = {
@@ -49,6 +51,7 @@ const emptyProject: ProjectForm = {
   allowUntrusted: false,
   allowStorageChange: false,
   pull: false,
+  skipBackup: false,
   forceRecreate: false,
   allowed: [],
 };
@@ -188,6 +191,7 @@ function DeployForm() {
         isOn={dropsLosses.value}
         onChange={(isOn) => (dropsLosses.value = isOn)}
       />
+      {last && <CurrentOperations name={last.plan.name} />}
     </Form>
   );
 }
@@ -299,6 +303,7 @@ function AdvancedOptions({ form }: { readonly form: ProjectForm }) {
     form.allowUntrusted ||
       form.isolation === 'sandbox' ||
       form.pull ||
+      form.skipBackup ||
       form.forceRecreate ||
       form.allowStorageChange ||
       advancedFields.some(([key]) => form[key] !== '' && !(form.stored && key === 'directory')),
@@ -315,6 +320,11 @@ function AdvancedOptions({ form }: { readonly form: ProjectForm }) {
         />
       ))}
       <Checkbox label="Pull newer images" isOn={form.pull} onChange={(pull) => set({ pull })} />
+      <Checkbox
+        label="Take no snapshot before an image changes (--skip-backup)"
+        isOn={form.skipBackup}
+        onChange={(skipBackup) => set({ skipBackup })}
+      />
       <Checkbox
         label="Re-create unchanged containers (--force-recreate)"
         isOn={form.forceRecreate}

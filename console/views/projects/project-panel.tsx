@@ -17,7 +17,7 @@ import { State } from '../../components/state.tsx';
 import { ago, escapeInvisible, sanitise, size } from '../../model/format.ts';
 import { History } from '../services/changes.tsx';
 import { ServiceLink, ServiceLog } from '../services/service-panel.tsx';
-import { RunningOperations } from '../volumes/operations.tsx';
+import { CurrentOperations } from '../volumes/operations.tsx';
 import { BackupState, DataButtons } from '../volumes/volume-backups.tsx';
 
 interface ProjectProps {
@@ -52,7 +52,7 @@ export function ProjectPanel({ name }: { readonly name: string }) {
             onChanged={refresh}
             onRemove={() => (toRemove.value = project)}
           />
-          <RunningOperations name={name} />
+          <CurrentOperations name={name} />
           <Details project={project} />
         </>
       )}

@@ -2,14 +2,13 @@
 import { useSignal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
-import type { InputOf } from '../../../src/client/client.ts';
-import { backUpBeforeServiceUpdate } from '../../../src/client/projects.ts';
+import type { InputOf, ServiceView } from '../../../src/client/client.ts';
 import type { FieldChange } from '../../../src/domain/changes/field-diff.ts';
 import type { ChangePlan, PlanConsent } from '../../../src/domain/changes/plan.ts';
 import { request } from '../../api/api.ts';
 import { closePanel } from '../../api/keyboard.ts';
 import { useEndpoint } from '../../api/live.ts';
-import { client } from '../../api/projects.ts';
+import { untilApplied } from '../../api/operations.ts';
 import { LoadingOrError } from '../../components/feedback.tsx';
 import { Checkbox, Form } from '../../components/form.tsx';
 import { escapeInvisible, sanitise, timestamp } from '../../model/format.ts';
@@ -47,7 +46,7 @@ export function ConfirmLosses({
 
 export interface PlannedChange {
   readonly plan: ChangePlan;
-  apply(this: void, consent: PlanConsent): Promise<unknown>;
+  apply(this: void, consent: PlanConsent & { readonly skip_backup: boolean }): Promise<ServiceView>;
 }
 
 export async function planUpdate(
@@ -56,10 +55,7 @@ export async function planUpdate(
   const plan = await request('POST /services/:id/plan', { ...input, show_values: true });
   return {
     plan,
-    apply: async (consent) => {
-      if (input.pull) await backUpBeforeServiceUpdate(client, input.id, plan);
-      return await request('POST /services/:id/update', { ...input, ...consent });
-    },
+    apply: (consent) => request('POST /services/:id/update', { ...input, ...consent }),
   };
 }
 
@@ -83,6 +79,7 @@ export function PlannedForm({
   const input = JSON.stringify(values);
   const last = useSignal<(PlannedChange & { readonly input: string }) | null>(null);
   const isConfirmed = useSignal(false);
+  const skipsBackup = useSignal(false);
   const shown = last.value?.input === input ? last.value : null;
   const section = useRef<HTMLElement>(null);
   useEffect(() => {
@@ -95,7 +92,8 @@ export function PlannedForm({
     // After a failure, the form plans again.
     last.value = needsReview ? { plan, apply, input } : null;
     if (needsReview) return;
-    await apply({ plan_id: plan.plan_id, confirmed_losses: plan.losses });
+    const consent = { plan_id: plan.plan_id, confirmed_losses: plan.losses };
+    await untilApplied(await apply({ ...consent, skip_backup: skipsBackup.value }));
     onApplied();
   };
   const { changes = [], losses = [] } = shown?.plan ?? {};
@@ -117,6 +115,13 @@ export function PlannedForm({
           {changes.some(({ field }) => field === 'version') ? (
             <p class="muted">The replicas are replaced. To undo the change, use “Roll back”.</p>
           ) : null}
+          {changes.some(({ field }) => field.startsWith('image')) && (
+            <Checkbox
+              label="Take no snapshot before an image changes (--skip-backup)"
+              isOn={skipsBackup.value}
+              onChange={(isOn) => (skipsBackup.value = isOn)}
+            />
+          )}
           <ConfirmLosses
             losses={losses}
             isOn={isConfirmed.value}

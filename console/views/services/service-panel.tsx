@@ -18,7 +18,7 @@ import { PlainTable } from '../../components/plain-table.tsx';
 import { State } from '../../components/state.tsx';
 import { duration, escapeInvisible, sanitise, size, timestamp } from '../../model/format.ts';
 import { TaskLog } from '../tasks/task-log.tsx';
-import { RunningOperations } from '../volumes/operations.tsx';
+import { CurrentOperations } from '../volumes/operations.tsx';
 import { History, type PlannedChange, PlannedForm } from './changes.tsx';
 import { GatewaySettingsForm } from './gateway-fields.tsx';
 import { GrantsButton } from './grants.tsx';
@@ -41,7 +41,7 @@ export function ServicePanel({ name }: { readonly name: string }) {
   return (
     <Panel title={service.name} subtitle={<State state={state} />}>
       {reason === null ? null : <p class="muted">{sanitise(reason)}</p>}
-      <RunningOperations name={service.name} />
+      <CurrentOperations name={service.name} />
       {url === null ? null : (
         <p>
           <a href={url} target="_blank" rel="noreferrer">

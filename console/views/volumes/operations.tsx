@@ -14,8 +14,9 @@ type Operation = OutputOf<'GET /volume-operations/:id'>;
 /** The number of operations that the table shows, besides older ones that are still running. */
 const recentMax = 10;
 
-export function detailsOf({ progress, error, warnings }: Operation): string {
-  return sanitise(progress ? progressText(progress) : (error ?? warnings.join('; ')));
+export function detailsOf({ progress, error, warnings, undo }: Operation): string {
+  const notes = undo === null ? warnings : [...warnings, `to undo it: ${undo}`];
+  return sanitise(progress ? progressText(progress) : (error ?? notes.join('; ')));
 }
 
 function CancelButton({
@@ -36,17 +37,20 @@ function CancelButton({
   );
 }
 
-/** The running operations of a project, service or volume. */
-export function RunningOperations({ name }: { readonly name: string }) {
+/** The running operations of a project, service or volume, or the outcome of its last update. */
+export function CurrentOperations({ name }: { readonly name: string }) {
   const { data } = useEndpoint('GET /volume-operations');
-  const own = (data.value ?? []).filter(
-    (it) => it.state === 'running' && (it.name === name || it.services.includes(name)),
+  const all = (data.value ?? []).filter((it) => it.name === name || it.services.includes(name));
+  const own = all.filter(
+    (it) =>
+      it.state === 'running' || (it === all.at(-1) && ['update', 'rollback'].includes(it.kind)),
   );
   return (
     <>
       {own.map((it) => (
         <div key={it.id} class="notice">
-          The {it.kind} of {it.name} is running: {detailsOf(it)} <CancelButton operation={it} />
+          The {it.kind} of {it.name} ({it.state}, {ago(it.started_at, Date.now())}): {detailsOf(it)}{' '}
+          <CancelButton operation={it} />
         </div>
       ))}
     </>

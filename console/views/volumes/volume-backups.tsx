@@ -13,7 +13,7 @@ import { useLossConsent } from '../../components/loss-consent.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
 import { State } from '../../components/state.tsx';
 import { ago, sanitise } from '../../model/format.ts';
-import { RunningOperations } from './operations.tsx';
+import { CurrentOperations } from './operations.tsx';
 
 interface DialogProps {
   /** A project, service or volume. */
@@ -110,7 +110,7 @@ function Move({ name: id, onClose }: DialogProps) {
     <Confirm title={`Move ${id}`} action="Move" onClose={onClose} onConfirm={send}>
       <TextField label="New node" name="node" value={node} />
       <Checkbox label={stopLabel} isOn={stop.value} onChange={(isOn) => (stop.value = isOn)} />
-      <RunningOperations name={id} />
+      <CurrentOperations name={id} />
     </Confirm>
   );
 }
@@ -246,7 +246,7 @@ function BackUp({ name, backup, onClose }: DialogProps) {
           {loss.checkbox}
         </>
       )}
-      <RunningOperations name={subject.value} />
+      <CurrentOperations name={subject.value} />
     </Confirm>
   );
 }
@@ -277,7 +277,10 @@ function Restore({ name, backup, onClose }: DialogProps) {
         ...(directory.value !== '' && { node_directory: directory.value }),
       }),
     );
-  const known = (data.value ?? []).map((it) => [it.id, `${it.created_at} (${it.id})`] as const);
+  const known = (data.value ?? []).map(
+    (it) =>
+      [it.id, `${it.created_at} (${it.id}${it.before ? `, before ${it.before}` : ''})`] as const,
+  );
   return (
     <Confirm
       title={`Restore ${name || 'from a repository'}?`}
@@ -330,7 +333,7 @@ function Restore({ name, backup, onClose }: DialogProps) {
         isOn={confirmsLosses.value}
         onChange={(isOn) => (confirmsLosses.value = isOn)}
       />
-      <RunningOperations name={id.value} />
+      <CurrentOperations name={id.value} />
     </Confirm>
   );
 }

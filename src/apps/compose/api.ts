@@ -18,10 +18,11 @@ import {
 } from '../../platform/http/api/endpoint.ts';
 import { gatewayLimits } from '../gateway/limits.ts';
 import { GatewaySettings } from '../gateway/model/settings.ts';
-import { History, Service } from '../services/api.ts';
+import { History, PendingOperation, Service, SkipBackup } from '../services/api.ts';
 import { serviceLimits } from '../services/limits.ts';
 import { serviceStates } from '../services/model/service.ts';
 import { sourceOptions } from '../services/projects/model/project.ts';
+import { VolumeOperation } from '../volumes/api.ts';
 
 export const Project = namedObject('Project', {
   name: Type.String(),
@@ -284,6 +285,7 @@ const source = {
     }),
   }),
   ...planFields,
+  skip_backup: SkipBackup,
 };
 
 /** The part of a deployment request that describes the project, except for its files and variables. */
@@ -362,7 +364,11 @@ export const projects = defineEndpoints('services', {
       'Fails with 400 if the plan has problems, and with 403 if it lacks permissions.',
     role: 'owner',
     input: source,
-    output: Type.Object({ plan: refTo(ProjectPlan), project: refTo(Project) }),
+    output: Type.Object({
+      plan: refTo(ProjectPlan),
+      project: refTo(Project),
+      operation_id: PendingOperation,
+    }),
     audit: ({ name = '' }) => ({ action: 'project.deploy', subject: name }),
   }),
   oneOff: endpoint({
@@ -394,10 +400,17 @@ export const projects = defineEndpoints('services', {
   remove: endpoint({
     route: 'DELETE /projects/:id',
     summary: 'Remove a project with its services and secrets',
-    description: 'The volumes remain. The response lists them.',
+    description:
+      'Stops the services, dependants first. Returns at once. `GET /volume-operations/{id}/wait` returns the result.',
     role: 'owner',
-    input: { id: Id, keep_secrets: Type.Optional(Type.Boolean()) },
-    output: refTo(Project),
+    input: {
+      id: Id,
+      keep_secrets: Type.Optional(Type.Boolean()),
+      volumes: Type.Optional(
+        Type.Boolean({ description: 'also delete its volumes and their data' }),
+      ),
+    },
+    output: refTo(VolumeOperation),
     audit: ({ id }) => ({ action: 'project.remove', subject: id }),
   }),
 });

@@ -22,6 +22,7 @@ export function composeModule(
   const definitions: Definitions = {
     of: async (anchor) => await (await load()).savedDefinition(deps(), anchor),
     plan: async (...request) => await (await load()).planDefinition(deps(), ...request),
+    changesImages: async (...request) => await (await load()).changesImages(deps(), ...request),
   };
   return { ...module, definitions };
 }

@@ -26,6 +26,17 @@ const Version = Type.Integer({
   description: 'incremented on every change of the spec',
 });
 
+export const SkipBackup = Type.Optional(
+  Type.Boolean({ description: 'take no snapshot before an image changes' }),
+);
+
+export const PendingOperation = Type.Optional(
+  Type.String({
+    description:
+      'set if the change takes effect only after a snapshot; see `GET /volume-operations/{id}/wait`',
+  }),
+);
+
 export const Service = namedObject('Service', {
   name: Type.String(),
   state: Type.Enum([...serviceStates]),
@@ -35,6 +46,7 @@ export const Service = namedObject('Service', {
       description: 'the service cannot start until a dependency is repaired',
     }),
   ),
+  operation_id: PendingOperation,
   replicas: Type.Integer({ minimum: 0, description: 'desired number of replicas' }),
   each_node: Type.Boolean({ description: 'whether one replica runs on every matching node' }),
   ...GatewaySettings.properties,
@@ -164,12 +176,14 @@ const deployFields = {
   ...optional({ pull }),
   ...storageConsent,
   ...planFields,
+  skip_backup: SkipBackup,
 };
 const rollbackFields = {
   id: Id,
   version: Type.Optional(Version),
   allow: storageConsent.allow,
   ...planFields,
+  skip_backup: SkipBackup,
 };
 
 const updateFields = {
@@ -186,6 +200,7 @@ const updateFields = {
   }),
   ...storageConsent,
   ...planFields,
+  skip_backup: SkipBackup,
 };
 
 export const History = Type.Array(

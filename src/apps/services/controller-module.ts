@@ -47,6 +47,7 @@ interface ServicesDeps {
     | 'acme'
     | 'isVolumeEmpty'
     | 'holdOn'
+    | 'updates'
   >;
 }
 

@@ -56,6 +56,11 @@ export const serviceLimits = {
   volumeBackupsMax: 2000,
   /** Repositories to which one application is backed up. A further one is rejected with HTTP 429. */
   backupRepositoriesMax: 8,
+  /**
+   * Snapshots from before an update that are kept besides the retention, and as many from before a rollback,
+   * a restore or a retry. The oldest is deleted.
+   */
+  updateSnapshotsMax: 5,
   /** How long a pre-backup command waits for a ready replica. Then the backup fails. */
   preBackupWaitMsMax: 120_000,
   /** Removed projects whose directory is remembered. At the limit, one of them needs a new approval. */

@@ -4,6 +4,7 @@ import { Allow } from '../../domain/changes/allow.ts';
 import { ConfirmLosses } from '../../domain/changes/losses.ts';
 import { driverLimits } from '../../domain/runtimes/limits.ts';
 import { SecretName, VolumeName } from '../../domain/tasks/spec.ts';
+import { SnapshotOccasion } from '../../execution/volumes/model/jobs.ts';
 import { nullable, optional, Time, Type, type Wire } from '../../lib/schema.ts';
 import {
   defineEndpoints,
@@ -12,12 +13,24 @@ import {
   namedObject,
   refTo,
 } from '../../platform/http/api/endpoint.ts';
+import { SkipBackup } from '../services/api.ts';
 import { backupStates } from './model/backup.ts';
 import { replicationStates } from './model/replication-text.ts';
 
 export const VolumeOperation = namedObject('VolumeOperation', {
   id: Type.String(),
-  kind: Type.Enum(['export', 'import', 'move', 'backup', 'restore', 'replication', 'promotion']),
+  kind: Type.Enum([
+    'export',
+    'import',
+    'move',
+    'backup',
+    'restore',
+    'replication',
+    'promotion',
+    'update',
+    'rollback',
+    'removal',
+  ]),
   name: Type.String({ description: 'the project, service or volume' }),
   owner: Type.String({ description: 'the account that may cancel it, besides admins' }),
   services: Type.Array(Type.String()),
@@ -40,12 +53,19 @@ export const VolumeOperation = namedObject('VolumeOperation', {
   warnings: Type.Array(Type.String(), {
     description: 'the files that a successful operation omitted, or that changed meanwhile',
   }),
+  undo: nullable(
+    Type.String({ description: 'the command that restores the snapshot from before it' }),
+  ),
   started_at: Time,
   ended_at: nullable(Time),
 });
 export type VolumeOperationView = Wire<typeof VolumeOperation>;
 
-const Snapshot = namedObject('VolumeSnapshot', { id: Type.String(), created_at: Time });
+const Snapshot = namedObject('VolumeSnapshot', {
+  id: Type.String(),
+  created_at: Time,
+  before: Type.Optional(SnapshotOccasion),
+});
 export type SnapshotView = Wire<typeof Snapshot>;
 
 const Backup = namedObject('VolumeBackup', {
@@ -266,6 +286,7 @@ const sourceOptions = {
 };
 const RestoreRequest = Type.Object({
   ...sourceOptions,
+  skip_backup: SkipBackup,
   ...optional({
     node: text('default: the current node, the node in the backup, or the only worker', 256),
     node_directory: Type.String({

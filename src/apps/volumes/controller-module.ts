@@ -34,12 +34,14 @@ import { holdingsOf } from './controller/holdings.ts';
 import { Moves } from './controller/moves.ts';
 import { NodeJobs } from './controller/node-jobs.ts';
 import { DataOperations } from './controller/operations.ts';
+import { inUse, Removals } from './controller/removals.ts';
 import { type ReplicationDeps, VolumeReplications } from './controller/replications.ts';
 import { Repositories, type RepositoryDeps } from './controller/repositories.ts';
 import { Restores } from './controller/restores.ts';
 import { VolumeSizes } from './controller/sizes.ts';
 import { StaleCopies } from './controller/stale-copies.ts';
 import { VolumeTransfers } from './controller/transfers.ts';
+import { Updates } from './controller/updates.ts';
 import { type CacheRecord, type VolumeRecord, Volumes } from './controller.ts';
 import { progressText } from './model/progress.ts';
 import { lossAlertText } from './model/replication-text.ts';
@@ -115,14 +117,18 @@ export function volumeTransfersModule(context: ControllerContext, given: Transfe
   };
   const moves = new Moves(shared);
   const backups = new VolumeBackups(shared);
-  const restores = new Restores({ ...shared, backups });
+  const updates = new Updates({ ...shared, backups });
+  const removals = new Removals(shared);
+  const restores = new Restores({ ...shared, backups, updates });
   const replications = new VolumeReplications({ ...shared, moves });
   const sizes = new VolumeSizes(jobs, clock);
   const module: ControllerModule = {
     async start() {
       await backups.start();
-      await operations.load(async ({ activationId }, tracker) =>
-        activationId ? await activations.resume(activationId, tracker) : [],
+      await operations.load(async ({ activationId, deletions = [] }, tracker) =>
+        activationId
+          ? await activations.resume(activationId, tracker)
+          : await removals.delete(deletions),
       );
       staleCopies.start(clock);
       activations.start();
@@ -147,7 +153,7 @@ export function volumeTransfersModule(context: ControllerContext, given: Transfe
     addEndpoints(endpoints) {
       endpoints.add(
         volumeEndpoints,
-        volumeOperations({ ...deps, transfers, backups, restores, moves, replications, sizes }),
+        volumeOperations({ ...deps, backups, restores, moves, replications, removals, sizes }),
       );
     },
   };
@@ -155,6 +161,8 @@ export function volumeTransfersModule(context: ControllerContext, given: Transfe
     ...module,
     transfers,
     operations,
+    updates,
+    removals,
     backups,
     replications,
     sizes,
@@ -188,7 +196,7 @@ interface VolumeDeps extends TaskCreators {
   readonly queue: Pick<Queue, 'dispatcher'>;
   readonly links: Pick<Links, 'request'>;
   readonly access: Authoriser;
-  readonly transfers: VolumeTransfers;
+  readonly removals: Removals;
   readonly operations: DataOperations;
   readonly backups: VolumeBackups;
   readonly restores: Restores;
@@ -201,7 +209,7 @@ interface VolumeDeps extends TaskCreators {
 
 /** Handlers for the volume endpoints. */
 export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndpoints, Call> {
-  const { volumes, nodeDirectory, queue, links, access, transfers, backups, sizes } = deps;
+  const { volumes, nodeDirectory, queue, links, access, removals, backups, sizes } = deps;
   const { replications, staleCopies, restores, moves, operations } = deps;
   const usersOf = (name: string) =>
     listedUserIds(specUsers({ ...deps, tasks: queue.dispatcher }, 'volumes', name));
@@ -290,10 +298,7 @@ export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndp
       if (volume === undefined) return await caches.remove(name, call);
       access.require(caller, 'volume.manage', volume);
       await staleCopies.clear(volume);
-      const [user = volumes.locations.lockOf(name)] = usersOf(name);
-      if (user !== undefined) throw inUse('volume', name, user);
-      operations.assertNotBusy(name);
-      transfers.assertNotReplicated(name);
+      removals.assertUnused(volume);
       const removed = view(volume);
       // Delete the files first, so that the next user of the name cannot read them.
       if (nodeOf(volume)) await links.request(volume.nodeId, 'volume_deleted', { name });
@@ -353,12 +358,4 @@ function cacheOperations({ volumes, nodeDirectory, queue, links, access }: Volum
       return view;
     },
   };
-}
-
-function inUse(kind: 'volume' | 'cache', name: string, user: string): MusterError {
-  return new MusterError('CONFLICT', `the ${kind} ${name} is in use`, {
-    details: `used by ${user}`,
-    suggestion:
-      'remove that service or cancel that task first; if only the service’s previous version uses it, restart the service',
-  });
 }

@@ -32,8 +32,12 @@ export async function storageNode(cluster: TestCluster, name: string) {
     intercept: (_job: VolumeJob, _frames: PassThrough): unknown => undefined,
   };
 
+  /** By the id of the snapshot. */
+  const manifests = new Map<string, unknown>();
+
   function outputOf(job: VolumeJob): unknown {
     if (job.action === 'snapshot') return { pausing: [], taken: { files: [], at: 0, pause_ms: 0 } };
+    if (job.action === 'dump') return manifests.get(job.snapshot);
     if (!('repository' in job)) return undefined;
     const { location } = job.repository;
     const stored = node.repositories.get(location) ?? [];
@@ -48,7 +52,7 @@ export async function storageNode(cluster: TestCluster, name: string) {
         time: new Date().toISOString(),
         hostname: job.host,
         paths: [snapshotPaths[job.content]],
-        tags: [`set=${job.set}`],
+        tags: [`set=${job.set}`, `before=${job.before}`],
       };
       node.repositories.set(location, [...stored, snapshot]);
     }
@@ -62,7 +66,11 @@ export async function storageNode(cluster: TestCluster, name: string) {
     worker.http.call('POST', `/internal/streams/${id}`, { body }).catch(() => undefined);
     try {
       await node.intercept(job, body);
-      body.write(encodeFrame('data', JSON.stringify(outputOf(job))));
+      if (job.action === 'backup' && job.content === 'manifest') {
+        const { text } = await worker.http.call('GET', `/internal/volume-inputs/${id}`);
+        manifests.set(hash('sha256', job.set + job.content), JSON.parse(text));
+      }
+      body.write(encodeFrame('data', `${JSON.stringify(outputOf(job) ?? null)}\n`));
       body.end(encodeFrame('done'));
     } catch (error) {
       body.end(encodeFailure(toMusterError(error)));
@@ -74,6 +82,7 @@ export async function storageNode(cluster: TestCluster, name: string) {
   };
   void forever(async () => void runJob((await worker.next('volume_job')).data));
   void forever(() => worker.run());
+  void forever(() => worker.respond('image_prepare', { progress: null }));
   void forever(async () => {
     const { task_id, attempt } = (await worker.next('task_cancel')).data;
     worker.end({ task_id, attempt }, {}, 'cancelled');

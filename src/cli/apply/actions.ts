@@ -9,7 +9,7 @@ import type { ApplyFlags } from './apply.ts';
 
 /** The flags that apply to only one type of file. */
 const ownFlags = {
-  configuration: ['prune', 'plan', 'allow'],
+  configuration: ['prune', 'plan', 'allow', 'skipBackup'],
   tasks: ['idempotencyKey', 'receipt', 'reuse', 'verify'],
   policy: ['name'],
 } as const;

@@ -22,6 +22,7 @@ export function define(program: MusterCommand, run: Run): void {
     .option('--prune', 'remove the objects that the directory lacks, but no volumes or secrets')
     .option('-y, --yes', 'confirm what the plan drops, without a prompt; approves no access')
     .repeated('--allow <item>', 'approve access that the plan names, or adopt or storage-change')
+    .option('--skip-backup', 'take no snapshot before an image changes')
     .optionsGroup('Policy file:')
     .option('--name <name>', 'name of the policy (default: the file name without its extension)')
     .optionsGroup('Task file:')

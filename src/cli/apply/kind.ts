@@ -32,6 +32,7 @@ export interface PlanContext {
   readonly path: string;
   readonly flags: {
     readonly allow?: readonly string[];
+    readonly skipBackup?: boolean;
   };
 }
 

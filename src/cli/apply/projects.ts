@@ -4,11 +4,11 @@ import { dirname, join, relative } from 'node:path';
 import type { ProjectPlanView, ProjectSourceView } from '../../apps/compose/api.ts';
 import { describeDiagnostic } from '../../apps/compose/model/loader/value.ts';
 import { invalidProject, missingPermissions } from '../../apps/compose/model/refusal.ts';
-import { deleteUnusedCopies, stopProjectAndWait } from '../../client/projects.ts';
 import { unapproved } from '../../domain/changes/allow.ts';
 import { isRegularFile } from '../../domain/tasks/file-tree.ts';
 import { MusterError, reworded } from '../../lib/errors.ts';
 import { valueFields } from '../plan.ts';
+import { untilSucceeded } from '../volumes/operations.ts';
 import { credentialsIn } from './credentials.ts';
 import type { Documents } from './documents.ts';
 import { inside, isDirectory, readBeside, restoreUploads, variablesBeside } from './files.ts';
@@ -196,8 +196,8 @@ export const project: Kind<Documents['project']> = {
             .then(driftNotes, () => ['its services could not be compared with its Compose files'])),
         ],
         remove: async () => {
-          await stopProjectAndWait(client, id);
-          await client.request('DELETE /projects/:id', { id, keep_secrets: true });
+          const removal = await client.request('DELETE /projects/:id', { id, keep_secrets: true });
+          await untilSucceeded(cli, removal.id);
         },
       });
     }
@@ -224,10 +224,12 @@ export const project: Kind<Documents['project']> = {
           ? plan
           : await cli.request('POST /projects/plan', { ...request, plan_id, allow });
       const consent = { plan_id: final.plan_id, confirmed_losses: losses, allow };
-      await deleteUnusedCopies(
-        await cli.client(),
-        await cli.request('POST /projects', { ...request, ...consent }),
-      );
+      const { operation_id: pending } = await cli.request('POST /projects', {
+        ...request,
+        ...consent,
+        skip_backup: context.flags.skipBackup,
+      });
+      if (pending) await untilSucceeded(cli, pending);
     };
     if (!plan.is_source_changed)
       return { plan_id, action: 'keep', changes: [], notes: driftNotes(plan), apply };

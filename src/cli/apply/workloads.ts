@@ -1,4 +1,5 @@
 /** Exports and applies services and schedules. */
+
 import { isDeepStrictEqual } from 'node:util';
 import { type AccessContext, outsideAccessOf } from '../../apps/compose/model/access.ts';
 import { defaultGatewaySettings } from '../../apps/gateway/model/settings.ts';
@@ -8,6 +9,7 @@ import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { blobsOf } from '../../domain/tasks/storage-spec.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { valueFields } from '../plan.ts';
+import { untilApplied } from '../volumes/operations.ts';
 import { looksSecret } from './credentials.ts';
 import type { Documents } from './documents.ts';
 import { restoreUploads, variablesBeside } from './files.ts';
@@ -117,13 +119,15 @@ export const service: Kind<Documents['service']> = {
       ...definition,
       spec: await completed(document, stored?.spec, context),
       pull: false,
+      skip_backup: flags.skipBackup,
       allow: flags.allow ?? [],
     };
     const plan = await cli.request('POST /services/plan', { ...request, ...valueFields(cli) });
     return {
       ...plan,
       access: await newAccess(plan, request.spec, stored?.spec, context),
-      apply: () => cli.request('POST /services', { ...request, ...consentTo(plan) }),
+      apply: async () =>
+        untilApplied(cli, await cli.request('POST /services', { ...request, ...consentTo(plan) })),
     };
   },
 };

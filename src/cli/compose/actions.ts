@@ -2,7 +2,7 @@
 import type { ProjectView } from '../../apps/compose/api.ts';
 import type { ServiceView } from '../../apps/services/api.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
-import { deleteProject, stopProjectAndWait } from '../../client/projects.ts';
+import { stopProjectAndWait } from '../../client/services.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import { type Cli, listing } from '../cli.ts';
@@ -17,6 +17,7 @@ import {
 } from '../services/deployment.ts';
 import { printReplicaLogs } from '../services/replica-logs.ts';
 import type { LogOptions } from '../tasks/log-history.ts';
+import { untilSucceeded } from '../volumes/operations.ts';
 
 type Arguments = readonly string[];
 type ProjectServiceView = ProjectView['services'][number];
@@ -146,16 +147,21 @@ export async function removeProject(
   { yes, volumes: withData = false }: { readonly yes?: boolean; readonly volumes?: boolean },
 ): Promise<number> {
   const client = await cli.client();
-  const {
-    services,
-    volumes,
-    bind_volumes: binds,
-  } = await client.request('GET /projects/:id', { id });
+  const project = await client.request('GET /projects/:id', { id });
+  const { services, volumes, bind_volumes: binds } = project;
   const data = listed(volumes.flatMap(({ name, is_copy }) => (is_copy ? [] : name)));
   const deletion = withData && data !== null ? `, and delete the data in ${data}` : '';
   const question = `Permanently remove the project ${id} and its ${services.length} services${deletion}?`;
   if (!yes && !(await confirm(cli, question, true))) return 1;
-  await cli.showRemoved('project', projectView, await deleteProject(client, id, withData));
+  const removal = await client.request('DELETE /projects/:id', { id, volumes: withData });
+  await untilSucceeded(cli, removal.id);
+  const remaining = volumes.filter(({ is_copy }) => !is_copy && !withData);
+  await cli.showRemoved('project', projectView, {
+    ...project,
+    state: 'stopped',
+    services: [],
+    volumes: remaining,
+  });
   if (!withData && data !== null)
     await cli.note('muster: the volumes remain; to delete one, run: muster volumes remove NAME');
   for (const name of binds)

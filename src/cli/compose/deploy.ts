@@ -15,7 +15,6 @@ import { translateProject } from '../../apps/compose/model/translate/translate.t
 import { describeGatewaySettings } from '../../apps/gateway/model/access-text.ts';
 import { describeFile, hashFile } from '../../client/files.ts';
 import { findLocalNode } from '../../client/local-node.ts';
-import { backUpBeforeUpdate, deleteUnusedCopies } from '../../client/projects.ts';
 import type { Input } from '../../client/upload-files.ts';
 import { describeItem, unapproved } from '../../domain/changes/allow.ts';
 import { stalePlan } from '../../domain/changes/plan.ts';
@@ -29,6 +28,7 @@ import { columnsOf } from '../render/column.ts';
 import { renderTable } from '../render/table.ts';
 import { gatewayFields } from '../services/gateway-flags.ts';
 import { collectInputs, uploadInputs } from '../tasks/inputs.ts';
+import { asDeployedBy, untilSucceeded } from '../volumes/operations.ts';
 import { printProject, showUntilReady } from './actions.ts';
 import { writeBuildContext } from './build-context.ts';
 import { DockerData } from './docker-data.ts';
@@ -165,14 +165,16 @@ export async function deployCompose(
     await uploadInputs(cli, client, inputs);
     for (const volume of await docker.find(options.skipImport ? [] : planned.new_volumes))
       await docker.import(volume);
-    const undo =
-      options.pull && !options.skipBackup && (await backUpBeforeUpdate(client, complete));
-    if (undo) await cli.note(`muster: to undo this update together with its data, run \`${undo}\``);
-    const { plan, project } = await client.request('POST /projects', withAccess(request));
+    const { plan, ...response } = await client.request('POST /projects', {
+      ...withAccess(request),
+      skip_backup: options.skipBackup,
+    });
     await rm(scratch, { recursive: true });
     await cli.note(planText(cli, { ...plan, imports }));
+    const project = response.operation_id
+      ? await afterUpdate(cli, response.operation_id)
+      : response.project;
     await docker.adviseRemoval();
-    await deleteUnusedCopies(client, { plan, project });
     if (!options.detach)
       return await showUntilReady(cli, client, project, [...scope.drafts.keys()]);
     await printProject(cli, project);
@@ -180,6 +182,17 @@ export async function deployCompose(
   } finally {
     await rm(scratch, { recursive: true, force: true });
   }
+}
+
+/** Waits for an update that begins with a snapshot, and returns the updated project. */
+async function afterUpdate(cli: Cli, operationId: string) {
+  const operation = await untilSucceeded(cli, operationId);
+  const project = await cli.request('GET /projects/:id', { id: operation.name });
+  const services = project.services.map((it) => ({
+    ...it,
+    service: asDeployedBy(operation, it.service),
+  }));
+  return { ...project, services };
 }
 
 /** Reads and translates the files. Rejects if they or the options are invalid. */

@@ -50,7 +50,7 @@ export function defineComposeFlags(command: MusterCommand): void {
     .option('--force-recreate', 'discard the files that containers wrote outside their mounts')
     .option('--node-directory <path>', 'mount relative paths from this directory of the node')
     .option('--copy', 'mount copies of relative paths, even on this machine')
-    .option('--skip-backup', 'with --pull, take no snapshot of a project that has a backup')
+    .option('--skip-backup', 'take no snapshot before an image changes')
     .option('--skip-import', 'create empty volumes instead of importing Docker’s');
 }
 
@@ -84,7 +84,6 @@ export function rejectComposeFlags(options: ComposeOptions): void {
         'copy',
         'nodeDirectory',
         'skipImport',
-        'skipBackup',
       ] as const
     ).find((name) => options[name] !== undefined) ??
     (options.deps === false ? 'noDeps' : undefined);

@@ -6,7 +6,6 @@ import { describeAccess } from '../../apps/gateway/model/access-text.ts';
 import type { ServiceView } from '../../apps/services/api.ts';
 import { withPublishedPorts } from '../../apps/services/model/publish-option.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
-import { backUpBeforeServiceUpdate } from '../../client/projects.ts';
 import { deleteService } from '../../client/services.ts';
 import { mountText, volumeText } from '../../domain/tasks/mount-options.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
@@ -30,6 +29,7 @@ import { printPolicyWarnings } from '../tasks/notices.ts';
 import { prepareSpec, programOf } from '../tasks/prepare-spec.ts';
 import { requireCommand } from '../tasks/run.ts';
 import { portsOf, type RunOptions } from '../tasks/spec.ts';
+import { untilApplied } from '../volumes/operations.ts';
 import { commandColumn, ready, serviceListView, state } from './columns.ts';
 import { replicaCountFields, untilReady, withInterruptNote } from './deployment.ts';
 import { type GatewayFlags, gatewayFields } from './gateway-flags.ts';
@@ -52,7 +52,7 @@ interface DeployOptions extends RunOptions, StorageFlags, ComposeOptions, Gatewa
   readonly createOnly?: boolean;
   readonly health?: string;
   readonly publish?: readonly string[];
-  /** Set by `muster pull`. See `backUpBeforeServiceUpdate`. */
+  /** Receives the project if a snapshot of it was taken. */
   readonly savedProjects?: Set<string>;
   readonly unset?: readonly string[];
   readonly expose?: readonly string[];
@@ -118,7 +118,11 @@ export async function deploy(
   }
   const consent = await reviewPlan(cli, `service ${name}`, plan, options);
   if (typeof consent === 'number') return consent;
-  const service = await client.request('POST /services', { ...input, ...consent });
+  const service = await client.request('POST /services', {
+    ...input,
+    ...consent,
+    skip_backup: options.skipBackup,
+  });
   await printPolicyWarnings(cli, service);
   return await showDeployed(cli, client, service, options);
 }
@@ -162,12 +166,12 @@ export async function updateService(
   const plan = await client.request('POST /services/:id/plan', { ...input, ...valueFields(cli) });
   const consent = await reviewPlan(cli, `service ${id}`, plan, options);
   if (typeof consent === 'number') return consent;
-  const undo =
-    pull &&
-    !options.skipBackup &&
-    (await backUpBeforeServiceUpdate(client, id, plan, options.savedProjects));
-  if (undo) await cli.note(`muster: to undo this update together with its data, run \`${undo}\``);
-  const service = await client.request('POST /services/:id/update', { ...input, ...consent });
+  const service = await client.request('POST /services/:id/update', {
+    ...input,
+    ...consent,
+    skip_backup: options.skipBackup,
+  });
+  if (service.operation_id && service.project) options.savedProjects?.add(service.project);
   return await showDeployed(cli, client, service, options);
 }
 
@@ -221,10 +225,11 @@ function withPrivatePorts(
 async function showDeployed(
   cli: Cli,
   client: MusterClient,
-  service: ServiceView,
+  response: ServiceView,
   { detach }: DeployOptions,
 ): Promise<number> {
-  for (const text of service.firewall_warnings ?? []) await cli.note(`muster: warning: ${text}`);
+  for (const text of response.firewall_warnings ?? []) await cli.note(`muster: warning: ${text}`);
+  const service = await untilApplied(cli, response);
   if (!detach) return await showUntilReady(cli, client, service);
   await cli.showOne(serviceView, service);
   return 0;
@@ -302,7 +307,10 @@ export async function scaleService(
 export async function rollBack(
   cli: Cli,
   [id = '']: Arguments,
-  { to: version, ...flags }: StorageFlags & PlanFlags & { readonly to?: number },
+  {
+    to: version,
+    ...flags
+  }: StorageFlags & PlanFlags & { readonly to?: number; readonly skipBackup?: boolean },
 ): Promise<number> {
   const client = await cli.client();
   const input = { id, ...(version !== undefined && { version }), ...storageFields(flags) };
@@ -312,11 +320,12 @@ export async function rollBack(
   });
   const consent = await reviewPlan(cli, `service ${id}`, plan, flags);
   if (typeof consent === 'number') return consent;
-  return await showUntilReady(
-    cli,
-    client,
-    await client.request('POST /services/:id/rollback', { ...input, ...consent }),
-  );
+  const response = await client.request('POST /services/:id/rollback', {
+    ...input,
+    ...consent,
+    skip_backup: flags.skipBackup,
+  });
+  return await showUntilReady(cli, client, await untilApplied(cli, response));
 }
 
 export function serviceActionHandler(action: 'restart' | 'stop' | 'start') {
@@ -423,6 +432,7 @@ const specRow = (key: string, itemsOf: (spec: TaskSpec) => readonly string[]) =>
 });
 
 const serviceView = sparseViewOf<ServiceView>('name', {
+  operation_id: [],
   name: {},
   state,
   reason: {},

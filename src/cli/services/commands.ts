@@ -80,7 +80,7 @@ export function define(program: MusterCommand, run: Run): void {
   defineService(update);
   update
     .optionsGroup('Service:')
-    .option('--skip-backup', 'with --pull, take no snapshot of a project that has a backup')
+    .option('--skip-backup', 'take no snapshot before an image changes')
     .repeated(
       '--unset <field>',
       'remove a field, such as env.LEVEL, secrets.TOKEN or volumes./data',
@@ -128,6 +128,7 @@ function defineRollback(services: MusterCommand, run: Run): void {
 export function withRollbackFlags(command: MusterCommand): MusterCommand {
   return command
     .number('--to <version>', 'version to roll back to', { min: 1, max: 1_000_000_000 })
+    .option('--skip-backup', 'take no snapshot before an image changes')
     .repeated(...allowFlag)
     .option('--dry-run', 'print the plan, and change nothing')
     .option('--plan <id>', 'fail unless the plan is still the one that --dry-run printed')

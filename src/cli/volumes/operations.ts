@@ -1,4 +1,5 @@
 /** Lists, follows and cancels operations on data. */
+import type { ServiceView } from '../../apps/services/api.ts';
 import type { VolumeOperationView } from '../../apps/volumes/api.ts';
 import { progressText } from '../../apps/volumes/model/progress.ts';
 import { requireSuccess, waitForOperation } from '../../client/operations.ts';
@@ -21,6 +22,7 @@ const fields: Fields<VolumeOperationView> = {
   is_committed: [],
   error: [],
   warnings: [],
+  undo: [],
   ended_at: [],
 };
 
@@ -60,9 +62,11 @@ async function untilEnded(cli: Cli, id: string): Promise<VolumeOperationView> {
       : status.set('lost', 'muster: the controller is unreachable; waiting for the outcome');
   const note = `\nmuster: stopped waiting, but the operation continues; run \`muster volumes wait ${id}\` or \`muster volumes cancel ${id}\``;
   const client = await cli.client();
-  return await withInterruptNote(cli, note, () =>
-    waitForOperation(client, id, show).finally(() => status.end()),
-  );
+  try {
+    return await withInterruptNote(cli, note, () => waitForOperation(client, id, show));
+  } finally {
+    await status.end();
+  }
 }
 
 /**
@@ -73,9 +77,31 @@ export async function untilSucceeded(cli: Cli, id: string, suggestion?: string) 
   const operation = await untilEnded(cli, id);
   requireSuccess(operation, suggestion);
   await printWarnings(cli, operation);
+  const { kind, undo } = operation;
+  if (undo)
+    await cli.note(
+      printable(`muster: to undo this ${kind} together with its data, run \`${undo}\``),
+    );
   return operation;
 }
 
 export async function printWarnings(cli: Cli, { warnings }: VolumeOperationView): Promise<void> {
   for (const warning of warnings) await cli.note(`muster: warning: ${warning}`);
+}
+
+/** The service with the version that the operation has deployed, even if that is already rolled back. */
+export function asDeployedBy(
+  { started_at: startedAt }: VolumeOperationView,
+  service: ServiceView,
+): ServiceView {
+  const { failure } = service;
+  return failure && failure.at >= startedAt ? { ...service, version: failure.version } : service;
+}
+
+/** Waits until the change of a service has taken effect, if a snapshot precedes it. */
+export async function untilApplied(cli: Cli, response: ServiceView): Promise<ServiceView> {
+  if (response.operation_id === undefined) return response;
+  const operation = await untilSucceeded(cli, response.operation_id);
+  const service = await cli.request('GET /services/:id', { id: response.name });
+  return operation.kind === 'update' ? asDeployedBy(operation, service) : service;
 }

@@ -307,7 +307,7 @@ export async function listSnapshots(
   flags: RepositoryFlags & { readonly from?: string },
 ) {
   const source = definedFields({ from: withAbsolutePath(flags.from), ...repositoryFields(flags) });
-  const view = viewOf<SnapshotView>('id', { id: {}, created_at: { title: 'created' } });
+  const view = viewOf<SnapshotView>('id', { id: {}, created_at: { title: 'created' }, before: {} });
   const snapshots = await withPassword(cli, id, flags, () =>
     cli.request('GET /volumes/:id/snapshots', { id, ...source }),
   );
@@ -321,6 +321,7 @@ interface RestoreFlags extends RepositoryFlags {
   readonly part?: string;
   readonly on?: string;
   readonly nodeDirectory?: string;
+  readonly skipBackup?: boolean;
   readonly allow?: readonly string[];
   readonly yes?: boolean;
 }
@@ -342,6 +343,7 @@ export async function restoreVolume(
     ...{ snapshot, into, part, node, allow },
     node_directory: flags.nodeDirectory,
     confirm_losses: yes,
+    skip_backup: flags.skipBackup,
     ...repositoryFields(flags),
   });
   const started = await withPassword(cli, id, flags, () =>

@@ -164,6 +164,7 @@ export function defineVolumeTransfers(volumes: MusterCommand, run: Run): void {
       'directory for relative bind mounts (default: the original one)',
     )
     .repeated('--allow <item>', 'approve access that the backup needs, as for muster deploy')
+    .option('--skip-backup', 'take no snapshot before an image changes')
     .option('-y, --yes', 'skip the confirmations');
   withRepositoryFlags(restore).remoteAction(run(async () => (await actions()).restoreVolume));
 }

@@ -6,6 +6,7 @@ import { memoryModule } from '../../apps/memory/controller-module.ts';
 import { type RecoveryAdapters, recoveryModule } from '../../apps/recovery/controller-module.ts';
 import { type SecretsAdapters, secretsModule } from '../../apps/secrets/controller-module.ts';
 import { ownedWork } from '../../apps/services/controller/owned-work.ts';
+import type { ServiceUpdates } from '../../apps/services/controller/storage.ts';
 import { type ServicesAdapters, servicesModule } from '../../apps/services/controller-module.ts';
 import { GrantedAccess, hostPathTerms } from '../../apps/services/grants/controller.ts';
 import { grantsModule } from '../../apps/services/grants/controller-module.ts';
@@ -225,6 +226,7 @@ export function createControllerModules(
       imageRelay: tasks.operations.images,
       isVolumeEmpty: (volume): Promise<boolean> => volumeTransfers.sizes.isEmpty(volume),
       holdOn: (service): string | undefined => volumeTransfers.holdOn(service),
+      updates: (): ServiceUpdates => volumeTransfers.updates,
       identities,
       secrets: secrets.secrets,
     }),
@@ -322,10 +324,12 @@ export function createControllerModules(
     receivedSha256: (spec) => tasks.pipelines.digest(spec),
     onLookup: (taskId, earlier) => queue.finishLookup(taskId, earlier),
   });
-  const compose = composeModule(context, () => ({
+  const compose: ReturnType<typeof composeModule> = composeModule(context, () => ({
     ...scheduling(),
     services: services.services,
     operations: services.operations(),
+    updates: volumeTransfers.updates,
+    removals: volumeTransfers.removals,
     volumes: volumes.volumes,
     secrets: secrets.secrets,
     files: tasks.operations.files,

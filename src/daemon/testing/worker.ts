@@ -187,9 +187,11 @@ export class TestWorker {
     kind:
       | 'attempt_list_request'
       | 'home_request'
+      | 'image_prepare'
       | 'lending_request'
       | 'retained_list_request'
       | 'memory_access_request'
+      | 'volume_deleted'
       | 'region_list_request',
     result: unknown,
   ): Promise<object> {

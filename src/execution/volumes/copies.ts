@@ -115,10 +115,8 @@ export class VolumeCopies {
     }
     using copy = await this.#open(job.id);
     switch (job.action) {
-      case 'snapshot': {
-        using _disk = streams.meter?.watchDisk(volumes.path);
+      case 'snapshot':
         return await this.#snapshot(job, copy, streams, place);
-      }
       case 'send': {
         const { changed_since: since } = job;
         const args = since === undefined ? [] : [this.#secondsBefore(since)];

@@ -1,5 +1,5 @@
 /** Measures the progress of a volume job. The numbers are estimates, and a failure to get them is ignored. */
-import { statfsSync } from 'node:fs';
+import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { JobProgress } from './model/jobs.ts';
 
@@ -68,8 +68,9 @@ export class JobMeter implements AsyncDisposable {
 
 function usedBytes(path: string): number {
   try {
-    const { blocks, bfree, bsize } = statfsSync(path);
-    return (blocks - bfree) * bsize;
+    using directory = Directory.open(path);
+    const { blocks, bavail, bsize } = directory.statfs();
+    return (blocks - bavail) * bsize;
   } catch {
     return Number.NaN;
   }

@@ -140,7 +140,11 @@ export class SandboxedVolumeJobs implements VolumeJobs {
   async #run(job: VolumeJob, streams: JobStreams, place: string, share: string | undefined) {
     const { volumes, driver } = this.#deps;
     const reading = { ...streams, input: undefined };
-    if ('id' in job) return await this.#copies.run(job, streams, place);
+    if ('id' in job) {
+      using _ =
+        job.action === 'snapshot' ? streams.meter?.watchDisk(dirname(volumes.path)) : undefined;
+      return await this.#copies.run(job, streams, place);
+    }
     switch (job.action) {
       case 'source-versions':
         return await this.#copies.reportVersions(job, streams, place);
@@ -213,6 +217,7 @@ export class SandboxedVolumeJobs implements VolumeJobs {
     if (job.action === 'snapshots')
       return await restic(['snapshots', '--no-lock', '--json', ...tag], { output, signal });
     const own = [...tag, '--tag', `set=${job.set}`, '--host', job.host];
+    if (job.before) own.push('--tag', `before=${job.before}`);
     // The data is saved first, so the repository is ready for its manifest.
     if (job.content !== 'manifest') await prepareRepository(restic, job.repository, signal);
     if (job.data === undefined) {

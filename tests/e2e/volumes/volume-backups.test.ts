@@ -384,4 +384,16 @@ describe('a disk that is 80% full', { skip }, () => {
     await node.expect('restore', 'db', '--into', 'check');
     assert.equal((await stat(join(filesOf(node, 'check'), 'big'))).size, 64 << 20);
   });
+
+  test('a command that loses the controller waits for the outcome', async () => {
+    const backup = node.muster(['backup', 'db', '--pre-command', 'sleep 600']);
+    await until('the command runs', async () =>
+      (await node.expect('why', 'db')).includes('running the pre-backup command'),
+    );
+    await node.expect('down');
+    await node.up();
+    const { exitCode, stderr } = await backup;
+    assert.equal(exitCode, 1, stderr);
+    assert.match(stderr, /waiting for the outcome.*the backup of db failed/s);
+  });
 });

@@ -13,6 +13,7 @@ import { closed } from '../../../platform/http/api/endpoint.ts';
 import { commitWith } from '../../../platform/store/controller/collection.ts';
 import { ServiceDefinition } from '../../services/api.ts';
 import { definitionOf } from '../../services/controller/operations.ts';
+import { changesImage } from '../../services/model/changes.ts';
 import { locatedSpec } from '../../services/model/data-location.ts';
 import { dataNodeOf, type ServiceRecord } from '../../services/model/service.ts';
 import type {
@@ -168,6 +169,27 @@ export async function planDefinition(
     Deployment.of(deps, { ...request, confirmed_losses: losses }, caller, restored);
   const losses = terms.confirmsLosses ? (await (await of([])).plan()).losses : [];
   return await (await of(losses)).planRestore();
+}
+
+export async function changesImages(
+  deps: ProjectDeps,
+  { definition }: Manifest,
+  { specs }: PlannedDefinition,
+): Promise<boolean> {
+  if (!matches(OfProject, definition) && !matches(OfService, definition)) throw damagedBackup();
+  const present = specs.flatMap(({ name = '' }) => deps.services.find(name) ?? []);
+  const { found } = await imagesOf(deps, present);
+  const withDigestIn = (all: Static<typeof images>, spec: TaskSpec) => ({
+    spec,
+    image: all.find(({ service }) => service === spec.name)?.digest,
+  });
+  return specs.some((spec) => {
+    const known = present.find(({ name }) => name === spec.name);
+    return changesImage(
+      known && withDigestIn(found, known.spec),
+      withDigestIn(definition.images, spec),
+    );
+  });
 }
 
 const nodeNameOf = ({ queue }: ProjectDeps, id: string) => queue.dispatcher.node(id)?.name ?? id;

@@ -24,6 +24,7 @@ import {
 import { gatewayLimits } from '../../gateway/limits.ts';
 import type { ProjectBatch } from '../../services/controller/validation.ts';
 import { serviceLimits } from '../../services/limits.ts';
+import { changesImage } from '../../services/model/changes.ts';
 import { locatedSpec } from '../../services/model/data-location.ts';
 import { checkProjectAddress } from '../../services/model/project-routes.ts';
 import { type ServiceRecord, withNewVersion } from '../../services/model/service.ts';
@@ -84,7 +85,11 @@ interface Renewal {
 /** The result of the first phase of validation. See `ServiceValidation.prepare`. */
 interface Prepared {
   /** Checks the services against the present state, and returns them as they would be stored. */
-  finish(this: void): { readonly service: ServiceRecord; readonly related: readonly Step[] }[];
+  finish(this: void): {
+    readonly service: ServiceRecord;
+    readonly related: readonly Step[];
+    readonly hasNewImage: boolean;
+  }[];
   /** The tags that nodes must resolve again, by the name of the service. */
   readonly renewals: ReadonlyMap<string | undefined, Renewal>;
 }
@@ -129,12 +134,36 @@ export class Deployment {
 
   /** Returns the plan. Rejects only if the caller may not change the project. */
   async plan(): Promise<ProjectPlanView> {
+    return (await this.#plan()).plan;
+  }
+
+  async #plan() {
     this.#checkOwner();
     // Skip the checks of the services if the project is invalid, because they would only report
     // follow-on errors.
-    if (this.#input.scope.project.diagnostics.problems.length > 0) return this.#view([]);
-    const records = (await this.#prepare(true)).finish().map(({ service }) => service);
-    return this.#view([...records, ...this.#reconnected(records)]);
+    if (this.#input.scope.project.diagnostics.problems.length > 0)
+      return { plan: this.#view([]), hasNewImage: false };
+    const prepared = (await this.#prepare(true)).finish();
+    const records = prepared.map(({ service }) => service);
+    return {
+      plan: this.#view([...records, ...this.#reconnected(records)]),
+      hasNewImage: prepared.some((it) => it.hasNewImage),
+    };
+  }
+
+  /** Returns the plan if a snapshot must precede it, or else null. Rejects if that plan cannot be applied. */
+  async planAfterSnapshot(): Promise<ProjectPlanView | null> {
+    const { deps, project, request } = this.#input;
+    if (request.skip_backup || !deps.updates.isBackedUp({ kind: 'project', name: project.name }))
+      return null;
+    const { plan, hasNewImage } = await this.#plan();
+    this.#throwIfRefused(plan);
+    this.#checkUploads();
+    if ((request.plan_id ?? plan.plan_id) !== plan.plan_id) throw stalePlan(project.name);
+    if (!hasNewImage) return null;
+    // An undo loses the writes after the snapshot, so the download comes first.
+    await this.#requireImages(await this.#prepare(false));
+    return plan;
   }
 
   /** Rejects unless the project could be deployed now. */
@@ -242,6 +271,10 @@ export class Deployment {
       related,
     };
     await services.saveProject(name, project, changes, commit.withAuditFields({ subject: name }));
+    const copies = project.copies.filter(
+      (it) => this.#input.deps.volumes.find(it)?.project?.name === name,
+    );
+    await this.#input.deps.removals.deleteUnusedCopies(this.#input.caller, copies);
     return plan;
   }
 
@@ -489,7 +522,8 @@ export class Deployment {
           isStopped: this.#input.request.service_settings?.[key]?.stopped ?? false,
         };
         records.push(service);
-        return { service, related: prepared.related };
+        const hasNewImage = renewals.has(name) || changesImage(known, service);
+        return { service, related: prepared.related, hasNewImage };
       });
     };
     return { finish, renewals };

@@ -9,6 +9,8 @@ import type { Links } from '../../../platform/link/controller/links.ts';
 import type { Secrets } from '../../secrets/controller.ts';
 import type { ServiceOperations } from '../../services/controller/operations.ts';
 import type { Services } from '../../services/controller/services.ts';
+import type { ServiceUpdates } from '../../services/controller/storage.ts';
+import type { Removals } from '../../volumes/controller/removals.ts';
 import type { Volumes } from '../../volumes/controller.ts';
 
 export interface ProjectDeps {
@@ -24,6 +26,8 @@ export interface ProjectDeps {
     Volumes,
     'all' | 'find' | 'findUsed' | 'markSuperseded' | 'stepsToSetHomes'
   >;
+  readonly updates: ServiceUpdates;
+  readonly removals: Removals;
   readonly admission: Admission;
   readonly files: Pick<FileOperations, 'storeBlob'>;
   readonly queue: { readonly dispatcher: DispatcherView };

@@ -82,8 +82,20 @@ export class ProjectOperations {
     },
     deploy: async (request, { caller, commit }) => {
       const { Deployment } = await import('./deployment.ts');
-      const plan = await (await Deployment.of(this.#deps, request, caller)).apply(commit);
-      return { plan, project: await this.#view(caller, this.#find(plan.name)) };
+      const deployment = await Deployment.of(this.#deps, request, caller);
+      const pending = await deployment.planAfterSnapshot();
+      const plan = pending ?? (await deployment.apply(commit));
+      const { name, plan_id } = plan;
+      const project = await this.#view(caller, this.#find(name));
+      if (pending === null) return { plan, project };
+      const id = this.#deps.updates.start(
+        'update',
+        { kind: 'project', name },
+        { caller, commit },
+        async (later) =>
+          (await Deployment.of(this.#deps, { ...request, plan_id }, caller)).apply(later),
+      );
+      return { plan, project, operation_id: id };
     },
     oneOff: ({ id, service: key, directory }, { caller }) => {
       const { nodeId, directory: deployedFrom = directory } = this.#findAuthorised(caller, id);
@@ -122,28 +134,36 @@ export class ProjectOperations {
         this.#checkVolumesAreLocal(this.#find(id), next);
         return { ...next, isAsleep: false };
       }),
-    remove: async ({ id, keep_secrets: keepsSecrets }, { caller, commit }) => {
-      const { services, secrets } = this.#deps;
-      const project = this.#findAuthorised(caller, id);
-      const removed = services.inProject(id);
-      const names = new Set(removed.map(({ name }) => name));
-      const unused = project.secrets.filter((name) => {
-        const secret = secrets.find(name);
-        return (
-          secret !== undefined &&
-          this.#deps.access.may(caller, 'secret.manage', secret) &&
-          secrets.usersOf(name).every((user) => names.has(user))
-        );
-      });
-      const related = keepsSecrets ? [] : unused.map((name) => secrets.deletion(name));
-      await services.saveProject(id, null, { removed, related }, commit);
-      return await this.#view(
-        caller,
-        project,
-        removed.map((service) => ({ ...service, isStopped: true })),
+    remove: async ({ id, keep_secrets: keepsSecrets = false, volumes: withData = false }, call) => {
+      const { caller } = call;
+      const { volumes } = await this.#view(caller, this.#findAuthorised(caller, id));
+      const deleted = volumes.filter(({ is_copy }) => is_copy || withData);
+      return this.#deps.removals.start(id, deleted, call, (commit) =>
+        this.#remove(id, keepsSecrets, { caller, commit }),
       );
     },
   };
+
+  async #remove(
+    id: string,
+    keepsSecrets: boolean,
+    { caller, commit }: Pick<Call, 'caller' | 'commit'>,
+  ): Promise<void> {
+    const { services, secrets } = this.#deps;
+    const project = this.#findAuthorised(caller, id);
+    const removed = services.inProject(id);
+    const names = new Set(removed.map(({ name }) => name));
+    const unused = project.secrets.filter((name) => {
+      const secret = secrets.find(name);
+      return (
+        secret !== undefined &&
+        this.#deps.access.may(caller, 'secret.manage', secret) &&
+        secrets.usersOf(name).every((user) => names.has(user))
+      );
+    });
+    const related = keepsSecrets ? [] : unused.map((name) => secrets.deletion(name));
+    await services.saveProject(id, null, { removed, related }, commit);
+  }
 
   async #change(
     id: string,
@@ -194,11 +214,8 @@ export class ProjectOperations {
     return project;
   }
 
-  async #view(
-    caller: AuthenticatedCaller,
-    project: ProjectRecord,
-    records = this.#deps.services.inProject(project.name),
-  ): Promise<ProjectView> {
+  async #view(caller: AuthenticatedCaller, project: ProjectRecord): Promise<ProjectView> {
+    const records = this.#deps.services.inProject(project.name);
     const { operations, volumes, secrets, queue } = this.#deps;
     const { name, owner, nodeId, copies } = project;
     const views = await operations.views.detailedViews(caller, records);

@@ -16,7 +16,7 @@ import type { GrantedAccess } from '../grants/controller.ts';
 import type { ServiceImagesDeps } from './images.ts';
 import type { Services } from './services.ts';
 import type { TaskCreators } from './spec-references.ts';
-import type { ServiceVolume, ServiceVolumes } from './storage.ts';
+import type { ServiceUpdates, ServiceVolume, ServiceVolumes } from './storage.ts';
 
 /**
  * Resolves an image name to a reference pinned by its current digest. Resolves with null if there
@@ -42,6 +42,7 @@ export interface ServiceOperationsDeps
   isVolumeEmpty(volume: ServiceVolume): Promise<boolean>;
   /** Describes the operation on its data that keeps a service stopped. */
   holdOn(service: string): string | undefined;
+  updates(): ServiceUpdates;
   openSecret(name: string): string;
   /** See `Secrets.digestOf`. */
   digestOf(this: void, text: string): string;

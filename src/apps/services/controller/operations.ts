@@ -10,6 +10,7 @@ import { type Operations, pageOf } from '../../../platform/http/api/endpoint.ts'
 import { settingsOtherThan } from '../../gateway/model/settings.ts';
 import type { services as endpoints, ServiceView } from '../api.ts';
 import { withoutRevokedVersions } from '../grants/controller.ts';
+import { changesImage } from '../model/changes.ts';
 import {
   earlierVersions,
   gatewaySettingsOf,
@@ -22,6 +23,18 @@ import { ServiceImages } from './images.ts';
 import type { ServiceOperationsDeps } from './operations-deps.ts';
 import { ServiceValidation, scaled } from './validation.ts';
 import { historyView, ServiceViews } from './views.ts';
+
+/** A validated change. Nothing may be awaited between its validation and `save`. */
+interface Change {
+  readonly service: ServiceRecord;
+  save(this: void, commit: Call['commit']): Promise<ServiceView>;
+}
+
+type ChangeRequest = PlanConsent & {
+  readonly allow?: readonly string[];
+  readonly skip_backup?: boolean;
+  readonly dry_run?: boolean;
+};
 
 /**
  * Implements the service endpoints. Handlers store the desired state, and `Services` reconciles it.
@@ -99,31 +112,26 @@ export class ServiceOperations {
       const { service } = (await this.validation.prepare({ ...request, isPlan: true }, caller))();
       return this.views.planOf(caller, service, request);
     },
-    deploy: async (request, { caller, commit }) => {
-      const finish = await this.validation.prepare(request, caller);
-      if (!request.dry_run) await this.#prepareChange(finish().service, request, caller);
-      const { service, related } = finish();
-      checkPlan(service.name, this.views.planOf(caller, service, request), request);
-      if (!request.dry_run) await this.#deps.services.save(service, commit, related);
-      const warnings = this.#deps.queue.policyWarnings([service.spec], service.owner);
-      return {
-        ...this.views.view(service),
-        ...warnings,
-        ...this.views.firewallWarnings(service.spec),
-      };
-    },
+    deploy: (request, call) =>
+      this.#apply('update', request, call, async () => {
+        const finish = await this.validation.prepare(request, call.caller);
+        return () => {
+          const { service, related } = finish();
+          const save: Change['save'] = async (commit) => {
+            await this.#deps.services.save(service, commit, related);
+            return this.views.view(service);
+          };
+          return { service, save };
+        };
+      }),
     planUpdate: async (request, { caller }) => {
       const service = (await this.validation.prepareUpdate({ ...request, isPlan: true }, caller))();
       return this.views.planOf(caller, service, request);
     },
-    update: async (request, { caller, commit }) => {
-      const finish = await this.validation.prepareUpdate(request, caller);
-      await this.#prepareChange(finish(), request, caller);
-      const service = finish();
-      checkPlan(service.name, this.views.planOf(caller, service, request), request);
-      const view = await this.#save(service, { caller, commit });
-      return { ...view, ...this.views.firewallWarnings(service.spec) };
-    },
+    update: (request, call) =>
+      this.#apply('update', request, call, async () =>
+        this.#changeOf(call, await this.validation.prepareUpdate(request, call.caller)),
+      ),
     scale: async ({ id, replicas, each_node: isEach, ...consent }, { caller, commit }) =>
       await this.#save(
         this.validation.withStorageChecked(
@@ -148,13 +156,10 @@ export class ServiceOperations {
         (await this.validation.prepareRollback({ ...request, isPlan: true }, caller))(),
         request,
       ),
-    rollback: async (request, { caller, commit }) => {
-      const finish = await this.validation.prepareRollback(request, caller);
-      await this.#prepareChange(finish(), request, caller);
-      const service = finish();
-      checkPlan(service.name, this.views.planOf(caller, service, request), request);
-      return await this.#save(service, { caller, commit });
-    },
+    rollback: (request, call) =>
+      this.#apply('rollback', request, call, async () =>
+        this.#changeOf(call, await this.validation.prepareRollback(request, call.caller)),
+      ),
     stop: async ({ id }, { caller, commit }) =>
       await this.#save(
         { ...this.validation.findOperable(caller, id), isStopped: true },
@@ -177,14 +182,56 @@ export class ServiceOperations {
     },
   };
 
-  /** Runs the slow steps that precede a change. The caller must check the change again afterwards. */
-  async #prepareChange(
-    service: ServiceRecord,
-    request: Parameters<ServiceViews['planOf']>[2] & PlanConsent,
-    caller: Call['caller'],
-  ): Promise<void> {
-    checkPlan(service.name, this.views.planOf(caller, service, request), request);
-    await this.images.require([{ service }]);
+  /** Stores a change that has a plan. If a snapshot must come first, an operation plans it again. */
+  async #apply(
+    kind: 'update' | 'rollback',
+    request: ChangeRequest,
+    call: Call,
+    prepare: () => Promise<() => Change>,
+  ): Promise<ServiceView> {
+    const { services, queue } = this.#deps;
+    const withImages = async (consent: PlanConsent) => {
+      const finish = await prepare();
+      const check = () => {
+        const change = finish();
+        const plan = this.views.planOf(call.caller, change.service, request);
+        checkPlan(change.service.name, plan, consent);
+        return { ...change, plan };
+      };
+      if (!request.dry_run) await this.images.require([{ service: check().service }]);
+      return check;
+    };
+    const { service, save, plan } = (await withImages(request))();
+    const { name, spec, owner } = service;
+    const warnings = {
+      ...queue.policyWarnings([spec], owner),
+      ...this.views.firewallWarnings(spec),
+    };
+    if (request.dry_run) return { ...this.views.view(service), ...warnings };
+    const [stored, updates] = [services.find(name), this.#deps.updates()];
+    const updated = {
+      kind: stored?.project ? 'project' : 'service',
+      name: stored?.project?.name ?? name,
+    } as const;
+    if (
+      !stored ||
+      request.skip_backup ||
+      !changesImage(stored, service) ||
+      !updates.isBackedUp(updated)
+    )
+      return { ...(await save(call.commit)), ...warnings };
+    const id = updates.start(kind, updated, call, async (commit) => {
+      const check = await withImages({ ...request, plan_id: plan.plan_id });
+      await check().save(commit);
+    });
+    return { ...this.views.view(stored), ...warnings, operation_id: id };
+  }
+
+  #changeOf({ caller }: Call, finish: () => ServiceRecord): () => Change {
+    return () => {
+      const service = finish();
+      return { service, save: (commit) => this.#save(service, { caller, commit }) };
+    };
   }
 
   /** Stores a change that leaves the service in its current Compose project. */

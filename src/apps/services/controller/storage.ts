@@ -1,6 +1,7 @@
 /** The interfaces through which services use volumes and secrets, which are built on top of them. */
 
 import type { Owned } from '../../../lib/principals.ts';
+import type { Call } from '../../../platform/controller.ts';
 import type { Step } from '../../../platform/store/controller/collection.ts';
 import type { StandIn } from '../model/data-location.ts';
 import type { ServiceRecord } from '../model/service.ts';
@@ -29,4 +30,21 @@ export interface ServiceSecrets {
   find(name: string): Owned | undefined;
   open(name: string): string;
   digestOf(text: string): string;
+}
+
+/** A project, or a service outside any project. */
+export interface Updated {
+  readonly kind: 'project' | 'service';
+  readonly name: string;
+}
+
+/** Implemented and documented by `Updates`. */
+export interface ServiceUpdates {
+  isBackedUp(updated: Updated): boolean;
+  start(
+    kind: 'update' | 'rollback',
+    updated: Updated,
+    call: Pick<Call, 'caller' | 'commit'>,
+    apply: (commit: Call['commit']) => Promise<unknown>,
+  ): string;
 }

@@ -1,8 +1,12 @@
 /** What a change does to a service, for its plan and its history. */
+
 import { diffFields, type FieldChange } from '../../../domain/changes/field-diff.ts';
 import { comparableSpec, specLosses } from '../../../domain/changes/spec-changes.ts';
+import type { TaskSpec } from '../../../domain/tasks/spec.ts';
+import { canonicalJson } from '../../../lib/canonical-json.ts';
 import { describeAccess } from '../../gateway/model/access-text.ts';
 import { serviceLimits } from '../limits.ts';
+import { imageArchiveOf } from './kept-images.ts';
 import { gatewaySettingsOf, type ServiceRecord } from './service.ts';
 
 function comparable(service: ServiceRecord, hasDigest: boolean): object {
@@ -32,6 +36,20 @@ export function comparedServices(stored: ServiceRecord | undefined, next: Servic
     stored && { ...comparable(stored, hasDigest), version: stored.generation },
     { ...comparable(next, hasDigest), version: stored && next.generation },
   ] as const;
+}
+
+interface WithImage {
+  readonly spec: TaskSpec;
+  readonly image?: string | null | undefined;
+}
+
+/** Whether the service would run another image, which may migrate its data. */
+export function changesImage(stored: WithImage | undefined, next: WithImage): boolean {
+  const identityOf = ({ spec, image }: WithImage) => {
+    const archive = imageArchiveOf(spec);
+    return canonicalJson([spec.image, image, spec.build, archive?.sha256].map((it) => it ?? null));
+  };
+  return stored ? identityOf(stored) !== identityOf(next) : next.spec.image !== undefined;
 }
 
 export const signInLoss = ({ name }: ServiceRecord): string => `the sign-in of ${name}`;

@@ -292,17 +292,24 @@ export class Applications {
   /**
    * Runs `work` while no task uses the data. The services start again afterwards.
    * @param purpose Such as `the restore of shop`.
+   * @param options With `skipsOfflineNodes`, replicas that cannot report their exit may still run.
    */
   async whileStopped<Result>(
     application: Application,
     purpose: string,
     { signal, begin }: Tracker,
     work: () => Promise<Result>,
+    { skipsOfflineNodes = false } = {},
   ): Promise<Result> {
     const { volumes, services, transfers, queue, stopping } = this.#deps;
     const { locations, stopped } = volumes;
+    const isSkipped = (nodeId: string | null) =>
+      skipsOfflineNodes &&
+      this.#deps.nodeDirectory.list().some(({ id, state }) => id === nodeId && state !== 'online');
     const idsOf = (group: readonly ServiceRecord[]) =>
-      this.replicasOf({ services: group }).map(({ id }) => id);
+      this.replicasOf({ services: group }).flatMap(({ id, record }) =>
+        isSkipped(record.nodeId) ? [] : id,
+      );
     const replicas = idsOf(application.services);
     for (const name of application.volumes) {
       const user =

@@ -3,14 +3,18 @@
 import assert from 'node:assert/strict';
 import { afterEach, test } from 'node:test';
 import { until } from '../../../../tests/support/until.ts';
-import { runCli } from '../../../cli/testing.ts';
+import { runCliToCompletion } from '../../../cli/testing.ts';
 import { startCluster } from '../../../daemon/testing/setup.ts';
 import { encodeFrame } from '../../../execution/volumes/model/jobs.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { setsOf } from '../model/backup-format.ts';
 import { storageNode } from '../testing.ts';
 
-const { cluster, client } = await startCluster();
+/** The image to which every tag points. */
+let digest = 'a';
+const { cluster, client } = await startCluster({
+  imageByDigest: async (name) => (name ? `${name}@sha256:${digest.repeat(64)}` : null),
+});
 const node = await storageNode(cluster, 'nas');
 const { backups, operations } = cluster.modules.volumeTransfers;
 const key = await cluster.key('admin');
@@ -23,7 +27,9 @@ const post = (path: string, json: object = {}) =>
 await post('secrets', { name: 'RESTIC_PASSWORD', value: 'pw' });
 
 async function muster(line: string, status = 0): Promise<string> {
-  const { code, stdout, stderr } = await runCli(line.split(' '), { home: cluster.home });
+  const { code, stdout, stderr } = await runCliToCompletion(line.split(' '), {
+    home: cluster.home,
+  });
   assert.equal(code, status, `${line}: ${stderr}`);
   return stdout + stderr;
 }
@@ -163,9 +169,9 @@ test('a stalled backup is visible, and its cancellation starts the services agai
   );
   assert.match(await muster('volumes operations'), /slow +backup +running/);
   assert.match(await muster('volumes show slow-data'), /operation.state\W+running/i);
-  const stranger = { key: await cluster.key('submitter'), json: {} };
+  const colleague = { key: await cluster.key('submitter'), json: {} };
   assert.equal(
-    (await client.call('POST', '/api/v1/volume-operations/slow/cancel', stranger)).status,
+    (await client.call('POST', '/api/v1/volume-operations/slow/cancel', colleague)).status,
     403,
   );
   await muster('volumes cancel slow');
@@ -177,4 +183,122 @@ test('a stalled backup is visible, and its cancellation starts the services agai
   await untilStalled('slow');
   await muster('backup slow --off');
   assert.match(await muster('volumes wait slow', 1), /was cancelled/);
+});
+
+const deployProject = (name: string, tag: number, more = {}) => {
+  const project = {
+    services: {
+      db: { image: `db:${tag}`, volumes: ['data:/data'], healthcheck: { disable: true } },
+    },
+    volumes: { data: {} },
+  };
+  return post('projects', { name, files: { 'compose.yaml': JSON.stringify(project) }, ...more });
+};
+
+/** Waits for the operation that a request has started, if any. */
+async function outcomeOf(request: ReturnType<typeof post>) {
+  const { status, text, json } = await request;
+  assert.equal(status, 200, text);
+  const id: string | undefined = json.data['operation_id'];
+  return id === undefined ? undefined : await operations.wait(id, new AbortController().signal);
+}
+
+async function backedUpProject(name: string) {
+  await outcomeOf(deployProject(name, 1));
+  const service = () => cluster.services.find(`${name}-db`);
+  await until('the first version works', () => service()?.isProven);
+  await outcomeOf(post(`volumes/${name}/backup-settings`, { to: `/${name}`, keep: 1 }));
+  return service;
+}
+
+test('a snapshot precedes every change of an image, and no other change', async () => {
+  const service = await backedUpProject('shop');
+  const imagesAtSnapshots: unknown[] = [];
+  node.intercept = ({ action }) =>
+    action === 'snapshot' && imagesAtSnapshots.push(service()?.image?.slice(0, 13));
+  const update = (json: object) => outcomeOf(post('services/shop-db/update', json));
+  const first = await outcomeOf(deployProject('shop', 2));
+  assert.equal(first?.undo, `muster restore shop --snapshot ${snapshotsIn('/shop')[0]}`);
+  await outcomeOf(deployProject('shop', 2, { pull: true, force_recreate: true }));
+  digest = 'b';
+  await outcomeOf(deployProject('shop', 2, { pull: true }));
+  digest = 'c';
+  await update({ pull: true });
+  await update({ change: { env: { LEVEL: '1' } } });
+  assert.match(
+    await muster('services update shop-db --image db:3 --detach'),
+    /to undo this update/,
+  );
+  assert.deepEqual(imagesAtSnapshots, [
+    'db:1@sha256:a',
+    'db:2@sha256:a',
+    'db:2@sha256:b',
+    'db:2@sha256:c',
+  ]);
+
+  // These versions never become ready.
+  for (let tag = 4; tag < 11; tag++) {
+    const retry = await update({ change: { image: `db:${tag}`, health: { command: ['false'] } } });
+    assert.equal(retry?.error, null);
+  }
+  for (let night = 0; night < 2; night++) await muster('backup shop');
+  assert.equal(first.undo, `muster restore shop --snapshot ${snapshotsIn('/shop')[0]}`);
+  const kept = Object.groupBy(
+    setsOf(node.repositories.get('/shop') ?? []),
+    (it) => it.before ?? 'regular',
+  );
+  assert.deepEqual([kept.repair?.length, kept.regular?.length], [5, 1]);
+});
+
+test('a failed snapshot stops an update unless it is skipped, but not a rollback', async () => {
+  const service = await backedUpProject('blog');
+  failBackupsTo('/blog');
+  assert.match(
+    (await outcomeOf(deployProject('blog', 2)))?.error ?? '',
+    /the disk has failed.*--skip-backup/,
+  );
+  assert.equal(service()?.spec.image, 'db:1');
+  await outcomeOf(deployProject('blog', 2, { skip_backup: true }));
+  assert.equal(service()?.spec.image, 'db:2');
+  assert.match(await muster('rollback blog-db'), /no snapshot was taken before the rollback/);
+  assert.equal(service()?.spec.image, 'db:1');
+});
+
+test('a restore saves the version that it replaces, and a second one does not return to it', async () => {
+  const service = await backedUpProject('mail');
+  await outcomeOf(deployProject('mail', 2));
+  for (const note of [/to undo this restore/, /was not used, because it precedes a repair/]) {
+    assert.match(await muster('restore mail --yes'), note);
+    assert.deepEqual([service()?.spec.image, snapshotsIn('/mail').length], ['db:1', 2]);
+  }
+});
+
+test('an update waits for a running backup, and does not overwrite a later change', async () => {
+  const service = await backedUpProject('wiki');
+  stallBackups();
+  await post('volumes/wiki/backup');
+  await untilStalled('wiki');
+  const pending = deployProject('wiki', 2);
+  await pending;
+  await outcomeOf(deployProject('wiki', 3, { skip_backup: true }));
+  node.intercept = () => undefined;
+  await post('volume-operations/wiki/cancel');
+  assert.match((await outcomeOf(pending))?.error ?? '', /the plan for wiki is out of date/);
+  assert.equal(service()?.spec.image, 'db:3');
+});
+
+test('one request removes a project, and its volumes only on request', async () => {
+  const { volumes } = cluster.modules.volumes;
+  for (const withData of [false, true]) {
+    await outcomeOf(deployProject('gone', 1));
+    await until('the volume exists', () => volumes.findUsed('gone_data'));
+    await client.call('DELETE', `/api/v1/projects/gone?volumes=${withData}`, { key });
+    if (withData)
+      assert.deepEqual(await node.worker.respond('volume_deleted', {}), { name: 'gone_data' });
+    await muster('volumes wait gone');
+    assert.deepEqual(
+      [cluster.services.findProject('gone'), !volumes.find('gone_data')],
+      [undefined, withData],
+    );
+  }
 });

@@ -48,7 +48,7 @@ import { type Manifest, setsOf } from '../model/backup-format.ts';
 import { expiredSets, isShorter, planPruning, snapshotsOf } from '../model/retention.ts';
 import type { Definitions } from './definitions.ts';
 import type { MoveDeps } from './moves.ts';
-import type { Operation, Tracker, Warnings } from './operations.ts';
+import type { Operation, Tracker } from './operations.ts';
 import type { BackupPlace, Repositories, SetPlace } from './repositories.ts';
 
 export interface BackupDeps extends MoveDeps {
@@ -64,6 +64,11 @@ const checkMs = 15_000;
 /** After a start of the controller, scheduled backups wait this long for the nodes to reconnect. */
 const firstCheckMs = 60_000;
 const replicaPollMs = 250;
+
+interface TakeOptions extends Pick<SetPlace, 'before'> {
+  /** Restores the previous settings, if the new ones turn out to be unusable. */
+  readonly undo?: (() => Promise<unknown>) | undefined;
+}
 
 /** A consistent copy has exceeded the pause or the disk space. */
 class TooLarge extends MusterError {}
@@ -288,7 +293,7 @@ export class VolumeBackups {
     if (known.isRetentionInForce && !isShorter(record.retention, known.retention)) return record;
     const sets = setsOf(await this.#ownSnapshots(this.#placeOf(record)));
     const atMs = this.#deps.clock.wallNow();
-    const lost = expiredSets([...sets, { id: 'next', atMs }], record.retention);
+    const lost = expiredSets([...sets, { atMs, before: null }], record.retention);
     const [first, last] = [lost.at(0), lost.at(-1)];
     if (!first || !last) return { ...record, isRetentionInForce: true };
     throw unconfirmedLoss(
@@ -512,7 +517,7 @@ export class VolumeBackups {
         const failures: MusterError[] = [];
         for (const record of records) {
           try {
-            warnings.push(...(await this.#runInTurn(record, tracker, undo)));
+            warnings.push(...(await this.take(record, tracker, { undo })).warnings);
           } catch (error) {
             if (records.length === 1 || tracker.signal.aborted) throw error;
             const message = `${this.#repositoryOf(record)}: ${toMusterError(error).message}`;
@@ -526,25 +531,23 @@ export class VolumeBackups {
     );
   }
 
-  /** @param undo Restores the previous settings, if the new ones turn out to be unusable. */
-  async #runInTurn(
-    record: BackupRecord,
-    tracker: Tracker,
-    undo?: () => Promise<unknown>,
-  ): Promise<Warnings> {
+  /** Takes one backup, within an operation. One from before a repair does not count as the last backup. */
+  async take(record: BackupRecord, tracker: Tracker, { before, undo }: TakeOptions) {
     const key = `${record.repository.nodeId} ${record.repository.location}`;
     const set = randomUUID().slice(0, 8);
     const earlier = this.#turns.get(key);
     tracker.begin(`waiting for ${this.#repositoryOf(record)}`);
-    const work = unlessAborted(earlier, tracker.signal).then(() => this.#run(record, set, tracker));
+    const work = unlessAborted(earlier, tracker.signal).then(() =>
+      this.#run(record, { set, before }, tracker),
+    );
     const turn = Promise.allSettled([earlier, work]).then(() => {
       if (this.#turns.get(key) === turn) this.#turns.delete(key);
     });
     this.#turns.set(key, turn);
     try {
       const result = await work;
-      await this.#recordEnd(record, { snapshot: set, ...result });
-      return result.warnings;
+      if (before !== 'repair') await this.#recordEnd(record, { snapshot: set, ...result });
+      return { set, warnings: result.warnings };
     } catch (error) {
       if (undo && isUnusable(error) && this.#records.get(keyOf(record)) === record) {
         await undo();
@@ -554,7 +557,7 @@ export class VolumeBackups {
       }
       const failure = { error: printable(errorText(error)), isTooLarge: error instanceof TooLarge };
       // A cancelled backup has not failed, and is not repeated until it is due again.
-      if (!this.#deps.stopping.aborted)
+      if (!this.#deps.stopping.aborted && before !== 'repair')
         await this.#recordEnd(record, tracker.signal.aborted ? {} : failure);
       throw error;
     }
@@ -603,17 +606,19 @@ export class VolumeBackups {
     return { name, repository, nodeId };
   }
 
-  async #run(record: BackupRecord, set: string, tracker: Tracker) {
+  async #run(record: BackupRecord, tags: Pick<SetPlace, 'set' | 'before'>, tracker: Tracker) {
     const { applications, repositories } = this.#deps;
     const { signal } = tracker;
     const { name, stops } = record;
-    const place = { ...this.#placeOf(record), host: this.#host, set };
+    const place = { ...this.#placeOf(record), host: this.#host, ...tags };
     // Do not stop the services again while the repository is still unavailable.
     if (stops && record.error !== undefined)
       await repositories.list(place, signal).catch((error: unknown) => {
         if (toMusterError(error).code === 'UNAVAILABLE' || isUnusable(error)) throw error;
       });
-    await this.#runPreCommand(record, tracker);
+    // A repair must not wait for the version that has failed.
+    const waitMs = tags.before === 'repair' ? 0 : serviceLimits.preBackupWaitMsMax;
+    await this.#runPreCommand(record, waitMs, tracker);
     const save = () => this.#saveData(record, place, tracker);
     const { manifest, warnings } = await (stops
       ? applications.whileStopped(this.#affectedBy(record), `the backup of ${name}`, tracker, save)
@@ -784,10 +789,11 @@ export class VolumeBackups {
   /** Waits for a replica in which the pre-backup command can run. */
   async #replicaFor(
     { service: name, ownerId }: NonNullable<BackupRecord['preCommand']>,
+    waitMs: number,
     signal: AbortSignal,
   ) {
     const { services, queue, clock } = this.#deps;
-    const deadlineMs = clock.now() + serviceLimits.preBackupWaitMsMax;
+    const deadlineMs = clock.now() + waitMs;
     const failure = (problem: string, step: string) =>
       new MusterError('CONFLICT', `the pre-backup command cannot run, because ${name} ${problem}`, {
         details: `${step}, or remove the command with --no-pre-command`,
@@ -812,13 +818,14 @@ export class VolumeBackups {
 
   async #runPreCommand(
     { reader, preCommand }: BackupRecord,
+    waitMs: number,
     { signal, begin }: Tracker,
   ): Promise<void> {
-    const { services, queue, jobs, access, identities } = this.#deps;
+    const { services, jobs, access, identities } = this.#deps;
     if (preCommand === undefined) return;
     begin(`waiting for ${preCommand.service} to be ready`);
     using _ = services.keepAwake(services.find(preCommand.service)?.id);
-    const { service, replica } = await this.#replicaFor(preCommand, signal);
+    const { service, replica } = await this.#replicaFor(preCommand, waitMs, signal);
     if (
       !access.may(
         access.ownerOf(reader, identities.lastingRoleOf(reader)),

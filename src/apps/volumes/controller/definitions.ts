@@ -46,4 +46,6 @@ export interface Definitions {
     manifest: Manifest,
     terms: RestoreTerms,
   ): Promise<PlannedDefinition>;
+  /** Whether a service would get another image than it has now. */
+  changesImages(manifest: Manifest, planned: PlannedDefinition): Promise<boolean>;
 }

@@ -3,9 +3,9 @@
  *
  * States: `running`, and then `succeeded`, `failed` or `cancelled`.
  *
- * Invariants: a name has one operation at a time. An operation takes effect in one commit, which also marks
- * it as committed. Before that, a cancellation or a restart of the controller ends it, and the services that
- * it stopped start again. Afterwards it can only finish, if necessary under the next leader.
+ * Invariants: one operation at a time works on a name. An operation takes effect in one commit, which also
+ * marks it as committed. Before that, a cancellation or a restart of the controller ends it, and the services
+ * that it stopped start again. Afterwards it can only finish, if necessary under the next leader.
  */
 
 import { randomUUID } from 'node:crypto';
@@ -35,9 +35,17 @@ export interface Operation {
   readonly ended: Promise<unknown>;
 }
 
+/** A volume to delete, with the creation time that distinguishes it from a later one of its name. */
+export interface Deletion {
+  readonly name: string;
+  readonly createdAt: number;
+  readonly isCopy: boolean;
+}
+
 /** The work that follows the commit of an operation. */
 export interface Remainder {
   readonly activationId?: string;
+  readonly deletions?: readonly Deletion[];
 }
 
 /** How work is cancelled, and where it reports its progress. */
@@ -54,7 +62,10 @@ export const untracked = (signal: AbortSignal): Tracker => ({ signal, begin() {}
 export interface OperationContext extends Tracker {
   /** Throws if the operation was cancelled. Nothing may be awaited between this call and the commit. */
   stepToCommit(this: void, remainder?: Remainder): Step;
+  setUndo(this: void, command: string): void;
 }
+
+type Work = (context: OperationContext) => Promise<Warnings>;
 
 interface Subject {
   readonly kind: VolumeOperationView['kind'];
@@ -103,11 +114,12 @@ export class DataOperations {
 
   /** Loads the operations of earlier leaders, and gives each unfinished one its outcome. */
   async load(finish: (remainder: Remainder, tracker: Tracker) => Promise<Warnings>): Promise<void> {
+    const documents = await this.#deps.store.documents(collection);
     // This class is the only writer of the collection.
-    const stored = (await this.#deps.store.documents(collection)).map(
-      ({ body }) => body as OperationRecord,
-    );
-    for (const record of stored.toSorted((a, b) => a.started_at.localeCompare(b.started_at))) {
+    const stored = documents.map(({ body }) => body as OperationRecord);
+    for (const record of stored.toSorted(
+      (a, b) => Date.parse(a.started_at) - Date.parse(b.started_at),
+    )) {
       this.#records.set(record.id, record);
       if (record.state !== 'running') continue;
       this.#run(record, async (context) => {
@@ -218,11 +230,24 @@ export class DataOperations {
   }
 
   /** Throws CONFLICT if the name already has an operation. */
-  start(
-    { kind, name, by, covers }: Subject,
-    work: (context: OperationContext) => Promise<Warnings>,
-  ): Operation {
-    this.assertNotBusy(name);
+  start(subject: Subject, work: Work): Operation {
+    this.assertNotBusy(subject.name);
+    return this.#add(subject, work);
+  }
+
+  /** Like `start`, but waits for a running backup, which a schedule can start at any time. */
+  startAfterBackup(subject: Subject, work: Work): Operation {
+    const [backup, other] = this.running.filter(({ name }) => name === subject.name);
+    if (backup?.kind !== 'backup' || other) return this.start(subject, work);
+    return this.#add(subject, async (context) => {
+      context.begin(`waiting for the backup ${backup.id}`);
+      await this.wait(backup.id, context.signal);
+      context.signal.throwIfAborted();
+      return await work(context);
+    });
+  }
+
+  #add({ kind, name, by, covers }: Subject, work: Work): Operation {
     const record: OperationRecord = {
       ...{ id: randomUUID().slice(-12), kind, name, owner: by.owner, ownerId: by.ownerId },
       services: covers.services.map((it) => it.name),
@@ -230,6 +255,7 @@ export class DataOperations {
       state: 'running',
       error: null,
       warnings: [],
+      undo: null,
       started_at: isoTime(this.#deps.clock.wallNow()),
       ended_at: null,
     };
@@ -237,10 +263,7 @@ export class DataOperations {
     return this.#run(record, work);
   }
 
-  #run(
-    { id, kind, name }: OperationRecord,
-    work: (context: OperationContext) => Promise<Warnings>,
-  ): Operation {
+  #run({ id, kind, name }: OperationRecord, work: Work): Operation {
     const { clock, log, stopping } = this.#deps;
     const abort = new AbortController();
     const running = { abort, progress: { step: 'starting', sinceMs: clock.now() } };
@@ -250,6 +273,7 @@ export class DataOperations {
       signal,
       begin: (step) => void (running.progress = { step, sinceMs: clock.now() }),
       report: (progress) => void (running.progress = { ...running.progress, ...progress }),
+      setUndo: (undo) => this.#save({ ...this.#find(id), undo }),
       stepToCommit: (remainder = {}) => {
         signal.throwIfAborted();
         const before = this.#find(id);

@@ -8,7 +8,11 @@ import type { Blobs } from '../../../core/task-files/ports/blobs.ts';
 import type { FileOperations } from '../../../core/tasks/controller/files.ts';
 import { userRefusal } from '../../../domain/nodes/served-shares.ts';
 import { isInside, missingShare, shareNamesAround } from '../../../domain/nodes/shares.ts';
-import type { Repository, snapshotPaths } from '../../../execution/volumes/model/jobs.ts';
+import type {
+  Repository,
+  SnapshotOccasion,
+  snapshotPaths,
+} from '../../../execution/volumes/model/jobs.ts';
 import { shellWords } from '../../../lib/command-text.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { ownedBy } from '../../../lib/principals.ts';
@@ -54,6 +58,7 @@ export interface BackupPlace {
 export interface SetPlace extends BackupPlace {
   readonly set: string;
   readonly host: string;
+  readonly before?: SnapshotOccasion | undefined;
 }
 
 /** Something that the user must set up before a repository can be used. */
@@ -278,12 +283,16 @@ export class Repositories {
     return parseSnapshots(await jobs.read({ ...placeOf(place), job }, signal));
   }
 
-  #backupJob({ name, set, host, repository }: SetPlace, content: keyof typeof snapshotPaths) {
+  #backupJob(
+    { name, set, host, before, repository }: SetPlace,
+    content: keyof typeof snapshotPaths,
+  ) {
     return {
       action: 'backup',
       name,
       set,
       host,
+      ...(before && { before }),
       content,
       repository: this.#opened(repository),
     } as const;

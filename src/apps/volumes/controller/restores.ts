@@ -39,9 +39,11 @@ import { type BackupDeps, type VolumeBackups } from './backups.ts';
 import type { PlannedDefinition } from './definitions.ts';
 import type { Operation, OperationContext, Warnings } from './operations.ts';
 import type { BackupPlace } from './repositories.ts';
+import type { Updates } from './updates.ts';
 
 interface Deps extends BackupDeps {
   readonly backups: VolumeBackups;
+  readonly updates: Updates;
 }
 
 interface Plan {
@@ -51,6 +53,8 @@ interface Plan {
   /** Null if only data is restored. */
   readonly definition: PlannedDefinition | null;
   readonly receivers: readonly Receiver[];
+  /** The restore changes an image, so the present state is backed up first. */
+  readonly takesSnapshot?: boolean;
 }
 
 export class Restores {
@@ -127,18 +131,24 @@ export class Restores {
     request: RestoreRequest,
   ): Promise<readonly SnapshotView[]> {
     const sets = setsOf(await this.#deps.repositories.list(this.#placeOf(caller, request)));
-    return sets.map(({ id, atMs }) => ({ id, created_at: isoTime(atMs) }));
+    return sets.map(({ id, atMs, before }) => ({
+      id,
+      created_at: isoTime(atMs),
+      ...(before && { before }),
+    }));
   }
 
   /** Rejects, without stopping any service, if the backup or its deployment is not acceptable. */
   async restore(caller: AuthenticatedCaller, request: RestoreRequest): Promise<Operation> {
     const { repositories, definitions, operations, secrets } = this.#deps;
-    const { id: name, into, snapshot: wanted = '' } = request;
+    const { id: name, into, snapshot: wanted = 'latest' } = request;
     if (request.part !== undefined && into === undefined)
       throw new MusterError('INVALID_ARGUMENT', '--part requires --into');
     const place = this.#placeOf(caller, request);
-    const set = setsOf(await repositories.list(place)).findLast(
-      ({ id }) => wanted === 'latest' || id.startsWith(wanted),
+    const sets = setsOf(await repositories.list(place));
+    // Otherwise a second restore would bring back what the first one has replaced.
+    const set = sets.findLast(({ id, before }) =>
+      wanted === 'latest' ? before !== 'repair' : id.startsWith(wanted),
     );
     if (set === undefined)
       throw new MusterError(
@@ -180,7 +190,16 @@ export class Restores {
       covers: this.#authorise(plan),
     };
     return operations.start({ kind: 'restore', ...subject }, async (context) => {
-      const warnings = await this.#run(plan, { ...place, nodeId }, set, context);
+      const takesSnapshot =
+        definition !== null &&
+        !request.skip_backup &&
+        (await definitions.changesImages(manifest, definition));
+      const warnings = await this.#run(
+        { ...plan, takesSnapshot },
+        { ...place, nodeId },
+        set,
+        context,
+      );
       // Comparing any other secret would let a forged backup test guesses of its value.
       const differing = manifest.secrets.filter(
         (it) =>
@@ -189,6 +208,9 @@ export class Restores {
       );
       return [
         ...skipped,
+        ...(wanted === 'latest' && set !== sets.at(-1)
+          ? [`the newer snapshot ${sets.at(-1)?.id} was not used, because it precedes a repair`]
+          : []),
         ...warnings,
         ...differing.map(
           (it) => `the secret ${it.name} keeps its value, which differs from that in the backup`,
@@ -318,11 +340,15 @@ export class Restores {
     const { copier, repositories, applications, activations, staleCopies, transfers, store } =
       this.#deps;
     const { anchor, nodeId, definition } = plan;
-    if (definition) await untilPrepared(definition.requireImages, () => stopping.throwIfAborted());
+    context.begin('fetching the images');
+    if (definition)
+      await untilPrepared(definition.requireImages, () => context.signal.throwIfAborted());
     using temporary = await copier.temporary(nodeId);
-    const warnings = await repositories.loadData(place, set, temporary.id, context);
+    const warnings = [...(await repositories.loadData(place, set, temporary.id, context))];
     const activation = this.#activationOf(plan, temporary.id);
     await activations.run(activation, 'check', context.signal);
+    if (plan.takesSnapshot)
+      warnings.push(...(await this.#deps.updates.snapshotBefore('restore', anchor, context)));
     const affected = this.#authorise(plan);
     using _ = applications.lockPaths(affected, replacedPathsOf(activation));
     return await applications.whileStopped(

@@ -14,7 +14,11 @@ import {
   VolumeName,
 } from '../../../domain/tasks/spec.ts';
 import { hostMountsOf, volumesOf } from '../../../domain/tasks/storage-spec.ts';
-import { snapshotPaths } from '../../../execution/volumes/model/jobs.ts';
+import {
+  type SnapshotOccasion,
+  snapshotOccasions,
+  snapshotPaths,
+} from '../../../execution/volumes/model/jobs.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { type Static, Type } from '../../../lib/schema.ts';
 import { matches } from '../../../lib/validate.ts';
@@ -138,6 +142,8 @@ export async function readManifest(
 export interface BackupSet {
   readonly id: string;
   readonly atMs: number;
+  /** From the tag `before=`. Null for a regular backup. */
+  readonly before: SnapshotOccasion | null;
   /** The ids of the restic snapshots. */
   readonly manifest: string;
   readonly data: string;
@@ -159,6 +165,7 @@ export function setsOf(snapshots: ResticSnapshots): readonly BackupSet[] {
       {
         id: tag.slice('set='.length),
         atMs: Date.parse(data.time),
+        before: snapshotOccasions.find((it) => data.tags.includes(`before=${it}`)) ?? null,
         manifest: manifest.id,
         data: data.id,
         content,

@@ -1,4 +1,5 @@
 /** Decides which backups in a repository are kept. */
+import { serviceLimits } from '../../services/limits.ts';
 import { type BackupSet, type ResticSnapshots, setsOf } from './backup-format.ts';
 
 /** Each field is a `--keep-*` rule of restic. A backup stays if any rule keeps it. */
@@ -6,12 +7,21 @@ export interface Retention {
   readonly last: number;
 }
 
-/** @param sets Oldest first, like the result. */
-export function expiredSets<Backup extends Pick<BackupSet, 'id' | 'atMs'>>(
+/**
+ * Each occasion is counted separately, so that neither updates nor their retries displace other snapshots.
+ * @param sets Oldest first, like the result.
+ */
+export function expiredSets<Backup extends Pick<BackupSet, 'atMs' | 'before'>>(
   sets: readonly Backup[],
   { last }: Retention,
 ): readonly Backup[] {
-  return sets.slice(0, -last);
+  const groups = [...Map.groupBy(sets, ({ before }) => before)];
+  const kept = new Set(
+    groups.flatMap(([before, group]) =>
+      group.slice(before ? -serviceLimits.updateSnapshotsMax : -last),
+    ),
+  );
+  return sets.filter((it) => !kept.has(it));
 }
 
 /** Whether `next` may delete a backup that `previous` keeps. */

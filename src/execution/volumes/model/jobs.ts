@@ -117,6 +117,13 @@ export const SnapshotReport = Type.Object(
 );
 export type SnapshotReport = Static<typeof SnapshotReport>;
 
+export const snapshotOccasions = ['update', 'repair'] as const;
+export const SnapshotOccasion = Type.Enum([...snapshotOccasions], {
+  description:
+    'the change that followed: the `update` of a working version, or a `repair`, which is a rollback, a restore or a retry',
+});
+export type SnapshotOccasion = Static<typeof SnapshotOccasion>;
+
 export const VolumeJob = Type.Union([
   /** Updates the stage of the copy `id` to the state of volumes and paths at one instant. */
   jobOf('snapshot', {
@@ -182,6 +189,7 @@ export const VolumeJob = Type.Union([
   jobOf('backup', {
     name: Name,
     set: Name,
+    before: Type.Optional(SnapshotOccasion),
     repository: Repository,
     content: Content,
     data: Type.Optional(CopiedData),

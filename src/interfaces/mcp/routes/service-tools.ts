@@ -1,8 +1,7 @@
 /** The MCP tools that deploy and operate services. */
 
 import { projects } from '../../../apps/compose/api.ts';
-import { type ServiceView, services } from '../../../apps/services/api.ts';
-import { backUpBeforeServiceUpdate, backUpBeforeUpdate } from '../../../client/projects.ts';
+import { type ServiceView, SkipBackup, services } from '../../../apps/services/api.ts';
 import { specWithoutSecrets } from '../../../core/tasks/controller/task-views.ts';
 import { TaskSpec, VolumeMount, VolumeName } from '../../../domain/tasks/spec.ts';
 import { toMusterError } from '../../../lib/errors.ts';
@@ -47,12 +46,16 @@ const showService = readOnlyTool({
   title: 'Show a service',
   description:
     'Returns the spec, replicas and earlier versions of a service. Each replica in `tasks` is a task: ' +
-    'pass its ID to task_output for its log, or to explain_task if it is waiting.',
+    'pass its ID to task_output for its log, or to explain_task if it is waiting. ' +
+    '`last_operation` has the outcome of a change that returned an `operation_id`.',
   tag: 'services',
   input: Type.Object({ service: serviceField }, closed),
-  run: async ({ callEndpoint }, { service: id }) => [
-    serviceText(await callEndpoint('GET /services/:id', { id })),
-  ],
+  run: async ({ callEndpoint }, { service: id }) => {
+    const service = await callEndpoint('GET /services/:id', { id });
+    const operations = await callEndpoint('GET /volume-operations', {});
+    const last = operations.findLast((it) => it.services.includes(service.name));
+    return [serviceText(service), ...(last ? [json({ last_operation: last })] : [])];
+  },
 });
 
 const deployService = tool({
@@ -74,6 +77,7 @@ const deployService = tool({
       replicas,
       auth,
       ...planArguments,
+      skip_backup: SkipBackup,
     },
     closed,
   ),
@@ -83,9 +87,16 @@ const deployService = tool({
       auth: _auth,
       plan_id: _id,
       confirmed_losses: _losses,
+      skip_backup: _skip,
       ...workload
     } = fields;
-    const settings = pick(fields, ['replicas', 'auth', 'plan_id', 'confirmed_losses']);
+    const settings = pick(fields, [
+      'replicas',
+      'auth',
+      'plan_id',
+      'confirmed_losses',
+      'skip_backup',
+    ]);
     const request = { name, spec: await specOf(context, workload), ...settings };
     return await applyPlan(
       await context.callEndpoint('POST /services/plan', request),
@@ -121,16 +132,16 @@ const updateService = tool({
       pull,
       auth,
       ...planArguments,
+      skip_backup: SkipBackup,
     },
     closed,
   ),
-  run: async ({ callEndpoint, connect }, { service, dry_run: isDryRun, ...fields }) => {
+  run: async ({ callEndpoint }, { service, dry_run: isDryRun, ...fields }) => {
     const request = { id: service, ...fields };
     const plan = await callEndpoint('POST /services/:id/plan', request);
-    return await applyPlan(plan, isDryRun, async (id) => {
-      if (request.pull) await backUpBeforeServiceUpdate(await connect(), service, plan);
-      return await callEndpoint('POST /services/:id/update', { ...id, ...request });
-    });
+    return await applyPlan(plan, isDryRun, (id) =>
+      callEndpoint('POST /services/:id/update', { ...id, ...request }),
+    );
   },
 });
 
@@ -163,13 +174,11 @@ const deployProject = tool({
       project: Id,
       ...projectFields,
       ...planArguments,
+      skip_backup: SkipBackup,
     },
     closed,
   ),
-  run: async (
-    { callEndpoint, connect },
-    { project: name, dry_run: isDryRun, files, ...fields },
-  ) => {
+  run: async ({ callEndpoint }, { project: name, dry_run: isDryRun, files, ...fields }) => {
     const stored = await callEndpoint('GET /projects/:id/source', { id: name }).catch(
       (error: unknown) => {
         if (toMusterError(error).code !== 'NOT_FOUND') throw error;
@@ -183,10 +192,9 @@ const deployProject = tool({
       ...fields,
     };
     const plan = await callEndpoint('POST /projects/plan', request);
-    return await applyPlan(plan, isDryRun, async (id) => {
-      if (request.pull) await backUpBeforeUpdate(await connect(), plan);
-      return await callEndpoint('POST /projects', { ...id, ...request });
-    });
+    return await applyPlan(plan, isDryRun, (id) =>
+      callEndpoint('POST /projects', { ...id, ...request }),
+    );
   },
 });
 

@@ -1,0 +1,103 @@
+/** Takes a snapshot before an image changes, because the new one may migrate the data. */
+import { untilPrepared } from '../../../domain/changes/preparing.ts';
+import { shellWords } from '../../../lib/command-text.ts';
+import { errorText, MusterError } from '../../../lib/errors.ts';
+import { ownedBy } from '../../../lib/principals.ts';
+import type { Call } from '../../../platform/controller.ts';
+import type { ServiceUpdates } from '../../services/controller/storage.ts';
+import type { ServiceRecord } from '../../services/model/service.ts';
+import { type Anchor, ownDataOf } from '../model/application.ts';
+import { type BackupRecord, regularOf } from '../model/backup.ts';
+import type { BackupDeps, VolumeBackups } from './backups.ts';
+import type { OperationContext, Warnings } from './operations.ts';
+
+interface Deps extends Pick<BackupDeps, 'services' | 'operations' | 'repositories'> {
+  readonly backups: VolumeBackups;
+}
+
+/** Whether the last update of a service has failed, or has yet to succeed. */
+const isUnsettled = ({ isProven, earlier, failure, isStopped, replicas }: ServiceRecord) =>
+  failure !== null || (!isProven && earlier.length > 0 && !isStopped && replicas > 0);
+
+/** Prefers a repository that works, and then one that is near. */
+const rankOf = ({ error, repository }: BackupRecord) =>
+  2 * Number(error !== undefined) + Number(repository.kind === 's3');
+
+export class Updates implements ServiceUpdates {
+  readonly #deps: Deps;
+
+  constructor(deps: Deps) {
+    this.#deps = deps;
+  }
+
+  #recordsOf({ kind, name }: Anchor): readonly BackupRecord[] {
+    return this.#deps.backups.active.filter((it) => it.kind === kind && it.name === name);
+  }
+
+  isBackedUp(anchor: Anchor): boolean {
+    return this.#recordsOf(anchor).length > 0;
+  }
+
+  /**
+   * Starts an operation that takes the snapshot and then calls `apply`. Returns its id.
+   * @param apply Must validate the change again, because a snapshot can take hours.
+   */
+  start(
+    kind: 'update' | 'rollback',
+    anchor: Anchor,
+    { caller, commit }: Pick<Call, 'caller' | 'commit'>,
+    apply: (commit: Call['commit']) => Promise<unknown>,
+  ): string {
+    const { operations, services } = this.#deps;
+    const subject = {
+      kind,
+      name: anchor.name,
+      by: ownedBy(caller.principal),
+      covers: ownDataOf(anchor, services.all),
+    };
+    return operations.startAfterBackup(subject, async (context) => {
+      const warnings = await this.snapshotBefore(kind, anchor, context);
+      context.begin('deploying');
+      // A node may have deleted an image meanwhile.
+      await untilPrepared(
+        () => apply(commit.with(() => [context.stepToCommit()])),
+        () => context.signal.throwIfAborted(),
+      );
+      return warnings;
+    }).view.id;
+  }
+
+  /** A failure stops an update. A rollback or a restore repairs an application, so it only gets a warning. */
+  async snapshotBefore(
+    kind: 'update' | 'rollback' | 'restore',
+    anchor: Anchor,
+    context: OperationContext,
+  ): Promise<Warnings> {
+    const { backups, services, repositories } = this.#deps;
+    const records = this.#recordsOf(anchor);
+    const [record] = regularOf(records).toSorted((a, b) => rankOf(a) - rankOf(b));
+    if (record === undefined) return [];
+    const isRepair =
+      kind !== 'update' || ownDataOf(anchor, services.all).services.some(isUnsettled);
+    try {
+      const { set, warnings } = await backups.take(record, context, {
+        before: isRepair ? 'repair' : 'update',
+      });
+      const from = records.length > 1 ? ['--from', repositories.describe(record.repository)] : [];
+      context.setUndo(shellWords(['muster', 'restore', anchor.name, '--snapshot', set, ...from]));
+      return warnings;
+    } catch (error) {
+      context.signal.throwIfAborted();
+      if (kind !== 'update')
+        return [`no snapshot was taken before the ${kind}: ${errorText(error)}`];
+      throw new MusterError(
+        'CONFLICT',
+        'nothing was changed, because the snapshot before the update failed',
+        {
+          details: errorText(error),
+          suggestion: 'repair the backup, or update without a snapshot by passing --skip-backup',
+        },
+      );
+    }
+  }
+}
