@@ -136,6 +136,8 @@ export interface UserRecord {
   readonly isHostAccount?: boolean;
   readonly createdAt: number;
   readonly passwordChangedAt: number;
+  /** The principal id of the owner in a backup, if a restore created this user in that owner's place. */
+  readonly restoredFrom?: string;
   /** An earlier user had the same name. */
   readonly isSuccessor?: boolean;
   /** A disabled account is retained but cannot authenticate. Default: false. */

@@ -21,6 +21,7 @@ export function composeModule(
   const load = () => import('./controller/definitions.ts');
   const definitions: Definitions = {
     of: async (anchor) => await (await load()).savedDefinition(deps(), anchor),
+    needsOf: async (...request) => await (await load()).needsOf(deps(), ...request),
     plan: async (...request) => await (await load()).planDefinition(deps(), ...request),
     changesImages: async (...request) => await (await load()).changesImages(deps(), ...request),
   };

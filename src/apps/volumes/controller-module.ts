@@ -37,6 +37,7 @@ import { DataOperations } from './controller/operations.ts';
 import { inUse, Removals } from './controller/removals.ts';
 import { type ReplicationDeps, VolumeReplications } from './controller/replications.ts';
 import { Repositories, type RepositoryDeps } from './controller/repositories.ts';
+import type { RestoredOwnerDeps } from './controller/restored-owners.ts';
 import { Restores } from './controller/restores.ts';
 import { VolumeSizes } from './controller/sizes.ts';
 import { StaleCopies } from './controller/stale-copies.ts';
@@ -69,6 +70,7 @@ interface TransfersModuleDeps
       'events' | 'accountOf' | 'controllerStates' | 'daemonStartedAt' | 'images'
     >,
     Pick<BackupDeps, 'definitions' | 'identities'>,
+    Pick<RestoredOwnerDeps, 'accounts'>,
     Pick<RepositoryDeps, 'blobs' | 'files'> {
   readonly services: Services;
   readonly granted: GrantedAccess;

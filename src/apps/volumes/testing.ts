@@ -2,6 +2,7 @@
 import { hash } from 'node:crypto';
 import { PassThrough } from 'node:stream';
 import { after } from 'node:test';
+import { until } from '../../../tests/support/until.ts';
 import type { TestCluster } from '../../daemon/testing/cluster.ts';
 import { forServices, TestWorker } from '../../daemon/testing/worker.ts';
 import {
@@ -12,15 +13,21 @@ import {
   type VolumeJob,
 } from '../../execution/volumes/model/jobs.ts';
 import { toMusterError } from '../../lib/errors.ts';
+import type { TestClient } from '../../platform/http/testing/client.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { ResticSnapshots } from './model/backup-format.ts';
 
 /** Joins a node that starts and stops every replica at once, and completes every volume job. */
-export async function storageNode(cluster: TestCluster, name: string) {
+export async function storageNode(
+  cluster: TestCluster,
+  name: string,
+  overrides: Partial<DataOf<'register'>> = {},
+) {
   const worker = new TestWorker(cluster, await cluster.join(name, false), {
     ...forServices,
     features: [...(forServices.features ?? []), copiesFeature],
     heartbeat_ms: 600_000,
+    ...overrides,
   });
   after(() => worker.http.close());
   const node = {
@@ -28,16 +35,14 @@ export async function storageNode(cluster: TestCluster, name: string) {
     jobs: new Array<VolumeJob>(),
     /** By location. */
     repositories: new Map<string, ResticSnapshots>(),
+    /** By the id of the snapshot. */
+    manifests: new Map<string, string>(),
     /** Runs before each job, and can delay it, fail it or add frames to its output. */
     intercept: (_job: VolumeJob, _frames: PassThrough): unknown => undefined,
   };
 
-  /** By the id of the snapshot. */
-  const manifests = new Map<string, unknown>();
-
   function outputOf(job: VolumeJob): unknown {
     if (job.action === 'snapshot') return { pausing: [], taken: { files: [], at: 0, pause_ms: 0 } };
-    if (job.action === 'dump') return manifests.get(job.snapshot);
     if (!('repository' in job)) return undefined;
     const { location } = job.repository;
     const stored = node.repositories.get(location) ?? [];
@@ -68,9 +73,11 @@ export async function storageNode(cluster: TestCluster, name: string) {
       await node.intercept(job, body);
       if (job.action === 'backup' && job.content === 'manifest') {
         const { text } = await worker.http.call('GET', `/internal/volume-inputs/${id}`);
-        manifests.set(hash('sha256', job.set + job.content), JSON.parse(text));
+        node.manifests.set(hash('sha256', job.set + job.content), text);
       }
-      body.write(encodeFrame('data', `${JSON.stringify(outputOf(job) ?? null)}\n`));
+      const output =
+        job.action === 'dump' ? node.manifests.get(job.snapshot) : JSON.stringify(outputOf(job));
+      body.write(encodeFrame('data', output));
       body.end(encodeFrame('done'));
     } catch (error) {
       body.end(encodeFailure(toMusterError(error)));
@@ -88,4 +95,14 @@ export async function storageNode(cluster: TestCluster, name: string) {
     worker.end({ task_id, attempt }, {}, 'cancelled');
   });
   return node;
+}
+
+/** Waits for the end of an operation on data, and returns its result. */
+export function untilEnded(client: TestClient, key: string, id: string) {
+  return until('the operation has ended', async () => {
+    const { data }: { data: { state: string; error: string | null; warnings: string[] } } = (
+      await client.call('GET', `/api/v1/volume-operations/${id}`, { key })
+    ).json;
+    return data.state !== 'running' && data;
+  });
 }

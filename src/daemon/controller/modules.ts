@@ -342,6 +342,7 @@ export function createControllerModules(
     logs: tasks.logs,
     secrets: secrets.secrets,
     ...{ events, accountOf, controllerStates, identities },
+    accounts,
     definitions: compose.definitions,
     images: () => services.operations().images,
     blobs: context.blobs,

@@ -17,6 +17,7 @@ import { changesImage } from '../../services/model/changes.ts';
 import { locatedSpec } from '../../services/model/data-location.ts';
 import { dataNodeOf, type ServiceRecord } from '../../services/model/service.ts';
 import type {
+  DefinitionNeeds,
   PlannedDefinition,
   RestoreTerms,
   SavedDefinition,
@@ -138,6 +139,29 @@ export async function savedDefinition(
   return { definition, warnings };
 }
 
+export async function needsOf(
+  deps: ProjectDeps,
+  caller: AuthenticatedCaller,
+  manifest: Manifest,
+  terms: RestoreTerms,
+): Promise<DefinitionNeeds> {
+  if (manifest.kind !== 'service') return (await deploymentOf(deps, caller, manifest, terms)).needs;
+  if (!matches(OfService, manifest.definition)) throw damagedBackup();
+  const { service } = manifest.definition;
+  const spec = { ...service.spec, name: terms.name };
+  return { services: [{ spec, domains: service.domains }], access: newServiceAccess(deps, spec) };
+}
+
+/** The access that the present service of that name lacks. */
+function newServiceAccess(deps: ProjectDeps, spec: TaskSpec) {
+  const known = deps.services.find(spec.name ?? '');
+  const context: AccessContext = {
+    isOutside: (kind, other) => kind === 'secret' || deps[`${kind}s`].find(other) !== undefined,
+  };
+  const present = known ? outsideAccessOf(known.spec, context).map((it) => it.name) : [];
+  return unapproved(outsideAccessOf(spec, context), present);
+}
+
 export async function planDefinition(
   deps: ProjectDeps,
   caller: AuthenticatedCaller,
@@ -145,7 +169,18 @@ export async function planDefinition(
   terms: RestoreTerms,
 ): Promise<PlannedDefinition> {
   if (manifest.kind === 'service') return await planService(deps, caller, manifest, terms);
-  const { definition, secrets } = manifest;
+  const of = (losses?: readonly string[]) => deploymentOf(deps, caller, manifest, terms, losses);
+  const losses = terms.confirmsLosses ? (await (await of()).plan()).losses : [];
+  return await (await of(losses)).planRestore();
+}
+
+async function deploymentOf(
+  deps: ProjectDeps,
+  caller: AuthenticatedCaller,
+  { definition, secrets }: Manifest,
+  terms: RestoreTerms,
+  losses: readonly string[] = [],
+): Promise<Deployment> {
   if (!matches(OfProject, definition)) throw damagedBackup();
   const { name, nodeId, nodeDirectory } = terms;
   const { origin, node, withheld } = definition.project;
@@ -165,10 +200,7 @@ export async function planDefinition(
     isNameDerived: definition.is_name_derived,
     imageOf: (spec) => recordedImage(definition.images, spec),
   };
-  const of = (losses: readonly string[]) =>
-    Deployment.of(deps, { ...request, confirmed_losses: losses }, caller, restored);
-  const losses = terms.confirmsLosses ? (await (await of([])).plan()).losses : [];
-  return await (await of(losses)).planRestore();
+  return await Deployment.of(deps, { ...request, confirmed_losses: losses }, caller, restored);
 }
 
 export async function changesImages(
@@ -210,12 +242,7 @@ async function planService(
     ...(requirements?.node !== undefined &&
       terms.isNodeChosen && { requirements: { ...requirements, node: nodeNameOf(deps, nodeId) } }),
   };
-  const known = services.find(name);
-  const context: AccessContext = {
-    isOutside: (kind, other) => kind === 'secret' || deps[`${kind}s`].find(other) !== undefined,
-  };
-  const present = known ? outsideAccessOf(known.spec, context).map((it) => it.name) : [];
-  const access = unapproved(outsideAccessOf(spec, context), [...present, ...terms.allow]);
+  const access = unapproved(newServiceAccess(deps, spec), terms.allow);
   if (access.length > 0)
     throw new MusterError('PERMISSION_DENIED', `the service ${name} in the backup needs approval`, {
       details: `it uses ${access.map(describeItem).join('; ')}`,

@@ -128,6 +128,7 @@ const projectMountsOn = ({ placement }: PlacedDeployment, nodeId: string) =>
 function accessOf(input: PlacedDeployment, spec: TaskSpec, node: Candidate, isBound = true) {
   const host = input.hosts?.get(node.id);
   return outsideAccessOf(spec, {
+    isTranslated: true,
     directory: isBound ? boundDirectory(input, node.id) : undefined,
     sourceFiles: [...input.scope.project.files.keys()].flatMap(
       (path) => pathWithin(input.scope.source.directory, path) ?? [],

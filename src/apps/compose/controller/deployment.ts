@@ -35,7 +35,7 @@ import {
   volumeNamesOf,
 } from '../../services/projects/controller.ts';
 import type { ProjectService } from '../../services/projects/model/project.ts';
-import type { PlannedDefinition } from '../../volumes/controller/definitions.ts';
+import type { DefinitionNeeds, PlannedDefinition } from '../../volumes/controller/definitions.ts';
 import { isCopied } from '../../volumes/model/application.ts';
 import type { ProjectPlanView } from '../api.ts';
 import { approvalOf, confirmationOf } from '../model/access.ts';
@@ -164,6 +164,14 @@ export class Deployment {
     // An undo loses the writes after the snapshot, so the download comes first.
     await this.#requireImages(await this.#prepare(false));
     return plan;
+  }
+
+  get needs(): DefinitionNeeds {
+    const services = this.#input.placement.services.map(({ spec, draft }) => ({
+      spec,
+      domains: draft.options.domains,
+    }));
+    return { services, access: newAccess(this.#input) };
   }
 
   /** Rejects unless the project could be deployed now. */

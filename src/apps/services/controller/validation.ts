@@ -353,7 +353,7 @@ export class ServiceValidation {
     );
     if (
       privileged !== undefined &&
-      !this.#deps.access.may(caller, 'service.publishPrivilegedPort')
+      !this.#deps.access.may(caller.approver ?? caller, 'service.publishPrivilegedPort')
     ) {
       throw privilegedPort(privileged.port);
     }
@@ -567,7 +567,7 @@ export class ServiceValidation {
       this.#deps.nodeDirectory.list().some(({ name }) => name === modelEndpointName);
     checkModels(service, others, isModelHostTaken);
     checkGatewaySettings(
-      this.#deps.access.may(caller, 'service.claimDomain'),
+      this.#deps.access.may(caller.approver ?? caller, 'service.claimDomain'),
       service,
       batch && stored ? [stored, ...others] : others,
       this.#deps.hosts.consoleHost,
@@ -692,7 +692,7 @@ function rejectEachNodeVolumes({ spec, isEach }: ServiceRecord): void {
  * Ports below this number are privileged, as on Unix. A user who published one while a system
  * daemon starts or restarts could take over the daemon's port and collect its users' passwords.
  */
-const firstUnprivilegedPort = 1024;
+export const firstUnprivilegedPort = 1024;
 
 function privilegedPort(port: number): MusterError {
   return new MusterError('PERMISSION_DENIED', `port ${port} is a privileged port`, {

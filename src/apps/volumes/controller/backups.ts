@@ -727,8 +727,14 @@ export class VolumeBackups {
       })),
       ...copy.paths,
     ];
+    const owned = this.#ownerOf(record) ?? record;
     const manifest: Manifest = {
       format: 1,
+      owner: {
+        name: owned.owner,
+        id: owned.ownerId,
+        role: this.#deps.identities.lastingRoleOf(owned),
+      },
       kind: record.kind,
       node: nodeDirectory.live(place.nodeId)?.name ?? '',
       ...definition,

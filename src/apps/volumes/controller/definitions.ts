@@ -1,5 +1,6 @@
 /** The interface through which backups save and deploy projects and services. Compose implements it. */
 
+import type { AccessItem } from '../../../domain/changes/allow.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import type { AuditedCommit } from '../../../platform/store/controller/collection.ts';
@@ -30,6 +31,16 @@ export interface PlannedDefinition {
   apply(commit: AuditedCommit): Promise<unknown>;
 }
 
+/** What the deployment in a backup uses, before any check. */
+export interface DefinitionNeeds {
+  readonly services: readonly {
+    readonly spec: TaskSpec;
+    readonly domains: readonly string[] | undefined;
+  }[];
+  /** The items that `Definitions.plan` requires in `allow`. */
+  readonly access: readonly AccessItem[];
+}
+
 export interface SavedDefinition {
   /** Null for a volume, and for one service of a project. */
   readonly definition: unknown;
@@ -40,6 +51,11 @@ export interface SavedDefinition {
 export interface Definitions {
   /** Returns what a deployment needs, including passwords. The caller must have checked the access. */
   of(anchor: Anchor): Promise<SavedDefinition>;
+  needsOf(
+    caller: AuthenticatedCaller,
+    manifest: Manifest,
+    terms: RestoreTerms,
+  ): Promise<DefinitionNeeds>;
   /** Rejects like a deployment. */
   plan(
     caller: AuthenticatedCaller,

@@ -35,19 +35,22 @@ import {
   receiverOf,
   setsOf,
 } from '../model/backup-format.ts';
-import { type BackupDeps, type VolumeBackups } from './backups.ts';
+import { type VolumeBackups } from './backups.ts';
 import type { PlannedDefinition } from './definitions.ts';
 import type { Operation, OperationContext, Warnings } from './operations.ts';
 import type { BackupPlace } from './repositories.ts';
+import { blamingOwner, type RestoredOwnerDeps, restoreOwner } from './restored-owners.ts';
 import type { Updates } from './updates.ts';
 
-interface Deps extends BackupDeps {
+interface Deps extends RestoredOwnerDeps {
   readonly backups: VolumeBackups;
   readonly updates: Updates;
 }
 
 interface Plan {
   readonly caller: AuthenticatedCaller;
+  /** Stands for the owner of the restored work. See `restoreOwner`. */
+  readonly deployer: AuthenticatedCaller;
   readonly anchor: Anchor;
   readonly nodeId: string;
   /** Null if only data is restored. */
@@ -166,7 +169,7 @@ export class Restores {
       this.#nodeOf(anchor) ?? this.#nodeOf(original),
       manifest,
     );
-    this.#authorise({ caller, anchor, nodeId, definition: null, receivers: [] });
+    this.#authorise({ caller, deployer: caller, anchor, nodeId, definition: null, receivers: [] });
     const terms = {
       name,
       nodeId,
@@ -175,15 +178,26 @@ export class Restores {
       allow: request.allow ?? [],
       confirmsLosses: request.confirm_losses ?? false,
     };
+    const password = place.repository.password.name;
+    const { deployer, notes } = await restoreOwner(this.#deps, {
+      caller,
+      anchor,
+      manifest,
+      terms,
+      password,
+    });
+    // A submitter may use only the files whose content they have supplied.
+    if (deployer !== caller && manifest.blobs.length > 0)
+      await repositories.loadManifest(deployer, place, set);
     const definition =
       anchor.kind === 'volume' || manifest.definition === null
         ? null
-        : await definitions.plan(caller, manifest, terms);
+        : await definitions.plan(deployer, manifest, terms).catch(blamingOwner(deployer));
     const { receivers, skipped } =
       anchor.kind === 'volume'
         ? volumeReceiver(manifest, request)
         : this.#receiversOf(manifest, anchor, nodeId, definition);
-    const plan = { caller, anchor, nodeId, definition, receivers };
+    const plan = { caller, deployer, anchor, nodeId, definition, receivers };
     const subject = {
       name: anchor.name,
       by: ownedBy(caller.principal),
@@ -207,6 +221,7 @@ export class Restores {
           !secrets.holds(it.name, it.value),
       );
       return [
+        ...notes,
         ...skipped,
         ...(wanted === 'latest' && set !== sets.at(-1)
           ? [`the newer snapshot ${sets.at(-1)?.id} was not used, because it precedes a repair`]
@@ -293,7 +308,7 @@ export class Restores {
   }
 
   /** Returns the present services and data that the restore affects. Throws unless the caller may do so. */
-  #authorise({ caller, anchor, nodeId, receivers }: Plan): Application {
+  #authorise({ caller, deployer, anchor, nodeId, receivers }: Plan): Application {
     const { applications, services, admission, granted } = this.#deps;
     for (const receiver of receivers) {
       const refusal = 'mount' in receiver && granted.misnamedShare(receiver.mount, nodeId);
@@ -305,7 +320,7 @@ export class Restores {
       admission.check(
         ['access'],
         { command: [], volumes: [{ name, target: '/data' }] },
-        { caller },
+        { caller: deployer },
       );
     const isMoved = applications.nodesOf(own).some((id) => id !== nodeId);
     const affected = applications.withUsers({
@@ -374,13 +389,16 @@ export class Restores {
   }
 
   /** The owner of the data that a receiver has, or will have. */
-  #ownerOf({ caller }: Plan, receiver: Receiver): Ownership {
+  #ownerOf({ deployer }: Plan, receiver: Receiver): Ownership {
     const { volumes, services, queue } = this.#deps;
     const source = sourceOf(receiver);
     // A service that names a volume has reserved it for its owner.
     const [user] = specUsers({ ...this.#deps, tasks: queue.dispatcher }, 'volumes', source);
     const { owner, ownerId } =
-      volumes.find(source) ?? services.find(receiver.service) ?? user ?? ownedBy(caller.principal);
+      volumes.find(source) ??
+      services.find(receiver.service) ??
+      user ??
+      ownedBy(deployer.principal);
     return { owner, ownerId };
   }
 

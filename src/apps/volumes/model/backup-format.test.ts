@@ -35,6 +35,7 @@ test('a manifest is read in any chunks, and rejected if it is truncated or names
   const blobs = [3, 0, 2].map((size_bytes) => ({ sha256: 'a'.repeat(64), size_bytes }));
   const manifest = {
     format: 1,
+    owner: { name: 'user:anna', id: 'user:anna/1', role: 'admin' },
     kind: 'project',
     node: 'n',
     parts: [],

@@ -6,6 +6,7 @@
  * goes wherever the admitted services mount it.
  */
 
+import { apiRoles } from '../../../domain/roles.ts';
 import {
   type HostMount,
   SecretName,
@@ -33,6 +34,12 @@ export const Manifest = Type.Object({
   kind: Type.Enum(['volume', 'project', 'service']),
   /** The name of the node that had the data. */
   node: Text,
+  /** The role is null if the owner was disabled or removed. See `chooseOwner`. */
+  owner: Type.Object({
+    name: Type.String({ maxLength: 128, pattern: '^[!-~]+$' }),
+    id: Text,
+    role: Type.Union([Type.Enum([...apiRoles]), Type.Null()]),
+  }),
   parts: Type.Array(
     Type.Object({
       name: VolumeName,

@@ -1,12 +1,7 @@
 /** Cluster user accounts: storage and password rules. */
 
 import type { AccountLimits } from '../../../domain/roles.ts';
-import {
-  type ApiRole,
-  isUserName,
-  type OidcSubject,
-  type UserRecord,
-} from '../../../domain/roles.ts';
+import { isUserName, type OidcSubject, type UserRecord } from '../../../domain/roles.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { platformLimits } from '../../../platform/limits.ts';
@@ -30,9 +25,7 @@ export interface UsersDeps {
   readonly onRightsChanged?: (name: string) => Promise<void>;
 }
 
-export interface NewUser {
-  readonly name: string;
-  readonly role: ApiRole;
+export interface NewUser extends Pick<UserRecord, 'name' | 'role' | 'restoredFrom'> {
   /** Without a password, the user signs in with an invitation. */
   readonly password?: string | undefined;
 }
@@ -88,12 +81,12 @@ export class Users {
   }
 
   /** Rejects with INVALID_ARGUMENT, CONFLICT (the name is taken), RESOURCE_EXHAUSTED. */
-  async create({ name, role, password }: NewUser, audit: AuditedCommit): Promise<UserRecord> {
-    if (password === undefined) return await this.#add({ name, role }, audit);
-    this.#checkNewName(name);
-    checkPassword(name, password);
+  async create({ password, ...user }: NewUser, audit: AuditedCommit): Promise<UserRecord> {
+    if (password === undefined) return await this.#add(user, audit);
+    this.#checkNewName(user.name);
+    checkPassword(user.name, password);
     const stored = await this.#deps.passwords.hashPassword(password);
-    return await this.#add({ name, role, password: stored }, audit);
+    return await this.#add({ ...user, password: stored }, audit);
   }
 
   /** Like `create`, for an account that signs in through single sign-on or PAM. */

@@ -75,6 +75,8 @@ export interface Caller {
 /** An authenticated caller. */
 export interface AuthenticatedCaller extends Caller {
   readonly principal: Principal;
+  /** The admin who restores work as `principal`, and has approved its low ports and its domains. */
+  readonly approver?: AuthenticatedCaller;
 }
 
 /**
