@@ -101,11 +101,15 @@ test('each retry of the same id continues the pipeline', async () => {
   }
 });
 
-test('restart does not cancel a task that it cannot submit again', async (t) => {
+test('restart leaves a task alone that must not run twice', async (t) => {
   const client = await connect({ socketPath: join(cluster.home, 'muster.sock') });
   t.after(() => client.close());
-  const { id } = await client.submitTask({ command: ['cat'], stdin: 'stream' });
-  assert.match((await muster(`restart ${id}`)).stderr, /cannot restart/);
+  const { id } = await client.submitTask({
+    command: ['cat'],
+    restart: 'no',
+    queue_if_unsatisfiable: true,
+  });
+  assert.match((await muster(`restart ${id}`)).stderr, /must not run twice/);
 });
 
 test('pull fails for a service that the caller may not read', async () => {
