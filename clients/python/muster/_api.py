@@ -495,7 +495,7 @@ def _fingerprint_of(api_key: str) -> bytes:
 
 
 def _is_preparing(payload: bytes) -> bool:
-    """Whether a change waits for an image or a backup, and must be repeated. The controller paces the requests."""
+    """Whether a change waits for an image, and must be repeated. The controller paces the requests."""
     try:
         return json.loads(payload)["reason_code"] == "preparing"
     except (ValueError, KeyError, TypeError):

@@ -106,11 +106,22 @@ class Service:
         self.info = self._api.json("DELETE", self._path())
 
     def _change(self, action: str, body: dict[str, Any]) -> "Service":
-        self.info = self._api.json("POST", self._path(action), body)
+        self.info = _applied(self._api, self._api.json("POST", self._path(action), body))
         return self
 
     def _path(self, *more: str) -> str:
         return "/".join(("/services", segment(self.name), *more))
+
+
+def _applied(api: Api, info: dict[str, Any]) -> dict[str, Any]:
+    """Returns the service once a change has taken effect. A change of its image may first wait for a snapshot."""
+    if "operation_id" not in info:
+        return info
+    polls = api.long_poll(f"/volume-operations/{segment(info['operation_id'])}/wait", dict, None, "the snapshot")
+    operation = next(each for each in polls if each["state"] != "running")
+    if operation["state"] != "succeeded":
+        raise MusterError("FAILED", f"service {info['name']} was not changed", operation["error"])
+    return api.json("GET", "/services/" + segment(info["name"]))
 
 
 class Services:
@@ -159,7 +170,7 @@ class Services:
             body["idle_ms"] = round(idle_seconds * 1000) or None
         if models is not None:
             body["models"] = list_of("models", models)
-        return Service(self._api, self._api.json("POST", "/services", body))
+        return Service(self._api, _applied(self._api, self._api.json("POST", "/services", body)))
 
     def get(self, name: str) -> Service:
         return Service(self._api, self._api.json("GET", "/services/" + segment(name)))

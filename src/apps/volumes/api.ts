@@ -473,7 +473,7 @@ export const volumes = defineEndpoints('services', {
     role: 'viewer',
     input: {
       id: operationId,
-      timeout_ms: Type.Optional(Type.Integer({ minimum: 0, maximum: 30_000, default: 30_000 })),
+      timeout_ms: Type.Optional(Type.Integer({ minimum: 0, maximum: 60_000, default: 30_000 })),
     },
     output: refTo(VolumeOperation),
   }),
