@@ -1,6 +1,7 @@
 /** The interfaces through which a worker runs attempts, and manages their images, volumes and terminals. */
 
 import type { Duplex, Readable, Writable } from 'node:stream';
+import type { ShareIdentity, ShareUser } from '../domain/nodes/share-identity.ts';
 import type { Writers } from '../domain/nodes/shares.ts';
 import type { BuildOptions } from '../domain/runtimes/build-options.ts';
 import type { ContainerOptions } from '../domain/runtimes/container-options.ts';
@@ -207,12 +208,15 @@ export interface MountOptions {
   /** The subdirectory of `uploadsDirectory` with which an empty volume is filled. */
   readonly seed?: string;
   readonly seedAttributes?: SeedAttributes;
-  /** For a host path, which is read-only by default. Requires `share`. */
+  /** For a host path, which is read-only by default. Requires `identity`. */
   readonly writable?: boolean;
-  /** Create a missing host directory. Requires `share`. */
+  /** Create a missing host directory. Requires `identity`. */
   readonly create?: boolean;
   /** The outermost directory around the host path that is shared for writing, if there is one. */
   readonly share?: string;
+  readonly user?: ShareUser;
+  /** Only `SharedDirectories.find` decides it, from `user`. Absent: the permissions of "others". */
+  readonly identity?: ShareIdentity;
   /** The owner's choice for the host path, which applies only if it needs bindfs. */
   readonly writers?: Writers;
   /** The project for which an admin has approved the host path. */
@@ -257,6 +261,7 @@ export interface ExportRequest {
   readonly source: string;
   readonly writable: boolean;
   readonly create: boolean;
+  readonly user?: ShareUser;
 }
 
 export interface ExportSummary {
@@ -269,7 +274,7 @@ export interface ExportSummary {
 
 /** Serves this node's shares. Only a node that runs as root has one. */
 export interface ShareExports {
-  /** Adds an attempt to the export for its node, share and mode, which is created if necessary. */
+  /** Adds an attempt to the export for its node, share, mode and identity, which is created if necessary. */
   add(request: ExportRequest): Promise<ExportedPath>;
   /** Applies `reviewExport`. When it resolves, the clients of revoked exports can no longer write. */
   review(ended: EndedAttempts): Promise<ExportSummary>;
@@ -659,8 +664,8 @@ export interface VolumeJobs {
   /**
    * Starts a job and returns its output in the format of volumes/model/jobs.ts, which includes any error.
    * Destroying the output cancels the job.
-   * @param share The writable share around the job's repository, if that is a directory. The repository's
+   * @param identity The job's identity in its repository, if that is a directory. The repository's
    *   location must then contain no symbolic link.
    */
-  run(job: VolumeJob, input: Readable, share?: string): Promise<Readable>;
+  run(job: VolumeJob, input: Readable, identity?: ShareIdentity): Promise<Readable>;
 }

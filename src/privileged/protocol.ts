@@ -16,7 +16,8 @@ import type {
   UnfinishedAttempt,
 } from '../core/task-files/ports/attempt-directories.ts';
 import type { DiskEntry } from '../core/task-files/ports/disk-usage.ts';
-import type { PathFacts } from '../domain/nodes/shares.ts';
+import { ShareIdentity, ShareUser } from '../domain/nodes/share-identity.ts';
+import { type PathFacts, unixOwnerPattern } from '../domain/nodes/shares.ts';
 import { BuildOptions } from '../domain/runtimes/build-options.ts';
 import { ContainerOptions } from '../domain/runtimes/container-options.ts';
 import type { ImageCheck } from '../domain/runtimes/image-check.ts';
@@ -131,6 +132,7 @@ const launch = fields({
         ...optional({ readOnly: Flag, subpath: Text, noCopy: Flag, seed: Name }),
         ...optional({ seedAttributes: SeedAttributes, unlocked: Type.Array(AbsolutePath) }),
         ...optional({ writable: Flag, create: Flag, share: AbsolutePath, project: Name }),
+        ...optional({ user: ShareUser, identity: ShareIdentity }),
         ...optional({
           remote: fields({
             id: matching(exportIdPattern),
@@ -284,7 +286,7 @@ export const privilegedOperations = {
   ).returns<void>(),
   'driver.ownerOf': operation(fields({ pid: Count })).returns<AttemptKey | undefined>(),
   'driver.removeVolume': operation(fields({ name: Name })).returns<void>(),
-  /** `VolumeJobs.run`. The privileged process finds the repository's share itself. */
+  /** `VolumeJobs.run`. The privileged process finds the job's identities itself. */
   'driver.runVolumeJob': operationWithBody(fields({ job: VolumeJob })).returns<WithBody>(),
   'driver.testStorage': operation(Nothing).returns<StorageTest[]>(),
   'driver.containerLevel': operation(fields({ id: Name })).returns<IsolationLevel | null>(),
@@ -398,7 +400,9 @@ export const privilegedOperations = {
   'shares.inspect': operation(
     fields({
       path: AbsolutePath,
-      ...optional({ share: fields({ isWritable: Flag }) }),
+      ...optional({
+        share: fields({ isWritable: Flag, ...optional({ owner: matching(unixOwnerPattern) }) }),
+      }),
     }),
   ).returns<PathFacts>(),
   /** Reads the shares itself. `source` must be a host path. */
@@ -408,7 +412,7 @@ export const privilegedOperations = {
       writable: Flag,
       create: Flag,
       isForEngine: Flag,
-      ...optional({ project: Name }),
+      ...optional({ project: Name, user: ShareUser }),
     }),
   ).returns<SharedPath>(),
   /** Both methods of `ShareExports`, for the directories that root has shared with `--serve`. */
@@ -425,6 +429,7 @@ export const privilegedOperations = {
           source: AbsolutePath,
           writable: Flag,
           create: Flag,
+          ...optional({ user: ShareUser }),
         }),
       }),
     }),

@@ -16,6 +16,7 @@ import { collectFiles } from '../../src/core/task-files/confined/collect-files.t
 import { defaultProcessLimit } from '../../src/execution/exec-driver/host/process-limit.ts';
 import { ImageStore } from '../../src/execution/images/image-store.ts';
 import { imageCacheFor } from '../../src/execution/images/testing/image-cache.ts';
+import { adminOf } from '../../src/execution/mounts/share-identity.ts';
 import { LoopbackPorts } from '../../src/execution/network/loopback-ports.ts';
 import { AttemptNetworks } from '../../src/execution/network/network-namespaces.ts';
 import type { DriverCapabilities, Launch } from '../../src/execution/ports.ts';
@@ -447,7 +448,7 @@ describe('a container image', { skip: missing ?? false }, () => {
     const share = await mkdtemp(join(tmpdir(), 'muster-share-'));
     t.after(() => rm(share, { recursive: true, force: true }));
     const run = (script: string, source = share) => {
-      const mountOptions = { '/s': { writable: true, share } };
+      const mountOptions = { '/s': { writable: true, share, identity: adminOf(share) } };
       return world.run(['sh', '-c', script], { ...at, mounts: { '/s': source }, mountOptions });
     };
     const { stderr } = await run('cd /s; cp /bin/sh sh; chmod 4755 sh; mkdir -p a/b; chown 999 a');

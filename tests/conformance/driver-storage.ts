@@ -6,6 +6,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { uploadsDirectory } from '../../src/domain/tasks/mount-points.ts';
+import { adminOf } from '../../src/execution/mounts/share-identity.ts';
 import type { Launch } from '../../src/execution/ports.ts';
 import { until } from '../support/until.ts';
 import type { DriverWorld } from './driver-world.ts';
@@ -86,7 +87,8 @@ export async function checkWritableShare(
   if (isRoot) execFileSync('chown', ['-hR', `${owner}:23456`, disk]);
   if (isFuse) execFileSync('bindfs', [disk, mounted]);
   const share = isFuse ? mounted : disk;
-  const write = { writable: true, share, writers: 'single' };
+  const identity = adminOf(share);
+  const write = { writable: true, share, identity, writers: 'single' };
   const run = (script: string, mounts: Record<string, string>, mount: object = write) => {
     const mountOptions = Object.fromEntries(Object.keys(mounts).map((target) => [target, mount]));
     return world.run(['sh', '-ec', script], { ...base, mounts, mountOptions });
@@ -106,7 +108,7 @@ export async function checkWritableShare(
   assert.equal(await readFile(join(disk, 'made', 'file'), 'utf8'), '1\n2\n');
   assert.equal((await stat(join(disk, 'a', 'b'))).uid, owner);
 
-  const reader = await run('cat /s/private; ! touch /s/x', { '/s': share }, { share });
+  const reader = await run('cat /s/private; ! touch /s/x', { '/s': share }, { share, identity });
   assert.deepEqual([reader.stdout, reader.exit.exitCode], ['private\n', 0], reader.stderr);
   for (const path of ['link', 'link/new'])
     await assert.rejects(

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
+import { markerScript, readMarkers, writeMarkers } from '../support/share-markers.ts';
 import { python, type ServedShare, serveShare, untilIn } from './support/served-share.ts';
 
 describe('served shares', () => {
@@ -98,6 +99,60 @@ if sys.argv[1:]: os.mkdir("held"); time.sleep(9999)`);
     const home = await lab.nas.expect('muster shares create /home/user --as home --serve --write');
     assert.match(home, /any managed node can read ~\/.ssh/);
     await lab.nas.expect('muster shares remove /home/user');
+  });
+
+  describe('identities', () => {
+    const runAs = (name: string, ...args: Parameters<typeof lab.command>) =>
+      lab.nas.expect(
+        `MUSTER_SERVER=127.0.0.1 MUSTER_API_KEY=$(cat /tmp/${name}.key) ${lab.command(...args)} 2>/tmp/errors || cat /tmp/errors`,
+      );
+
+    before(() =>
+      lab.nas.expect(`${markerScript('/home/user', 'user')}; ${markerScript('/srv/marked', 'user')}
+        chmod g+s .; install -d -o user -g team -m 2775 project
+        for name in reader grantee ben; do muster keys create --name $name --role submitter -q >/tmp/$name.key; done
+        muster shares create /srv/marked --as marked --serve --write
+        muster shares create /home/user --as home --serve --write --user key:ben
+        muster shares grant marked key:reader
+        muster shares grant marked key:grantee --write; muster shares grant home key:ben --write`),
+    );
+
+    for (const [name, share, readable, writable] of [
+      ['reader', 'marked', 'others', undefined],
+      ['grantee', 'marked', 'others owner group', 'owner group'],
+      ['ben', 'home', 'others owner group team', 'owner group team'],
+    ] as const) {
+      test(`${name} has the same identity through NFS as on the serving node`, async () => {
+        for (const node of ['rig', 'nas'] as const)
+          assert.equal(await runAs(name, node, readMarkers, `--mount ${share}:/lab`), readable);
+        if (writable)
+          assert.equal(
+            await runAs(name, 'rig', writeMarkers, `--mount ${share}:/lab:rw`),
+            writable,
+          );
+      });
+    }
+
+    test("a grantee cannot make a setgid file with another of the owner's groups", async () => {
+      await runAs(
+        'grantee',
+        'rig',
+        'cp /bin/cat project; chmod 2755 project/cat',
+        '--mount marked:/lab:rw',
+      );
+      assert.equal(await lab.nas.expect("stat -c '%a %G' /srv/marked/project/cat"), '755 team');
+    });
+
+    test("an admin is not root, and her locks exclude a grantee's tasks", async () => {
+      const flags = '--cpus 0.5 --mount marked:/lab:rw';
+      assert.equal(await lab.run('rig', readMarkers, flags), 'others owner group team');
+      const hold = 'exec 3>>owner; flock 3; touch held; sleep 9999';
+      const holder = await lab.run('rig', hold, `--quiet --detach ${flags}`);
+      await untilIn(lab.nas, '[ -e /srv/marked/held ]');
+      const lock = 'exec 3>>owner; flock -n -E 7 3 || echo $?';
+      assert.equal(await runAs('grantee', 'rig', lock, flags), '7');
+      await lab.nas.expect(`muster tasks cancel ${holder}`);
+    });
   });
 
   test('a symbolic link does not lead out of a served share', async () => {

@@ -34,6 +34,9 @@ function Grants({ kind, name, onClose }: Props & { readonly onClose: () => void 
   const action = useAction();
   const grantee = useSignal('');
   const access = useSignal<Access>('read');
+  const ofRoot = useSignal<readonly string[]>([]);
+  const chown = useSignal('');
+  const needsOwner = ofRoot.value.length > 0 && access.value === 'write';
   const options = accessLevels.flatMap((level) => {
     const text = accessText[kind][level];
     return text === undefined ? [] : [[level, `${level}: ${text}`] as const];
@@ -48,13 +51,16 @@ function Grants({ kind, name, onClose }: Props & { readonly onClose: () => void 
     </button>
   );
   const grant = async () => {
-    await request('POST /grants', {
+    const owner = needsOwner && chown.value.trim();
+    const change = await request('POST /grants', {
       kind,
       name,
       grantee: grantee.value.trim(),
       access: access.value,
+      ...(owner && { chown: owner }),
     });
-    grantee.value = '';
+    ofRoot.value = change.root_directories ?? [];
+    if (ofRoot.value.length === 0) grantee.value = '';
     refresh();
   };
   return (
@@ -86,6 +92,14 @@ function Grants({ kind, name, onClose }: Props & { readonly onClose: () => void 
       <Form action="Grant" cancel="Close" onCancel={onClose} onSubmit={grant}>
         <TextField label="Grantee" name="grantee" value={grantee} hint="user:NAME or key:NAME" />
         <SelectField label="Access" value={access} options={options} />
+        {needsOwner && (
+          <TextField
+            label="New owner of the directory"
+            name="chown"
+            value={chown}
+            hint={`The grantee cannot write to ${sanitise(ofRoot.value.join(', '))} while it belongs to root. Enter a Unix account of that node, and grant again.`}
+          />
+        )}
       </Form>
     </Dialog>
   );

@@ -192,7 +192,10 @@ function moduleOf(cluster: TestCluster, denial?: MusterError) {
       attempts: async (id) => cluster.attempts.filter(({ taskId }) => taskId === id),
     },
     tasks: () => cluster.dispatcher.view,
-    granted: () => ({ hostPathRefusal: () => denial }),
+    granted: () => ({
+      hostPathRefusal: () => denial,
+      shareUserOf: () => ({ is_admin: false, grants: [] }),
+    }),
   });
 }
 

@@ -26,7 +26,7 @@ interface SharesDeps {
   readonly links: Pick<Links, 'request'>;
   readonly store: Pick<Store, 'task' | 'attempts'>;
   tasks(this: void): DispatcherView;
-  granted(this: void): Pick<GrantedAccess, 'hostPathRefusal'>;
+  granted(this: void): Pick<GrantedAccess, 'hostPathRefusal' | 'shareUserOf'>;
 }
 
 /** A serving node needs an entry within seconds. A missing entry only interrupts other writers. */
@@ -76,6 +76,7 @@ export function sharesModule({ nodeDirectory, links, store, tasks, granted }: Sh
       ...request,
       node_id: nodeId,
       account: demand.account,
+      user: granted().shareUserOf(task, task.spec, mount, nodeId),
     });
     // The serving node may have admitted a retry before it recorded this attempt.
     const latest = tasks().task(task.id);

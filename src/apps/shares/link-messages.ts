@@ -1,4 +1,6 @@
 /** Control link messages for served shares. */
+
+import { ShareUser } from '../../domain/nodes/share-identity.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { exportIdPattern } from '../../execution/mounts/model.ts';
 import { Type } from '../../lib/schema.ts';
@@ -32,7 +34,7 @@ export const shareMessages = defineMessages({
 
   /** Makes the serving node add the attempt to its export for the given node. */
   share_export_request: {
-    data: { ...request, node_id: Id, account: text(512) },
+    data: { ...request, node_id: Id, account: text(512), user: ShareUser },
     response: Type.Object(exported),
   },
 

@@ -82,7 +82,7 @@ export function sharesModule(
   /** A task that writes to a served share uses NFS here too, because a local flock(2) excludes no client. */
   const resolveLocal: WorkerDeps['sharedDirectory'] = async (mount, isForEngine, assignment) => {
     const { taskId, attempt, account = '', spec } = assignment;
-    const { source, writable, create, project } = mount;
+    const { source, writable, project } = mount;
     const found = await findLocal(mount, isForEngine, account);
     const directory = remoteWritableShareOf(shares(), found.path);
     const isDirect = project !== undefined || localMountsOf(spec).some(([it]) => it === source);
@@ -95,7 +95,7 @@ export function sharesModule(
     }
     const use = { nodeId: localNode, attempt: `${taskId}/${attempt}`, account };
     const exported = await withRetries(clock, () =>
-      addExport({ ...use, directory, source: found.path, writable, create }),
+      addExport({ ...mount, ...use, directory, source: found.path }),
     ).catch((error: unknown) => {
       // The path cannot be served, so no client holds a lock in it.
       if (toMusterError(error).code === 'UNSATISFIABLE') return null;
@@ -133,8 +133,8 @@ export function sharesModule(
       : resolveLocal(mount, isForEngine, assignment);
 
   async function serve(request: DataOf<'share_export_request'>) {
-    const { source, writable, create, account, node_id: nodeId } = request;
-    const mount = { source, writable, create };
+    const { source, writable, create, user, account, node_id: nodeId } = request;
+    const mount = { source, writable, create, user };
     const refusal = exportRefusal(shares(), mount, account);
     if (refusal !== null) throw new MusterError('UNAVAILABLE', refusal);
     const directory = hostPathOf(shares(), shareNameOf(source) ?? '') ?? '';

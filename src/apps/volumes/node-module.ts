@@ -53,7 +53,7 @@ export function volumeJobsModule(
       return found;
     });
     const input = hasInput(job) ? await client.openVolumeInput(streamId) : Readable.from([]);
-    const output = await volumeJobs.run(resolved.job, input, resolved.share);
+    const output = await volumeJobs.run(resolved.job, input, resolved.identity);
     return job.action === 'snapshot' ? watchPause(output, job.pause_ms_max) : output;
   }
 

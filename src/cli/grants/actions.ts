@@ -2,8 +2,11 @@
 
 import type { GrantChangeView, GrantView } from '../../apps/services/grants/api.ts';
 import type { GrantKind } from '../../cluster/accounts/model/grants.ts';
+import { shellWords } from '../../lib/command-text.ts';
 import { MusterError } from '../../lib/errors.ts';
+import { printable } from '../../lib/printable.ts';
 import type { Cli } from '../cli.ts';
+import { canPrompt, promptLine } from '../prompt.ts';
 import { type Fields, viewOf } from '../render/column.ts';
 
 type Arguments = readonly string[];
@@ -21,15 +24,42 @@ const fields: Fields<GrantView> = {
 const grantView = viewOf<GrantView>('grantee', fields);
 const changeView = viewOf<GrantChangeView>('grantee', {
   ...fields,
+  root_directories: [],
   stopped: { value: (it) => it.stopped.join(', ') || null },
 });
+
+interface GrantFlags {
+  readonly write?: boolean;
+  readonly revoke?: boolean;
+  readonly chown?: string;
+}
+
+async function offerChown(
+  cli: Cli,
+  { kind, name, grantee, root_directories: directories }: GrantChangeView,
+): Promise<void> {
+  if (directories === undefined) return;
+  await cli.note(
+    `warning: ${grantee} cannot write to ${printable(directories.join(', '))} yet, because grantees act as the owner of a share, but never as root`,
+  );
+  const question = 'Give the directory, but not its files, to which Unix account? [none] ';
+  const chown = canPrompt(cli) ? await promptLine(question) : '';
+  if (chown === '') {
+    const command = shellWords(['muster', 'shares', 'grant', name, grantee]);
+    return await cli.note(`to change the owner, run: ${command} --write --chown ACCOUNT`);
+  }
+  await offerChown(
+    cli,
+    await cli.request('POST /grants', { kind, name, grantee, access: 'write', chown }),
+  );
+}
 
 export function grantActions(kind: GrantKind) {
   return {
     grant: async (
       cli: Cli,
       [name = '', grantee = '']: Arguments,
-      { write, revoke }: { readonly write?: boolean; readonly revoke?: boolean },
+      { write, revoke, chown }: GrantFlags,
     ): Promise<void> => {
       if (write && revoke) {
         throw new MusterError('INVALID_ARGUMENT', '--write and --revoke cannot be combined', {
@@ -39,8 +69,13 @@ export function grantActions(kind: GrantKind) {
       const grant = { kind, name, grantee };
       const change = await (revoke
         ? cli.request('POST /grants/revoke', grant)
-        : cli.request('POST /grants', { ...grant, access: write ? 'write' : 'read' }));
+        : cli.request('POST /grants', {
+            ...grant,
+            access: write ? 'write' : 'read',
+            ...(chown && { chown }),
+          }));
       await cli.showOne(changeView, change);
+      await offerChown(cli, change);
       if (change.state === 'pending')
         await cli.note(`${grantee} must now run: muster ${kind}s accept ${name}`);
       if (revoke && kind === 'secret')

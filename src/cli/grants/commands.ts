@@ -29,6 +29,11 @@ export function defineGrants(parent: MusterCommand, kind: GrantKind, run: Run): 
     ],
   );
   if (write !== undefined) grant.option('--write', `allow the grantee to ${write}`);
+  if (kind === 'share')
+    grant.option(
+      '--chown <account>',
+      'with --write, give a directory of root to this Unix USER[:GROUP]',
+    );
   grant
     .option('--revoke', 'revoke all access')
     .remoteAction(run(async () => (await actions()).grant));

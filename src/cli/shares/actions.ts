@@ -144,7 +144,7 @@ export async function share(cli: Cli, [directory]: Arguments, flags: ShareFlags)
   await showShares(cli, rules);
   if (!isLent && !serving?.users && rules.open_directories?.includes(path))
     await cli.note(
-      'every user who can run tasks may read this share, unless it contains a project or users.sharing is off',
+      'every user who can run tasks may read this share’s world-readable files, unless it contains a project or users.sharing is off',
     );
   if (!isLent && name === undefined)
     await cli.note('only tasks on this node can mount it; for other nodes, add: --serve --as NAME');

@@ -17,7 +17,10 @@ export function define(program: MusterCommand, run: Run): void {
   ])
     .alias('add')
     .option('--read-only', 'let tasks read the files that every user can read (default)')
-    .option('--write', 'let tasks read and write with the permissions of the directory’s owner')
+    .option(
+      '--write',
+      'let admins and grantees write with the permissions of the directory’s owner',
+    )
     .option(
       '--as <name>',
       'name of a served share, or of a file system that several nodes have mounted',

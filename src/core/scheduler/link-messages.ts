@@ -1,6 +1,7 @@
 /** Control link messages for attempts and their output. */
 
 import { clusterLimits } from '../../domain/cluster/limits.ts';
+import { ShareUser } from '../../domain/nodes/share-identity.ts';
 import { apiRoles } from '../../domain/roles.ts';
 import { CheckpointContent } from '../../domain/tasks/checkpoint.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
@@ -75,6 +76,7 @@ export const taskMessages = defineMessages({
         host_paths: Type.Optional(
           Type.Object({
             existing: Type.Array(Type.String()),
+            users: Type.Optional(Type.Record(Type.String(), ShareUser)),
             unlocked: Type.Optional(Type.Unsafe<readonly string[]>(Type.Array(Type.String()))),
             omitted: Type.Optional(Type.Unsafe<readonly string[]>(Type.Array(Type.String()))),
             refusal: Type.Optional(Type.String()),

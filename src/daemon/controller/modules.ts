@@ -552,6 +552,7 @@ export function createControllerModules(
     }),
     ownerRights,
     grants: grantsModule({
+      links,
       ...{ ...taskCreators, ...scheduling(), nodeDirectory, identities },
       grants: accounts.grants,
     }),

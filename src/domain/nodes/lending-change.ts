@@ -8,13 +8,17 @@ import { taskLimits } from '../tasks/limits.ts';
 import { Hours } from './hours.ts';
 import { ruleFields as fields, HostPath, type LendingRules } from './lending-rules.ts';
 import type { Resources } from './resources.ts';
-import { shareNamePattern, shareUserPattern } from './shares.ts';
+import { type Shares, shareNamePattern, shareUserPattern, unixOwnerPattern } from './shares.ts';
 
 const ShareRequest = Type.Object(
   {
     path: HostPath,
     ...optional({
       write: Type.Boolean(),
+      chown: Type.String({
+        pattern: unixOwnerPattern,
+        description: 'with `write`, the `USER[:GROUP]` that gets the directory if root owns it',
+      }),
       no_locks: Type.Boolean({ description: 'allow writers that cannot lock each other out' }),
       name: Type.String({ pattern: shareNamePattern }),
       serve: Type.Boolean({ description: 'let other nodes mount the directory by its name' }),
@@ -30,6 +34,20 @@ const ShareRequest = Type.Object(
   { additionalProperties: false, description: 'a directory to share with exactly these settings' },
 );
 export type ShareRequest = Static<typeof ShareRequest>;
+
+/** The request that shares a directory again with its present settings. */
+export function shareRequestOf(shares: Shares, path: string): ShareRequest {
+  const [name] = Object.entries(shares.named_directories ?? {}).find(([, it]) => it === path) ?? [];
+  const serving = shares.served_directories?.[path];
+  return {
+    path,
+    write: shares.writable_directories?.includes(path) ?? false,
+    no_locks: shares.no_locks_directories?.includes(path) ?? false,
+    ...(name !== undefined && { name }),
+    ...(serving && { serve: true }),
+    ...(serving?.users && { users: serving.users }),
+  };
+}
 
 /** A partial update of the rules. */
 export const LendingChange = Type.Object(

@@ -44,6 +44,8 @@ export interface PathFacts {
   readonly is_home: boolean;
   /** Whether workloads would write to it through bindfs, where file locks are unreliable. */
   readonly needs_bindfs: boolean;
+  /** Whether root owns the directory, and the work of non-admins could not write to it. */
+  readonly needs_owner?: boolean;
   /** What would restrict `--serve`. Absent unless it is a directory. */
   readonly serving?: Pick<Serving, 'obstacle' | 'inner_mount'>;
 }
@@ -59,6 +61,9 @@ export interface MountRequest {
 }
 
 export const shareNamePattern = '^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$';
+
+/** A Unix account, with an optional group, as for chown(1). */
+export const unixOwnerPattern = '^\\w[\\w.@-]{0,63}(:\\w[\\w.@-]{0,63})?$';
 
 export const shareUserPattern = '^(user|key):[^\\s/,]{1,120}$';
 

@@ -1,6 +1,7 @@
 /** An attempt as the controller assigns it to a node. */
 
 import type { TraceContext } from '../../lib/request-context.ts';
+import type { ShareUser } from '../nodes/share-identity.ts';
 import type { ApiRole } from '../roles.ts';
 import type { Rendezvous } from './multi-node.ts';
 import type { ReceivedInput } from './received-inputs.ts';
@@ -61,6 +62,8 @@ export function timedSpec({
 export interface HostPathTerms {
   /** The sources that a replica has used since its deployment. The launch fails if one of them is missing. */
   readonly existing: readonly string[];
+  /** By the target of each mount in a share. */
+  readonly users?: Readonly<Record<string, ShareUser>>;
   /** The paths of projects on this node that an admin has approved with `no-locks`. */
   readonly unlocked?: readonly string[];
   /** The targets of the optional mounts that the task's owner may not use now. */

@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { isSandboxed } from '../../domain/runtimes/isolation.ts';
 import type { ExecSettings } from '../../domain/tasks/exec-settings.ts';
 import { MusterError } from '../../lib/errors.ts';
+import { groupsOption } from '../../lib/linux/credentials.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { pause } from '../../lib/system/clock.ts';
 import {
@@ -262,7 +263,8 @@ function asUser(host: ExecHost, { facts: { uid } }: Attempt): string[] {
       'cannot enter an attempt that has no uid of its own',
     );
   if (uid === undefined) return setpriv ? [setpriv, '--no-new-privs', '--'] : [];
-  const ids = ['--reuid', String(uid), '--regid', String(uid), '--clear-groups'];
+  const groups = groupsOption(host.uids?.spareGroupsOf(uid));
+  const ids = ['--reuid', String(uid), '--regid', String(uid), groups];
   return [programOf(host, 'setpriv'), ...ids, '--no-new-privs', '--'];
 }
 

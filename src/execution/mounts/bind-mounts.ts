@@ -5,13 +5,9 @@ import { fstatSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { enclosingMount, uploadsDirectory } from '../../domain/tasks/mount-points.ts';
 import { MusterError } from '../../lib/errors.ts';
+import { type Credentials, setprivTo } from '../../lib/linux/credentials.ts';
 import { Directory } from '../../lib/linux/directory.ts';
-import {
-  type Descriptor,
-  descriptor,
-  type IdMapping,
-  type Ids,
-} from '../../lib/linux/mount-api.ts';
+import { type Descriptor, descriptor, type IdMapping } from '../../lib/linux/mount-api.ts';
 import { moveTree } from '../images/attempt-image.ts';
 import { containerIdMax } from '../images/model/accounts.ts';
 import type { Launch, MountOptions } from '../ports.ts';
@@ -19,8 +15,9 @@ import { markIfEmpty } from '../volumes/version-marks.ts';
 import { isCache, type VolumeDirectories } from '../volumes/volumes.ts';
 import { BindfsMounts } from './bindfs-mounts.ts';
 import { checkNestedMounts } from './check-mounts.ts';
-import { MountStage, run } from './mount-stage.ts';
+import { MountStage, run, type Translation } from './mount-stage.ts';
 import { mountRemoteShares, remoteMountsOf } from './remote-mounts.ts';
+import { assertMayWrite, assertReachable, idMapsOf, isConfined } from './share-identity.ts';
 
 export interface BindMount {
   /** A host path that no task can redirect. */
@@ -34,14 +31,20 @@ export interface BindMount {
 /** The program that makes the mounts, and the host user as which the attempt accesses them. */
 export type Mounter =
   /** `uid` is undefined on a node without root. `pid` is the runner that starts bubblewrap. */
-  | { readonly kind: 'sandbox'; readonly uid: number | undefined; readonly pid: number }
+  | {
+      readonly kind: 'sandbox';
+      readonly uid: number | undefined;
+      readonly pid: number;
+      /** See `UidRanges.spareGroupsOf`. */
+      readonly groups?: readonly number[];
+    }
   /** Docker or Podman, whose containers use the host's ids. It may be in another mount namespace. */
   | { readonly kind: 'engine'; readonly seesStage: boolean }
   /**
    * runc. `rootId` is the host id of the container's root. Shares are staged for that range of ids, and
-   * the caller maps the other mounts itself.
+   * the caller maps the other mounts itself. `user` has the ids in the container, and spare groups.
    */
-  | { readonly kind: 'oci'; readonly rootId: number };
+  | { readonly kind: 'oci'; readonly rootId: number; readonly user: Credentials };
 
 export interface PreparedMounts {
   /** Outer mounts come before the mounts inside them. */
@@ -74,6 +77,15 @@ export function writesToHost({ mounts = {}, mountOptions = {} }: Launch): boolea
     (target) =>
       mountOptions[target]?.writable && !(mountOptions[target].project && process.getuid?.() === 0),
   );
+}
+
+/** How many spare groups the attempt must hold, to have the supplementary groups of its identities. */
+export function spareGroupCount({ mounts = {}, mountOptions = {}, image }: Launch): number {
+  const counts = Object.keys(mounts).map((target) => {
+    const { identity } = mountOptions[target] ?? {};
+    return identity && (image === undefined || isConfined(identity)) ? identity.groups.length : 0;
+  });
+  return Math.max(0, ...counts);
 }
 
 /** The volumes that the launch mounts only read-only. */
@@ -192,8 +204,7 @@ export async function prepareBindMounts(
   volumes.claims.add(claimant, { writable, resolved });
 
   let stage: MountStage | undefined;
-  const gid = mounter.kind === 'sandbox' ? (mounter.uid ?? 0) : 0;
-  const stageOf = () => (stage ??= MountStage.create(launch.directory, gid));
+  const stageOf = () => (stage ??= MountStage.create(launch.directory, hostIdOf(mounter)));
   const bindfs = new BindfsMounts(stageOf, launch, volumes.claims);
   const binds: BindMount[] = [];
   const checked = [];
@@ -205,7 +216,7 @@ export async function prepareBindMounts(
     const staged = await stageSource(stageOf, source, opened, mounter, bindfs);
     const isFile = fstatSync(opened.fd).isFile();
     const bind = { source: staged ?? hostPathOf(source), target, isReadOnly, isFile, kind };
-    exposesPrivateFiles ||= kind === 'share' && !source.options.share && staged === undefined;
+    exposesPrivateFiles ||= isReadAsOthers(source) && staged === undefined;
     binds.push(bind);
     checked.push({ ...bind, source: hostPathOf(source), share: source.options.share });
   }
@@ -227,8 +238,14 @@ function mountRemote(launch: Launch, mounter: Mounter): Promise<readonly BindMou
       details: 'the engine is in another mount namespace; use --isolation sandbox',
     });
   }
-  if (mounter.kind === 'sandbox') return mountRemoteShares(launch, mounter.uid ?? 0, mounter.pid);
-  return mountRemoteShares(launch, mounter.kind === 'oci' ? mounter.rootId : 0);
+  const pid = mounter.kind === 'sandbox' ? mounter.pid : undefined;
+  return mountRemoteShares(launch, hostIdOf(mounter), pid);
+}
+
+/** The host uid and gid of the program that makes the mounts. */
+function hostIdOf(mounter: Mounter): number {
+  if (mounter.kind === 'engine') return 0;
+  return mounter.kind === 'oci' ? mounter.rootId : (mounter.uid ?? 0);
 }
 
 /** A mount whose source is `path` below the trusted directory `base`. */
@@ -252,7 +269,7 @@ function sourcesOf(volumes: VolumeDirectories, launch: Launch): readonly Source[
   const optionsOf = (target: string) => launch.mountOptions?.[target] ?? {};
   const all = [
     ...Object.entries(launch.volumes ?? {}).map(([target, name]): Source => {
-      const { share: _share, ...options } = optionsOf(target);
+      const { share: _share, identity: _identity, ...options } = optionsOf(target);
       const { subpath: path = '', readOnly: isReadOnly = false } = options;
       const isAssigned = volumes.isAssignedTo(name, basename(launch.directory));
       return {
@@ -298,7 +315,7 @@ function nestedMountPoints(
   });
 }
 
-/** Opens a path in a share without following links. */
+/** Opens a path in a share without following links, if `options.identity` can reach it. */
 export function openSharedPath(path: string, options: MountOptions): Promise<Descriptor> {
   const source = { base: '/', path: path.slice(1), target: path, isReadOnly: false, options };
   return openSource({ kind: 'share', ...source });
@@ -306,10 +323,21 @@ export function openSharedPath(path: string, options: MountOptions): Promise<Des
 
 /** Opens the source without following links. Creates a missing subpath, or a source with `create`. */
 async function openSource(source: Source): Promise<Descriptor> {
-  const { kind, path, target, options } = source;
+  const { kind, path, options } = source;
+  const { identity, create, writable } = options;
   using base = Directory.open(source.base);
-  const mayCreate = kind === 'volume' || (options.create && options.share !== undefined);
+  const mayCreate = kind === 'volume' || (create && !isReadAsOthers(source));
   if (mayCreate && base.stat(path) === undefined) await createSource(base, source);
+  using failed = new DisposableStack();
+  const opened = failed.use(openExisting(base, source));
+  if (identity && writable) assertMayWrite(identity, hostPathOf(source), opened.fd);
+  if (identity) await assertReachable(identity, hostPathOf(source), opened.fd);
+  failed.move();
+  return opened;
+}
+
+function openExisting(base: Directory, source: Source): Descriptor {
+  const { kind, path, target } = source;
   try {
     return descriptor(base.openPath(path));
   } catch {
@@ -321,22 +349,21 @@ async function openSource(source: Source): Promise<Descriptor> {
   }
 }
 
-/** Creates the missing directories of a path as the owner of the volume or shared directory. */
+/** Creates the missing directories of a path as `ownerOf` the source. */
 async function createSource(base: Directory, source: Source): Promise<void> {
   const { uid, gid } = ownerOf(source);
-  const isShareOnRootNode = source.kind === 'share' && process.getuid?.() === 0;
+  const { identity } = source.options;
   let parent = '';
   for (const name of source.path.split('/')) {
     const path = join(parent, name);
     const found = base.stat(path);
     if (found && !found.isDirectory()) return;
-    if (!found && isShareOnRootNode) {
-      // Create the directory as the share's owner, because a file server may deny access to root (root
-      // squash).
+    if (!found && identity && process.getuid?.() === 0) {
       using directory = base.openDirectory(parent);
-      const asOwner = ['setpriv', `--reuid=${uid}`, `--regid=${gid}`, '--clear-groups', '--'];
+      assertMayWrite(identity, `/${path}`, directory.fd);
+      await assertReachable(identity, `/${parent}`, directory.fd);
       const mkdir = ['mkdir', '-m', '755', `/proc/self/fd/3/${name}`];
-      const details = await run([...asOwner, ...mkdir], directory.fd);
+      const details = await run([...setprivTo(identity), '--', ...mkdir], directory.fd);
       if (!base.stat(path))
         throw new MusterError('INVALID_ARGUMENT', `cannot create /${path}`, { details });
     } else if (!found) {
@@ -348,12 +375,50 @@ async function createSource(base: Directory, source: Source): Promise<void> {
   }
 }
 
-/** The owner of the volume's root directory, or of the directory that is shared for writing. */
-function ownerOf({ base, options }: Source): Ids {
-  using directory = Directory.open(base);
-  using top = directory.openDirectory(options.share?.slice(1) ?? '');
-  const { uid, gid } = fstatSync(top.fd);
-  return { uid, gid };
+/** The work's identity in a share, or the owner of a volume's root directory. */
+function ownerOf({ base, options }: Source): Credentials {
+  if (options.identity) return options.identity;
+  using volume = Directory.open(base);
+  const { uid, gid } = fstatSync(volume.fd);
+  return { uid, gid, groups: [] };
+}
+
+function isReadAsOthers({ kind, options: { identity } }: Source): boolean {
+  return kind === 'share' && (identity?.kind ?? 'reader') === 'reader';
+}
+
+/** Returns undefined if the attempt sees the owners that the files have on disk. */
+function translationOf(source: Source, mounter: Mounter): Translation | undefined {
+  const { identity } = source.options;
+  const id = hostIdOf(mounter);
+  const confined = identity !== undefined && isConfined(identity);
+  if (confined && id === 0)
+    throw new MusterError(
+      'PERMISSION_DENIED',
+      "only an admin's work uses a share as the host's root",
+      {
+        details: 'use --isolation sandbox, without privileges',
+      },
+    );
+  if (mounter.kind === 'sandbox') {
+    if (source.isAssigned) return undefined;
+    const shownAs = { uid: id, gid: id, groups: mounter.groups ?? [] };
+    return { onDisk: ownerOf(source), shownAs, isConfined: confined };
+  }
+  if (mounter.kind === 'engine' || id === 0 || identity === undefined) return undefined;
+  if (!confined) return { offset: id };
+  const { uid, gid, groups } = mounter.user;
+  const shownAs = { uid: id + uid, gid: id + gid, groups: groups.map((it) => id + it) };
+  return { onDisk: identity, shownAs, isConfined: true };
+}
+
+function mappingOf({ kind }: Source, translation: Translation) {
+  if ('offset' in translation) {
+    const shownAs = { uid: translation.offset, gid: translation.offset };
+    return { onDisk: { uid: 0, gid: 0 }, shownAs, count: containerIdMax + 1 };
+  }
+  const { onDisk, shownAs } = translation;
+  return kind === 'share' ? idMapsOf(onDisk, shownAs) : { onDisk, shownAs, count: 1 };
 }
 
 /** Returns the staged path of the source, or undefined if the mounter can use its host path. */
@@ -370,29 +435,22 @@ async function stageSource(
   if (!canStage(mounter)) return undefined;
   const staged = { fd, isReadOnly };
   if (kind === 'file') return undefined;
-  if (kind === 'share' && options.share === undefined) {
-    // Only a container engine needs the owners of a read-only share hidden, because the uids of a
-    // sandbox or of runc own no files. No task can change a path in such a share.
-    if (mounter.kind !== 'engine') return undefined;
-    return await hideOwners(stageOf, fd);
+  if (isReadAsOthers(source)) {
+    // Only a container engine needs the owners hidden, because the uids of a sandbox or of runc own no files.
+    if (mounter.kind === 'engine') return await hideOwners(stageOf, fd);
+    // No task can change a path in a read-only share.
+    return options.share === undefined ? undefined : stageOf().add({ fd, isReadOnly: true });
   }
-  const owner = ownerOf(source);
-  const isShifted = mounter.kind === 'oci' && mounter.rootId !== 0 && kind === 'share';
-  if (mounter.kind === 'sandbox' ? kind === 'volume' && source.isAssigned : !isShifted) {
+  const ids = translationOf(source, mounter);
+  if (ids === undefined)
     return kind === 'volume' && source.path === '' ? undefined : stageOf().add(staged);
-  }
-  const uid =
-    (mounter.kind === 'oci' ? mounter.rootId : mounter.kind === 'sandbox' && mounter.uid) || 0;
-  const range = isShifted
-    ? { onDisk: { uid: 0, gid: 0 }, count: containerIdMax + 1 }
-    : { onDisk: owner, count: 1 };
-  const ids = { ...range, shownAs: { uid, gid: uid } };
-  const mapped = await stageOf().addMapped(staged, ids);
+  const mapped = await stageOf().addMapped(staged, mappingOf(source, ids));
   if (mapped !== undefined) return mapped;
   const isFile = fstatSync(fd).isFile();
   using base = Directory.open(source.base);
   using parent = isFile ? base.openDirectory(dirname(source.path)) : undefined;
   const path = hostPathOf(source);
+  if (parent && options.identity) await assertReachable(options.identity, dirname(path), parent.fd);
   const directory = { fd: parent?.fd ?? fd, path: isFile ? dirname(path) : path };
   return await bindfs.add({ path, isReadOnly, options }, directory, ids);
 }

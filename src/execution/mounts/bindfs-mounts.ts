@@ -6,12 +6,10 @@ import { basename, join, relative } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { isInside, overlaps } from '../../domain/nodes/shares.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { Directory } from '../../lib/linux/directory.ts';
-import { descriptor, type IdMapping } from '../../lib/linux/mount-api.ts';
 import { locationOf, type Mount, readMounts } from '../../lib/linux/mount-table.ts';
 import { shellQuote } from '../exec-driver/runner/runner.ts';
 import type { Launch, MountOptions } from '../ports.ts';
-import { MountStage } from './mount-stage.ts';
+import { MountStage, type Translation } from './mount-stage.ts';
 import type { PathClaims } from './path-claims.ts';
 
 interface HostSource {
@@ -21,8 +19,11 @@ interface HostSource {
 }
 
 export class BindfsMounts {
-  readonly #mounts: { readonly path: string; readonly ids: IdMapping; readonly staged: string }[] =
-    [];
+  readonly #mounts: {
+    readonly path: string;
+    readonly ids: Translation;
+    readonly staged: string;
+  }[] = [];
   readonly #stageOf: () => MountStage;
   readonly #directory: string;
   readonly #isService: boolean;
@@ -40,7 +41,7 @@ export class BindfsMounts {
    * that overlapping sources share one process.
    * @param directory The source itself, or the parent of a file.
    */
-  async add(source: HostSource, directory: { fd: number; path: string }, ids: IdMapping) {
+  async add(source: HostSource, directory: { fd: number; path: string }, ids: Translation) {
     const { path, isReadOnly, options } = source;
     if (!isReadOnly && options.share !== undefined) {
       this.#assertMayWrite(source);
@@ -63,9 +64,7 @@ export class BindfsMounts {
       this.#mounts.push(mount);
       if (path === directory.path) return staged;
     }
-    using outer = Directory.open(mount.staged);
-    using inner = descriptor(outer.openPath(relative(mount.path, path)));
-    return this.#stageOf().add({ fd: inner.fd, isReadOnly });
+    return this.#stageOf().addBelow(mount.staged, relative(mount.path, path), isReadOnly);
   }
 
   /** Also applies to a container that needs no bindfs itself, such as an engine's or a privileged one. */

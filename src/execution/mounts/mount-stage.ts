@@ -12,12 +12,15 @@ import * as fs from 'node:fs';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { MusterError } from '../../lib/errors.ts';
+import { type Credentials, setprivTo } from '../../lib/linux/credentials.ts';
+import { Directory } from '../../lib/linux/directory.ts';
 import {
   attachMount,
   cloneMount,
   descriptor,
   detachMount,
   type IdMapping,
+  type IdMaps,
   mountTmpfs,
   openUserNamespace,
   setMountAttributes,
@@ -36,6 +39,13 @@ export interface StagedSource {
   readonly fd: number;
   readonly isReadOnly: boolean;
 }
+
+/** How a mount shows the owners of its files. */
+export type Translation =
+  /** Every id is shifted into the range of a container. */
+  | { readonly offset: number }
+  /** A process acts as one user. Unless it `isConfined`, bindfs overrides local file permissions for it. */
+  | { readonly onDisk: Credentials; readonly shownAs: Credentials; readonly isConfined: boolean };
 
 export class MountStage {
   readonly #path: string;
@@ -98,6 +108,13 @@ export class MountStage {
     return this.#attach(mount.fd);
   }
 
+  /** Like `add`, for a path in another entry. No link in it is followed. */
+  addBelow(entry: string, path: string, isReadOnly: boolean): string {
+    using outer = Directory.open(entry);
+    using inner = descriptor(outer.openPath(path));
+    return this.add({ fd: inner.fd, isReadOnly });
+  }
+
   /** Replaces the group that may enter the stage. */
   openTo(gid: number): void {
     fs.chownSync(this.#path, 0, gid);
@@ -126,10 +143,13 @@ export class MountStage {
   }
 
   /** Like `add`, with translated owners. Undefined if the file system has no ID-mapped mounts. */
-  async addMapped({ fd, isReadOnly }: StagedSource, ids: IdMapping): Promise<string | undefined> {
-    using userNamespace = await openUserNamespace(ids);
+  async addMapped(
+    { fd, isReadOnly }: StagedSource,
+    ids: IdMapping | IdMaps,
+  ): Promise<string | undefined> {
     using mount = cloneMount(fd);
     try {
+      using userNamespace = await openUserNamespace(ids);
       setMountAttributes(mount, { isReadOnly, userNamespace });
     } catch {
       return undefined;
@@ -143,35 +163,16 @@ export class MountStage {
    */
   async addThroughFuse(
     { fd: directoryFd, isReadOnly }: StagedSource,
-    { onDisk, shownAs, count }: IdMapping,
+    translation: Translation,
     { hasLocalLocks, isUncached }: { hasLocalLocks: boolean; isUncached: boolean },
   ): Promise<string> {
+    const command = bindfsCommand(translation, fs.statSync(this.#path).gid);
     // bindfs works with paths. The kernel follows no symbolic link on this mount, so a task cannot
     // lead bindfs out of it.
     using lower = cloneMount(directoryFd);
     setMountAttributes(lower, { isReadOnly, followsNoLinks: true });
     const source = this.#attach(lower.fd);
     const target = this.newEntry(true);
-    // Run bindfs as the owner, because a file server checks the client's uid and usually denies access
-    // to root. The capabilities apply only locally: they let bindfs enter the stage, open /dev/fuse and
-    // mount.
-    const capabilities = '+sys_admin,+dac_override';
-    const asOwner = [
-      ...['setpriv', `--reuid=${onDisk.uid}`, `--regid=${onDisk.gid}`, '--clear-groups'],
-      ...[`--inh-caps=${capabilities}`, `--ambient-caps=${capabilities}`, '--'],
-    ];
-    const command =
-      count === 1
-        ? [
-            ...[
-              ...asOwner,
-              'bindfs',
-              `--force-user=${shownAs.uid}`,
-              `--force-group=${shownAs.gid}`,
-            ],
-            ...['--create-as-mounter', '--chown-ignore', '--chgrp-ignore'],
-          ]
-        : ['bindfs', `--uid-offset=${shownAs.uid}`, `--gid-offset=${shownAs.gid}`];
     const options = [
       ...(await bindfsOptions(hasLocalLocks)),
       ...(isUncached ? await directIoOptions() : []),
@@ -232,6 +233,25 @@ export class MountStage {
   }
 }
 
+/** bindfs runs as the user on disk, so that the kernel or the file server checks that user's permissions. */
+function bindfsCommand(translation: Translation, stageGid: number): readonly string[] {
+  if ('offset' in translation)
+    return ['bindfs', `--uid-offset=${translation.offset}`, `--gid-offset=${translation.offset}`];
+  const { onDisk, shownAs, isConfined } = translation;
+  const { mode = 0 } = fs.statSync('/dev/fuse', { throwIfNoEntry: false }) ?? {};
+  if (isConfined && (mode & 0o006) !== 0o006)
+    throw new MusterError('UNSATISFIABLE', 'bindfs cannot open /dev/fuse as the owner of a share', {
+      details: 'give the device its usual mode on the node: chmod 666 /dev/fuse',
+    });
+  const capabilities = isConfined ? '+sys_admin' : '+sys_admin,+dac_override';
+  return [
+    ...setprivTo({ ...onDisk, groups: [...onDisk.groups, stageGid] }),
+    ...[`--inh-caps=${capabilities}`, `--ambient-caps=${capabilities}`, '--'],
+    ...['bindfs', `--force-user=${shownAs.uid}`, `--force-group=${shownAs.gid}`],
+    ...['--create-as-mounter', '--chown-ignore', '--chgrp-ignore'],
+  ];
+}
+
 /**
  * bindfs takes forwarded POSIX locks as one process, so they no longer separate the processes of an attempt.
  * A service or an only writer needs that more than it needs locks between attempts.
@@ -257,14 +277,14 @@ function pathOf(attemptDirectory: string): string {
   return join(stagesDirectory, digest.slice(0, 24));
 }
 
-/** Runs a command with an optional descriptor 3. Resolves with its error message if it fails. */
+/** Runs a command with these descriptors from 3 on. Resolves with its error message if it fails. */
 export async function run(
   [program = '', ...args]: readonly string[],
-  fd?: number,
+  ...fds: readonly number[]
 ): Promise<string | undefined> {
   const child = startProgram(program, args, {
     cwd: '/',
-    stdio: ['ignore', 'ignore', 'pipe', ...(fd === undefined ? [] : [fd])],
+    stdio: ['ignore', 'ignore', 'pipe', ...fds],
     timeout: commandTimeoutMs,
   });
   const errors = child.stderr ? text(child.stderr).catch(() => '') : Promise.resolve('');

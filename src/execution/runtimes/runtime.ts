@@ -93,6 +93,8 @@ export interface Place {
   readonly runner: Runner;
   /** Undefined if the attempt shares the daemon's uid. */
   readonly uid: number | undefined;
+  /** See `UidRanges.spareGroupsOf`. */
+  readonly spareGroups: readonly number[];
   readonly group: AttemptGroup | undefined;
   /** The attempt directory, relative to the attempts directory. */
   readonly name: string;

@@ -8,14 +8,18 @@
 import { randomUUID } from 'node:crypto';
 import { basename, dirname, join } from 'node:path';
 import { Readable } from 'node:stream';
+import type { ShareIdentity } from '../../domain/nodes/share-identity.ts';
 import { errorText, MusterError } from '../../lib/errors.ts';
+import { setprivTo } from '../../lib/linux/credentials.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { attemptUids } from '../exec-driver/host/uid-range.ts';
 import { openSharedPath } from '../mounts/bind-mounts.ts';
-import { MountStage } from '../mounts/mount-stage.ts';
+import { MountStage, run } from '../mounts/mount-stage.ts';
+import { isConfined } from '../mounts/share-identity.ts';
 import { type CopyDirectory, copyStep } from './copy-directory.ts';
 import { type JobStreams, runSandboxed } from './job-sandbox.ts';
 import type { PathTarget, VolumeJob, VolumeTarget } from './model/jobs.ts';
+import { stageForReading } from './stage-path.ts';
 import type { VolumeDirectories } from './volumes.ts';
 
 interface Context {
@@ -89,11 +93,13 @@ async function withMounted(
 ): Promise<void> {
   const { source } = target;
   const [own, isReadOnly] = [`${place}-${randomUUID().slice(0, 8)}`, top === '/source'];
-  using opened = await openSharedPath(source, {});
+  using opened = await openSharedPath(source, { ...target, writable: !isReadOnly });
   try {
-    const isRoot = process.getuid?.() === 0;
-    if (!isRoot) volumes.claims.add(basename(own), { writable: [], resolved: [source] });
-    const path = isRoot ? MountStage.create(own, 0).add({ fd: opened.fd, isReadOnly }) : source;
+    let path = source;
+    if (process.getuid?.() !== 0)
+      volumes.claims.add(basename(own), { writable: [], resolved: [source] });
+    else if (isReadOnly) path = await stageForReading(MountStage.create(own, 0), target, opened.fd);
+    else path = MountStage.create(own, 0).add({ fd: opened.fd, isReadOnly });
     await work(['--dir', top, isReadOnly ? '--ro-bind' : '--bind', path, top + suffixOf(target)]);
   } finally {
     await volumes.close([], own);
@@ -137,17 +143,34 @@ async function preservePath(target: PathTarget, entry: string, context: Context)
   });
 }
 
+async function createPath({ source, is_file: isFile }: PathTarget, identity: ShareIdentity) {
+  using created = await openSharedPath(isFile ? dirname(source) : source, {
+    identity,
+    create: true,
+  });
+  if (!isFile) return;
+  if (isConfined(identity)) {
+    const script = 'umask 77 && exec dd count=0 conv=excl "of=/proc/self/fd/3/$0"';
+    const create = ['sh', '-c', script, basename(source)];
+    const details = await run([...setprivTo(identity), '--', ...create], created.fd);
+    if (details === undefined) return;
+    throw new MusterError('CONFLICT', `cannot create ${source}`, { details });
+  }
+  using parent = Directory.open(`/proc/self/fd/${created.fd}`);
+  await (await parent.createFile(basename(source), 0o600)).close();
+  if (process.getuid?.() === 0) await parent.chown(basename(source), identity.uid, identity.gid);
+}
+
 async function writePath(target: PathTarget, entry: string, context: Context): Promise<void> {
   const {
     volumes,
     copy,
     streams: { warn, signal },
   } = context;
-  const { source, share, project, is_file: isFile } = target;
+  const { source, identity: owner, project } = target;
   const exists = statOf(source) !== undefined;
   if (exists && target.is_read_only && !copy.entries.stat(writingEntry(target))) return;
-  const owner = share === undefined ? undefined : statOf(share);
-  if (share === undefined || owner === undefined)
+  if (owner === undefined)
     throw new MusterError('INVALID_ARGUMENT', `${source} is not shared for writing`);
   if (copy.entries.stat(preservedEntry(target)))
     await volumes.createFrom(target.aside, copy.entries, preservedEntry(target));
@@ -156,20 +179,13 @@ async function writePath(target: PathTarget, entry: string, context: Context): P
   if (!exists) await copy.entries.writeFile(creating, '', 0o600);
   await copy.entries.syncEntries();
   const subpaths = copy.entries.stat(creating) ? undefined : target.subpaths;
-  if (!exists) {
-    using created = await openSharedPath(isFile ? dirname(source) : source, {
-      share,
-      create: true,
-    });
-    if (isFile) {
-      using parent = Directory.open(`/proc/self/fd/${created.fd}`);
-      await (await parent.createFile(basename(source), 0o600)).close();
-      if (process.getuid?.() === 0) await parent.chown(basename(source), owner.uid, owner.gid);
-    }
-  }
-  const overwrite = (setsOwners: boolean) =>
+  if (!exists) await createPath(target, owner);
+  const confinedTo = isConfined(owner) ? owner : undefined;
+  // Without capabilities, rsync can read only a copy that belongs to its user.
+  if (confinedTo) await copy.entries.chownTree(entry, owner.uid);
+  const overwrite = (setsOwners: boolean, ...options: readonly string[]) =>
     withMounted(target, '/target', context, (mounts) => {
-      const args = [project ? 'project' : 'share', suffixOf(target)];
+      const args = [project ? 'project' : 'share', suffixOf(target), ...options];
       // A sandbox owns the files of a stand-in, but writes to a host path as the owner of that path.
       const range = `${attemptUids.first}-${attemptUids.last}`;
       if (setsOwners)
@@ -185,17 +201,28 @@ async function writePath(target: PathTarget, entry: string, context: Context): P
         '/source',
       ]);
       return runSandboxed(
-        { ...step, setsOwners, ...(!project && { user: owner, dropsPrivileges: true }) },
+        {
+          ...step,
+          setsOwners,
+          confinedTo,
+          ...(!project && { user: owner, dropsPrivileges: true }),
+        },
         { input, warn, signal },
       );
     });
   if (project) return await overwrite(true);
   // A file server ignores the job's capabilities, and accepts only the owner of the share.
-  const tries = target.keeps_owners && process.getuid?.() === 0 ? [true, false] : [false];
+  const keepsOwners = target.keeps_owners && !confinedTo && process.getuid?.() === 0;
+  const tries = [
+    ...(keepsOwners ? [() => overwrite(true)] : []),
+    () => overwrite(false),
+    // Only its owner can set the time of a directory, although others may be able to write to it.
+    ...(confinedTo ? [() => overwrite(false, '--omit-dir-times')] : []),
+  ];
   let problem = '';
-  for (const setsOwners of tries) {
+  for (const write of tries) {
     try {
-      return await overwrite(setsOwners);
+      return await write();
     } catch (error) {
       problem = errorText(error);
       if (!/Permission denied|Operation not permitted/.test(problem)) throw error;

@@ -13,6 +13,7 @@ import { newGroupName } from '../../lib/linux/cgroup-freezer.ts';
 import { locateCgroup } from '../../lib/linux/cgroups.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { readProcessStat } from '../../lib/system/process-table.ts';
+import { adminOf } from '../mounts/share-identity.ts';
 import { keepFrozen, thawListed, whileFrozen } from './freezer.ts';
 import { JobOutputDecoder } from './model/job-output.ts';
 import type { VolumeJob } from './model/jobs.ts';
@@ -182,7 +183,9 @@ test('files that replace those of a share get its owner and no privileges, and t
   const job = {
     ...activation,
     volumes: [],
-    targets: [{ part: 'a', source: share, share, aside: 'kept', is_file: false }],
+    targets: [
+      { part: 'a', source: share, identity: adminOf(share), aside: 'kept', is_file: false },
+    ],
   };
   await to.run({ ...job, phase: 'prepare' });
   assert.deepEqual(fs.readdirSync(share), ['old']);
@@ -197,7 +200,14 @@ test('the files of a container keep their owners in a share, but get no privileg
   await round();
   shell('install -do 7 share; install -do 999 -m 700 share/db; touch share/db/old', to.root);
   const [share, source] = [join(to.root, 'share'), join(to.root, 'share/db')];
-  const target = { part: 'a', source, share, aside: 'kept', is_file: false, keeps_owners: true };
+  const target = {
+    part: 'a',
+    source,
+    identity: adminOf(share),
+    aside: 'kept',
+    is_file: false,
+    keeps_owners: true,
+  };
   await to.run({ ...activation, volumes: [], targets: [target] });
   assert.equal(shell('stat -c "%n %u:%g %a" . *', source), '. 999:999 700\ntool 999:999 755\n');
 });
@@ -208,7 +218,7 @@ test('a return changes only the writable mounts inside a read-only path', async 
   await round();
   shell('mkdir -p home/data; touch home/edited home/data/old', to.root);
   const source = join(to.root, 'home');
-  const target = { part: 'a', source, share: source, aside: 'kept', is_file: false };
+  const target = { part: 'a', source, identity: adminOf(source), aside: 'kept', is_file: false };
   await to.run({
     ...activation,
     volumes: [],

@@ -24,6 +24,7 @@ import {
   snapshotPaths,
   type VolumeJob,
 } from './model/jobs.ts';
+import { stageForReading } from './stage-path.ts';
 import { advanceMark, markOf } from './version-marks.ts';
 import type { VolumeDirectories } from './volumes.ts';
 
@@ -88,10 +89,13 @@ export class VolumeCopies {
     await copy.complete([]);
   }
 
-  /** Returns the options that mount each part below `snapshotPaths.directory`, read-only. */
-  async mountData(data: CopiedData, place: string): Promise<string[]> {
+  /**
+   * Returns the options that mount each part below `snapshotPaths.directory`, read-only.
+   * @param jobGid See `stageForReading`.
+   */
+  async mountData(data: CopiedData, place: string, jobGid?: number): Promise<string[]> {
     const top = snapshotPaths.directory;
-    const { mounts } = await this.#mountSources(partsOf(data, 'live'), place, top);
+    const { mounts } = await this.#mountSources(partsOf(data, 'live'), place, top, jobGid);
     const staged = partNamesOf(partsOf(data, 'staged')).flatMap((name) => [
       '--ro-bind',
       this.stagedFiles(data.id, name),
@@ -289,7 +293,7 @@ export class VolumeCopies {
   }
 
   /** Returns the options that mount each part below `top`, and the names of those that are single files. */
-  async #mountSources({ names, paths }: Parts, place: string, top: string) {
+  async #mountSources({ names, paths }: Parts, place: string, top: string, jobGid?: number) {
     const { volumes } = this.#deps;
     using _ = await volumes.lock(names);
     for (const name of names) await volumes.openForReading(name, place);
@@ -304,11 +308,12 @@ export class VolumeCopies {
         writable: [],
         resolved: paths.map(({ source }) => source),
       });
-    for (const { name, source } of paths) {
-      using opened = await openSharedPath(source, {});
+    for (const part of paths) {
+      const { name, source } = part;
+      using opened = await openSharedPath(source, part);
       const isFile = fstatSync(opened.fd).isFile();
       if (isFile) files.push(name);
-      const path = stage?.add({ fd: opened.fd, isReadOnly: true }) ?? source;
+      const path = stage ? await stageForReading(stage, part, opened.fd, jobGid) : source;
       mounts.set(name, [
         '--dir',
         join(top, name),

@@ -5,7 +5,9 @@ import { release } from 'node:os';
 import { relative } from 'node:path';
 import { createInterface } from 'node:readline';
 import { Duplex } from 'node:stream';
+import { shareGroupsMax } from '../../domain/nodes/share-identity.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
+import { type Credentials, hasAllIds, setprivTo } from '../../lib/linux/credentials.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import type { Ids } from '../../lib/linux/mount-api.ts';
 import { pathIfTrustedXattr } from '../../lib/linux/special-files.ts';
@@ -13,6 +15,7 @@ import { findBubblewrap } from '../../lib/system/apparmor.ts';
 import { sendSignal } from '../../lib/system/process-table.ts';
 import { startProgram, systemPath } from '../../lib/system/programs.ts';
 import { serviceUids } from '../../lib/system/service-users.ts';
+import { attemptUids } from '../exec-driver/host/uid-range.ts';
 import { isSeccompArchitecture, seccompFilter } from '../runtimes/bubblewrap/seccomp.ts';
 import type { JobMeter } from './job-meter.ts';
 
@@ -28,6 +31,8 @@ export interface SandboxedCommand {
   readonly dropsPrivileges?: boolean;
   /** The user on a node that runs as root. Default: that of confined processes. */
   readonly user?: Ids | undefined;
+  /** Replaces `user`. The command has the permissions of these ids, and no capabilities. */
+  readonly confinedTo?: Credentials | undefined;
   /** Whether the input ends only after the command, because it comes from a peer that reads the output. */
   readonly endsBeforeInput?: boolean;
   readonly hasNetwork?: boolean;
@@ -45,6 +50,17 @@ export interface JobStreams {
   readonly meter?: JobMeter | undefined;
   readonly signal: AbortSignal;
 }
+
+const copyOwnerId = attemptUids.last - 2 * shareGroupsMax;
+/**
+ * The ids as which a job sees a confined identity in a share; see stage-path.ts. They are above the last range
+ * of attempts, so the next workload takes over a copy of the files, as it does those of a sandbox.
+ */
+export const copyOwner: Credentials = {
+  uid: copyOwnerId,
+  gid: copyOwnerId,
+  groups: Array.from({ length: shareGroupsMax }, (_, at) => copyOwnerId + 1 + at),
+};
 
 export const systemPaths = [
   '/usr',
@@ -163,6 +179,7 @@ function sandboxOf({
   setsOwners,
   dropsPrivileges,
   user,
+  confinedTo,
   hasNetwork,
   hostName = 'muster',
   env = {},
@@ -196,8 +213,15 @@ function sandboxOf({
   ];
   const { uid, gid } = user ?? { uid: serviceUids.files, gid: serviceUids.files };
   const list = kept.map((name) => `+${name}`).join();
-  const ids = [`--reuid=${uid}`, `--regid=${gid}`, '--clear-groups'];
-  const wrapper = ['setpriv', ...ids, `--inh-caps=-all,${list}`, `--ambient-caps=${list}`, '--'];
+  const groups = hasAllIds() ? [copyOwner.gid, ...copyOwner.groups] : [];
+  const wrapper = confinedTo
+    ? [...setprivTo(confinedTo), '--inh-caps=-all', '--']
+    : [
+        ...setprivTo({ uid, gid, groups }),
+        `--inh-caps=-all,${list}`,
+        `--ambient-caps=${list}`,
+        '--',
+      ];
   // Before version 0.5, bubblewrap cannot set the mode of a tmpfs.
   const openTmp = ['sh', '-c', 'chmod 1777 /tmp && exec "$@"', 'sh'];
   return { options, wrapper: isRoot ? [...openTmp, ...wrapper] : [] };

@@ -3,8 +3,9 @@
 import { hash, randomUUID } from 'node:crypto';
 import { fstatSync } from 'node:fs';
 import { hostname } from 'node:os';
-import { basename, dirname, join } from 'node:path';
+import { basename, dirname, isAbsolute, join } from 'node:path';
 import { PassThrough, type Readable } from 'node:stream';
+import type { ShareIdentity } from '../../domain/nodes/share-identity.ts';
 import { driverLimits } from '../../domain/runtimes/limits.ts';
 import { type HostNetworkRule, hostNetworkRefusal } from '../../domain/runtimes/network-mode.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
@@ -12,6 +13,7 @@ import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { openSharedPath } from '../mounts/bind-mounts.ts';
 import { MountStage } from '../mounts/mount-stage.ts';
+import { isConfined } from '../mounts/share-identity.ts';
 import type { VolumeJobs, WorkerDriver } from '../ports.ts';
 import { changedFile, omittedFile, pack, unpack } from './archives.ts';
 import { VolumeCopies } from './copies.ts';
@@ -67,7 +69,7 @@ export class SandboxedVolumeJobs implements VolumeJobs {
     this.#copies = new VolumeCopies(deps);
   }
 
-  async run(job: VolumeJob, input: Readable, share?: string): Promise<Readable> {
+  async run(job: VolumeJob, input: Readable, identity?: ShareIdentity): Promise<Readable> {
     const frames = new PassThrough();
     const ended = new AbortController();
     let resume = () => {};
@@ -109,7 +111,7 @@ export class SandboxedVolumeJobs implements VolumeJobs {
       if (summaryLine.test(line) || warnings.length > warningsMax) return;
       warnings.push(warnings.length < warningsMax ? line.slice(0, 300) : 'and more');
     };
-    void this.#runCounted(job, { input, output, warn, meter, signal: ended.signal }, share)
+    void this.#runCounted(job, { input, output, warn, meter, signal: ended.signal }, identity)
       .then(
         () => encodeFrame('done', warnings.join('\n')),
         (error: unknown) => encodeFailure(toMusterError(error)),
@@ -121,7 +123,11 @@ export class SandboxedVolumeJobs implements VolumeJobs {
     return frames;
   }
 
-  async #runCounted(job: VolumeJob, streams: JobStreams, share: string | undefined): Promise<void> {
+  async #runCounted(
+    job: VolumeJob,
+    streams: JobStreams,
+    identity: ShareIdentity | undefined,
+  ): Promise<void> {
     // The name of the job among the users of a volume. It is also the key of its mount stage.
     const place = join(this.#deps.volumes.path, `job-${randomUUID()}`);
     this.#running += 1;
@@ -129,7 +135,7 @@ export class SandboxedVolumeJobs implements VolumeJobs {
       await using _ = streams.meter;
       if (this.#running > driverLimits.volumeJobsMax)
         throw new MusterError('RESOURCE_EXHAUSTED', 'too many volume operations on the node');
-      await this.#run(job, streams, place, share);
+      await this.#run(job, streams, place, identity);
     } finally {
       this.#running -= 1;
       await this.#deps.volumes.close(volumesOfJob(job), place);
@@ -137,7 +143,12 @@ export class SandboxedVolumeJobs implements VolumeJobs {
     }
   }
 
-  async #run(job: VolumeJob, streams: JobStreams, place: string, share: string | undefined) {
+  async #run(
+    job: VolumeJob,
+    streams: JobStreams,
+    place: string,
+    identity: ShareIdentity | undefined,
+  ) {
     const { volumes, driver } = this.#deps;
     const reading = { ...streams, input: undefined };
     if ('id' in job) {
@@ -187,7 +198,7 @@ export class SandboxedVolumeJobs implements VolumeJobs {
         throw new MusterError('CONFLICT', 'the pre-backup command failed', { details });
       }
       default:
-        return await this.#runRestic(job, streams, place, share);
+        return await this.#runRestic(job, streams, place, identity);
     }
   }
 
@@ -195,12 +206,12 @@ export class SandboxedVolumeJobs implements VolumeJobs {
     job: ResticJob,
     streams: JobStreams,
     place: string,
-    share: string | undefined,
+    identity: ShareIdentity | undefined,
   ): Promise<void> {
     // The jobs that lock a repository take turns, so any lock of this node is that of an interrupted job.
     const isLocking = job.action === 'backup' || job.action === 'forget';
     using _ = await this.#deps.volumes.lock(isLocking ? [this.#hostName(job)] : []);
-    const restic = await this.#openRepository(job, place, share);
+    const restic = await this.#openRepository(job, place, identity);
     const { input, output, warn, meter, signal } = streams;
     if (job.action === 'dump') {
       if (job.content !== 'manifest')
@@ -224,7 +235,7 @@ export class SandboxedVolumeJobs implements VolumeJobs {
       const stdin = ['--stdin', '--stdin-filename', snapshotPaths[job.content]];
       return await restic(['backup', ...own, ...stdin], { input, signal });
     }
-    const mounts = await this.#copies.mountData(job.data, place);
+    const mounts = await this.#copies.mountData(job.data, place, identity?.gid);
     const tolerated = { status: 3, lines: changedFile };
     await restic(
       ['backup', '--quiet=false', ...own, snapshotPaths.directory],
@@ -295,7 +306,11 @@ export class SandboxedVolumeJobs implements VolumeJobs {
   }
 
   /** Returns a function that runs restic on the repository. */
-  async #openRepository(job: ResticJob, place: string, share: string | undefined): Promise<Restic> {
+  async #openRepository(
+    job: ResticJob,
+    place: string,
+    identity: ShareIdentity | undefined,
+  ): Promise<Restic> {
     const { kind, location, password } = job.repository;
     const { access_key_id: id = '', secret_access_key: key = '', region = '' } = job.repository;
     // The controller has checked the account's permission, which leaves the machine owner's setting.
@@ -312,7 +327,7 @@ export class SandboxedVolumeJobs implements VolumeJobs {
     const access =
       kind === 's3'
         ? { mounts: [], hasNetwork: true }
-        : await this.#mountRepository(job, place, share);
+        : await this.#mountRepository(job, place, identity);
     return (args, streams, { mounts = [], ...options } = {}) => {
       const command = ['restic', '--no-cache', '--quiet', ...args] as const;
       return runSandboxed(
@@ -320,6 +335,10 @@ export class SandboxedVolumeJobs implements VolumeJobs {
           ...access,
           command,
           hostName: this.#hostName(job),
+          // restic needs capabilities only for the data that it saves or restores.
+          ...(identity &&
+            isConfined(identity) &&
+            !mounts.some(isAbsolute) && { confinedTo: identity }),
           ...options,
           env: { ...env, ...options.env },
           mounts: [...access.mounts, ...mounts],
@@ -329,14 +348,11 @@ export class SandboxedVolumeJobs implements VolumeJobs {
     };
   }
 
-  /**
-   * Mounts a repository for restic, which runs as the owner of the shared directory, as a file server
-   * requires.
-   */
+  /** Mounts a repository for restic, which runs as the identity, as a file server requires. */
   async #mountRepository(
     job: ResticJob,
     place: string,
-    share: string | undefined,
+    identity: ShareIdentity | undefined,
   ): Promise<Pick<SandboxedCommand, 'mounts' | 'user'>> {
     const { volumes } = this.#deps;
     const { kind, location } = job.repository;
@@ -348,19 +364,22 @@ export class SandboxedVolumeJobs implements VolumeJobs {
       const path = await volumes.openRepository(join(repositoriesDirectory, location));
       return { mounts: [bind, path, '/repository'] };
     }
-    if (share === undefined) throw new MusterError('INVALID_ARGUMENT', `${location} is not shared`);
-    using source = await openSharedPath(location, { share, create: mayCreateRepository(job) });
+    if (identity === undefined)
+      throw new MusterError('INVALID_ARGUMENT', `${location} is not shared`);
+    using source = await openSharedPath(location, {
+      identity,
+      writable: mayCreateRepository(job),
+      create: mayCreateRepository(job),
+    });
     if (process.getuid?.() !== 0) {
       volumes.claims.add(basename(repositoryPlace(place)), { writable: [], resolved: [location] });
       return { mounts: [bind, location, '/repository'] };
     }
-    using root = Directory.open('/');
-    using top = root.openDirectory(share.slice(1));
     const staged = MountStage.create(repositoryPlace(place), 0).add({
       fd: source.fd,
       isReadOnly: false,
     });
-    return { mounts: [bind, staged, '/repository'], user: fstatSync(top.fd) };
+    return { mounts: [bind, staged, '/repository'], user: identity };
   }
 }
 

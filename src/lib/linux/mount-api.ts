@@ -42,6 +42,20 @@ export interface IdMapping {
   readonly count: number;
 }
 
+/** A line of `uid_map` or `gid_map`. See user_namespaces(7). */
+export type IdRange = readonly [onDisk: number, shownAs: number, count: number];
+
+/** Like `IdMapping`, with several ranges. */
+export interface IdMaps {
+  readonly uids: readonly IdRange[];
+  readonly gids: readonly IdRange[];
+}
+
+const mapsOf = ({ onDisk, shownAs, count }: IdMapping): IdMaps => ({
+  uids: [[onDisk.uid, shownAs.uid, count]],
+  gids: [[onDisk.gid, shownAs.gid, count]],
+});
+
 const load = () =>
   openCLibrary({
     syscall: { args: ['u64', 'int', 'ptr', 'int', 'ptr', 'u64'], returns: 'int' },
@@ -128,11 +142,9 @@ export function detachMount(path: string): void {
 }
 
 /** Creates a user namespace without processes, for an ID-mapped mount. */
-export async function openUserNamespace({
-  onDisk,
-  shownAs,
-  count,
-}: IdMapping): Promise<Descriptor> {
+export async function openUserNamespace(ids: IdMapping | IdMaps): Promise<Descriptor> {
+  const { uids, gids } = 'count' in ids ? mapsOf(ids) : ids;
+  const lines = (ranges: readonly IdRange[]) => ranges.map((it) => `${it.join(' ')}\n`).join('');
   const child = startProgram('unshare', ['--user', 'sh', '-c', 'echo; read -r line'], {
     cwd: '/',
     stdio: ['pipe', 'pipe', 'ignore'],
@@ -140,8 +152,8 @@ export async function openUserNamespace({
   try {
     await Promise.race([once(child.stdout, 'data'), once(child, 'exit')]);
     if (child.exitCode !== null) checked('unshare', -1);
-    writeFileSync(`/proc/${child.pid}/uid_map`, `${onDisk.uid} ${shownAs.uid} ${count}\n`);
-    writeFileSync(`/proc/${child.pid}/gid_map`, `${onDisk.gid} ${shownAs.gid} ${count}\n`);
+    writeFileSync(`/proc/${child.pid}/uid_map`, lines(uids));
+    writeFileSync(`/proc/${child.pid}/gid_map`, lines(gids));
     return descriptor(openSync(`/proc/${child.pid}/ns/user`, 'r'));
   } finally {
     child.kill('SIGKILL');

@@ -55,8 +55,13 @@ export function remoteWorkloads(connection: PrivilegedConnection, clock: Clock):
       },
     },
     sharedDirectories: {
-      shareable: async (path, isWritable) =>
-        (await connection.call('shares.inspect', { path, share: { isWritable } })).real,
+      shareable: async (path, isWritable, owner) =>
+        (
+          await connection.call('shares.inspect', {
+            path,
+            share: { isWritable, ...(owner && { owner }) },
+          })
+        ).real,
       inspect: (path) => connection.call('shares.inspect', { path }),
       async find(mount, shares, isForEngine) {
         const source = hostPathOf(shares, mount.source);

@@ -81,7 +81,7 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
       const resolved = await withResolvedPaths(job, (mount) =>
         sharedDirectories.find(mount, rules, false),
       );
-      return { body: await workloads.volumeJobs.run(resolved.job, body, resolved.share) };
+      return { body: await workloads.volumeJobs.run(resolved.job, body, resolved.identity) };
     },
     'driver.testStorage': () => housekeeping.testStorage(),
     'driver.containerLevel': ({ id }) => housekeeping.containerLevel(id),

@@ -5,6 +5,7 @@ import { PamAccounts } from '../../cluster/accounts/pam/pam-accounts.ts';
 import { NodeFirewall } from '../../cluster/install/node-firewall.ts';
 import { readMachineIds } from '../../cluster/membership/identity/read-machine-ids.ts';
 import { runSuspendCommand } from '../../core/sleep/suspend.ts';
+import { isInside } from '../../domain/nodes/shares.ts';
 import { registryProcesses } from '../../execution/images/registry-process.ts';
 import { reclaimPorts } from '../../execution/network/reclaim-ports.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -78,7 +79,7 @@ export function hostHandlers(
     async 'shares.inspect'({ path, share }) {
       const { sharedDirectories: directories } = workloads;
       return await directories.inspect(
-        share ? await directories.shareable(path, share.isWritable) : path,
+        share ? await directories.shareable(path, share.isWritable, share.owner) : path,
       );
     },
     'shares.find': async ({ isForEngine, ...mount }) =>
@@ -91,10 +92,15 @@ export function hostHandlers(
       const rules = await readLendingRules(home, config);
       const summary = await workloads.exportTable.review(ended, rules);
       if (add === undefined) return summary;
-      const { path } = await workloads.sharedDirectories.find(add, rules, false);
+      // An admin acts as the owner of the served directory, because a share around it may belong to root.
+      const writable = (rules.writable_directories ?? []).filter(
+        (it) => !add.user?.is_admin || isInside(it, add.directory),
+      );
+      const shares = { ...rules, writable_directories: writable };
+      const { path, identity } = await workloads.sharedDirectories.find(add, shares, false);
       return {
         ...summary,
-        added: await workloads.exportTable.add({ ...add, source: path }, rules),
+        added: await workloads.exportTable.add({ ...add, source: path }, rules, identity),
       };
     },
     'accounts.isLockedOrExpired': ({ account }) => accounts().isLockedOrExpired(account),

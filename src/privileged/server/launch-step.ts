@@ -79,6 +79,7 @@ async function resolveMounts(
       writable = false,
       create = false,
       project,
+      user,
       remote,
       unlocked = [],
     } = mountOptions[target] ?? {};
@@ -89,7 +90,7 @@ async function resolveMounts(
     }
     const options = { writable, create, ...(project && { project }) };
     const { path, ...share } = await sharedDirectories.find(
-      { source, ...options },
+      { source, ...options, ...(user && { user }) },
       rules,
       isEngine,
     );

@@ -4,9 +4,11 @@ import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { chown, mkdir, readFile, stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { describe, test } from 'node:test';
+import { after, before, describe, test } from 'node:test';
 import type { ServiceView } from '../../../src/apps/services/api.ts';
 import { findProgram } from '../../../src/lib/system/programs.ts';
+import { makeImage } from '../../support/images.ts';
+import { markerIds, markerScript, readMarkers, writeMarkers } from '../../support/share-markers.ts';
 import { until } from '../../support/until.ts';
 import type { MusterNode } from '../support/muster-node.ts';
 import { type TestBed, useTestBed } from '../support/test-bed.ts';
@@ -130,6 +132,151 @@ while True: s.send_fds(c.accept()[0], [b'x'], fds)`),
       async () => (await controller.muster(check)).exitCode === 0,
     );
     for (const name of ['a', 'b']) await controller.expect('services', 'remove', name, '--yes');
+  });
+
+  describe('identities', () => {
+    const keys = new Map<string, string>();
+    const cleanups: (() => Promise<void>)[] = [];
+    let lab: string;
+    let home: string;
+    let image: string;
+    const shell = async (script: string) =>
+      (await first.machine.expect('sh', '-ec', script)).trim();
+
+    /** Resolves with the output, or with the error if the command fails. */
+    async function as(name: string, ...args: readonly string[]): Promise<string> {
+      const key = keys.get(name);
+      const env = key ? { MUSTER_SERVER: '127.0.0.1', MUSTER_API_KEY: key } : {};
+      const { exitCode, stdout, stderr } = await controller.muster(args, { env });
+      return exitCode === 0 ? stdout.trim() : `failed: ${stderr}`;
+    }
+    const runAs = (name: string, mount: string, script: string, ...flags: readonly string[]) =>
+      as(name, 'run', '--mount', mount, ...flags, '--', 'sh', '-ec', `cd /s; ${script}`);
+    const share = async (path: string, grantee: string, ...flags: readonly string[]) => {
+      await controller.expect('shares', 'create', path, '--node=first', '--write', ...flags);
+      return await controller.muster(['shares', 'grant', path, `key:${grantee}`, '--write']);
+    };
+
+    before(async () => {
+      [lab, home] = [join(bed.directory, 'lab'), join(bed.directory, 'ben')];
+      image = `--image=${await makeImage({ after: (clean) => cleanups.push(clean) }, { hostPrograms: ['/usr/bin/setfacl'] })}`;
+      await shell(`cd ${first.machine.directory}; cp /etc/passwd /etc/group .
+        echo 'ben:*:${owner}:${owner}::${home}:/bin/sh' >>passwd; echo 'team:*:${markerIds.team}:ben' >>group
+        mount --bind passwd /etc/passwd; mount --bind group /etc/group
+        ${markerScript(lab, owner)}; ${markerScript(home, owner)}`);
+      const client = await controller.client();
+      for (const name of ['reader', 'grantee', 'ben'])
+        keys.set(name, (await client.request('POST /keys', { name, role: 'submitter' })).key);
+      await share(lab, 'grantee');
+      await controller.expect('shares', 'grant', lab, 'key:reader');
+      await share(home, 'ben', '--as=ben', '--serve', '--user=key:ben');
+    });
+    after(() => Promise.all(cleanups.map((clean) => clean())));
+
+    test('a reader has the permissions of others, even in a writable share', async () => {
+      for (const flags of [[image], []])
+        assert.equal(await runAs('reader', `${lab}:/s`, readMarkers, ...flags), 'others');
+    });
+
+    test('a grantee has only the user and group of the directory', async () => {
+      const script = `${readMarkers}; ${writeMarkers}; mktemp -p . >/dev/null`;
+      for (const flags of [[], [image], [image, '--user=web']])
+        assert.equal(
+          await runAs('grantee', `${lab}:/s:rw`, script, ...flags),
+          'others owner group\nowner group',
+        );
+      assert.equal(await shell(`stat -c %u:%g ${lab}/tmp* | uniq`), `${owner}:${owner}`);
+      assert.equal(await runAs('grantee', `${lab}:/s`, readMarkers), 'others owner group');
+    });
+
+    test("an admin's image has all ids", async () => {
+      assert.equal(
+        await runAs('admin', `${lab}:/s`, readMarkers, image),
+        'others owner group team carl root',
+      );
+    });
+
+    test('a mount does not skip the permissions of the directories above it', async () => {
+      assert.match(await runAs('reader', `${lab}/closed/open:/s`, 'true'), /permissions deny/);
+      const create = `${lab}/closed/open/new:/s:rw,create`;
+      assert.match(await runAs('grantee', create, 'true'), /permissions deny/);
+      assert.equal(await shell(`ls ${lab}/closed/open`), '');
+    });
+
+    test("the user of a home has the account's groups", async () => {
+      for (const flags of [[], [image]])
+        assert.equal(
+          await runAs('ben', `${home}:/s:rw`, writeMarkers, ...flags),
+          'owner group team',
+        );
+      await as('ben', 'deploy', 'notebook', `--mount=${home}:/s`, '--', 'sleep', '1000');
+      assert.equal(await as('ben', 'exec', 'notebook', '--', 'cat', '/s/team'), 'team');
+      await controller.expect('services', 'remove', 'notebook', '--yes');
+    });
+
+    test('the user of a home cannot give a setgid file to another group', async () => {
+      await shell(`install -o ${owner} -g ${owner} -m 2644 /bin/cat ${home}/cat`);
+      const groups = [owner, markerIds.carl].map((id) => `--group-add=${id}`);
+      const output = await runAs(
+        'ben',
+        `${home}:/s:rw`,
+        `chgrp ${markerIds.carl} cat; /usr/bin/setfacl -m u::rx,g::rx,o::rx cat`,
+        image,
+        ...groups,
+      );
+      assert.equal(await shell(`stat -c '%a %g' ${home}/cat`), `2644 ${owner}`);
+      assert.match(output, /chgrp: /);
+    });
+
+    test('bindfs overrides no permissions', { skip: !findProgram('bindfs') }, async () => {
+      const path = await privateDirectory('lab-fuse');
+      await shell(`cd ${first.machine.directory}; mkdir devices; mount -t tmpfs devices devices
+        mknod -m 666 devices/fuse c 10 229; mount --bind devices/fuse /dev/fuse; bindfs ${lab} ${path}`);
+      await share(path, 'grantee');
+      for (const flags of [[], [image]])
+        assert.equal(
+          await runAs('grantee', `${path}:/s:rw`, readMarkers, ...flags),
+          'others owner group',
+        );
+    });
+
+    test('a grantee writes to a directory of root only after it has another owner', async () => {
+      const path = join(bed.directory, 'results');
+      await mkdir(path, 0o755);
+      assert.match((await share(path, 'grantee', '--as=results')).stderr, /--chown ACCOUNT/);
+      assert.match(await runAs('grantee', `${path}:/s:rw`, 'touch a'), /belongs to root/);
+      await controller.expect(
+        'shares',
+        'grant',
+        'results',
+        'key:grantee',
+        '--write',
+        '--chown=ben',
+      );
+      assert.equal(await runAs('grantee', 'results:/s:rw', 'touch a'), '');
+      assert.equal((await stat(join(path, 'a'))).uid, owner);
+    });
+
+    test("a grantee's backup and restore have the same identity", {
+      skip: !findProgram('restic'),
+    }, async () => {
+      const [data, repository] = [join(lab, 'data'), `first:${lab}/repository`];
+      await shell(markerScript(data, owner));
+      await as('grantee', 'deploy', 'notes', `--mount=${data}:/s:rw`, '--', 'sleep', '1000');
+      const env = { MUSTER_SERVER: '127.0.0.1', MUSTER_API_KEY: keys.get('grantee') ?? '' };
+      await controller.muster(['secrets', 'set', 'RESTIC_PASSWORD'], { env, stdin: 'password' });
+      const backUp = () => as('grantee', 'backup', 'notes', '--to', repository);
+      assert.match(await backUp(), /Permission denied/i);
+      await shell(`cd ${data}; rm -r closed team carl root`);
+      assert.doesNotMatch(await backUp(), /^failed/);
+      await shell(`cd ${data}; rm group owner`);
+      assert.doesNotMatch(await as('grantee', 'restore', 'notes', '--yes'), /^failed/);
+      assert.equal(
+        await shell(`cd ${data}; cat group owner; stat -c %u group`),
+        `group\nowner\n${owner}`,
+      );
+      await controller.expect('services', 'remove', 'notes', '--yes');
+    });
   });
 
   describe('through bindfs', { skip: !findProgram('bindfs') && 'needs bindfs' }, () => {
@@ -285,11 +432,11 @@ fcntl.${call}(file, fcntl.LOCK_EX | fcntl.LOCK_NB); print("held", file=file, flu
       const lines = (await readFile(join(server, 'db', 'log'), 'utf8').catch(() => '')).split('\n');
       return lines.filter((line, index) => line !== '' && line !== lines[index - 1]);
     };
-    const [before] = await until(
+    const [earliest] = await until(
       'the service writes',
       async () => (await writers()).length > 0 && writers(),
     );
-    const [old, other] = before === 'first' ? [first, second] : [second, first];
+    const [old, other] = earliest === 'first' ? [first, second] : [second, first];
     await bed.lan.cut(old.machine);
     await until('the other node writes', async () => (await writers()).length > 1);
     assert.deepEqual(old.machine.busyRunners(), []);

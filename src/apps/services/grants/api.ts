@@ -1,6 +1,7 @@
 /** API schema and endpoints for grants on services, volumes, secrets and shared directories. */
 
 import { accessLevels, grantKinds } from '../../../cluster/accounts/model/grants.ts';
+import { unixOwnerPattern } from '../../../domain/nodes/shares.ts';
 import { optional, Time, Type, type Wire } from '../../../lib/schema.ts';
 import {
   defineEndpoints,
@@ -45,6 +46,12 @@ const GrantChange = namedObject('GrantChange', {
     description:
       'the grantee’s services, schedules, job arrays and tasks that lost access; at most 10',
   }),
+  root_directories: Type.Optional(
+    Type.Array(Type.String(), {
+      description:
+        'the `NODE:PATH` of each directory that the grantee cannot write to until `chown` takes it from root',
+    }),
+  ),
 });
 export type GrantChangeView = Wire<typeof GrantChange>;
 
@@ -62,12 +69,23 @@ export const grants = defineEndpoints('services', {
     description:
       'Replaces an existing grant. The default access is `read`. The grantee must accept it, unless the caller is an admin.',
     role: 'owner',
-    input: { ...resource, grantee, access: Type.Optional(AccessLevel) },
+    input: {
+      ...resource,
+      grantee,
+      ...optional({
+        access: AccessLevel,
+        chown: Type.String({
+          pattern: unixOwnerPattern,
+          description:
+            'with write access to a share that root owns, the Unix `USER[:GROUP]` that gets its directory',
+        }),
+      }),
+    },
     output: refTo(GrantChange),
-    audit: ({ kind, name, grantee: to, access = 'read' }) => ({
+    audit: ({ kind, name, grantee: to, access = 'read', chown }) => ({
       action: `${kind}.grant`,
       subject: name,
-      details: `${access} access for ${to}`,
+      details: `${access} access for ${to}${chown ? `; directory given to ${chown}` : ''}`,
     }),
   }),
   accept: endpoint({

@@ -11,11 +11,14 @@ import {
   type Resource,
 } from '../../../cluster/accounts/model/grants.ts';
 import type { NodeDirectory } from '../../../core/nodes/controller/directory.ts';
+import { shareRequestOf } from '../../../domain/nodes/lending-change.ts';
+import { hostPathOf } from '../../../domain/nodes/shares.ts';
 import { compareNames } from '../../../lib/compare-names.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
 import type { Call, ControllerModule } from '../../../platform/controller.ts';
 import type { Operations } from '../../../platform/http/api/endpoint.ts';
+import type { Links } from '../../../platform/link/controller/links.ts';
 import { listedUsersMax, specUsers } from '../controller/spec-references.ts';
 import { grants as endpoints, type GrantView } from './api.ts';
 import { specFields, stopRevokedWork, type Workloads } from './controller.ts';
@@ -23,6 +26,7 @@ import { specFields, stopRevokedWork, type Workloads } from './controller.ts';
 interface GrantsDeps extends Workloads {
   readonly access: Authoriser;
   readonly grants: Grants;
+  readonly links: Pick<Links, 'request'>;
   readonly nodeDirectory: Pick<NodeDirectory, 'list'>;
   readonly identities: Pick<Identities, 'roleOfAnyOwner'>;
 }
@@ -80,6 +84,34 @@ function grantOperations(deps: GrantsDeps): Operations<typeof endpoints, Call> {
     });
   }
 
+  /**
+   * Returns the directories of a share in which only root can write, as `NODE:PATH`. A grantee never acts as
+   * root. On a node that is lent or offline, the launch reports the problem instead.
+   * @param chown First gives them to this Unix account.
+   */
+  async function rootDirectoriesOf(
+    name: string,
+    chown: string | undefined,
+    caller: Call['caller'],
+  ) {
+    const found: string[] = [];
+    for (const { id, name: node, state, isLent, lending } of deps.nodeDirectory.list()) {
+      const path = hostPathOf(lending?.rules ?? {}, name) ?? '';
+      if (isLent || !lending?.rules.writable_directories?.includes(path)) continue;
+      if (chown !== undefined) {
+        const change = { share: { ...shareRequestOf(lending.rules, path), chown } };
+        const { source, principal } = caller;
+        await deps.links.request(id, 'lending_request', { change, actor: principal.actor, source });
+      }
+      if (state !== 'online') continue;
+      const [facts] = await deps.links
+        .request(id, 'path_request', { paths: [path] })
+        .catch(() => []);
+      if (facts?.needs_owner) found.push(`${node}:${path}`);
+    }
+    return found;
+  }
+
   function stateOf(record: GrantRecord): GrantView['state'] {
     if (record.offered === null) return 'revoked';
     if (!grants.hasGrantee(record)) return 'orphaned';
@@ -115,7 +147,7 @@ function grantOperations(deps: GrantsDeps): Operations<typeof endpoints, Call> {
         .filter((one) => one.kind === (kind ?? one.kind) && one.name === (name ?? one.name))
         .toSorted((a, b) => compareNames(a.name, b.name) || compareNames(a.grantee, b.grantee));
     },
-    async grant({ kind, name, grantee, access = 'read' }, { caller, commit }) {
+    async grant({ kind, name, grantee, access = 'read', chown }, { caller, commit }) {
       const resource = find(kind, name);
       deps.access.require(caller, 'grant.offer', resource);
       if (kind === 'share') requireShared(name);
@@ -129,6 +161,14 @@ function grantOperations(deps: GrantsDeps): Operations<typeof endpoints, Call> {
           },
         );
       }
+      const writesToShare = kind === 'share' && access === 'write';
+      if (chown !== undefined) {
+        deps.access.require(caller, 'workload.usePrivileges');
+        if (!writesToShare)
+          throw new MusterError('INVALID_ARGUMENT', '--chown requires write access to a share', {
+            suggestion: 'add --write, or remove --chown',
+          });
+      }
       const record = grants.offer(resource, grantee, access, caller.principal.actor);
       if (grants.isOwnedByGrantee(record, resource)) {
         throw new MusterError('INVALID_ARGUMENT', `${grantee} already owns the ${kind} ${name}`, {
@@ -136,7 +176,9 @@ function grantOperations(deps: GrantsDeps): Operations<typeof endpoints, Call> {
         });
       }
       const isAccepted = deps.access.may(caller, 'grant.skipAcceptance');
-      return await save(isAccepted ? { ...record, accepted: access } : record, commit);
+      const ofRoot = writesToShare ? await rootDirectoriesOf(name, chown, caller) : [];
+      const change = await save(isAccepted ? { ...record, accepted: access } : record, commit);
+      return { ...change, ...(ofRoot.length > 0 && { root_directories: ofRoot }) };
     },
     async accept({ kind, name }, { caller, commit }) {
       const resource = find(kind, name);

@@ -9,6 +9,7 @@ import { type GrantKind, type Resource } from '../../../cluster/accounts/model/g
 import type { NodeDirectory } from '../../../core/nodes/controller/directory.ts';
 import { placementRole } from '../../../core/scheduler/placement/demand.ts';
 import { type AdmissionRequest, workOf } from '../../../core/tasks/admission/admission.ts';
+import type { ShareUser } from '../../../domain/nodes/share-identity.ts';
 import {
   hostPathOf,
   innermostShareOf,
@@ -137,6 +138,20 @@ export class GrantedAccess {
         suggestion: 'deploy the project on the node that has the path, or mount a shared directory',
       },
     );
+  }
+
+  /** Returns the rights from which a node derives the identity of work in the share of a mount. */
+  shareUserOf(work: Owned, spec: TaskSpec, mount: MountRequest, nodeId?: string): ShareUser {
+    const { access, grants, identities } = this.#deps;
+    const role = placementRole(spec, identities.lastingRoleOf(work) ?? 'submitter');
+    const owner = access.ownerOf(work, role);
+    if (role === 'admin') return { is_admin: true, grants: [] };
+    const mayWrite = !this.#shareRefusal(owner, work, { ...mount, writable: true }, nodeId);
+    const names = enclosingShareNames(mount).filter((name) => {
+      const isGranted = grants.allows(shareNamed(name), work, 'write');
+      return access.may(owner, 'share.mount', { ...shareNamed(name), isGranted, isShared: false });
+    });
+    return { is_admin: false, grants: mayWrite ? names : [] };
   }
 
   /** Throws PERMISSION_DENIED unless the caller, whose role may be below the owner's, may use a share. */
@@ -339,8 +354,12 @@ export function hostPathTerms(
   const error = refused.find(({ optional }) => !optional)?.refusal;
   const omitted = refused.flatMap(({ optional, target }) => (optional ? target : []));
   const unlocked = task.spec.host_access ? unlockedPathsOf(services.projects, nodeId) : [];
+  const users = hostMountsOf(task.spec)
+    .filter(({ project }) => project === undefined)
+    .map((mount) => [mount.target, granted.shareUserOf(task, task.spec, mount, nodeId)] as const);
   return {
     existing: existingPathsOf(services.all, task, nodeId),
+    ...(users.length > 0 && { users: Object.fromEntries(users) }),
     ...(unlocked.length > 0 && { unlocked }),
     ...(omitted.length > 0 && { omitted }),
     ...(error && { refusal: `${error.message}; ${error.suggestion}` }),

@@ -3,6 +3,7 @@
 import type { AccountOf } from '../../../core/scheduler/active-tasks.ts';
 import { writtenPathsOn } from '../../../core/scheduler/placement/remote-mounts.ts';
 import type { PathLock } from '../../../core/scheduler/placement/volume-locations.ts';
+import type { ShareUser } from '../../../domain/nodes/share-identity.ts';
 import { isInside, overlaps } from '../../../domain/nodes/shares.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
@@ -157,6 +158,18 @@ export class Applications {
     }));
   }
 
+  /** The rights with which a job copies a host path: those that all the services which mount it have. */
+  userOf(application: Application, { nodeId, source }: PathLock): ShareUser {
+    const mounts = this.#pathMountsOf(application).filter((it) => isInside(it.source, source));
+    const users = mounts.map(({ service, ...mount }) =>
+      this.#deps.granted.shareUserOf(service, service.spec, mount, nodeId),
+    );
+    const [first, ...others] = users.filter((it) => !it.is_admin);
+    if (first === undefined) return { is_admin: users.length > 0, grants: [] };
+    const grants = first.grants.filter((name) => others.every((it) => it.grants.includes(name)));
+    return { is_admin: false, grants };
+  }
+
   accountsOf({ services }: Pick<Application, 'services'>): readonly string[] {
     return services
       .filter(({ spec }) => hostMountsOf(spec).length > 0)
@@ -221,6 +234,7 @@ export class Applications {
     const paths = application.paths.map((mount) => ({
       name: partNameOf(mount, anchor),
       source: mount.source,
+      user: this.userOf(application, { nodeId: fromId, source: mount.source }),
       ...(mount.project && { project: mount.project }),
     }));
     const selected = selectParts(application, live);

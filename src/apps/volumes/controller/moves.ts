@@ -335,6 +335,7 @@ export class Moves {
         aside: asideName(name, token),
         is_file: isFile,
         is_read_only: !isWritten,
+        user: applications.userOf(arrived, { nodeId, source }),
         keeps_owners: applications.hasContainerOwners(specs, { nodeId, source }),
         ...(subpaths.has(name) && { subpaths: subpaths.get(name) ?? [] }),
         ...(project && { project }),

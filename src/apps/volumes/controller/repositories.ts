@@ -268,6 +268,7 @@ export class Repositories {
       password: open(password),
       ...keys,
       ...region,
+      ...(chosenBy && { user: granted.shareUserOf(chosenBy, { command: [] }, mount) }),
       ...(isApproved && { is_approved: true }),
       ...(mustExist && kind === 'directory' && { must_exist: true }),
     };

@@ -403,7 +403,7 @@ export class Restores {
   }
 
   #activationOf(plan: Plan, id: string): Activation {
-    const { volumes, applications, accountOf, clock } = this.#deps;
+    const { volumes, applications, granted, accountOf, clock } = this.#deps;
     const { anchor, nodeId, definition, receivers } = plan;
     const asideOf = (it: Receiver) => asideName('volume' in it ? it.volume : it.part, id);
     const present = this.#authorise(plan).services;
@@ -423,11 +423,13 @@ export class Restores {
       targets: receivers.flatMap((it) => {
         if ('volume' in it) return [];
         const { source, project } = it.mount;
+        const work = { ...this.#ownerOf(plan, it), createdAt: clock.wallNow() };
         return {
           part: it.part,
           source,
           aside: asideOf(it),
           is_file: it.isFile,
+          user: granted.shareUserOf(work, { command: [] }, it.mount, nodeId),
           keeps_owners: applications.hasContainerOwners(specs, { nodeId, source }),
           ...(project && { project }),
         };

@@ -28,7 +28,10 @@ import type { StaleCopies } from './stale-copies.ts';
 
 export interface TransferDeps extends TaskCreators {
   readonly access: Authoriser;
-  readonly granted: Pick<GrantedAccess, 'requireShare' | 'misnamedShare' | 'hostPathRefusal'>;
+  readonly granted: Pick<
+    GrantedAccess,
+    'requireShare' | 'misnamedShare' | 'hostPathRefusal' | 'shareUserOf'
+  >;
   readonly volumes: Volumes;
   readonly jobs: NodeJobs;
   readonly operations: DataOperations;

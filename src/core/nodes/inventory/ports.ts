@@ -4,6 +4,7 @@
 
 import type { Gpu, MachineProfile, SystemMetrics } from '../../../domain/nodes/inventory.ts';
 import type { LendingRules } from '../../../domain/nodes/lending-rules.ts';
+import type { ShareIdentity, ShareUser } from '../../../domain/nodes/share-identity.ts';
 import { type PathFacts, type Shares } from '../../../domain/nodes/shares.ts';
 import type { GpuRuntime } from '../../../domain/runtimes/gpu-runtimes.ts';
 import type { IsolationLevel } from '../../../domain/runtimes/isolation.ts';
@@ -60,6 +61,7 @@ export interface SharedPathRequest {
   readonly writable: boolean;
   readonly create: boolean;
   readonly project?: string;
+  readonly user?: ShareUser;
 }
 
 export interface SharedPath {
@@ -67,12 +69,17 @@ export interface SharedPath {
   readonly path: string;
   /** The outermost directory around it that is shared for writing. For a project, the nearest directory. */
   readonly share?: string;
+  /** Present together with `share`. */
+  readonly identity?: ShareIdentity;
 }
 
 /** Validates the host directories that the machine's owner shares with tasks. */
 export interface SharedDirectories {
-  /** Returns the real path of a directory. Rejects with INVALID_ARGUMENT if it must not be shared. */
-  shareable(path: string, isWritable: boolean): Promise<string>;
+  /**
+   * Returns the real path of a directory. Rejects with INVALID_ARGUMENT if it must not be shared.
+   * @param owner The `USER[:GROUP]` that gets a writable directory if root owns it.
+   */
+  shareable(path: string, isWritable: boolean, owner?: string): Promise<string>;
   /** @param forgetsMounts Accept that the file system which held the path is no longer mounted. */
   inspect(path: string, forgetsMounts?: boolean): Promise<PathFacts>;
   /**

@@ -32,8 +32,8 @@ export function withMountCheck(
   }
 
   return {
-    async shareable(path, isWritable) {
-      const share = await directories.shareable(path, isWritable);
+    async shareable(path, isWritable, owner) {
+      const share = await directories.shareable(path, isWritable, owner);
       const mounted = await mountPoints();
       await update(share, () => mounted.filter((at) => isInside(share, at) || isInside(at, share)));
       return share;

@@ -6,6 +6,7 @@ import { chmod, chown, mkdir, mkdtemp, realpath, rm, symlink, writeFile } from '
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
+import { adminOf, readerOf } from '../../../execution/mounts/share-identity.ts';
 import { HostDirectories } from './shared-directories.ts';
 
 let root = '';
@@ -51,8 +52,13 @@ test('only a directory that is shared for writing can be written to or extended'
   const write = (source: string, create = false) =>
     directories.find({ source, writable: true, create }, shares, false);
   const share = at('models');
-  assert.deepEqual(await write('nfs/file'), { path: at('models/file'), share });
-  assert.deepEqual(await write('nfs/current/a/b', true), { path: at('models/llama/a/b'), share });
+  const identity = readerOf(share);
+  assert.deepEqual(await write('nfs/file'), { path: at('models/file'), share, identity });
+  assert.deepEqual(await write('nfs/current/a/b', true), {
+    path: at('models/llama/a/b'),
+    share,
+    identity,
+  });
   await assert.rejects(write('nfs/a/b'), { message: /is missing on its node/ });
   for (const source of [at('private'), 'nfs/out', 'nfs/out/new', 'nfs/new/../../private', 'other'])
     await assert.rejects(write(source, true), { code: 'INVALID_ARGUMENT' }, source);
@@ -163,7 +169,7 @@ test('no link leads out of the path of a project, and a lent machine has no such
   await symlink(data, link);
   const mount = (source: string, writable = false, host = directories) =>
     host.find({ source, writable, create: true, project: 'shop' }, {}, false);
-  assert.deepEqual(await mount(data), { path: data, share: data });
+  assert.deepEqual(await mount(data), { path: data, share: data, identity: adminOf(data) });
   await assert.rejects(mount(data, false, new HostDirectories([], { isLent: () => true })), {
     details: /lent/,
   });

@@ -5,6 +5,7 @@
 
 import { lstat, readFile, realpath, stat } from 'node:fs/promises';
 import { dirname, isAbsolute, join } from 'node:path';
+import { isWritableOnlyByRoot } from '../../../domain/nodes/share-identity.ts';
 import {
   hostPathOf,
   innermostShareOf,
@@ -19,6 +20,7 @@ import {
 } from '../../../domain/nodes/shares.ts';
 import { syntaxProblem } from '../../../domain/tasks/mount-points.ts';
 import { servingFacts } from '../../../execution/mounts/nfs/support.ts';
+import { adminOf, identityIn, takeFromRoot } from '../../../execution/mounts/share-identity.ts';
 import { shellWords } from '../../../lib/command-text.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { readMounts } from '../../../lib/linux/mount-table.ts';
@@ -49,7 +51,7 @@ export class HostDirectories implements SharedDirectories {
     this.#timeoutMs = timeoutMs;
   }
 
-  async shareable(path: string, isWritable = false): Promise<string> {
+  async shareable(path: string, isWritable = false, owner?: string): Promise<string> {
     if (!isAbsolute(path)) throw notShared(path, 'the path must be absolute, such as /mnt/models');
     const { real, type } = await resolvePath(path, this.#timeoutMs);
     if (type !== 'directory')
@@ -59,6 +61,10 @@ export class HostDirectories implements SharedDirectories {
     await this.#assertOrdinary(real, isWritable);
     // On a node that runs as root, tasks read a read-only share with the permissions of "others".
     if (process.getuid?.() === 0 && !isWritable) await assertWorldReadable(real);
+    if (isWritable && owner !== undefined) {
+      if (this.#isLent()) throw notShared(real, 'only the owner of a lent machine can run chown');
+      await takeFromRoot(real, owner);
+    }
     return real;
   }
 
@@ -73,7 +79,10 @@ export class HostDirectories implements SharedDirectories {
       is_node_data: (await this.#hiddenAt(real)) !== undefined,
       is_home: accounts.split('\n').some((line) => isInside(line.split(':')[5] ?? '', real)),
       needs_bindfs: isOrdinary && (await needsBindfs(found.real)),
-      ...(found.type === 'directory' && { serving: servingFacts(real) }),
+      ...(found.type === 'directory' && {
+        serving: servingFacts(real),
+        needs_owner: process.getuid?.() === 0 && isWritableOnlyByRoot(await stat(real)),
+      }),
     };
   }
 
@@ -108,10 +117,14 @@ export class HostDirectories implements SharedDirectories {
         suggestion: 'mount that path instead',
       });
     const share = writableShareOf(shares, real);
+    const found =
+      share === undefined
+        ? { path }
+        : { path, share, identity: await identityIn(shares, real, mount.user, this.#isLent()) };
     // On a node that runs as root, a path in a writable share needs no further checks. The driver opens
     // it without following links, and mounts that descriptor.
     const isRoot = process.getuid?.() === 0;
-    if (share !== undefined && isRoot && real !== share) return { path, share };
+    if (share !== undefined && isRoot && real !== share) return found;
     if (isForEngine && share === undefined && hasMountsBelow(real)) {
       throw notShared(
         requested,
@@ -125,7 +138,7 @@ export class HostDirectories implements SharedDirectories {
     // Skip this check for a sandbox with its own uid, which can read only what any user could read. On
     // a node without root, a sandbox has the daemon's uid.
     if (isForEngine || !isRoot) await assertNotReplaceable(real);
-    return { path, ...(share !== undefined && { share }) };
+    return found;
   }
 
   /** An admin has approved exactly this path, so no symbolic link may lead elsewhere. */
@@ -143,7 +156,8 @@ export class HostDirectories implements SharedDirectories {
     await this.#assertOrdinary(path, writable);
     await assertNoEngineSocket(path);
     if (process.getuid?.() !== 0) await assertNotReplaceable(real);
-    return { path, share: type === 'file' ? dirname(real) : real };
+    const share = type === 'file' ? dirname(real) : real;
+    return { path, share, identity: adminOf(share) };
   }
 
   async #assertOrdinary(real: string, isWritable: boolean): Promise<void> {

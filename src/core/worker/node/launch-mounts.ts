@@ -44,7 +44,7 @@ export async function mountsOf(
   assignment: Assignment,
   isolationLevel: IsolationLevel,
 ): Promise<LaunchMounts> {
-  const { existing = [], unlocked, omitted, refusal } = assignment.hostPaths ?? {};
+  const { existing = [], users, unlocked, omitted, refusal } = assignment.hostPaths ?? {};
   if (refusal !== undefined) throw new MusterError('PERMISSION_DENIED', refusal);
   const volumes: Record<string, string> = {};
   const mounts: Record<string, string> = {};
@@ -63,10 +63,12 @@ export async function mountsOf(
     const { target, source, writable = false, create = false, optional, project } = mount;
     if (omitted?.includes(target)) continue;
     const { isEngine = false } = runtimeFor(isolationLevel);
+    const user = users?.[target];
     const options = {
       writable,
       create: create && !existing.includes(source),
       ...(project && { project }),
+      ...(user && { user }),
     };
     const found = await sharedDirectory({ source, ...options }, isEngine, assignment).catch(
       (error: unknown) => {

@@ -533,7 +533,7 @@ export class Worker {
         reused,
       );
       if (!attempt.isRestartable) return;
-      const omitted = attempt.assignment.hostPaths?.omitted;
+      const { omitted, users } = attempt.assignment.hostPaths ?? {};
       this.#saved.save({
         ...fetchedValues(prepared),
         assignment: {
@@ -542,6 +542,7 @@ export class Worker {
           hostPaths: {
             existing: hostMountsOf(spec).map(({ source }) => source),
             ...(omitted && { omitted }),
+            ...(users && { users }),
           },
         },
         isolationLevel,

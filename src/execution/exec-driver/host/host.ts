@@ -4,6 +4,7 @@ import { chmod, mkdir, readFile, realpath, rm, writeFile } from 'node:fs/promise
 import { release } from 'node:os';
 import { dirname, join } from 'node:path';
 import { MusterError } from '../../../lib/errors.ts';
+import { groupsOption } from '../../../lib/linux/credentials.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { findPrivateDirectory } from '../../../lib/system/private-directory.ts';
 import { readBootId } from '../../../lib/system/process-table.ts';
@@ -206,7 +207,7 @@ function uidRunnerCommand({
   const setpriv = required(programs.setpriv, 'setpriv', 'apt install util-linux');
   return (id) => {
     const uid = String(id);
-    const ids = ['--reuid', uid, '--regid', uid, '--clear-groups'];
+    const ids = ['--reuid', uid, '--regid', uid, groupsOption(uids.spareGroupsOf(id ?? 0))];
     // A container would inherit the flag. Its setuid programs gain only the ids of its user namespace.
     if (!uids.isForContainers(id ?? 0)) ids.push('--no-new-privs');
     const runner = [sh, `${driverDirectoryName}/runner.sh`, uid];

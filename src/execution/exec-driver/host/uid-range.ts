@@ -8,6 +8,7 @@
 import { createHash } from 'node:crypto';
 import { access, mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { shareGroupsMax } from '../../../domain/nodes/share-identity.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { MusterError, succeeds } from '../../../lib/errors.ts';
 import { readPrivateFile, writePrivateFile } from '../../../lib/system/private-files.ts';
@@ -40,10 +41,19 @@ const claimsDirectory = '/run/muster-uids';
  * The kinds of attempt that never share a uid, even within an account:
  * - `unsandboxed`: it can leave a setuid program that gives its uid to any local user.
  * - `sandbox`: it cannot set setuid bits, not even through a descriptor that it receives.
+ * - `sandbox with groups`: it also holds the groups of `spareGroupsOf`.
  * - `container`: it can store setuid-root files in its directory, which only its uid's group can enter.
  * - `container with share`: it cannot set setuid bits, and no container that can may own its files.
  */
-export type UidKind = 'unsandboxed' | 'sandbox' | 'container' | 'container with share';
+export type UidKind =
+  | 'unsandboxed'
+  | 'sandbox'
+  | 'sandbox with groups'
+  | 'container'
+  | 'container with share';
+
+/** Begins the keys of the ranges for `sandbox with groups`. */
+const groupsPrefix = 'groups-';
 
 interface Allocations {
   /** The first uid of each range, by a hash of its owner. */
@@ -111,18 +121,32 @@ export class UidRanges {
     const offset = this.#generationOffset + (kind === 'unsandboxed' ? unsandboxedOffset : 0);
     const group = kind === 'unsandboxed' ? 'sandbox' : kind;
     if (account === undefined && group === 'sandbox') return this.#ownBase + offset;
-    const owner = createHash('sha256')
+    const digest = createHash('sha256')
       .update(`${group}\0${account}\0${shareRights}`)
       .digest('hex')
       .slice(0, 32);
+    const owner = kind === 'sandbox with groups' ? groupsPrefix + digest : digest;
     const base = this.#allocations.ranges[owner] ?? (await this.#allocateRange(owner));
-    if (group !== 'sandbox') this.#containerBases.add(base);
+    if (kind.startsWith('container')) this.#containerBases.add(base);
     return base + offset;
   }
 
   /** Whether `firstUidOf` has returned the uid's range for containers. */
   isForContainers(uid: number): boolean {
     return this.#containerBases.has(this.#baseOf(uid));
+  }
+
+  /**
+   * The supplementary groups of a uid's processes, as which the mount of a share shows the groups of an
+   * account. They are from the unused half of the uid's range, and so own no file.
+   */
+  spareGroupsOf(uid: number): readonly number[] {
+    const base = this.#baseOf(uid) ?? 0;
+    const hasGroups = Object.entries(this.#allocations.ranges).some(
+      ([owner, first]) => first === base && owner.startsWith(groupsPrefix),
+    );
+    const length = hasGroups ? shareGroupsMax : 0;
+    return Array.from({ length }, (_, at) => base + unsandboxedOffset + at);
   }
 
   /** Whether a uid is in one of the ranges. */

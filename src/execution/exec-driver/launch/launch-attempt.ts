@@ -11,7 +11,7 @@ import { readUptimeMs } from '../../../lib/system/clock.ts';
 import { threadsByUid } from '../../../lib/system/process-table.ts';
 import { isContainerImage } from '../../images/image-store.ts';
 import { imageVariableName } from '../../images/model/documents.ts';
-import { writesToHost } from '../../mounts/bind-mounts.ts';
+import { spareGroupCount, writesToHost } from '../../mounts/bind-mounts.ts';
 import { MountStage } from '../../mounts/mount-stage.ts';
 import { mountWork, unmountWork } from '../../mounts/work-overlay.ts';
 import type { Launch } from '../../ports.ts';
@@ -103,7 +103,17 @@ export async function prepareAttempt(
       secretsDirectory = await writeSecrets(launch, runtime.secretFormat, secretsOwner);
     const name = directoryName(host, directory);
     const visibleDirectory = join(host.visibleDirectory, name);
-    const place = { volumes, runner, uid, group, name, visibleDirectory, secretsDirectory };
+    const spareGroups = host.uids?.spareGroupsOf(uid ?? 0) ?? [];
+    const place = {
+      volumes,
+      runner,
+      uid,
+      spareGroups,
+      group,
+      name,
+      visibleDirectory,
+      secretsDirectory,
+    };
     const base = await recordOf(deps, launch, runner, group, output?.name);
     invocation = await runtime.prepare(place, launch);
     const record = {
@@ -176,6 +186,7 @@ export async function openSandbox(
     volumes,
     runner,
     uid,
+    spareGroups: host.uids?.spareGroupsOf(uid ?? 0) ?? [],
     group,
     name,
     visibleDirectory,
@@ -263,7 +274,8 @@ export function traitsOf({ isolationLevel, image }: Launch): RuntimeTraits {
 
 export function uidKindOf(launch: Launch): UidKind {
   if (!isSandboxed(launch.isolationLevel)) return 'unsandboxed';
-  if (!traitsOf(launch).hasOwnUsers) return 'sandbox';
+  if (!traitsOf(launch).hasOwnUsers)
+    return spareGroupCount(launch) > 0 ? 'sandbox with groups' : 'sandbox';
   return writesToHost(launch) ? 'container with share' : 'container';
 }
 

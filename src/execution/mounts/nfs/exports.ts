@@ -6,6 +6,7 @@ import { randomBytes, randomInt } from 'node:crypto';
 import { existsSync, fstatSync, readFileSync, rmSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
+import type { ShareIdentity } from '../../../domain/nodes/share-identity.ts';
 import { isInside, type Shares } from '../../../domain/nodes/shares.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { Directory } from '../../../lib/linux/directory.ts';
@@ -26,6 +27,7 @@ import type { ExportedPath, ExportRequest, ExportSummary } from '../../ports.ts'
 import { openSharedPath } from '../bind-mounts.ts';
 import { relaySocketName } from '../model.ts';
 import type { PathClaims } from '../path-claims.ts';
+import { readerOf } from '../share-identity.ts';
 import { hasMounts } from './client.ts';
 import {
   type EndedAttempts,
@@ -38,6 +40,7 @@ import {
   admitClient,
   connectAs,
   expelClient,
+  inodeOf,
   type ServerTerms,
   startServer,
   termsOf,
@@ -127,18 +130,20 @@ export class ExportTable {
   }
 
   /** See `ShareExports.add`. The source must contain no symbolic link. */
-  async add(request: ExportRequest, shares: Shares): Promise<ExportedPath> {
+  async add(request: ExportRequest, shares: Shares, found?: ShareIdentity): Promise<ExportedPath> {
     const { runDirectory, claims, clock } = this.#deps;
     const { directory, nodeId, attempt, account, source: path, writable, create } = request;
-    const actsAsOwner = writable || shares.writable_directories?.includes(directory) === true;
+    const identity =
+      found && shares.writable_directories?.includes(directory) ? found : readerOf(directory);
+    const actsAsOwner = identity.kind !== 'reader';
     const access = { nodeId, directory, isWritable: writable, actsAsOwner };
     const use = { attempt, account, path };
     if (!isInside(path, directory) || !isPermitted(shares, { ...access, uses: [use] }))
       throw new MusterError('PERMISSION_DENIED', `${path} is not served with this access`);
     assertServable(request);
-    using source = await openSharedPath(path, actsAsOwner ? { create, share: directory } : {});
+    using source = await openSharedPath(path, { create, writable, identity });
     using opened = openWithoutLinks(directory);
-    const terms = await termsOf(opened, actsAsOwner);
+    const terms = termsOf(opened, identity);
 
     using _ = await lock.take();
     const [table, bootId] = [readTable(runDirectory), await readBootId()];
@@ -152,8 +157,9 @@ export class ExportTable {
     const uses = [...(existing?.uses ?? []).filter((it) => !isDeepStrictEqual(it, use)), use];
     const entry = { ...wanted, id, address, server, uses, usedAt: clock.wallNow() };
     await this.#store(id, entry);
-    await this.#keepServer(entry, bootId);
+    await this.#keepServer(entry, `${identity.kind} ${directory}`, bootId);
     const isOwnHome =
+      identity.kind !== 'writer' &&
       shares.served_directories?.[directory]?.users?.length === 1 &&
       !shares.open_directories?.includes(directory);
     return {
@@ -164,10 +170,9 @@ export class ExportTable {
     };
   }
 
-  /** Keeps an export's server running, instead of any earlier server of the same directory. */
-  async #keepServer(entry: StoredExport, bootId: string): Promise<void> {
+  /** Keeps an export's server running, instead of any earlier server that was kept under this id. */
+  async #keepServer(entry: StoredExport, id: string, bootId: string): Promise<void> {
     const table = readTable(this.#deps.runDirectory);
-    const id = entry.directory;
     const earlier = table.find((it) => it.id === id);
     if (isDeepStrictEqual(earlier?.server, entry.server)) return;
     if (earlier) await this.#revoke(earlier, isAlive(earlier.server, bootId));
@@ -202,12 +207,11 @@ export class ExportTable {
 
   /** Serves an export again after its server has stopped. A writer cannot continue without its locks. */
   async #resume(stored: StoredExport): Promise<StoredExport | null> {
-    const { directory, isWritable, actsAsOwner, uses } = stored;
+    const { directory, isWritable, terms, uses } = stored;
     if (isWritable || uses.length === 0) return null;
     try {
       using opened = openWithoutLinks(directory);
-      const terms = await termsOf(opened, actsAsOwner);
-      if (!isDeepStrictEqual(terms, stored.terms)) return null;
+      if (inodeOf(opened) !== terms.inode) return null;
       return { ...stored, ...(await this.#admit(opened, stored)) };
     } catch (error) {
       this.#deps.log.warn('cannot serve a share again', { directory, problem: String(error) });

@@ -12,7 +12,7 @@ export const idleMsMax = 60_000;
  */
 export const noNode = '';
 
-/** One node's access to one share, in one mode. All of its attempts use one mount. */
+/** One node's access to one share, in one mode and with one identity. All of its attempts use one mount. */
 export interface ShareExport {
   readonly id: string;
   readonly nodeId: string;

@@ -3,13 +3,13 @@
  * export connects from an address of its own, by which the kernel decides what that client may do.
  */
 import { fstatSync } from 'node:fs';
+import { type ShareIdentity, withoutRoot } from '../../../domain/nodes/share-identity.ts';
 import type { Directory } from '../../../lib/linux/directory.ts';
 import { mountOf, readMounts } from '../../../lib/linux/mount-table.ts';
 import type { ProcessIdentity } from '../../../lib/system/process-table.ts';
-import { ProgramError, runProgram } from '../../../lib/system/programs.ts';
-import { serviceUids } from '../../../lib/system/service-users.ts';
+import { runProgram } from '../../../lib/system/programs.ts';
 import { socketFrom, within } from '../../network/namespace-sockets.ts';
-import { nfsLeaseMs, nfsOwnerId, stagesDirectory } from '../model.ts';
+import { nfsLeaseMs, stagesDirectory } from '../model.ts';
 import serverScript from './server.sh' with { type: 'text' };
 import { startScript } from './start-script.ts';
 import { isWholeFileSystem } from './support.ts';
@@ -25,30 +25,24 @@ const holdDirectory = ['sh', '-c', 'exec "$@" 3<.', 'sh'];
 
 /** What a server exports, and as which user. Exports with equal terms share a server. */
 export interface ServerTerms {
-  /** Distinguishes the directory from a replacement, or from the mount point of a missing disk. */
+  /** Distinguishes the directory from a replacement, the mount point of a missing disk, or a new owner's. */
   readonly inode: string;
   readonly uid: number;
   /** The first is the group of new files. */
   readonly groups: readonly number[];
 }
 
-/** A client never gets root's user or group. */
-export async function termsOf(directory: Directory, actsAsOwner: boolean): Promise<ServerTerms> {
+/** See `ServerTerms.inode`. */
+export function inodeOf(directory: Directory): string {
   const { uid, gid, ino } = fstatSync(directory.fd);
   const { source, mountPoint } = mountOf(readMounts(), directory.realPath()) ?? {};
-  const inode = [source, mountPoint, ino].join();
-  if (!actsAsOwner || uid === 0)
-    return { inode, uid: serviceUids.shares, groups: [serviceUids.shares] };
-  const listing = await runProgram('id', ['-G', String(uid)], { cwd: '/' }).catch(
-    (error: unknown) => {
-      // The owner has no account.
-      if (error instanceof ProgramError && error.failure === 'failed') return String(gid);
-      throw error;
-    },
-  );
-  const all = listing.trim().split(' ').map(Number);
-  const groups = [...new Set([gid, ...all])].filter((it) => it > 0 && all.includes(it));
-  return { inode, uid, groups: groups.length > 0 ? groups : [nfsOwnerId] };
+  return [source, mountPoint, ino, uid, gid].join();
+}
+
+/** A client never gets root's user or group. */
+export function termsOf(directory: Directory, identity: ShareIdentity): ServerTerms {
+  const { uid, gid, groups } = withoutRoot(identity);
+  return { inode: inodeOf(directory), uid, groups: [gid, ...groups] };
 }
 
 /** @param table The server stops unless this JSON file contains its identity within a minute. */

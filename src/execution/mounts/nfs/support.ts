@@ -2,6 +2,7 @@
 import { existsSync, readFileSync, statSync } from 'node:fs';
 import { release } from 'node:os';
 import type { Serving, ServingObstacle } from '../../../domain/nodes/shares.ts';
+import { hasAllIds } from '../../../lib/linux/credentials.ts';
 import { type Mount, mountOf, readMounts } from '../../../lib/linux/mount-table.ts';
 import { findProgram } from '../../../lib/system/programs.ts';
 
@@ -27,11 +28,7 @@ export function nfsProblem(part: keyof typeof parts): string | null {
   const { type, module } = parts[part];
   if (!readFileSync('/proc/filesystems').includes(`\t${type}\n`) && !hasModule(module))
     return `the kernel has no NFS ${part} (module ${module})`;
-  if (
-    existsSync('/proc/self/uid_map') &&
-    !readFileSync('/proc/self/uid_map').includes('4294967295')
-  )
-    return 'the node runs in an unprivileged container, which cannot use NFS';
+  if (!hasAllIds()) return 'the node runs in an unprivileged container, which cannot use NFS';
   return findProgram('ip') ? null : 'iproute2 is not installed';
 }
 

@@ -69,7 +69,7 @@ export function bubblewrapRuntime(context: RuntimeContext): Runtime {
     },
     async prepare(place, launch) {
       const { volumes, runner, uid, name, secretsDirectory } = place;
-      const mounter = { kind: 'sandbox', uid, pid: runner.pid } as const;
+      const mounter = { kind: 'sandbox', uid, groups: place.spareGroups, pid: runner.pid } as const;
       const image = await prepareImage(host, launch, name, uid, {
         volumes: await seedVolumes(volumes, launch, mounter),
         filePaths: fileMountPoints(volumes, launch),

@@ -108,7 +108,8 @@ export function bubblewrapSharing(host: ExecHost, works: () => boolean): Sandbox
         return { source: join(host.attemptsDirectory, path), target, isReadOnly };
       };
       const [stdout, stderr] = pipePathsOf(pipes);
-      const mounter = { kind: 'sandbox', uid: place.uid, pid: place.runner.pid } as const;
+      const { uid, spareGroups: groups, runner } = place;
+      const mounter = { kind: 'sandbox', uid, groups, pid: runner.pid } as const;
       const mounted = await prepareBindMounts(
         place.volumes,
         launch,

@@ -50,7 +50,7 @@ const noImage = { config: {}, accounts: { users: [], groups: [] }, root: undefin
 /** @param image Undefined for a test boot, which runs no command. */
 export async function prepareMicrovm(
   machine: Pick<Guest, 'qemu' | 'busybox' | 'usesKvm'> & { readonly bootDirectory: string },
-  { volumes, runner, uid, secretsDirectory }: Place,
+  { volumes, runner, uid, spareGroups, secretsDirectory }: Place,
   launch: Launch,
   image: ContainerImage | undefined,
 ): Promise<PreparedMicrovm> {
@@ -66,7 +66,7 @@ export async function prepareMicrovm(
   }
   const keepsWorkdir = workdirToKeep(launch, settings.WorkingDir) !== undefined;
   const user = resolveUser(accounts, launch.container?.user ?? settings.User ?? '');
-  const mounter = { kind: 'sandbox', uid, pid: runner.pid } as const;
+  const mounter = { kind: 'sandbox', uid, groups: spareGroups, pid: runner.pid } as const;
   await seedVolumes(volumes, launch, mounter);
   const { binds, writable } = await prepareBindMounts(volumes, launch, mounter);
   const workdir = launch.workdir ?? (settings.WorkingDir || '/work');

@@ -9,7 +9,7 @@ import { secretFiles, secretsMountPath } from '../../exec-driver/launch/secret-f
 import type { ContainerImage } from '../../images/image-store.ts';
 import { type ContainerUser, containerIdMax } from '../../images/model/accounts.ts';
 import { normalise, writableCopiesDirectory } from '../../images/model/image-paths.ts';
-import { prepareBindMounts, seedVolumes } from '../../mounts/bind-mounts.ts';
+import { prepareBindMounts, seedVolumes, spareGroupCount } from '../../mounts/bind-mounts.ts';
 import { prepareToolbox, toolboxName } from '../../mounts/toolbox.ts';
 import type { Launch } from '../../ports.ts';
 import type { VolumeDirectories } from '../../volumes/volumes.ts';
@@ -53,6 +53,16 @@ export class ContainerMounts {
   }
 }
 
+/** Debian reserves the ids from here to 65533, so images do not use them. */
+const firstSpareGroup = 65_000;
+
+/** The groups in the container as which shares show the supplementary groups of an account. */
+export function spareGroupsOf(launch: Launch, { gid }: ContainerUser): readonly number[] {
+  const count = spareGroupCount(launch);
+  const candidates = Array.from({ length: count + 1 }, (_, at) => firstSpareGroup + at);
+  return candidates.filter((it) => it !== gid).slice(0, count);
+}
+
 /** Initialises the launch's volumes, and returns all mounts apart from the network files. */
 export async function prepareMounts(request: MountRequest): Promise<ContainerMounts> {
   const { volumes, programs, launch, image, user, uid, rootId, secretsDirectory } = request;
@@ -77,7 +87,8 @@ export async function prepareMounts(request: MountRequest): Promise<ContainerMou
     const path = await prepareLayer(mounts.layer, launch.image ?? '');
     mounts.planned.push({ base: mounts.layer, path, name: 'layer', ...writable });
   }
-  const mounter = { kind: 'oci', rootId } as const;
+  const groups = spareGroupsOf(launch, user);
+  const mounter = { kind: 'oci', rootId, user: { ...user, groups } } as const;
   for (const [target, staging] of Object.entries(await seedVolumes(volumes, launch, mounter)))
     await fillVolume(programs, { uid, rootId }, image.root, target, staging);
   const prepared = await prepareBindMounts(volumes, launch, mounter);

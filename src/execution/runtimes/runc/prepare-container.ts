@@ -35,7 +35,7 @@ import { mountWork } from '../../mounts/work-overlay.ts';
 import type { Launch } from '../../ports.ts';
 import { assertContainerOptions, extraHostsOf, isPrivileged } from '../engine/launch-options.ts';
 import type { Place } from '../runtime.ts';
-import { prepareMounts } from './container-mounts.ts';
+import { prepareMounts, spareGroupsOf } from './container-mounts.ts';
 import { foreignCgroups, hostCapabilities, hostDevices, networkFilesOf } from './host-files.ts';
 import { bundleDirectory } from './model/mount-plan.ts';
 import { hostsText, resolverText } from './model/network-files.ts';
@@ -160,7 +160,7 @@ export async function prepareContainer(request: ContainerRequest): Promise<Prepa
       [attemptVariable]: attemptName(launch.key),
     },
     workdir: launch.workdir ?? join('/', imageWorkdir || defaultWorkdirOf(launch)),
-    user,
+    user: { ...user, additionalGids: [...user.additionalGids, ...spareGroupsOf(launch, user)] },
     hostname,
     binds: mounts.binds,
     isInProject: launch.joinedNetwork !== undefined,

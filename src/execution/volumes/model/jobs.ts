@@ -1,4 +1,6 @@
 /** The jobs that a node runs on the files of its volumes, and the format of their output. */
+
+import { ShareIdentity, ShareUser } from '../../../domain/nodes/share-identity.ts';
 import { driverLimits } from '../../../domain/runtimes/limits.ts';
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import { optional, type Static, type TSchema, Type } from '../../../lib/schema.ts';
@@ -19,6 +21,8 @@ const Repository = Type.Object(
     ...optional({ access_key_id: Text, secret_access_key: Text, region: Text }),
     /** An admin has chosen the directory, so it need not be in a writable share. */
     is_approved: Type.Optional(Type.Boolean()),
+    /** The account that has chosen the directory. */
+    user: Type.Optional(ShareUser),
     /** A backup creates neither the directory nor the repository. */
     must_exist: Type.Optional(Type.Boolean()),
   },
@@ -48,9 +52,17 @@ const Names = Type.Unsafe<readonly string[]>(Type.Array(Name, { maxItems: 1000 }
 const listOf = <Item extends TSchema>(item: Item) =>
   Type.Unsafe<readonly Static<Item>[]>(Type.Array(item, { maxItems: 1000 }));
 
+/** The rights of the work that mounts a host path. Only `withResolvedPaths` decides `identity`. */
+const rights = optional({ user: ShareUser, identity: ShareIdentity });
+
 /** A host path that is copied as the part `name`. It is in a writable share, or confirmed for `project`. */
 const CopiedPath = Type.Object(
-  { name: Name, source: Text, ...optional({ project: Name, is_read_only: Type.Boolean() }) },
+  {
+    name: Name,
+    source: Text,
+    ...rights,
+    ...optional({ project: Name, is_read_only: Type.Boolean() }),
+  },
   closed,
 );
 export type CopiedPath = Static<typeof CopiedPath>;
@@ -76,18 +88,17 @@ const PathTarget = Type.Object(
     source: Text,
     aside: Name,
     is_file: Type.Boolean(),
+    ...rights,
     ...optional({
       project: Name,
       /** The path is written only if it is missing. */
       is_read_only: Type.Boolean(),
-      /** The files keep their owners even in a share, because a container writes to it. */
+      /** The files keep their owners even in a share, because an admin's container writes to it. */
       keeps_owners: Type.Boolean(),
       /** Unless the path is missing, only these relative paths in it are written. */
       subpaths: listOf(Text),
       /** The path is not set aside if it still has this fingerprint. */
       fingerprint: Name,
-      /** The share, or the nearest existing directory. Only `withResolvedPaths` decides it. */
-      share: Text,
     }),
   },
   closed,
@@ -231,29 +242,35 @@ export async function withResolvedPaths(
     source: string;
     writable: boolean;
     project?: string;
+    user?: ShareUser;
     create: boolean;
-  }) => Promise<{ path: string; share?: string }>,
-): Promise<{ readonly job: VolumeJob; readonly share?: string | undefined }> {
+  }) => Promise<{ path: string; identity?: ShareIdentity }>,
+): Promise<{ readonly job: VolumeJob; readonly identity?: ShareIdentity | undefined }> {
   const resolved = (paths: readonly CopiedPath[]) =>
     Promise.all(
-      paths.map(async ({ name, is_read_only = false, ...mount }) => {
-        // A job reads the files of all owners, which a read-only share does not allow.
-        const { path } = await find({ ...mount, writable: !mount.project, create: false });
-        return { ...mount, name, is_read_only, source: path };
+      paths.map(async ({ name, is_read_only = false, identity: _claimed, ...mount }) => {
+        // A read-only share has no identity that would confine the job.
+        const { path, identity } = await find({
+          ...mount,
+          writable: !mount.project,
+          create: false,
+        });
+        return { ...mount, name, is_read_only, source: path, ...(identity && { identity }) };
       }),
     );
   if ('paths' in job) return { job: { ...job, paths: await resolved(job.paths) } };
   if (job.action === 'activate') {
-    const targets = job.targets.map(async ({ share: _claimed, ...target }) => {
-      const { source, project } = target;
+    const targets = job.targets.map(async ({ identity: _claimed, ...target }) => {
+      const { source, project, user } = target;
       const writable = !project || !target.is_read_only;
-      const { path, share } = await find({
+      const { path, identity } = await find({
         source,
         writable,
         create: true,
         ...(project && { project }),
+        ...(user && { user }),
       });
-      return { ...target, source: path, ...(share !== undefined && { share }) };
+      return { ...target, source: path, ...(identity && { identity }) };
     });
     return { job: { ...job, targets: await Promise.all(targets) } };
   }
@@ -264,10 +281,11 @@ export async function withResolvedPaths(
       ? { ...job, data: { ...job.data, paths: await resolved(job.data.paths) } }
       : job;
   if (repository.kind !== 'directory') return { job: own };
-  const { path, share } = await find({
+  const { path, identity } = await find({
     source: repository.location,
     writable: true,
     create: mayCreateRepository(job),
+    ...(repository.user && { user: repository.user }),
     // The rules for the approved paths of a project apply, whatever its name.
     ...(repository.is_approved && { project: 'backup' }),
   }).catch((error: unknown) => {
@@ -275,7 +293,7 @@ export async function withResolvedPaths(
     if (reason?.code === 'path_missing') throw missingRepository(repository);
     throw new MusterError(code, `cannot use the repository ${repository.location}`, { details });
   });
-  return { job: { ...own, repository: { ...repository, location: path } }, share };
+  return { job: { ...own, repository: { ...repository, location: path } }, identity };
 }
 
 const ByteCount = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });

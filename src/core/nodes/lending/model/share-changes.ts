@@ -6,7 +6,7 @@ import { type PathFacts, type Shares } from '../../../../domain/nodes/shares.ts'
 import { MusterError } from '../../../../lib/errors.ts';
 
 interface Directories {
-  shareable(path: string, isWritable: boolean): Promise<string>;
+  shareable(path: string, isWritable: boolean, owner?: string): Promise<string>;
   inspect(path: string): Promise<PathFacts>;
 }
 
@@ -25,7 +25,7 @@ export async function withShareChange<Rules extends Shares>(
     throw new MusterError('INVALID_ARGUMENT', '--user requires --serve', {
       suggestion: 'add it, or use: muster shares grant',
     });
-  const path = await directories.shareable(share.path, share.write === true);
+  const path = await directories.shareable(share.path, share.write === true, share.chown);
   const {
     needs_bindfs: needsBindfs,
     is_home: isHome,
