@@ -5,7 +5,7 @@ import type { ControllerContext, ControllerModule } from '../../platform/control
 import { slurm } from './api.ts';
 import type { SlurmDeps } from './controller/deps.ts';
 import { submitEpilogue } from './controller/epilogue.ts';
-import { shareHome } from './controller/home.ts';
+import { shareHome, unshareOrphanedHomes } from './controller/home.ts';
 import { listJobs, listNodes } from './controller/list.ts';
 import { cancelJob, holdJob, requeueJob, signalJob } from './controller/manage.ts';
 import { JobNumbers } from './controller/numbers.ts';
@@ -20,6 +20,11 @@ export function slurmModule(
   const deps = { ...others, context, numbers };
   const module: ControllerModule = {
     start: () => numbers.start(),
+    onRegister(nodeId) {
+      // The link accepts requests once the registration is complete.
+      queueMicrotask(() => void unshareOrphanedHomes(deps, nodeId));
+      return [];
+    },
     addEndpoints: (endpoints) =>
       endpoints.add(slurm, {
         submit: (input, call) => submitJob(deps, input, call),
@@ -43,6 +48,9 @@ export function slurmModule(
   return {
     ...module,
     onTaskEnded,
+    async onUserRemoved(): Promise<void> {
+      await Promise.all(deps.links.nodeIds.map((id) => unshareOrphanedHomes(deps, id)));
+    },
     findJob: (token: string, url: string) => findJob(deps, token, url),
   };
 }

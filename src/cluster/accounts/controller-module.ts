@@ -56,7 +56,7 @@ interface AccountsDeps {
   readonly onLimitsChanged: () => void;
   /** Called when these owners may have lost a role or a permission. */
   onRightsChanged(this: void, owners: ReadonlySet<string>): Promise<void>;
-  later(): Pick<SessionDeps, 'access'> & Pick<UserDeps, 'work'>;
+  later(): Pick<SessionDeps, 'access'> & Pick<UserDeps, 'onUserRemoved' | 'work'>;
 }
 
 export function accountsModule(

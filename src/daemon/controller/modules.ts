@@ -185,7 +185,7 @@ export function createControllerModules(
       services.services.all.find((one) => one.gateway?.auth?.users?.includes(user))?.name,
     onLimitsChanged: (): void => queue.setAccountLimits(accounts.users.limits()),
     onRightsChanged: (owners): Promise<void> => ownerRights.enforce(owners),
-    later: () => ({ access, work }),
+    later: () => ({ access, work, onUserRemoved: (): Promise<void> => slurm.onUserRemoved() }),
   });
   const { audit, identities, accountOf, workloadRoleOf } = accounts;
   const access: Authoriser = new Authoriser(identities, context.isSharingOn);

@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
+import { hash } from 'node:crypto';
 import { chown, mkdir, readFile, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
@@ -132,6 +133,25 @@ while True: s.send_fds(c.accept()[0], [b'x'], fds)`),
       async () => (await controller.muster(check)).exitCode === 0,
     );
     for (const name of ['a', 'b']) await controller.expect('services', 'remove', name, '--yes');
+  });
+
+  test('removing a user removes the shares of that home, also from a node that was offline', async () => {
+    const [client, path] = [await controller.client(), await privateDirectory('home')];
+    await controller.expect('users', 'invite', 'dora');
+    for (const node of [first, second]) {
+      // The name that `muster slurm install --share-home` chooses.
+      const name = `home-dora-${hash('sha256', `${node.localNode()?.node_id}${path}`).slice(0, 12)}`;
+      const flags = [`--node=${node.name}`, `--as=${name}`, '--serve', '--write', '--user=dora'];
+      await controller.expect('shares', 'create', path, ...flags);
+      await controller.expect('shares', 'grant', name, 'user:dora', '--write');
+    }
+    await second.kill();
+    await controller.expect('users', 'remove', 'dora');
+    assert.doesNotMatch(await first.expect('shares', 'list'), /home-dora/);
+    await second.up();
+    await until('no node shares the home', async () =>
+      (await client.request('GET /shares')).every((share) => share.path !== path),
+    );
   });
 
   describe('identities', () => {

@@ -3,7 +3,7 @@ import { hash } from 'node:crypto';
 import { lentMachineError } from '../../../domain/nodes/lending-change.ts';
 import { hostPathOf, overlaps, type Shares } from '../../../domain/nodes/shares.ts';
 import { userOfActor } from '../../../domain/roles.ts';
-import { MusterError } from '../../../lib/errors.ts';
+import { errorText, MusterError } from '../../../lib/errors.ts';
 import type { Call } from '../../../platform/controller.ts';
 import type { Input } from '../../../platform/http/api/endpoint.ts';
 import { shareNamed } from '../../services/grants/controller.ts';
@@ -15,6 +15,35 @@ const refusal = (details: string) =>
     details,
     suggestion: 'have an admin review: muster shares list --all',
   });
+
+/** A grant applies to a name on every node, so neither the user nor the node may choose it. */
+const homeShareName = (user: string, nodeId: string, path: string) =>
+  `home-${user}-${hash('sha256', `${nodeId}${path}`).slice(0, 12)}`;
+
+/**
+ * Stops sharing the homes of removed users on a node. It never rejects, because it runs again whenever the node
+ * registers. The grant identifies the user, whose name may have a new holder by then.
+ */
+export async function unshareOrphanedHomes(
+  { context, nodeDirectory, links, grants }: SlurmDeps,
+  nodeId: string,
+): Promise<void> {
+  const shares: Shares = nodeDirectory.live(nodeId)?.shares ?? {};
+  for (const [name, path] of Object.entries(shares.named_directories ?? {})) {
+    const [actor = ''] = shares.served_directories?.[path]?.users ?? [];
+    if (name !== homeShareName(userOfActor(actor) ?? '', nodeId, path)) continue;
+    const grant = grants.find(shareNamed(name), actor);
+    if (grant === undefined || grants.hasGrantee(grant)) continue;
+    const request = { change: { unshare: path }, actor: 'controller', source: context.node().name };
+    await links.request(nodeId, 'lending_request', request).catch((error: unknown) =>
+      context.log.warn('cannot stop sharing the home of a removed user until its node reconnects', {
+        nodeId,
+        path,
+        problem: errorText(error),
+      }),
+    );
+  }
+}
 
 export async function shareHome(
   { nodeDirectory, links, grants }: SlurmDeps,
@@ -29,8 +58,7 @@ export async function shareHome(
   // Every account can read the names of abstract sockets, so the name must not be the proof.
   const socket = `muster-home-${hash('sha256', secret)}`;
   const { path } = await links.request(id, 'home_request', { socket });
-  // A grant applies to a name on every node, so neither the user nor the node may choose it.
-  const name = `home-${user}-${hash('sha256', `${id}${path}`).slice(0, 12)}`;
+  const name = homeShareName(user, id, path);
   const resource = shareNamed(name);
   if (grants.hasWithdrawn(resource, actor, 'write'))
     throw refusal(`an admin has revoked your grant on ${name}`);

@@ -29,6 +29,8 @@ export interface UserDeps {
   readonly identities: Identities;
   /** Called after the scheduling limits of an account may have changed. */
   readonly onLimitsChanged: () => void;
+  /** Never rejects. */
+  readonly onUserRemoved: () => Promise<void>;
 }
 
 /** Something that refers to a removed user or key by name. */
@@ -65,6 +67,7 @@ export function userOperations({
   sessions,
   identities,
   onLimitsChanged,
+  onUserRemoved,
 }: UserDeps): Operations<typeof endpoints, Call> {
   const viewOf = (user: UserRecord) => userView(user, sessions);
   const keepLastAdmin = (name: string): void => {
@@ -153,6 +156,7 @@ export function userOperations({
       const user = await users.remove(name, commit.with(revocations));
       onLimitsChanged();
       if (action === 'stop') await work.stop(owner, `the user ${name} was removed`);
+      await onUserRemoved();
       return viewOf(user);
     },
   };
