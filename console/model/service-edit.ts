@@ -2,7 +2,7 @@
 import type { TaskSpec } from '../../src/client/client.ts';
 import {
   mountText,
-  parseMount,
+  parseApprovedMount,
   parseVolume,
   volumeText,
 } from '../../src/domain/tasks/mount-options.ts';
@@ -134,7 +134,8 @@ export function updateOf(spec: TaskSpec, form: EditForm) {
     ],
     [
       'mounts',
-      () => replace('mounts', mounts(form.mounts, hostMountsOf(spec), mountText, parseMount)),
+      () =>
+        replace('mounts', mounts(form.mounts, hostMountsOf(spec), mountText, parseApprovedMount)),
     ],
     ['ports', () => replace('ports', portsOf(form.ports))],
   ];

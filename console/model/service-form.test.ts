@@ -26,7 +26,9 @@ test('variables, GPUs, volumes and mounts become fields of the spec', () => {
     { name: 'app', target: '/data' },
     { name: 'cache', target: '/cache', read_only: true },
   ]);
-  assert.deepEqual(mounts, [{ source: '/srv/my photos', target: '/photos', writable: true }]);
+  assert.deepEqual(mounts, [
+    { source: '/srv/my photos', target: '/photos', writable: true, approval: {} },
+  ]);
 });
 
 test('an invalid value is reported for its field', () => {

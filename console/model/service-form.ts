@@ -2,7 +2,7 @@
 
 import { withPublishedPorts } from '../../src/apps/services/model/publish-option.ts';
 import type { TaskSpec } from '../../src/client/client.ts';
-import { parseMount, parseVolume } from '../../src/domain/tasks/mount-options.ts';
+import { parseApprovedMount, parseVolume } from '../../src/domain/tasks/mount-options.ts';
 import { portsOf } from './service-ports.ts';
 import { emptyForm, parseField, type SpecResult, specOf } from './task-form.ts';
 
@@ -54,7 +54,9 @@ export function serviceSpecOf(form: ServiceForm, extraSpec: Partial<TaskSpec> = 
       'only one volume can be named after the service; write the others as NAME:/path';
     return { ok: false, field: 'volumes', problem };
   }
-  const shared = parseField('mounts', () => linesOf(mounts).map(parseMount));
+  const shared = parseField('mounts', () =>
+    linesOf(mounts).map((line) => parseApprovedMount(line)),
+  );
   if (!shared.ok) return shared;
   const secretNames = wordsOf(secrets);
   return {

@@ -18,7 +18,7 @@ const textAreas = [
   ['env', 'Environment variables', 'One NAME=value per line.'],
   ['secrets', 'Secrets', 'One SECRET or SECRET=VARIABLE per line.'],
   ['volumes', 'Volumes', 'One NAME:/path per line.'],
-  ['mounts', 'Mounts', 'One shared directory of the node per line, e.g. /srv/photos:/photos:rw.'],
+  ['mounts', 'Mounts', 'One directory of the node per line, e.g. /srv/photos:/photos:rw.'],
 ] as const;
 
 export function ServiceEditor({

@@ -58,7 +58,7 @@ const storageFields: Fields = [
     'mounts',
     'mounts',
     'Mounts',
-    'One directory of the node per line, e.g. /srv/photos:/photos. Add :rw to write to it. The node must share it with muster shares create.',
+    'One directory of the node per line, e.g. /srv/photos:/photos. Add :rw to write to it. Unless you are an admin, the node must share it.',
   ],
 ];
 

@@ -14,7 +14,6 @@ import type { Scope } from '../../apps/compose/model/translate/draft.ts';
 import { translateProject } from '../../apps/compose/model/translate/translate.ts';
 import { describeGatewaySettings } from '../../apps/gateway/model/access-text.ts';
 import { describeFile, hashFile } from '../../client/files.ts';
-import { findLocalNode } from '../../client/local-node.ts';
 import type { Input } from '../../client/upload-files.ts';
 import { describeItem, unapproved } from '../../domain/changes/allow.ts';
 import { stalePlan } from '../../domain/changes/plan.ts';
@@ -23,6 +22,7 @@ import { containerIdMax } from '../../execution/images/model/accounts.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import type { Cli } from '../cli.ts';
+import { originOf } from '../origin.ts';
 import { changeLines, planIdNote, valueFields } from '../plan.ts';
 import { columnsOf } from '../render/column.ts';
 import { renderTable } from '../render/table.ts';
@@ -82,10 +82,7 @@ export async function deployCompose(
     keys,
     options,
   );
-  const nodeId =
-    process.platform === 'linux' && cli.remoteCaller === null
-      ? findLocalNode(cli.env, process.getuid?.())?.node_id
-      : undefined;
+  const nodeId = originOf(cli);
   const selected = selectedDirectory(flags);
   const imageVolumes = options.skipImport ? undefined : await docker.imageVolumes();
   const base = {

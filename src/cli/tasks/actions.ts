@@ -24,6 +24,7 @@ import {
 } from '../arrays/actions.ts';
 import { resolveArrayId, withWholeArrays } from '../arrays/find-array.ts';
 import type { Cli } from '../cli.ts';
+import { originOf } from '../origin.ts';
 import { showProgress } from '../progress.ts';
 import { canPrompt, confirm } from '../prompt.ts';
 import { columnsOf, viewOf, yesNo } from '../render/column.ts';
@@ -238,7 +239,7 @@ export async function plan(
   const spec = taskSpec(
     any,
     { ...options, ...(file && { image: file.name }) },
-    { env, inputs, stdin: options.stdin === true },
+    { env, inputs, stdin: options.stdin === true, origin: options.volume && originOf(cli) },
   );
   const sync = options.sync && { archives: [{ sha256: '0'.repeat(64), size_bytes: 0 }] };
   const found = await cli.request('POST /tasks/plan', { ...spec, ...(sync && { sync }) });

@@ -6,6 +6,7 @@ import type { TaskInput, TaskSpec } from '../../domain/tasks/spec.ts';
 import { keepsState } from '../../domain/tasks/storage-spec.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Cli } from '../cli.ts';
+import { originOf } from '../origin.ts';
 import { readFileArgument } from '../prompt.ts';
 import { sendInputs, splitInput } from './inputs.ts';
 import { printStatus } from './notices.ts';
@@ -55,7 +56,7 @@ export async function prepareSpec(
   const sync = options.sync && (await (await import('./sync.ts')).syncCurrentDirectory(cli));
   const [sent = {}] = await sendInputs(cli, [[...files, ...implicitInputs]]);
   const { inputs = [], input_directories: directories = [] } = sent;
-  const deps = { env, stdin, inputs };
+  const deps = { env, stdin, inputs, origin: options.volume && originOf(cli) };
   const resumed = options.resume && (await cli.request('GET /tasks/:id', { id: options.resume }));
   const spec = {
     ...taskSpec(

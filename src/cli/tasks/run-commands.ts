@@ -297,7 +297,7 @@ export function defineInputs(command: MusterCommand): void {
     .repeated('--link <name:port>', 'make a service reachable by name, e.g. db:5432')
     .repeated(
       '--volume <name:path[:ro]>',
-      'mount a persistent volume, e.g. data:/data or data/logs:/logs:ro',
+      'mount a persistent volume, e.g. data:/data or data/logs:/logs:ro, or as an admin a host path, e.g. /srv/media:/media',
     )
     .repeated(
       '--mount <source[:path][:rw]>',

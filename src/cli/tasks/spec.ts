@@ -6,7 +6,7 @@ import { parseHandle } from '../../apps/memory/model/frames.ts';
 import type { ArraySelection } from '../../core/tasks/arrays/model/index-ranges.ts';
 import type { ScheduleView } from '../../core/tasks/schedules/api.ts';
 import type { IsolationLevel } from '../../domain/runtimes/isolation.ts';
-import { parseMount, parseVolume } from '../../domain/tasks/mount-options.ts';
+import { parseApprovedMount, parseMount, parseVolume } from '../../domain/tasks/mount-options.ts';
 import { registryTargetPrefix } from '../../domain/tasks/registry-secret.ts';
 import type {
   DependencyCondition,
@@ -261,11 +261,14 @@ export function portsOf(
 }
 
 /** As in Docker, `--volume` with an absolute source is a mount that is writable unless it has `ro`. */
-function storageOf({ volume = [], mount = [] }: Pick<RunOptions, 'volume' | 'mount'>) {
+function storageOf(
+  { volume = [], mount = [] }: Pick<RunOptions, 'volume' | 'mount'>,
+  origin: string | undefined,
+) {
   const isBind = (text: string) => /^\/[^:]*:\//.test(text);
   const binds = volume.filter(isBind).map((text) => (/:\/[^:]*$/.test(text) ? `${text}:rw` : text));
   const volumes = volume.filter((text) => !isBind(text)).map(parseVolume);
-  const mounts = [...mount, ...binds].map(parseMount);
+  const mounts = [...mount.map(parseMount), ...binds.map((it) => parseApprovedMount(it, origin))];
   return { ...(volumes.length > 0 && { volumes }), ...(mounts.length > 0 && { mounts }) };
 }
 
@@ -286,13 +289,15 @@ export function taskSpec(
     readonly env: Readonly<Record<string, string>>;
     readonly inputs: readonly TreeEntry[];
     readonly stdin: boolean;
+    /** See `originOf`. */
+    readonly origin?: string | undefined;
   },
 ): TaskSpec {
   const fields = {
     name: options.name,
     env: givenFields(deps.env),
     secrets: options.secret && secretsOf(options.secret),
-    ...storageOf(options),
+    ...storageOf(options, deps.origin),
     caches: options.cache && [...options.cache],
     workdir: options.workdir,
     setup: options.setup,

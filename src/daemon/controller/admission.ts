@@ -17,6 +17,7 @@ import {
   checkProjectNetwork,
   withoutContainerId,
 } from '../../apps/services/projects/admission.ts';
+import { approveHostPaths } from '../../apps/shares/admission.ts';
 import {
   checkReadVolumesExist,
   checkVolumes,
@@ -63,6 +64,7 @@ export function createAdmission({ queue, notifications, ...others }: AdmissionDe
       withImpliedNetwork,
       withoutContainerId,
       optIntoNamedNode(deps),
+      approveHostPaths(deps),
       capRole(deps),
       protectGrantedVolumes(deps),
     ],

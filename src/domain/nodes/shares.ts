@@ -60,6 +60,12 @@ export interface MountRequest {
   readonly share?: string | undefined;
 }
 
+/**
+ * The `project` of a host path that an admin has approved for one task or service. The spec itself records that
+ * approval. The names of Compose projects have no capital letters.
+ */
+export const noProject = 'None';
+
 export const shareNamePattern = '^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$';
 
 /** A Unix account, with an optional group, as for chown(1). */

@@ -52,6 +52,14 @@ export function parseMount(value: string): HostMount {
   };
 }
 
+/**
+ * Like `parseMount`, for a path that the caller has typed, and which therefore needs no share if she is an admin.
+ * @param origin The id of the caller's node.
+ */
+export function parseApprovedMount(value: string, origin?: string): HostMount {
+  return { ...parseMount(value), approval: origin === undefined ? {} : { origin } };
+}
+
 /** The inverse of `parseVolume`. */
 export function volumeText(mount: Omit<VolumeMount, 'seed' | 'seed_attributes'>): string {
   const { name, subpath, target, read_only: ro, no_copy: nocopy } = mount;

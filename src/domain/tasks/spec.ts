@@ -199,7 +199,19 @@ export const HostMount = Type.Object(
       }),
       project: name(
         128,
-        'the source is not shared, but approved for this Compose project; requires `host_access`',
+        'the source is not shared, but approved for this Compose project, or with `None` for this work; requires `host_access`',
+      ),
+      approval: Type.Object(
+        {
+          origin: Type.Optional(
+            text(64, 'id of the caller’s node, which is the default node of the path'),
+          ),
+        },
+        {
+          ...closed,
+          description:
+            'if the caller is an admin and no share covers the source, mount it anyway and pin the work to one node; not stored',
+        },
       ),
       share: name(63, 'the name of a share around the absolute source, whose grants then apply'),
     }),
@@ -287,7 +299,7 @@ export const TaskSpec = Type.Object(
         },
         {
           additionalProperties: false,
-          description: 'set when an admin deploys a Compose project with privileges or host paths',
+          description: 'set for an admin’s host paths, and for a Compose project with privileges',
         },
       ),
       env: Type.Record(

@@ -4,7 +4,7 @@
  */
 import { basename, join, relative } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import { isInside, overlaps } from '../../domain/nodes/shares.ts';
+import { isInside, noProject, overlaps } from '../../domain/nodes/shares.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { locationOf, type Mount, readMounts } from '../../lib/linux/mount-table.ts';
 import { shellQuote } from '../exec-driver/runner/runner.ts';
@@ -106,7 +106,10 @@ export class BindfsMounts {
     const message = `attempt ${other} writes to ${path}, where file locks are unreliable`;
     if (!project)
       throw new MusterError('UNAVAILABLE', message, writers ? {} : { details: shareAdvice(share) });
-    const command = `muster deploy --allow ${shellQuote(`no-locks:${path}`)}`;
+    const command =
+      project === noProject
+        ? `muster shares create ${shellQuote(path)} --write --no-locks, and --mount`
+        : `muster deploy --allow ${shellQuote(`no-locks:${path}`)}`;
     // A one-off container would wait for a service that never ends.
     throw new MusterError(this.#isService ? 'UNAVAILABLE' : 'UNSATISFIABLE', message, {
       details: `stop it first, or allow several writers with: ${command}`,

@@ -216,6 +216,37 @@ while True: s.send_fds(c.accept()[0], [b'x'], fds)`),
       );
     });
 
+    test('only an admin mounts a path without a share, and can back it up', {
+      skip: !findProgram('restic'),
+    }, async () => {
+      const media = await privateDirectory('media');
+      const volume = ['-v', `${media}:/media`];
+      await first.expect('run', ...volume, '--', 'sh', '-c', 'echo $MUSTER_NODE >/media/a');
+      assert.match(await as('grantee', 'run', ...volume, '--', 'true'), /requires a grant/);
+      await first.expect('deploy', 'films', image, ...volume, '--grace=0s', '--', 'sleep', '1000');
+      await controller.expect('exec', 'films', '--', 'chown', '911', '/media/a');
+      await controller.muster(['secrets', 'set', 'FILMS'], { stdin: 'password' });
+      const repository = [`first:${media}-backup`, '--password-secret=FILMS'];
+      await controller.expect('backup', 'films', '--to', ...repository);
+      await controller.expect('services', 'remove', 'films', '--yes');
+      await shell(`rm ${media}/a`);
+      await controller.expect(
+        'restore',
+        'films',
+        '--from',
+        ...repository,
+        '--on=second',
+        `--allow=write:${media}`,
+        '--yes',
+      );
+      const script = 'echo $MUSTER_NODE $(cat /media/a; stat -c %u /media/a)';
+      assert.equal(
+        await as('admin', 'exec', 'films', '--', 'sh', '-c', script),
+        'second first 911',
+      );
+      await controller.expect('services', 'remove', 'films', '--yes');
+    });
+
     test('a mount does not skip the permissions of the directories above it', async () => {
       assert.match(await runAs('reader', `${lab}/closed/open:/s`, 'true'), /permissions deny/);
       const create = `${lab}/closed/open/new:/s:rw,create`;

@@ -235,10 +235,11 @@ async function planService(
   const { services, secrets, operations } = deps;
   if (!matches(OfService, definition)) throw damagedBackup();
   const { name, nodeId } = terms;
-  const { requirements } = definition.service.spec;
+  const { requirements, host_access: hostAccess } = definition.service.spec;
   const spec: TaskSpec = {
     ...definition.service.spec,
     name,
+    ...(hostAccess?.node_id && { host_access: { ...hostAccess, node_id: nodeId } }),
     ...(requirements?.node !== undefined &&
       terms.isNodeChosen && { requirements: { ...requirements, node: nodeNameOf(deps, nodeId) } }),
   };
@@ -280,8 +281,8 @@ async function planService(
   };
   return {
     specs: [locatedSpec(prepared().service)],
-    mayWrite: () => false,
     requireImages: () => operations.images.require([{ service: prepared().service, nodeId }]),
+    mayWrite: (source) => hostAccess !== undefined && terms.allow.includes(`write:${source}`),
     async apply(commit) {
       const { service, related } = prepared();
       await services.save({ ...service, recoveredGeneration: service.generation }, commit, related);

@@ -15,6 +15,7 @@ import {
   innermostShareOf,
   isInside,
   type MountRequest,
+  noProject,
   shareNameOf,
   shareNamesAround,
 } from '../../../domain/nodes/shares.ts';
@@ -62,6 +63,25 @@ export function shareNamed(name: string): Resource {
 
 function shareReferenceOf({ source, writable, create }: MountRequest): Reference {
   return { kind: 'share', name: source, access: writable || create ? 'write' : 'read' };
+}
+
+/** Like `hostPathRefusal`, for a path that an admin has approved for this work on one node. */
+function ownPathRefusal(
+  { owner }: Owned,
+  isAdmin: boolean,
+  spec: TaskSpec,
+  source: string,
+  nodeId?: string,
+) {
+  const id = spec.host_access?.node_id;
+  if (isAdmin && id !== undefined && id === (nodeId ?? id)) return undefined;
+  const message = isAdmin
+    ? `no admin has approved ${source} on this node`
+    : `only the work of an admin may use ${source} without a share`;
+  return new MusterError('PERMISSION_DENIED', message, {
+    details: `the work belongs to ${owner}`,
+    suggestion: `share the directory with muster shares create ${source}, and use --mount`,
+  });
 }
 
 /** Looks up the access that grants give to work. */
@@ -116,6 +136,7 @@ export class GrantedAccess {
         this.misnamedShare(mount, nodeId) ??
         this.#shareRefusal(access.ownerOf(work, role), work, mount, nodeId)
       );
+    if (project === noProject) return ownPathRefusal(work, role === 'admin', spec, source, nodeId);
     if (role !== 'admin')
       return new MusterError(
         'PERMISSION_DENIED',

@@ -17,7 +17,7 @@ const { cluster, client } = await startCluster();
 /** Returns a function that sends a request with the key, and asserts the start of its status. */
 const callerOf =
   (key: string) =>
-  async (status: 20 | 403, path: string, json: object = {}) => {
+  async (status: 20 | 400 | 403, path: string, json: object = {}) => {
     const response = await client.call('POST', `/api/v1/${path}`, { key, json });
     assert.ok(String(response.status).startsWith(String(status)), `${path}: ${response.text}`);
     return response;
@@ -231,4 +231,30 @@ test('a host path is not replaced while a task can write to it', async () => {
     details: `wait for it, or run: muster stop ${id}`,
   });
   lock('/srv/a/blog')[Symbol.dispose]();
+});
+
+test("an admin's approved path needs no share, and pins her service until it is removed", async () => {
+  const mounts = (approval: object, source = '/srv/media') => [{ source, target: '/m', approval }];
+  const request = (approval: object, name = 'media') => {
+    return { name, replicas: 0, spec: { command: ['true'], mounts: mounts(approval) } };
+  };
+  const stored = () => cluster.modules.services.services.find('media')?.spec;
+  assert.match((await admin(400, 'services', request({}))).text, /--node/);
+  for (const { nodeId: origin } of [nas, main]) {
+    await admin(20, 'services', request({ origin }));
+    assert.equal(stored()?.host_access?.node_id, nas.nodeId);
+  }
+
+  const ofBob = request({ origin: nas.nodeId }, 'films');
+  await bob(403, 'services', ofBob);
+  await bob(403, 'services', { ...ofBob, spec: { ...stored(), name: 'films' } });
+  await bob(20, 'services', { ...ofBob, spec: { command: ['true'] } });
+  await admin(403, 'services/films/update', { change: ofBob.spec });
+
+  await admin(400, 'services/media/update', { change: { mounts: mounts({}, '/run') } });
+  await admin(20, 'services/media/update', { change: { mounts: mounts({}, '/srv/a') } });
+  assert.deepEqual(
+    [stored()?.mounts, stored()?.host_access],
+    [[{ source: '/srv/a', target: '/m' }], undefined],
+  );
 });

@@ -1,7 +1,7 @@
 /** Selects the services and data that a backup, a restore, a replication or a move covers. */
 
 import { servingOf } from '../../../domain/nodes/served-shares.ts';
-import { isInside, type Shares } from '../../../domain/nodes/shares.ts';
+import { isInside, noProject, type Shares } from '../../../domain/nodes/shares.ts';
 import type { HostMount, TaskSpec } from '../../../domain/tasks/spec.ts';
 import {
   hostMountsOf,
@@ -134,7 +134,7 @@ export function withoutLocalData({ volumes: _volumes, mounts, ...spec }: TaskSpe
 
 /** The name of a host path in copies and backups. */
 export const partNameOf = ({ source, project }: HostMount, anchor: Anchor): string =>
-  pathVolumeName(project ?? anchor.name, source);
+  pathVolumeName(project && project !== noProject ? project : anchor.name, source);
 
 /** Where the services mount a volume or host path. */
 export function mountPointsOf(services: readonly ServiceRecord[], source: string) {

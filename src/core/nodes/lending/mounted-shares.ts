@@ -4,12 +4,19 @@
  */
 
 import { join } from 'node:path';
-import { innermostShareOf, isInside } from '../../../domain/nodes/shares.ts';
+import { innermostShareOf, isInside, noProject } from '../../../domain/nodes/shares.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { readMounts } from '../../../lib/linux/mount-table.ts';
 import { Slots } from '../../../lib/slots.ts';
 import { readPrivateFile, writePrivateFile } from '../../../lib/system/private-files.ts';
 import type { SharedDirectories } from '../inventory/ports.ts';
+
+function stepToForget(path: string, project: string | undefined): string {
+  if (project === undefined) return `"muster shares remove ${path}" there and share it again`;
+  if (project === noProject)
+    return `"muster shares create ${path}" there and remove that share again`;
+  return '"muster deploy --allow storage-change"';
+}
 
 export function withMountCheck(
   directories: SharedDirectories,
@@ -52,9 +59,7 @@ export function withMountCheck(
       const expected = await update(share, (known) => [...known, ...mounted]);
       const missing = expected.find((point) => isAround(point) && !mounted.includes(point));
       if (missing === undefined) return found;
-      const step = mount.project
-        ? '"muster deploy --allow storage-change"'
-        : `"muster shares remove ${share}" there and share it again`;
+      const step = stepToForget(share, mount.project);
       throw new MusterError('UNAVAILABLE', `the file system at ${missing} is not mounted`, {
         reason: { code: 'path_missing' },
         details: `mount it on the node; to use the local disk instead, run ${step}`,

@@ -150,7 +150,10 @@ export class HostDirectories implements SharedDirectories {
     if (problem !== undefined) throw refusal(`the path ${problem}`);
     const { real, missing, type } = await resolvePath(source, this.#timeoutMs);
     const path = join(real, missing);
-    if (path !== source) throw refusal(`a symbolic link leads from it to ${path}`);
+    if (path !== source)
+      throw refusal(
+        `a symbolic link leads from it to ${path}; to approve that path, mount it instead`,
+      );
     if (type === 'other') throw refusal('it is not a directory or a regular file');
     if (type === 'missing' && (!create || isSystemPath(path, true))) throw missingPath(source);
     await this.#assertOrdinary(path, writable);

@@ -328,7 +328,7 @@ export const rules: readonly Rule[] = [
       if (mount.project !== undefined)
         return node.isLent
           ? lentRule
-          : `needs ${needed} on the node to which the project ${mount.project} was deployed`;
+          : `needs ${needed} on the node for which an admin has approved it`;
       const orServe = isRemote(node, mount)
         ? ', or add --serve on a trusted node that has the files'
         : '';

@@ -2,6 +2,7 @@
 
 import { createHash } from 'node:crypto';
 import { posix } from 'node:path';
+import { noProject } from '../../../domain/nodes/shares.ts';
 import { gpuRuntimeOf } from '../../../domain/runtimes/gpu-runtimes.ts';
 import { type IsolationLevel, isSandboxed } from '../../../domain/runtimes/isolation.ts';
 import type { NetworkMode } from '../../../domain/runtimes/network-mode.ts';
@@ -189,7 +190,7 @@ function processSpecOf(
     ...(spec.entrypoint && { entrypoint: spec.entrypoint }),
     ...(spec.container && { container: spec.container }),
     ...(isPrivileged && { privileged: true }),
-    ...(spec.host_access && { hasHostAccess: true }),
+    ...(spec.host_access && spec.host_access.project !== noProject && { hasHostAccess: true }),
     env: {
       // An image defines its own PATH.
       ...(image === undefined && baseEnv),

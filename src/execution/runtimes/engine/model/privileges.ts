@@ -1,4 +1,6 @@
 /** A container's capabilities, and the settings that give a workload power over its host. */
+
+import { noProject } from '../../../../domain/nodes/shares.ts';
 import type { ContainerOptions } from '../../../../domain/runtimes/container-options.ts';
 
 /** The capabilities of Linux, in the order of their numbers in linux/capability.h. */
@@ -80,9 +82,10 @@ export function privilegedReasons(spec: {
   readonly build?: object | undefined;
   readonly image?: string | undefined;
   readonly host_network?: boolean | undefined;
-  readonly host_access?: object | undefined;
+  readonly host_access?: { readonly project?: string } | undefined;
 }): readonly string[] {
   const { container = {} } = spec;
+  const isInProject = spec.host_access && spec.host_access.project !== noProject;
   const { cap_add = [], devices = [], security_opt = [], host_paths = [] } = container;
   const added = cap_add.map(capabilityName).filter((name) => !defaultCapabilities.includes(name));
   return [
@@ -99,6 +102,6 @@ export function privilegedReasons(spec: {
     ...(container.host_pid ? ['host PID namespace'] : []),
     ...(container.host_ipc ? ['host IPC namespace'] : []),
     ...host_paths.map(({ source }) => `host path ${source}`),
-    ...(spec.image !== undefined && spec.host_network && spec.host_access ? ['host network'] : []),
+    ...(spec.image !== undefined && spec.host_network && isInProject ? ['host network'] : []),
   ];
 }
