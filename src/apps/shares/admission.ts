@@ -17,18 +17,19 @@ interface Deps {
 }
 
 const isApproved = ({ project }: HostMount) => project === noProject;
+const withoutApproval = ({ approval: _approval, ...mount }: HostMount) => mount;
 const isSharedBy = ({ shares = {} }: Candidate, mount: HostMount) =>
   missingShare(shares, mount) === undefined;
 
 /**
- * Consumes the `approval` of each mount. If no share covers the path, the mount gets `noProject`, and the work is
- * pinned to one node. `checkHostPaths` then requires that an admin owns the work.
+ * Consumes the `approval` of each mount. If no share covers the path, the mount gets `noProject`, and the
+ * work is pinned to one node. `checkHostPaths` then requires that an admin owns the work.
  */
 export function approveHostPaths({ access, tasks, services }: Deps): DefaultStep {
   return (requested, { caller, work }) => {
     const all = hostMountsOf(requested);
     if (!all.some((it) => it.approval ?? isApproved(it))) return withoutPin(requested);
-    const spec = { ...requested, mounts: all.map(({ approval: _, ...mount }) => mount) };
+    const spec = { ...requested, mounts: all.map(withoutApproval) };
     if (!access.may(caller, 'workload.usePrivileges')) return spec;
 
     const selector = parseNodeSelector(spec.requirements?.node ?? '');
@@ -51,7 +52,7 @@ export function approveHostPaths({ access, tasks, services }: Deps): DefaultStep
     const ids = [spec.host_access?.node_id, earlier?.host_access?.node_id, first.approval?.origin];
     const node = nodeOf(first, managed, ids);
     const mounts = all.map((mount) => {
-      const { approval: _, ...plain } = mount;
+      const plain = withoutApproval(mount);
       if (!needsApproval(mount, [node])) return plain;
       assertOrdinary(mount);
       return { ...plain, project: noProject };

@@ -61,8 +61,8 @@ export interface MountRequest {
 }
 
 /**
- * The `project` of a host path that an admin has approved for one task or service. The spec itself records that
- * approval. The names of Compose projects have no capital letters.
+ * The `project` of a host path that an admin has approved for one task or service. The spec itself records
+ * that approval. The names of Compose projects have no capital letters.
  */
 export const noProject = 'None';
 

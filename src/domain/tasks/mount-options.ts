@@ -53,7 +53,7 @@ export function parseMount(value: string): HostMount {
 }
 
 /**
- * Like `parseMount`, for a path that the caller has typed, and which therefore needs no share if she is an admin.
+ * Like `parseMount`, for a path that the caller has typed. An admin needs no share for such a path.
  * @param origin The id of the caller's node.
  */
 export function parseApprovedMount(value: string, origin?: string): HostMount {

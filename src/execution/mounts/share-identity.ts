@@ -1,6 +1,5 @@
 /** Looks up the identity of work in a share, and applies it to subprocesses and to ID-mapped mounts. */
 import { fstatSync } from 'node:fs';
-import { realpath } from 'node:fs/promises';
 import { relative } from 'node:path';
 import {
   grantedShareOf,
@@ -33,7 +32,9 @@ export async function identityIn(
   const account = uid === 0 ? undefined : await accountOf(uid);
   // The home may be on an unresponsive file server, so it is resolved only where it matters.
   if (account && shares.served_directories?.[directory]?.users)
-    account.home = await realpath(account.home).catch(() => '');
+    account.home = await runProgram('readlink', ['-fn', '--', account.home], { cwd: '/' }).catch(
+      () => '',
+    );
   const owned = { directory, uid, gid, account };
   return writerIdentityOf(shares, owned, { isAdmin: user?.is_admin ?? false, isLent });
 }
@@ -124,7 +125,7 @@ export function assertMayWrite(identity: ShareIdentity, path: string, fd: number
 }
 
 /**
- * Shows the identity's user and groups as those of a process, in order. All other owners keep their ids, which
+ * Shows the identity's user and groups as those of a process, in order. Other owners keep their ids, which
  * no attempt can assume. They must be mapped, because Linux rejects every write to a file without an owner.
  */
 export function idMapsOf(identity: Credentials, shownAs: Credentials): IdMaps {

@@ -53,8 +53,8 @@ export interface JobStreams {
 
 const copyOwnerId = attemptUids.last - 2 * shareGroupsMax;
 /**
- * The ids as which a job sees a confined identity in a share; see stage-path.ts. They are above the last range
- * of attempts, so the next workload takes over a copy of the files, as it does those of a sandbox.
+ * The ids as which a job sees a confined identity in a share; see stage-path.ts. They are above the last
+ * range of attempts, so the next workload takes over a copy of the files, as it does those of a sandbox.
  */
 export const copyOwner: Credentials = {
   uid: copyOwnerId,

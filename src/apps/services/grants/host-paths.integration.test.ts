@@ -7,6 +7,7 @@ import { Authoriser } from '../../../cluster/access/controller.ts';
 import { startCluster } from '../../../daemon/testing/setup.ts';
 import { forServices, TestWorker } from '../../../daemon/testing/worker.ts';
 import { unrestrictedLending } from '../../../domain/nodes/lending-rules.ts';
+import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { admitted } from '../../../domain/testing.ts';
 import { commitWith } from '../../../platform/store/controller/collection.ts';
 import { Repositories } from '../../volumes/controller/repositories.ts';
@@ -238,7 +239,7 @@ test("an admin's approved path needs no share, and pins her service until it is 
   const request = (approval: object, name = 'media') => {
     return { name, replicas: 0, spec: { command: ['true'], mounts: mounts(approval) } };
   };
-  const stored = () => cluster.modules.services.services.find('media')?.spec;
+  const stored = (): TaskSpec | undefined => cluster.modules.services.services.find('media')?.spec;
   assert.match((await admin(400, 'services', request({}))).text, /--node/);
   for (const { nodeId: origin } of [nas, main]) {
     await admin(20, 'services', request({ origin }));

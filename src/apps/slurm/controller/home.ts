@@ -21,8 +21,8 @@ const homeShareName = (user: string, nodeId: string, path: string) =>
   `home-${user}-${hash('sha256', `${nodeId}${path}`).slice(0, 12)}`;
 
 /**
- * Stops sharing the homes of removed users on a node. It never rejects, because it runs again whenever the node
- * registers. The grant identifies the user, whose name may have a new holder by then.
+ * Stops sharing the homes of removed users on a node. It never rejects, because it runs again whenever the
+ * node registers. The grant identifies the user, whose name may have a new holder by then.
  */
 export async function unshareOrphanedHomes(
   { context, nodeDirectory, links, grants }: SlurmDeps,
