@@ -51,6 +51,7 @@ export const srun: SlurmCommand = {
       client,
       isTerminal ? (id, signal) => stayAttachedToTask(cli, id, signal) : undefined,
     );
+    follower.explainsWaiting = !('quiet' in options);
     const job = await submit(cli, 'srun', options, {
       name: basename(program),
       script: '#!/usr/bin/env bash\nexec srun --overlap "$@"\n',

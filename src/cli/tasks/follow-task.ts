@@ -37,6 +37,8 @@ export type FollowResult = TaskView | 'left' | 'unread';
  * signal exits without waiting.
  */
 export class TaskFollower {
+  /** Whether to print why the task has not started. */
+  explainsWaiting = true;
   readonly #cli: Cli;
   readonly #client: MusterClient;
   readonly #detached = new AbortController();
@@ -225,7 +227,7 @@ export class TaskFollower {
 
   /** Prints why the task is still waiting. Never rejects. */
   async #explainWaiting(id: string): Promise<void> {
-    if (this.#state === 'running') return;
+    if (this.#state === 'running' || !this.explainsWaiting) return;
     const explanation = await this.#client
       .request('GET /tasks/:id/why', { id })
       .catch(() => undefined);

@@ -234,8 +234,7 @@ describe('Slurm’s commands', () => {
     await untilOnline(desk, 2);
     assert.equal(await shell('srun true; squeue -h -n held -o %r'), 'JobHeldUser\n');
     assert.match(await shell(`scontrol release ${id}_1`), /Only a whole job array/);
-    const released = await shell(`scontrol release '${id}_[1-2]'; srun -Q -d afterok:${id} true`);
-    assert.match(released, /^(muster: waiting: .*\n)?$/);
+    assert.equal(await shell(`scontrol release '${id}_[1-2]'; srun -Q -d afterok:${id} true`), '');
   });
 
   test('sbatch --wait returns an exit code above 128', async () => {
