@@ -98,7 +98,11 @@ test('an unknown path returns an HTML page to browsers and a JSON error to other
     assert.match(page.text, /no endpoint exists at this path[^]*href="\/"/);
     assert.equal((await client.call('GET', '/nowhere')).json['error_code'], 'NOT_FOUND');
     const legacy = await client.call('GET', '/api/v1/cluster/health');
-    assert.equal(legacy.json['suggestion'], 'GET /api/v1/status', name);
+    assert.equal(
+      legacy.json['suggestion'],
+      'GET /api/v1/status, or this path below /retire-cluster',
+      name,
+    );
   }
 });
 
