@@ -306,7 +306,7 @@ test('an untrusted node holds only regions that opt in, and no replicas', async 
   assert.match((await open({ allow_untrusted: true })).text, /"node":"borrowed"/);
 
   const home = new Liar(await cluster.join('home'));
-  await open({ node: 'home' });
+  assert.match((await open({ node: 'home' })).text, /"node":"home"/);
   const owner = `key:${cluster.modules.accounts.keys.find(admin)?.name}`;
   const backupOf = (node: Liar) =>
     node.request('replica_placement_request', {

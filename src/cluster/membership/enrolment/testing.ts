@@ -86,9 +86,16 @@ export const audit = commitWith({
   },
 });
 
+const usedPrefixes = new Set<string>();
+
+/** The first four digits of each id differ, because only one node with such a prefix can hold regions. */
 export function testIdentity(): NodeIdentity {
   const { privateKey } = generateKeyPairSync('ed25519');
-  return loadIdentity(String(privateKey.export({ type: 'pkcs8', format: 'pem' })));
+  const identity = loadIdentity(String(privateKey.export({ type: 'pkcs8', format: 'pem' })));
+  const prefix = identity.nodeId.slice(0, 4);
+  if (usedPrefixes.has(prefix)) return testIdentity();
+  usedPrefixes.add(prefix);
+  return identity;
 }
 
 export function testApplicant(name: string, addresses: readonly string[] = []): Applicant {
