@@ -144,6 +144,29 @@ test('the secret of a backup cannot be removed, and is replaced only with confir
   await muster('secrets remove VAULT');
 });
 
+test('saved settings lose the rights that their author has lost', async () => {
+  await deploy('rights');
+  await post('users', { name: 'ann', role: 'admin', password: 'correct horse battery' });
+  const login: string = (await post('logins', { user: 'ann' })).json.data['key'];
+  const asAnn = async (path: string, json: object) => {
+    const { status, text } = await client.call('POST', `/api/v1/${path}`, { key: login, json });
+    assert.equal(status, 200, text);
+  };
+  await asAnn('secrets', { name: 'ANN', value: 'pw' });
+  const own = { password_secret: 'ANN' };
+  const cases = [
+    [{ to: 'nas', ...own }, /no longer back up rights-data/],
+    [{ to: '/rights', ...own }, /no longer use .rights/],
+    [{ to: 's3:host/b', ...own, s3_key_id_secret: 'ANN', s3_key_secret: 'ANN' }, /host network/],
+  ] as const;
+  for (const [settings] of cases) await asAnn('volumes/rights-data/backup-settings', settings);
+  await muster('backup rights-data');
+  await muster('users role ann submitter');
+  for (const [{ to }, refusal] of cases)
+    assert.match(await muster(`backup rights-data --to ${to}`, 1), refusal);
+  assert.match(await muster('snapshots rights-data --from s3:host/b', 7), /host network/);
+});
+
 /** Lets the transfer of each backup report some progress, and then never end. */
 function stallBackups(): void {
   node.intercept = (job, frames) => {

@@ -9,7 +9,7 @@ import { blobsOf } from '../../../domain/tasks/storage-spec.ts';
 import { partNamesOf } from '../../../execution/volumes/model/jobs.ts';
 import { shellWords } from '../../../lib/command-text.ts';
 import { errorText, MusterError, reworded, toMusterError } from '../../../lib/errors.ts';
-import { type Owned, ownedBy, ownedByCluster } from '../../../lib/principals.ts';
+import { type Owned, ownedByCluster } from '../../../lib/principals.ts';
 import { printable } from '../../../lib/printable.ts';
 import { unlessAborted } from '../../../lib/unless-aborted.ts';
 import { isoTime, isoTimeOrNull } from '../../../lib/wall-time.ts';
@@ -46,6 +46,7 @@ import {
 } from '../model/backup.ts';
 import { type Manifest, setsOf } from '../model/backup-format.ts';
 import { expiredSets, isShorter, planPruning, snapshotsOf } from '../model/retention.ts';
+import { requireCurrentRights } from './backup-rights.ts';
 import type { Definitions } from './definitions.ts';
 import type { MoveDeps } from './moves.ts';
 import type { Operation, Tracker } from './operations.ts';
@@ -113,7 +114,7 @@ export class VolumeBackups {
     });
   }
 
-  #ownerOf({ kind, name }: Anchor): Owned | undefined {
+  #ownerOf({ kind, name }: Anchor) {
     const { volumes, services } = this.#deps;
     if (kind === 'volume') return volumes.find(name);
     return kind === 'project' ? services.findProject(name) : services.find(name);
@@ -275,9 +276,9 @@ export class VolumeBackups {
     access.require(caller, 'service.readSpec', record);
     access.requireEntrust(
       caller,
-      record.reader,
+      record.repository.chosenBy,
       `the backup of ${record.name}`,
-      `sign in as ${record.reader.owner}, or repeat its --to and any --pre-command`,
+      `sign in as ${record.repository.chosenBy.owner}, or repeat its --to and any --pre-command`,
     );
   }
 
@@ -470,10 +471,6 @@ export class VolumeBackups {
         repository,
       },
       owners: [...new Set([ownerId, ...applications.recordsOf(affected).map(ownerKey)])],
-      reader: {
-        ...ownedBy(caller.principal),
-        createdAt: configuredAt,
-      },
       pauseMsMax: request.max_pause_ms ?? serviceLimits.copyPauseMsDefault,
       ...(cron && { schedule: { cron, zone } }),
       ...(command && {
@@ -662,6 +659,10 @@ export class VolumeBackups {
     const { applications } = this.#deps;
     const data = this.#dataOf(record);
     const affected = record.stops ? applications.withUsers(data) : data;
+    requireCurrentRights(this.#deps, record.repository, [
+      ...this.#definedBy(record),
+      ...applications.recordsOf(affected),
+    ]);
     const foreign = applications
       .recordsOf(affected)
       .find((it) => !record.owners.includes(ownerKey(it)));
@@ -750,28 +751,19 @@ export class VolumeBackups {
   }
 
   /** The project and services whose specs a backup contains. */
-  #definedBy(anchor: Anchor): readonly Owned[] {
+  #definedBy(anchor: Anchor) {
     const project = anchor.kind === 'project' ? this.#ownerOf(anchor) : undefined;
     return [...(project ? [project] : []), ...ownDataOf(anchor, this.#deps.services.all).services];
   }
 
   async #definitionOf(record: BackupRecord) {
     const { access, identities, secrets, definitions } = this.#deps;
-    const { reader, name } = record;
+    const reader = record.repository.chosenBy;
     const { definition, warnings } = await definitions.of(record);
     const actor = access.ownerOf(reader, identities.lastingRoleOf(reader));
     // A secret is at least as confidential as the variables in a spec. A grant allows only its use.
     const mayRead = (owned: Owned | undefined) =>
       owned !== undefined && access.may(actor, 'service.readSpec', owned);
-    if (!this.#definedBy(record).every(mayRead))
-      throw new MusterError(
-        'PERMISSION_DENIED',
-        `${reader.owner} may no longer read the specs of ${name}`,
-        {
-          details:
-            'its owner or an admin must save the backup settings again, with --to and --password-secret',
-        },
-      );
     const services = definition === null ? [] : this.#dataOf(record).services;
     const specs = services.map(({ spec }) => spec);
     const names = [...new Set(specs.flatMap((spec) => Object.keys(spec.secrets ?? {})))];
@@ -823,29 +815,16 @@ export class VolumeBackups {
   }
 
   async #runPreCommand(
-    { reader, preCommand }: BackupRecord,
+    { repository, preCommand }: BackupRecord,
     waitMs: number,
     { signal, begin }: Tracker,
   ): Promise<void> {
-    const { services, jobs, access, identities } = this.#deps;
+    const { services, jobs } = this.#deps;
     if (preCommand === undefined) return;
     begin(`waiting for ${preCommand.service} to be ready`);
     using _ = services.keepAwake(services.find(preCommand.service)?.id);
     const { service, replica } = await this.#replicaFor(preCommand, waitMs, signal);
-    if (
-      !access.may(
-        access.ownerOf(reader, identities.lastingRoleOf(reader)),
-        'service.manage',
-        service,
-      )
-    )
-      throw new MusterError(
-        'PERMISSION_DENIED',
-        `${reader.owner} may no longer run commands in ${service.name}`,
-        {
-          details: 'its owner or an admin must set the pre-backup command again',
-        },
-      );
+    requireCurrentRights(this.#deps, repository, [service]);
     const { id: task_id, attempt, nodeId } = replica;
     begin('running the pre-backup command');
     await jobs.run(

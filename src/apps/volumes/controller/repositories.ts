@@ -36,6 +36,7 @@ import {
   readManifest,
 } from '../model/backup-format.ts';
 import type { ApplicationDeps } from './applications.ts';
+import { requireCurrentRights } from './backup-rights.ts';
 import type { Content } from './copier.ts';
 import type { Tracker, Warnings } from './operations.ts';
 
@@ -151,6 +152,7 @@ export class Repositories {
     const secretOf = (name: string) => this.#secretOf(caller, name, volume.owner, missing);
     const password = secretOf(options.password_secret ?? defaultPasswordSecret);
     const { s3_region: region, s3_key_id_secret: keyId, s3_key_secret: key } = options;
+    const chosenBy = { ...ownedBy(caller.principal), createdAt: this.#deps.clock.wallNow() };
     if (kind === 's3') {
       if (!this.#deps.access.may(caller, 'backup.useS3'))
         throw new MusterError('PERMISSION_DENIED', 'S3 requires permission for the host network', {
@@ -161,7 +163,7 @@ export class Repositories {
         key: secretOf(key ?? 'AWS_SECRET_ACCESS_KEY'),
         ...(region !== undefined && { region }),
       };
-      return { kind, location: destination.url, password, s3 };
+      return { kind, location: destination.url, password, chosenBy, s3 };
     }
     if ((region ?? keyId ?? key) !== undefined)
       throw new MusterError('INVALID_ARGUMENT', 'the S3 options require an s3: repository');
@@ -171,7 +173,7 @@ export class Repositories {
     const nodeId = transfers.storageNode(node);
     if (kind === 'managed') {
       const account = createHash('sha256').update(volume.owner).digest('hex').slice(0, 12);
-      return { kind, location: `${volume.name}-${account}`, nodeId, password };
+      return { kind, location: `${volume.name}-${account}`, nodeId, password, chosenBy };
     }
     const { name, lending, isLent } = nodeDirectory.find(nodeId);
     const [share] = shareNamesAround(lending?.rules ?? {}, destination.path);
@@ -181,7 +183,6 @@ export class Repositories {
     const refusal = userRefusal(lending?.rules ?? {}, destination.path, account);
     if (refusal !== null) throw new MusterError('PERMISSION_DENIED', refusal);
     const command = missingShare(lending?.rules ?? {}, mount);
-    const chosenBy = { ...ownedBy(caller.principal), createdAt: this.#deps.clock.wallNow() };
     const isApproved =
       command !== undefined && !isLent && this.#deps.access.may(caller, 'workload.usePrivileges');
     if (command !== undefined && !isApproved)
@@ -233,24 +234,14 @@ export class Repositories {
 
   #opened(repository: RepositoryRef): Repository {
     const { kind, location, password, s3, chosenBy, share, isApproved, mustExist } = repository;
-    const { secrets, granted, access, identities } = this.#deps;
-    const approver =
-      isApproved &&
-      chosenBy &&
-      access.ownerOf(chosenBy, identities.lastingRoleOf(chosenBy) ?? 'submitter');
-    if (approver && !access.may(approver, 'workload.usePrivileges'))
-      throw new MusterError(
-        'PERMISSION_DENIED',
-        `${chosenBy.owner} may no longer use ${location}`,
-        {
-          details: 'an admin must name the repository again, with --password-secret',
-        },
-      );
+    const { secrets, granted } = this.#deps;
+    requireCurrentRights(this.#deps, repository);
     const named = { source: location, writable: true, share };
     // A grant on the share's name no longer covers the repository once that name has moved.
     const isMoved = granted.misnamedShare(named, repository.nodeId) !== undefined;
     const mount = isMoved ? { ...named, share: undefined } : named;
-    const refusal = chosenBy && granted.hostPathRefusal(chosenBy, { command: [] }, mount);
+    const refusal =
+      kind === 'directory' && granted.hostPathRefusal(chosenBy, { command: [] }, mount);
     if (refusal) throw refusal;
     const open = ({ name, createdAt }: SecretRef) => {
       // Compare the creation time, because another user could have created a new secret with the same
@@ -268,7 +259,7 @@ export class Repositories {
       password: open(password),
       ...keys,
       ...region,
-      ...(chosenBy && { user: granted.shareUserOf(chosenBy, { command: [] }, mount) }),
+      ...(kind === 'directory' && { user: granted.shareUserOf(chosenBy, { command: [] }, mount) }),
       ...(isApproved && { is_approved: true }),
       ...(mustExist && kind === 'directory' && { must_exist: true }),
     };

@@ -28,8 +28,12 @@ test('a scheduled backup becomes stale when it is overdue, and stays failed unti
     },
     kind: 'volume',
     ...{ owners: [], exclude: [], live: [], pauseMsMax: 5000 },
-    reader: { owner: 'ann', ownerId: 'ann/0', createdAt: 0 },
-    repository: { kind: 'managed', location: 'data', password: { name: 'P', createdAt: 0 } },
+    repository: {
+      kind: 'managed',
+      location: 'data',
+      password: { name: 'P', createdAt: 0 },
+      chosenBy: { owner: 'ann', ownerId: 'ann/0', createdAt: 0 },
+    },
     schedule: { cron: '0 3 * * *', zone: 'UTC' },
   };
   const states = (at: BackupRecord) =>

@@ -48,8 +48,8 @@ export interface RepositoryRef {
   readonly nodeId?: string;
   /** The account that a share with `--user` must admit. */
   readonly account?: string;
-  /** The caller who chose a repository in a directory, and must still have access to it. */
-  readonly chosenBy?: Owned;
+  /** The caller who chose the repository. Every use of it has only their current rights. */
+  readonly chosenBy: Owned;
   /** The directory needs no share, because an admin chose it on a managed machine. */
   readonly isApproved?: boolean;
   /** A backup has succeeded. If the directory is now missing or empty, its disk may be unmounted. */
@@ -79,8 +79,6 @@ export function optionsOf({ password, s3 }: RepositoryRef) {
 export interface BackupRecord extends Owned, Anchor {
   /** See `ReplicationRecord.owners`. The record itself has the owner of its anchor. */
   readonly owners: readonly string[];
-  /** The caller who saved the settings. Each backup has only the specs and secrets that they may read. */
-  readonly reader: Owned;
   /** See `selectParts`. */
   readonly exclude: readonly string[];
   readonly live: readonly string[];
