@@ -35,6 +35,7 @@ import {
   snapshotPaths,
   type VolumeJob,
 } from './model/jobs.ts';
+import { runPreCommand } from './pre-command.ts';
 import restoreScript from './restore.sh' with { type: 'text' };
 import type { VolumeDirectories } from './volumes.ts';
 
@@ -149,7 +150,7 @@ export class SandboxedVolumeJobs implements VolumeJobs {
     place: string,
     identity: ShareIdentity | undefined,
   ) {
-    const { volumes, driver } = this.#deps;
+    const { volumes } = this.#deps;
     const reading = { ...streams, input: undefined };
     if ('id' in job) {
       using _ =
@@ -190,13 +191,8 @@ export class SandboxedVolumeJobs implements VolumeJobs {
         using _ = streams.meter?.watchDisk(dirname(volumes.path));
         return await volumes.replace(job.name, place, (directory) => unpack(directory, streams));
       }
-      case 'exec': {
-        const key = { taskId: job.task_id, attempt: job.attempt };
-        const timeoutMs = driverLimits.preBackupCommandMsMax;
-        const details = await driver.check(key, ['sh', '-c', job.command], timeoutMs);
-        if (details === null) return;
-        throw new MusterError('CONFLICT', 'the pre-backup command failed', { details });
-      }
+      case 'exec':
+        return await runPreCommand(this.#deps, job, streams.signal);
       default:
         return await this.#runRestic(job, streams, place, identity);
     }
