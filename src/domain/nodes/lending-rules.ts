@@ -104,6 +104,11 @@ export const ruleFields = {
   no_locks_directories: directoryList(
     'those of `writable_directories` in which writers may run together even if locks are unreliable',
   ),
+  directory_inodes: Type.Record(HostPath, Type.String({ maxLength: 64 }), {
+    additionalProperties: false,
+    maxProperties: clusterLimits.sharedDirectoriesMax,
+    description: 'identifies each of `writable_directories`, so that a substitute is detected',
+  }),
   named_directories: Type.Record(Type.String({ pattern: shareNamePattern }), HostPath, {
     additionalProperties: false,
     maxProperties: clusterLimits.sharedDirectoriesMax,
@@ -150,6 +155,7 @@ export const LendingRules = Type.Object({
   open_directories: Type.Optional(ruleFields.open_directories),
   single_writer_directories: Type.Optional(ruleFields.single_writer_directories),
   no_locks_directories: Type.Optional(ruleFields.no_locks_directories),
+  directory_inodes: Type.Optional(ruleFields.directory_inodes),
   named_directories: Type.Optional(ruleFields.named_directories),
   served_directories: Type.Optional(ruleFields.served_directories),
   sleep_after_ms: Type.Optional(ruleFields.sleep_after_ms),

@@ -23,6 +23,8 @@ export const ShareIdentity = Type.Object({
   kind: Type.Enum(['reader', 'writer', 'home', 'admin']),
   /** The share at which lookups start. */
   directory: Type.String(),
+  /** The `PathFacts.inode` that the share must have, if another account could replace it. */
+  inode: Type.Optional(Type.String()),
   uid: Type.Integer(),
   /** The group of new files. */
   gid: Type.Integer(),

@@ -11,6 +11,8 @@ export interface Shares {
   readonly single_writer_directories?: readonly string[];
   /** Those of `writable_directories` in which writers may run together even if locks are unreliable. */
   readonly no_locks_directories?: readonly string[];
+  /** Each of `writable_directories` → its `PathFacts.inode` when it was shared. */
+  readonly directory_inodes?: Readonly<Record<string, string>>;
   /** Name of a shared file system → its entry in `directories`. */
   readonly named_directories?: Readonly<Record<string, string>>;
   /** Those of `directories` that other nodes can mount by name. */
@@ -46,6 +48,8 @@ export interface PathFacts {
   readonly needs_bindfs: boolean;
   /** Whether root owns the directory, and the work of non-admins could not write to it. */
   readonly needs_owner?: boolean;
+  /** Distinguishes a directory from any other that later has its path. */
+  readonly inode?: string;
   /** What would restrict `--serve`. Absent unless it is a directory. */
   readonly serving?: Pick<Serving, 'obstacle' | 'inner_mount'>;
 }

@@ -1,6 +1,6 @@
 /** Looks up the identity of work in a share, and applies it to subprocesses and to ID-mapped mounts. */
-import { fstatSync } from 'node:fs';
-import { relative } from 'node:path';
+import { type BigIntStats, fstatSync, statSync } from 'node:fs';
+import { dirname, relative } from 'node:path';
 import {
   grantedShareOf,
   isWritableOnlyByRoot,
@@ -19,6 +19,8 @@ import { serviceUids } from '../../lib/system/service-users.ts';
 import { rootIdOfRange } from '../runtimes/runc/model/id-ranges.ts';
 import { run } from './mount-stage.ts';
 
+const stickyBit = 0o1000;
+
 /** @param path A real path in one of the shares. */
 export async function identityIn(
   shares: Shares,
@@ -28,7 +30,8 @@ export async function identityIn(
 ): Promise<ShareIdentity> {
   const directory = grantedShareOf(shares, path, user);
   if (directory === undefined) return readerOf(innermostShareOf(shares, path) ?? path);
-  const { uid, gid } = statOf(directory);
+  using opened = openWithoutLinks(directory);
+  const { uid, gid } = fstatSync(opened.fd);
   const account = uid === 0 ? undefined : await accountOf(uid);
   // The home may be on an unresponsive file server, so it is resolved only where it matters.
   if (account && shares.served_directories?.[directory]?.users)
@@ -36,7 +39,36 @@ export async function identityIn(
       () => '',
     );
   const owned = { directory, uid, gid, account };
-  return writerIdentityOf(shares, owned, { isAdmin: user?.is_admin ?? false, isLent });
+  const identity = writerIdentityOf(shares, owned, { isAdmin: user?.is_admin ?? false, isLent });
+  const inode = shares.directory_inodes?.[directory];
+  if (!inode || !isConfined(identity) || !othersCanReplace(directory, uid)) return identity;
+  assertSameShare({ directory, inode }, opened.fd);
+  return { ...identity, inode };
+}
+
+/** See `PathFacts.inode`. */
+export const inodeAt = (path: string): string => inodeText(statSync(path, { bigint: true }));
+
+/** Includes the time of creation, because file systems reuse inode numbers. */
+const inodeText = ({ ino, birthtimeNs }: BigIntStats) => `${ino}-${birthtimeNs}`;
+
+/** Whether an account other than root and the owner can rename the directory or one above it. */
+function othersCanReplace(directory: string, ownerUid: number): boolean {
+  if (directory === '/') return false;
+  const { uid, mode } = statSync(dirname(directory));
+  const isOpen = (mode & 0o022) !== 0 && (mode & stickyBit) === 0;
+  return isOpen || ![0, ownerUid].includes(uid) || othersCanReplace(dirname(directory), ownerUid);
+}
+
+/** Throws if the open share is a substitute, whose owner's private files the work could then read. */
+export function assertSameShare(
+  { directory, inode }: Pick<ShareIdentity, 'directory' | 'inode'>,
+  fd: number,
+): void {
+  if (inode === undefined || inode === inodeText(fstatSync(fd, { bigint: true }))) return;
+  throw new MusterError('PERMISSION_DENIED', `${directory} has been replaced since it was shared`, {
+    details: 'if the new directory is the right one, an admin can repeat its muster shares create',
+  });
 }
 
 export function readerOf(directory: string): ShareIdentity {
@@ -99,6 +131,7 @@ export async function assertReachable(identity: ShareIdentity, path: string, fd:
   if (!isConfined(identity)) return;
   const { kind, directory, uid, gid } = identity;
   using share = openWithoutLinks(directory);
+  assertSameShare(identity, share.fd);
   const inside = `${relative(directory, path)}${fstatSync(fd).isDirectory() ? '/.' : ''}`;
   const isSame = ['test', `/proc/self/fd/3/${inside}`, '-ef', '/proc/self/fd/4'];
   if ((await run([...setprivTo(identity), '--', ...isSame], share.fd, fd)) === undefined) return;

@@ -2,11 +2,23 @@
 import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { chmod, chown, mkdir, mkdtemp, realpath, rm, symlink, writeFile } from 'node:fs/promises';
+import {
+  chmod,
+  chown,
+  mkdir,
+  mkdtemp,
+  realpath,
+  rename,
+  rm,
+  symlink,
+  writeFile,
+} from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
+import { openSharedPath } from '../../../execution/mounts/bind-mounts.ts';
 import { adminOf, readerOf } from '../../../execution/mounts/share-identity.ts';
+import { withShareChange } from './model/share-changes.ts';
 import { HostDirectories } from './shared-directories.ts';
 
 let root = '';
@@ -196,4 +208,27 @@ test('a project does not get a directory that contains the socket of an engine',
       details: /socket of a container engine/,
     },
   );
+});
+
+test('a grantee gets no directory that another account has put in the place of a share', async () => {
+  const [parent, share, other] = [at('team'), at('team/results'), at('team/private')];
+  for (const path of [share, other]) {
+    await mkdir(path, { recursive: true });
+    await chown(path, 1234, 1234);
+  }
+  await chmod(parent, 0o775);
+  const create = () => withShareChange({}, { share: { path: share, write: true } }, directories);
+  const user = { is_admin: false, grants: [share] };
+  const mount = { source: share, writable: true, create: false, user };
+  const shares = await create();
+  const { identity } = await directories.find(mount, shares, false);
+  assert.ok(identity);
+
+  await rename(other, share);
+  await assert.rejects(directories.find(mount, shares, false), /has been replaced/);
+  await assert.rejects(openSharedPath(share, { identity }), /has been replaced/);
+  await directories.find(mount, await create(), false);
+  // Only root can replace it now, for example with a copy on a new disk.
+  await chmod(parent, 0o755);
+  await directories.find(mount, shares, false);
 });

@@ -20,7 +20,12 @@ import {
 } from '../../../domain/nodes/shares.ts';
 import { syntaxProblem } from '../../../domain/tasks/mount-points.ts';
 import { servingFacts } from '../../../execution/mounts/nfs/support.ts';
-import { adminOf, identityIn, takeFromRoot } from '../../../execution/mounts/share-identity.ts';
+import {
+  adminOf,
+  identityIn,
+  inodeAt,
+  takeFromRoot,
+} from '../../../execution/mounts/share-identity.ts';
 import { shellWords } from '../../../lib/command-text.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { readMounts } from '../../../lib/linux/mount-table.ts';
@@ -81,6 +86,7 @@ export class HostDirectories implements SharedDirectories {
       needs_bindfs: isOrdinary && (await needsBindfs(found.real)),
       ...(found.type === 'directory' && {
         serving: servingFacts(real),
+        inode: inodeAt(real),
         needs_owner: process.getuid?.() === 0 && isWritableOnlyByRoot(await stat(real)),
       }),
     };

@@ -27,7 +27,7 @@ import type { ExportedPath, ExportRequest, ExportSummary } from '../../ports.ts'
 import { openSharedPath } from '../bind-mounts.ts';
 import { relaySocketName } from '../model.ts';
 import type { PathClaims } from '../path-claims.ts';
-import { readerOf } from '../share-identity.ts';
+import { assertSameShare, readerOf } from '../share-identity.ts';
 import { hasMounts } from './client.ts';
 import {
   type EndedAttempts,
@@ -143,6 +143,7 @@ export class ExportTable {
     assertServable(request);
     using source = await openSharedPath(path, { create, writable, identity });
     using opened = openWithoutLinks(directory);
+    assertSameShare(identity, opened.fd);
     const terms = termsOf(opened, identity);
 
     using _ = await lock.take();

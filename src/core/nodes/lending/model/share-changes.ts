@@ -30,9 +30,10 @@ export async function withShareChange<Rules extends Shares>(
     needs_bindfs: needsBindfs,
     is_home: isHome,
     serving: facts,
+    inode,
   } = await directories.inspect(path);
   const isOpen = !isHome && !personalPath.test(path);
-  const shares = changedShares(rest, path, { ...share, needsBindfs, isOpen, facts });
+  const shares = changedShares(rest, path, { ...share, needsBindfs, isOpen, facts, inode });
   const { sharedDirectoriesMax: max } = clusterLimits;
   if ((shares.directories?.length ?? 0) <= max) return { ...rest, ...shares };
   throw new MusterError('INVALID_ARGUMENT', `a node can share at most ${max} directories`, {
@@ -51,6 +52,7 @@ function changedShares(
     readonly needsBindfs: boolean;
     readonly isOpen: boolean;
     readonly facts: PathFacts['serving'];
+    readonly inode: string | undefined;
   },
 ): Shares {
   const {
@@ -73,6 +75,8 @@ function changedShares(
       }
     : undefined;
   const { [path]: _serving, ...served } = before.served_directories ?? {};
+  const { [path]: _inode, ...inodes } = before.directory_inodes ?? {};
+  const inode = isWritable ? settings?.inode : undefined;
   const listWith = (paths: readonly string[] = [], isListed = false) =>
     [...paths.filter((other) => other !== path), ...(isListed ? [path] : [])].toSorted();
   const named = Object.entries(before.named_directories ?? {}).filter(
@@ -90,6 +94,9 @@ function changedShares(
     }),
     ...((serving ?? before.served_directories) && {
       served_directories: { ...served, ...(serving && { [path]: serving }) },
+    }),
+    ...((inode ?? before.directory_inodes) && {
+      directory_inodes: { ...inodes, ...(inode && { [path]: inode }) },
     }),
     named_directories: {
       ...Object.fromEntries(named),
