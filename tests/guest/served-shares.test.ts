@@ -133,14 +133,15 @@ if sys.argv[1:]: os.mkdir("held"); time.sleep(9999)`);
       });
     }
 
-    test("a grantee cannot make a setgid file with another of the owner's groups", async () => {
+    test('a grantee cannot make a setgid file', async () => {
       await runAs(
         'grantee',
         'rig',
-        'cp /bin/cat project; chmod 2755 project/cat',
+        'cp /bin/cat project; cp /bin/cat .; chmod 2755 cat project/cat',
         '--mount marked:/lab:rw',
       );
       assert.equal(await lab.nas.expect("stat -c '%a %G' /srv/marked/project/cat"), '755 team');
+      assert.equal(await lab.nas.expect('stat -c %a /srv/marked/cat'), '755');
     });
 
     test("an admin is not root, and her locks exclude a grantee's tasks", async () => {

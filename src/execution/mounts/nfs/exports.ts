@@ -160,14 +160,15 @@ export class ExportTable {
     await this.#store(id, entry);
     await this.#keepServer(entry, `${identity.kind} ${directory}`, bootId);
     const isOwnHome =
-      identity.kind !== 'writer' &&
       shares.served_directories?.[directory]?.users?.length === 1 &&
       !shares.open_directories?.includes(directory);
     return {
       id,
       subpath: relative(directory, path),
       isFile: fstatSync(source.fd).isFile(),
-      allowsSetgid: isOwnHome || (fstatSync(opened.fd).mode & S_ISGID) !== 0,
+      // A setgid program would give a grantee the directory's group outside the share.
+      allowsSetgid:
+        identity.kind !== 'writer' && (isOwnHome || (fstatSync(opened.fd).mode & S_ISGID) !== 0),
     };
   }
 
