@@ -70,6 +70,42 @@ export function capabilityName(text: string): string {
   return text.toUpperCase().replace(/^CAP_/, '');
 }
 
+/** The power over the host that each setting gives, or null if it acts only inside the container. */
+const privilegesBySetting: Readonly<
+  Record<keyof ContainerOptions, ((container: ContainerOptions) => readonly string[]) | null>
+> = {
+  privileged: ({ privileged }) => (privileged ? ['privileged'] : []),
+  cap_add: ({ cap_add = [] }) =>
+    cap_add
+      .map(capabilityName)
+      .flatMap((name) => (defaultCapabilities.includes(name) ? [] : `cap_add ${name}`)),
+  devices: ({ devices = [] }) => devices.map(({ host }) => `device ${host}`),
+  security_opt: ({ security_opt = [] }) => security_opt.map((option) => `security_opt ${option}`),
+  ulimits: ({ ulimits }) =>
+    privilegedUlimits.flatMap((name) => (ulimits?.[name]?.hard ? `ulimit ${name}` : [])),
+  host_pid: ({ host_pid }) => (host_pid ? ['host PID namespace'] : []),
+  host_ipc: ({ host_ipc }) => (host_ipc ? ['host IPC namespace'] : []),
+  host_paths: ({ host_paths = [] }) => host_paths.map(({ source }) => `host path ${source}`),
+
+  user: null,
+  group_add: null,
+  hostname: null,
+  read_only: null,
+  init: null,
+  tty: null,
+  stop_signal: null,
+  shm_bytes: null,
+  tmpfs: null,
+  cap_drop: null,
+  no_new_privileges: null,
+  sysctls: null,
+  dns: null,
+  dns_search: null,
+  dns_options: null,
+  extra_hosts: null,
+};
+const privilegeChecks = Object.values(privilegesBySetting).filter((check) => check !== null);
+
 /**
  * Lists the settings that give power over the host, such as `cap_add NET_ADMIN`. Empty if there are
  * none. Adding a default capability is not privileged, because it only undoes `cap_drop`.
@@ -86,22 +122,11 @@ export function privilegedReasons(spec: {
 }): readonly string[] {
   const { container = {} } = spec;
   const isInProject = spec.host_access && spec.host_access.project !== noProject;
-  const { cap_add = [], devices = [], security_opt = [], host_paths = [] } = container;
-  const added = cap_add.map(capabilityName).filter((name) => !defaultCapabilities.includes(name));
   return [
     // A build is privileged, because a Dockerfile runs arbitrary code in the engine, outside the task's
     // limits and network.
     ...(spec.build ? ['image build'] : []),
-    ...(container.privileged ? ['privileged'] : []),
-    ...added.map((name) => `cap_add ${name}`),
-    ...devices.map(({ host }) => `device ${host}`),
-    ...security_opt.map((option) => `security_opt ${option}`),
-    ...privilegedUlimits
-      .filter((name) => (container.ulimits?.[name]?.hard ?? 0) !== 0)
-      .map((name) => `ulimit ${name}`),
-    ...(container.host_pid ? ['host PID namespace'] : []),
-    ...(container.host_ipc ? ['host IPC namespace'] : []),
-    ...host_paths.map(({ source }) => `host path ${source}`),
+    ...privilegeChecks.flatMap((privilegesOf) => privilegesOf(container)),
     ...(spec.image !== undefined && spec.host_network && isInProject ? ['host network'] : []),
   ];
 }
