@@ -134,6 +134,8 @@ export interface UserRecord {
   readonly oidc?: OidcSubject;
   /** The user signs in with the controller's Unix account of this name, and has its `pam.*` role. */
   readonly isHostAccount?: boolean;
+  /** With PAM on, the password of this Unix account also signs the user in. It does not affect the role. */
+  readonly unixAccount?: string | undefined;
   readonly createdAt: number;
   readonly passwordChangedAt: number;
   /** The principal id of the owner in a backup, if a restore created this user in that owner's place. */

@@ -33,9 +33,8 @@ export function Users() {
   return (
     <section aria-label="Users">
       <p class="muted">
-        Users sign in at <code>/signin</code> with a name and password. Removing a user revokes
-        their sessions and API keys, but their tasks keep running. System accounts on the controller
-        can also sign in if PAM is enabled in its <code>muster.toml</code>.
+        Users sign in at <code>/signin</code> with a name and password. Unix accounts of the
+        controller can also sign in if PAM is enabled in its <code>muster.toml</code>.
       </p>
       <div class="buttons">
         <DialogButton label="Invite user" class="primary" onClosed={refreshAll}>
@@ -109,11 +108,25 @@ function columnsFor(
         </DialogButton>
       ),
     },
+    {
+      title: 'Unix account',
+      cell: (user) =>
+        user.issuer === null ? (
+          <DialogButton
+            label={sanitise(user.unix_account ?? 'Link…')}
+            class="small"
+            onClosed={onClosed}
+          >
+            {(onClose) => <LinkAccount user={user} onClose={onClose} />}
+          </DialogButton>
+        ) : (
+          sanitise(user.issuer === 'pam' ? user.name : '–')
+        ),
+    },
     { title: 'Sessions', cell: ({ sessions }) => (sessions === 0 ? '–' : count(sessions)) },
     {
       title: 'Password changed',
-      cell: ({ password_changed_at: time }) =>
-        time === null ? 'single sign-on' : ago(time, Date.now()),
+      cell: ({ password_changed_at: time }) => (time === null ? '–' : ago(time, Date.now())),
     },
     { title: 'Created', cell: (user) => new Date(user.created_at).toLocaleDateString() },
   ];
@@ -214,6 +227,39 @@ function NewUser({ onClose }: { readonly onClose: () => void }) {
       />
       <SelectField label="Role" value={role} options={roleOptions} />
       <NewPassword label="Password" value={password} />
+    </Confirm>
+  );
+}
+
+/** The dialog that links a user to a Unix account, or removes the link. */
+function LinkAccount({
+  user: { name, unix_account: linked },
+  onClose,
+}: {
+  readonly user: UserView;
+  readonly onClose: () => void;
+}) {
+  const account = useSignal(linked ?? name);
+  return (
+    <Confirm
+      title={`Unix account of ${sanitise(name)}`}
+      action="Save"
+      cancel="Cancel"
+      onClose={onClose}
+      onConfirm={() =>
+        request('POST /users/:name/unix-account', {
+          name,
+          unix_account: account.value.trim() || null,
+        })
+      }
+    >
+      <TextField
+        label="Account on the controller"
+        name="unix_account"
+        value={account}
+        required={false}
+        hint="With PAM enabled, its password also signs this user in. Leave it empty to remove the link."
+      />
     </Confirm>
   );
 }

@@ -149,6 +149,16 @@ export async function setRole(cli: Cli, [name = '', role = '']: Arguments): Prom
   await cli.showOne(userView, await cli.request('POST /users/:name/role', { name, role: input }));
 }
 
+export async function linkUser(cli: Cli, [name = '', account = name]: Arguments): Promise<void> {
+  const input = { name, unix_account: account };
+  await cli.showOne(userView, await cli.request('POST /users/:name/unix-account', input));
+}
+
+export async function unlinkUser(cli: Cli, [name = '']: Arguments): Promise<void> {
+  const input = { name, unix_account: null };
+  await cli.showOne(userView, await cli.request('POST /users/:name/unix-account', input));
+}
+
 export const setDisabled =
   (disabled: boolean) =>
   async (cli: Cli, [name = '']: Arguments): Promise<void> => {
@@ -212,6 +222,7 @@ const userView = viewOf<UserView>('name', {
   sessions: { align: 'right' },
   created_at: {},
   issuer: { title: 'single sign-on' },
+  unix_account: { title: 'Unix account', isDroppable: true },
   password_changed_at: { title: 'password changed' },
 });
 

@@ -95,6 +95,15 @@ function defineAccounts(program: MusterCommand, run: Run): void {
     ['muster users passwd alice', 'changing your own password requires the current one'],
   ]).action(run(async () => (await actions()).setPassword));
 
+  leaf(users, 'link <name> [account]', 'let a user sign in with the password of a Unix account', [
+    ['muster users link bob', 'the account bob on the controller, which needs pam.enabled'],
+    ['muster users link bob robert', 'an account with another name'],
+  ]).action(run(async () => (await actions()).linkUser));
+
+  leaf(users, 'unlink <name>', "stop accepting a user's Unix password, and end their sessions", [
+    ['muster users unlink bob', 'a password from `users passwd` still works'],
+  ]).action(run(async () => (await actions()).unlinkUser));
+
   leaf(users, 'role <name> <role>', "change a user's role, with immediate effect", [
     ['muster users role bob admin', 'guest, viewer, submitter or admin'],
     ['muster users role bob submitter', 'demoting an admin cancels their active tasks'],

@@ -171,7 +171,16 @@ export function accountsModule(
   }
 
   const userHandlers = () =>
-    userOperations({ ...later(), clock, createUser, onLimitsChanged, users, sessions, identities });
+    userOperations({
+      ...later(),
+      clock,
+      createUser,
+      onLimitsChanged,
+      users,
+      sessions,
+      identities,
+      hostAccounts: hostAccounts?.accounts,
+    });
   const module: ControllerModule = {
     async start() {
       await keys.start();

@@ -224,6 +224,7 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['POST', '/api/v1/users', 'admin', { name: 'x', role: 'viewer', password: 'x' }],
   ['POST', '/api/v1/users/none/role', 'admin', { role: 'viewer' }],
   ['POST', '/api/v1/users/none/password', 'admin', { password: 'long enough' }],
+  ['POST', '/api/v1/users/none/unix-account', 'admin', { unix_account: null }],
   ['POST', '/api/v1/users/none/disabled', 'admin', { disabled: true }],
   ['POST', '/api/v1/users/none/limits', 'admin', { weight: 2 }],
   ['DELETE', '/api/v1/users/none', 'admin'],

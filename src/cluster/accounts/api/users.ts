@@ -34,6 +34,11 @@ export const User = namedObject('User', {
   issuer: nullable(
     Type.String({ description: 'the OpenID Connect provider, or `pam`; null for other users' }),
   ),
+  unix_account: nullable(
+    Type.String({
+      description: 'the linked Unix account, whose password is accepted if PAM is on',
+    }),
+  ),
   password_changed_at: nullable(Time),
   disabled: Type.Boolean({ description: 'a disabled account cannot sign in or use its API keys' }),
   weight: Type.Number({
@@ -111,6 +116,24 @@ export const users = defineEndpoints('users', {
     },
     output: refTo(User),
     audit: ({ name: subject }) => ({ action: 'user.password', subject }),
+  }),
+  link: endpoint({
+    route: 'POST /users/:name/unix-account',
+    summary: 'Link a user to a Unix account of the controller',
+    description:
+      'The user can then also sign in with the password of that account, and keeps their role. Requires `pam.enabled`. Changing or removing a link revokes the other sessions of the user.',
+    role: 'admin',
+    input: {
+      name,
+      unix_account: nullable(
+        Type.String({ pattern: '^\\w[\\w.@-]{0,63}$', description: 'null removes the link' }),
+      ),
+    },
+    output: refTo(User),
+    audit: ({ name: subject, unix_account: account }) =>
+      account === null
+        ? { action: 'user.unlink', subject }
+        : { action: 'user.link', subject, details: account },
   }),
   setDisabled: endpoint({
     route: 'POST /users/:name/disabled',

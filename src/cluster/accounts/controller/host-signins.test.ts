@@ -59,7 +59,11 @@ test('the password of an unlisted account is never checked', async () => {
   for (const name of ['bob', 'carol', 'nobody-known', '--help', 'ALICE']) {
     const refused = signins.verify(name, 'right', '192.0.2.7');
     clock.advance(3000);
-    assert.deepEqual(await refused, { kind: 'refused', user: null, reason: null });
+    assert.deepEqual(await refused, {
+      kind: 'refused',
+      user: null,
+      cause: 'no user has this name, and no pam.* setting gives it a role',
+    });
   }
   assert.deepEqual(attempts, []);
 });

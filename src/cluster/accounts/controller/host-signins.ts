@@ -5,7 +5,7 @@
 import { type ApiRole, apiRoles, isUserName } from '../../../domain/roles.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { type Config, listOf } from '../../../platform/config/model/config.ts';
-import type { HostAccounts } from '../ports.ts';
+import type { HostAccounts, HostAuthResult } from '../ports.ts';
 
 /** Interval at which the groups of signed-in accounts are checked again. */
 const refreshIntervalMs = 60_000;
@@ -38,8 +38,15 @@ export function hostRoles(config: Config): HostRoles {
 
 export type HostSignin =
   | { readonly kind: 'good'; readonly user: string }
-  /** `user` is null if the name is not an account that is allowed to sign in. */
-  | { readonly kind: 'refused'; readonly user: string | null; readonly reason: string | null };
+  | {
+      readonly kind: 'refused';
+      /** Null if the name is not an account that is allowed to sign in. */
+      readonly user: string | null;
+      /** For the audit log. */
+      readonly cause: string;
+      /** For a client that supplied the correct password. */
+      readonly reason?: string;
+    };
 
 /** Authenticates host accounts, and tracks the roles of their users. */
 export class HostSignins {
@@ -76,26 +83,37 @@ export class HostSignins {
    * that have a role are passed to PAM, so an attacker cannot guess the passwords of other accounts
    * or lock them out. Rejects with UNAVAILABLE, TIMEOUT or RESOURCE_EXHAUSTED.
    */
-  async verify(name: string, password: string, source: string): Promise<HostSignin> {
+  verify(name: string, password: string, source: string): Promise<HostSignin> {
+    return this.#withFailureDelay(async () => {
+      const role = await this.#lookUpRole(name);
+      if (role === undefined) return { kind: 'refused', user: null, cause: noRoleCause };
+      const signin = signinOf(name, await this.#deps.accounts.verify(name, password, source));
+      if (signin.kind === 'good') {
+        await this.#deps.admit(name, role, source);
+        await this.#setRole(name, role);
+      }
+      return signin;
+    });
+  }
+
+  /** Like `verify`, for a user who is linked to an account. The `pam.*` roles do not apply. */
+  verifyLinked(
+    user: string,
+    account: string,
+    password: string,
+    source: string,
+  ): Promise<HostSignin> {
+    return this.#withFailureDelay(async () =>
+      signinOf(user, await this.#deps.accounts.verify(account, password, source)),
+    );
+  }
+
+  async #withFailureDelay(verify: () => Promise<HostSignin>): Promise<HostSignin> {
     const failureDelay = this.#pause(failureDelayMs);
-    const signin = await this.#verify(name, password, source);
+    const signin = await verify();
     if (signin.kind === 'good') failureDelay.cancel();
     else await failureDelay.elapsed;
     return signin;
-  }
-
-  async #verify(name: string, password: string, source: string): Promise<HostSignin> {
-    const { accounts } = this.#deps;
-    const role = await this.#lookUpRole(name);
-    if (role === undefined) return { kind: 'refused', user: null, reason: null };
-    const verdict = await accounts.verify(name, password, source);
-    if (verdict.kind !== 'good') {
-      const reason = verdict.kind === 'unusable' ? verdict.reason : null;
-      return { kind: 'refused', user: name, reason };
-    }
-    await this.#deps.admit(name, role, source);
-    await this.#setRole(name, role);
-    return { kind: 'good', user: name };
   }
 
   /** Whether a host account of this name may sign in. */
@@ -146,6 +164,14 @@ export class HostSignins {
     const { promise, resolve } = Promise.withResolvers<void>();
     return { elapsed: promise, cancel: this.#deps.clock.after(delayMs, resolve) };
   }
+}
+
+const noRoleCause = 'no user has this name, and no pam.* setting gives it a role';
+
+function signinOf(user: string, result: HostAuthResult): HostSignin {
+  if (result.kind === 'good') return { kind: 'good', user };
+  if (result.kind === 'wrong') return { kind: 'refused', user, cause: 'PAM rejected the password' };
+  return { kind: 'refused', user, cause: result.reason, reason: result.reason };
 }
 
 /** The host accounts that have each role: account names, and groups as `@group`. */

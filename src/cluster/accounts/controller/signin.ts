@@ -1,5 +1,5 @@
 /** Sign-in of browsers and devices, with a password or a sign-in link. */
-import type { Creator } from '../../../domain/roles.ts';
+import type { Creator, UserRecord } from '../../../domain/roles.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Caller, CredentialKind } from '../../../platform/http/api/caller.ts';
 import type { LoginView } from '../api/logins.ts';
@@ -109,20 +109,31 @@ export class SigninOperations {
     if (signin.kind === 'good') return signin.user;
     // Write the name to the audit log only if the account exists: an unknown name may be a
     // password typed into the wrong field.
-    await this.#deps.audit.denied(caller, { action, subject: signin.user ?? 'an unknown user' });
+    await this.#deps.audit.denied(caller, {
+      action,
+      subject: signin.user ?? 'an unknown user',
+      details: signin.cause,
+    });
     throw refused(signin.reason);
   }
 
-  /** Checks a password. A Unix account never signs in as a user that PAM did not create. */
-  async #verify(caller: Caller, { name, password }: Password): Promise<HostSignin> {
+  /** Checks a password. An equal name alone never lets a Unix account sign in as an existing user. */
+  async #verify({ source }: Caller, { name, password }: Password): Promise<HostSignin> {
     const { users, hostSignins } = this.#deps;
-    const known = users.find(name);
+    const known = users.find(name) ?? users.findByUnixAccount(name);
     if (hostSignins && (known === undefined || (known.isHostAccount && !known.disabled))) {
-      return await hostSignins.verify(name, password, caller.source);
+      return await hostSignins.verify(name, password, source);
     }
-    const isValid = (await users.verify(name, password)) !== undefined;
-    if (isValid) return { kind: 'good', user: name };
-    return { kind: 'refused', user: known ? name : null, reason: null };
+    const verified = await users.verify(known?.name ?? name, password);
+    if (verified) return { kind: 'good', user: verified.name };
+    if (known === undefined) return { kind: 'refused', user: null, cause: 'no user has this name' };
+    const refusal = (cause: string) => ({ kind: 'refused', user: known.name, cause }) as const;
+    if (!hostSignins || known.unixAccount === undefined || known.disabled)
+      return refusal(causeOf(known, hostSignins !== null));
+    const signin = await hostSignins.verifyLinked(known.name, known.unixAccount, password, source);
+    return users.find(known.name) === known
+      ? signin
+      : refusal('the user changed during the sign-in');
   }
 
   /**
@@ -138,13 +149,23 @@ export class SigninOperations {
 
 const begin = { action: 'session.begin' } as const;
 
+/** Explains to an admin why a password that PAM has not checked was rejected. */
+function causeOf(user: UserRecord, isPamOn: boolean): string {
+  if (user.disabled) return 'the user is disabled';
+  if (user.oidc) return 'the user signs in through single sign-on';
+  const cause = user.password ? 'incorrect password' : 'the user has set no password';
+  if (isPamOn) return `${cause}; to accept a Unix password, run: muster users link ${user.name}`;
+  return user.isHostAccount || user.unixAccount ? `${cause}, and pam.enabled is off` : cause;
+}
+
 /**
  * Builds the error for a rejected sign-in.
- * @param reason Why the account cannot be used, or null for the generic error. Only a client that
+ * @param reason Why the account cannot be used, or undefined for the generic error. Only a client that
  *   supplied the correct password may see a reason.
  */
-function refused(reason: string | null): MusterError {
-  if (reason === null) return new MusterError('UNAUTHENTICATED', 'incorrect user name or password');
+function refused(reason: string | undefined): MusterError {
+  if (reason === undefined)
+    return new MusterError('UNAUTHENTICATED', 'incorrect user name or password');
   return new MusterError('UNAUTHENTICATED', 'this account cannot sign in', { details: reason });
 }
 

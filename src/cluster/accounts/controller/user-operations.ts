@@ -9,6 +9,7 @@ import { creatorOfCaller, userOf } from '../../../platform/http/api/caller.ts';
 import type { Operations } from '../../../platform/http/api/endpoint.ts';
 import type { AuditedCommit } from '../../../platform/store/controller/collection.ts';
 import type { users as endpoints, UserView } from '../api/users.ts';
+import type { HostAccounts } from '../ports.ts';
 import type { Identities } from './identities.ts';
 import type { Sessions } from './sessions.ts';
 import { type NewUser, type Users } from './users.ts';
@@ -27,6 +28,8 @@ export interface UserDeps {
   readonly users: Users;
   readonly sessions: Sessions;
   readonly identities: Identities;
+  /** Undefined unless PAM is on. */
+  readonly hostAccounts: HostAccounts | undefined;
   /** Called after the scheduling limits of an account may have changed. */
   readonly onLimitsChanged: () => void;
   /** Never rejects. */
@@ -66,6 +69,7 @@ export function userOperations({
   users,
   sessions,
   identities,
+  hostAccounts,
   onLimitsChanged,
   onUserRemoved,
 }: UserDeps): Operations<typeof endpoints, Call> {
@@ -76,6 +80,11 @@ export function userOperations({
       suggestion: 'first appoint another: muster users role NAME admin',
     });
   };
+  const revokeOtherSessions = (name: string, { principal }: Call['caller']) =>
+    sessions.revokeCreatedBy(
+      { kind: 'user', id: name },
+      principal.kind === 'session' ? principal.sessionId : undefined,
+    );
   return {
     list: () => users.list().map(viewOf),
     create: async (fields, { commit }) => viewOf(await createUser(fields, commit)),
@@ -96,15 +105,30 @@ export function userOperations({
       if (isSelf && (await users.verify(name, current)) === undefined) {
         throw new MusterError('UNAUTHENTICATED', 'the current password is incorrect');
       }
-      const { principal } = caller;
-      const currentSessionId = principal.kind === 'session' ? principal.sessionId : undefined;
-      const revocations = () =>
-        sessions.revokeCreatedBy({ kind: 'user', id: name }, currentSessionId);
+      const revocations = () => revokeOtherSessions(name, caller);
       const ownLoginId = isSelf
         ? users.get(name).passwordLoginId
         : identities.passwordLoginOf(creatorOfCaller(caller), clock.wallNow());
       const loginId = userOf(caller) === name ? ownLoginId : undefined;
       return viewOf(await users.setPassword(name, password, commit.with(revocations), loginId));
+    },
+    async link({ name, unix_account: account }, { caller, commit }) {
+      rejectExternal(users.get(name), 'password');
+      if (account !== null) await requireUnixAccount(hostAccounts, account);
+      const holder = account === null ? undefined : users.findByUnixAccount(account);
+      if (holder && holder.name !== name) {
+        throw new MusterError(
+          'CONFLICT',
+          `the Unix account ${account} signs in as ${holder.name}`,
+          {
+            suggestion: `first run: muster users ${holder.isHostAccount ? 'remove' : 'unlink'} ${holder.name}`,
+          },
+        );
+      }
+      const { unixAccount: former = account } = users.get(name);
+      const revocations = () => (former === account ? [] : revokeOtherSessions(name, caller));
+      const fields = { unixAccount: account ?? undefined };
+      return viewOf(await users.change(name, fields, commit.with(revocations)));
     },
     /**
      * Disabling keeps the account, revokes its sessions and sign-in links, and suspends its keys
@@ -162,6 +186,19 @@ export function userOperations({
   };
 }
 
+async function requireUnixAccount(accounts: HostAccounts | undefined, name: string): Promise<void> {
+  if (accounts === undefined) {
+    throw new MusterError('CONFLICT', 'sign-in with Unix accounts is off', {
+      suggestion:
+        'set pam.enabled = "on" in the controller’s muster.toml, and run: muster system restart',
+    });
+  }
+  if ((await accounts.groupsOf(name)) !== undefined) return;
+  throw new MusterError('NOT_FOUND', `the controller has no Unix account ${name}`, {
+    suggestion: 'check the name, or create the account there',
+  });
+}
+
 function rejectExternal(user: UserRecord | undefined, what: 'role' | 'password'): void {
   const isRole = what === 'role';
   if (user?.isHostAccount) {
@@ -188,6 +225,7 @@ function userView(user: UserRecord, sessions: Sessions): UserView {
     role,
     created_at: isoTime(createdAt),
     issuer: user.isHostAccount ? 'pam' : (user.oidc?.issuer ?? null),
+    unix_account: user.unixAccount ?? null,
     password_changed_at: user.password ? isoTime(passwordChangedAt) : null,
     disabled,
     weight,

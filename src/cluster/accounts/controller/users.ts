@@ -67,6 +67,12 @@ export class Users {
     return this.#records.get(name);
   }
 
+  findByUnixAccount(account: string): UserRecord | undefined {
+    return this.list().find(
+      (user) => (user.isHostAccount ? user.name : user.unixAccount) === account,
+    );
+  }
+
   findBySubject({ issuer, subject }: OidcSubject): UserRecord | undefined {
     return this.list().find(({ oidc }) => oidc?.issuer === issuer && oidc.subject === subject);
   }
@@ -159,6 +165,7 @@ export class Users {
         UserRecord,
         | 'role'
         | 'disabled'
+        | 'unixAccount'
         | 'weight'
         | 'maxRunning'
         | 'maxCpus'

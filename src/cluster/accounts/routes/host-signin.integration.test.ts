@@ -64,6 +64,10 @@ test('a host account signs in through PAM and gets the configured role', async (
   );
 });
 
+test('the creator of the cluster is linked to her Unix account', () => {
+  assert.equal(cluster.modules.accounts.users.findByUnixAccount('owner')?.role, 'admin');
+});
+
 test('the password of a host account cannot be changed through the API', async () => {
   const headers = { origin: `https://127.0.0.1:${cluster.apiServer.port}` };
   const cookie = cookieOf(await signIn('the host password'));
@@ -81,6 +85,7 @@ test('failed sign-ins are audited without passwords or unknown names', async () 
   assert.equal(wrong.json['message'], unknown.json['message']);
   const lines = JSON.stringify(await audited());
   assert.match(lines, new RegExp(`"subject":"${username}","source":"127.0.0.1","result":"denied"`));
+  assert.match(lines, /PAM rejected the password/);
   assert.doesNotMatch(lines, /mallory|wrong password|host password/);
 });
 
@@ -97,6 +102,29 @@ test('a host account cannot take over another user of the same name', async () =
   const identity = (await client.call('GET', '/api/v1/session', withCookie)).json
     .data as IdentityView;
   assert.deepEqual([identity.user, identity.role], [username, 'viewer']);
+});
+
+test('a linked user signs in with the Unix password, and keeps the role', async () => {
+  const link = async (name: string, account: string | null) =>
+    (
+      await local.call('POST', `/api/v1/users/${name}/unix-account`, {
+        json: { unix_account: account },
+      })
+    ).status;
+  assert.match(JSON.stringify(await audited()), new RegExp(`run: muster users link ${username}`));
+  assert.equal(await link(username, 'no-such-account'), 404);
+  assert.equal(await link(username, username), 200);
+  const [other = ''] = cluster.modules.accounts.users.byAge();
+  assert.equal(await link(other, username), 409);
+
+  const cookie = cookieOf(await signIn('the host password'));
+  const session = () => client.call('GET', '/api/v1/session', { cookie });
+  assert.equal((await session()).json.data.role, 'viewer');
+  assert.equal((await signIn('a password of the cluster')).status, 201);
+
+  assert.equal(await link(username, null), 200);
+  assert.equal((await session()).status, 401);
+  assert.equal((await signIn('the host password')).status, 401);
 });
 
 test('failed sign-ins of host accounts are throttled too', async () => {

@@ -313,7 +313,7 @@ test('explains why host accounts cannot sign in', () => {
   assert.match(pam({ hasService: false }), /^warning: PAM service login does not exist/);
   assert.match(
     pam({ hasAllowedAccounts: false }),
-    /^warning: no host account is allowed to sign in/,
+    /^ok: only the cluster’s creator and linked users/,
   );
   assert.match(pam({}, false), /^warning: only root/);
 });

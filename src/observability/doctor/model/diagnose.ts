@@ -310,16 +310,13 @@ function signinFinding(
     const fix = 'set pam.service in muster.toml to a file in /etc/pam.d, or create that file';
     return issue('warning', 'pam', `PAM service ${service} does not exist`, fix);
   }
-  if (!hasAllowedAccounts) {
-    const fix = 'set pam.admins, pam.submitters or pam.viewers in muster.toml';
-    return issue('warning', 'pam', 'no host account is allowed to sign in', fix);
-  }
   if (!isRoot) {
     const fix = 'run the daemon as root, or create cluster users: muster users create';
     const summary = 'only root can verify the passwords of all host accounts';
     return issue('warning', 'pam', summary, fix);
   }
-  return ok('pam', `host accounts sign in through PAM service ${service}`);
+  const who = hasAllowedAccounts ? 'host accounts' : 'only the cluster’s creator and linked users';
+  return ok('pam', `${who} sign in through PAM service ${service}`);
 }
 
 function portsFinding({ takenPorts }: MachineFacts): Finding {

@@ -36,7 +36,7 @@ export interface CreateClusterDeps {
 
 export interface NewCluster {
   readonly name: string;
-  /** The Unix account after which the first admin is named. Defaults to `admin`. */
+  /** The Unix account of the first admin, who is named after it. Without one, the name is `admin`. */
   readonly admin?: string;
   /** The cluster's DNS domain. Defaults to `muster.internal`, and cannot be changed later. */
   readonly domain?: string;
@@ -115,6 +115,7 @@ export async function createCluster(
   const admin: UserRecord = {
     name: userNameFor(options.admin ?? ''),
     role: 'admin',
+    ...(options.admin && { unixAccount: options.admin }),
     createdAt: now,
     passwordChangedAt: now,
   };
