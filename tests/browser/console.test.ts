@@ -160,7 +160,7 @@ test('shows and edits lending rules, and rejects invalid ones in the form', asyn
 test('columns and sort order are stored in the URL and apply to the CSV export', async () => {
   await page.goto(`${muster.origin}/hardware`);
   await page.getByText('Columns', { exact: true }).click();
-  await page.getByLabel('Available', { exact: true }).uncheck();
+  await page.getByLabel('NIC', { exact: true }).uncheck();
   await page.getByRole('columnheader', { name: /^Node/ }).getByRole('button').click();
   await page.waitForURL(/sort=pc/);
   assert.match(page.url(), /columns=pc%2Cstate%2Cusers/);

@@ -29,7 +29,8 @@ before(async () => {
   cluster = await testCluster();
   client = new TestClient(cluster.apiServer);
   const rig = await cluster.join('rig');
-  const gpus = [gpuOf(0), gpuOf(1)];
+  const pcie = { max: '4.0 x 16', current: '1.0 x 4', bottleneck: '3.0 x 4', limited_by: 'slot' };
+  const gpus = [gpuOf(0), { ...gpuOf(1), pcie }];
   const worker = new TestWorker(cluster, rig, {
     // Long enough that the node stays online for the whole test run.
     heartbeat_ms: 600_000,
@@ -72,13 +73,13 @@ test('the overview shows capacity, problems, GPU users and the workloads of each
   await rig.getByRole('link', { name: 'train llama' }).waitFor();
 });
 
-test('/fleet redirects to the Hardware tab, which shows free capacity and GPU users', async () => {
+test('/fleet redirects to the Hardware tab, which shows GPU users and bottlenecks', async () => {
   await page.goto(`${origin()}/fleet`);
   await page.waitForURL(/\/hardware$/);
   const rows = page.getByRole('table', { name: 'Hardware' }).getByRole('row', { name: /4090/ });
   await rows.getByRole('link', { name: /^train llama \(key:submitter/ }).waitFor();
   await rows.getByText('free', { exact: true }).waitFor();
-  await rows.getByText('6 CPUs, 30 GiB, 1 GPU').first().waitFor();
+  await rows.getByText('3.0 x 4').getByRole('img', { name: 'Bottleneck' }).waitFor();
   await rows.getByText('clock drift 12 s').first().waitFor();
   await page.getByLabel(/^Filter/).fill('users:llama');
   await rows.getByText('free', { exact: true }).waitFor({ state: 'detached' });
@@ -96,6 +97,7 @@ test('on a phone, each node is a card with one line per GPU', async () => {
   const rig = card.filter({ hasText: 'rig' });
   await rig.getByRole('link', { name: /^train llama/ }).waitFor();
   assert.equal(await rig.count(), 1);
+  await rig.getByText('6 CPUs, 30 GiB, 1 GPU').waitFor();
   assert.equal(await rig.getByText('GeForce RTX 4090').count(), 2);
   assert.equal(await page.evaluate('document.documentElement.scrollWidth'), 390);
   await rig.getByRole('link', { name: 'rig' }).click();

@@ -47,6 +47,7 @@ const definitions: readonly ServerColumn<HardwareRow, typeof nodeListColumns.har
     tooltip:
       'CPUs, memory and GPUs that are free for new tasks. To filter by free CPUs, use room>4.',
     isGroupLevel: true,
+    isHiddenByDefault: true,
     cell: ({ node }) => freeCapacityText(node),
   },
   {
@@ -94,6 +95,7 @@ const definitions: readonly ServerColumn<HardwareRow, typeof nodeListColumns.har
     tooltip: 'Used and total system memory. To filter, use memory>8g.',
     isNumber: true,
     isGroupLevel: true,
+    isHiddenByDefault: true,
     cell: ({ node }) => memoryText({ node, gpu: null }),
     share: ({ node }) => node.memory_usage,
   },
@@ -144,14 +146,16 @@ const definitions: readonly ServerColumn<HardwareRow, typeof nodeListColumns.har
     tooltip: 'Usage across all CPUs of the node.',
     isNumber: true,
     isGroupLevel: true,
+    isHiddenByDefault: true,
     cell: ({ node }) => integer(node.cpu_usage),
     share: ({ node }) => node.cpu_usage,
   },
   {
     key: 'bottleneck',
-    title: 'PCIe bottleneck',
-    tooltip: 'PCIe generation and lane count of the slowest link between the GPU and the CPU.',
-    isHiddenByDefault: true,
+    title: 'PCIe',
+    tooltip:
+      'PCIe generation and lane count of the slowest link between the GPU and the CPU. Marked if the GPU supports more.',
+    cell: ({ gpu }) => <PcieLink gpu={gpu} />,
   },
   {
     key: 'nic',
@@ -159,27 +163,24 @@ const definitions: readonly ServerColumn<HardwareRow, typeof nodeListColumns.har
     tooltip:
       'Negotiated network link speed. Red at 1 Gbit/s or less, yellow below the adapter’s maximum.',
     isNumber: true,
-    isHiddenByDefault: true,
     isGroupLevel: true,
     cell: ({ node }) => linkSpeed(node.nic_mbps),
     level: ({ node }) => linkLevel(node.nic_mbps, node.nic_max_mbps),
   },
   {
     key: 'drift',
-    title: 'Clock drift (s)',
+    title: 'Drift s',
     tooltip: 'Offset of the node’s clock from the time servers. Red above 5 s.',
     isNumber: true,
-    isHiddenByDefault: true,
     isGroupLevel: true,
     cell: ({ node }) => drift(node.clock_drift_s),
     level: ({ node }) => driftLevel(node.clock_drift_s),
   },
   {
     key: 'io',
-    title: 'Muster traffic (kbit/s)',
+    title: 'I/O kbit/s',
     tooltip: 'Estimated network traffic of Muster itself on this node.',
     isNumber: true,
-    isHiddenByDefault: true,
     isGroupLevel: true,
     cell: ({ node }) => kilobits(node.muster_network_bytes_per_s),
   },
@@ -241,6 +242,16 @@ export function NodeStateWithWarnings({ node }: Pick<HardwareRow, 'node'>) {
         </span>
       ))}
     </>
+  );
+}
+
+function PcieLink({ gpu }: Pick<HardwareRow, 'gpu'>) {
+  const link = sanitise(gpu?.bottleneck ?? '–');
+  if (!gpu?.is_pcie_limited) return <>{link}</>;
+  return (
+    <span class="warning" title="The slot or a bridge is slower than this GPU.">
+      <TriangleAlert role="img" aria-label="Bottleneck" /> {link}
+    </span>
   );
 }
 

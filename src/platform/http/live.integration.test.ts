@@ -68,6 +68,7 @@ test('a stream starts with a snapshot of rounded values and continues with chang
       state: 'ok',
       vendor: null,
       bottleneck: null,
+      is_pcie_limited: false,
       memory_total_bytes: 24 * 2 ** 30,
       memory_used_bytes: 2 ** 30,
       utilization: 42,

@@ -28,6 +28,7 @@ const InventoryGpu = Type.Object({
   bottleneck: nullable(
     Type.String({ description: 'slowest PCIe link on the path, e.g. `3.0 x 4`' }),
   ),
+  is_pcie_limited: Type.Boolean({ description: 'whether the GPU supports more than that link' }),
   memory_total_bytes: nullable(Type.Integer()),
   memory_used_bytes: nullable(Type.Integer({ description: 'rounded to 16 MiB' })),
   utilization: nullable(Type.Integer({ description: 'percent' })),
@@ -115,6 +116,7 @@ export function gpuView(gpu: Gpu, holders: readonly GpuUserView[]): InventoryGpu
     uuid: uuid ?? null,
     state,
     bottleneck: pcie?.bottleneck ?? null,
+    is_pcie_limited: pcie?.limited_by !== undefined,
     memory_total_bytes: gpu.memory_total_bytes ?? null,
     memory_used_bytes: roundToStep(gpu.memory_used_bytes, memoryStepBytes),
     utilization: roundToStep(gpu.utilization, 1),
