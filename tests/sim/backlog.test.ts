@@ -1,7 +1,7 @@
 /** Simulates a database on a node whose other CPUs are always taken, with more jobs in the queue. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { rolledBack, withNewVersion } from '../../src/apps/services/model/service.ts';
+import { withNewVersion } from '../../src/apps/services/model/service.ts';
 import { serviceRecord } from '../../src/apps/services/testing.ts';
 import type { TaskSpec } from '../../src/domain/tasks/spec.ts';
 import { defaultTiming as timing } from '../../src/domain/tasks/timing.ts';
@@ -68,11 +68,8 @@ function stopForBackup({ controller, running, run }: Cluster): void {
 const replacements: Readonly<Record<string, (cluster: Cluster) => void>> = {
   'a restart': (cluster) => cluster.update(),
   'a failed update': (cluster) => cluster.update({ command: lasting(1) }),
-  'the rollback of an update that is too large'(cluster) {
-    cluster.update({ resources: { cpus: 5 } });
-    cluster.run(60);
-    cluster.controller.saveService(rolledBack(cluster.service(), 'by hand', 0));
-  },
+  'a failed update that reserves less': (cluster) =>
+    cluster.update({ command: lasting(1), resources: { cpus: 0 } }),
   'a stop for a backup'(cluster) {
     stopForBackup(cluster);
     cluster.controller.holdService('db', false);
@@ -106,9 +103,30 @@ for (const [event, replace] of Object.entries(replacements)) {
 test('an update that needs more CPUs gets the next ones that jobs release', () => {
   const cluster = startCluster(1);
   cluster.submit('job', 50, { command: lasting(100_000) });
+  const old = cluster.running('db');
   cluster.update({ resources: { cpus: 3 } });
-  cluster.run(100);
+  cluster.run(50);
+  assert.deepEqual(cluster.running('db'), old, 'the old version must serve until then');
+  cluster.run(50);
+  assert.notDeepEqual(cluster.running('db'), old);
   assert.deepEqual([cluster.running('db').length, cluster.running('job').length], [1, 1]);
+});
+
+test('an update that is too large for the node disturbs neither the old version nor the backlog', () => {
+  const cluster = startCluster(1);
+  cluster.submit('job', 50, { command: lasting(70_000) });
+  const old = cluster.running('db');
+  cluster.update({ resources: { cpus: 5 } });
+  cluster.run(60);
+  assert.deepEqual([cluster.running('db'), cluster.running('job').length], [old, 3]);
+});
+
+test('an update that reserves less releases the rest once it is ready', () => {
+  const cluster = startCluster(3);
+  cluster.submit('job', 8);
+  cluster.update({ resources: { cpus: 1 } });
+  cluster.run(30);
+  assert.equal(cluster.running('job').length, 3);
 });
 
 test('a service that is stopped or removed leaves its CPUs to the backlog', () => {

@@ -129,7 +129,7 @@ export class Dispatcher {
   readonly #nodes: NodeSet;
   /** Whether something has changed that may allow a waiting task to be placed. */
   #isPlacementDue = false;
-  readonly #shares = new Shares((account) => this.#vacancies.demandsOf(account));
+  readonly #shares: Shares = new Shares((account) => this.#vacancies.demandsOf(account));
   readonly #vacancies: Vacancies;
   readonly #reservation: Reservation;
   readonly #preemption: Preemption;
@@ -160,6 +160,7 @@ export class Dispatcher {
       nodeOf: (id) => this.#nodes.get(id),
       accountOf: (owner) => ownerOf(owner).account,
       demandOf: (spec, owner) => this.view.demandFor(spec, owner),
+      exceedsQuota: (account, demand) => this.#shares.exceedsQuota(account, demand),
       onReleased: (node) => this.#unclaimed.add(node),
     });
     this.#reservation = new Reservation(

@@ -78,6 +78,13 @@ export class Shares {
     );
   }
 
+  /** Whether the account's running work leaves too little of a quota for these resources. */
+  exceedsQuota(account: string, demand: Demand): boolean {
+    const limits = this.limits.get(account);
+    const held = this.#held.get(account) ?? zero();
+    return limits !== undefined && exceededQuota(limits, held, demand) !== null;
+  }
+
   /** Describes the quota that this task exceeds by itself, or returns null. */
   exceededBy(account: string, demandOf: () => Demand): string | null {
     const limits = this.limits.get(account);

@@ -2,6 +2,9 @@
  * Passes the resources of a replica on to its replacement. A *vacancy* is the room that a replica has left on
  * a node while its service still needs it: during a restart, an update, a backoff, or a stop for a backup.
  *
+ * While a service changes its reservation, a running replica also has a *margin*: the room that its successor, or
+ * a rollback, needs beyond its own. A margin holds back only jobs.
+ *
  * Invariant: no other task is placed on the resources of a vacancy. The exception is a replica that has a
  * vacancy of its own on that node, so that two services never wait for each other.
  */
@@ -18,10 +21,12 @@ export interface ServiceVacancies {
   readonly serviceId: string;
   readonly name: string;
   readonly owner: string;
-  /** The specs that a replacement may have. A node keeps room for the first one that it could run. */
+  /** The specs that a replacement may have. A node keeps room for the largest one that it could run. */
   readonly specs: readonly TaskSpec[];
   /** One element for each vacancy. */
   readonly nodeIds: readonly string[];
+  /** The task ids of the placed replicas that another version may replace. */
+  readonly changingIds: readonly string[];
 }
 
 interface Vacancy {
@@ -30,6 +35,7 @@ interface Vacancy {
   readonly account: string;
   readonly node: SchedulerNode;
   readonly demand: Demand;
+  readonly isMargin: boolean;
 }
 
 /** A waiting task, or a spec that has not been submitted. */
@@ -43,6 +49,7 @@ interface Deps {
   nodeOf(id: string): SchedulerNode | undefined;
   accountOf(owner: string): string;
   demandOf(spec: TaskSpec, owner: string): Demand;
+  exceedsQuota(account: string, demand: Demand): boolean;
   /** Called when a vacancy ends, so that the tasks that it blocked are tried again. */
   onReleased(node: SchedulerNode): void;
 }
@@ -56,15 +63,27 @@ export class Vacancies {
   }
 
   /** Replaces the vacancies of a service. */
-  set({ serviceId, name, owner, specs, nodeIds }: ServiceVacancies): void {
+  set({ serviceId, name, owner, specs, nodeIds, changingIds }: ServiceVacancies): void {
+    const { taskOf } = this.#deps;
     this.#release(this.#all.filter((one) => one.serviceId === serviceId));
-    const added = nodeIds.flatMap((id) => {
-      const node = this.#deps.nodeOf(id);
-      const demands = specs.map((spec) => this.#deps.demandOf(spec, owner));
-      const demand = node && demands.find((one) => this.#fitsBesideServices(node, one));
-      return demand ? { serviceId, name, account: this.#deps.accountOf(owner), node, demand } : [];
-    });
-    this.#all = [...this.#all, ...added];
+    const vacancyOn = (nodeId: string, holder?: ActiveTask): Vacancy[] => {
+      const node = this.#deps.nodeOf(nodeId);
+      if (node === undefined) return [];
+      const demands = specs
+        .map((spec) => this.#deps.demandOf(spec, owner))
+        .map((demand) => (holder ? excessOf(demand, holder.demand) : demand))
+        .filter((demand) => this.#fitsBesideServices(node, demand));
+      if (demands.length === 0) return [];
+      const demand = demands.reduce(largerOf);
+      if (holder && isEmpty(demand)) return [];
+      const account = this.#deps.accountOf(owner);
+      return [{ serviceId, name, account, node, demand, isMargin: holder !== undefined }];
+    };
+    this.#all = [
+      ...this.#all,
+      ...nodeIds.flatMap((id) => vacancyOn(id)),
+      ...changingIds.map(taskOf).flatMap((one) => vacancyOn(one?.record.nodeId ?? '', one)),
+    ];
   }
 
   /** Room for a replica that cannot start even after all jobs have ended would only keep the node idle. */
@@ -79,7 +98,10 @@ export class Vacancies {
   /** Records that a task has been placed on a node. */
   fill(task: Applicant, node: SchedulerNode): void {
     const own = this.#ownOf(task, node);
-    if (own) this.#release([own]);
+    if (own === undefined) return;
+    this.#release([own]);
+    const demand = excessOf(own.demand, task.demand);
+    if (!isEmpty(demand)) this.#all = [...this.#all, { ...own, demand, isMargin: true }];
   }
 
   #release(ended: readonly Vacancy[]): void {
@@ -88,7 +110,9 @@ export class Vacancies {
   }
 
   #ownOf({ serviceId }: Applicant, node: SchedulerNode): Vacancy | undefined {
-    return this.#all.find((one) => one.node === node && one.serviceId === serviceId);
+    return this.#all.find(
+      (one) => one.node === node && one.serviceId === serviceId && !one.isMargin,
+    );
   }
 
   /** Whether the task is the replacement of a replica that has left the node. */
@@ -98,7 +122,13 @@ export class Vacancies {
 
   /** The vacancies on the node for which the task must leave room. */
   aheadOf(task: Applicant, node: SchedulerNode): readonly Vacancy[] {
-    return this.awaits(task, node) ? [] : this.#all.filter((one) => one.node === node);
+    if (this.awaits(task, node)) return [];
+    return this.#all.filter(
+      (one) =>
+        one.node === node &&
+        !(one.isMargin && task.demand.isService) &&
+        !this.#deps.exceedsQuota(one.account, one.demand),
+    );
   }
 
   /** The demands that will count towards the account's quota again. */
@@ -127,6 +157,29 @@ export function jobsOn({ allocation }: SchedulerNode, taskOf: Deps['taskOf']): A
     .flatMap((id) => taskOf(id) ?? [])
     .filter(({ id, demand }) => !demand.isService && !allocation.waiting.has(id));
 }
+
+/** What `demand` needs in addition to the resources of `held`. */
+export function excessOf(demand: Demand, held: Demand): Demand {
+  const more = (name: keyof Demand['resources']) =>
+    Math.max(0, demand.resources[name] - held.resources[name]);
+  const count = (demand.gpus?.count ?? 0) - (held.gpus?.count ?? 0);
+  return {
+    ...demand,
+    resources: { milliCpus: more('milliCpus'), memoryBytes: more('memoryBytes') },
+    gpus: demand.gpus && count > 0 ? { ...demand.gpus, count } : null,
+  };
+}
+
+function largerOf(a: Demand, b: Demand): Demand {
+  const most = (name: keyof Demand['resources']) => Math.max(a.resources[name], b.resources[name]);
+  return {
+    ...a,
+    resources: { milliCpus: most('milliCpus'), memoryBytes: most('memoryBytes') },
+    gpus: excessOf(b, a).gpus ? b.gpus : a.gpus,
+  };
+}
+
+export const isEmpty = (demand: Demand): boolean => !resourceParts.some((partOf) => partOf(demand));
 
 /** Each function reduces a demand to one kind of resource, or returns null if it needs none of that. */
 const resourceParts = [

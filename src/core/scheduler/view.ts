@@ -21,6 +21,7 @@ import {
 } from './placement/demand.ts';
 import type { ElasticCapacity } from './placement/elastic-capacity.ts';
 import type { Explanation } from './placement/explanation.ts';
+import { fitsWithout } from './placement/fits-without.ts';
 import { gapText, gapWithoutConsent } from './placement/isolation-gap.ts';
 import { networkDemandOf } from './placement/node-policy.ts';
 import { couldEverFit, explain, nodesFor, place } from './placement/place.ts';
@@ -32,7 +33,7 @@ import type { VolumeLocations } from './placement/volume-locations.ts';
 import { mayPreempt, type Preemption } from './preemption.ts';
 import type { Reservation } from './reservation.ts';
 import type { SchedulerNode } from './scheduler-node.ts';
-import type { Vacancies } from './vacancies.ts';
+import { excessOf, isEmpty, type Vacancies } from './vacancies.ts';
 import { explainPreemption, whyWaiting } from './wait-reason.ts';
 
 /** The dispatcher's live state, which the view never changes. */
@@ -241,6 +242,28 @@ export class DispatcherView {
   /** Whether the task must wait until other tasks of its account have ended. */
   isHeldByQuota({ account, demand }: Readonly<ActiveTask>): boolean {
     return this.#state.shares.reachedLimitOf(account, demand) !== null;
+  }
+
+  /** What a successor with this spec would still lack once a running replica has stopped, if anything. */
+  shortageAfter(replicaId: string, spec: TaskSpec): 'quota' | 'resources' | null {
+    const replica = this.activeTask(replicaId);
+    if (replica === undefined) return null;
+    const { owner, nodeId, group } = replica.record;
+    const demand = this.demandFor(spec, owner);
+    const excess = excessOf(demand, replica.demand);
+    if (this.#state.shares.exceedsQuota(replica.account, excess)) return 'quota';
+    const willYield = ({ record }: Readonly<ActiveTask>) =>
+      record.spec.preemptible ||
+      (record.id !== replicaId &&
+        record.group?.id === group?.id &&
+        record.group?.generation === group?.generation);
+    const hasRoom = (node: Readonly<SchedulerNode>) => {
+      const needed = node.id === nodeId ? excess : demand;
+      const tasks = [...node.allocation.tasks.keys()].flatMap((id) => this.activeTask(id) ?? []);
+      return isEmpty(needed) || fitsWithout(node, tasks.filter(willYield), [needed]);
+    };
+    const nodes = this.nodesFor(spec, owner);
+    return (nodes.length > 0 ? nodes.some(hasRoom) : isEmpty(excess)) ? null : 'resources';
   }
 
   /** Whether another writer of a share keeps a queued task off every node that could run it. */

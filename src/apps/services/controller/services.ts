@@ -47,6 +47,7 @@ import {
   planService,
   type ServiceMemory,
   type ServicePlan,
+  shortageReasons,
   waitReasonOf,
 } from '../model/plan.ts';
 import { addressReservations } from '../model/project-routes.ts';
@@ -491,6 +492,8 @@ export class Services implements Reconciler {
 
   /** Why the service may not start a replica yet, or null if it may. */
   waitReason(service: ServiceRecord, tasks: DispatcherView, at: Moment): DependencyWait | null {
+    const { shortage } = this.#memoryOf(service.id);
+    if (shortage) return { reason: shortageReasons[shortage], isBlocked: false };
     if (service.project === undefined) return null;
     return waitReasonOf(service, this.#observeProject(service.project.name, tasks, at).services);
   }
@@ -550,7 +553,7 @@ export class Services implements Reconciler {
     tasks: DispatcherView,
     { stop, vacancies }: ReconcileResult,
   ): void {
-    vacancies?.push({ serviceId, name: '', owner: '', specs: [], nodeIds: [] });
+    vacancies?.push({ serviceId, name: '', owner: '', specs: [], nodeIds: [], changingIds: [] });
     this.#footprints.delete(serviceId);
     this.#memories.delete(serviceId);
     for (const { record } of tasks.tasksInGroup(serviceId)) {

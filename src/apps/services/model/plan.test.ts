@@ -51,6 +51,7 @@ function plan(
     nodes: {
       openFor: () => ['a', 'b'],
       offline: () => ['c'],
+      shortageAfter: () => null,
       spreadTargets: () => ({
         eligible: [{ id: 'a' }, { id: 'b' }],
         next: { id: 'b', stableAtMs: 0 },
@@ -218,6 +219,7 @@ test('a version of a service on every node does not become stable while no node 
   const nodes = {
     openFor: () => [],
     offline: () => ['a'],
+    shortageAfter: () => null,
     spreadTargets: () => ({ eligible: [], next: null }),
   };
   const service = updated({ ...web, isEach: true });

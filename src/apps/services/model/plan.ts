@@ -54,10 +54,23 @@ export interface ServiceMemory {
   /** See `decideSleep`. */
   readonly usedAtMs: number | null;
   readonly rebalancing: Rebalancing;
+  /** What the new version lacks, if an old replica therefore keeps running. */
+  readonly shortage: keyof typeof shortageReasons | null;
 }
 
+export const shortageReasons = {
+  resources: 'the old version keeps running until other work frees the resources for the new one',
+  quota: 'the old version keeps running until the owner’s quota has room for the new one',
+};
+/** The end of a job does not trigger a plan, so a service that waits for room is planned at this interval. */
+const shortageCheckMs = 1000;
+
 /** The memory of a service that this controller has not planned yet. */
-export const emptyMemory: ServiceMemory = { usedAtMs: null, rebalancing: notRebalancing };
+export const emptyMemory: ServiceMemory = {
+  usedAtMs: null,
+  rebalancing: notRebalancing,
+  shortage: null,
+};
 
 /** Everything on which a plan depends. */
 export interface PlannerInput extends ObservedService {
@@ -252,17 +265,43 @@ function planReplicas(state: PlannerInput, steps: ReplicaSteps): ServicePlan {
   const next = isChanged ? { ...rest, ...proof, ...(dataNode && { dataNode }) } : service;
   const { mayStart, stop } = orderedSteps(state, steps.stop);
   const nodeId = home ?? dataNode?.nodeId ?? null;
+  const kept = irreplaceable(state, stop, nodeId);
+  const [shortage = null] = kept.values();
+  const checkAfterMs = Math.min(steps.reconcileAfterMs, shortage ? shortageCheckMs : Infinity);
   // Plan again to start the idle timer, which runs only for a version that has become ready. Without
   // requests, nothing else would trigger another plan.
   const startsIdleTimer = isNewlyProven && gatewaySettingsOf(service).idle_ms !== null;
   const readyInMs = replicas.map((one) => one.readyInMs).filter((ms) => ms > 0);
   return {
     service: next,
-    memory: { ...memory, rebalancing: steps.rebalancing },
+    memory: { ...memory, rebalancing: steps.rebalancing, shortage },
     start: mayStart ? steps.start.map((slot) => specForSlot(state, slot, nodeId)) : [],
-    stop: withReasons(state, stop),
-    dueAtMs: at.nowMs + (startsIdleTimer ? 0 : Math.min(steps.reconcileAfterMs, ...readyInMs)),
+    stop: withReasons(
+      state,
+      stop.filter((id) => !kept.has(id)),
+    ),
+    dueAtMs: at.nowMs + (startsIdleTimer ? 0 : Math.min(checkAfterMs, ...readyInMs)),
   };
+}
+
+/** Of the replicas to stop, those that still serve and whose successor could not start, with what it lacks. */
+function irreplaceable(state: PlannerInput, stop: readonly string[], nodeId: string | null) {
+  const { service, replicas, nodes } = state;
+  const kept = new Map<string, keyof typeof shortageReasons>();
+  for (const old of replicas) {
+    const isReplaced = old.generation !== service.generation && stop.includes(old.taskId);
+    if (!isReplaced || !old.isReady || old.mustMove) continue;
+    const serving = replicas.filter(
+      (one) => one.isReady && (!service.isEach || one.slot === old.slot),
+    );
+    const wanted = Math.min(wantedCountOf(service), service.isEach ? 1 : Infinity);
+    if (serving.length > wanted) continue;
+    if (service.isEach && !nodes.openFor(replicaSpec(service)).includes(old.slot ?? '')) continue;
+    const slot = service.isEach ? old.slot : String(replicaNumberOf(service, old.spec) ?? 1);
+    const shortage = nodes.shortageAfter(old.taskId, specForSlot(state, slot, nodeId));
+    if (shortage) kept.set(old.taskId, shortage);
+  }
+  return kept;
 }
 
 /** Holds back the starts and stops that must wait for other services of the project. */

@@ -56,6 +56,7 @@ export interface ServiceNodes {
   /** The ids of the nodes that are offline and may return. */
   offline(): readonly string[];
   spreadTargets(spec: TaskSpec): SpreadTargets;
+  readonly shortageAfter: DispatcherView['shortageAfter'];
 }
 
 /**
@@ -201,6 +202,7 @@ export function serviceNodes({ id, owner }: ServiceRecord, tasks: DispatcherView
     openFor: (spec) => openNodesFor(spec, owner, tasks).map((node) => node.id),
     offline: () =>
       [...tasks.nodes()].flatMap((node) => (node.online || node.removed ? [] : node.id)),
+    shortageAfter: (replicaId, spec) => tasks.shortageAfter(replicaId, spec),
     spreadTargets(spec) {
       const eligible = openNodesFor(spec, owner, tasks);
       const [replica] = tasks.tasksInGroup(id);

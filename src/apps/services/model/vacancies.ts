@@ -31,10 +31,20 @@ export function planVacancies(input: Input): {
   const nodeIds = left
     .slice(0, Math.max(0, missing))
     .map((id) => (wanted === 1 ? (homeId ?? id) : id));
-  // An update that is too large for the node must leave room for its rollback.
+  // An update must leave room for its rollback.
   const versions = [service, ...service.earlier.slice(0, service.isProven ? 0 : 1)];
+  const changingIds = placed
+    .filter(({ generation }) => wanted > 0 && versions.some((one) => one.generation !== generation))
+    .map(({ taskId }) => taskId);
   return {
-    vacancies: { serviceId, name, owner, nodeIds, specs: versions.map(({ spec }) => spec) },
+    vacancies: {
+      serviceId,
+      name,
+      owner,
+      nodeIds,
+      changingIds,
+      specs: versions.map(({ spec }) => spec),
+    },
     footprint: [...occupied, ...nodeIds],
   };
 }
