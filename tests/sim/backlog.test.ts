@@ -129,6 +129,14 @@ test('an update that reserves less releases the rest once it is ready', () => {
   assert.equal(cluster.running('job').length, 3);
 });
 
+test('a drain leaves a database running on the node that has its volume', () => {
+  const cluster = startCluster(1);
+  const before = cluster.running('db');
+  cluster.controller.admit({ id: 'n0', name: 'n0', draining: true });
+  cluster.run(60);
+  assert.deepEqual(cluster.running('db'), before);
+});
+
 test('a service that is stopped or removed leaves its CPUs to the backlog', () => {
   for (const isRemoved of [false, true]) {
     const cluster = startCluster(1);

@@ -9,6 +9,7 @@ import type { DispatcherView } from '../../../core/scheduler/view.ts';
 import { describeExit } from '../../../domain/tasks/outcome.ts';
 import { reportsReadiness } from '../../../domain/tasks/port-spec.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
+import { mountedVolumesOf } from '../../../domain/tasks/storage-spec.ts';
 import type { Moment } from '../../../domain/tasks/timing.ts';
 import { refusedVolumePaths } from '../../../execution/images/model/declared-volumes.ts';
 import type { SpreadTargets } from './rebalancer.ts';
@@ -75,7 +76,21 @@ export function observeService(
 ): ObservedService {
   const replicas = replicasOf(tasks, service.id, at);
   const home = homeNodeOf(service, projectNodeId);
-  if (home === null) return { service, replicas };
+  if (home === null) {
+    // A drain would only stop a replica whose data is on the node. The owner of a machine can still do that.
+    const stays = ({ spec, nodeId }: Replica) =>
+      !service.isEach &&
+      (service.dataNode !== undefined ||
+        spec.host_access !== undefined ||
+        mountedVolumesOf(spec).length > 0) &&
+      tasks.node(nodeId ?? '')?.closedReason === null;
+    return {
+      service,
+      replicas: replicas.map((one) =>
+        one.mustMove && stays(one) ? { ...one, mustMove: false } : one,
+      ),
+    };
+  }
   // The replicas of a project move only together.
   return {
     service,
