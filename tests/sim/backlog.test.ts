@@ -43,6 +43,12 @@ function startCluster(cpus: number) {
       .filter((id) => store.tasks.get(id)?.spec.name === name);
   return {
     ...{ controller, store, run, service, running },
+    addNode(id: string) {
+      controller.admit({ id, name: id, draining: false });
+      const added = new Machine({ world, oracle, controller, timing, faults }, id, shape);
+      added.startDaemon();
+      return added;
+    },
     /** The jobs have a higher priority than the database, and wait long enough to reserve the node. */
     submit(name: string, count: number, more: Partial<TaskSpec> = {}) {
       const job: TaskSpec = { name, command: forever, priority: 'high', resources: { cpus: 1 } };
@@ -135,6 +141,19 @@ test('a drain leaves a database running on the node that has its volume', () => 
   cluster.controller.admit({ id: 'n0', name: 'n0', draining: true });
   cluster.run(60);
   assert.deepEqual(cluster.running('db'), before);
+});
+
+test('the destination of a move keeps room for the database until the move ends', () => {
+  const cluster = startCluster(2);
+  const other = cluster.addNode('n1');
+  cluster.submit('job', 50, { command: lasting(70_000) });
+  {
+    using _ = cluster.controller.services?.reserveRoom([cluster.service()], other.id);
+    cluster.run(60);
+    assert.equal([...other.processes].length, 2);
+  }
+  cluster.run(15);
+  assert.equal([...other.processes].length, 4);
 });
 
 test('a service that is stopped or removed leaves its CPUs to the backlog', () => {

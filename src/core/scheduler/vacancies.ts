@@ -152,7 +152,10 @@ export class Vacancies {
 }
 
 /** The tasks other than replicas that hold resources of the node. */
-export function jobsOn({ allocation }: SchedulerNode, taskOf: Deps['taskOf']): ActiveTask[] {
+export function jobsOn(
+  { allocation }: Pick<SchedulerNode, 'allocation'>,
+  taskOf: (id: string) => Readonly<ActiveTask> | undefined,
+): Readonly<ActiveTask>[] {
   return [...allocation.tasks.keys()]
     .flatMap((id) => taskOf(id) ?? [])
     .filter(({ id, demand }) => !demand.isService && !allocation.waiting.has(id));

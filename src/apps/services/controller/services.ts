@@ -133,6 +133,8 @@ export class Services implements Reconciler {
   readonly #memories = new Map<string, ServiceMemory>();
   /** By service id. See `planVacancies`. */
   readonly #footprints = new Map<string, readonly string[]>();
+  /** Node ids by service id. See `reserveRoom`. */
+  readonly #destinations = new Map<string, string>();
   #routes: ServiceRoutes | null = null;
   #replicaNodes: ReplicaNodes = new Map();
   /** For each service. Without a node, it may run on any. */
@@ -378,6 +380,18 @@ export class Services implements Reconciler {
     for (const service of this.all) this.#scheduleReconcile(service);
   }
 
+  /** Keeps the resources that jobs release on a node for the replicas of these services. */
+  reserveRoom(services: readonly ServiceRecord[], nodeId: string): Disposable {
+    for (const { id } of services) this.#destinations.set(id, nodeId);
+    this.replan();
+    return {
+      [Symbol.dispose]: () => {
+        for (const { id } of services) this.#destinations.delete(id);
+        this.replan();
+      },
+    };
+  }
+
   #scheduleReconcile({ id }: ServiceRecord): void {
     this.#due.set(id, 0);
     this.#deps.wake();
@@ -539,6 +553,7 @@ export class Services implements Reconciler {
       replicas,
       wanted: desiredReplicaCount(service, tasks),
       footprint: this.#footprints.get(service.id),
+      destinationId: this.#destinations.get(service.id),
       homeId:
         homeNodeOf(service, project?.nodeId ?? null) ??
         service.dataNode?.nodeId ??

@@ -13,6 +13,8 @@ interface Input {
   readonly footprint: readonly string[] | undefined;
   /** The node of the service's project or data, if it has one. */
   readonly homeId: string | undefined;
+  /** The node to which the service is about to move, if any. */
+  readonly destinationId: string | undefined;
 }
 
 /** Returns the vacancies, and the `footprint`: the node id of every placed replica and every vacancy. */
@@ -20,7 +22,7 @@ export function planVacancies(input: Input): {
   readonly vacancies: ServiceVacancies;
   readonly footprint: readonly string[];
 } {
-  const { service, replicas, wanted, homeId } = input;
+  const { service, replicas, wanted, homeId, destinationId } = input;
   const { id: serviceId, name, owner, exits = [] } = service;
   const placed = replicas.filter(isPlaced);
   const occupied = placed.flatMap(({ nodeId }) => nodeId ?? []);
@@ -31,6 +33,10 @@ export function planVacancies(input: Input): {
   const nodeIds = left
     .slice(0, Math.max(0, missing))
     .map((id) => (wanted === 1 ? (homeId ?? id) : id));
+  const arriving =
+    destinationId === undefined
+      ? []
+      : [...occupied, ...nodeIds].flatMap((id) => (id === destinationId ? [] : destinationId));
   // An update must leave room for its rollback.
   const versions = [service, ...service.earlier.slice(0, service.isProven ? 0 : 1)];
   const changingIds = placed
@@ -41,7 +47,7 @@ export function planVacancies(input: Input): {
       serviceId,
       name,
       owner,
-      nodeIds,
+      nodeIds: [...nodeIds, ...arriving],
       changingIds,
       specs: versions.map(({ spec }) => spec),
     },

@@ -8,6 +8,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
 import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
 import { ownedBy, ownedByCluster } from '../../../lib/principals.ts';
+import { pause } from '../../../lib/system/clock.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import type { Step } from '../../../platform/store/controller/collection.ts';
 import { specUsers } from '../../services/controller/spec-references.ts';
@@ -18,7 +19,7 @@ import type { Copy } from '../model/replication.ts';
 import type { Activations } from './activations.ts';
 import type { ApplicationDeps, Applications } from './applications.ts';
 import type { Operation, OperationContext, Warnings } from './operations.ts';
-import { obstaclesTo } from './standby.ts';
+import { obstaclesTo, roomOn } from './standby.ts';
 
 export interface MoveDeps extends ApplicationDeps {
   readonly applications: Applications;
@@ -38,6 +39,9 @@ interface Relocation {
   /** Returns further steps for the commit, or throws to cancel the move. */
   confirm(copy: Copy): readonly Step[];
 }
+
+/** The interval at which a move checks whether jobs have freed its destination. */
+const roomCheckMs = 1000;
 
 export class Moves {
   readonly #deps: MoveDeps;
@@ -123,6 +127,8 @@ export class Moves {
   ): Promise<Warnings> {
     const { applications, copier, staleCopies } = this.#deps;
     const { anchor, fromId, toId } = route;
+    using _ = this.#deps.services.reserveRoom(this.#applicationOf(anchor).services, toId);
+    await this.#untilRoom(route, context);
     const left = this.#applicationOf(anchor).volumes;
     using temporary = await copier.temporary(fromId, toId);
     const { id } = temporary;
@@ -156,6 +162,25 @@ export class Moves {
     for (const name of left)
       await staleCopies.clear({ name, nodeId: fromId }).catch(() => undefined);
     return [...new Set([...warnings, ...notes])];
+  }
+
+  /** Waits until the services could start on their destination. They keep running meanwhile. */
+  async #untilRoom(
+    { anchor, toId }: Pick<Relocation, 'anchor' | 'toId'>,
+    { begin, signal }: OperationContext,
+  ): Promise<void> {
+    const { queue, clock } = this.#deps;
+    const node = queue.dispatcher.node(toId)?.name ?? toId;
+    const room = () => roomOn(toId, this.#applicationOf(anchor), queue.dispatcher);
+    if (room() === 'later') begin(`waiting for jobs on ${node} to end`);
+    while (room() === 'later') {
+      await pause(clock, roomCheckMs, signal);
+      signal.throwIfAborted();
+    }
+    if (room() === 'never')
+      throw new MusterError('UNSATISFIABLE', `${node} has no room for ${anchor.name}`, {
+        suggestion: 'stop a service there, or reserve less; `muster nodes` shows what is free',
+      });
   }
 
   /** Takes over the volumes of a removed node from the node as which its machine has joined again. */

@@ -1,6 +1,8 @@
 /** Checks that a node could take over an application. */
 
+import { fitsWithout } from '../../../core/scheduler/placement/fits-without.ts';
 import { rules } from '../../../core/scheduler/placement/rules.ts';
+import { jobsOn } from '../../../core/scheduler/vacancies.ts';
 import type { DispatcherView } from '../../../core/scheduler/view.ts';
 import { overlaps } from '../../../domain/nodes/shares.ts';
 import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
@@ -49,4 +51,24 @@ export function obstaclesTo(
       ? [`the services reserve more CPUs or memory than ${node.name} has`]
       : [];
   return [...unfit, ...size, ...others];
+}
+
+/** Whether the running replicas fit on a node now, after its jobs have ended, or not beside its services. */
+export function roomOn(
+  nodeId: string,
+  { services }: Pick<Application, 'services'>,
+  tasks: DispatcherView,
+): 'now' | 'later' | 'never' {
+  const demands = services
+    .flatMap(({ id }) => tasks.tasksInGroup(id))
+    .flatMap(({ isPlaced, record, demand }) =>
+      isPlaced && record.nodeId !== nodeId ? demand : [],
+    );
+  if (demands.length === 0) return 'now';
+  const node = tasks.node(nodeId);
+  if (!node?.online) return 'never';
+  const jobs = jobsOn(node, (id) => tasks.activeTask(id));
+  const preemptible = jobs.filter(({ record }) => record.spec.preemptible);
+  if (fitsWithout(node, preemptible, demands)) return 'now';
+  return fitsWithout(node, jobs, demands) ? 'later' : 'never';
 }
