@@ -14,7 +14,7 @@ export async function loginByInvitation(cli: Cli, text: string): Promise<void> {
   if (!code.ok) {
     throw new MusterError('INVALID_ARGUMENT', code.problem, {
       suggestion:
-        'set MUSTER_JOIN to the code from `muster users invite NAME --quiet`, or unset it',
+        'paste the whole line of the invitation, also if Muster is installed; or set MUSTER_JOIN to the code from `muster users invite NAME --quiet`',
     });
   }
   // Fail before the invitation is used for a login that could not be saved.

@@ -1,5 +1,7 @@
 /** The networks in which an attempt can run, and the machine owner's rule for the host network. */
 
+import { userOfActor } from '../roles.ts';
+
 /**
  * - `none`: the attempt's own network namespace, with only a loopback device.
  * - `outbound`: its own namespace with outbound access. The host's loopback addresses and abstract
@@ -43,3 +45,7 @@ export function hostNetworkRefusal(rule: HostNetworkRule, isPermitted: boolean):
 
 export const protocols = ['tcp', 'udp'] as const;
 export type Protocol = (typeof protocols)[number];
+
+/** The command with which an admin permits the host network for an actor such as `user:ben`. */
+export const hostNetworkCommand = (actor = ''): string =>
+  `muster users limit ${userOfActor(actor) ?? 'USER'} --host-network`;

@@ -150,7 +150,7 @@ describe('multi-node jobs', () => {
     const env = { MUSTER_API_KEY: key.trim() };
     assert.match(
       (await two.muster(['run', '--nodes', '2', '--', 'true'], { env })).stderr,
-      /host network requires permission.*muster users limit USER --host-network.*worker\.host_network = "everyone"/s,
+      /host network requires permission.*muster users limit \w+ --host-network.*worker\.host_network = "everyone"/s,
     );
   });
 

@@ -23,6 +23,7 @@ import type { HostPathTerms } from '../../../domain/tasks/assignment.ts';
 import type { TaskRecord } from '../../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
+import { shellWords } from '../../../lib/command-text.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { type Owned, ownedBy, ownedByCluster } from '../../../lib/principals.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
@@ -224,7 +225,8 @@ export class GrantedAccess {
     if (this.#deps.access.may(actor, 'share.mount', { ...shareNamed(name), isGranted, isShared }))
       return undefined;
     const grantee = work.owner;
-    const command = `muster shares grant SHARE ${grantee}${access === 'write' ? ' --write' : ''}`;
+    const share = shellWords([shareNameOf(name) ?? offers[0]?.share ?? name]);
+    const command = `muster shares grant ${share} ${grantee}${access === 'write' ? ' --write' : ''}`;
     const isInactive = this.#deps.identities.roleOfAnyOwner(grantee) === null;
     return new MusterError(
       'PERMISSION_DENIED',

@@ -5,6 +5,7 @@ import { indexesOf, parseArraySelection } from '../../../core/tasks/arrays/model
 import { quoteWord } from '../../../core/tasks/arrays/model/placeholders.ts';
 import { userRefusal } from '../../../domain/nodes/served-shares.ts';
 import { hostPathOf, overlaps } from '../../../domain/nodes/shares.ts';
+import { hostNetworkCommand } from '../../../domain/runtimes/network-mode.ts';
 import type { DependencyCondition, HostMount, TaskSpec } from '../../../domain/tasks/spec.ts';
 import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
@@ -145,7 +146,7 @@ export async function submitJob(deps: SlurmDeps, input: Submission, call: Call) 
     );
   if (!spec.host_network)
     warnings.push(
-      'the job cannot accept connections, as Dask workers must; an admin can permit that with: muster users limit USER --host-network',
+      `the job cannot accept connections, as Dask workers must; an admin can permit that with: ${hostNetworkCommand(submitter.owner)}`,
     );
   return {
     id: job.id,

@@ -1,6 +1,9 @@
 /** Types that explain a placement decision, and the error for a task that no node can ever run. */
 
-import { hostNetworkNotPermitted } from '../../../domain/runtimes/network-mode.ts';
+import {
+  hostNetworkCommand,
+  hostNetworkNotPermitted,
+} from '../../../domain/runtimes/network-mode.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { suggestionFor } from '../../../lib/suggestions.ts';
 import { selectorFieldNames } from './selector.ts';
@@ -117,9 +120,13 @@ export function tooFewNodes(
  * Returns the commands that permit the host network for a multi-node job.
  * @param isPermissionEnough Whether an admin's permission would open it on enough nodes.
  */
-export function hostNetworkSuggestion(nodes: string, isPermissionEnough: boolean): string {
+export function hostNetworkSuggestion(
+  nodes: string,
+  isPermissionEnough: boolean,
+  actor?: string,
+): string {
   const byOwner = `on ${nodes}, set worker.host_network = "everyone" in muster.toml and run: muster system restart`;
-  const byAdmin = 'an admin can run: muster users limit USER --host-network';
+  const byAdmin = `an admin can run: ${hostNetworkCommand(actor)}`;
   return isPermissionEnough ? `${byAdmin}; or ${byOwner}` : byOwner;
 }
 

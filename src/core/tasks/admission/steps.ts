@@ -1,7 +1,9 @@
 /** The admission steps for the fields that every task has. Other steps live with their features. */
+
 import type { Authoriser } from '../../../cluster/access/controller.ts';
 import type { Identities } from '../../../cluster/accounts/controller/identities.ts';
 import { isSandboxed } from '../../../domain/runtimes/isolation.ts';
+import { hostNetworkCommand } from '../../../domain/runtimes/network-mode.ts';
 import { blobsOf } from '../../../domain/tasks/storage-spec.ts';
 import { invalidField, MusterError } from '../../../lib/errors.ts';
 import { hostNetworkSuggestion } from '../../scheduler/placement/explanation.ts';
@@ -140,8 +142,8 @@ export function checkHostNetwork({
     throw new MusterError('PERMISSION_DENIED', 'the host network requires permission', {
       details: `${isJob ? '--nodes implies --host-network, and ' : ''}${actor} has the role ${role}`,
       suggestion: isJob
-        ? hostNetworkSuggestion('each node', true)
-        : 'use --network for outbound access, or an admin can run: muster users limit USER --host-network',
+        ? hostNetworkSuggestion('each node', true, actor)
+        : `use --network for outbound access, or an admin can run: ${hostNetworkCommand(actor)}`,
     });
   };
 }
