@@ -25,12 +25,14 @@ import {
   isLocal,
   type JobPath,
   notInherited,
+  notServable,
   notServed,
   notShared,
   type Offer,
   offersOf,
   planMounts,
   privateParentsOf,
+  readOnlyInScript,
   withoutShadowing,
 } from '../model/mounts.ts';
 import { withPartition } from '../model/partitions.ts';
@@ -133,17 +135,27 @@ export async function submitJob(deps: SlurmDeps, input: Submission, call: Call) 
       const count = requested.nodes ?? 1;
       const isConfined =
         toMusterError(error).code === 'UNSATISFIABLE' &&
-        isLocal(required.mounts) &&
         countNodes(deps, caller, selected) >= count &&
         countNodes(deps, caller, { ...selected, requirements: pinned(selected, origin.id) }) <
           count;
-      throw isConfined ? notServed(required.mounts, offers, submitter) : error;
+      if (!isConfined) throw error;
+      throw (
+        notServable(required.mounts, origin.shares) ??
+        (isLocal(required.mounts) ? notServed(required.mounts, offers, submitter) : error)
+      );
     });
   const warnings = [...(work.policy_warnings ?? [])];
   for (const source of origin.shareWriters.exclusiveSources(origin, { mounts }))
     warnings.push(
       `jobs that write to ${source} run one at a time; if they need no file locks, share it again on each node with --write --no-locks`,
     );
+  // An admin may write to every share, so only a grant shows that the job is meant to.
+  if (caller.principal.role !== 'admin')
+    for (const offer of readOnlyInScript(spec.env['MUSTER_SLURM_SCRIPT'] ?? '', mounts, offers))
+      if (isPermitted(deps, caller, offer, origin.id))
+        warnings.push(
+          `the job can only read ${offer.target}; to write there, set MUSTER_SLURM_WRITABLE=${quoteWord(offer.target)}`,
+        );
   if (!spec.host_network)
     warnings.push(
       `the job cannot accept connections, as Dask workers must; an admin can permit that with: ${hostNetworkCommand(submitter.owner)}`,

@@ -1,6 +1,7 @@
 /** Selects the mounts that give a job the same paths as on the machine where it was submitted. */
 
 import { quoteWord } from '../../../core/tasks/arrays/model/placeholders.ts';
+import { servingOf } from '../../../domain/nodes/served-shares.ts';
 import { isInside, type Shares } from '../../../domain/nodes/shares.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { checkMountPoints } from '../../../domain/tasks/mount-points.ts';
@@ -115,6 +116,20 @@ export function withoutShadowing(
   );
 }
 
+/** Returns the writable shares that a script mentions, but that its job mounts read-only. */
+export function readOnlyInScript(
+  script: string,
+  mounts: readonly HostMount[],
+  offers: readonly Offer[],
+): readonly Offer[] {
+  return offers.filter(
+    ({ target, writable }) =>
+      writable &&
+      script.includes(target) &&
+      mounts.some((it) => it.target === target && !it.writable),
+  );
+}
+
 const basename = (path: string) => path.slice(path.lastIndexOf('/') + 1);
 const dirname = (path: string) => path.slice(0, path.lastIndexOf('/'));
 
@@ -161,6 +176,23 @@ function takeName(names: Set<string>, path: string): string {
   for (let count = 2; names.has(name); count++) name = `${stem}-${count}`;
   names.add(name);
   return name;
+}
+
+/** Returns the error for a job that needs other nodes, if its own node fails to serve one of the mounts. */
+export function notServable(mounts: readonly HostMount[], shares: Shares): MusterError | undefined {
+  for (const { source, target } of mounts) {
+    const { obstacle } = servingOf(shares, source) ?? {};
+    if (obstacle)
+      return new MusterError(
+        'UNSATISFIABLE',
+        `the job needs other nodes, which cannot use ${target}`,
+        {
+          details: obstacle.reason,
+          suggestion: 'have an admin correct that, and then share the directory again',
+        },
+      );
+  }
+  return undefined;
 }
 
 /** Returns the error for a job that needs other nodes, but has mounts that only its own node offers. */

@@ -119,7 +119,8 @@ test('a linked user signs in with the Unix password, and keeps the role', async 
 
   const cookie = cookieOf(await signIn('the host password'));
   const session = () => client.call('GET', '/api/v1/session', { cookie });
-  assert.equal((await session()).json.data.role, 'viewer');
+  const identity: IdentityView = (await session()).json.data;
+  assert.equal(identity.role, 'viewer');
   assert.equal((await signIn('a password of the cluster')).status, 201);
 
   assert.equal(await link(username, null), 200);
