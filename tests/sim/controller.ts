@@ -89,7 +89,7 @@ export class Controller {
     return this.#process?.queue.dispatcher;
   }
 
-  get services(): Pick<Services, 'find' | 'routes' | 'markUsed'> | undefined {
+  get services(): Pick<Services, 'find' | 'routes' | 'markUsed' | 'reserveRoom'> | undefined {
     return this.#process?.services;
   }
 

@@ -139,6 +139,12 @@ describe('host access of projects', () => {
     assert.equal(await run(admin, 'deploy', '--node-directory', cwd), 'done');
     assert.match(await owner.expect('projects', 'show', 'album'), /write:\S+album\/data/);
 
+    const checkout = await projectWith('checkout', ['./data:/data']);
+    for (const _round of [1, 2])
+      assert.equal(await checkout.run(admin, 'deploy', '--project', 'album'), 'done');
+    assert.equal(await within('cat /data/one'), 'picture\n');
+    assert.equal(await run(owner, 'deploy'), 'done');
+
     await symlink(owner.home, join(cwd, 'keys'));
     await projectWith('album', ['./data:/data', './keys:/keys:ro']);
     assert.match(await run(owner, 'deploy', '--yes'), /a system path.*--allow read:/);

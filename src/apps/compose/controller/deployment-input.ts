@@ -2,10 +2,13 @@
 
 import { createHash } from 'node:crypto';
 import type { AccessItem } from '../../../domain/changes/allow.ts';
+import { isInside } from '../../../domain/nodes/shares.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
+import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import type { Input } from '../../../platform/http/api/endpoint.ts';
-import type { ComposeProject } from '../../services/projects/model/project.ts';
+import type { ServiceRecord } from '../../services/model/service.ts';
+import type { ComposeProject, ProjectRecord } from '../../services/projects/model/project.ts';
 import type { projects as endpoints } from '../api.ts';
 import { resolvePath } from '../model/loader/paths.ts';
 import type { Cluster, Placement } from '../model/placement.ts';
@@ -37,6 +40,8 @@ export interface DeploymentInput {
   readonly scope: Scope;
   readonly project: ComposeProject;
   readonly owner: string;
+  /** See `ProjectRecord`. A deployment that uses the node’s directory leaves the project with it. */
+  readonly deployedFrom: string;
   /** See `shareNetworks`. */
   readonly joinedNetworks: readonly AccessItem[];
   readonly declared: StoredSource['declared'];
@@ -89,12 +94,15 @@ export function translateDeployment(
     skipsDependencies: request.no_deps,
   });
   const { project } = scope;
+  const known = deps.services.findProject(project.name);
+  const home = restored
+    ? undefined
+    : dataDirectoryOf(known, { ...request, directory }, deps.services.inProject(project.name));
   // After an edit of the stored source, the project can still be deployed from its directory.
-  const isEdit =
-    request.withheld !== undefined &&
-    deps.services.findProject(project.name)?.directory === directory;
+  const isEdit = request.withheld !== undefined && known?.directory === directory;
   const identity = {
     name: project.name,
+    ...(home && known?.directory && { directory: known.directory }),
     ...((project.isNameDerived || isEdit || restored?.isNameDerived) && { directory }),
   };
   const drafts = [...scope.drafts.values()];
@@ -114,23 +122,47 @@ export function translateDeployment(
   // The request type is read-only, so a deep copy is safe to treat as mutable.
   applyGatewayOptions(scope, structuredClone(request.gateway ?? {}) as ServiceOptions);
   reportGatewayGaps(scope, (service) => deps.services.find(service)?.gateway);
-  const owner = deps.services.findProject(project.name)?.owner ?? caller.principal.actor;
+  const owner = known?.owner ?? caller.principal.actor;
   const joinedNetworks = shareNetworks(scope, owner, deps.services.all);
-  const earlier = openSource(deps, deps.services.findProject(project.name))?.options.isolation;
+  const earlier = openSource(deps, known)?.options.isolation;
   // Neither a forgotten flag nor a backup may move a project into the engine.
   const isolation = restored ? (earlier ?? request.isolation) : (request.isolation ?? earlier);
   if (isolation === 'sandbox') keepInSandbox(drafts);
+  if (home)
+    project.root.note(
+      `relative bind mounts keep using the files in ${home} on the project’s node, not those of this machine`,
+    );
   return {
     deps,
-    request: { ...request, ...(isolation && { isolation }) },
+    request: { ...request, ...(isolation && { isolation }), ...(home && { node_directory: home }) },
     caller,
     scope,
     project: identity,
+    deployedFrom: home && !project.isNameDerived ? (known?.deployedFrom ?? home) : directory,
     owner,
     joinedNetworks,
     declared,
     restored,
   };
+}
+
+/**
+ * Returns the directory of a node in which a project keeps its data, for a deployment from another machine,
+ * such as CI. Copies of the client's paths would separate the project from that data.
+ */
+function dataDirectoryOf(
+  known: ProjectRecord | undefined,
+  request: Request,
+  services: readonly ServiceRecord[],
+): string | undefined {
+  const { node_directory: given, copy, withheld, origin } = request;
+  const { directory } = known?.hosts?.[known.nodeId ?? ''] ?? {};
+  if (given || copy || withheld || origin?.node_id === known?.nodeId) return undefined;
+  if (directory === undefined || directory === request.directory) return undefined;
+  const mounts = services.flatMap(({ spec }) => hostMountsOf(spec));
+  return mounts.some(({ source, writable }) => writable && isInside(source, directory))
+    ? directory
+    : undefined;
 }
 
 function keepInSandbox(drafts: readonly Draft[]): void {

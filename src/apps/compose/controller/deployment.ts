@@ -252,7 +252,7 @@ export class Deployment {
       ownerId,
       createdAt: known?.createdAt ?? clock.wallNow(),
       deployedAt: clock.wallNow(),
-      deployedFrom: this.#input.scope.source.directory,
+      deployedFrom: this.#input.deployedFrom,
       source: sealSource(this.#input.deps, name, sourceToStore(this.#input)),
       nodeId: this.#input.placement.node?.id ?? known?.nodeId ?? null,
       secrets: union(
