@@ -1,5 +1,5 @@
 /** The spellings that work although `muster --help` does not list them. */
-import { splitCompose, translateDockerCommand } from './docker-commands.ts';
+import { splitCompose, translateDockerCommand } from './docker/spellings.ts';
 
 /**
  * Commands that belong to a group, by group. Their modules define them like top-level commands, and the name
@@ -22,8 +22,6 @@ export const groupedCommands: Readonly<Record<string, readonly string[]>> = {
 
 /** The other spellings of each command, separated by commas. */
 const spellings = {
-  'admin controllers add': 'nodes promote',
-  'admin controllers remove': 'nodes demote',
   'admin events': 'system events',
   'admin keys create': 'keys add',
   'admin keys remove': 'keys revoke',
@@ -43,40 +41,34 @@ const spellings = {
   df: 'system df',
   down: 'system down',
   exec: 'attach, services exec, tasks exec',
-  forward: 'port-forward, tunnel',
+  forward: 'tunnel',
   images: 'image ls, image list',
   'logs --node': 'nodes logs',
   'nodes drain': 'drain',
   'nodes gpus': 'gpu',
-  'nodes invite': 'nodes add, nodes join-token, swarm join-token worker',
+  'nodes invite': 'nodes add',
   'nodes metrics': 'metrics',
   'nodes network members': 'members',
   'nodes shell': 'nodes ssh, nodes exec',
   'nodes top': 'stats, nodes stats',
-  'nodes undrain': 'nodes resume, nodes uncordon, uncordon',
-  'projects show': 'projects services',
+  'nodes undrain': 'nodes resume',
   prune: 'image prune, system prune',
-  ps: 'projects ps, services ps, list, ls, queue, port, get all',
-  'ps --node': 'nodes ps',
-  restart: 'rollout restart',
+  ps: 'projects ps, services ps, list, ls, queue, port',
+  restart: 'tasks restart, arrays restart',
   rm: 'delete, remove',
-  rollback: 'rollout undo',
+  rollback: 'projects rollback',
   run: 'tasks run',
   'schedules pause': 'schedules disable',
   'schedules resume': 'schedules enable',
   'secrets create': 'secrets add',
   'secrets set': 'secrets update',
-  'services history': 'rollout history',
   'services update': 'update',
-  show: 'describe, inspect',
+  show: 'inspect',
   'ssh config': 'ssh-config',
-  status: 'info, health, cluster status, cluster info, cluster-info, system info, system status',
+  status: 'info, health, cluster status, cluster info, system info, system status',
   stop: 'cancel, kill',
   'system config show': 'config ls, config list, config view',
   'system console': 'dashboard, ui',
-  'system leave': 'swarm leave',
-  'system lend off': 'pause',
-  'system lend on': 'resume, unpause',
   'system shares create': 'share, share add, share create, shares add',
   'system shares list': 'share ls, share list',
   'system shares remove': 'unshare, share rm, share remove',
@@ -91,7 +83,6 @@ const spellings = {
   'volumes replicate': 'replicate',
   'volumes restore': 'restore',
   'volumes snapshots': 'snapshots',
-  wait: 'rollout status',
 };
 
 export const aliases: ReadonlyMap<string, string> = new Map([
@@ -103,18 +94,18 @@ export const aliases: ReadonlyMap<string, string> = new Map([
   ),
 ]);
 
-/** The command groups by their singular names, and by those of Docker, kubectl and Slurm. */
+/** The command groups by their singular names, and by those of Docker and Slurm. */
 const resources: ReadonlyMap<string, string> = new Map(
   Object.entries({
     arrays: 'array',
     clusters: 'context',
     keys: 'key token tokens',
     nodes: 'node machine machines',
-    projects: 'project stack',
+    projects: 'project',
     schedules: 'schedule cron',
     secrets: 'secret',
-    services: 'service svc',
-    tasks: 'task job jobs pod pods',
+    services: 'service',
+    tasks: 'task job jobs',
     users: 'user',
     volumes: 'volume',
   }).flatMap(([name, others]) =>
@@ -123,25 +114,17 @@ const resources: ReadonlyMap<string, string> = new Map(
 );
 
 const resourceVerbs: ReadonlyMap<string, string> = new Map([
-  ...['inspect', 'describe', 'info', 'get', 'status'].map((name) => [name, 'show'] as const),
+  ...['inspect', 'info', 'get', 'status'].map((name) => [name, 'show'] as const),
   ['delete', 'remove'],
 ]);
 
-/** Rewrites `node inspect nas` and `describe node nas` to `nodes show nas`. */
+/** Rewrites `volume inspect db` to `volumes show db`. */
 function withResourceName(words: readonly string[]): readonly string[] {
   const [first = '', second, ...rest] = words;
-  if (first === 'container' && second !== 'prune') return words.slice(1);
   const resource = resources.get(first);
-  if (resource && second === 'status' && rest.length === 0) return [resource];
-  if (resource)
-    return second ? [resource, resourceVerbs.get(second) ?? second, ...rest] : [resource];
-  const named = resources.get(second ?? '');
-  const hasName = /^[^-]/.test(rest[0] ?? '');
-  if (named && /^(get|list|ls)$/.test(first) && !hasName) return [named, ...rest];
-  if (named === 'nodes' && /^(top|label|drain)$/.test(first)) return [named, first, ...rest];
-  // Without a further name, `delete job` refers to the workload that is named job.
-  const verb = hasName && resourceVerbs.get(first);
-  return named && verb ? [named, verb, ...rest] : words;
+  if (resource === undefined) return words;
+  if (!second || (second === 'status' && rest.length === 0)) return [resource];
+  return [resource, resourceVerbs.get(second) ?? second, ...rest];
 }
 
 /** Slurm's commands have their own parser, and are not in the command tree. */
@@ -157,7 +140,7 @@ function firstArgument(argv: readonly string[]): number {
   return argv.findIndex(
     (word, index) =>
       !word.startsWith('-') &&
-      !['--format', '--cluster', '--timeout'].includes(argv[index - 1] ?? ''),
+      !['--format', '-o', '--output', '--cluster', '--timeout'].includes(argv[index - 1] ?? ''),
   );
 }
 
@@ -174,9 +157,7 @@ function forProject([word, ...rest]: readonly string[]): readonly string[] | und
       ...(rest.some((flag) => /^(-f|--file)/.test(flag)) ? [] : ['--file=.']),
       ...rest,
     ];
-  if (word === 'down') return ['projects', 'down', ...rest];
-  // `pause` and `unpause` could mean the project or lending, so they stay unknown commands.
-  return word === 'restart' || word === 'pause' || word === 'unpause' ? [word, ...rest] : undefined;
+  return word === 'down' ? ['projects', 'down', ...rest] : undefined;
 }
 
 /** Like `forProject`, for the words after `muster compose`. */
@@ -190,26 +171,41 @@ function forCompose(words: readonly string[], isInProject: boolean): readonly st
   if (verb === 'version') return ['system', ...command];
   // These verbs would otherwise act on any workload of that name.
   if (!isInProject) return undefined;
-  if (/^(ps|logs|exec|cp|start|stop|kill|rm|scale|pull|port|top|images|attach)$/.test(verb))
+  if (/^(ps|logs|exec|cp|start|restart|stop|kill|rm|scale|pull|port|top|images|attach)$/.test(verb))
     return expandCommand(command, true);
   return forProject(command);
 }
 
-/** The line's `up` or `down`, if it would mean the project in a Compose directory. */
-export function plainUpOrDown(argv: readonly string[]): 'up' | 'down' | undefined {
-  if (argv.some((flag) => nodeFlag.test(flag))) return undefined;
-  const verb = argv[firstArgument(argv)];
-  return verb === 'up' || verb === 'down' ? verb : undefined;
+/** The verbs after `muster docker` that are Muster's own. Others, such as `login`, mean something else here. */
+const dockerVerbs =
+  /^(attach|cp|events|exec|images|info|inspect|kill|logs|port|ps|pull|restart|rm|start|stats|stop|top|version|volume|wait|image (ls|list|prune)|system (df|events|info|prune)|ls|list)( |$)/;
+
+function forDocker(words: readonly string[], isInProject: boolean): readonly string[] {
+  if (words[0] === 'compose') return expandCommand(words, isInProject);
+  const isGrouped = words[0] === 'container' || words.slice(0, 2).join(' ') === 'image pull';
+  const command = words.slice(isGrouped ? 1 : 0);
+  if (command.join(' ') === 'run --help') return ['docker', '--help'];
+  return dockerVerbs.test(command.join(' '))
+    ? expandCommand(withResourceName(command), false)
+    : ['docker', ...command];
 }
 
-export function isComposeCommand(argv: readonly string[]): boolean {
-  return argv[firstArgument(argv)] === 'compose';
+/** The words after `compose` or `docker compose`, if the line has that form. */
+function composeWords(argv: readonly string[]): readonly string[] | undefined {
+  const at = firstArgument(argv);
+  const [word, ...rest] = argv.slice(argv[at] === 'docker' ? at + 1 : at);
+  return word === 'compose' ? rest : undefined;
+}
+
+/** Returns these fields of `GlobalOptions`. */
+export function dialectOf(argv: readonly string[]) {
+  const isCompose = composeWords(argv) !== undefined;
+  return { isCompose, isDocker: !isCompose && argv[firstArgument(argv)] === 'docker' };
 }
 
 /** The variables that stand for the flags of a `muster compose` line, which select the project. */
 export function composeVariables(argv: readonly string[]): Readonly<Record<string, string>> {
-  const at = firstArgument(argv);
-  return argv[at] === 'compose' ? splitCompose(argv.slice(at + 1)).variables : {};
+  return splitCompose(composeWords(argv) ?? []).variables;
 }
 
 /** Makes the commands for the node in a suggestion keep their meaning in a project's directory. */
@@ -219,7 +215,7 @@ export function withSystemCommands(text: string): string {
 
 /**
  * Replaces an alias in the position of the command, which may follow global flags and `help`.
- * @param isInProject Whether the working directory has a Compose file.
+ * @param isInProject Whether the working directory belongs to a Compose project.
  */
 export function expandAlias(argv: readonly string[], isInProject = false): readonly string[] {
   const at = firstArgument(argv);
@@ -237,13 +233,14 @@ function expandCommand(words: readonly string[], isInProject: boolean): readonly
   const composed =
     word === 'compose' ? forCompose(rest, isInProject) : isInProject && forProject(words);
   if (composed) return composed;
-  if (word === 'restart' && firstArgument(rest) >= 0) return words;
+  if (word === 'docker') return forDocker(rest, isInProject);
+  // Only `system restart` means the node.
+  if (word === 'restart') return words;
   const translated = translateDockerCommand(words);
   if (translated) return translated;
   if (words.length === 3 && /^keys create [^-]/.test(words.join(' ')))
     return ['admin', ...words.toSpliced(2, 0, '--name')];
   if (word === 'status' && firstArgument(rest) >= 0) return ['show', ...rest];
-  if (word === 'services' && rest[0] === 'scale' && rest[1]?.includes('=')) return rest;
   if (/^volumes backup \S+ (-o|--output) (?!(json|csv|tsv)$)/.test(words.slice(0, 5).join(' ')))
     return ['volumes', 'export', ...rest.slice(1).toSpliced(1, 1)];
   // The promotion of a controller takes no argument.

@@ -25,6 +25,8 @@ export interface GlobalOptions {
   readonly template?: string;
   /** After `muster compose`, a name can refer only to a service of the project. */
   readonly isCompose?: boolean;
+  /** After `muster docker`, the project of the working directory has no effect. */
+  readonly isDocker?: boolean;
 }
 
 /** A command's environment, API client and output helpers. */
@@ -38,6 +40,7 @@ export class Cli {
   readonly cluster: string | undefined;
   readonly template: string | undefined;
   readonly isCompose: boolean;
+  readonly isDocker: boolean;
   /**
    * Set if the daemon runs this command on behalf of a remote client. Null if the command runs in
    * the user's own process.
@@ -60,6 +63,7 @@ export class Cli {
     this.format = options.format;
     this.quiet = options.quiet;
     this.isCompose = options.isCompose ?? false;
+    this.isDocker = options.isDocker ?? false;
     this.template = options.template;
     this.cluster = options.cluster;
     // https://no-color.org: any non-empty value disables colour.

@@ -2,24 +2,23 @@
 
 import { type Command, CommanderError } from 'commander';
 import { MusterError, reworded, toMusterError } from '../lib/errors.ts';
+import { printable } from '../lib/printable.ts';
 import {
   composeVariables,
+  dialectOf,
   expandAlias,
-  isComposeCommand,
   isSlurmCommand,
-  plainUpOrDown,
   withSystemCommands,
 } from './aliases.ts';
 import { Cli, type GlobalOptions } from './cli.ts';
 import { globalOptions, type Run, restrictToRemoteCommands } from './command.ts';
-import {
-  checkEnclosingProject,
-  isInProject,
-  requireComposeFiles,
-} from './compose/compose-directory.ts';
+import { isInProject, requireComposeFiles } from './compose/compose-directory.ts';
 import type { CliContext } from './environment.ts';
 import { OutputClosed, painter } from './output.ts';
 import { buildProgram } from './program.ts';
+
+/** The exit status of a shell for a program that does not exist. */
+const commandNotFound = 127;
 
 /**
  * Runs one command line, prints its output and errors, and resolves with the exit code.
@@ -40,10 +39,8 @@ export async function runCommandLine(words: readonly string[], given: CliContext
     async (...received) => {
       // commander passes the `Command` object as the last argument of an action.
       const command = received.at(-1) as Command;
-      cli = new Cli(context, { ...globalOptions(command), isCompose: isComposeCommand(words) });
+      cli = new Cli(context, { ...globalOptions(command), ...dialectOf(words) });
       requireComposeFiles(variables);
-      const verb = plainUpOrDown(words);
-      if (verb) await checkEnclosingProject(cli, verb);
       const handler = await load();
       try {
         // commander's options are untyped; each handler declares the type of its own flags.
@@ -73,6 +70,8 @@ export async function runCommandLine(words: readonly string[], given: CliContext
     else if (isVersionRequest) help = `muster ${await loadVersion()}\n`;
     else await program.parseAsync(argv, { from: 'user' }).catch(rethrowUnlessHelp);
     await cli.out.write(help);
+    const hint = exitCode === commandNotFound && (await dockerHint(argv));
+    if (hint) await cli.note(printable(`muster: hint: ${hint}`));
     return exitCode;
   } catch (error) {
     if (error instanceof OutputClosed && !error.failure) return 0;
@@ -88,6 +87,12 @@ export async function runCommandLine(words: readonly string[], given: CliContext
  */
 function rethrowUnlessHelp(error: unknown): void {
   if (!(error instanceof CommanderError) || error.exitCode !== 0) throw error;
+}
+
+/** For a failed `muster run` whose arguments Docker would accept. */
+async function dockerHint([verb, ...args]: readonly string[]): Promise<string | undefined> {
+  if (verb !== 'run' || args.includes('--')) return undefined;
+  return (await import('./docker/run-line.ts')).hintFor(args);
 }
 
 async function loadVersion(): Promise<string> {
@@ -116,10 +121,11 @@ async function reportFailure(
   const failure = error instanceof OutputClosed ? error.failure : error;
   const found =
     failure instanceof CommanderError ? usageError(program, argv, failure) : toMusterError(failure);
-  const known =
-    found.suggestion && isInProject(cli)
-      ? reworded(found, { suggestion: withSystemCommands(found.suggestion) })
-      : found;
+  const hint = found.code === 'INVALID_ARGUMENT' && (await dockerHint(argv));
+  const advice = [hint, found.suggestion].filter(Boolean).join('; otherwise, ');
+  const known = advice
+    ? reworded(found, { suggestion: isInProject(cli) ? withSystemCommands(advice) : advice })
+    : found;
   const text =
     cli.format === 'json' && cli.template === undefined
       ? errorJson(known)

@@ -30,31 +30,8 @@ test('values, the user’s command and ambiguous flags are left alone', () => {
     assert.equal(translate(line), line);
 });
 
-test('an image is recognised in the position that Docker gives it, but not after --', () => {
-  assert.equal(translate('--rm python:3 python -V'), '--image=python:3 -- python -V');
-  for (const line of ['-- alpine', './a:b', 'python3 a:b', '--image=x a:b', '--name a:b x'])
-    assert.equal(translate(line), line);
-  assert.deepEqual(
-    translateFlags(['--name', 'web', 'nginx', '-g'], {
-      name: 'deploy',
-      options,
-      endsAtArgument: false,
-    }),
-    ['web', '--image=nginx', '--', '-g'],
-  );
-});
-
-test('a named server may have Docker’s usual restart policy, and a program with flags', () => {
-  const syntax = { name: 'deploy', options, endsAtArgument: false };
-  for (const [line, expected] of Object.entries({
-    '--restart unless-stopped nginx': '--restart=always --image=nginx --',
-    '--restart=unless-stopped ./server -p 80': '--restart=always -- ./server -p 80',
-    '--image=app serve -p 80': '--image=app -- serve -p 80',
-  }))
-    assert.equal(
-      translateFlags(`--name web ${line}`.split(' '), syntax).join(' '),
-      `web ${expected}`,
-    );
+test('an argument is never taken for an image', () => {
+  for (const line of ['alpine', 'python:3 python -V']) assert.equal(translate(line), line);
 });
 
 test('Docker’s values are translated only if nothing is lost or exposed', () => {
@@ -72,13 +49,10 @@ test('Docker’s values are translated only if nothing is lost or exposed', () =
   for (const [line, expected] of Object.entries({
     '--mount type=bind,src=/a,dst=/b,ro': '--volume=/a:/b:ro',
     '--mount src=a,dst=/b,volume-subpath=c': null,
-    '--publish published=53,target=54,protocol=udp': '--publish=53:54/udp',
-    '--constraint node.labels.disk!=ssd': '--node=disk!=ssd',
     '-itv a:/b': '--volume=a:/b',
-    '--network host alpine': '--host-network --image=alpine --',
+    '--network host -- id': '--host-network -- id',
     '--network host example.org': null,
     '--network host -t mx example.org': null,
-    '--rm grafana/loki': '--image=grafana/loki --',
     'bin/train': null,
   }))
     assert.equal(translateFlags(line.split(' '), syntax).join(' '), expected ?? line);

@@ -43,19 +43,13 @@ const translations: readonly Spelling[] = [
   ['--cron --schedule', '--every', any],
   ['--cron --every', '--schedule', any],
   ['-o --output', '--format', /^(json|csv|tsv)$/],
-  ['--env-add', '--env', any],
-  ['--env-rm', '--unset', any, 'env.$&'],
-  ['--publish-add', '--publish', any],
-  ['--limit-cpu', '--cpus', any],
-  ['--limit-memory', '--memory', any],
   ['--cpus', '--max-cpus', any],
   ['--memory', '--max-memory', any],
   ['--gpus', '--max-gpus', any],
   ['--no-stream', '--once'],
-  ['-f --filter', '--state', /^(?:status|desired-state)=(running)$/, '$1'],
+  ['-f --filter', '--state', /^status=(running)$/, '$1'],
   ['-f --filter', '--state', /^status=exited$/, 'completed,failed,cancelled,timeout'],
   ['-f --filter', '--name', /^name=(.+)$/, '$1'],
-  ['-f --filter', '--node', /^node=(.+)$/, '$1'],
   ['--status', '--state', any],
   ['--running', '--state=running'],
   ['--failed', '--state=failed'],
@@ -73,14 +67,6 @@ const translations: readonly Spelling[] = [
   ['--admin', '--role=admin'],
   ['--project-name', '--project', any],
   ['--health-start-period', '--health-start', any],
-  ['--stop-grace-period', '--grace', any],
-  ['--secret-add', '--secret', /^[\w.-]+$/, '$&=/run/secrets/$&'],
-  ['--secret-rm', '--unset', any, 'secrets.$&'],
-  ['--mode', '--replicas', /^global$/, 'each'],
-  ['--restart-condition', '--restart', /^any$/, 'always'],
-  ['--restart-condition', '--restart', /^on-failure$/],
-  ['--constraint', '--node', /^node\.hostname *(?:=|(!))= *([\w.-]+)$/, 'name$1=$2'],
-  ['--constraint', '--node', /^node\.labels\.([\w.-]+) *(?:=|(!))= *([\w.-]+)$/, '$1$2=$3'],
   ['-f', '--background'],
   ['--me', '--mine'],
   ['--halt', '--fail-fast', /^(now,fail=1|2)$/, ''],
@@ -92,15 +78,14 @@ const translations: readonly Spelling[] = [
 const needlessFlags: ReadonlyMap<string, RegExp> = new Map(
   Object.entries({
     run: /^(--rm|--wait|-[it]|--restart=no|--pull=missing)$/,
-    deploy:
-      /^(--(build|rm|wait|remove-orphans|quiet-pull|prune|pull=missing|mode=replicated)|-[it])$/,
+    deploy: /^(--(build|rm|wait|remove-orphans|quiet-pull|pull=missing)|-[it])$/,
     down: /^--remove-orphans$/,
     move: /^--to$/,
     cp: /^(-[rRpLCv]|--follow-link|--recursive)$/,
     connect: /^(-[CTvx]|-i=.+|-p=22)$/,
-    ps: /^(-A|--no-trunc|-o=wide)$/,
-    list: /^(-[aAl]|--all|--no-trunc|-o=wide)$/,
-    show: /^(--pretty|--type=container)$/,
+    ps: /^--no-trunc$/,
+    list: /^(-[al]|--all|--no-trunc)$/,
+    show: /^--type=container$/,
     logs: /^--(details|no-trunc)$/,
     top: /^(-a|--all)$/,
     images: /^(-a|--all|--digests|--no-trunc)$/,
@@ -138,12 +123,6 @@ function mountFlag(text: string): string | undefined {
   return volumeFlag(`${source}:${target}${/^(false|0)$/.test(readonly ?? '0') ? '' : ':ro'}`);
 }
 
-function publishFlag(text: string): string | undefined {
-  const { published, target, protocol } =
-    fieldsOf(text, /^(published|target|protocol|mode)$/) ?? {};
-  return published && target && `--publish=${published}:${target}${protocol ? `/${protocol}` : ''}`;
-}
-
 const oneOf = (flags: Readonly<Record<string, string>>) => (value: string) =>
   Object.hasOwn(flags, value) ? flags[value] : undefined;
 
@@ -153,8 +132,7 @@ const dockerValues: readonly (readonly [
   translate: (value: string) => string | undefined,
 ])[] = [
   ['-v --volume', volumeFlag],
-  ['--mount --mount-add', mountFlag],
-  ['-p --publish --publish-add', publishFlag],
+  ['--mount', mountFlag],
   ['--net --network', oneOf({ host: '--host-network', none: '--no-network', bridge: '--network' })],
   ['--platform', oneOf({ 'linux/amd64': '--arch=x64', 'linux/arm64': '--arch=arm64' })],
   ['--pull', oneOf({ always: '--pull' })],
@@ -171,19 +149,6 @@ interface Syntax {
   readonly endsAtArgument: boolean;
 }
 
-/** An image with a tag, digest or registry, or a base image whose name is not that of a usual program. */
-const imageReference =
-  /^([a-z\d][\w./:-]*[:@][\w.:-]+|[a-z.]+\.io\/[\w./-]+|alpine|debian|fedora|hello-world|ubuntu)$/;
-
-/** These can also be programs. */
-const likelyImage =
-  /^([a-z\d-]+\/[a-z\d-]+|busybox|caddy|httpd|mariadb|mongo|mysql|nginx|node|postgres|python|redis|traefik)$/;
-
-/** @param isDockerLine Whether the line has a flag that makes sense only with an image. */
-export function isImageName(word: string, isDockerLine: boolean): boolean {
-  return imageReference.test(word) || (isDockerLine && likelyImage.test(word));
-}
-
 function optionOf({ options }: Syntax, flag: string) {
   const [name] = flag.split('=');
   return options.find(({ short, long }) => name === short || name === long);
@@ -193,35 +158,16 @@ function optionOf({ options }: Syntax, flag: string) {
 export function translateFlags(args: readonly string[], syntax: Syntax): string[] {
   const rest = [...args];
   const done: string[] = [];
-  let name: string | undefined;
-  let isDockerLine = false;
   for (let word = rest.shift(); word !== undefined; word = rest.shift()) {
-    isDockerLine ||= /^--(rm|entrypoint|shm-size)\b/.test(word);
-    const endsFlags = name !== undefined && !word.startsWith('-');
-    const takesImage =
-      syntax.name === 'run' ? isImageName(word, isDockerLine) : endsFlags && !/^[./]/.test(word);
-    if (
-      takesImage &&
-      optionOf(syntax, '--image') &&
-      !done.some((flag) => /^--image(=|$)/.test(flag))
-    )
-      return [...done, `--image=${word}`, '--', ...rest.slice(rest[0] === '--' ? 1 : 0)];
-    if (endsFlags) return [...done, '--', word, ...rest];
     // As in ssh, flags may follow the destination.
     if (syntax.name === 'connect' && /^[^-]/.test(word) && /^-\w/.test(rest[0] ?? '')) {
       done.push(...translateFlag(rest.shift() ?? '', rest, syntax));
       rest.unshift(word);
       continue;
     }
-    // For a single container, Docker's flag sets variables instead of interpolating them.
-    if (args.includes('--create-only')) word = word.replace(/^--env-file\b/, '--env-from');
     if (word === '--' || (syntax.endsAtArgument && !word.startsWith('-')))
       return [...done, word, ...rest];
-    // As in `docker service create --name NAME IMAGE`.
-    if (syntax.name === 'deploy' && /^--name(=|$)/.test(word)) {
-      name = word.split('=')[1] ?? rest.shift() ?? '';
-      done.unshift(name);
-    } else done.push(...translateFlag(word, rest, syntax));
+    done.push(...translateFlag(word, rest, syntax));
   }
   return done;
 }
@@ -232,10 +178,7 @@ function translateFlag(word: string, rest: string[], syntax: Syntax): readonly s
   const own = optionOf(syntax, spelling);
   // `run --network host example.org` runs the program host, and must not expose the node's network.
   const mayBeProgram =
-    word === '--network' &&
-    syntax.name !== 'deploy' &&
-    !/^(--|-[eup]$|-it$)/.test(rest[1] ?? '') &&
-    !isImageName(rest[1] ?? '', true);
+    word === '--network' && syntax.name !== 'deploy' && !/^(--|-[eup]$|-it$)/.test(rest[1] ?? '');
   const withValue = mayBeProgram
     ? undefined
     : translateWithValue(spelling, attached ?? rest[0] ?? '', syntax);

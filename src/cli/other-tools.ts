@@ -1,4 +1,4 @@
-/** What Muster calls the commands and flags of Docker, kubectl and Slurm, for suggestions. */
+/** What Muster calls the commands and flags of Docker and Slurm, for suggestions. */
 
 /** Parses lines of the form `SPELLING SPELLING: equivalent`. */
 function table(text: string): ReadonlyMap<string, string> {
@@ -16,12 +16,10 @@ function table(text: string): ReadonlyMap<string, string> {
 export const equivalentCommands = table(`
   compose: muster deploy -f compose.yaml, or the same command beside that file
   build: muster deploy, with a build section in compose.yaml
-  pause: muster stop for this project, or muster lend off for this machine
-  unpause: muster start for this project, or muster lend on for this machine
-  get: muster ps
+  pause: muster stop NAME for a workload, or muster lend off for this machine
+  unpause: muster start NAME for a workload, or muster lend on for this machine
   image: muster images, or muster prune
   rmi: muster prune, which deletes the unused images
-  swarm: muster up, or muster nodes invite
   invite: muster users invite NAME, or muster nodes invite
   sftp: sftp NAME.muster, after muster ssh config >> ~/.ssh/config
   diff: muster deploy --dry-run, or muster apply --dry-run
@@ -52,7 +50,6 @@ export const equivalentFlags = table(`
   --export: --env
   --all: --each
   --force: --yes
-  --previous: --attempt
 `);
 
 /** Advice for Docker's flags that cannot be ignored and have no equivalent, as `COMMAND/FLAG`. */

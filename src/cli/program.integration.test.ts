@@ -147,7 +147,6 @@ test('an alias is expanded only in the position of the command', () => {
   assert.equal(expand('--cluster lab -q keys list'), '--cluster lab -q admin keys list');
   assert.equal(expand('help groups list'), 'arrays list --help');
   assert.equal(expand('restart web'), 'restart web');
-  assert.equal(expand('restart --timeout 1m'), 'system restart --timeout 1m');
   assert.equal(expand('lend --idle 5m'), 'system lend set --idle 5m');
   assert.equal(expand('run -- top'), 'run -- top');
 });
@@ -210,6 +209,8 @@ test('ambiguous spellings of Docker and Slurm lead to the right suggestion', asy
     'run -v /b true': /--volume NAME:PATH/,
     'run -w nas true': /--on NODE/,
     'run -p 8088:8080 true': /--publish 8088:8080/,
+    'run -d --name db mysql:8': /muster docker run -d --name db mysql:8/,
+    'run -d --restart always nginx': /muster docker run -d --restart always nginx/,
     salloc: /muster run -it/,
     keyz: /did you mean keys/,
     'pause web': /muster stop NAME/,

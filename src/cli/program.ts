@@ -66,13 +66,14 @@ const sections = {
 };
 
 /** The commands of workload-commands.ts. */
-const unlistedVerbs = ['start', 'restart', 'rm', 'scale', 'rollback', 'pull', 'images'];
+const unlistedVerbs = ['start', 'restart', 'rm', 'scale', 'rollback', 'pull', 'images', 'docker'];
 
 const helpFooter = `
 Getting started:
   muster up                    # start a single-node cluster on this machine
   sudo muster setup            # install the helper programs, and start the node at boot
   muster run -- uname -a       # run a command on the cluster
+  muster docker run -d nginx   # Docker's lines work after the word docker
   muster nodes invite          # add another machine
   muster backup shop --to nas  # back up a project with its data; see also: muster restore
   muster lab                   # or try a three-node cluster on this machine

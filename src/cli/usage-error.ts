@@ -106,15 +106,6 @@ function mistakenArgument(path: string): MusterError | undefined {
         'run muster secrets set NAME and type the value, or pipe the value to that command',
     });
   }
-  if (path === 'muster system lend off') {
-    return new MusterError(
-      'INVALID_ARGUMENT',
-      'this command pauses lending, and takes no arguments',
-      {
-        suggestion: 'for another node, add --on NODE; for a workload, run: muster stop NAME',
-      },
-    );
-  }
   const verb = { 'muster up': 'start', 'muster down': 'stop', 'muster system restart': 'restart' }[
     path
   ];

@@ -30,11 +30,15 @@ export function define(program: MusterCommand, run: Run): void {
   leaf(program, 'images', 'list the images on the nodes', [
     ['muster images', 'to delete unused ones, run: muster prune'],
   ]).remoteAction(run(async () => (await import('./disks/actions.ts')).listImages));
-  leaf(program, 'pull [name...]', 'update services to the current images of their tags', [
-    ['muster pull shop', 'replaces the replicas whose image has changed'],
+  leaf(program, 'pull [name...]', 'download an image, or the current images of services', [
+    ['muster pull', 'in a project’s directory; muster deploy then updates to them'],
+    ['muster pull postgres:17', 'one image'],
+  ]).remoteAction(run(async () => (await import('./services/pull.ts')).pull));
+  leaf(program, 'docker <command> [arguments...]', 'run a command line of Docker on the cluster', [
+    ['muster docker run -d --name db -v db:/var/lib/mysql mysql:8', 'a project with one service'],
+    ['muster docker run --on nas --rm -it alpine sh', 'run also takes --on, --allow and --yes'],
+    ['muster docker exec db mysql', 'also ps, logs, cp, stop, start, rm, pull, volume and compose'],
   ])
-    .option('--skip-backup', 'take no snapshot before an image changes')
-    .option('--dry-run', 'print the plan, and change nothing')
-    .option('-y, --yes', 'confirm what the plan drops, without a prompt')
-    .remoteAction(run(async () => (await actions()).pull));
+    .passThroughOptions()
+    .action(run(async () => (await import('./docker/actions.ts')).docker));
 }

@@ -3,7 +3,13 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ServiceView } from '../apps/services/api.ts';
 import { progressText } from '../apps/volumes/model/progress.ts';
-import { findWorkload, onlyServiceOf, servicesOf, type Workload } from '../client/workloads.ts';
+import {
+  findWorkload,
+  isSingleContainer,
+  onlyServiceOf,
+  servicesOf,
+  type Workload,
+} from '../client/workloads.ts';
 import type { TaskView } from '../core/tasks/api/tasks.ts';
 import { isTerminal } from '../domain/tasks/states.ts';
 import { MusterError, succeeds } from '../lib/errors.ts';
@@ -32,8 +38,12 @@ const services = () => import('./services/actions.ts');
 const projects = () => import('./compose/actions.ts');
 const pollMs = 300;
 
+/** For the verbs that only read. They show the service of a single container, instead of its project. */
 async function find(cli: Cli, text: string): Promise<Workload> {
-  return await findWorkload(await cli.client(), await qualifiedName(cli, text));
+  const client = await cli.client();
+  const found = await findWorkload(client, await qualifiedName(cli, text));
+  const isContainer = isSingleContainer(found) && !text.includes('/');
+  return isContainer ? await findWorkload(client, `service/${found.name}`) : found;
 }
 
 /** Resolves all names before anything is changed. */
@@ -41,7 +51,7 @@ async function findAll(cli: Cli, given: Arguments, scope: 'all' | 'active') {
   const names = await qualifiedNames(cli, given);
   if (names.length === 0) {
     throw new MusterError('INVALID_ARGUMENT', 'expected the name of a task, service or project', {
-      suggestion: 'to list them, run: muster ps',
+      suggestion: 'to list them, run: muster ps; for the local node, see: muster system --help',
     });
   }
   const found: Workload[] = [];
@@ -366,45 +376,6 @@ export async function scale(
 export async function rollBack(cli: Cli, names: Arguments, flags: PlanFlags): Promise<number> {
   const found = (await findDeployed(cli, names)).map((one) => onlyServiceOf(one).name);
   return await (await services()).rollBack(cli, found, flags);
-}
-
-export async function pull(
-  cli: Cli,
-  names: Arguments,
-  flags: { readonly dryRun?: boolean; readonly yes?: boolean; readonly skipBackup?: boolean },
-): Promise<number> {
-  const { areServiceKeys } = await import('./compose/local-source.ts');
-  const isLocal = isInProject(cli) && (names.length === 0 || areServiceKeys(names, cli.env));
-  const found = isLocal ? [] : await findDeployed(cli, names);
-  // A user of Docker may intend to make a backup between the download and the upgrade.
-  const question = 'Unlike docker pull, this also runs the new images. Continue?';
-  if (!flags.yes && !flags.dryRun && !(await confirm(cli, question, true))) return 1;
-  if (isLocal) {
-    const { deployCompose } = await import('./compose/deploy.ts');
-    return await deployCompose(cli, cli.env['COMPOSE_FILE']?.match(/[^:]+/g) ?? ['.'], names, {
-      ...flags,
-      pull: true,
-    });
-  }
-  let status = 0;
-  const savedProjects = new Set<string>();
-  for (const { name, image, state, project } of found.flatMap(servicesOf)) {
-    // A second snapshot would have half of the update.
-    const skipBackup = flags.skipBackup === true || savedProjects.has(project ?? '');
-    const options = { ...flags, pull: true, skipBackup, savedProjects };
-    const { spec } = await cli.request('GET /services/:id', { id: name });
-    // A summary hides the image. The update then reports the missing permission.
-    if (spec && (image === null || image.startsWith('.') || spec.build))
-      await cli.note(`${name} has no image from a registry`);
-    // An update would start the service, or repeat a one-off job.
-    else if (state === 'stopped' || state === 'completed') {
-      if (state === 'stopped') status = 1;
-      await cli.note(
-        `${name} is ${state}; to update and start it, run: muster services update ${name} --pull`,
-      );
-    } else status |= await (await services()).updateService(cli, [name], options);
-  }
-  return status;
 }
 
 export async function wait(

@@ -22,7 +22,7 @@ const namesakesMax = 100;
 
 /**
  * Resolves `NAME`, or `task/NAME`, `array/NAME`, `service/NAME` or `project/NAME`. A name that matches no
- * service or project is taken as a task without checking that it exists.
+ * service, project or `container_name` is taken as a task without checking that it exists.
  *
  * @throws CONFLICT if the name is ambiguous
  */
@@ -46,8 +46,16 @@ export async function findWorkload(
   if (kind === 'service') return await asService();
   if (kind === 'project') return await asProject();
   if (kind !== undefined) return { ...asTask, name: (await ownTask(client, name, 'all')) ?? name };
-  if (isTaskId(name) || !/^[\w-]{1,63}$/.test(name)) return asTask;
-  const found = (await Promise.all([asService(), asProject()].map(ifVisible))).flat();
+  if (isTaskId(name) || !/^[\w.-]{1,63}$/.test(name)) return asTask;
+  const named = name.includes('.')
+    ? []
+    : (await Promise.all([asService(), asProject()].map(ifVisible))).flat();
+  const container = named.find(isSingleContainer);
+  const found = container
+    ? [container]
+    : named.length > 0
+      ? named
+      : await containersNamed(client, name);
   const [first] = found;
   if (first === undefined) return asTask;
   const task = await ownTask(client, name, scope);
@@ -58,12 +66,31 @@ export async function findWorkload(
   ];
   if (matches.length <= 1) return matches[0] ?? first;
   const names = matches.map(
-    (one) => `${isArrayId(one.name) && one.kind === 'task' ? 'array' : one.kind}/${name}`,
+    (one) =>
+      `${isArrayId(one.name) && one.kind === 'task' ? 'array' : one.kind}/${one.kind === 'task' ? name : one.name}`,
   );
   throw new MusterError('CONFLICT', `the name ${name} is ambiguous`, {
     details: `it matches ${names.join(' and ')}`,
     suggestion: `write the kind in front of the name, as in ${names[0]}`,
   });
+}
+
+/** Whether a project has only a service of the same name, as after `muster docker run`. */
+export function isSingleContainer(workload: Workload): boolean {
+  const [service, other] = servicesOf(workload);
+  return workload.kind === 'project' && service?.name === workload.name && other === undefined;
+}
+
+/** The services with this `container_name`. */
+async function containersNamed(client: MusterClient, name: string): Promise<Workload[]> {
+  if (isArrayId(name.split('.')[0] ?? '')) return [];
+  const services = (await ifVisible(client.all('GET /services'))).flat();
+  const matches = services.filter((one) => one.container_name === name && !one.is_summary);
+  return await Promise.all(
+    matches.map((one) =>
+      findWorkload(client, one.name === one.project ? one.name : `service/${one.name}`, 'active'),
+    ),
+  );
 }
 
 /** A key's scopes may exclude a whole kind of resource. */

@@ -18,7 +18,7 @@ const commands = [
   'up --detach',
   '__daemon',
   'join 127.0.0.1:1 --new-identity',
-  'restart',
+  'system restart',
   'lend off',
   'admin restore /usr',
   'store migrate sqlite',

@@ -77,6 +77,7 @@ export const Service = namedObject('Service', {
   version: Version,
   owner: Type.String({ description: 'the account that first deployed the service' }),
   project: nullable(Type.String({ description: 'name of the Compose project, if any' })),
+  container_name: Type.Optional(Type.String({ description: 'from the Compose file' })),
   image: nullable(
     Type.String({ description: 'null if the service runs executables installed on the node' }),
   ),
@@ -334,6 +335,28 @@ export const services = defineEndpoints('services', {
     }),
   }),
   restart: change('POST /services/:id/restart', 'Restart the replicas of a service'),
+  pull: endpoint({
+    route: 'POST /services/pull',
+    summary: 'Download the current image of a tag, without changing a service',
+    description:
+      'The next deployment of each of the owner’s services with that tag uses the image. While a node downloads, the request fails with the reason `preparing`, and must be repeated.',
+    role: 'submitter',
+    input: {
+      image: Type.String({ minLength: 1, maxLength: 512 }),
+      service: Type.Optional({
+        ...Id,
+        description: 'use the owner, nodes and registry secret of this service',
+      }),
+    },
+    output: Type.Object({
+      image: nullable(
+        Type.String({
+          description: 'with its digest; null if the controller cannot reach the registry',
+        }),
+      ),
+    }),
+    audit: ({ image }) => ({ action: 'image.pull', subject: image }),
+  }),
   planRollback: endpoint({
     route: 'POST /services/:id/rollback/plan',
     summary: 'Plan a rollback, without changing anything',

@@ -3,6 +3,7 @@ import { lstat, mkdtemp, rm, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import type { ProjectPlanView } from '../../apps/compose/api.ts';
+import { unnamedDirectory } from '../../apps/compose/model/loader/paths.ts';
 import { describeDiagnostic } from '../../apps/compose/model/loader/value.ts';
 import {
   describePermission,
@@ -15,7 +16,7 @@ import { translateProject } from '../../apps/compose/model/translate/translate.t
 import { describeGatewaySettings } from '../../apps/gateway/model/access-text.ts';
 import { describeFile, hashFile } from '../../client/files.ts';
 import type { Input } from '../../client/upload-files.ts';
-import { describeItem, unapproved } from '../../domain/changes/allow.ts';
+import { type AccessItem, describeItem, unapproved } from '../../domain/changes/allow.ts';
 import { stalePlan } from '../../domain/changes/plan.ts';
 import { isRegularFile, noContent } from '../../domain/tasks/file-tree.ts';
 import { containerIdMax } from '../../execution/images/model/accounts.ts';
@@ -31,6 +32,7 @@ import { collectInputs, uploadInputs } from '../tasks/inputs.ts';
 import { asDeployedBy, untilSucceeded } from '../volumes/operations.ts';
 import { printProject, showUntilReady } from './actions.ts';
 import { writeBuildContext } from './build-context.ts';
+import { projectDirectory } from './compose-directory.ts';
 import { DockerData } from './docker-data.ts';
 import { type ComposeOptions, flagName, parseScale } from './flags.ts';
 import { localAccessOf, selectedDirectory } from './local-access.ts';
@@ -69,6 +71,17 @@ const acceptedOptions = new Set([
   ...['format', 'json', 'quiet', 'color', 'cluster'],
 ]);
 
+/** The Compose files of a deployment. */
+interface ProjectFiles {
+  readonly source: LocalSource;
+  readonly files: readonly string[];
+  readonly envFiles?: readonly string[] | undefined;
+  /** The values of `-f`. Absent if the file is not on disk. */
+  readonly flags?: readonly string[];
+  /** Whether the user has already approved an item in another way than with `--allow`. */
+  readonly isApproved?: (item: AccessItem) => boolean;
+}
+
 /** @param keys The services to deploy. If empty, all services of the enabled profiles. */
 export async function deployCompose(
   cli: Cli,
@@ -76,14 +89,42 @@ export async function deployCompose(
   keys: readonly string[],
   options: ComposeOptions,
 ): Promise<number> {
-  const { source, scope, docker, files, directory, envFiles } = await readProject(
-    cli,
-    flags,
-    keys,
-    options,
+  const result = await applyProject(cli, await findFiles(cli, flags, options), keys, options);
+  if (typeof result === 'number') return result;
+  if (!options.detach)
+    return await showUntilReady(cli, await cli.client(), result.project, result.keys);
+  await printProject(cli, result.project);
+  return 0;
+}
+
+/** Deploys a Compose file that belongs to no directory. Resolves with false if the user declines. */
+export async function deployText(
+  cli: Cli,
+  text: string,
+  options: ComposeOptions,
+  isApproved: (item: AccessItem) => boolean,
+): Promise<boolean> {
+  const source = new LocalSource(unnamedDirectory, {});
+  const path = `${unnamedDirectory}/compose.yaml`;
+  source.files.set(path, text);
+  return (
+    typeof (await applyProject(cli, { source, files: [path], isApproved }, [], options)) !==
+    'number'
   );
+}
+
+/** Resolves with the stored project and the keys of its deployed services, or else with an exit status. */
+async function applyProject(
+  cli: Cli,
+  found: ProjectFiles,
+  keys: readonly string[],
+  options: ComposeOptions,
+) {
+  const { source, files, envFiles, flags, isApproved } = found;
+  const { directory } = source;
+  const { scope, docker } = await readProject(cli, found, keys, options);
   const nodeId = originOf(cli);
-  const selected = selectedDirectory(flags);
+  const selected = flags ? selectedDirectory(flags) : directory;
   const imageVolumes = options.skipImport ? undefined : await docker.imageVolumes();
   const base = {
     ...valueFields(cli),
@@ -100,13 +141,15 @@ export async function deployCompose(
   };
   const client = await cli.client();
   const accessOf = (uploads: readonly string[]) =>
-    localAccessOf({
-      fileFlags: flags,
-      envFileFlags: envFiles ?? [],
-      read: [...source.files.keys(), ...buildPathsOf(scope)],
-      copied: uploads.filter((path) => source.paths.has(path)),
-      variables: source.variables.keys(),
-    });
+    flags === undefined
+      ? []
+      : localAccessOf({
+          fileFlags: flags,
+          envFileFlags: envFiles ?? [],
+          read: [...source.files.keys(), ...buildPathsOf(scope)],
+          copied: uploads.filter((path) => source.paths.has(path)),
+          variables: source.variables.keys(),
+        });
   const review = new Review(cli, options, (plan) => planText(cli, plan));
   let clientAccess = accessOf([]);
   const withAccess = <Request>(request: Request) => ({
@@ -124,6 +167,9 @@ export async function deployCompose(
       : missingPermissions(plan.permissions);
   };
   let planned = await planOf(base);
+  const approved = planned.access.filter((item) => isApproved?.(item));
+  review.allowed.push(...approved.map((item) => item.name));
+  if (approved.length > 0) planned = await planOf({ ...base, plan_id: planned.plan_id });
   // Only a plan shows which paths are copied and which volumes are new.
   const { name, isNameDerived } = scope.project;
   const isNamedByUser = isNameDerived || name === (options.project ?? basename(selected));
@@ -167,15 +213,13 @@ export async function deployCompose(
       skip_backup: options.skipBackup,
     });
     await rm(scratch, { recursive: true });
-    await cli.note(planText(cli, { ...plan, imports }));
+    if (flags) await cli.note(planText(cli, { ...plan, imports }));
+    else for (const { message } of plan.notes) await cli.note(printable(`muster: ${message}`));
     const project = response.operation_id
       ? await afterUpdate(cli, response.operation_id)
       : response.project;
     await docker.adviseRemoval();
-    if (!options.detach)
-      return await showUntilReady(cli, client, project, [...scope.drafts.keys()]);
-    await printProject(cli, project);
-    return 0;
+    return { project, keys: [...scope.drafts.keys()] };
   } finally {
     await rm(scratch, { recursive: true, force: true });
   }
@@ -192,13 +236,12 @@ async function afterUpdate(cli: Cli, operationId: string) {
   return { ...project, services };
 }
 
-/** Reads and translates the files. Rejects if they or the options are invalid. */
-async function readProject(
+/** Rejects if a file is missing, or if an option does not apply to a project. */
+async function findFiles(
   cli: Cli,
-  flags: readonly string[],
-  keys: readonly string[],
+  given: readonly string[],
   options: ComposeOptions,
-) {
+): Promise<ProjectFiles> {
   const stray = Object.keys(options).filter((name) => !acceptedOptions.has(name));
   if (stray.length > 0) {
     throw new MusterError(
@@ -209,15 +252,25 @@ async function readProject(
       },
     );
   }
+  const flags = given.map((flag) => (flag === '.' ? (projectDirectory(cli.env) ?? flag) : flag));
   const { files, directory } = findComposeFiles(flags, cli.env);
   const override = files.length === 1 ? overrideOf(files[0] ?? '') : undefined;
   if (override)
     await cli.note(
       `muster: ${basename(override)} is not applied; add it with another -f, or use -f ${directory}`,
     );
-  const { project: name, profile: profiles } = options;
   const envFiles = envFilesOf(cli.env, options.envFile);
-  const source = new LocalSource(directory, cli.env);
+  return { source: new LocalSource(directory, cli.env), files, envFiles, flags };
+}
+
+/** Reads and translates the files. Rejects if they or the options are invalid. */
+async function readProject(
+  cli: Cli,
+  { source, files, envFiles }: ProjectFiles,
+  keys: readonly string[],
+  options: ComposeOptions,
+) {
+  const { project: name, profile: profiles } = options;
   const scope = translateProject(source, {
     files,
     name,
@@ -248,7 +301,7 @@ async function readProject(
       },
     );
   }
-  return { source, scope, docker, files, directory, envFiles };
+  return { scope, docker };
 }
 
 /** The fields of the request that depend only on the command line. */

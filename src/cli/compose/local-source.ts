@@ -5,12 +5,13 @@ import { basename, dirname, join, resolve } from 'node:path';
 import { readEnvFile } from '../../apps/compose/model/loader/env-file.ts';
 import { loadProject } from '../../apps/compose/model/loader/load.ts';
 import { Diagnostics } from '../../apps/compose/model/loader/value.ts';
+import { invalidProject } from '../../apps/compose/model/refusal.ts';
 import type { LocalPath, ProjectSource } from '../../apps/compose/model/translate/draft.ts';
 import { serviceLimits } from '../../apps/services/limits.ts';
 import { fileError } from '../../client/errors.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Environment } from '../environment.ts';
-import { composeFileNames } from './compose-directory.ts';
+import { composeFileNames, projectDirectory } from './compose-directory.ts';
 
 /** Returns undefined for a path that is missing or that this user cannot see. */
 function statOf(path: string) {
@@ -154,7 +155,7 @@ export function rejectServiceKeys(words: readonly string[], env: Environment): v
  */
 export function localProject(env: Environment, isExact = false) {
   const { files, directory } = findComposeFiles(
-    ['.'],
+    [projectDirectory(env) ?? '.'],
     env,
     'name the project, or go to its directory',
   );
@@ -165,14 +166,30 @@ export function localProject(env: Environment, isExact = false) {
   return { id: name, ...((isNameDerived || isExact) && { directory }) };
 }
 
+function loadServices(keys: readonly string[], env: Environment) {
+  const { files, directory } = findComposeFiles([projectDirectory(env) ?? '.'], env);
+  return loadProject(new LocalSource(directory, env), {
+    files,
+    envFiles: envFilesOf(env),
+    services: keys,
+  });
+}
+
+/** The images that the working directory's project does not build. No keys mean all services. */
+export function localImages(keys: readonly string[], env: Environment) {
+  const { services, diagnostics } = loadServices(keys, env);
+  if (diagnostics.problems.length > 0) throw invalidProject(diagnostics.problems);
+  return [...services].flatMap(([key, at]) => {
+    const image = at.get('image')?.text();
+    const isLocal =
+      at.get('build') || at.get('pull_policy')?.text() === 'never' || image?.startsWith('.');
+    return image && !isLocal && (keys.length === 0 || keys.includes(key)) ? { key, image } : [];
+  });
+}
+
 export function areServiceKeys(words: readonly string[], env: Environment): boolean {
   try {
-    const { files, directory } = findComposeFiles(['.'], env);
-    const { services } = loadProject(new LocalSource(directory, env), {
-      files,
-      envFiles: envFilesOf(env),
-      services: words,
-    });
+    const { services } = loadServices(words, env);
     return words.every((word) => services.has(word));
   } catch {
     // A missing or unreadable Compose file must not prevent the deployment of a single service.

@@ -18,6 +18,8 @@ interface OneOffOptions {
   readonly detach?: boolean;
   readonly deps?: boolean;
   readonly tty?: boolean;
+  /** False keeps the caller's standard input from the container. */
+  readonly stdin?: boolean;
 }
 
 export async function runOneOff(
@@ -32,6 +34,7 @@ export async function runOneOff(
     detach,
     deps = true,
     tty: mayUseTerminal = true,
+    stdin = true,
   }: OneOffOptions,
 ): Promise<number> {
   const command = commandOf(words);
@@ -51,7 +54,7 @@ export async function runOneOff(
   if (detach) return await runSpec(cli, spec, { detach });
   const tty = mayUseTerminal && process.stdin.isTTY && cli.out.isTty;
   if (tty) spec.terminal = true;
-  else if (await takesStdin(cli, {})) spec.stdin = 'stream';
+  else if (stdin && (await takesStdin(cli, {}))) spec.stdin = 'stream';
   return await runSpec(cli, spec, { tty });
 }
 

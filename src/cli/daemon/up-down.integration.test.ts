@@ -48,17 +48,12 @@ test('a failed sign-in link produces a warning, but a forbidden one is omitted s
   assert.doesNotMatch(denied, /Warning|Console|Join/);
 });
 
-test('below the directory of a project, up warns, and down stops the node only on request', async (t) => {
+test('below the directory of a project, up means that project', async (t) => {
   const project = mkdtempSync(join(tmpdir(), 'shop-'));
   t.after(() => rmSync(project, { recursive: true }));
   const cwd = join(project, 'data');
   mkdirSync(cwd);
   writeFileSync(join(project, 'compose.yaml'), '');
   const errorOf = async (line: string) => (await runCli(line.split(' '), { cwd })).stderr;
-  assert.match(await errorOf('down'), /could mean the node.*cd \S+shop-\w+ && muster down/s);
-  // The invalid setting keeps a node from starting.
-  const up = await runCli(['up'], { cwd, env: { MUSTER_CONTROLLERS_LEASE: 'invalid' } });
-  assert.match(up.stderr, /starts the node here.*&& muster up/);
-  for (const line of ['system down', 'down --stop-tasks'])
-    assert.doesNotMatch(await errorOf(line), /could mean/, line);
+  assert.match(await errorOf('up'), /compose.yaml/);
 });

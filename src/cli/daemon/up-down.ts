@@ -19,7 +19,7 @@ import { errorText, MusterError, reworded, succeeds, toMusterError } from '../..
 import { printable } from '../../lib/printable.ts';
 import { runtimeFlags } from '../../lib/subprocess.ts';
 import { type Cli, commandName } from '../cli.ts';
-import { enclosingProject, isInProject } from '../compose/compose-directory.ts';
+import { isInProject } from '../compose/compose-directory.ts';
 import { digitsText } from '../nodes/views.ts';
 import { confirm } from '../prompt.ts';
 import { fromNow } from '../render/column.ts';
@@ -109,8 +109,7 @@ function rejectSecondNode({ env, home }: Cli): void {
   });
 }
 
-const downCommand = (cli: Cli) =>
-  `${commandName()} ${isInProject(cli) || enclosingProject() ? 'system down' : 'down'}`;
+const downCommand = (cli: Cli) => `${commandName()} ${isInProject(cli) ? 'system down' : 'down'}`;
 
 /** Makes `up --detach` idempotent for scripts: succeeds if the node is already running. */
 async function succeedIfRunning(cli: Cli, error: unknown): Promise<number> {

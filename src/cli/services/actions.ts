@@ -52,8 +52,6 @@ interface DeployOptions extends RunOptions, StorageFlags, ComposeOptions, Gatewa
   readonly createOnly?: boolean;
   readonly health?: string;
   readonly publish?: readonly string[];
-  /** Receives the project if a snapshot of it was taken. */
-  readonly savedProjects?: Set<string>;
   readonly unset?: readonly string[];
   readonly expose?: readonly string[];
   readonly healthStart?: number;
@@ -171,7 +169,6 @@ export async function updateService(
     ...consent,
     skip_backup: options.skipBackup,
   });
-  if (service.operation_id && service.project) options.savedProjects?.add(service.project);
   return await showDeployed(cli, client, service, options);
 }
 
@@ -433,6 +430,7 @@ const specRow = (key: string, itemsOf: (spec: TaskSpec) => readonly string[]) =>
 
 const serviceView = sparseViewOf<ServiceView>('name', {
   operation_id: [],
+  container_name: [],
   name: {},
   state,
   reason: {},

@@ -174,7 +174,13 @@ async function runEvery(
 
 /** A command is required unless an image supplies a default one. */
 export function requireCommand(command: readonly string[], { image }: RunOptions): void {
-  if (command.length > 0 || image !== undefined) return;
+  if (image !== undefined) return;
+  // A detached task would fail only later, where its user does not see it.
+  if (/^[a-z\d][\w./:-]+:\w[\w.-]*$/.test(command[0] ?? ''))
+    throw new MusterError('INVALID_ARGUMENT', `${command[0]} is not the name of a program`, {
+      suggestion: 'give an image with --image, or a program with its path',
+    });
+  if (command.length > 0) return;
   throw new MusterError('INVALID_ARGUMENT', "missing required argument 'command'", {
     suggestion: 'put the command after --, or use --image to run an image’s default command',
   });

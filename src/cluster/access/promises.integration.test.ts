@@ -111,7 +111,8 @@ const generators: Readonly<Record<string, (step: Step) => object>> = {
 
 /** Why the other changing endpoints that non-admins can call have no generator. */
 const exemptions: Readonly<Record<string, RegExp>> = {
-  'changes no work': /\/(plan|check|lookup|ping)$|\/(blobs|session|sign|login|user|memory|notif)/,
+  'changes no work':
+    /\/(plan|check|lookup|ping|pull)$|\/(blobs|session|sign|login|user|memory|notif)/,
   'only ends, delays or repeats what was admitted':
     /^DELETE|\/(cancel|pause|resume|revoke|timeout|scale|restart|acknowledge)$/,
   'creates its tasks or services like a generated request':

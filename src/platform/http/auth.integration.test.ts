@@ -149,6 +149,7 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['DELETE', '/api/v1/projects/:id', 'submitter'],
   ['POST', '/api/v1/services/none/update', 'submitter', { change: {} }],
   ['POST', '/api/v1/services/none/scale', 'submitter', { replicas: 1 }],
+  ['POST', '/api/v1/services/pull', 'submitter', { image: 'a', service: 'none' }],
   ['POST', '/api/v1/services/none/restart', 'submitter', {}],
   ['POST', '/api/v1/services/none/rollback/plan', 'submitter', {}],
   ['POST', '/api/v1/services/none/rollback', 'submitter', {}],

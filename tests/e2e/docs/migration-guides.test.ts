@@ -104,7 +104,7 @@ describe('guides for other systems', () => {
       ['[ports]\nhypercore = 8000\n', /hypercore_key_file/],
     ] as const) {
       await writeFile(join(worker.home, 'muster.toml'), text);
-      const { exitCode, stderr } = await worker.start(['restart']).ended;
+      const { exitCode, stderr } = await worker.start(['system', 'restart']).ended;
       assert.notEqual(exitCode, 0);
       assert.match(stderr, expected);
     }
@@ -220,6 +220,6 @@ describe('guides for other systems', () => {
       join(worker.home, 'muster.toml'),
       (await hypercoreSettings('unused')).replace('8000', '7946'),
     );
-    assert.match((await worker.start(['restart']).ended).stderr, /failed to start/);
+    assert.match((await worker.start(['system', 'restart']).ended).stderr, /failed to start/);
   });
 });

@@ -120,7 +120,7 @@ test('a pool starts workers for waiting tasks, up to its maximum, and they end w
   assert.doesNotMatch(await muster('why', elsewhere), /pool local/);
   await muster('tasks', 'cancel', elsewhere);
 
-  await muster('restart');
+  await muster('system', 'restart');
   await muster('tasks', 'cancel', second);
   await running(third);
   assert.equal((await readdir(join(directory, 'local'))).length, 4);

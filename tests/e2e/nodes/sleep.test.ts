@@ -50,7 +50,7 @@ describe('sleep and wake', () => {
   });
 
   test('a waiting task wakes the node, also after a restart of the controller', async () => {
-    await controller.expect('restart');
+    await controller.expect('system', 'restart');
     await until('the controller knows that the desktop is asleep', isAsleep);
     assert.equal(
       await controller.expect('run', '--on', 'desktop', '--', 'echo', 'awake'),

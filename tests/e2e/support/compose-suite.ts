@@ -35,7 +35,7 @@ const commands: Readonly<Record<Command | 'run' | 'exec', readonly [string, stri
   up: ['up -d', 'deploy --yes'],
   recreate: ['up -d --force-recreate', 'deploy --force-recreate'],
   exec: ['exec -T defaults', 'exec NAME-defaults --'],
-  pull: ['up -d --pull always', 'pull'],
+  pull: ['up -d --pull always', 'deploy --pull'],
   restart: ['restart', 'restart'],
   stop: ['stop', 'stop'],
   start: ['start', 'start'],

@@ -27,6 +27,7 @@ export async function chooseServiceImage(
   return await chooseImage(links, {
     ...{ service, isPlanOnly, fromRegistry, name: spec.image },
     policy: pullPolicy ?? (input.request.pull ? 'always' : 'missing'),
+    pulled: services.pulls.pendingFor(owner, service, spec.image),
     known: [stored, ...services.inProject(input.project.name)].find(
       (it) => it?.owner === owner && it.spec.image === spec.image,
     ),

@@ -10,7 +10,7 @@ import type { Input } from '../../../platform/http/api/endpoint.ts';
 import type { ServiceRecord } from '../../services/model/service.ts';
 import type { ComposeProject, ProjectRecord } from '../../services/projects/model/project.ts';
 import type { projects as endpoints } from '../api.ts';
-import { resolvePath } from '../model/loader/paths.ts';
+import { resolvePath, unnamedDirectory } from '../model/loader/paths.ts';
 import type { Cluster, Placement } from '../model/placement.ts';
 import { shareNetworks } from '../model/shared-networks.ts';
 import type { Draft, Scope, ServiceOptions } from '../model/translate/draft.ts';
@@ -52,9 +52,6 @@ export interface PlacedDeployment extends DeploymentInput {
   readonly hosts: Cluster['hosts'];
   readonly placement: Placement;
 }
-
-/** The project directory of a pasted file. No project name can be derived from it. */
-const unnamedDirectory = '/_';
 
 export const hash = (text: string) => createHash('sha256').update(text).digest('hex');
 

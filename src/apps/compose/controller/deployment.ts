@@ -570,8 +570,10 @@ export class Deployment {
     const dependants = [...drafts.values(), ...skipped.values()]
       .flatMap(({ dependsOn }) => dependsOn)
       .filter(({ name }) => name === draft.key);
+    const containerName = draft.at.get('container_name')?.text();
     return {
       key: draft.key,
+      ...(containerName && { containerName }),
       dependsOn: draft.dependsOn.map(({ name, condition, isRequired }) => ({
         name: (drafts.get(name) ?? skipped.get(name))?.name ?? name,
         condition,

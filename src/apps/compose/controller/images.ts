@@ -15,6 +15,8 @@ interface ImageQuery {
   readonly name: string;
   readonly policy: PullPolicy;
   readonly isPlanOnly: boolean;
+  /** See `PulledImages.pendingFor`. */
+  readonly pulled?: string | undefined;
   /** The stored service if it has this image name, or else another service of the project that has it. */
   readonly known: ServiceRecord | undefined;
   /** Null if the service may not use the machine's images. */
@@ -57,6 +59,7 @@ export async function chooseImage(
       checkPulled(known, name, null);
     return { image: null, renewal: 'registry' };
   }
+  if (query.pulled && held?.source !== 'retagged') return { image: query.pulled };
   if (known && held?.source !== 'retagged') return { image: known.image ?? null };
   if (held) {
     const image = withDigest(name, held.digest);

@@ -54,27 +54,51 @@ export class ServiceImages {
    * fails.
    */
   async require(versions: readonly NextVersion[]): Promise<void> {
-    const { clock, services } = this.#deps;
+    const { services } = this.#deps;
     const affected = versions.flatMap(({ service }) => [
       service,
       ...(service.project ? services.inProject(service.project.name) : []),
     ]);
     if (affected.every((service) => this.#runningOf(service).length === 0)) return;
-    const needs = versions.flatMap((next) => this.#nodesLacking(next).map((id) => ({ next, id })));
+    const needs = versions
+      .filter(({ service }) => this.#willRun(service))
+      .flatMap((next) => this.#nodesLacking(next).map((id) => ({ next, id })));
     if (needs.length === 0) return;
     const stored = new Map(affected.map(({ name }) => [name, services.find(name)]));
-    const endMs = clock.now() + preparationHoldMs;
-    for (;;) {
-      const reports = await Promise.all(needs.map(({ next, id }) => this.poll(next, id)));
-      const progress = [...new Set(reports.filter((report) => report !== null))];
+    await this.#download(needs, () => {
       // The change was derived from the earlier records, so it would undo a change made in the meantime.
       for (const [name, before] of stored)
         if (services.find(name) !== before)
           throw stillPreparing(`${name} has changed in the meantime`);
+    });
+  }
+
+  /** Like `require`, for a version that is not stored, and also if its service is stopped. */
+  async fetch(service: ServiceRecord): Promise<void> {
+    const next = { service, renewal: service.image ? undefined : ('registry' as const) };
+    await this.#download(this.#nodesLacking(next).map((id) => ({ next, id })));
+  }
+
+  async #download(
+    needs: readonly { readonly next: NextVersion; readonly id: string }[],
+    afterPoll = () => {},
+  ): Promise<void> {
+    const { clock } = this.#deps;
+    const endMs = clock.now() + preparationHoldMs;
+    for (;;) {
+      const reports = await Promise.all(needs.map(({ next, id }) => this.poll(next, id)));
+      const progress = [...new Set(reports.filter((report) => report !== null))];
+      afterPoll();
       if (progress.length === 0) return;
       if (clock.now() >= endMs) throw stillPreparing(progress.join('; '));
       await new Promise<void>((resolve) => clock.after(pollPauseMs, resolve));
     }
+  }
+
+  #willRun(service: ServiceRecord): boolean {
+    const isUnchanged = this.#deps.services.find(service.name)?.generation === service.generation;
+    if (service.isStopped || service.replicas === 0) return false;
+    return !isUnchanged || this.#runningOf(service).length > 0;
   }
 
   #runningOf({ id }: ServiceRecord) {
@@ -87,10 +111,8 @@ export class ServiceImages {
   #nodesLacking({ service, nodeId, renewal }: NextVersion): readonly string[] {
     const { services, queue } = this.#deps;
     const spec = replicaSpec(service);
-    const isUnchanged = services.find(service.name)?.generation === service.generation;
     const running = this.#runningOf(service);
-    if (spec.image === undefined || service.isStopped || service.replicas === 0) return [];
-    if (isUnchanged && running.length === 0) return [];
+    if (spec.image === undefined) return [];
     const project =
       service.member?.isColocated && services.findProject(service.project?.name ?? '');
     const homeId = nodeId ?? (project ? project.nodeId : null);

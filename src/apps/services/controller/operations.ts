@@ -150,6 +150,17 @@ export class ServiceOperations {
         commit,
       });
     },
+    // The image is admitted and looked up as for a deployment, which is then not stored.
+    pull: async ({ image, service: id }, { caller, commit }) => {
+      const draft = { name: `pull-${randomUUID().slice(0, 8)}`, spec: { image, command: [] } };
+      const service =
+        id === undefined
+          ? (await this.validation.prepare(draft, caller))().service
+          : (await this.validation.prepareUpdate({ id, change: { image }, pull: true }, caller))();
+      await this.images.fetch(service);
+      await this.#deps.services.savePull(service, commit);
+      return { image: service.image ?? null };
+    },
     planRollback: async (request, { caller }) =>
       this.views.planOf(
         caller,

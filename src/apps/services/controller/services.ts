@@ -77,6 +77,7 @@ import { planVacancies } from '../model/vacancies.ts';
 import type { DependencyWait } from '../projects/model/coordination.ts';
 import type { ProjectRecord } from '../projects/model/project.ts';
 import { planRelocation } from '../projects/model/relocation.ts';
+import { PulledImages } from './pulled-images.ts';
 
 /** Delay before retrying replicas that did not fit in the task queue. */
 const queueFullRetryMs = 10_000;
@@ -139,6 +140,7 @@ export class Services implements Reconciler {
   #replicaNodes: ReplicaNodes = new Map();
   /** For each service. Without a node, it may run on any. */
   #kept: readonly (KeptFiles & { readonly nodeId: string | null })[] | null = null;
+  readonly pulls = new PulledImages();
   readonly placedLinks = new PlacedLinks();
   /** Until when nodes may still be reconnecting after this controller started, in monotonic ms. */
   #graceEndMs = 0;
@@ -150,6 +152,7 @@ export class Services implements Reconciler {
   async start(): Promise<void> {
     this.#graceEndMs = this.#deps.clock.now() + defaultTiming.reconnectMs;
     await this.#services.load(this.#deps.store);
+    await this.pulls.records.load(this.#deps.store);
     await this.#projects.load(this.#deps.store);
     await this.#formerDirectories.load(this.#deps.store);
     await this.#history.load(this.#deps.store);
@@ -296,6 +299,12 @@ export class Services implements Reconciler {
     this.#scheduleReconcile(service);
   }
 
+  /** Records the pull of a service's image, but stores no service. */
+  async savePull({ owner, spec, image }: ServiceRecord, commit: AuditedCommit): Promise<void> {
+    const steps = spec.image && image ? [this.pulls.stepToAdd(owner, spec.image, image)] : [];
+    await commit.commit(this.#deps.store, [], steps);
+  }
+
   /** The changes to a service, or to all services of its project, newest first. */
   historyOf(service: Pick<ServiceRecord, 'name' | 'project'>): readonly HistoryEntry[] {
     return this.#history.get(historyKeyOf(service)) ?? [];
@@ -335,7 +344,7 @@ export class Services implements Reconciler {
         ...publishedPortsOf(spec).map(({ port }) => port),
       ]),
     );
-    return services.map((service) => {
+    const steps = services.map((service) => {
       const directPort = this.find(service.name)?.directPort ?? freeDirectPort(service.name, taken);
       taken.add(directPort);
       return this.#services.put(service.name, {
@@ -344,6 +353,7 @@ export class Services implements Reconciler {
         ...(requestId !== undefined && { requestId }),
       });
     });
+    return [...steps, ...this.pulls.stepsToSettle(services, (name) => this.find(name))];
   }
 
   async remove(service: ServiceRecord, commit: AuditedCommit): Promise<void> {

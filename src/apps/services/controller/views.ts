@@ -74,6 +74,7 @@ export class ServiceViews {
       version: service.generation,
       owner: service.owner,
       project: service.project?.name ?? null,
+      ...(service.member?.containerName && { container_name: service.member.containerName }),
       image: spec.image ?? null,
       command: spec.command,
       created_at: isoTime(service.createdAt),

@@ -83,7 +83,7 @@ function conflict(what: string, owner: Project, project: Project, step: string):
       : `${what} belongs to the Compose project ${describe(owner)}`;
   const otherwise =
     owner !== undefined && owner.name === project?.name
-      ? `If this is the same project, add \`name: ${owner.name}\` to the file`
+      ? `If this is the same project, add \`name: ${owner.name}\` to the file, or pass --project ${owner.name}`
       : 'To take it over, run `muster deploy` or `muster apply` with --allow adopt';
   return new MusterError('CONFLICT', problem, {
     details:

@@ -26,3 +26,6 @@ export function shownPath(directory: string, path: string): string {
   const inside = pathWithin(directory, path);
   return inside === undefined ? path : `./${inside}`;
 }
+
+/** The project directory of a pasted file. No project name can be derived from it. */
+export const unnamedDirectory = '/_';

@@ -105,6 +105,7 @@ export interface NetworkSettings {
 export interface ProjectService {
   /** The name of the service in the Compose file. */
   readonly key: string;
+  readonly containerName?: string;
   readonly dependsOn: readonly Dependency[];
   /** The service runs on the project's node. */
   readonly isColocated: boolean;
