@@ -6,7 +6,7 @@ import type { Environment, OutputStream } from '../../src/cli/environment.ts';
 const machineCommands = [
   'up',
   'down',
-  'restart',
+  'system restart',
   'join',
   'leave',
   'admin restore',

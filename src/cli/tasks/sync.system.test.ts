@@ -319,7 +319,7 @@ test(
     await until('the setup runs', async () =>
       /building/.test((await muster(root, 'logs', id)).stderr),
     );
-    await succeed(root, 'restart');
+    await succeed(root, 'system', 'restart');
     const task = await until('the task completes', async () => {
       const { stdout } = await muster(root, 'tasks', 'show', id, '--format', 'json');
       const found: TaskView = JSON.parse(stdout);
@@ -336,7 +336,7 @@ test('a task keeps its cached files through a restart of the daemon', sandboxed,
   const args = ['run', '--sync', '--detach', '-o', 'code', ...shell(script)];
   const id = (await succeed(root, ...args)).stdout.trim();
   await until('the task runs', async () => /started/.test((await muster(root, 'logs', id)).stdout));
-  await succeed(root, 'restart');
+  await succeed(root, 'system', 'restart');
   const live = project({});
   await until(
     'the task is adopted',
