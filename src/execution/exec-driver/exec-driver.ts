@@ -5,7 +5,7 @@ import type { Writable } from 'node:stream';
 import type { IsolationLevel } from '../../domain/runtimes/isolation.ts';
 import type { ExecSettings } from '../../domain/tasks/exec-settings.ts';
 import type { Usage } from '../../domain/tasks/outcome.ts';
-import { MusterError, toMusterError } from '../../lib/errors.ts';
+import { MusterError, succeeds, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import { pause } from '../../lib/system/clock.ts';
@@ -450,6 +450,8 @@ export class ExecDriver implements Driver, RuntimeImages {
         this.#parts.watch.wake();
         this.#execute(attempt, runner, job, launch.series !== undefined);
       } catch (error) {
+        // A starting runner kills all processes of its uid, which must not be the next attempt's by then.
+        await succeeds(runner.ready);
         pool.release(runner);
         throw error;
       }
