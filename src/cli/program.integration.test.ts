@@ -5,7 +5,7 @@ import type { Command } from 'commander';
 import { aliases, expandAlias } from './aliases.ts';
 import { findCommand, listedCommands } from './command.ts';
 import { buildProgram, files } from './program.ts';
-import { runCliToCompletion } from './testing.ts';
+import { runCli, runCliToCompletion } from './testing.ts';
 
 const run = () => async () => {};
 
@@ -209,8 +209,6 @@ test('ambiguous spellings of Docker and Slurm lead to the right suggestion', asy
     'run -v /b true': /--volume NAME:PATH/,
     'run -w nas true': /--on NODE/,
     'run -p 8088:8080 true': /--publish 8088:8080/,
-    'run -d --name db mysql:8': /muster docker run -d --name db mysql:8/,
-    'run -d --restart always nginx': /muster docker run -d --restart always nginx/,
     salloc: /muster run -it/,
     keyz: /did you mean keys/,
     'pause web': /muster stop NAME/,
@@ -218,4 +216,9 @@ test('ambiguous spellings of Docker and Slurm lead to the right suggestion', asy
   };
   for (const [line, suggestion] of Object.entries(suggestions))
     assert.match((await runCliToCompletion(line.split(' '))).stderr, suggestion, line);
+});
+
+test('a run with Docker’s arguments fails, and prints the form that works', async () => {
+  for (const line of ['run -d --name db mysql:8', 'run -d --restart always nginx'])
+    assert.match((await runCli(line.split(' '))).stderr, new RegExp(`run: muster docker ${line}`));
 });

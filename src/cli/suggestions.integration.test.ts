@@ -41,6 +41,8 @@ function problemOf(line: string): string | undefined {
     if (next === undefined) break;
     command = next;
   }
+  // Its flags are Docker's, and are not in the command tree.
+  if (command.name() === 'docker') return undefined;
   for (let word = words.shift(); word && word !== '--' && !isProse(word); word = words.shift()) {
     const [flag] = /^(--[a-z][a-z-]*(?==|$)|-[a-zA-Z])/.exec(word) ?? [];
     if (flag === undefined || flag === '--help') continue;

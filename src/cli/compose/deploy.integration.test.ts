@@ -85,15 +85,13 @@ test('up --scale and --no-deps change only the named services', async (t) => {
     assert.match((await run(line)).stderr, message);
 });
 
-test('Docker’s commands that create a service do not replace one', async (t) => {
+test('services create does not replace a service', async (t) => {
   t.after(new TestWorker(cluster, await cluster.join('mini'), forServices).stayOnline());
   const create = (line: string) => runCli(line.split(' '), { home: cluster.home });
-  const first = await create('service create -d --name bot -- sleep 1');
+  const first = await create('services create bot -d -- sleep 1');
   assert.equal(first.code, 0, first.stderr);
-  for (const start of ['service create -d', 'run -d --restart always']) {
-    const { stderr } = await create(`${start} --name bot -- sleep 2`);
-    assert.match(stderr, /the service bot already exists/);
-  }
+  const { stderr } = await create('services create bot -d -- sleep 2');
+  assert.match(stderr, /the service bot already exists/);
 });
 
 test('a new command does not replace the other files of a service', async (t) => {
