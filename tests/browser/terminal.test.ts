@@ -86,6 +86,15 @@ test('Tab completes, and the arrow keys and Ctrl-R recall history after a reload
   await page.keyboard.press('Control+c');
 });
 
+test("runs Retire-Cluster's commands", async () => {
+  await open('/terminal');
+  await see(/muster> /);
+  await page.keyboard.type('devices list --status=online\n');
+  await see(/--status=online[^]*NAME\s+STATE[^]*online/);
+  await page.keyboard.type('cluster health\n');
+  await see(/cluster health[^]*1\sof\s1\sonline/);
+});
+
 test('the cursor blinks without a running CSS animation', async () => {
   await open('/terminal');
   await page.locator('.xterm-helper-textarea').focus();
