@@ -187,6 +187,6 @@ export { restrictsSandboxes } from '../lib/system/apparmor.ts';
 export { findPrivateDirectory } from '../lib/system/private-directory.ts';
 export { externalAttemptsDirectory } from '../lib/system/task-paths.ts';
 export { UndoScript } from '../lib/system/undo-script.ts';
-export { writeOwnExecutable } from '../privileged/startup/public-program.ts';
+export { programFingerprint, writeOwnExecutable } from '../privileged/startup/public-program.ts';
 export { adoptionObstacle, copySecretFiles, discarded, restrictModes } from './adoptable.ts';
 export { removeData };

@@ -44,3 +44,8 @@ export function executableFileName(platform: Platform): string {
 
 /** Holds world-readable copies of Muster for nodes whose own copy only root can read. */
 export const executableCopiesDirectory = '/var/lib/muster-executables';
+
+/** The file in which `muster setup` records the sources from which it built an executable. */
+export function buildRecordPath(executable: string): string {
+  return `${executable}.built-from`;
+}

@@ -63,6 +63,7 @@ test('the setup upgrades the node from a newer clone, and only then restarts it'
   const pid = () => anna.run('systemctl show --property MainPID muster');
   const first = await pid();
   await anna.run('cd muster; sudo ./muster setup --yes');
+  assert.match(await anna.run('cd muster; sudo ./muster setup --yes 2>&1'), /is up to date/);
   assert.equal(await pid(), first);
   const setVersion = (version: string) =>
     `cd muster; sed -i 's/"version": "[^"]*"/"version": "${version}"/' package.json; sudo ./muster setup --yes`;

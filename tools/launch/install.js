@@ -139,7 +139,9 @@ function readPackages(path) {
  * @param {Scope} scope
  */
 function install(root, scope) {
-  console.error('muster: installing dependencies with npm ci (once; about a minute at most)');
+  console.error(
+    'muster: installing dependencies with npm ci (once; a minute, or several on a slow machine)',
+  );
   const staging = join(root, `node_modules.${process.pid}.tmp`);
   const fresh = join(staging, 'node_modules');
   const current = join(root, 'node_modules');

@@ -1,9 +1,20 @@
 /** Plans the change of `muster setup` that installs a root-owned `muster` on the PATH. */
 import { existsSync } from 'node:fs';
-import { chmod, chown, mkdir, realpath, rename, rm, symlink } from 'node:fs/promises';
+import {
+  chmod,
+  chown,
+  mkdir,
+  readFile,
+  realpath,
+  rename,
+  rm,
+  symlink,
+  writeFile,
+} from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { quoteWord } from '../../core/tasks/arrays/model/placeholders.ts';
 import { MusterError } from '../../lib/errors.ts';
+import { buildRecordPath } from '../../lib/executable.ts';
 import { isSingleExecutable } from '../../lib/subprocess.ts';
 import { findProgram, runProgram } from '../../lib/system/programs.ts';
 import { version } from '../../lib/version.ts';
@@ -48,7 +59,7 @@ export async function programChanges(cli: Cli): Promise<ProgramPlan> {
   await assertNotNewer(path);
   const install = {
     description: `${existsSync(path) ? 'update' : 'install'} ${path}: Muster ${version}, from this ${isSingleExecutable(import.meta.url) ? 'file' : 'clone'}`,
-    apply: () => installProgram(cli, path),
+    apply: () => (isSingleExecutable(import.meta.url) ? installProgram : buildIfChanged)(cli, path),
   };
   return { command: [path], installs: [install], links: linkChanges(cli, path) };
 }
@@ -74,7 +85,7 @@ function linkChanges({ env: { PATH = '' } }: Cli, path: string): readonly Change
 }
 
 async function assertNotNewer(path: string): Promise<void> {
-  if (!existsSync(path) || (await isReplaceableByNonRoot(path))) return;
+  if (!(await isTrustedFile(path))) return;
   const output = await runProgram(path, ['--version']).catch(() => '');
   const [installed] = /\d+\.\d+\.\d+\S*/.exec(output) ?? [];
   if (installed === undefined || Bun.semver.order(installed, version) <= 0) return;
@@ -84,7 +95,24 @@ async function assertNotNewer(path: string): Promise<void> {
   });
 }
 
-/** Builds are reproducible, so unchanged sources leave the file, and the node that runs it, alone. */
+/** Skips the build if neither the sources nor the installed executable have changed since the last one. */
+async function buildIfChanged(cli: Cli, path: string): Promise<void> {
+  const { programFingerprint, hashOfFile } = await cli.daemonCode.commands();
+  const sources = await programFingerprint();
+  const record = async () => `${sources} ${await hashOfFile(path)}\n`;
+  const recorded = await readFile(buildRecordPath(path), 'utf8').catch(() => '');
+  if ((await isTrustedFile(path)) && recorded === (await record()))
+    return await cli.note('  the executable is up to date');
+  await cli.note('  building the executable (a minute, or several on a slow machine) …');
+  await installProgram(cli, path);
+  await writeFile(buildRecordPath(path), await record(), { mode: 0o644 });
+}
+
+async function isTrustedFile(path: string): Promise<boolean> {
+  return existsSync(path) && !(await isReplaceableByNonRoot(path));
+}
+
+/** Builds are reproducible, so equal sources leave the file, and the node that runs it, alone. */
 async function installProgram(cli: Cli, path: string): Promise<void> {
   const { writeOwnExecutable, hashOfFile, readPinnedKey, pinKey } = await cli.daemonCode.commands();
   await removeUpgradeTemporaries(path);
@@ -95,7 +123,7 @@ async function installProgram(cli: Cli, path: string): Promise<void> {
     await writeOwnExecutable(built);
     await chown(built, 0, 0);
     await chmod(built, 0o755);
-    const isTrusted = existsSync(path) && !(await isReplaceableByNonRoot(path));
+    const isTrusted = await isTrustedFile(path);
     if (isTrusted && (await hashOfFile(path)) === (await hashOfFile(built))) return;
     // The build of a clone is unsigned, so it would lose the key that verifies later upgrades.
     const pinned = isTrusted ? await readPinnedKey(path) : null;

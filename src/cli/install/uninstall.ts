@@ -13,7 +13,7 @@ import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import { shellWords } from '../../lib/command-text.ts';
 import { nodeFilePath, rootHome } from '../../lib/data-directory.ts';
 import { MusterError, succeeds, toMusterError } from '../../lib/errors.ts';
-import { pinnedKeyPath } from '../../lib/executable.ts';
+import { buildRecordPath, pinnedKeyPath } from '../../lib/executable.ts';
 import { portableSystem } from '../../lib/operating-system.ts';
 import { printable } from '../../lib/printable.ts';
 import { isSingleExecutable } from '../../lib/subprocess.ts';
@@ -363,7 +363,8 @@ function executableRemoval(path: string): Removal {
     description,
     remove: async () => {
       await Promise.all([remove(), removeUpgradeTemporaries(path)]);
-      await rm(pinnedKeyPath(path), { force: true });
+      for (const file of [pinnedKeyPath(path), buildRecordPath(path)])
+        await rm(file, { force: true });
     },
   };
 }

@@ -62,7 +62,7 @@ while :; do
   [ "${response%% *}" = "$(printf %s "$key$(printf %s "$offer" | hash)" | hash)" ] ||
     stop "no valid response from $node: the invitation may be revoked or expired; request a new one"
   case $offer in
-    building) echo "muster: waiting for the build …" >&2 ;;
+    building) echo "muster: the controller is still preparing and signing the executable …" >&2 ;;
     'error '*) stop "${offer#error }" ;;
     *) break ;;
   esac

@@ -42,13 +42,7 @@ type SourceFile = readonly [path: string, stats: Stats];
 /** Returns the command that runs Muster as any user. Rejects with UNAVAILABLE. */
 export async function publicProgram(): Promise<readonly [string, ...string[]]> {
   const runtime = await realpath(process.execPath);
-  const files: SourceFile[] = [[runtime, statSync(runtime)]];
-  const roots = [dirname(runtime)];
-  if (!isSingleExecutable(import.meta.url)) {
-    const root = fileURLToPath(new URL('../../..', import.meta.url));
-    roots.push(root);
-    files.push(...sourceFilesOf(root));
-  }
+  const { files, roots } = programFiles(runtime);
   const isPublic =
     files.every(([, { mode }]) => (mode & 0o004) !== 0) &&
     roots.every((root) => findPrivateDirectory(root) === undefined);
@@ -61,9 +55,25 @@ export async function publicProgram(): Promise<readonly [string, ...string[]]> {
   return [path];
 }
 
+/** Returns a value that changes whenever the result of `writeOwnExecutable` may change. */
+export async function programFingerprint(): Promise<string> {
+  return fingerprintOf(programFiles(await realpath(process.execPath)).files);
+}
+
+function programFiles(runtime: string) {
+  const files: SourceFile[] = [[runtime, statSync(runtime)]];
+  const roots = [dirname(runtime)];
+  if (!isSingleExecutable(import.meta.url)) {
+    const root = fileURLToPath(new URL('../../..', import.meta.url));
+    roots.push(root);
+    files.push(...sourceFilesOf(root));
+  }
+  return { files, roots };
+}
+
 /** Lists the files of a clone or an npm package. npm's hidden lock file stands for all dependencies. */
 function sourceFilesOf(root: string): readonly SourceFile[] {
-  const trees = ['src', 'dist/console', 'dist/docs'].flatMap((tree) =>
+  const trees = ['src', 'dist/console', 'dist/docs', 'dist/etcd'].flatMap((tree) =>
     statSync(join(root, tree), { throwIfNoEntry: false })
       ? [
           tree,
