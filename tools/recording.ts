@@ -1,20 +1,16 @@
 /**
- * `npm run recording`: runs commands on a real two-node cluster, and renders the session as the animated
- * docs/terminal.svg for the README. The output is real; the typing and the pauses have a fixed pace.
+ * `npm run recording`: runs `muster lab --demo`, and renders it as the animated docs/terminal.svg for the
+ * README. The output is real; the pauses have a fixed length.
  */
-import { execFileSync, spawnSync } from 'node:child_process';
-import { chmodSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { execFileSync, spawn, spawnSync } from 'node:child_process';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { delimiter, join } from 'node:path';
+import { join } from 'node:path';
+import { stripVTControlCharacters } from 'node:util';
 
-const commands = [
-  'muster nodes list',
-  'echo hello | muster run --on laptop -- tr a-z A-Z',
-  "muster deploy web --replicas 2 --port http -- python3 -m http.server '$PORT'",
-  'muster services list',
-];
-const size = { width: 110, height: 22 };
-const pauseSeconds = { key: 0.04, line: 0.3, command: 2 };
+const command = './muster lab --demo';
+const size = { width: 120, height: 26 };
+const pauseSeconds = { heading: 2.5, step: 1 };
 
 if (spawnSync('termtosvg', ['--version']).error !== undefined) {
   console.error('termtosvg is not installed; on Debian, run: apt install termtosvg');
@@ -22,49 +18,37 @@ if (spawnSync('termtosvg', ['--version']).error !== undefined) {
 }
 
 const root = join(import.meta.dirname, '..');
-const directory = mkdtempSync(join(tmpdir(), 'muster-recording-'));
-// A node that starts as root runs tasks as other users, who must be able to enter the directory.
-chmodSync(directory, 0o755);
-
-/** Runs a command on a terminal of the recording's size, and returns its output. */
-function run(node: string, command: string): string {
-  const PATH = [root, process.env['PATH']].join(delimiter);
-  const script = `stty cols ${size.width} rows ${size.height}; ${command}`;
-  return execFileSync('script', ['--quiet', '--return', '--command', script, '/dev/null'], {
-    cwd: directory,
-    env: { PATH, TERM: 'xterm-256color', LANG: 'C.UTF-8', MUSTER_HOME: join(directory, node) },
-    encoding: 'utf8',
-    stdio: ['ignore', 'pipe', 'inherit'],
-  });
+const script = `stty cols ${size.width} rows ${size.height}; exec ${command}`;
+const terminal = spawn('script', ['--quiet', '--command', script, '/dev/null'], {
+  cwd: root,
+  env: { PATH: process.env['PATH'], TERM: 'xterm-256color', LANG: 'C.UTF-8' },
+  stdio: ['pipe', 'pipe', 'inherit'],
+});
+let output = `\u001b[32m$\u001b[0m ${command}\r\n`;
+let session: string | undefined;
+for await (const text of terminal.stdout.setEncoding('utf8')) {
+  output += text;
+  if (session !== undefined || !output.includes('to stop the lab.')) continue;
+  session = output.replace(/token=\S+/, 'token=…');
+  terminal.stdin.write('\u0003');
 }
+if (session === undefined) throw new Error(`the demo did not finish:\n${output}`);
 
 /** The lines of the recording, in the asciicast v2 format. */
 const cast: unknown[] = [{ version: 2, ...size }];
 let seconds = 0;
-function show(text: string, pause: number): void {
-  cast.push([seconds, 'o', text]);
-  seconds += pause;
+for (const line of session.split(/(?<=\n)/)) {
+  const plain = stripVTControlCharacters(line);
+  if (/^(# |The lab is ready)/.test(plain)) seconds += pauseSeconds.heading;
+  cast.push([seconds, 'o', line]);
+  if (/^\$ |…\s*$/.test(plain)) seconds += pauseSeconds.step;
 }
-
+const directory = mkdtempSync(join(tmpdir(), 'muster-recording-'));
 try {
-  const flags = '--detach --gateway-port 8443';
-  run('nas', `muster up --name nas --bind 127.45.0.1 ${flags}`);
-  const code = run('nas', 'muster nodes invite --quiet').trim();
-  run('laptop', `muster join ${code} --name laptop --bind 127.45.0.2 ${flags}`);
-  for (const command of commands) {
-    // The template renders bold green as dark grey, so the prompt is not bold.
-    show('\u001b[32m$\u001b[0m ', pauseSeconds.line);
-    // Typing two characters at a time halves the number of frames.
-    for (const keys of command.match(/..?/g) ?? []) show(keys, pauseSeconds.key * 2);
-    show('\r\n', pauseSeconds.line);
-    show(run('nas', command), pauseSeconds.command);
-  }
   const castFile = join(directory, 'session.cast');
   writeFileSync(castFile, cast.map((line) => `${JSON.stringify(line)}\n`).join(''));
-  const output = join(root, 'docs', 'terminal.svg');
   const options = ['--template', 'window_frame', '--loop-delay', '6000'];
-  execFileSync('termtosvg', ['render', castFile, output, ...options]);
+  execFileSync('termtosvg', ['render', castFile, join(root, 'docs', 'terminal.svg'), ...options]);
 } finally {
-  for (const node of ['laptop', 'nas']) run(node, 'muster down --kill-tasks || true');
-  rmSync(directory, { recursive: true, force: true });
+  rmSync(directory, { recursive: true });
 }

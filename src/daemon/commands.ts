@@ -55,6 +55,12 @@ async function runSelfTest() {
   return await (await import('./self-test.ts')).runSelfTest().catch(() => null);
 }
 
+/** Returns the pids of a process and all its descendants. */
+export async function processTree(pid: number): Promise<readonly number[]> {
+  const { descendants, readProcessTable } = await import('../lib/system/process-table.ts');
+  return [pid, ...descendants(await readProcessTable(), pid)];
+}
+
 /**
  * Deletes all of a node's data, and the copies of Muster's program files that no node uses any
  * more.

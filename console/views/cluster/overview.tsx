@@ -352,7 +352,8 @@ function AddNodePrompt() {
     <section class="box verdict" aria-label="Add a second node">
       <span>
         <b>This cluster has only one node.</b> To add another machine, run one command on it to
-        install Muster and join.
+        install Muster and join. To try three nodes on this machine, run{' '}
+        <code>./muster lab --demo</code> in your clone.
       </span>
       <AddNodeButton isPrimary />
     </section>

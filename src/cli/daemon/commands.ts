@@ -104,6 +104,7 @@ export function define(program: MusterCommand, run: Run): void {
 
   leaf(program, 'lab', 'run a multi-node test cluster on this machine', [
     ['muster lab', 'three nodes on 127.0.0.1 to .3, until Ctrl-C; works beside a real node'],
+    ['muster lab --demo', 'watch a service, a memory region and a batch survive a node failure'],
     ['muster lab --nodes 5', 'five nodes'],
     ['muster lab --directory ~/lab', 'keep the cluster’s state between runs'],
   ])
@@ -111,6 +112,12 @@ export function define(program: MusterCommand, run: Run): void {
     .option(
       '--directory <directory>',
       'directory for the state (default: a temporary directory, removed on exit)',
+    )
+    .addOption(
+      new Option(
+        '--demo',
+        'run a tour of real commands first; without a terminal, exit afterwards',
+      ).conflicts(['nodes', 'directory']),
     )
     .action(run(async () => (await import('./lab.ts')).lab));
 }

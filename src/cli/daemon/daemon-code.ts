@@ -94,6 +94,7 @@ interface CommandsModule {
   findPrivateDirectory(path: string): string | undefined;
   /** Copies the running executable, or builds one from the running sources. */
   writeOwnExecutable(path: string): Promise<void>;
+  processTree(pid: number): Promise<readonly number[]>;
   programFingerprint(): Promise<string>;
   discover(
     argv: readonly string[],

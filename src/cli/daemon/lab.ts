@@ -9,9 +9,10 @@ import { connect } from '../../client/connect.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import type { NodeView } from '../../core/nodes/api/nodes.ts';
 import { shellWords } from '../../lib/command-text.ts';
-import { reworded, toMusterError } from '../../lib/errors.ts';
+import { errorText, reworded, toMusterError } from '../../lib/errors.ts';
 import { type Cli, commandName } from '../cli.ts';
 import { nodeListView } from '../nodes/views.ts';
+import { assertDemoCanRun, runDemo } from './lab-demo.ts';
 import { startInBackground } from './launch.ts';
 
 const nodesDefault = 3;
@@ -31,6 +32,7 @@ const labPorts = [
 interface LabOptions {
   readonly nodes?: number;
   readonly directory?: string;
+  readonly demo?: boolean;
 }
 
 /** Delay before restarting a node that exited; long enough for the others to detect the failure. */
@@ -41,8 +43,12 @@ interface LabNode {
   child: ChildProcess;
 }
 
-/** Runs the lab until Ctrl-C. Nodes that exit are restarted, so that users can try out failures. */
+/**
+ * Runs the lab until Ctrl-C. Nodes that exit are restarted, so that users can try out failures. Without a
+ * terminal, the demo ends the lab.
+ */
 export async function lab(cli: Cli, _: readonly string[], options: LabOptions): Promise<number> {
+  if (options.demo) assertDemoCanRun();
   const persistentDirectory =
     options.directory === undefined ? undefined : resolve(options.directory);
   const directory = persistentDirectory ?? (await mkdtemp(join(tmpdir(), 'muster-lab-')));
@@ -57,20 +63,29 @@ export async function lab(cli: Cli, _: readonly string[], options: LabOptions): 
     for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => done(undefined));
   });
   const count = options.nodes ?? nodesDefault;
-  const starting = startAll(cli, directory, { count, nodes, signal: stopping.signal });
-  try {
-    const supervision = starting.then(() =>
-      Promise.all(
-        nodes.map((node, at) =>
-          supervise(cli, node, at + 1, { directory, signal: stopping.signal }),
-        ),
-      ),
-    );
-    await Promise.race([interrupted, supervision]);
+  const { signal } = stopping;
+  const controllerHome = join(directory, 'node-1');
+  const starting = startAll(cli, directory, { count, nodes, signal });
+  let demo: Promise<boolean> | undefined;
+  const run = async () => {
+    await starting;
+    await withClient(controllerHome, (client) => untilOnline(client, count));
+    signal.throwIfAborted();
+    if (options.demo) {
+      demo = showDemo(cli, controllerHome, { nodes, signal });
+      if (!(await demo)) return 1;
+      if (!cli.out.isTty) return 0;
+    }
+    await printReady(cli, controllerHome, count);
+    await Promise.all(nodes.map((node, at) => supervise(cli, node, at + 1, { directory, signal })));
     return 0;
+  };
+  try {
+    return (await Promise.race([interrupted, run()])) ?? 0;
   } finally {
     stopping.abort();
-    await cli.note('stopping …');
+    // The nodes must stop even if the output is closed.
+    await Promise.allSettled([cli.note('stopping …'), demo]);
     await Promise.all(nodes.map(stop));
     // Another node may still have been starting. Ignore its error and stop it too.
     await starting.catch(() => {});
@@ -101,7 +116,33 @@ async function startAll(
     const onSpawn = (child: ChildProcess) => nodes.push({ home, child });
     await startOne(cli, home, number, { code, onSpawn }).catch(rethrowWithLabHint);
   }
-  await printReady(cli, join(directory, 'node-1'), count);
+}
+
+/** Returns whether every step of the demo succeeded. */
+async function showDemo(
+  cli: Cli,
+  home: string,
+  { nodes, signal }: Omit<LabPlan, 'count'>,
+): Promise<boolean> {
+  const [, ...workers] = nodes.map((node, at) => ({
+    name: `lab-${at + 1}`,
+    pid: node.child.pid ?? Number.NaN,
+    async restart() {
+      await stop(node);
+      await startAgain(cli, node, at + 1);
+    },
+  }));
+  try {
+    await withClient(home, (client) => runDemo(cli, { home, client, workers, signal }));
+    return true;
+  } catch (error) {
+    if (signal.aborted) return false;
+    await cli.err.write(
+      `muster: the demo failed: ${errorText(error)}\n` +
+        `To check this machine, run: ${commandName()} doctor\n`,
+    );
+    return false;
+  }
 }
 
 async function startOne(
@@ -146,11 +187,15 @@ async function supervise(
     const invite = () => inviteFrom(join(directory, 'node-1')).catch(() => undefined);
     const code = number === 1 ? undefined : await invite();
     signal.throwIfAborted();
-    const onSpawn = (child: ChildProcess) => {
-      node.child = child;
-    };
-    await startOne(cli, node.home, number, { code, onSpawn });
+    await startAgain(cli, node, number, code);
   }
+}
+
+async function startAgain(cli: Cli, node: LabNode, number: number, code?: string): Promise<void> {
+  const onSpawn = (child: ChildProcess) => {
+    node.child = child;
+  };
+  await startOne(cli, node.home, number, { code, onSpawn });
 }
 
 function hasEnded({ child }: LabNode): boolean {
@@ -167,29 +212,29 @@ function rethrowWithLabHint(error: unknown): never {
   throw reworded(error, { suggestion });
 }
 
-async function inviteFrom(home: string): Promise<string> {
+async function withClient<T>(home: string, use: (client: MusterClient) => Promise<T>): Promise<T> {
   const client = await connect({ socketPath: join(home, 'muster.sock') });
   try {
-    return (await client.request('POST /join/codes')).code;
+    return await use(client);
   } finally {
     await client.close();
   }
 }
 
+async function inviteFrom(home: string): Promise<string> {
+  return (await withClient(home, (client) => client.request('POST /join/codes'))).code;
+}
+
 async function printReady(cli: Cli, home: string, count: number): Promise<void> {
-  const client = await connect({ socketPath: join(home, 'muster.sock') });
-  let url: string;
-  try {
+  const { url } = await withClient(home, async (client) => {
     await cli.showList(nodeListView, await untilOnline(client, count), '');
-    ({ url } = await client.request('POST /signin-links'));
-  } finally {
-    await client.close();
-  }
+    return await client.request('POST /signin-links');
+  });
   const name = commandName();
   await cli.note(
     `\nThe lab is ready. Console:\n\n  ${url}\n\nIn another terminal:\n\n` +
       `  export ${shellWords([`MUSTER_HOME=${home}`])}\n` +
-      `  ${name} run -- hostname\n  ${name} run --on lab-${count} -- uname -a\n  ${name} nodes list\n\n` +
+      `  ${name} run --each -- printenv MUSTER_NODE\n  ${name} run --on lab-${count} -- uname -a\n  ${name} nodes list\n\n` +
       'Press Ctrl-C here to stop the lab.',
   );
 }

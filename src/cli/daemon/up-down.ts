@@ -518,6 +518,7 @@ export function welcomeText(
       `${commandName()} login  (or paste an invitation from: muster users invite)`,
     ]);
   else lines.push(['Try', `${commandName()} run -- uname -a`], ['', status]);
+  if (join) lines.push(['Demo', `${commandName()} lab --demo  (three nodes on this machine)`]);
   if (unavailable.length > 0)
     lines.push(['Setup', `sudo ${commandName()} setup  (adds ${unavailable.join(', ')})`]);
   lines.push(['Stop', stop]);

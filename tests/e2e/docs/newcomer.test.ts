@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { existsSync } from 'node:fs';
-import { chmod, mkdir, readFile, readlink, stat, writeFile } from 'node:fs/promises';
+import { chmod, mkdir, readdir, readFile, readlink, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import type { NodeView } from '../../../src/core/nodes/api/nodes.ts';
@@ -21,6 +21,7 @@ describe('a new user with a fresh clone', () => {
   let clone: string;
   let directory: string;
   let shared: string;
+  let userHome: string;
   let laptop: Machine;
   let phone: Machine;
   let firstCommand: Ended;
@@ -49,6 +50,16 @@ describe('a new user with a fresh clone', () => {
   const submit = async (...args: readonly string[]) =>
     (await expect('run', '--detach', ...args)).trim();
   const task = (id: string): Promise<TaskView> => json('tasks', 'show', id);
+  /** Runs a command line in the clone as a user without root. */
+  const startAsUser = (line: string): Running => {
+    const user = ['--reuid=65534', '--regid=65534', '--clear-groups'];
+    const env = { HOME: userHome, TMPDIR: userHome, ...noEngines };
+    return laptop.start('setpriv', [...user, 'sh', '-c', `exec ${line}`], {
+      cwd: clone,
+      env,
+      isLongRunning: true,
+    });
+  };
   /** Environment that selects the data directory restored from the backup. */
   const restoredHome = () => ({ MUSTER_HOME: join(directory, 'restored') });
   /** Waits until only the machine's init process and its `sleep` child remain. */
@@ -64,6 +75,8 @@ describe('a new user with a fresh clone', () => {
     shared = await bed.sharedDirectory('shared');
     laptop = await bed.machine('laptop');
     phone = await bed.machine('phone');
+    userHome = join(directory, 'user');
+    await laptop.expect('install', '-d', '-o', '65534', userHome);
   });
 
   test('the first command installs the dependencies and prints the version', async () => {
@@ -302,6 +315,38 @@ describe('a new user with a fresh clone', () => {
       assert.equal((await muster(['run', '--', 'echo', 'here'], { env })).stdout, 'here\n');
     }
     for (const { env } of homes) assert.equal((await muster(['down'], { env })).exitCode, 0);
+  });
+
+  test('without root or a terminal, the demo survives the loss of a node and cleans up', async () => {
+    const demo = startAsUser('env MUSTER_SERVER=another-cluster ./muster lab --demo');
+    const { exitCode, stdout, stderr } = await demo.ended;
+    assert.equal(exitCode, 0, stdout + stderr);
+    const [, victim, afterwards = ''] = /^# (lab-\d) fails(.*)/ms.exec(stdout) ?? [];
+    assert.match(afterwards, /^Hello from lab-\d$.*^\$ \.\/muster mem read .*^still here$/ms);
+    assert.equal(afterwards.match(new RegExp(`^item \\d ran on (?!${victim})`, 'gm'))?.length, 4);
+    await untilNothingRuns();
+    assert.doesNotMatch((await readdir(userHome)).join(), /muster-lab/);
+  });
+
+  test('the demo cleans up and exits with 1 if a step fails', async () => {
+    const { exitCode, stderr } = await startAsUser('env MUSTER_MEMORY_LEND=0 ./muster lab --demo')
+      .ended;
+    assert.match(stderr, /the demo failed: .*mem alloc/);
+    assert.equal(exitCode, 1);
+    await untilNothingRuns();
+  });
+
+  test("the commands in the README's table work after `npm start`, without root", async () => {
+    const npm = startAsUser('npm start');
+    await until('the node is up', () => /Demo +\.\/muster lab --demo/.test(npm.stdout));
+    const readme = await readFile(join(clone, 'README.md'), 'utf8');
+    const lines = readme.match(/(?<=\| `)\.\/muster .*(?=` \|$)/gm) ?? [];
+    assert.equal(lines.length, 4);
+    for (const line of [...lines, './muster down --kill-tasks']) {
+      const { exitCode, stderr } = await startAsUser(line).ended;
+      assert.equal(exitCode, 0, `${line}\n${stderr}`);
+    }
+    await untilNothingRuns();
   });
 
   test('`npm start` starts a node from a private clone, and Ctrl-C stops it', async () => {

@@ -243,7 +243,7 @@ export const rules: readonly Rule[] = [
       (demand.isolationLevels?.includes('container') === true && levels.has('container')),
     describe: (_node, { hasSystemPort }) =>
       hasSystemPort
-        ? 'a port below 1024 requires a node that runs as root, and a sandbox cannot use it with --host-network'
+        ? 'a port below 1024 requires a node that runs as root (sudo muster setup), and a sandbox cannot use it with --host-network'
         : 'the task uses no port below 1024',
   },
   {
