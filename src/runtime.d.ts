@@ -152,10 +152,15 @@ declare namespace Bun {
     pause(): void;
     resume(): void;
     setNoDelay(isOn: boolean): void;
+    readonly authorized: boolean;
+    getAuthorizationError(): Error | null;
+    // oxlint-disable-next-line typescript/consistent-type-imports -- an import would make this a module
+    getPeerCertificate(): import('node:tls').PeerCertificate;
   }
   interface SocketHandlers<Data> {
     open(socket: Socket<Data>): void;
     data(socket: Socket<Data>, bytes: Buffer): void;
+    handshake?(socket: Socket<Data>): void;
     drain(socket: Socket<Data>): void;
     /** The peer has closed its sending side. */
     end(socket: Socket<Data>): void;
@@ -171,6 +176,14 @@ declare namespace Bun {
   function connect<Data>(
     options: SocketAddress & { readonly socket: SocketHandlers<Data>; readonly data: Data },
   ): Promise<Socket<Data>>;
+  interface ServerTls {
+    readonly key: string;
+    readonly cert: string;
+    readonly ca: string;
+    readonly ciphers: string;
+    readonly requestCert: boolean;
+    readonly rejectUnauthorized: boolean;
+  }
   interface Listener {
     readonly port: number;
     /** @param closesAll Also closes the accepted connections. */
@@ -180,13 +193,7 @@ declare namespace Bun {
   function listen<Data>(
     options: SocketAddress & {
       readonly socket: SocketHandlers<Data>;
-      readonly tls?: {
-        readonly key: string;
-        readonly cert: string;
-        readonly ca: string;
-        readonly requestCert: boolean;
-        readonly rejectUnauthorized: boolean;
-      };
+      readonly tls?: ServerTls;
     },
   ): Listener;
   /** Runs the garbage collector. */

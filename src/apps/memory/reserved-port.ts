@@ -7,8 +7,12 @@ import { isIP } from 'node:net';
 import { freePort, isPortTaken } from '../../execution/network/free-port.ts';
 import { hasConnection, ipv4, ipv6, listenAt } from '../../execution/network/namespace-sockets.ts';
 import { toMusterError } from '../../lib/errors.ts';
-import { isLoopback } from '../../lib/ip-address.ts';
 import { defaultMemoryPort, type MemoryListenAddress, type ReservedPort } from './ports.ts';
+
+/** Returns the address for plain and TLS clients on this machine, and any other address, for TLS only. */
+export function listenHostsOf(host: string): readonly [local: string, ...remote: string[]] {
+  return host.startsWith('127.') ? [host] : ['127.0.0.1', host];
+}
 
 /** Selects the port to listen on, or 0 for any. Rejects with UNAVAILABLE if the configured port is in use. */
 export async function portFor({ host, port }: MemoryListenAddress): Promise<number> {
@@ -26,7 +30,7 @@ export async function reservePort(address: MemoryListenAddress): Promise<Reserve
   const { host } = address;
   if (process.platform !== 'linux' || isIP(host) === 0) return undefined;
   const port = (await portFor(address)) || (await freePort(host));
-  const hosts = isLoopback(host) ? [host] : ['127.0.0.1', host];
+  const hosts = listenHostsOf(host);
   const sockets = hosts.flatMap(
     (one) => listenAt((isIP(one) === 4 ? ipv4 : ipv6)(port, one)) ?? [],
   );

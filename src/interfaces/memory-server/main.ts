@@ -297,7 +297,7 @@ class RunningMemory {
         place.host,
         port,
         credentials,
-        reservedPort ? firstListenerFd : undefined,
+        reservedPort ? [firstListenerFd, firstListenerFd + 1] : [],
       );
     } catch (error) {
       await this.#fail(error);

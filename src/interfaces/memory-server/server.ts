@@ -1,5 +1,5 @@
 /** The TCP server for remote memory: connections, TLS, authentication, limits and timeouts. */
-import type { SecureContext } from 'node:tls';
+import type { PeerCertificate } from 'node:tls';
 import { memoryErrors } from '../../apps/memory/model/frames.ts';
 import { ResponseBuffer, responseBufferBytesMax } from '../../apps/memory/model/outgoing.ts';
 import type { Regions } from '../../apps/memory/model/regions.ts';
@@ -11,6 +11,7 @@ import {
   ticketKeySeparator,
   ticketPrefix,
 } from '../../apps/memory/ports.ts';
+import { listenHostsOf } from '../../apps/memory/reserved-port.ts';
 import { readPeerCertificate } from '../../domain/cluster/certificates.ts';
 import type { TlsCredentials } from '../../domain/cluster/credentials.ts';
 import { memoryLimits } from '../../domain/memory/limits.ts';
@@ -19,6 +20,7 @@ import { AuthThrottle, Handshakes, tlsServerContext } from '../../lib/net/listen
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { RegionRelays } from './region-relays.ts';
 import { TlsConnection } from './tls-connection.ts';
+import { TlsListener, verifiedCertificateOf } from './tls-listener.ts';
 
 /** The first byte of a TLS handshake record. No memory frame starts with it. */
 const tlsHandshakeByte = 0x16;
@@ -38,6 +40,8 @@ interface Connection {
   closed(): void;
 }
 type Socket = Bun.Socket<Connection | null>;
+/** What encrypts a connection: nothing, the `TlsListener` that accepted it, or a `TlsConnection`. */
+type Encryption = 'none' | 'listener' | 'stream';
 /** Receives the client's name, or an error code. */
 type AuthCallback = (result: string | number) => void;
 
@@ -83,13 +87,12 @@ export class MemoryServer {
   #removedNodes: readonly string[] = [];
   #revalidatedAt = 0;
   #revalidations = 0;
-  #listeners: readonly Bun.Listener[] = [];
-  /**
-   * The TLS context. It starts empty, so every handshake fails until `useCredentials` is called.
-   */
+  #local: Bun.Listener | undefined;
+  #remote: TlsListener | undefined;
+  /** The TLS context for loopback clients. Every handshake fails until `useCredentials` is called. */
   #context = tlsServerContext();
   #port = 0;
-  #count = 0;
+  readonly #sockets = new Set<Socket>();
   #cancelTick: () => void = () => {};
   #isWorking = false;
 
@@ -102,7 +105,7 @@ export class MemoryServer {
   }
 
   get connections(): number {
-    return this.#count;
+    return this.#sockets.size;
   }
 
   get port(): number {
@@ -111,24 +114,31 @@ export class MemoryServer {
 
   /**
    * Throws if the port cannot be bound.
-   * @param firstFd The first of the inherited sockets of a `ReservedPort`, which are already bound.
+   * @param inherited The sockets of a `ReservedPort`, which are already bound.
    */
-  listen(host: string, port: number, credentials: TlsCredentials, firstFd?: number): void {
+  listen(
+    host: string,
+    port: number,
+    credentials: TlsCredentials,
+    inherited: readonly number[] = [],
+  ): void {
     this.useCredentials(credentials);
     this.#port = port;
-    const add = (hostname: string, begin: (socket: Socket) => Connection | null) => {
-      const address =
-        firstFd === undefined
-          ? { hostname, port: this.#port, reusePort: true }
-          : { fd: firstFd + this.#listeners.length };
-      const listener = Bun.listen({ ...address, socket: this.#handlers(begin) });
-      this.#listeners = [...this.#listeners, listener];
-      this.#port ||= listener.port;
-    };
-    const isLocal = isLoopback(host);
-    add(isLocal ? host : '127.0.0.1', (socket) => this.#open(socket));
-    // The kernel prefers the more specific address, so loopback clients still reach the first listener.
-    if (!isLocal) add(host, (socket) => this.#startTlsSession(socket));
+    const addressOf = (hostname: string, fd: number | undefined) =>
+      fd === undefined ? { hostname, port: this.#port, reusePort: true } : { fd };
+    const [local, remote] = listenHostsOf(host);
+    this.#local = Bun.listen({
+      ...addressOf(local, inherited[0]),
+      socket: this.#handlers((socket) => this.#open(socket)),
+    });
+    this.#port ||= this.#local.port;
+    if (remote !== undefined) {
+      // The kernel prefers the more specific address, so loopback clients still reach the first listener.
+      const handlers = this.#handlers((socket) => this.#startTlsSession(socket, 'listener'));
+      this.#remote = new TlsListener(addressOf(remote, inherited[1]), credentials, (options) =>
+        Bun.listen({ ...options, socket: handlers }),
+      );
+    }
     this.#tick();
   }
 
@@ -136,28 +146,33 @@ export class MemoryServer {
   useCredentials(credentials: TlsCredentials): void {
     this.#removedNodes = credentials.removedNodes ?? [];
     this.#context = tlsServerContext(credentials);
+    this.#remote?.useCredentials(credentials);
   }
 
   close(): void {
     this.#cancelTick();
-    for (const each of this.#listeners) each.stop(true);
+    this.#local?.stop(false);
+    this.#remote?.close();
+    for (const socket of this.#sockets) socket.terminate();
   }
 
   #handlers(begin: (socket: Socket) => Connection | null): Bun.SocketHandlers<Connection | null> {
     return {
       open: (socket) => {
-        this.#count += 1;
+        this.#sockets.add(socket);
         socket.setNoDelay(true);
         // `begin` may close the socket, so count it first.
         if (this.#take(socket)) socket.data = begin(socket);
       },
       data: (socket, bytes) => socket.data?.received(bytes),
+      // With this handler, `open` precedes a native TLS handshake, so the limits apply from the start.
+      handshake: () => {},
       drain: (socket) => socket.data?.drained(),
       end: (socket) => socket.end(),
       error: (socket) => socket.terminate(),
       connectError: () => {},
       close: (socket) => {
-        this.#count -= 1;
+        this.#sockets.delete(socket);
         this.#connections.release(socket);
         this.#callers.delete(socket);
         this.#unauthenticated.delete(socket);
@@ -186,7 +201,9 @@ export class MemoryServer {
     const undecided: Connection = {
       received: (bytes) => {
         const isTls = bytes[0] === tlsHandshakeByte;
-        const connection = isTls ? this.#startTlsSession(socket) : this.#startSession(socket);
+        const connection = isTls
+          ? this.#startTlsSession(socket, 'stream')
+          : this.#startSession(socket, 'none');
         socket.data = connection;
         connection?.received(bytes);
       },
@@ -197,17 +214,14 @@ export class MemoryServer {
   }
 
   /** Returns null if the handshake limits have closed the socket. */
-  #startTlsSession(socket: Socket): Connection | null {
+  #startTlsSession(socket: Socket, encryption: Encryption): Connection | null {
     if (!this.#handshakes.begin(socket.remoteAddress, socket)) return null;
     this.#unauthenticated.set(socket, this.#now());
-    return this.#startSession(socket, this.#context);
+    return this.#startSession(socket, encryption);
   }
 
-  /**
-   * Starts the memory protocol on a socket.
-   * @param context The TLS context, or null for a plain connection.
-   */
-  #startSession(socket: Socket, context: SecureContext | null = null): Connection {
+  /** Starts the memory protocol on a socket. */
+  #startSession(socket: Socket, encryption: Encryption): Connection {
     const { regions } = this.#deps;
     let turnBytes = 0;
     let isClosed = false;
@@ -222,12 +236,15 @@ export class MemoryServer {
       if (tls?.flush() !== false) session.drained(this.#now());
       account();
     };
-    const plain = {
+    const direct = {
       write: (bytes: Uint8Array, length: number) => socket.write(bytes, 0, length),
       end: () => socket.end(),
     };
-    const tls = context && new TlsConnection(context, plain, { received, drained });
-    const output = tls ?? plain;
+    const tls =
+      encryption === 'stream'
+        ? new TlsConnection(this.#context, direct, { received, drained })
+        : null;
+    const output = tls ?? direct;
     const wire = {
       write: (bytes: Uint8Array, length: number) => {
         const count = Math.min(length, turnBytesMax - turnBytes);
@@ -245,9 +262,13 @@ export class MemoryServer {
       },
       end: () => output.end(),
     };
-    const clusterClient = this.#clusterClientFor(socket, tls);
+    const clusterClient = this.#clusterClientFor(socket, () =>
+      encryption === 'listener'
+        ? verifiedCertificateOf(socket)
+        : (tls?.verifiedCertificate ?? null),
+    );
     const deps = { regions, clusterClient, responses: this.#responses, wire, stats: this.stats };
-    const session = new MemorySession(deps, null, tls === null);
+    const session = new MemorySession(deps, null, encryption === 'none');
     /** Updates the buffer quota and the stall timeout of this connection. */
     const account = () => {
       if (isClosed) return;
@@ -272,7 +293,10 @@ export class MemoryServer {
     };
   }
 
-  #clusterClientFor(socket: Socket, tls: TlsConnection | null): MemoryClusterClient {
+  #clusterClientFor(
+    socket: Socket,
+    certificate: () => PeerCertificate | null,
+  ): MemoryClusterClient {
     const { requestCluster, forward } = this.#deps;
     let apiKey: string | null = null;
     const check: MemoryClusterClient['identify'] = (key, done) => {
@@ -302,7 +326,7 @@ export class MemoryServer {
         });
         return;
       }
-      const peer = readPeerCertificate(tls?.verifiedCertificate);
+      const peer = readPeerCertificate(certificate());
       const isEnrolled = peer.ok && !this.#removedNodes.includes(peer.value.nodeId);
       if (isEnrolled) requestCluster({ kind: 'node', nodeId: peer.value.nodeId }, onResult);
       else done(memoryErrors.DENIED);
@@ -392,8 +416,4 @@ export class MemoryServer {
       if (this.#deps.regions.memory.work()) this.#work();
     });
   }
-}
-
-function isLoopback(host: string): boolean {
-  return host.startsWith('127.');
 }
