@@ -27,12 +27,14 @@ import { type BenchNode, cpuMilliseconds, startNode } from './support/node.ts';
 import { record } from './support/results.ts';
 
 const execute = promisify(execFile);
-const seconds = 2;
+const seconds = 1.2;
 /**
  * Untimed warm-up. The server is long-lived, so JIT compilation in the first seconds is not
  * typical.
  */
-const warmUpSeconds = 1;
+const warmUpSeconds = 0.6;
+/** One CA for all Redis servers, because a replica verifies its primary. */
+const certificates = testCertificates();
 const smallBytes = 64;
 const largeBytes = 1 << 20;
 const loads = [
@@ -87,7 +89,11 @@ export async function run(): Promise<void> {
     const node = await startNode('::1', env);
     stops.unshift(() => node.stop());
     const { code } = await node.client.request('POST /join/codes');
-    const other = await startNode('127.0.0.2', {
+    // The backup needs that address too, in order to use the same listener as on another machine.
+    const other = await startNode('::1', {
+      MUSTER_HTTP_PORT: '17443',
+      MUSTER_GOSSIP_PORT: '17946',
+      MUSTER_BEACON_PORT: '17100',
       MUSTER_JOIN: code,
       MUSTER_NAME: 'second',
       MUSTER_MEMORY_LEND: '1g',
@@ -104,10 +110,11 @@ export async function run(): Promise<void> {
         { ...muster, name: 'muster', prepare },
       ],
       [
-        { ...replicated, name: 'redis, replica and WAIT', isTls: false },
+        { ...replicated, name: 'redis, TLS, replica', port: replicated.tlsPort, isTls: true },
         {
           ...muster,
-          name: 'muster, 2 replicas',
+          name: 'muster, 2 replicas, TLS',
+          isTls: true,
           prepare: async (bytes) => await prepareMuster(port, key, bytes, 2),
         },
       ],
@@ -119,9 +126,10 @@ export async function run(): Promise<void> {
     for (const load of loads) {
       const { bytes, connections, inFlight } = load;
       console.log(`\n${bytes} bytes, ${connections} connections, ${inFlight} in flight`);
-      for (const servers of groups)
-        for (const operation of ['read', 'write'] as const)
-          await compare(program, servers, operation, load);
+      for (const servers of groups) {
+        await compare(program, servers, 'read', load);
+        if (servers.every(({ isTls }) => isTls)) await compare(program, servers, 'write', load);
+      }
     }
   } finally {
     for (const stop of stops) await stop();
@@ -162,7 +170,7 @@ async function compare(
     );
     const shape = `${bytes.toLocaleString('en')} bytes, ${connections} × ${inFlight} requests in flight`;
     if (name.includes('replicas') && operation === 'write') {
-      const title = `Replicated write throughput (${shape}), relative to Redis with a replica and WAIT`;
+      const title = `Replicated write throughput (${shape}, TLS), relative to Redis with a replica and WAIT`;
       record(title, rate / peer, '×', { min: 0.7 });
     }
     if (name.startsWith('muster') && operation === 'read') {
@@ -170,7 +178,7 @@ async function compare(
         `Remote memory read throughput (${shape}${name.slice('muster'.length)}), relative to Redis`,
         rate / peer,
         '×',
-        name.includes('replicas') ? undefined : { min: 1 },
+        name.includes('replicas') ? undefined : { min: isTls && bytes === largeBytes ? 1.5 : 1 },
       );
     }
   }
@@ -179,7 +187,10 @@ async function compare(
 /** Starts a primary and a replica. Each write is followed by WAIT, so it is acknowledged by both. */
 async function startReplicatedRedis(directory: string) {
   const primary = await startRedis(directory, { 'repl-diskless-sync-delay': 0 });
-  const replica = await startRedis(directory, { replicaof: `127.0.0.1 ${primary.port}` });
+  const replica = await startRedis(directory, {
+    replicaof: `127.0.0.1 ${primary.tlsPort}`,
+    'tls-replication': 'yes',
+  });
   const wait = command('WAIT', '1', '0');
   const prepare = async (bytes: number): Promise<Prepared> => {
     const { write, ...rest } = await primary.prepare(bytes);
@@ -192,8 +203,10 @@ async function startReplicatedRedis(directory: string) {
 async function startRedis(directory: string, settings: Record<string, string | number> = {}) {
   const port = await freePort('127.0.0.1');
   const tlsPort = await freePort('127.0.0.1');
-  const { certificateFor } = await testCertificates();
+  const { caPem, certificateFor } = await certificates;
   const { keyPem, certificatePem } = await certificateFor('redis');
+  const ca = join(directory, 'ca.pem');
+  writeFileSync(ca, caPem);
   const key = join(directory, 'key.pem');
   const certificate = join(directory, 'cert.pem');
   writeFileSync(key, keyPem);
@@ -208,7 +221,7 @@ async function startRedis(directory: string, settings: Record<string, string | n
     'tls-port': tlsPort,
     'tls-cert-file': certificate,
     'tls-key-file': key,
-    'tls-ca-cert-file': certificate,
+    'tls-ca-cert-file': ca,
     'tls-auth-clients': 'no',
   };
   const args = Object.entries(options).flatMap(([name, value]) => [`--${name}`, String(value)]);

@@ -196,8 +196,8 @@ class World {
     this.machines[index] = this.#start(id);
   }
 
-  /** Sends one request on a new connection. */
-  send(machine: Machine, frame: Uint8Array, done: (reply: Reply) => void): void {
+  /** Sends one request on a new connection. The returned function sends further bytes. */
+  send(machine: Machine, frame: Uint8Array, done: (reply: Reply) => void) {
     const chunks: Uint8Array[] = [];
     let isOver = false;
     const cancel = this.after(40_000, () => end(null));
@@ -222,7 +222,9 @@ class World {
     };
     const deps = { regions: machine.regions, clusterClient, responses, wire };
     const session = new MemorySession(deps, 'user:anna', true);
-    session.received(frame, Math.floor(this.nowMs / 1000));
+    const sendMore = (bytes: Uint8Array) => session.received(bytes, Math.floor(this.nowMs / 1000));
+    sendMore(frame);
+    return sendMore;
   }
 
   /** The primary according to the controller. */
@@ -444,6 +446,82 @@ test('requests complete without a backup that never acknowledges', () => {
   world.send(primary, add, (reply) => (command = reply?.command ?? 0));
   world.until('the request completes', () => command !== 0);
   assert.equal(command, commands.OK);
+});
+
+/** Starts a WRITE that fills a new region with ones, and that the test sends in 200 pieces. */
+function startLargeWrite(seed: number) {
+  const world = new World(seed);
+  world.isCalm = true;
+  const handle = allocated(world);
+  const data = Buffer.alloc(sizeBytes, 1);
+  const frame = encodeFrame({ command: commands.WRITE, handle }, encodeWrite(0, data));
+  const replies: Reply[] = [];
+  assert.ok(world.primary);
+  const sendMore = world.send(world.primary, frame.subarray(0, -sizeBytes), (it) =>
+    replies.push(it),
+  );
+  return {
+    world,
+    handle,
+    sendPieces(count: number) {
+      for (let sent = 0; sent < count; sent++) sendMore(data.subarray(0, sizeBytes / 200));
+    },
+    isAcknowledged() {
+      world.until('the write ends', () => replies.length > 0);
+      return replies[0]?.command === commands.OK;
+    },
+    isStored() {
+      world.until(
+        'a node is the primary',
+        () => world.primary?.replicas.isPrimary(handle) === true,
+      );
+      assert.ok(world.primary);
+      const read = encodeFrame({ command: commands.READ, handle }, encodeRead(0, sizeBytes));
+      world.send(world.primary, read, (it) => replies.push(it));
+      world.until('the read ends', () => replies.length > 1);
+      return replies[1]?.payload.equals(data);
+    },
+  };
+}
+
+test('a large write fills a bounded window, and survives a crash right after its response', () => {
+  const { world, ...write } = startLargeWrite(1);
+  const before = world.messageCount;
+  write.sendPieces(200);
+  assert.equal(world.messageCount - before, 65);
+  assert.ok(write.isAcknowledged());
+  world.crash('0');
+  assert.ok(write.isStored());
+});
+
+test('a large write completes if the backup crashes in the middle', () => {
+  for (const sent of [1, 40, 100, 199]) {
+    const { world, ...write } = startLargeWrite(sent);
+    write.sendPieces(sent);
+    world.crash(world.record?.backup ?? '');
+    write.sendPieces(200 - sent);
+    assert.deepEqual([sent, write.isAcknowledged(), write.isStored()], [sent, true, true]);
+  }
+});
+
+test('a large write fails if a failover loses its start, even if its node is the primary again', () => {
+  for (const sent of [1, 40, 100]) {
+    const { world, ...write } = startLargeWrite(sent);
+    const backup = world.record?.backup ?? '';
+    for (const other of ['1', '2', '3', 'c']) world.cuts.add(`0,${other}`);
+    write.sendPieces(sent);
+    world.until('the backup takes over', () => world.record?.primary === backup);
+    world.cuts.clear();
+    for (const pair of ['1,2', '1,3', '2,3']) world.cuts.add(pair);
+    world.until('the first node is the backup', () => world.record?.backup === '0');
+    world.crash(backup);
+    world.until(
+      'the first node takes over',
+      () => world.primary?.id === '0' && world.primary.replicas.isPrimary(write.handle),
+    );
+    write.sendPieces(200 - sent);
+    assert.ok(!write.isAcknowledged());
+  }
 });
 
 test('another node cannot overwrite a backup by claiming the same key', () => {

@@ -65,7 +65,8 @@ const epochBytes = 4;
 const chunksInFlightMax = 16;
 /**
  * Backpressure threshold. Client requests normally wait only for a backup that is in sync. With
- * more unacknowledged messages than this, they also wait during the initial copy.
+ * more unacknowledged messages than this, they also wait during the initial copy, and a large write
+ * waits between its chunks.
  */
 const unacknowledgedMax = 64;
 
@@ -266,8 +267,7 @@ export class Replication {
     const isNew = primary.epoch === 0;
     // Apply backpressure during the initial copy too, so that unacknowledged messages do not pile
     // up.
-    const isBehind = backup !== null && backup.sent - backup.confirmed > unacknowledgedMax;
-    if (!isNew && !backup?.isAckRequired && !isBehind) {
+    if (!isNew && !backup?.isAckRequired && !this.isBehind(handle)) {
       done(0);
       return;
     }
@@ -275,6 +275,12 @@ export class Replication {
     primary.hasUnawaitedMessage = false;
     const count = isNew ? Number.POSITIVE_INFINITY : (backup?.sent ?? Number.POSITIVE_INFINITY);
     primary.waiting.push({ count, sinceMs: this.#deps.nowMs(), done });
+  }
+
+  /** Whether a writer must wait for the region's backup before it sends more. */
+  isBehind({ key }: Handle): boolean {
+    const backup = this.#primaries.get(key)?.backup;
+    return backup ? backup.sent - backup.confirmed > unacknowledgedMax : false;
   }
 
   /** Replicates a write. */
@@ -416,10 +422,7 @@ export class Replication {
     if (primary.isFreed) return;
     if (backup.isAckRequired) this.#claimWithoutBackup(primary);
     else if (primary.epoch === 0) this.#abandon(primary, code);
-    else {
-      this.#release(primary, 0);
-      this.#findBackupLater(primary);
-    }
+    else this.#continueAlone(primary);
   }
 
   /** Drops a new region for which no backup was found. */
@@ -427,6 +430,12 @@ export class Replication {
     this.#primaries.delete(primary.handle.key);
     this.#deps.regions.drop(primary.handle);
     this.#release(primary, code < 0 ? code : memoryErrors.TIMEOUT);
+  }
+
+  #continueAlone(primary: PrimaryRegion): void {
+    // A released session continues at once, and must not wait for the lost backup again.
+    this.#findBackupLater(primary);
+    this.#release(primary, 0);
   }
 
   #findBackupLater(primary: PrimaryRegion): void {
@@ -446,10 +455,7 @@ export class Replication {
       else {
         primary.epoch = record.epoch;
         if (record.backup !== null) this.#claimWithoutBackup(primary);
-        else {
-          this.#release(primary, 0);
-          this.#findBackupLater(primary);
-        }
+        else this.#continueAlone(primary);
       }
     });
   }

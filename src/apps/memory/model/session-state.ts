@@ -90,6 +90,8 @@ export interface Transfer {
   offset: number;
   /** Bytes that remain. */
   remainingBytes: number;
+  /** The error code of an earlier chunk that was not replicated. */
+  failure?: number;
 }
 
 export class SessionState {

@@ -209,7 +209,7 @@ export function beginWrite(session: SessionState, head: Header): void {
     session.streamedWrite = { head, offset, remainingBytes: length };
   else session.input.skipped = length;
   // Clearing `replicated` skips the usual wait for the backup after this request, because an
-  // accepted write waits after each chunk instead. An error response still has to wait.
+  // accepted write waits after its last chunk instead. An error response still has to wait.
   if (session.streamedWrite !== null) session.replicated.length = 0;
 }
 
@@ -219,6 +219,12 @@ export function continueWrite(
   transfer: Transfer,
   available: number,
 ): boolean {
+  if (transfer.failure !== undefined) {
+    session.streamedWrite = null;
+    session.input.skipped = transfer.remainingBytes;
+    session.output.respondError(transfer.head, transfer.failure, outcomeUnknownText);
+    return true;
+  }
   const slot = session.regions.find(transfer.head.handle, session.user, rights.write);
   if (slot === memoryErrors.BUSY) {
     session.waitFor<void>(session.untilLoaded(transfer.head.handle), () => {});
@@ -251,7 +257,7 @@ export function continueWrite(
   // Record each chunk as it arrives, because other sessions can already read it.
   session.regions.changed(slot, transfer.offset - count, count);
   if (transfer.remainingBytes > 0) {
-    if (isReplicated) awaitBackup(session, transfer);
+    if (isReplicated) followBackup(session, transfer);
     return true;
   }
   session.streamedWrite = null;
@@ -260,19 +266,18 @@ export function continueWrite(
   return true;
 }
 
-/** Suspends a large WRITE until the backup has the data so far. */
-function awaitBackup(session: SessionState, transfer: Transfer): void {
-  session.waitFor<number>(
-    (done) => session.regions.replicas?.whenReplicated(transfer.head.handle, done),
-    (code) => {
-      if (code === notPrimaryCode) session.end();
-      else if (code < 0) {
-        session.streamedWrite = null;
-        session.input.skipped = transfer.remainingBytes;
-        session.output.respondError(transfer.head, code, outcomeUnknownText);
-      }
-    },
-  );
+/** Fails a large WRITE if its data so far is not replicated. Suspends it only if the window is full. */
+function followBackup(session: SessionState, transfer: Transfer): void {
+  const { replicas } = session.regions;
+  const { handle } = transfer.head;
+  const settle = (code: number) => {
+    if (code >= 0 || session.isEnded || session.streamedWrite !== transfer) return;
+    if (code === notPrimaryCode) session.end();
+    else transfer.failure = code;
+  };
+  if (replicas?.isBehind(handle))
+    session.waitFor<number>((done) => replicas.whenReplicated(handle, done), settle);
+  else replicas?.whenReplicated(handle, settle);
 }
 
 /** Handles CAS and ADD. */
