@@ -28,6 +28,11 @@ test('a report contains the status, flags, time of the exit and CPU time of chil
   );
 });
 
+test('the report survives a status line that a killed bwrap left incomplete', () => {
+  const entry = parseEntry(`${claim}{ "child-pid": 412${after}exit 137 1.00\n`, 'a');
+  assert.deepEqual([entry?.report?.status, entry?.report?.childrenCpuMs], [137, 60_750]);
+});
+
 test('an attempt never gets the lines of another one', () => {
   const next = `claim b\n${before}failed\n${after}exit 1 2.00\n`;
   assert.equal(parseEntry(next, 'a'), undefined);

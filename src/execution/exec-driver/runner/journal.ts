@@ -44,7 +44,8 @@ export const entryBytesMax = 4096;
 
 const times = String.raw`\d+m[\d.]+s .*\n(\d+m[\d.]+s .*)\n`;
 const claimPattern = new RegExp(String.raw`^claim (\S+)\n${times}`);
-const exitPattern = new RegExp(String.raw`^${times}exit (\d{1,3}) ([\d.]+|-)( \w+)?\n`, 'm');
+/** It need not start a line: bwrap writes its status in several parts, and can be killed between them. */
+const exitPattern = new RegExp(String.raw`(?<!\d)${times}exit (\d{1,3}) ([\d.]+|-)( \w+)?\n`);
 
 /**
  * Parses the text from the offset at which an attempt was launched. Undefined unless it begins with a
