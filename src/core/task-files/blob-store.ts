@@ -21,6 +21,7 @@ import type {
   LocalBlobs,
   SmallBlob,
 } from './ports/blobs.ts';
+import { StreamHash } from './stream-hash.ts';
 
 const hashPattern = /^[0-9a-f]{64}$/;
 const privateFile = 0o600;
@@ -141,20 +142,20 @@ export class FileBlobs implements LocalBlobs {
       await flushes.finish();
       return { sha256, sizeBytes: file.sizeBytes };
     }
-    const hash = createHash('sha256');
+    await using hash = new StreamHash();
     let sizeBytes = 0;
     async function* checked(chunks: AsyncIterable<Buffer>) {
       for await (const chunk of chunks) {
         sizeBytes += chunk.length;
         if (sizeBytes > bytesMax) throw tooLarge(bytesMax);
-        hash.update(chunk);
+        await hash.update(chunk);
         yield chunk;
         await flushes.add(chunk.length);
       }
     }
     await writeWithHoles(handle, checked(this.#checkingFreeSpace(content)), onWrite);
     await flushes.finish();
-    return { sha256: hash.digest('hex'), sizeBytes };
+    return { sha256: await hash.digest(), sizeBytes };
   }
 
   /** Flushes twice for the whole batch: the contents, and then their names. */

@@ -1,4 +1,4 @@
-/** The thread that copies and hashes one file for local-file.ts. It copies one slice for each message. */
+/** The thread that copies and hashes one file for local-file.ts. Each message has the next part. */
 import { createHash } from 'node:crypto';
 import { readSync, writeSync } from 'node:fs';
 import { parentPort } from 'node:worker_threads';
@@ -27,9 +27,13 @@ function copy({ source, target, start, end }: Slice): SliceResult {
   return { writtenBytes, sha256: hash.copy().digest('hex') };
 }
 
-parentPort?.on('message', (slice: Slice) => {
+function hashOnly(bytes: Uint8Array): SliceResult {
+  return { writtenBytes: 0, sha256: hash.update(bytes).copy().digest('hex') };
+}
+
+parentPort?.on('message', (part: Slice | Uint8Array) => {
   try {
-    parentPort?.postMessage(copy(slice));
+    parentPort?.postMessage('source' in part ? copy(part) : hashOnly(part));
   } catch (error) {
     parentPort?.postMessage({ error: toErrorData(toMusterError(error)) });
   }

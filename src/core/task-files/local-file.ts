@@ -64,24 +64,40 @@ export async function copyInThread(
 ): Promise<string> {
   using _ = await threads.take();
   using source = await file.open();
-  const thread = new Worker(moduleAddress('core/task-files/copy-thread', import.meta.url), {
+  await using thread = new CopyThread();
+  for (let start = 0; ; start += sliceBytes) {
+    if (content.destroyed) throw new MusterError('UNAVAILABLE', 'the upload was aborted');
+    const end = Math.min(start + sliceBytes, file.sizeBytes);
+    const { writtenBytes, sha256 } = await thread.process({
+      source: source.fd,
+      target,
+      start,
+      end,
+    });
+    await onSlice(writtenBytes);
+    content.emit('copied', end - start);
+    if (end < file.sizeBytes) continue;
+    file.verify(source.fd);
+    return sha256;
+  }
+}
+
+/** A thread that runs copy-thread.ts for one file. */
+export class CopyThread implements AsyncDisposable {
+  readonly #worker = new Worker(moduleAddress('core/task-files/copy-thread', import.meta.url), {
     name: 'copy',
   });
-  try {
-    for (let start = 0; ; start += sliceBytes) {
-      if (content.destroyed) throw new MusterError('UNAVAILABLE', 'the upload was aborted');
-      const end = Math.min(start + sliceBytes, file.sizeBytes);
-      thread.postMessage({ source: source.fd, target, start, end } satisfies Slice);
-      // See copy-thread.ts for the reply.
-      const [reply] = (await once(thread, 'message')) as [SliceResult | { error: ErrorData }];
-      if ('error' in reply) throw fromErrorData(reply.error);
-      await onSlice(reply.writtenBytes);
-      content.emit('copied', end - start);
-      if (end < file.sizeBytes) continue;
-      file.verify(source.fd);
-      return reply.sha256;
-    }
-  } finally {
-    await thread.terminate();
+
+  /** Copies and hashes a slice, or only hashes bytes. Calls must not overlap. */
+  async process(part: Slice | Uint8Array): Promise<SliceResult> {
+    this.#worker.postMessage(part);
+    // See copy-thread.ts for the reply.
+    const [reply] = (await once(this.#worker, 'message')) as [SliceResult | { error: ErrorData }];
+    if ('error' in reply) throw fromErrorData(reply.error);
+    return reply;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.#worker.terminate();
   }
 }
