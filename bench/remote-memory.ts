@@ -1,7 +1,7 @@
 /** Benchmark of remote memory against Redis. */
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -23,7 +23,7 @@ import {
 } from '../src/apps/memory/model/frames.ts';
 import { freePort, isPortTaken } from '../src/execution/network/free-port.ts';
 import { ensurePackages } from '../tests/setup/prepare.js';
-import { type BenchNode, cpuMilliseconds, startNode } from './support/node.ts';
+import { cpuMilliseconds, serverPid, startNode } from './support/node.ts';
 import { record } from './support/results.ts';
 
 const execute = promisify(execFile);
@@ -102,7 +102,7 @@ export async function run(): Promise<void> {
     const { key } = await node.client.request('POST /keys', { name: 'bench', role: 'admin' });
     // The server starts with its first client.
     await prepareMuster(port, key, 1, 1);
-    const muster = { port, pid: await memoryProcess(node), isTls: false };
+    const muster = { port, pid: await serverPid(node, '__memory'), isTls: false };
     const prepare = async (bytes: number) => await prepareMuster(port, key, bytes, 1);
     const groups: readonly (readonly Server[])[] = [
       [
@@ -293,23 +293,4 @@ async function prepareMuster(
       responseBytes: headerBytes,
     },
   };
-}
-
-/** Waits for the node's memory server process and returns its pid. */
-async function memoryProcess({ home }: BenchNode): Promise<number> {
-  const isMemoryServer = (name: string) => {
-    if (!/^\d+$/.test(name)) return false;
-    try {
-      const line = readFileSync(`/proc/${name}/cmdline`, 'latin1');
-      return line.includes('__memory') && line.includes(home);
-    } catch {
-      // The process has just exited.
-      return false;
-    }
-  };
-  for (;;) {
-    const found = readdirSync('/proc').find(isMemoryServer);
-    if (found !== undefined) return Number(found);
-    await delay(20);
-  }
 }

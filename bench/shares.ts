@@ -1,74 +1,150 @@
-/** Benchmark of served shares. */
-import { mkdtemp, rm } from 'node:fs/promises';
+/**
+ * Benchmark of the path of a served share: the real relay, gateways and export table. An HTTP client and
+ * nginx replace the two ends of NFS, because the path copies bytes unchanged and the host may lack NFS.
+ */
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { connect, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { currentSuite } from '../tests/guest/support/disk.ts';
-import { type ServedShare, serveShare } from '../tests/guest/support/served-share.ts';
-import { unpackedPackages } from '../tests/machines/support/debian.ts';
+import { testCertificates } from '../src/apps/gateway/testing/gateways.ts';
+import { freePort } from '../src/execution/network/free-port.ts';
+import { longRunningEnvironment, subprocessArguments } from '../src/lib/subprocess.ts';
+import { readBootId, readProcessStat } from '../src/lib/system/process-table.ts';
 import { ensurePackages } from '../tests/setup/prepare.js';
-import { buildMuster } from './support/executable.ts';
 import { median, spread } from './support/median.ts';
+import { cpuMilliseconds, serverPid, startPair } from './support/node.ts';
+import { start, startNginxWith } from './support/proxies.ts';
 import { record } from './support/results.ts';
 
-const rounds = 3;
+const rounds = 5;
+const roundMs = 1500;
+const readBytes = 1 << 20;
+const readsInFlight = 4;
+const ports = { relay: 2049, server: 2050, gateway: 18_443 };
 
-/** Exports the share on the LAN, read-only and as its owner. */
-const plainServer = `mount -t nfsd nfsd /proc/fs/nfsd; cd /proc/fs/nfsd; rpc=/proc/net/rpc never=2147483647
-  echo '-3 +4' >versions; echo 10 >nfsv4gracetime; echo 'tcp 2049' >portlist; echo 16 >threads
-  echo "nfsd 10.45.0.3 $never rig" >$rpc/auth.unix.ip/channel
-  echo "rig /srv/lab $never 8203 1000 1000 0" >$rpc/nfsd.export/channel
-  printf '%s\\n' "rig 1 \\x00000000 $never /srv/lab" >$rpc/nfsd.fh/channel`;
-
-async function countImport(lab: ServedShare): Promise<void> {
-  await lab.nas.expect(`cp -r /mnt/numpy/usr/lib/python3/dist-packages/numpy /srv/lab
-    chown -R user /srv/lab`);
-  await lab.rig.expect(`cd /mnt/numpy/usr/lib/x86_64-linux-gnu
-    cp -a --update=none blas/* lapack/* libgfortran* libstdc++* /usr/lib/x86_64-linux-gnu`);
-  const calls = `awk '/^rpc/ { print $2 }' /proc/$(pgrep -of 'muster-[n]fsd')/net/rpc/nfsd`;
-  const totalAfterImport = async () => {
-    await lab.run('rig', 'python3 -c "import numpy"');
-    return Number(await lab.nas.expect(calls));
-  };
-  // The first import compiles the modules.
-  await totalAfterImport();
-  const before = await totalAfterImport();
-  const count = (await totalAfterImport()) - before;
-  console.log(`a repeated import of numpy: ${count} round trips`);
-  record('Round trips of a repeated `import numpy` in a served share', count, 'calls', {
-    max: 250,
-  });
+/** A connection to the server, and the processes that carry it. */
+interface Path {
+  readonly socket: Socket;
+  readonly pids: readonly number[];
 }
 
-async function timeReads(lab: ServedShare): Promise<void> {
-  await lab.nas.expect(plainServer);
-  await lab.rig.expect(`mkdir /plain
-    mount -i -t nfs4 -o ro,vers=4.2,addr=10.45.0.2,clientaddr=10.45.0.3 10.45.0.2:/ /plain`);
-  const ratios = [];
-  for (let round = 0; round < rounds; round++) {
-    // A new file is in neither client's cache.
-    await lab.nas.expect(`head -c 128M /dev/urandom >/srv/lab/large${round}; sync`);
-    const script = `exec <large${round}; start=$(date +%s%N); dd of=/dev/null bs=1M status=none
-      echo $(($(date +%s%N) - start))`;
-    const plainNs = Number(await lab.rig.expect(`cd /plain; ${script}`));
-    ratios.push(plainNs / Number(await lab.run('rig', script)));
-  }
-  console.log(`sequential reads: ${spread(ratios)} × as fast as plain NFS`);
-  const name = 'Sequential reads in a served share: speed relative to plain NFS';
-  record(name, median(ratios), '×', { min: 0.7 });
-}
-
-/** Measures a served share between two guests, in turns with unencrypted NFS. It needs root. */
+/** Reads through a served share's tunnel, in turns with two HAProxy processes with TLS. It needs root. */
 export async function run(): Promise<void> {
-  await ensurePackages(['bubblewrap', 'busybox', 'e2fsprogs', 'iproute2', 'mmdebstrap']);
+  await ensurePackages(['haproxy', 'nginx']);
   await using cleanup = new AsyncDisposableStack();
   const directory = await mkdtemp(join(tmpdir(), 'muster-bench-'));
   cleanup.defer(() => rm(directory, { recursive: true }));
-  const distribution = { suite: currentSuite, architecture: 'amd64' } as const;
-  const numpy = await unpackedPackages('numpy', distribution, ['python3-numpy']);
-  const lab = await serveShare({ current: buildMuster(directory), numpy });
-  cleanup.defer(lab.remove);
-  await countImport(lab);
-  await timeReads(lab);
+  await writeFile(join(directory, 'block'), randomBytes(readBytes));
+  const site = `server { listen 127.0.0.1:${ports.server}; sendfile on; root ${directory}; }`;
+  const server = await startNginxWith(directory, 'server', ports.server, site);
+  cleanup.defer(server.stop);
+  const share = await openShare(cleanup, server.pid);
+  const proxies = await openProxies(cleanup, directory);
+  cleanup.defer(() => void [share.socket.destroy(), proxies.socket.destroy()]);
+  const [ratios, costs]: [number[], number[]] = [[], []];
+  for (let round = 0; round < rounds; round++) {
+    const peer = await measure('haproxy', proxies);
+    const own = await measure('muster', share);
+    ratios.push(own.rate / peer.rate);
+    costs.push(own.cost);
+  }
+  console.log(`${spread(ratios)} × as fast as HAProxy, with ${spread(costs)} s of CPU per GB`);
+  record(
+    'Reads of a served share: throughput relative to two HAProxy processes',
+    median(ratios),
+    '×',
+  );
+  record('Reads of a served share: CPU time per GB on both nodes, without NFS', median(costs), 's');
 }
 
-if (import.meta.main) await run();
+async function measure(name: string, { socket, pids }: Path) {
+  const cpuMs = () => pids.reduce((sum, pid) => sum + cpuMilliseconds(pid), 0);
+  const cpuBeforeMs = cpuMs();
+  const startMs = performance.now();
+  const megabytes = (await readFor(socket, roundMs)) / 1e6;
+  const rate = (megabytes * 1000) / (performance.now() - startMs);
+  const cost = (cpuMs() - cpuBeforeMs) / megabytes;
+  console.log(`${name.padEnd(8)} ${rate.toFixed()} MB/s, ${cost.toFixed(2)} s of CPU per GB`);
+  return { rate, cost };
+}
+
+/** Resolves with the number of bytes read, when all responses are complete. */
+function readFor(socket: Socket, durationMs: number): Promise<number> {
+  const request = 'GET /block HTTP/1.1\r\nhost: nas\r\n\r\n';
+  const endMs = performance.now() + durationMs;
+  let [requests, receivedBytes, responseBytes] = [readsInFlight, 0, 0];
+  socket.removeAllListeners('data').write(request.repeat(requests));
+  return new Promise((resolve, reject) => {
+    socket.once('close', () => reject(new Error('the connection has closed')));
+    socket.on('data', (bytes: Buffer) => {
+      responseBytes ||= bytes.indexOf('\r\n\r\n') + 4 + readBytes;
+      receivedBytes += bytes.length;
+      const pending = requests - Math.floor(receivedBytes / responseBytes);
+      if (pending < readsInFlight && performance.now() < endMs) {
+        requests += 1;
+        socket.write(request);
+      } else if (pending === 0) resolve(receivedBytes);
+    });
+  });
+}
+
+async function connectAndWarmUp(port: number): Promise<Socket> {
+  const socket = connect({ port, host: '127.0.0.1', noDelay: true });
+  await once(socket, 'connect');
+  await readFor(socket, 0);
+  await readFor(socket, roundMs);
+  return socket;
+}
+
+async function openShare(cleanup: AsyncDisposableStack, nginxPid: number): Promise<Path> {
+  const { nas, rig } = await startPair(cleanup, { MUSTER_GATEWAY_PORT: String(ports.gateway) });
+  // A node starts its gateway for its first replica.
+  const spec = { command: ['sleep', 'infinity'], ports: { http: {} } };
+  await nas.client.request('POST /services', { name: 'idle', replicas: 2, spec });
+  cleanup.defer(
+    async () => void (await nas.client.request('DELETE /services/:id', { id: 'idle' })),
+  );
+  const owner = await nas.client.request('GET /nodes/:id', { id: 'nas' });
+  const reader = await nas.client.request('GET /nodes/:id', { id: 'rig' });
+  const id = randomBytes(16).toString('hex');
+  const server = { ...readProcessStat(nginxPid), bootId: await readBootId() };
+  const table = join(nas.home, 'run', 'share-exports.json');
+  await writeFile(
+    table,
+    `${JSON.stringify([{ id, nodeId: reader.id, address: '127.0.0.1', server, uses: [] }])}\n`,
+  );
+  const relay = await start('relay', ports.relay, [
+    'env',
+    ...Object.entries(longRunningEnvironment).map((entry) => entry.join('=')),
+    ...['sh', '-c', 'exec "$@" 3<"$0"', join(rig.home, 'run'), process.execPath],
+    ...subprocessArguments('__share', import.meta.resolve('../src/main.ts')),
+    ...['relay', 'ro', `${id} ${owner.id} ${owner.address}:${ports.gateway}`],
+  ]);
+  cleanup.defer(relay.stop);
+  const socket = await connectAndWarmUp(ports.relay);
+  // The node would otherwise stop nginx as one of its own servers.
+  await rm(table);
+  return {
+    socket,
+    pids: [relay.pid, await serverPid(nas, '__gateway'), await serverPid(rig, '__gateway')],
+  };
+}
+
+async function openProxies(cleanup: AsyncDisposableStack, directory: string): Promise<Path> {
+  const { keyPem, certificatePem } = await (await testCertificates()).certificateFor('nas');
+  await writeFile(join(directory, 'both.pem'), `${certificatePem}\n${keyPem}`);
+  const startOne = async (bindOptions: string, target: string) => {
+    const port = await freePort('127.0.0.1');
+    const file = join(directory, `${port}.cfg`);
+    const lines = ['global', 'maxconn 16', 'listen nfs', `bind 127.0.0.1:${port} ${bindOptions}`];
+    await writeFile(file, `${lines.join('\n')}\nserver one 127.0.0.1:${target}\n`);
+    const proxy = await start('haproxy', port, ['haproxy', '-q', '-db', '-f', file]);
+    cleanup.defer(proxy.stop);
+    return proxy;
+  };
+  const back = await startOne(`ssl crt ${directory}/both.pem`, `${ports.server}`);
+  const front = await startOne('', `${back.port} ssl verify none`);
+  return { socket: await connectAndWarmUp(front.port), pids: [back.pid, front.pid] };
+}

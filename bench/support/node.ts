@@ -1,11 +1,12 @@
 /** Starts real daemons for benchmarks and reads their resource usage from /proc. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { chmodSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { chmodSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
+import { setTimeout as delay } from 'node:timers/promises';
 import { connect, type MusterClient } from '../../src/client/client.ts';
 import { longRunningEnvironment, subprocessArguments } from '../../src/lib/subprocess.ts';
 
@@ -61,6 +62,16 @@ export async function startNode(
   };
 }
 
+/** Starts a controller and a worker, which run until `cleanup` is disposed of. */
+export async function startPair(cleanup: AsyncDisposableStack, env: Record<string, string> = {}) {
+  const nas = await startNode('127.0.77.1', { ...env, MUSTER_NAME: 'nas' });
+  cleanup.defer(() => nas.stop());
+  const { code } = await nas.client.request('POST /join/codes');
+  const rig = await startNode('127.0.77.2', { ...env, MUSTER_NAME: 'rig', MUSTER_JOIN: code });
+  cleanup.defer(() => rig.stop());
+  return { nas, rig };
+}
+
 async function ready(child: ChildProcess): Promise<void> {
   // `startNode` makes file descriptor 3 a pipe.
   for await (const line of createInterface({ input: child.stdio[3] as Readable })) {
@@ -92,4 +103,26 @@ export function writtenBytes(pid: number): number {
 /** Returns the number of bytes that a process has read from files, including cached ones. */
 export function readBytes(pid: number): number {
   return Number(/^rchar: (\d+)/m.exec(readFileSync(`/proc/${pid}/io`, 'utf8'))?.[1] ?? 0);
+}
+
+/** Waits for a server process of the node and returns its pid. */
+export async function serverPid(
+  { home }: BenchNode,
+  kind: '__gateway' | '__memory',
+): Promise<number> {
+  const isServer = (name: string) => {
+    if (!/^\d+$/.test(name)) return false;
+    try {
+      const line = readFileSync(`/proc/${name}/cmdline`, 'latin1');
+      return line.includes(kind) && line.includes(home);
+    } catch {
+      // The process has just exited.
+      return false;
+    }
+  };
+  for (;;) {
+    const found = readdirSync('/proc').find(isServer);
+    if (found !== undefined) return Number(found);
+    await delay(20);
+  }
 }

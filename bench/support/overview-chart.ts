@@ -9,6 +9,10 @@ const bars = [
   ['Python calls in batches / Ray', /^Python.* in batches/],
   ['HTTPS with HTTP/1.1 / HAProxy', /^Gateway.* a local replica/],
   ['HTTPS with HTTP/2 / HAProxy', /^Gateway.* HTTP\/2, relative to HAProxy/],
+  ['HTTPS with HTTP/1.1 / Caddy', /^Gateway.* HTTP\/1.1, relative to Caddy/],
+  ['HTTPS with HTTP/2 / Caddy', /^Gateway.* HTTP\/2, relative to Caddy/],
+  ['Reads of a served share / two HAProxy processes', /^Reads of a served share: throughput/],
+  ['A new input to another node / rsync over SSH', /^A new .* to another node/],
   ['A new 1 GiB input on one machine / rsync', /^A new 1 GiB input:/],
   ['Remote memory reads with TLS / Redis', /^Remote memory.* 50 × 1 requests in flight, TLS/],
 ] as const;
