@@ -235,7 +235,11 @@ export async function removeUser(
   options: { readonly work?: WorkOfRemovedUser },
 ): Promise<void> {
   const remove = async (work: WorkOfRemovedUser | undefined) =>
-    await cli.showOne(userView, await cli.request('DELETE /users/:name', { name, work }));
+    await cli.showRemoved(
+      'user',
+      userView,
+      await cli.request('DELETE /users/:name', { name, work }),
+    );
   try {
     await remove(options.work);
   } catch (error) {
