@@ -44,6 +44,7 @@ import { checkProjectAddress } from '../model/project-routes.ts';
 import {
   checkPublishAddresses,
   checkPublishedPorts,
+  maySharePorts,
   publishedPortsOf,
 } from '../model/published-ports.ts';
 import {
@@ -588,7 +589,10 @@ export class ServiceValidation {
   #checkPublishedPorts(service: ServiceRecord, all: readonly ServiceRecord[]): void {
     const { services, queue } = this.#deps;
     const others = all.filter((other) => other.name !== service.name);
-    checkPublishedPorts(service.spec, others);
+    checkPublishedPorts(
+      service.spec,
+      others.filter((other) => !maySharePorts(service, other)),
+    );
     checkProjectAddress(service, others);
     const known = services.find(service.name);
     if (known?.spec === service.spec) return;

@@ -6,6 +6,7 @@ import { MusterError } from '../../../lib/errors.ts';
 import { canonicalAddress, isLoopback } from '../../../lib/ip-address.ts';
 import { gatewayLimits } from '../../gateway/limits.ts';
 import { type PublishedPort, portText } from '../../gateway/model/routes.ts';
+import type { ServiceRecord } from './service.ts';
 
 /** The gateway ports that a spec publishes, each with the name of the task port that it forwards to. */
 export function publishedPortsOf({
@@ -40,7 +41,7 @@ export function checkPublishedPorts(
     if (conflict !== undefined) {
       throw new MusterError('CONFLICT', `port ${portText(port)} is already published`, {
         details: `the port forwards to ${conflict.name}`,
-        suggestion: 'publish a different port',
+        suggestion: 'publish a different port, or stop that service if it is yours',
       });
     }
     taken.push({ ...port, name: 'another port of this service' });
@@ -51,6 +52,25 @@ export function checkPublishedPorts(
       suggestion: 'publish a smaller range, or use the host network',
     });
   }
+}
+
+const hasEnded = ({ isStopped, isEach, exits = [], replicas }: ServiceRecord) =>
+  isStopped || (!isEach && exits.length >= Math.max(1, replicas));
+
+/**
+ * As in Docker, a service that has ended leaves its ports to others. Only its owner can take them, because
+ * clients would send their passwords there. The services of a project start together.
+ */
+export function maySharePorts(a: ServiceRecord, b: ServiceRecord): boolean {
+  const areInOneProject = a.project !== undefined && a.project.name === b.project?.name;
+  return a.ownerId === b.ownerId && !areInOneProject && (hasEnded(a) || hasEnded(b));
+}
+
+/** The published ports that lead to the service. One that has ended loses those that another also has. */
+export function routedPortsOf(service: ServiceRecord, all: readonly ServiceRecord[]) {
+  const others = hasEnded(service) ? all.filter(({ name }) => name !== service.name) : [];
+  const taken = others.flatMap(({ spec }) => publishedPortsOf(spec));
+  return publishedPortsOf(service.spec).filter((port) => !taken.some((it) => overlap(port, it)));
 }
 
 function overlap(a: PublishedPort, b: PublishedPort): boolean {

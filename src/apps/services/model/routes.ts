@@ -19,7 +19,7 @@ import {
 } from '../../gateway/model/routes.ts';
 import { serviceLimits } from '../limits.ts';
 import { projectRoutesOf, replicaEquivalents } from './project-routes.ts';
-import { isRoutedPort, publishedPortsOf, servedDirectPort } from './published-ports.ts';
+import { isRoutedPort, routedPortsOf, servedDirectPort } from './published-ports.ts';
 import { gatewaySettingsOf, lacksIsolation, type ServiceRecord } from './service.ts';
 
 /** Everything on which the routing table depends. */
@@ -186,7 +186,7 @@ function entriesOf(
       ...(models.length > 0 && { models }),
     });
   }
-  for (const { name: portName, ...published } of publishedPortsOf(spec)) {
+  for (const { name: portName, ...published } of routedPortsOf(service, state.services)) {
     // Do not publish a port that would bypass the sign-in. An automatic rollback can restore such a
     // port.
     if (auth && isRoutedPort(spec, portName)) continue;
