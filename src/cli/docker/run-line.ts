@@ -211,10 +211,9 @@ function ulimitOf(text: string): readonly [string, object] {
 function healthcheckOf({ flags }: RunLine): object | undefined {
   if (flags.has('no-healthcheck')) return { disable: true };
   const entries = ['cmd', ...healthKeys].flatMap((key) =>
-    (flags.get(`health-${key}`) ?? []).map((value) => [
-      key === 'cmd' ? 'test' : key.replace('-', '_'),
-      value,
-    ]),
+    (flags.get(`health-${key}`) ?? []).map(
+      (value) => [key === 'cmd' ? 'test' : key.replace('-', '_'), value] as const,
+    ),
   );
   return entries.length > 0 ? Object.fromEntries(entries) : undefined;
 }
@@ -230,10 +229,10 @@ const external = (names: readonly string[]) =>
 export function composeFileOf(line: RunLine, name: string, more: object): string {
   const { flags, image, command } = line;
   const last = (flag: string) => flags.get(flag)?.at(-1);
-  const valuesOf = (table: object, valueOf: (flag: string) => unknown) =>
+  const valuesOf = (table: Record<string, string>, valueOf: (flag: string) => unknown) =>
     Object.fromEntries(
       Object.entries(table).flatMap(([flag, key]) =>
-        flags.has(flag) ? [[key, valueOf(flag)]] : [],
+        flags.has(flag) ? [[key, valueOf(flag)] as const] : [],
       ),
     );
   const mounts = mountsOf(line);

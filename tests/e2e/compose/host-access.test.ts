@@ -140,7 +140,7 @@ describe('host access of projects', () => {
     assert.match(await owner.expect('projects', 'show', 'album'), /write:\S+album\/data/);
 
     const checkout = await projectWith('checkout', ['./data:/data']);
-    for (const _round of [1, 2])
+    for (let round = 0; round < 2; round++)
       assert.equal(await checkout.run(admin, 'deploy', '--project', 'album'), 'done');
     assert.equal(await within('cat /data/one'), 'picture\n');
     assert.equal(await run(owner, 'deploy'), 'done');
