@@ -5,18 +5,12 @@
  * therefore taken from root's own files, never from the daemon.
  */
 import { randomUUID } from 'node:crypto';
-import { mkdir, readdir, rename, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import {
-  assertEmpty,
-  finishBackup,
-  isDaemonState,
-} from '../core/high-availability/backups/backup.ts';
+import { isDaemonState, writeBackup } from '../core/high-availability/backups/backup.ts';
 import type { BackupView } from '../core/nodes/api/local-node.ts';
-import { MusterError, toMusterError } from '../lib/errors.ts';
+import { MusterError } from '../lib/errors.ts';
 import { Directory } from '../lib/linux/directory.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
-import { syncPath } from '../lib/system/private-files.ts';
 import { isDivided, serviceUids } from '../lib/system/service-users.ts';
 import { readConfigFile } from '../platform/config/config-file.ts';
 
@@ -32,30 +26,19 @@ export async function backUpAsRoot(
   create: (directory: string) => Promise<BackupView>,
 ): Promise<BackupView> {
   if (!(await isDivided(home))) return await create(directory);
-  assertEmpty(directory, await readdir(directory).catch(() => []));
   using data = Directory.open(home);
   const staged = `backup-${randomUUID()}`;
-  const partial = `${directory}.partial`;
   try {
     const created = await create(join(home, staged));
-    await rm(partial, { recursive: true, force: true });
-    await mkdir(dirname(partial), { recursive: true });
-    // This fails if the directory exists. Under a shared parent, another user could have created it
-    // in order to read the keys.
-    await mkdir(partial, { mode: 0o700 });
-    using source = data.openDirectory(staged);
-    using target = Directory.open(partial);
-    for (const path of created.files.filter(isDaemonState))
-      await copyFromDaemon(source, target, path);
-    const config = await readConfigFile(home, null);
-    if (config) await target.writeFile('muster.toml', config.text, 0o600);
-    const files = await finishBackup(partial, createSystemClock().wallNow());
-    await rename(partial, directory);
-    await syncPath(dirname(directory));
+    const files = await writeBackup(directory, createSystemClock(), async (partial) => {
+      using source = data.openDirectory(staged);
+      using target = Directory.open(partial);
+      for (const path of created.files.filter(isDaemonState))
+        await copyFromDaemon(source, target, path);
+      const config = await readConfigFile(home, null);
+      if (config) await target.writeFile('muster.toml', config.text, 0o600);
+    });
     return { ...created, directory, files };
-  } catch (error) {
-    await rm(partial, { recursive: true, force: true }).catch(() => {});
-    throw toMusterError(error);
   } finally {
     await data.removeTreeSafely(staged).catch(() => {});
   }

@@ -57,7 +57,6 @@ export const pathExemptions: Readonly<Record<string, string>> = {
     "reads Docker's settings in the home directory of the node's owner",
   'src/execution/network/socket-server.ts':
     'creates sockets in directories that only root can write',
-  'src/privileged/backup.ts': "writes to a path that the machine's owner passes to the CLI",
   'src/privileged/startup/data-directory.ts':
     'sets up the data directory before the daemon drops root',
   'src/privileged/startup/public-program.ts':

@@ -9,6 +9,7 @@ import {
   mkdir,
   readdir,
   readFile,
+  realpath,
   rename,
   rm,
   stat,
@@ -30,6 +31,7 @@ import {
 import { JoinAnswer } from '../../../domain/cluster/join-messages.ts';
 import { membershipPath } from '../../../lib/data-directory.ts';
 import { MusterError, succeeds, toMusterError } from '../../../lib/errors.ts';
+import { readMounts } from '../../../lib/linux/mount-table.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { type Static, Type } from '../../../lib/schema.ts';
 import { assertDataFormat } from '../../../lib/system/data-format.ts';
@@ -64,6 +66,8 @@ const Manifest = Type.Object({
 });
 export type Manifest = Static<typeof Manifest>;
 
+const innerPartialName = 'muster-backup.partial';
+
 /**
  * Writes a backup of a running controller to a new directory, with mode 0700 because it holds the
  * CA key. Rejects with CONFLICT if the directory is not empty, or with STORAGE_FULL.
@@ -76,14 +80,7 @@ export async function createBackup(
   clock: Clock,
   collectFiles: () => Promise<void> = async () => {},
 ): Promise<readonly string[]> {
-  assertEmpty(directory, await readdir(directory).catch(() => []));
-  const partial = `${directory}.partial`;
-  await rm(partial, { recursive: true, force: true });
-  try {
-    await mkdir(dirname(partial), { recursive: true });
-    // This fails if the directory exists, on purpose. In a shared parent directory, another user
-    // could have created it in order to read the keys.
-    await mkdir(partial, { mode: 0o700 });
+  return await writeBackup(directory, clock, async (partial) => {
     // The CA may be rotated during the backup, so copy the CA keys both before and after copying
     // the store. The store records which CA is current.
     await copyIfExists(join(home, authorityDirectory), join(partial, authorityDirectory));
@@ -93,19 +90,54 @@ export async function createBackup(
     await collectFiles();
     for (const name of [...copiedDirectories, ...settingsFiles])
       await copyIfExists(join(home, name), join(partial, name));
+  });
+}
+
+/** Has `fill` write to a private directory, which then becomes the backup. Returns the paths of its files. */
+export async function writeBackup(
+  directory: string,
+  clock: Clock,
+  fill: (partial: string) => Promise<void>,
+): Promise<readonly string[]> {
+  const names = await readdir(directory).catch(() => []);
+  assertEmpty(
+    directory,
+    names.filter((name) => name !== 'lost+found' && name !== innerPartialName),
+  );
+  const real = await realpath(directory).catch(() => undefined);
+  // A mount point cannot be replaced, and its parent is on another disk.
+  const isKept = names.length > 0 || readMounts().some(({ mountPoint }) => mountPoint === real);
+  const partial = isKept ? join(directory, innerPartialName) : `${directory}.partial`;
+  try {
+    await rm(partial, { recursive: true, force: true });
+    await mkdir(dirname(partial), { recursive: true });
+    // This fails if the directory exists, on purpose. In a shared parent directory, another user
+    // could have created it in order to read the keys.
+    await mkdir(partial, { mode: 0o700 });
+    await fill(partial);
     const files = await finishBackup(partial, clock.wallNow());
-    await rm(directory, { recursive: true, force: true });
-    await rename(partial, directory);
-    await syncPath(dirname(directory));
+    await (isKept ? moveUp(partial) : rename(partial, directory));
+    await syncPath(dirname(partial));
     return files;
   } catch (error) {
-    await rm(partial, { recursive: true, force: true });
     throw toMusterError(error);
+  } finally {
+    await rm(partial, { recursive: true, force: true }).catch(() => {});
+  }
+}
+
+/** Moves the entries of a backup to its parent, where they stay private. The manifest completes them. */
+async function moveUp(partial: string): Promise<void> {
+  const names = (await readdir(partial)).filter((name) => name !== manifestName);
+  for (const name of [...names, manifestName]) {
+    const path = join(partial, name);
+    await chmod(path, (await stat(path)).mode & 0o700);
+    await rename(path, join(dirname(partial), name));
   }
 }
 
 /** Writes the manifest, and flushes the backup to disk. Returns the paths of its files. */
-export async function finishBackup(directory: string, wallNow: number): Promise<readonly string[]> {
+async function finishBackup(directory: string, wallNow: number): Promise<readonly string[]> {
   const manifest = await buildManifest(directory, wallNow);
   await writeFile(join(directory, manifestName), JSON.stringify(manifest, null, 1), {
     mode: 0o600,
@@ -120,7 +152,7 @@ export function isDaemonState(path: string): boolean {
 }
 
 /** Throws CONFLICT unless `names` is empty, so that existing files are never overwritten. */
-export function assertEmpty(directory: string, names: readonly string[]): void {
+function assertEmpty(directory: string, names: readonly string[]): void {
   if (names.length === 0) return;
   const keepsBackups = names.includes('identity') && names.includes('backups');
   throw new MusterError('CONFLICT', 'the directory is not empty', {
