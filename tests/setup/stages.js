@@ -181,6 +181,7 @@ export const stages = [
       'acl',
       'attr',
       'bindfs',
+      'rclone',
       'restic',
       'rsync',
       'openssh-client',
@@ -276,6 +277,8 @@ export const stages = [
       'acl',
       'actionlint',
       'attr',
+      'openssh-client',
+      'rclone',
       'restic',
       'rsync',
       'bubblewrap',
@@ -389,6 +392,7 @@ export const stages = [
       'cargo',
       'librust-native-tls-dev',
       // For tutorials.test.ts.
+      'rclone',
       'restic',
       // For windows.test.ts.
       'binutils',
@@ -444,6 +448,7 @@ export const stages = [
       'postgresql',
       'python3',
       'redis-server',
+      'rclone',
       'restic',
       'rsync',
       'runc',

@@ -104,6 +104,7 @@ export const systemPackages = /** @type {const} */ ({
   'qemu-system-arm': 'qemu-system-aarch64',
   'qemu-system-x86': 'qemu-system-x86_64',
   'redis-server': 'redis-server',
+  rclone: 'rclone',
   restic: 'restic',
   rsync: 'rsync',
   'openssh-client': 'ssh',

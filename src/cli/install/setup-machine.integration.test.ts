@@ -9,6 +9,7 @@ import { packageChanges } from './setup-machine.ts';
 const common = {
   bubblewrap: 'bwrap',
   nftables: 'nft',
+  rclone: 'rclone',
   rsync: 'rsync',
   runc: 'runc',
   slirp4netns: 'slirp4netns',

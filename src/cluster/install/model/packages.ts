@@ -57,6 +57,7 @@ const helpers = [
   ['iproute2', 'ip'],
   ['keepalived', 'keepalived'],
   ['nftables', 'nft'],
+  ['rclone', 'rclone'],
   ['restic', 'restic'],
   ['rsync', 'rsync'],
   ['runc', 'runc'],
