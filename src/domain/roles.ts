@@ -152,7 +152,7 @@ export interface UserRecord {
   readonly maxCpus?: number | null;
   readonly maxMemoryBytes?: number | null;
   readonly maxGpus?: number | null;
-  /** An admin has permitted the host network, which multi-node jobs and S3 backups need. */
+  /** An admin has permitted the host network, which multi-node jobs and backups to servers need. */
   readonly hasHostNetwork?: boolean;
   /** Request rate limit for all keys and sessions of the account together. Absent or null: no limit. */
   readonly requestsPerMinute?: number | null;

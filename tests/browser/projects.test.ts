@@ -152,13 +152,24 @@ test('changes one setting of a backup, confirms a loss, and cancels a backup', a
   await button('Save').click();
   await dialog.waitFor({ state: 'detached' });
   const node = JSON.parse(await muster.muster('nodes', 'list', '--format', 'json'))[0].name;
-  await muster.muster('backup', 'shop', '--to', node, '--keep', '365', '--schedule', '@yearly');
+  await muster.muster(
+    'backup',
+    'shop',
+    '--to',
+    node,
+    '--keep-last',
+    '365',
+    '--schedule',
+    '@yearly',
+  );
 
   await page.goto(`${muster.origin}/backups`);
   await button('Back up…').click();
   await dialog.getByLabel(/^Settings/).selectOption('Change the settings');
-  const keep = dialog.getByLabel('Snapshots to keep');
+  const keep = dialog.getByLabel('Newest snapshots to keep');
   await until('the settings are loaded', async () => (await keep.inputValue()) === '365');
+  for (const rule of ['Daily', 'Weekly', 'Monthly'])
+    await dialog.getByLabel(`${rule} snapshots`).fill('0');
   await keep.fill('1');
   await dialog.getByLabel('Pre-backup command').fill('sleep 600');
   await dialog.getByLabel('Service for the command').fill('db');
@@ -174,6 +185,19 @@ test('changes one setting of a backup, confirms a loss, and cancels a backup', a
     pageErrors.splice(0).filter((error) => !error.includes('409')),
     [],
   );
+});
+
+test('restores a project after showing the plan', async () => {
+  const dialog = page.getByRole('dialog');
+  await page.goto(`${muster.origin}/backups`);
+  await button('Restore…').click();
+  await dialog.getByLabel('Take no snapshot').check();
+  await button('Show the plan').click();
+  await dialog.getByText(/^Snapshot \w{8} of/).waitFor();
+  await dialog.getByLabel('Type shop to confirm').fill('shop');
+  await button('Restore').click();
+  await dialog.waitFor({ state: 'detached' });
+  await muster.muster('wait', 'shop');
 });
 
 test('stops, starts, restarts and removes a project with its volumes', async () => {

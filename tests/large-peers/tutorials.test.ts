@@ -5,7 +5,7 @@ import { followTutorial, resolveLocally } from '../e2e/support/tutorial.ts';
 import { missingPackages } from '../setup/system-packages.js';
 
 const skip =
-  (process.getuid?.() !== 0 || missingPackages(['etcd-server', 'restic']).length > 0) &&
+  (process.getuid?.() !== 0 || missingPackages(['etcd-server', 'rclone', 'restic']).length > 0) &&
   'needs root, etcd and restic';
 
 describe('the tutorials', { skip }, () => {

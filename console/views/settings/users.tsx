@@ -333,7 +333,7 @@ function SetLimits({
       <TextField label="Max. GPUs" name="max_gpus" value={gpus} required={false} pattern="[0-9]*" />
       <RateLimitField value={rateLimit} />
       <Checkbox
-        label="Permit the host network, multi-node jobs and S3 backups. The user can then reach the loopback servers and Docker containers of nodes."
+        label="Permit the host network, multi-node jobs and backups to servers. The user can then reach the loopback servers and Docker containers of nodes."
         isOn={hasHostNetwork.value}
         onChange={(isOn) => {
           hasHostNetwork.value = isOn;

@@ -1,33 +1,38 @@
 /** The list of application backups, and the dialogs that back up, restore and move an application. */
 
-import { useSignal } from '@preact/signals';
-import { useEffect } from 'preact/hooks';
-import type { VolumeView } from '../../../src/client/client.ts';
+import { signal as newSignal, useSignal } from '@preact/signals';
+import { useEffect, useMemo } from 'preact/hooks';
+import { retentionOf, retentionRules } from '../../../src/apps/volumes/model/retention.ts';
+import { formatSize } from '../../../src/lib/size.ts';
 import { request } from '../../api/api.ts';
 import { useEndpoint, useLive } from '../../api/live.ts';
 import { untilSucceeded } from '../../api/operations.ts';
-import { Confirm, DialogButton } from '../../components/dialog.tsx';
+import { Confirm, Dialog, DialogButton, RemoveButton } from '../../components/dialog.tsx';
 import { LoadingOrError } from '../../components/feedback.tsx';
 import { Checkbox, SelectField, TextField } from '../../components/form.tsx';
 import { useLossConsent } from '../../components/loss-consent.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
 import { State } from '../../components/state.tsx';
 import { ago, sanitise } from '../../model/format.ts';
+import {
+  type DialogProps,
+  itemsOf,
+  onceMs,
+  repositoryHint,
+  ServerFields,
+} from './backup-fields.tsx';
 import { CurrentOperations } from './operations.tsx';
-
-interface DialogProps {
-  /** A project, service or volume. */
-  readonly name: string;
-  readonly backup: VolumeView['backup'];
-  readonly onClose: () => void;
-}
+import { Restore } from './volume-restore.tsx';
 
 const stopLabel = 'Stop the services that use the data for the duration';
-const repositoryHint = '/DIRECTORY, NODE, NODE:/DIRECTORY or s3:URL';
-
-/** Splits the text of a field at commas. */
-export const itemsOf = (text: string): string[] =>
-  text.split(',').flatMap((item) => item.trim() || []);
+const retentionLabels = {
+  keep_last: 'Newest',
+  keep_hourly: 'Hourly',
+  keep_daily: 'Daily',
+  keep_weekly: 'Weekly',
+  keep_monthly: 'Monthly',
+  keep_yearly: 'Yearly',
+};
 
 /** The state of a backup, with the time of the last success and any problems. */
 export function BackupState({ backup }: Pick<DialogProps, 'backup'>) {
@@ -64,6 +69,58 @@ export function DataButtons({
   );
 }
 
+function sizesOf(backup: NonNullable<DialogProps['backup']>): string {
+  const sizes = {
+    'of data': backup.size_bytes,
+    added: backup.added_bytes,
+    stored: backup.repository_bytes,
+  };
+  const known = Object.entries(sizes).flatMap(([label, bytes]) =>
+    bytes === null ? [] : `${formatSize(bytes)} ${label}`,
+  );
+  return known.join(', ') || '–';
+}
+
+/** Loaded on request, because the nodes measure their repositories. */
+function NodeRepositories({ onClose }: Pick<DialogProps, 'onClose'>) {
+  const load = (signal: AbortSignal) => request('GET /volume-repositories', {}, { signal });
+  const { data, error, refresh } = useLive('repositories', load, onceMs);
+  const remove = (id: string) =>
+    request('DELETE /volume-repositories/:id', { id, confirm_losses: true }).then(refresh);
+  return (
+    <Dialog title="Repositories on nodes" onClose={onClose}>
+      {data.value === null ? (
+        <LoadingOrError error={error.value} />
+      ) : (
+        <PlainTable
+          label="Repositories"
+          rows={data.value}
+          keyOf={({ id }) => id}
+          columns={[
+            { title: 'Name', isLong: true, cell: ({ id }) => id },
+            { title: 'Size', cell: (it) => formatSize(it.size_bytes) },
+          ]}
+          actions={({ id, is_used: isUsed }) =>
+            isUsed ? (
+              <>in use</>
+            ) : (
+              <RemoveButton name={id} remove={() => remove(id)}>
+                <p>All its snapshots are deleted.</p>
+              </RemoveButton>
+            )
+          }
+          empty={<p class="muted">No online node has a repository in its data directory.</p>}
+        />
+      )}
+      <div class="buttons">
+        <button type="button" onClick={onClose}>
+          Close
+        </button>
+      </div>
+    </Dialog>
+  );
+}
+
 export function ApplicationBackups() {
   const { data, error, refresh } = useEndpoint('GET /volume-backups');
   if (data.value === null) return <LoadingOrError error={error.value} />;
@@ -77,6 +134,9 @@ export function ApplicationBackups() {
         <DialogButton label="Restore from a repository…" onClosed={refresh}>
           {(onClose) => <Restore name="" backup={null} onClose={onClose} />}
         </DialogButton>
+        <DialogButton label="Repositories on nodes…">
+          {(onClose) => <NodeRepositories onClose={onClose} />}
+        </DialogButton>
       </div>
       <PlainTable
         label="Backups"
@@ -86,6 +146,11 @@ export function ApplicationBackups() {
           { title: 'Name', isLong: true, cell: ({ name, kind }) => `${name} (${kind})` },
           { title: 'Data', isLong: true, cell: (it) => sanitise(it.data.join(', ')) },
           { title: 'State', isLong: true, cell: (backup) => <BackupState backup={backup} /> },
+          { title: 'Size', isLong: true, cell: sizesOf },
+          {
+            title: 'Checked',
+            cell: (it) => (it.checked_at ? ago(it.checked_at, Date.now()) : '–'),
+          },
           {
             title: 'Repository',
             isLong: true,
@@ -115,22 +180,24 @@ function Move({ name: id, onClose }: DialogProps) {
   );
 }
 
-/** The interval for what a dialog loads only once. */
-const onceMs = 3_600_000;
-
 function BackUp({ name, backup, onClose }: DialogProps) {
   const subject = useSignal(name);
   const choice = useSignal<'saved' | 'change' | 'new' | 'off'>(backup === null ? 'new' : 'saved');
   const to = useSignal('');
   const secret = useSignal('');
   const schedule = useSignal('');
-  const keep = useSignal('');
+  const keep = useMemo(() => retentionRules.map((rule) => ({ rule, field: newSignal('') })), []);
+  const login = useSignal('');
+  const hostKey = useSignal('');
+  const include = useSignal('');
   const command = useSignal('');
   const service = useSignal('');
   const exclude = useSignal('');
   const live = useSignal('');
   const stop = useSignal(false);
-  const loss = useLossConsent(`${subject.value} ${to.value} ${keep.value}`);
+  const loss = useLossConsent(
+    `${subject.value} ${to.value} ${keep.map(({ field }) => field.value).join()}`,
+  );
   const isChange = choice.value === 'change';
   const load = async (signal: AbortSignal) =>
     isChange ? await request('GET /volumes/:id/backup', { id: name }, { signal }) : [];
@@ -139,7 +206,10 @@ function BackUp({ name, backup, onClose }: DialogProps) {
   const initial = new Map([
     [secret, saved?.password_secret ?? 'RESTIC_PASSWORD'],
     [schedule, saved?.schedule ?? ''],
-    [keep, String(saved?.keep ?? '')],
+    ...keep.map(({ rule, field }) => [field, String(retentionOf(saved ?? {})[rule])] as const),
+    [login, saved?.login_secret ?? ''],
+    [hostKey, saved?.host_key ?? ''],
+    [include, saved?.include?.join(', ') ?? ''],
     [command, saved?.pre_command ?? ''],
     [service, saved?.service ?? ''],
     [exclude, saved?.exclude?.join(', ') ?? ''],
@@ -154,7 +224,14 @@ function BackUp({ name, backup, onClose }: DialogProps) {
   const changes = () => ({
     ...(isEdited(secret) && { password_secret: secret.value }),
     ...(isEdited(schedule) && { schedule: schedule.value || null }),
-    ...(keep.value !== '' && { keep: Number(keep.value) }),
+    ...Object.fromEntries(
+      keep
+        .filter(({ field }) => isEdited(field))
+        .map(({ rule, field }) => [rule, Number(field.value)]),
+    ),
+    ...(login.value !== '' && { login_secret: login.value }),
+    ...(hostKey.value !== '' && { host_key: hostKey.value }),
+    ...(isEdited(include) && { include: itemsOf(include.value) }),
     ...(isEdited(command) && { pre_command: command.value || null }),
     ...(isEdited(service) && service.value !== '' && { service: service.value }),
     ...(isEdited(exclude) && { exclude: itemsOf(exclude.value) }),
@@ -198,6 +275,7 @@ function BackUp({ name, backup, onClose }: DialogProps) {
         <>
           {!isChange && <TextField label="Repository" name="to" value={to} hint={repositoryHint} />}
           <TextField label="Password secret" name="password_secret" value={secret} />
+          <ServerFields repository={saved?.to ?? to.value} login={login} hostKey={hostKey} />
           <TextField
             label="Schedule"
             name="schedule"
@@ -205,13 +283,14 @@ function BackUp({ name, backup, onClose }: DialogProps) {
             required={false}
             hint="Optional, e.g. @daily or 0 3 * * *"
           />
-          <TextField
-            label="Snapshots to keep"
-            name="keep"
-            value={keep}
-            required={false}
-            hint="Optional. Default: 30."
-          />
+          {keep.map(({ rule, field }) => (
+            <TextField
+              key={rule}
+              label={`${retentionLabels[rule]} snapshots to keep`}
+              name={rule}
+              value={field}
+            />
+          ))}
           <TextField
             label="Pre-backup command"
             name="pre_command"
@@ -233,107 +312,27 @@ function BackUp({ name, backup, onClose }: DialogProps) {
             name="exclude"
             value={exclude}
             required={false}
-            hint="Optional. Volumes or bind mounts, separated by commas."
+            hint="Optional. Volumes, bind mounts, subdirectories or patterns, separated by commas."
+          />
+          <TextField
+            label="Include"
+            name="include"
+            value={include}
+            required={false}
+            hint="Optional. Read-only paths outside the project, which are otherwise omitted."
           />
           <TextField
             label="Copy live"
             name="live"
             value={live}
             required={false}
-            hint="Optional. Large media that is read without a pause, such as ./photos."
+            hint="Optional. Large media that is read without a pause, such as ./photos. A database in it may not be restorable."
           />
           <Checkbox label={stopLabel} isOn={stop.value} onChange={(isOn) => (stop.value = isOn)} />
           {loss.checkbox}
         </>
       )}
       <CurrentOperations name={subject.value} />
-    </Confirm>
-  );
-}
-
-function Restore({ name, backup, onClose }: DialogProps) {
-  const load = async (signal: AbortSignal) =>
-    backup === null
-      ? []
-      : await request('GET /volumes/:id/snapshots', { id: name, from: backup.to }, { signal });
-  const { data } = useLive(`snapshots of ${name}`, load, onceMs);
-  const id = useSignal(name);
-  const from = useSignal('');
-  const secret = useSignal('RESTIC_PASSWORD');
-  const snapshot = useSignal('latest');
-  const node = useSignal('');
-  const directory = useSignal('');
-  const allow = useSignal('');
-  const confirmsLosses = useSignal(false);
-  const send = async () =>
-    await untilSucceeded(
-      await request('POST /volumes/:id/restore', {
-        id: id.value,
-        snapshot: snapshot.value,
-        allow: itemsOf(allow.value),
-        confirm_losses: confirmsLosses.value,
-        ...(backup ? { from: backup.to } : { from: from.value, password_secret: secret.value }),
-        ...(node.value !== '' && { node: node.value }),
-        ...(directory.value !== '' && { node_directory: directory.value }),
-      }),
-    );
-  const known = (data.value ?? []).map(
-    (it) =>
-      [it.id, `${it.created_at} (${it.id}${it.before ? `, before ${it.before}` : ''})`] as const,
-  );
-  return (
-    <Confirm
-      title={`Restore ${name || 'from a repository'}?`}
-      action="Restore"
-      {...(name !== '' && { name })}
-      onClose={onClose}
-      onConfirm={send}
-    >
-      <p>
-        The services restart with the data and settings of the snapshot. The present data is set
-        aside.
-      </p>
-      {name === '' && <TextField label="Project, service or volume" name="id" value={id} />}
-      {backup === null ? (
-        <>
-          <TextField label="Repository" name="from" value={from} hint={repositoryHint} />
-          <TextField label="Password secret" name="password_secret" value={secret} />
-          <TextField label="Snapshot" name="snapshot" value={snapshot} />
-        </>
-      ) : (
-        <SelectField
-          label="Snapshot"
-          value={snapshot}
-          options={[['latest', 'The latest'], ...known.toReversed()]}
-        />
-      )}
-      <TextField
-        label="Node"
-        name="node"
-        value={node}
-        required={false}
-        hint="Optional. Default: the current or the original node."
-      />
-      <TextField
-        label="Directory"
-        name="node_directory"
-        value={directory}
-        required={false}
-        hint="Optional. For relative bind mounts; default: the original one."
-      />
-      <TextField
-        label="Approved access"
-        name="allow"
-        value={allow}
-        required={false}
-        hint="If the backup needs approval, enter the --allow items of the error, separated by commas."
-      />
-      <Checkbox
-        label="Drop settings that the snapshot lacks, such as a sign-in (--yes)"
-        isOn={confirmsLosses.value}
-        onChange={(isOn) => (confirmsLosses.value = isOn)}
-      />
-      <CurrentOperations name={id.value} />
     </Confirm>
   );
 }

@@ -15,7 +15,7 @@ import { Checkbox, SelectField, TextField } from '../../components/form.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
 import { State } from '../../components/state.tsx';
 import { sanitise } from '../../model/format.ts';
-import { itemsOf } from './volume-backups.tsx';
+import { itemsOf } from './backup-fields.tsx';
 
 type Replication = NonNullable<VolumeView['replication']>;
 

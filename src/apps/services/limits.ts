@@ -80,6 +80,4 @@ export const serviceLimits = {
   backupManifestBytesMax: 32 << 20,
   /** Replications in the cluster. Further ones are rejected. */
   replicationsMax: 100,
-  /** Snapshots that are kept of a volume, unless `--keep` is set. */
-  snapshotsDefault: 30,
 } as const;

@@ -16,6 +16,7 @@ import {
 import { SkipBackup } from '../services/api.ts';
 import { backupStates } from './model/backup.ts';
 import { replicationStates } from './model/replication-text.ts';
+import { type Retention, retentionOf } from './model/retention.ts';
 
 export const VolumeOperation = namedObject('VolumeOperation', {
   id: Type.String(),
@@ -63,6 +64,7 @@ export type VolumeOperationView = Wire<typeof VolumeOperation>;
 
 const Snapshot = namedObject('VolumeSnapshot', {
   id: Type.String(),
+  name: Type.String({ description: 'the project, service or volume' }),
   created_at: Time,
   before: Type.Optional(SnapshotOccasion),
 });
@@ -78,10 +80,52 @@ const Backup = namedObject('VolumeBackup', {
   state: Type.Enum([...backupStates]),
   error: nullable(Type.String()),
   warnings: Type.Array(Type.String(), { description: 'what the last complete backup omitted' }),
+  oversized: Type.Array(Type.String(), {
+    description: 'the data that is too large for a consistent copy, and needs `live` or `stop`',
+  }),
+  size_bytes: nullable(Type.Integer({ description: 'the disk space of the data' })),
+  added_bytes: nullable(
+    Type.Integer({ description: 'what the last backup added to the repository' }),
+  ),
+  repository_bytes: nullable(Type.Integer({ description: 'null for a server' })),
+  checked_at: nullable(Time),
+  data_read_at: nullable(Time),
   succeeded_at: nullable(Time),
   next_at: nullable(Time),
 });
 export type DataBackupView = Wire<typeof Backup>;
+
+const NodeRepository = namedObject('VolumeRepository', {
+  id: Type.String({ description: '`NAME@NODE`' }),
+  size_bytes: Type.Integer(),
+  is_used: Type.Boolean({ description: 'whether backup settings refer to it' }),
+});
+export type RepositoryView = Wire<typeof NodeRepository>;
+
+const RestorePlan = namedObject('RestorePlan', {
+  snapshot: nullable(Type.String({ description: 'null for an undo' })),
+  created_at: Time,
+  node: Type.String(),
+  deploys: Type.Boolean({ description: 'whether the services get their earlier settings too' }),
+  paths: Type.Array(
+    Type.Object({
+      path: Type.String({ description: 'a volume or host path, or a path in one' }),
+      action: Type.Enum(['create', 'replace', 'overwrite', 'keep'], {
+        description: '`replace` sets the present files aside, and `overwrite` deletes them',
+      }),
+      reason: nullable(Type.String()),
+    }),
+  ),
+  disks: Type.Array(
+    Type.Object({
+      paths: Type.Array(Type.String()),
+      needed_bytes: Type.Integer(),
+      free_bytes: Type.Integer(),
+    }),
+  ),
+  notes: Type.Array(Type.String()),
+});
+export type RestorePlanView = Wire<typeof RestorePlan>;
 
 const failover = Type.Enum(['manual', 'auto'], {
   description:
@@ -174,7 +218,9 @@ export type VolumeView = Wire<typeof Volume>;
 
 const text = (description: string, maxLength = 4096) =>
   Type.String({ minLength: 1, maxLength, pattern: '^[^\\u0000]*$', description });
-const repository = text('`/DIRECTORY` on the volume’s node, `NODE`, `NODE:/DIRECTORY` or `s3:URL`');
+const repository = text(
+  '`/DIRECTORY` on the volume’s node, `NODE`, `NODE:/DIRECTORY`, `s3:URL`, `rest:URL` or `sftp:USER@HOST:PATH`',
+);
 const stop = Type.Boolean({
   description: 'stop the services that use the volume, and start them again afterwards',
 });
@@ -230,11 +276,20 @@ export const ReplicationSettings = Type.Object({
   ...optional({ failover, live }),
 });
 
-const repositoryOptions = optional({
+export const repositoryOptions = optional({
   password_secret: { ...SecretName, description: 'default: `RESTIC_PASSWORD`' },
   s3_key_id_secret: { ...SecretName, description: 'default: `AWS_ACCESS_KEY_ID`' },
   s3_key_secret: { ...SecretName, description: 'default: `AWS_SECRET_ACCESS_KEY`' },
   s3_region: text('region of the bucket', 64),
+  login_secret: {
+    ...SecretName,
+    description: 'has `USER:PASSWORD` for REST, or the private key for SFTP',
+  },
+  host_key: Type.String({
+    maxLength: 4096,
+    pattern: '^(ssh|ecdsa)-[\\w-]+ [\\w+/=]+( [ -~]*)?$',
+    description: 'the public key of an SFTP server, such as `ssh-ed25519 AAAA…`',
+  }),
 });
 const RepositoryOptions = Type.Object(repositoryOptions);
 export type RepositoryOptions = Wire<typeof RepositoryOptions>;
@@ -245,20 +300,31 @@ export const replaceOptions = optional({
   stop,
 });
 
+const keep = (rule: keyof Retention, what: string, minimum = 0) =>
+  Type.Integer({
+    minimum,
+    maximum: 10_000,
+    description: `the number of ${what} to keep; default ${retentionOf({})[rule]}`,
+  });
+
 export const BackupSettings = Type.Object({
   to: repository,
   ...repositoryOptions,
   max_pause_ms: copyOptions.max_pause_ms,
   ...optional({
     live,
-    exclude: parts('the data that is neither saved nor restored'),
+    exclude: parts(
+      'the data that is neither saved nor restored; also subdirectories, and patterns of restic',
+    ),
+    include: parts('the read-only paths outside the project that are saved too'),
     schedule: text('cron expression', 256),
     time_zone: text('time zone of the schedule; default: UTC', 64),
-    keep: Type.Integer({
-      minimum: 1,
-      maximum: 10_000,
-      description: 'snapshots to keep; default 30',
-    }),
+    keep_last: keep('keep_last', 'newest snapshots', 1),
+    keep_hourly: keep('keep_hourly', 'hours whose last snapshot'),
+    keep_daily: keep('keep_daily', 'days whose last snapshot'),
+    keep_weekly: keep('keep_weekly', 'weeks whose last snapshot'),
+    keep_monthly: keep('keep_monthly', 'months whose last snapshot'),
+    keep_yearly: keep('keep_yearly', 'years whose last snapshot'),
     pre_command: text('shell command to run in the service before each backup'),
     service: text('service for `pre_command`, if several use the volume', 256),
     stop,
@@ -298,7 +364,13 @@ const RestoreRequest = Type.Object({
     confirm_losses: Type.Boolean({
       description: 'accept the losses in the plan of the deployment',
     }),
-    part: { ...VolumeName, description: 'the part for `into`, if the backup has several' },
+    paths: parts('restore only these parts, or files or directories in them, and no settings'),
+    include: parts('also restore these parts, which the plan would keep'),
+    skip_live: Type.Boolean({ description: 'keep the present data that was saved live' }),
+    in_place: parts(
+      'the paths that the plan would `overwrite`; their present files are lost, and no undo exists',
+    ),
+    undo: Type.Boolean({ description: 'return to the state before the last restore' }),
     snapshot: text('snapshot id; default: the latest', 64),
     into: { ...VolumeName, description: 'restore only files, to this volume' },
   }),
@@ -340,7 +412,7 @@ export const volumes = defineEndpoints('services', {
   backUp: endpoint({
     route: 'POST /volumes/:id/backup',
     summary: 'Back up a project, service or volume, and save its backup settings',
-    description: `Each repository has its own settings, and omitted ones keep their values. Without \`to\`, uses the repositories that have a schedule, or else all. S3 requires permission for the host network. ${asynchronous}`,
+    description: `Each repository has its own settings, and omitted ones keep their values. Without \`to\`, uses the repositories that have a schedule, or else all. A server requires permission for the host network. ${asynchronous}`,
     role: 'owner',
     input: BackupRequest.properties,
     output: refTo(VolumeOperation),
@@ -386,6 +458,39 @@ export const volumes = defineEndpoints('services', {
     role: 'owner',
     input: sourceOptions,
     output: Type.Array(refTo(Snapshot)),
+  }),
+  allSnapshots: endpoint({
+    route: 'GET /volume-snapshots',
+    summary: 'List the snapshots of all projects, services and volumes in a repository',
+    role: 'submitter',
+    input: { from: repository, ...repositoryOptions },
+    output: Type.Array(refTo(Snapshot)),
+  }),
+  repositories: endpoint({
+    route: 'GET /volume-repositories',
+    summary: 'List the repositories in the data directories of the online nodes',
+    description: 'Only admins see those of other accounts.',
+    role: 'submitter',
+    output: Type.Array(refTo(NodeRepository)),
+  }),
+  removeRepository: endpoint({
+    route: 'DELETE /volume-repositories/:id',
+    summary: 'Delete such a repository with all its snapshots',
+    description: 'Fails while backup settings refer to it.',
+    role: 'owner',
+    input: { id: text('`NAME@NODE`', 512), confirm_losses: ConfirmLosses },
+    output: Type.Object({}),
+    audit: ({ id }) => ({ action: 'volume.repository.remove', subject: id }),
+  }),
+  planRestore: endpoint({
+    route: 'POST /volumes/:id/restore/plan',
+    summary: 'Show what a restore would replace, and the space that it needs',
+    description:
+      'Changes no data or service, but creates a missing owner, approved grants and missing secrets.',
+    role: 'owner',
+    input: RestoreRequest.properties,
+    output: refTo(RestorePlan),
+    audit: ({ id }) => ({ action: 'volume.restore.plan', subject: id }),
   }),
   restore: endpoint({
     route: 'POST /volumes/:id/restore',

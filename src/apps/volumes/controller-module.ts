@@ -28,15 +28,18 @@ import type { GrantedAccess } from '../services/grants/controller.ts';
 import { type VolumeView, volumes as volumeEndpoints } from './api.ts';
 import { Activations } from './controller/activations.ts';
 import { Applications } from './controller/applications.ts';
-import { type BackupDeps, VolumeBackups } from './controller/backups.ts';
+import { type BackupDeps } from './controller/backup-subjects.ts';
+import { VolumeBackups } from './controller/backups.ts';
 import { Copier } from './controller/copier.ts';
 import { holdingsOf } from './controller/holdings.ts';
 import { Moves } from './controller/moves.ts';
 import { NodeJobs } from './controller/node-jobs.ts';
+import { NodeRepositories } from './controller/node-repositories.ts';
 import { DataOperations } from './controller/operations.ts';
 import { inUse, Removals } from './controller/removals.ts';
 import { type ReplicationDeps, VolumeReplications } from './controller/replications.ts';
 import { Repositories, type RepositoryDeps } from './controller/repositories.ts';
+import { RestorePlans } from './controller/restore-plans.ts';
 import type { RestoredOwnerDeps } from './controller/restored-owners.ts';
 import { Restores } from './controller/restores.ts';
 import { VolumeSizes } from './controller/sizes.ts';
@@ -107,8 +110,8 @@ export function volumeTransfersModule(context: ControllerContext, given: Transfe
   };
   const transfers = new VolumeTransfers(deps);
   const applications = new Applications({ ...deps, transfers });
-  const activations = new Activations({ ...deps, transfers });
   const repositories = new Repositories({ ...deps, transfers });
+  const activations = new Activations({ ...deps, transfers, repositories });
   const shared = {
     ...deps,
     transfers,
@@ -121,7 +124,9 @@ export function volumeTransfersModule(context: ControllerContext, given: Transfe
   const backups = new VolumeBackups(shared);
   const updates = new Updates({ ...shared, backups });
   const removals = new Removals(shared);
-  const restores = new Restores({ ...shared, backups, updates });
+  const nodeRepositories = new NodeRepositories({ ...shared, backups });
+  const plans = new RestorePlans({ ...shared, backups, nodeRepositories });
+  const restores = new Restores({ ...shared, backups, nodeRepositories, plans, updates });
   const replications = new VolumeReplications({ ...shared, moves });
   const sizes = new VolumeSizes(jobs, clock);
   const module: ControllerModule = {
@@ -155,7 +160,17 @@ export function volumeTransfersModule(context: ControllerContext, given: Transfe
     addEndpoints(endpoints) {
       endpoints.add(
         volumeEndpoints,
-        volumeOperations({ ...deps, backups, restores, moves, replications, removals, sizes }),
+        volumeOperations({
+          ...deps,
+          backups,
+          nodeRepositories,
+          plans,
+          restores,
+          moves,
+          replications,
+          removals,
+          sizes,
+        }),
       );
     },
   };
@@ -201,6 +216,8 @@ interface VolumeDeps extends TaskCreators {
   readonly removals: Removals;
   readonly operations: DataOperations;
   readonly backups: VolumeBackups;
+  readonly nodeRepositories: NodeRepositories;
+  readonly plans: RestorePlans;
   readonly restores: Restores;
   readonly moves: Moves;
   readonly replications: VolumeReplications;
@@ -212,7 +229,7 @@ interface VolumeDeps extends TaskCreators {
 /** Handlers for the volume endpoints. */
 export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndpoints, Call> {
   const { volumes, nodeDirectory, queue, links, access, removals, backups, sizes } = deps;
-  const { replications, staleCopies, restores, moves, operations } = deps;
+  const { replications, staleCopies, nodeRepositories, plans, restores, moves, operations } = deps;
   const usersOf = (name: string) =>
     listedUserIds(specUsers({ ...deps, tasks: queue.dispatcher }, 'volumes', name));
   const nodeOf = ({ nodeId }: VolumeRecord) => nodeDirectory.list().find(({ id }) => id === nodeId);
@@ -276,7 +293,14 @@ export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndp
       await backups.forget(id, to, caller, commit);
       return {};
     },
-    snapshots: (request, { caller }) => restores.snapshots(caller, request),
+    snapshots: (request, { caller }) => plans.snapshots(caller, request),
+    allSnapshots: (request, { caller }) => plans.allSnapshots(caller, request),
+    repositories: (_request, { caller }) => nodeRepositories.list(caller),
+    async removeRepository({ id, confirm_losses: isConfirmed }, { caller }) {
+      await nodeRepositories.remove(caller, id, isConfirmed);
+      return {};
+    },
+    planRestore: async (request, { caller }) => plans.viewOf(await plans.plan(caller, request)),
     restore: async (request, { caller }) => (await restores.restore(caller, request)).view,
     replications: () => replications.list(),
     replication: ({ id }) => replications.show(id),

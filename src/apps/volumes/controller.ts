@@ -21,7 +21,9 @@ import type { StandIn } from '../services/model/data-location.ts';
 import type { ServiceRecord } from '../services/model/service.ts';
 import { type ComposeProject, inProject } from '../services/projects/model/project.ts';
 import { applicationOf, ownerKey } from './model/application.ts';
+import { type BackupPlace } from './model/backup.ts';
 import type { ReplicationRecord } from './model/replication.ts';
+import { type Fetch, type UndoRecord } from './model/restore-plan.ts';
 
 /** A stored volume. */
 export interface VolumeRecord extends Owned {
@@ -87,7 +89,19 @@ export interface Activation {
   readonly accounts: readonly string[];
   /** The records for the files that the node may set aside. */
   readonly asides: readonly VolumeRecord[];
+  /** Set for a restore. */
+  readonly restore?: {
+    /** Fetched once the present files have been deleted. */
+    readonly inPlace?:
+      | { readonly place: BackupPlace; readonly fetches: readonly Fetch[] }
+      | undefined;
+    readonly undo?: UndoRecord | undefined;
+  };
 }
+
+/** The set-aside volumes that an undo puts back. */
+export const consumedBy = ({ volumes, targets }: Activation): readonly string[] =>
+  [...volumes, ...targets].flatMap(({ from }) => from ?? []);
 
 export const replacedPathsOf = ({ nodeId, targets }: Activation) =>
   targets.flatMap(({ source, is_read_only: isReadOnly }) => (isReadOnly ? [] : { nodeId, source }));
@@ -128,12 +142,16 @@ export class Volumes {
   /** By the id of the copy. */
   readonly activations: Collection<Activation> = new Collection('volume_activations', () => {
     this.locations.activating = new Set(
-      this.activations.all().flatMap(([, it]) => it.volumes.map(({ name }) => name)),
+      this.activations
+        .all()
+        .flatMap(([, it]) => [...it.volumes.map(({ name }) => name), ...consumedBy(it)]),
     );
     this.locations.activatingPaths = this.activations
       .all()
       .flatMap(([, it]) => replacedPathsOf(it));
   });
+  /** By the name that was restored. */
+  readonly undos = new Collection<UndoRecord>('volume_undos');
   /** The names of the services that are stopped for an operation on their data. */
   readonly stopped = new Set<string>();
   /** The node of each volume, for the scheduler. */
@@ -149,7 +167,7 @@ export class Volumes {
   async start(): Promise<void> {
     await Promise.all([this.#volumes.load(this.#store), this.#caches.load(this.#store)]);
     await Promise.all([this.#staleCopies.load(this.#store), this.replications.load(this.#store)]);
-    await this.activations.load(this.#store);
+    await Promise.all([this.activations.load(this.#store), this.undos.load(this.#store)]);
     for (const { name, nodeId, isUnused } of this.all) {
       this.locations.put(name, nodeId);
       if (!isUnused) this.locations.markCreated(name);
@@ -429,12 +447,15 @@ export class Volumes {
   }
 
   /** Removes the record now, and leaves the files to `StaleCopies`. */
-  async discard({ name, nodeId }: VolumeRecord): Promise<void> {
-    await this.commit([
-      this.#volumes.delete(name),
+  stepsToDiscard({ name, nodeId }: Pick<VolumeRecord, 'name' | 'nodeId'>): readonly Step[] {
+    return [
+      this.#following(name, this.#volumes.delete(name)),
       this.stepToDispose({ name, nodeId, disposal: 'surplus' }),
-    ]);
-    this.locations.delete(name);
+    ];
+  }
+
+  async discard(volume: VolumeRecord): Promise<void> {
+    await this.commit(this.stepsToDiscard(volume));
   }
 
   async removeCache({ account, name, nodeId }: CacheRecord, commit: AuditedCommit): Promise<void> {

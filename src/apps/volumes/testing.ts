@@ -9,6 +9,8 @@ import {
   copiesFeature,
   encodeFailure,
   encodeFrame,
+  type PartFacts,
+  partNamesOf,
   snapshotPaths,
   type VolumeJob,
 } from '../../execution/volumes/model/jobs.ts';
@@ -16,6 +18,10 @@ import { toMusterError } from '../../lib/errors.ts';
 import type { TestClient } from '../../platform/http/testing/client.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { ResticSnapshots } from './model/backup-format.ts';
+
+/** By location, the repositories of the node to which a peer writes. */
+const served = new Map<string, Map<string, ResticSnapshots>>();
+const idOf = (job: VolumeJob) => hash('sha256', JSON.stringify(job));
 
 /** Joins a node that starts and stops every replica at once, and completes every volume job. */
 export async function storageNode(
@@ -37,15 +43,38 @@ export async function storageNode(
     repositories: new Map<string, ResticSnapshots>(),
     /** By the id of the snapshot. */
     manifests: new Map<string, string>(),
+    /** By volume or host path, what differs from a small part on an empty disk. */
+    facts: new Map<string, Partial<PartFacts>>(),
     /** Runs before each job, and can delay it, fail it or add frames to its output. */
     intercept: (_job: VolumeJob, _frames: PassThrough): unknown => undefined,
   };
 
   function outputOf(job: VolumeJob): unknown {
     if (job.action === 'snapshot') return { pausing: [], taken: { files: [], at: 0, pause_ms: 0 } };
+    if (job.action === 'survey')
+      return partNamesOf(job).map((part) => ({
+        ...{ name: part, bytes: 1024, is_file: false, is_empty: false },
+        ...{ workspace: '', disk: '', free_bytes: 2 ** 30, method: 'rename' },
+        ...node.facts.get(job.paths.find((it) => it.name === part)?.source ?? part),
+      }));
+    if (job.action === 'restore' && job.phase === 'apply')
+      return [...job.volumes, ...job.targets]
+        .flatMap((it) => (it.in_place ? [] : it.aside))
+        .join('\n');
+    if (job.action === 'repositories')
+      return [...node.repositories.keys()].map((it) => `1\t/repositories/${it}\n`).join('');
+    if (job.action === 'remove-repository') node.repositories.delete(job.location);
+    if (job.action === 'list-files' && !job.path.endsWith('missing'))
+      return `${JSON.stringify({ path: `/data/${job.path}`, size: 5 })}\n`;
+    if (job.action === 'dump') return node.manifests.get(job.snapshot);
     if (!('repository' in job)) return undefined;
-    const { location } = job.repository;
-    const stored = node.repositories.get(location) ?? [];
+    const { kind, location } = job.repository;
+    if (job.action === 'prepare') {
+      served.set(location, node.repositories);
+      return location;
+    }
+    const repositories = (kind === 'peer' && served.get(location)) || node.repositories;
+    const stored = repositories.get(location) ?? [];
     if (job.action === 'forget')
       node.repositories.set(
         location,
@@ -53,13 +82,13 @@ export async function storageNode(
       );
     if (job.action === 'backup') {
       const snapshot = {
-        id: hash('sha256', job.set + job.content),
-        time: new Date().toISOString(),
+        id: idOf(job),
+        time: new Date(job.at).toISOString(),
         hostname: job.host,
-        paths: [snapshotPaths[job.content]],
-        tags: [`set=${job.set}`, `before=${job.before}`],
+        paths: [snapshotPaths[job.data ? 'directory' : 'manifest']],
+        tags: [...job.tags],
       };
-      node.repositories.set(location, [...stored, snapshot]);
+      repositories.set(location, [...stored, snapshot]);
     }
     return job.action === 'snapshots' ? stored : undefined;
   }
@@ -71,13 +100,12 @@ export async function storageNode(
     worker.http.call('POST', `/internal/streams/${id}`, { body }).catch(() => undefined);
     try {
       await node.intercept(job, body);
-      if (job.action === 'backup' && job.content === 'manifest') {
+      if (job.action === 'backup' && !job.data) {
         const { text } = await worker.http.call('GET', `/internal/volume-inputs/${id}`);
-        node.manifests.set(hash('sha256', job.set + job.content), text);
+        node.manifests.set(idOf(job), text);
       }
-      const output =
-        job.action === 'dump' ? node.manifests.get(job.snapshot) : JSON.stringify(outputOf(job));
-      body.write(encodeFrame('data', output));
+      const output = outputOf(job);
+      body.write(encodeFrame('data', typeof output === 'string' ? output : JSON.stringify(output)));
       body.end(encodeFrame('done'));
     } catch (error) {
       body.end(encodeFailure(toMusterError(error)));

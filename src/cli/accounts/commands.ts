@@ -153,7 +153,7 @@ function defineAccounts(program: MusterCommand, run: Run): void {
     )
     .option(
       '--host-network',
-      'permit the host network, multi-node jobs and S3 backups; the user can then reach the loopback servers and Docker containers of nodes',
+      'permit the host network, multi-node jobs and backups to servers; the user can then reach the loopback servers and Docker containers of nodes',
     )
     .option('--no-host-network', 'withdraw that permission, and cancel the tasks that use it')
     .action(run(async () => (await actions()).limitUser));

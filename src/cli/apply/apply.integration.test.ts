@@ -204,10 +204,10 @@ test('a document cannot read its neighbours, or take the secrets and data of oth
   );
   assert.match(
     await attempt(
-      'kind: backup\nname: data\nrepositories: [{to: "rest:https://example.org/"}, {to: nas, keep: 1}]',
+      'kind: backup\nname: data\nrepositories: [{to: "rest:https://example.org/"}, {to: nas, keep_last: 1}]',
       7,
     ),
-    /all but 1 snapshots[^]*--allow repository:rest:/,
+    /older snapshots[^]*--allow repository:rest:/,
   );
 });
 

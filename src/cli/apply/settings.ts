@@ -1,8 +1,10 @@
 /** Exports and applies policies, pools, alert rules, and the settings of backups and replications. */
+
 import { hash } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import { serviceLimits } from '../../apps/services/limits.ts';
 import type { BackupSettings, ReplicationView } from '../../apps/volumes/api.ts';
+import { isShorter, retentionOf } from '../../apps/volumes/model/retention.ts';
 import type { PoolView } from '../../core/pools/api.ts';
 import { planChange, stalePlan } from '../../domain/changes/plan.ts';
 import { MusterError, reworded, toMusterError } from '../../lib/errors.ts';
@@ -139,7 +141,8 @@ const withBackupDefaults = (fields: BackupSettings) => ({
     s3_key_id_secret: 'AWS_ACCESS_KEY_ID',
     s3_key_secret: 'AWS_SECRET_ACCESS_KEY',
   }),
-  ...{ keep: serviceLimits.snapshotsDefault, stop: false, live: [], exclude: [] },
+  ...retentionOf({}),
+  ...{ stop: false, live: [], exclude: [], include: [] },
   max_pause_ms: serviceLimits.copyPauseMsDefault,
   ...(fields.schedule !== undefined && { time_zone: 'UTC' }),
   ...fields,
@@ -171,14 +174,23 @@ export const backup: Kind<Documents['backup']> = {
       // The controller adds the node to a directory.
       const known = stored.find(({ to }) => `:${to}`.endsWith(`:${fields.to}`));
       const settings = withBackupDefaults({ ...fields, to: known?.to ?? fields.to });
-      return { settings, isNew: !known, keepsFewer: settings.keep < (known?.keep ?? 0) };
+      return {
+        settings,
+        isNew: !known,
+        keepsFewer: known !== undefined && isShorter(settings, retentionOf(known)),
+      };
     });
     const desired = entries.map(({ settings }) => settings);
     const dropped = stored.filter(({ to }) => !desired.some((it) => it.to === to));
     await requireValues(
       cli,
       desired.flatMap((it) =>
-        [it.password_secret, it.s3_key_id_secret ?? [], it.s3_key_secret ?? []].flat(),
+        [
+          it.password_secret,
+          it.s3_key_id_secret ?? [],
+          it.s3_key_secret ?? [],
+          it.login_secret ?? [],
+        ].flat(),
       ),
     );
     const read = () => find().then((all) => all && byRepository(all));
@@ -197,8 +209,8 @@ export const backup: Kind<Documents['backup']> = {
     return {
       ...plan,
       losses: [
-        ...entries.flatMap(({ settings: { keep, to }, keepsFewer }) =>
-          keepsFewer ? `all but ${keep} snapshots of ${id} in ${to}` : [],
+        ...entries.flatMap(({ settings: { to }, keepsFewer }) =>
+          keepsFewer ? `older snapshots of ${id} in ${to}` : [],
         ),
         ...dropped.map(({ to }) => `the backup of ${id} to ${to}`),
       ],

@@ -21,10 +21,11 @@ function summaryOf({ node, items, ...disk }: Usage) {
   return {
     node,
     volumes_bytes: sum('volume', 'replication', 'container files'),
+    backups_bytes: sum('repository', 'backups'),
     images_bytes: sum('image', 'image downloads'),
     caches_bytes: sum('cache', 'cached inputs'),
     tasks_bytes: sum('running task', 'finished tasks', 'task files'),
-    system_bytes: sum('memory regions', 'backups', 'system'),
+    system_bytes: sum('memory regions', 'system'),
     ...disk,
   };
 }
@@ -32,6 +33,7 @@ function summaryOf({ node, items, ...disk }: Usage) {
 const summaryView = viewOf<ReturnType<typeof summaryOf>>('node', {
   node: {},
   volumes_bytes: size('volumes'),
+  backups_bytes: size('backups'),
   images_bytes: size('images'),
   caches_bytes: size('caches'),
   tasks_bytes: size('tasks'),

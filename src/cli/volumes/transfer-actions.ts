@@ -2,14 +2,13 @@
 
 import { createWriteStream } from 'node:fs';
 import { access, constants, open, rename, rm } from 'node:fs/promises';
-import { dirname, resolve } from 'node:path';
+import { dirname } from 'node:path';
 import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { createGunzip, createGzip } from 'node:zlib';
 import type {
   DataBackupView,
   ReplicationView,
-  SnapshotView,
   VolumeOperationView,
 } from '../../apps/volumes/api.ts';
 import {
@@ -22,22 +21,14 @@ import { shellWords } from '../../lib/command-text.ts';
 import { errorText, MusterError } from '../../lib/errors.ts';
 import { definedFields } from '../../lib/pick.ts';
 import { printable } from '../../lib/printable.ts';
+import { formatSize } from '../../lib/size.ts';
 import type { Cli } from '../cli.ts';
-import { suggestProjectFiles } from '../compose/recover-files.ts';
-import { confirm, confirmingLosses, requireConfirmation } from '../prompt.ts';
+import { requireConfirmation } from '../prompt.ts';
 import { viewOf } from '../render/column.ts';
 import { untilSettled, withInterruptNote } from '../services/deployment.ts';
 import { operationView, printWarnings, untilSucceeded } from './operations.ts';
-import { withPassword } from './repository-password.ts';
 
 type Arguments = readonly string[];
-
-interface RepositoryFlags {
-  readonly passwordSecret?: string;
-  readonly s3KeyIdSecret?: string;
-  readonly s3KeySecret?: string;
-  readonly s3Region?: string;
-}
 
 interface ReplaceFlags {
   readonly on?: string;
@@ -50,19 +41,7 @@ interface CopyFlags {
   readonly maxPause?: number;
 }
 
-const withAbsolutePath = (repository: string | undefined) =>
-  repository && /^\.\.?(\/|$)/.test(repository) ? resolve(repository) : repository;
-
-function repositoryFields(flags: RepositoryFlags) {
-  return {
-    password_secret: flags.passwordSecret,
-    s3_key_id_secret: flags.s3KeyIdSecret,
-    s3_key_secret: flags.s3KeySecret,
-    s3_region: flags.s3Region,
-  };
-}
-
-async function follow(cli: Cli, started: VolumeOperationView, stop = false): Promise<void> {
+export async function follow(cli: Cli, started: VolumeOperationView, stop = false): Promise<void> {
   await cli.showOne(operationView, await untilSucceeded(cli, started.id));
   if (stop) await untilServicesReady(cli, started.name);
 }
@@ -70,7 +49,7 @@ async function follow(cli: Cli, started: VolumeOperationView, stop = false): Pro
 const lastOperation = (cli: Cli, id: string) => cli.request('GET /volume-operations/:id', { id });
 
 /** Like `untilAllReady`, for the services of a project, service or volume. */
-async function untilServicesReady(cli: Cli, volume: string): Promise<number> {
+export async function untilServicesReady(cli: Cli, volume: string): Promise<number> {
   const volumes = await cli.request('GET /volumes');
   return await untilAllReady(cli, [
     volume,
@@ -196,13 +175,17 @@ export async function moveVolume(
   );
 }
 
-const backupView = viewOf<DataBackupView>('name', {
+export const backupView = viewOf<DataBackupView>('name', {
   name: {},
   kind: {},
   to: { title: 'repository' },
   state: { tone: ({ state }) => (state === 'ok' || state === 'pending' ? 'plain' : 'danger') },
   snapshot: {},
   succeeded_at: { title: 'last backup' },
+  checked_at: { title: 'checked' },
+  size_bytes: { title: 'size', as: formatSize },
+  added_bytes: { title: 'added', as: formatSize },
+  repository_bytes: { title: 'stored', as: formatSize },
   schedule: {},
   data: { value: ({ data }) => data.join(', '), mayShrink: true },
   error: {
@@ -212,6 +195,8 @@ const backupView = viewOf<DataBackupView>('name', {
   },
   warnings: [],
   next_at: [],
+  oversized: [],
+  data_read_at: [],
 });
 
 /** Prints the backup and the replication of a project, service or volume, after its other details. */
@@ -234,134 +219,6 @@ export async function showProtection(cli: Cli, name: string): Promise<void> {
   };
   await show('Backup', backupView, backups);
   await show('Replication', replicationView, replications);
-}
-
-/** The `--no-` form of a flag sets it to false. */
-interface BackupFlags extends RepositoryFlags {
-  readonly live?: readonly string[] | false;
-  readonly exclude?: readonly string[] | false;
-  readonly maxPause?: number;
-  readonly to?: string;
-  readonly schedule?: string | false;
-  readonly timeZone?: string;
-  readonly keep?: number;
-  readonly preCommand?: string | false;
-  readonly service?: string;
-  readonly stop?: boolean;
-  readonly off?: boolean;
-  readonly yes?: boolean;
-}
-
-export async function backUpVolume(
-  cli: Cli,
-  [id = '']: Arguments,
-  flags: BackupFlags,
-): Promise<number> {
-  const { schedule, keep, preCommand, service, stop, live, exclude, off } = flags;
-  const to = withAbsolutePath(flags.to);
-  const settings = definedFields({
-    ...{ keep, service, stop, ...repositoryFields(flags) },
-    schedule: schedule === false ? null : schedule,
-    time_zone: flags.timeZone,
-    default_time_zone: schedule ? Intl.DateTimeFormat().resolvedOptions().timeZone : undefined,
-    pre_command: preCommand === false ? null : preCommand,
-    live: live === false ? [] : live,
-    exclude: exclude === false ? [] : exclude,
-    max_pause_ms: flags.maxPause,
-  });
-  const hasSettings = Object.keys(settings).length > 0;
-  if (!id) {
-    if (off || to || hasSettings)
-      throw new MusterError('INVALID_ARGUMENT', 'name the project, service or volume to back up');
-    await cli.showList(
-      backupView,
-      await cli.request('GET /volume-backups'),
-      'no backups; start one with: muster backup NAME --to DESTINATION',
-    );
-    return 0;
-  }
-  if (off) {
-    if (hasSettings)
-      throw new MusterError('INVALID_ARGUMENT', '--off cannot be combined with backup settings');
-    await cli.request('DELETE /volumes/:id/backup', { id, to });
-    await cli.note(
-      `muster: ${id} is no longer backed up${to ? ` to ${to}` : ''}; its snapshots are kept`,
-    );
-    return 0;
-  }
-  return await withPassword(cli, id, flags, async () => {
-    const started = await confirmingLosses(cli, flags, (consent) =>
-      cli.request('POST /volumes/:id/backup', { id, to, ...settings, ...consent }),
-    );
-    if (started === null) return 1;
-    await follow(cli, started, stop);
-    if (hasSettings) await cli.note(`muster: these settings also apply to later backups of ${id}`);
-    await showProtection(cli, id);
-    return 0;
-  });
-}
-
-export async function listSnapshots(
-  cli: Cli,
-  [id = '']: Arguments,
-  flags: RepositoryFlags & { readonly from?: string },
-) {
-  const source = definedFields({ from: withAbsolutePath(flags.from), ...repositoryFields(flags) });
-  const view = viewOf<SnapshotView>('id', { id: {}, created_at: { title: 'created' }, before: {} });
-  const snapshots = await withPassword(cli, id, flags, () =>
-    cli.request('GET /volumes/:id/snapshots', { id, ...source }),
-  );
-  await cli.showList(view, snapshots, `the repository has no snapshots of ${id}`);
-}
-
-interface RestoreFlags extends RepositoryFlags {
-  readonly from?: string;
-  readonly snapshot?: string;
-  readonly into?: string;
-  readonly part?: string;
-  readonly on?: string;
-  readonly nodeDirectory?: string;
-  readonly skipBackup?: boolean;
-  readonly allow?: readonly string[];
-  readonly yes?: boolean;
-}
-
-export async function restoreVolume(
-  cli: Cli,
-  [id = '']: Arguments,
-  flags: RestoreFlags,
-): Promise<number> {
-  const { from, snapshot, into, part, on: node, allow, yes } = flags;
-  if (id.includes('/') || id.endsWith('.age'))
-    throw new MusterError('INVALID_ARGUMENT', 'muster restore takes a project, service or volume', {
-      suggestion: `for the state of the cluster, run: ${shellWords(['muster', 'admin', 'restore', id])}`,
-    });
-  const question = `Restore ${into ?? id}? Its services restart, and any present data is set aside.`;
-  if (!yes && !(await confirm(cli, question, true))) return 1;
-  const options = definedFields({
-    from: withAbsolutePath(from),
-    ...{ snapshot, into, part, node, allow },
-    node_directory: flags.nodeDirectory,
-    confirm_losses: yes,
-    skip_backup: flags.skipBackup,
-    ...repositoryFields(flags),
-  });
-  const started = await withPassword(cli, id, flags, () =>
-    cli.request('POST /volumes/:id/restore', { id, ...options }),
-  );
-  await follow(cli, started);
-  const status = await untilServicesReady(cli, started.name);
-  if (!into) await suggestProjectFiles(cli, id);
-  // A backup does not contain its own settings, so a new cluster has no schedule.
-  if (
-    options.from &&
-    !into &&
-    !(await cli.request('GET /volume-backups')).some(({ name }) => name === id)
-  )
-    await cli.note(
-      `muster: no backup of ${id} is scheduled on this cluster; see muster backup --help`,
-    );
-  return status;
 }
 
 const replicationView = viewOf<ReplicationView>('name', {

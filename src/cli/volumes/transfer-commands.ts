@@ -1,12 +1,14 @@
 /** Command definitions for transferring, backing up and restoring volumes. */
+
 import { Option } from 'commander';
+import { retentionOf } from '../../apps/volumes/model/retention.ts';
 import { leaf, type MusterCommand, type Run } from '../command.ts';
 
 const stop = [
   '--stop',
   'stop the services that use the volume, and start them again afterwards',
 ] as const;
-const repository = '/DIRECTORY, NODE, NODE:/DIRECTORY or s3:URL';
+const repository = '/DIRECTORY, NODE, NODE:/DIRECTORY, s3:URL, rest:URL or sftp:USER@HOST:PATH';
 
 const maxPause = [
   '--max-pause <duration>',
@@ -22,6 +24,14 @@ const liveParts = [
   '--live <data>',
   "copy this volume or bind mount while it changes, without a pause; '*' for all",
 ] as const;
+
+const kept = retentionOf({});
+const keep = (rule: 'hourly' | 'daily' | 'weekly' | 'monthly' | 'yearly', periods: string) =>
+  [
+    `--keep-${rule} <count>`,
+    `keep one for each of so many ${periods} (default: ${kept[`keep_${rule}`]})`,
+    { min: 0, max: 10_000 },
+  ] as const;
 
 function withReplaceFlags(command: MusterCommand): MusterCommand {
   return command
@@ -44,11 +54,17 @@ function withRepositoryFlags(command: MusterCommand): MusterCommand {
       'secret with the access key id (default: AWS_ACCESS_KEY_ID)',
     )
     .option('--s3-key-secret <name>', 'secret with the access key (default: AWS_SECRET_ACCESS_KEY)')
-    .option('--s3-region <region>', 'region of the bucket');
+    .option('--s3-region <region>', 'region of the bucket')
+    .option(
+      '--login-secret <name>',
+      'secret with USER:PASSWORD for rest:, or a private key for sftp:',
+    )
+    .option('--host-key <key>', "public key of the SFTP server, such as 'ssh-ed25519 AAAA…'");
 }
 
 export function defineVolumeTransfers(volumes: MusterCommand, run: Run): void {
   const actions = () => import('./transfer-actions.ts');
+  const backups = () => import('./backup-actions.ts');
   const from = ['--from <repository>', `${repository} (default: that of the last backup)`] as const;
 
   leaf(volumes, 'export <name> [file]', 'write a volume to a tar archive', [
@@ -117,29 +133,50 @@ export function defineVolumeTransfers(volumes: MusterCommand, run: Run): void {
       .option('--schedule <cron>', "also back up at these times, e.g. '0 3 * * *' or @daily")
       .option('--no-schedule', 'end the schedule')
       .option('--time-zone <zone>', 'time zone of the schedule (default: the local one)')
-      .number('--keep <count>', 'number of snapshots to keep (default: 30)', {
+      .number('--keep-last <count>', `keep the newest snapshots (default: ${kept.keep_last})`, {
         min: 1,
         max: 10_000,
       })
+      .number(...keep('hourly', 'hours'))
+      .number(...keep('daily', 'days'))
+      .number(...keep('weekly', 'weeks'))
+      .number(...keep('monthly', 'months'))
+      .number(...keep('yearly', 'years'))
       .option('--pre-command <command>', 'shell command to run in the service before each backup')
       .option('--no-pre-command', 'remove the saved command')
       .option('--service <name>', 'service for --pre-command, if several use the volume')
       .option(...stop)
       .option('--no-stop', 'keep the services running')
       .duration(...maxPause)
-      .repeated(...liveParts)
+      .repeated(
+        '--live <data>',
+        "read this volume, bind mount or subdirectory while it changes; '*' for all",
+      )
       .option('--no-live', 'copy all data consistently')
-      .repeated('--exclude <data>', 'omit this volume or bind mount')
+      .repeated(
+        '--exclude <data>',
+        "omit this volume, bind mount, subdirectory or pattern, such as '*.tmp'",
+      )
       .option('--no-exclude', 'omit nothing')
+      .repeated('--include <path>', 'also save this read-only path outside the project')
+      .option('--no-include', 'save no such path')
       .option('--off', 'delete the settings for --to, or for all repositories; the snapshots stay')
-      .option('-y, --yes', 'confirm that a lower --keep deletes snapshots'),
-  ).remoteAction(run(async () => (await actions()).backUpVolume));
+      .option('-y, --yes', 'confirm that a shorter retention deletes snapshots'),
+  ).remoteAction(run(async () => (await backups()).backUpVolume));
 
   withRepositoryFlags(
-    leaf(volumes, 'snapshots <name>', 'list the backups of a project, service or volume', [
+    leaf(volumes, 'snapshots [name]', 'list the backups of a project, service or volume', [
       ['muster volumes snapshots data', 'oldest first'],
+      ['muster volumes snapshots --from /mnt/usb/restic', 'everything in a repository'],
     ]).option(...from),
-  ).remoteAction(run(async () => (await actions()).listSnapshots));
+  ).remoteAction(run(async () => (await backups()).listSnapshots));
+
+  leaf(volumes, 'repositories', 'list or remove the backup repositories that nodes keep', [
+    ['muster volumes repositories', 'those of muster backup --to NODE, with their sizes'],
+  ])
+    .option('--remove <id>', 'delete this repository with all its snapshots')
+    .option('-y, --yes', 'skip the confirmation')
+    .remoteAction(run(async () => (await backups()).manageRepositories));
 
   const restore = leaf(
     volumes,
@@ -148,13 +185,19 @@ export function defineVolumeTransfers(volumes: MusterCommand, run: Run): void {
     [
       ['muster restore shop', 'go back to the latest snapshot, and set the present data aside'],
       ['muster restore shop --from /mnt/usb/restic', 'also on a new cluster'],
+      ['muster restore shop --path ./photos/cat.jpg', 'one file or directory'],
+      ['muster restore shop --undo', 'return to the state before the last restore'],
       ['muster restore data --snapshot 4f1c09ab --into old', 'restore to a new volume'],
     ],
   )
     .option(...from)
     .option('--snapshot <id>', 'snapshot to restore (default: the latest)')
     .option('--into <name>', 'restore only files, to a volume with this name')
-    .option('--part <name>', 'the volume or bind mount for --into, if the backup has several')
+    .repeated('--path <data>', 'restore only this volume, bind mount, directory or file')
+    .repeated('--include <data>', 'also restore this path outside the project, or this live data')
+    .option('--skip-live', 'keep the present data that was saved with --live')
+    .option('--in-place', 'if both do not fit, delete the present data first; this has no undo')
+    .option('--undo', 'put back what the last restore has replaced')
     .option(
       '--on <node>',
       'node for the data (default: its current or original node, or the only worker)',
@@ -166,5 +209,5 @@ export function defineVolumeTransfers(volumes: MusterCommand, run: Run): void {
     .repeated('--allow <item>', 'approve access that the backup needs, as for muster deploy')
     .option('--skip-backup', 'take no snapshot before an image changes')
     .option('-y, --yes', 'skip the confirmations');
-  withRepositoryFlags(restore).remoteAction(run(async () => (await actions()).restoreVolume));
+  withRepositoryFlags(restore).remoteAction(run(async () => (await backups()).restoreVolume));
 }

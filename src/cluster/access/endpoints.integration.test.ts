@@ -286,7 +286,7 @@ const scenarios: Readonly<Record<Action, Scenario>> = {
     await ann.create(`POST volumes/${name}/backup-settings`, repository);
     return [bob.tries(`DELETE volumes/${name}/backup`)];
   },
-  async 'backup.useS3'() {
+  async 'backup.useServer'() {
     const repository = { to: 's3:https://s3.example.org/b', password_secret: await newSecret() };
     return [ann.tries(`POST volumes/${await newVolume()}/backup`, repository)];
   },

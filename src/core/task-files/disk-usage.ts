@@ -7,7 +7,14 @@ import type { DiskEntry } from './ports/disk-usage.ts';
 
 const duLimits = { timeoutMs: 30 * 60_000, outputBytesMax: 16 << 20 };
 /** The directories of which each entry is reported, below the attempts directory. */
-const itemised = ['volumes', 'active', '.exec', '.exec/images', '.exec/microvm-images'];
+const itemised = [
+  'volumes',
+  'volumes/.backups',
+  'active',
+  '.exec',
+  '.exec/images',
+  '.exec/microvm-images',
+];
 
 export async function measureDirectories(home: string, attempts: string): Promise<DiskEntry[]> {
   const inHome = (await entriesOf(home, '')).filter((name) => join(home, name) !== attempts);

@@ -1,5 +1,5 @@
 /**
- * Puts the parts of a copy into volumes and host paths, for a promotion, a move or a restore.
+ * Puts the parts of a copy into volumes and host paths, for a promotion or a move.
  *
  * Invariant: the present files of a target are on disk as another volume before the target changes, unless
  * they are empty, equal to the new files, or unchanged since the application left them.
@@ -20,14 +20,21 @@ import { type CopyDirectory, copyStep } from './copy-directory.ts';
 import { type JobStreams, runSandboxed } from './job-sandbox.ts';
 import type { PathTarget, VolumeJob, VolumeTarget } from './model/jobs.ts';
 import { stageForReading } from './stage-path.ts';
-import type { VolumeDirectories } from './volumes.ts';
+import { filesDirectory, type VolumeDirectories } from './volumes.ts';
+import { statOf, type Workspaces } from './workspaces.ts';
 
-interface Context {
+export interface Context {
   readonly volumes: VolumeDirectories;
-  readonly copy: CopyDirectory;
+  readonly workspaces: Workspaces;
   /** The name of the job, as a key for mount stages. */
   readonly place: string;
   readonly streams: JobStreams;
+}
+
+/** The directory with the new files of a target. */
+export interface Incoming {
+  readonly parent: CopyDirectory;
+  readonly entry: string;
 }
 
 /** Has a file for each part that has been activated, which distinguishes it from a part that is lost. */
@@ -37,7 +44,11 @@ export async function activate(
   job: Extract<VolumeJob, { action: 'activate' }>,
   context: Context,
 ): Promise<void> {
-  const { volumes, copy, streams } = context;
+  const {
+    volumes,
+    workspaces: { home: copy },
+    streams,
+  } = context;
   const all = [...job.volumes, ...job.targets];
   const pending: { target: VolumeTarget | PathTarget; entry: string }[] = [];
   for (const target of all) {
@@ -54,13 +65,13 @@ export async function activate(
   }
   if (job.phase === 'check') return;
   for (const { target, entry } of pending) {
-    if ('source' in target) await preservePath(target, entry, context);
+    if ('source' in target) await preservePath(target, { parent: copy, entry }, context);
     else volumes.assertIdle(target.name);
   }
   if (job.phase === 'prepare') return;
   await copy.entries.makeDirectory(activatedDirectory, 0o700);
   for (const { target, entry } of pending) {
-    if ('source' in target) await writePath(target, entry, context);
+    if ('source' in target) await writePath(target, { parent: copy, entry }, context);
     else if (volumes.exists(target.name)) await volumes.rename(target.name, target.aside);
     await copy.entries.writeFile(join(activatedDirectory, target.part), '', 0o600);
     await copy.entries.syncFileSystem();
@@ -74,18 +85,13 @@ export async function activate(
   await streams.output?.(Buffer.from(kept.join('\n')));
 }
 
-function statOf(path: string) {
-  using root = Directory.open('/');
-  return root.stat(path.slice(1));
-}
-
 const suffixOf = ({ is_file: isFile }: PathTarget) => (isFile ? '/file' : '');
 const preservedEntry = ({ part }: PathTarget) => `preserved-${part}`;
 /** Exists once a write to the path has begun, after which its files are no longer the owner's. */
 const writingEntry = ({ aside }: PathTarget) => `writing-${aside}`;
 
 /** Runs `work` with the options that mount the path at `top`. */
-async function withMounted(
+export async function withMounted(
   target: PathTarget,
   top: '/source' | '/target',
   { volumes, place }: Context,
@@ -106,16 +112,13 @@ async function withMounted(
   }
 }
 
-/** Duplicates the present files into the copy's directory, if they could otherwise be lost. */
-async function preservePath(target: PathTarget, entry: string, context: Context): Promise<void> {
-  const {
-    volumes,
-    copy,
-    streams: { signal },
-  } = context;
-  const { source, is_file: isFile } = target;
+/** Throws CONFLICT if the path has another type than its copy, or a writer. */
+export function assertReplaceable(
+  { source, is_file: isFile }: PathTarget,
+  { volumes }: Context,
+): void {
   const present = statOf(source);
-  if (!present || target.is_read_only) return;
+  if (!present) return;
   if (present.isFile() !== isFile)
     throw new MusterError(
       'CONFLICT',
@@ -127,23 +130,40 @@ async function preservePath(target: PathTarget, entry: string, context: Context)
     throw new MusterError('CONFLICT', `attempt ${writer} can still write to ${source}`, {
       details: 'stop that task or service, and try again',
     });
-  if (volumes.exists(target.aside) || copy.entries.stat(writingEntry(target))) return;
+}
+
+/** Duplicates the present files, or only `paths`, into the workspace, if they could otherwise be lost. */
+export async function preservePath(
+  target: PathTarget,
+  { parent, entry }: Incoming,
+  context: Context,
+  paths?: readonly string[],
+): Promise<void> {
+  const {
+    volumes,
+    workspaces,
+    streams: { signal },
+  } = context;
+  if (!statOf(target.source) || target.is_read_only) return;
+  assertReplaceable(target, context);
+  if (volumes.exists(target.aside) || workspaces.home.entries.stat(writingEntry(target))) return;
+  const copy = await workspaces.of(target.part);
   await withMounted(target, '/source', context, async (mounts) => {
     let fingerprint = '';
     const output = async (chunk: Buffer) => {
       fingerprint += String(chunk).trim();
     };
-    const both = [...mounts, '--ro-bind', copy.pathOf(entry), '/incoming'];
+    const both = [...mounts, '--ro-bind', parent.pathOf(entry), '/incoming'];
     await runSandboxed(copyStep('compare', [suffixOf(target)], both), { output, signal });
     if (fingerprint === '' || fingerprint === target.fingerprint) return;
     const [preserved, mark] = [preservedEntry(target), `${target.aside}-${fingerprint}`];
     if (copy.entries.stat(mark) && copy.entries.stat(preserved)) return;
-    await copy.duplicate(mounts, preserved, signal);
+    await copy.duplicate(mounts, preserved, signal, paths);
     await copy.entries.writeFile(mark, '', 0o600);
   });
 }
 
-async function createPath({ source, is_file: isFile }: PathTarget, identity: ShareIdentity) {
+export async function createPath({ source, is_file: isFile }: PathTarget, identity: ShareIdentity) {
   using created = await openSharedPath(isFile ? dirname(source) : source, {
     identity,
     create: true,
@@ -161,19 +181,29 @@ async function createPath({ source, is_file: isFile }: PathTarget, identity: Sha
   if (process.getuid?.() === 0) await parent.chown(basename(source), identity.uid, identity.gid);
 }
 
-async function writePath(target: PathTarget, entry: string, context: Context): Promise<void> {
+/** Overwrites the path as its identity, after `preservePath`. */
+export async function writePath(
+  target: PathTarget,
+  { parent, entry }: Incoming,
+  context: Context,
+): Promise<void> {
   const {
-    volumes,
-    copy,
+    workspaces,
     streams: { warn, signal },
   } = context;
+  const copy = workspaces.home;
   const { source, identity: owner, project } = target;
   const exists = statOf(source) !== undefined;
   if (exists && target.is_read_only && !copy.entries.stat(writingEntry(target))) return;
   if (owner === undefined)
     throw new MusterError('INVALID_ARGUMENT', `${source} is not shared for writing`);
-  if (copy.entries.stat(preservedEntry(target)))
-    await volumes.createFrom(target.aside, copy.entries, preservedEntry(target));
+  const { entries: workspace } = await workspaces.of(target.part);
+  if (workspace.stat(preservedEntry(target))) {
+    const { entries: aside } = await workspaces.createVolume(target.aside, target.part);
+    if (!aside.stat(filesDirectory))
+      await workspace.rename(preservedEntry(target), filesDirectory, aside);
+    await aside.syncFileSystem();
+  }
   await copy.entries.writeFile(writingEntry(target), '', 0o600);
   const creating = `creating-${target.aside}`;
   if (!exists) await copy.entries.writeFile(creating, '', 0o600);
@@ -182,7 +212,7 @@ async function writePath(target: PathTarget, entry: string, context: Context): P
   if (!exists) await createPath(target, owner);
   const confinedTo = isConfined(owner) ? owner : undefined;
   // Without capabilities, rsync can read only a copy that belongs to its user.
-  if (confinedTo) await copy.entries.chownTree(entry, owner.uid);
+  if (confinedTo) await parent.entries.chownTree(entry, owner.uid);
   const overwrite = (setsOwners: boolean, ...options: readonly string[]) =>
     withMounted(target, '/target', context, (mounts) => {
       const args = [project ? 'project' : 'share', suffixOf(target), ...options];
@@ -194,12 +224,12 @@ async function writePath(target: PathTarget, entry: string, context: Context): P
       if (subpaths)
         args.push('--from0', '--files-from=-', '--no-implied-dirs', '--ignore-missing-args');
       const input = subpaths && Readable.from(subpaths.map((path) => Buffer.from(`./${path}\0`)));
-      const step = copyStep('overwrite', args, [
-        ...mounts,
-        '--ro-bind',
-        copy.pathOf(entry),
-        '/source',
-      ]);
+      const step = copyStep(
+        'overwrite',
+        args,
+        [...mounts, '--ro-bind', parent.pathOf(entry), '/source'],
+        target.kept,
+      );
       return runSandboxed(
         {
           ...step,

@@ -1,10 +1,9 @@
 /** Tests consistent copies with real rsync, busy writers and both kinds of freezer. */
 
 import assert from 'node:assert/strict';
-import { execFileSync, spawn } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import * as fs from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
 import { type TestContext, test } from 'node:test';
@@ -15,13 +14,9 @@ import { createSystemClock } from '../../lib/system/clock.ts';
 import { readProcessStat } from '../../lib/system/process-table.ts';
 import { adminOf } from '../mounts/share-identity.ts';
 import { keepFrozen, thawListed, whileFrozen } from './freezer.ts';
-import { JobOutputDecoder } from './model/job-output.ts';
-import type { VolumeJob } from './model/jobs.ts';
-import { SandboxedVolumeJobs } from './volume-jobs.ts';
-import { VolumeDirectories } from './volumes.ts';
+import { newNode, shell } from './testing.ts';
 
 const clock = createSystemClock();
-const shell = (script: string, cwd: string) => String(execFileSync('sh', ['-ec', script], { cwd }));
 const names = ['a', 'b'];
 const data = { id: 'c', names, paths: [], live: [] };
 const snapshot = {
@@ -38,29 +33,6 @@ const activation = {
   volumes: names.map((name) => ({ part: name, name, aside: `${name}-aside` })),
 } as const;
 const unified = locateCgroup(fs.readFileSync('/proc/self/mounts', 'utf8'), '', '')?.mountPoint;
-
-/** Each node has its own file system, so that a flush is quick and a test can fill it. */
-function newNode(t: TestContext) {
-  const root = fs.mkdtempSync(join(tmpdir(), 'copies-'));
-  shell(`mount -t tmpfs -o size=320m,mode=711 copies ${root}`, '/');
-  t.after(() => void shell(`umount -l ${root}; rmdir ${root}`, '/'));
-  const volumes = new VolumeDirectories(root);
-  const pids: number[] = [];
-  const driver = { check: async () => null, pidsOf: async () => pids };
-  const jobs = new SandboxedVolumeJobs({ volumes, driver, clock, hostNetwork: 'permitted' });
-  const run = async (job: VolumeJob, input = new PassThrough().end(), output?: PassThrough) => {
-    const decoder = new JobOutputDecoder();
-    const frames: AsyncIterable<Buffer> = await jobs.run(job, input);
-    try {
-      for await (const frame of frames)
-        for (const chunk of decoder.push(frame)) output?.write(chunk);
-    } finally {
-      output?.end();
-    }
-    decoder.end();
-  };
-  return { root, volumes, pids, run, copy: join(volumes.path, '.copies', 'c') };
-}
 
 async function setUp(t: TestContext) {
   const [from, to] = [newNode(t), newNode(t)];

@@ -2,31 +2,39 @@
  * Takes consistent copies of volumes and host paths, and transfers them between nodes. See README.md.
  * copy-directory.ts describes what a copy stores.
  */
+
 import { fstatSync } from 'node:fs';
-import { basename, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { errorText, MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
+import { descriptor } from '../../lib/linux/mount-api.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { openSharedPath } from '../mounts/bind-mounts.ts';
 import { MountStage } from '../mounts/mount-stage.ts';
 import type { WorkerDriver } from '../ports.ts';
 import { activate } from './activation.ts';
-import { estimateSize, pack, unpack } from './archives.ts';
-import { CopyDirectory, copyStep } from './copy-directory.ts';
+import { estimateSize } from './archives.ts';
+import { type CopyDirectory, copyStep } from './copy-directory.ts';
 import { mappedInodes, thawListed, type Writer, whileFrozen } from './freezer.ts';
 import { type JobStreams, runSandboxed, warnOfTrustedXattrs } from './job-sandbox.ts';
 import { type DataVersion, discontinuity } from './model/data-versions.ts';
 import {
   type CopiedData,
   type CopyJob,
+  type PartFacts,
   partNamesOf,
   type SnapshotReport,
   snapshotPaths,
   type VolumeJob,
 } from './model/jobs.ts';
+import { literalPattern } from './model/patterns.ts';
+import { entriesOf } from './renames.ts';
+import { fetchParts, restore } from './restoration.ts';
 import { stageForReading } from './stage-path.ts';
+import { measureTree } from './tree-search.ts';
 import { advanceMark, markOf } from './version-marks.ts';
 import type { VolumeDirectories } from './volumes.ts';
+import { openHostDirectory, placeFor, removeWorkspaces, statOf, Workspaces } from './workspaces.ts';
 
 export interface CopiesDeps {
   readonly volumes: VolumeDirectories;
@@ -67,70 +75,124 @@ export class VolumeCopies {
     return files.realPath();
   }
 
-  async #open(id: string): Promise<CopyDirectory> {
-    const { volumes, clock } = this.#deps;
+  async #open(id: string, place: string): Promise<Workspaces> {
+    const { volumes } = this.#deps;
     using all = await Directory.create(volumes.path, 0o711);
     // No job mounts this parent, so it keeps the setuid files of a copy from the machine's users.
     await all.makeDirectory(copiesDirectory, 0o700);
     await all.makeDirectory(join(copiesDirectory, id), 0o700);
-    return new CopyDirectory(all.openDirectory(join(copiesDirectory, id)), clock);
+    return new Workspaces(this.#deps, all.openDirectory(join(copiesDirectory, id)), place);
   }
 
-  /** Makes a generation of the files that `write` puts into a directory. */
+  /** See `fetchParts`. */
   async fill(
-    id: string,
+    { into, parts }: Job<'fetch'>,
+    place: string,
     signal: AbortSignal,
     write: (path: string, signal: AbortSignal) => Promise<void>,
   ): Promise<void> {
-    using _ = await this.#deps.volumes.lock([join(copiesDirectory, id)]);
-    using copy = await this.#open(id);
-    const path = await copy.emptied('incoming');
-    await copy.whileSpaceLasts('incoming', signal, (stop) => write(path, stop));
-    await copy.complete([]);
+    using _ = await this.#deps.volumes.lock([join(copiesDirectory, into)]);
+    signal.throwIfAborted();
+    using workspaces = await this.#open(into, place);
+    await fetchParts(workspaces, parts, signal, write);
   }
 
   /**
-   * Returns the options that mount each part below `snapshotPaths.directory`, read-only.
+   * Returns the options that mount each part below `snapshotPaths.directory`, read-only. Without root, a
+   * workload can redirect the mount of a live path inside a part, so the job must compare its `inodes`.
    * @param jobGid See `stageForReading`.
    */
-  async mountData(data: CopiedData, place: string, jobGid?: number): Promise<string[]> {
+  async mountData(data: CopiedData, place: string, { warn }: JobStreams, jobGid?: number) {
     const top = snapshotPaths.directory;
-    const { mounts } = await this.#mountSources(partsOf(data, 'live'), place, top, jobGid);
-    const staged = partNamesOf(partsOf(data, 'staged')).flatMap((name) => [
-      '--ro-bind',
-      this.stagedFiles(data.id, name),
-      join(top, name),
-    ]);
-    return ['--dir', top, ...[...mounts.values()].flat(), ...staged];
+    const inner = data.filter?.live ?? [];
+    const read = partsOf({ ...data, live: [...data.live, ...inner.map(partOf)] }, 'live');
+    const sources = await this.#mountSources(read, place, top, jobGid);
+    using workspaces = await this.#open(data.id, place);
+    const mounts = ['--dir', top, ...data.live.flatMap((name) => sources.mounts.get(name) ?? [])];
+    for (const name of partNamesOf(partsOf(data, 'staged')))
+      mounts.push(
+        '--ro-bind',
+        (await workspaces.of(name)).pathOf(join('stage', name)),
+        join(top, name),
+      );
+    const inodes = new Map<string, string>();
+    for (const path of inner) {
+      const part = partOf(path);
+      const [root = '', inside] = [sources.roots.get(part), path.slice(part.length + 1)];
+      using source = Directory.open(root);
+      if (!source.stat(inside)) {
+        warn?.(`the live path ${inside} does not exist in ${part}`);
+        continue;
+      }
+      using opened = descriptor(source.openPath(inside));
+      const stats = fstatSync(opened.fd, { bigint: true });
+      const [{ entries }, point] = [await workspaces.of(part), join('stage', path)];
+      await entries.makeDirectory(stats.isFile() ? dirname(point) : point, 0o755);
+      if (stats.isFile()) await entries.writeFile(point, '', 0o600);
+      const staged =
+        process.getuid?.() === 0
+          ? sources.stageOf().add({ fd: opened.fd, isReadOnly: true })
+          : join(root, inside);
+      mounts.push('--ro-bind', staged, join(top, path));
+      inodes.set(join(top, path), `${stats.dev}:${stats.ino}`);
+    }
+    return { mounts, inodes };
+  }
+
+  async survey(job: Job<'survey'>, streams: JobStreams, place: string): Promise<void> {
+    const { volumes } = this.#deps;
+    const present = {
+      names: job.names.filter((name) => !job.may_be_missing || volumes.exists(name)),
+      paths: job.paths.filter(({ source }) => !job.may_be_missing || statOf(source)),
+    };
+    const { mounts: byPart, files } = await this.#mountSources(present, place, '/source');
+    const parts: PartFacts[] = [];
+    for (const name of partNamesOf(job)) {
+      const [mounts, path] = [byPart.get(name), job.paths.find((it) => it.name === name)];
+      const isFile = files.includes(name);
+      const open = () =>
+        path ? openHostDirectory(path.source) : Directory.open(volumes.filesOf(name));
+      using top = mounts && !isFile ? open() : undefined;
+      let bytes = 0;
+      for (const measured of job.measured.filter((it) => partOf(it) === name))
+        if (mounts)
+          bytes += await measureTree({ mounts, patterns: job.omitted }, measured, streams);
+      const isEmpty = top ? isEmptyTree(top) : !isFile;
+      parts.push({
+        name,
+        bytes,
+        is_file: isFile,
+        is_empty: isEmpty,
+        ...(await placeFor(volumes, path)),
+      });
+    }
+    await streams.output?.(Buffer.from(JSON.stringify(parts)));
   }
 
   async run(job: CopyJob, streams: JobStreams, place: string): Promise<void> {
-    if (job.action === 'unpack')
-      return await this.fill(job.id, streams.signal, (path, signal) =>
-        unpack(path, { ...streams, signal }),
-      );
     const { volumes } = this.#deps;
     using _ = await volumes.lock([join(copiesDirectory, job.id)]);
     streams.signal.throwIfAborted();
     if (['receive', 'activate', 'discard'].includes(job.action)) this.#passes.delete(job.id);
     if (job.action === 'discard') {
       using all = Directory.find(join(volumes.path, copiesDirectory));
+      using discarded = Directory.find(join(volumes.path, copiesDirectory, job.id));
+      if (discarded) await removeWorkspaces(discarded);
       return await all?.removeTreeSafely(job.id);
     }
-    using copy = await this.#open(job.id);
+    using workspaces = await this.#open(job.id, place);
+    const copy = workspaces.home;
     switch (job.action) {
       case 'snapshot':
-        return await this.#snapshot(job, copy, streams, place);
+        return await this.#snapshot(job, workspaces, streams, place);
       case 'send': {
         const { changed_since: since } = job;
         const args = since === undefined ? [] : [this.#secondsBefore(since)];
-        const mounts = await this.mountData(job, place);
+        const { mounts } = await this.mountData(job, place, streams);
         // Only the first round sends everything.
         if (since === 0) estimateSize(mounts, streams);
         return await runSandboxed(copyStep('send', args, mounts), streams);
       }
-      case 'pack':
-        return await pack(await this.mountData(job, place), streams);
       case 'fingerprint': {
         const { mounts, files } = await this.#mountSources(
           { names: [], paths: job.paths },
@@ -146,7 +208,9 @@ export class VolumeCopies {
       case 'receive':
         return await receive(job, copy, streams);
       case 'activate':
-        return await activate(job, { volumes, copy, place, streams });
+        return await activate(job, { volumes, workspaces, place, streams });
+      case 'restore':
+        return await restore(job, { volumes, workspaces, place, streams });
       case 'copied-versions':
         return await streams.output?.(Buffer.from(JSON.stringify(await copy.versions())));
       case 'set-aside':
@@ -163,12 +227,9 @@ export class VolumeCopies {
       return await copy.entries.removeTreeSafely('incoming');
     }
     if (Directory.exists(volumes.filesOf(job.to))) return;
-    await copy.duplicate(
-      ['--ro-bind', copy.pathOf(part), '/source'],
-      'rotated',
-      signal,
+    await copy.duplicate(['--ro-bind', copy.pathOf(part), '/source'], 'rotated', signal, [
       job.duplicate,
-    );
+    ]);
     await volumes.createFrom(job.to, copy.entries, 'rotated');
   }
 
@@ -224,7 +285,7 @@ export class VolumeCopies {
 
   async #snapshot(
     job: Job<'snapshot'>,
-    copy: CopyDirectory,
+    workspaces: Workspaces,
     { output, warn, signal }: JobStreams,
     place: string,
   ) {
@@ -242,18 +303,14 @@ export class VolumeCopies {
     const mounts = partNamesOf(staged).flatMap((name) => byPart.get(name) ?? []);
     if (mounts.length === 0) {
       if (job.must_be_idle) await warnOfDevices([...byPart.values()].flat(), { warn, signal });
-      await copy.entries.removeTreeSafely('stage');
+      await workspaces.home.entries.removeTreeSafely('stage');
       return await report({ pausing: [], taken: { files, at: clock.wallNow(), pause_ms: 0 } });
     }
-    await copy.entries.makeDirectory('stage', 0o700);
-    mounts.push(
-      '--bind',
-      copy.pathOf('stage'),
-      '/stage',
-      '--bind',
-      await copy.emptied('work'),
-      '/work',
-    );
+    const { excluded = [], live = [] } = job.filter ?? {};
+    const omitted = [...excluded, ...live.map(literalPattern)];
+    if (job.filter)
+      for (const path of staged.paths) await workspaces.create(job.id, path.name, path);
+    const stages = await mountStages(workspaces, partNamesOf(staged), byPart);
     const pass = async (kind: 'live' | 'frozen', writers: readonly Writer[], stop: AbortSignal) => {
       const last = this.#passes.get(job.id);
       const next = { atMs: clock.wallNow(), inodes: await mappedInodes(writers) };
@@ -266,7 +323,8 @@ export class VolumeCopies {
               ...inodes.flatMap((it) => ['-o', '-inum', it]),
             ]
           : ['-true'];
-      await copy.write('stage', copyStep(kind, changed, mounts), { signal: stop });
+      for (const [workspace, own] of stages)
+        await workspace.write('stage', copyStep(kind, changed, own, omitted), { signal: stop });
       this.#passes.set(job.id, next);
     };
     if (!this.#passes.has(job.id)) await warnOfDevices(mounts, { warn, signal });
@@ -292,7 +350,7 @@ export class VolumeCopies {
     });
   }
 
-  /** Returns the options that mount each part below `top`, and the names of those that are single files. */
+  /** Returns the options that mount each part below `top`, its path, and the names of single files. */
   async #mountSources({ names, paths }: Parts, place: string, top: string, jobGid?: number) {
     const { volumes } = this.#deps;
     using _ = await volumes.lock(names);
@@ -300,10 +358,12 @@ export class VolumeCopies {
     const mounts = new Map(
       names.map((name) => [name, ['--ro-bind', volumes.filesOf(name), join(top, name)]]),
     );
+    const roots = new Map(names.map((name) => [name, volumes.filesOf(name)]));
     const files: string[] = [];
-    const stage =
-      paths.length > 0 && process.getuid?.() === 0 ? MountStage.create(place, 0) : undefined;
-    if (!stage)
+    const isRoot = process.getuid?.() === 0;
+    let stage: MountStage | undefined;
+    const stageOf = () => (stage ??= MountStage.create(place, 0));
+    if (!isRoot)
       volumes.claims.add(basename(place), {
         writable: [],
         resolved: paths.map(({ source }) => source),
@@ -313,7 +373,8 @@ export class VolumeCopies {
       using opened = await openSharedPath(source, part);
       const isFile = fstatSync(opened.fd).isFile();
       if (isFile) files.push(name);
-      const path = stage ? await stageForReading(stage, part, opened.fd, jobGid) : source;
+      const path = isRoot ? await stageForReading(stageOf(), part, opened.fd, jobGid) : source;
+      roots.set(name, path);
       mounts.set(name, [
         '--dir',
         join(top, name),
@@ -322,7 +383,7 @@ export class VolumeCopies {
         join(top, name, isFile ? 'file' : ''),
       ]);
     }
-    return { mounts, files };
+    return { mounts, files, roots, stageOf };
   }
 
   async #writersOf({ names, paths }: Parts): Promise<readonly Writer[]> {
@@ -336,6 +397,36 @@ export class VolumeCopies {
       .map(async (name) => ({ name, pids: (await driver.pidsOf?.(name)) ?? [] }));
     return (await Promise.all(writers)).filter(({ pids }) => pids.length > 0);
   }
+}
+
+const partOf = (path: string) => path.replace(/\/.*/s, '');
+
+/** A node without root may be unable to list the directory of a container. */
+function isEmptyTree(top: Directory): boolean {
+  try {
+    return entriesOf(top).length === 0;
+  } catch {
+    return false;
+  }
+}
+
+/** Returns, for each workspace, the options that mount its stage and the sources of its parts. */
+async function mountStages(
+  workspaces: Workspaces,
+  parts: readonly string[],
+  sources: ReadonlyMap<string, readonly string[]>,
+) {
+  const stages = new Map<CopyDirectory, readonly string[]>();
+  for (const part of parts) {
+    const workspace = await workspaces.of(part);
+    await workspace.entries.makeDirectory('stage', 0o700);
+    const mounts = stages.get(workspace) ?? [
+      ...['--bind', workspace.pathOf('stage'), '/stage'],
+      ...['--bind', await workspace.emptied('work'), '/work'],
+    ];
+    stages.set(workspace, [...mounts, ...(sources.get(part) ?? [])]);
+  }
+  return stages;
 }
 
 function warnOfDevices(mounts: readonly string[], streams: JobStreams): Promise<void> {

@@ -3,6 +3,7 @@
  * - `stage`: on the source, the files at the last snapshot.
  * - A number: on the destination, a complete generation that is on disk. Only the highest one counts.
  * - `incoming`: on the destination, the generation before that one, which the next transfer updates in place.
+ * - `fetched`: the files that a restore has read from a repository.
  *
  * Invariant: no file of `incoming` is a hard link to one of the complete generation.
  */
@@ -15,27 +16,36 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import copyScript from './copy.sh' with { type: 'text' };
 import { type JobStreams, runSandboxed, type SandboxedCommand } from './job-sandbox.ts';
 import { type DataVersion, parseVersions } from './model/data-versions.ts';
+import { regexOf, workspacePrefix } from './model/patterns.ts';
 
 /** The versions are kept with the copy, because the controller may be restored from an older backup. */
 const versionsFile = '.versions';
 const versionsBytesMax = 8 << 20;
 const spacePollMs = 100;
 
-/** A step of copy.sh. */
+/** A step of copy.sh. It neither copies nor deletes the files that match the patterns `omitted`. */
 export function copyStep(
   name: string,
   args: readonly string[],
   mounts: readonly string[],
+  omitted: readonly string[] = [],
 ): SandboxedCommand {
-  const env = { SUPER: process.getuid?.() === 0 ? '--super' : '' };
+  const env = {
+    SUPER: process.getuid?.() === 0 ? '--super' : '',
+    OMITTED: regexOf(omitted),
+    WORKSPACES: `${workspacePrefix}*`,
+  };
   return { command: ['sh', '-c', copyScript, 'sh', name, ...args], program: 'rsync', env, mounts };
 }
 
 export class CopyDirectory implements Disposable {
   readonly entries: Directory;
   readonly #clock: Clock;
+  readonly #expose: (directory: Directory) => string;
 
-  constructor(entries: Directory, clock: Clock) {
+  /** @param expose Returns a path of the directory that no workload can redirect. */
+  constructor(entries: Directory, clock: Clock, expose = (it: Directory) => it.realPath()) {
+    this.#expose = expose;
     this.entries = entries;
     this.#clock = clock;
   }
@@ -47,7 +57,7 @@ export class CopyDirectory implements Disposable {
   /** The absolute path of a directory. Throws if it is missing or leads through a link. */
   pathOf(entry: string): string {
     using directory = this.entries.openDirectory(entry);
-    return directory.realPath();
+    return this.#expose(directory);
   }
 
   /** Replaces an entry with an empty directory, and returns its absolute path. */
@@ -117,16 +127,16 @@ export class CopyDirectory implements Disposable {
       if (!kept.includes(name)) await this.entries.removeTreeSafely(name);
   }
 
-  /** Copies `path` of the files that `mounts` put at /source. `entry` appears only when it is on disk. */
+  /** Copies `paths` of the files that `mounts` put at /source. `entry` appears only when it is on disk. */
   async duplicate(
     mounts: readonly string[],
     entry: string,
     signal: AbortSignal,
-    path = '.',
+    paths: readonly string[] = ['.'],
   ): Promise<void> {
     await this.entries.removeTreeSafely(entry);
     const target = ['--bind', await this.emptied('partial'), '/target'];
-    await this.write('partial', copyStep('duplicate', [path], [...mounts, ...target]), { signal });
+    await this.write('partial', copyStep('duplicate', paths, [...mounts, ...target]), { signal });
     await this.entries.syncFileSystem();
     await this.entries.rename('partial', entry);
   }

@@ -4,6 +4,7 @@
 set -e
 step=$1
 shift
+omitted=$(printf %b "$OMITTED")
 copy() {
   rsync -lptgoHAX --specials --numeric-ids --modify-window=-1 $SUPER --quiet \
     --filter='-x security.selinux' --filter='-x system.*' "$@"
@@ -21,7 +22,8 @@ with_list() { cat >/tmp/arguments && xargs -0ra /tmp/arguments "$@"; }
 walk() {
   tree=$1 list=$2
   shift 2
-  tolerate find "$tree" -mindepth 1 -ignore_readdir_race ! -type b,c \( \
+  tolerate find "$tree" -regextype posix-extended -mindepth 1 -ignore_readdir_race \
+    \( -name "$WORKSPACES" -o -regex "$tree$omitted" \) -prune -o ! -type b,c \( \
     -type d -fprintf "$list.directories" '0 %T@ d ./%P\0' -o -fprintf "$list" '%s %T@ %y ./%P\0' , \
     ! -type d -links +1 -fprintf "$list.linked" './%P\0' "$@" \)
   # sort(1) checks a named file with access(2), which ignores the capabilities of the job.
@@ -37,7 +39,8 @@ unlink_changed() { comm -z -12 /tmp/changed "$2" | (cd "$1" && with_list rm -f -
 
 # Prints a hash that changes with any file in $1. A version mark changes only a directory's ctime.
 fingerprint() {
-  find "$1" -type d -printf '%T@ %m %U %G %P\0' -o -printf '%s %T@ %C@ %P\0' >/tmp/entries
+  find "$1" -name "$WORKSPACES" -prune -o \
+    -type d -printf '%T@ %m %U %G %P\0' -o -printf '%s %T@ %C@ %P\0' >/tmp/entries
   sort -z /tmp/entries | sha256sum | cut -c-64
 }
 
@@ -81,14 +84,21 @@ live | frozen)
   late=$(with_list sh -c 'find "$@" -maxdepth 0 -newerct "@$0" ! -newerct "1 minute" -print -quit' "$start" </tmp/list)
   [ -z "$late" ] || { echo "a process outside the paused workloads changed $late" >&2 && exit 1; }
   ;;
-# Copies the path $1 of /source to the same path of /target, without hard links between the two.
+# Copies the given paths of /source to the same paths of /target, without hard links between the two.
 duplicate)
   cd /source
-  sample=$(find . -type f -size +0 -print -quit)
-  [ "$1" = . ] && cp --reflink=always "$sample" /target/sample 2>/tmp/errors && rm /target/sample &&
+  sample=$(find . -name "$WORKSPACES" -prune -o -type f -size +0 -print -quit)
+  [ "$1" = . ] && [ -z "$(find . -name "$WORKSPACES" -print -quit)" ] &&
+    cp --reflink=always "$sample" /target/sample 2>/tmp/errors && rm /target/sample &&
     cp -a --reflink=auto -T /source /target 2>/tmp/errors && exit 0
   find /target -mindepth 1 -delete
-  copy --recursive --relative --sparse "./$1" /target/
+  for path; do
+    copy --recursive --relative --sparse --ignore-missing-args --exclude="$WORKSPACES" "./$path" /target/
+  done
+  ;;
+# Gives the directory /target the owner, mode, time and attributes of /source.
+attributes)
+  copy --dirs --exclude='/*' --filter='-x user.muster.version' /source/ /target/
   ;;
 # Prints `PART HASH` for each part.
 fingerprint)
@@ -116,6 +126,10 @@ overwrite)
   if [ "$file" ]; then
     copy "$@" --inplace --ignore-times "/source$file" "/target$file"
   else
+    # rsync takes a backslash for an escape only in a pattern with a wildcard.
+    find /target -regextype posix-extended -mindepth 1 -regex "/target$omitted" -prune -printf '/%P\0' 2>/tmp/errors |
+      sed -z '/[[*?]/s/[[*?\\]/\\&/g' >/tmp/kept
+    set -- "$@" --from0 --exclude-from=/tmp/kept --exclude="$WORKSPACES"
     copy "$@" --recursive --checksum --sparse --delete --force /source/ /target/
   fi
   sync -f "/target$file"
@@ -126,11 +140,12 @@ send)
   exec 3<&0 4>&1 >&2
   echo 'exec 5<&0; cat <&5 >&4 & exec cat <&3' >/tmp/relay
   if [ "$1" ]; then
-    find /data -ignore_readdir_race -type f -newerct "@$1" -fprintf /tmp/changed './%P\0'
+    find /data -ignore_readdir_race -name "$WORKSPACES" -prune -o \
+      -type f -newerct "@$1" -fprintf /tmp/changed './%P\0'
     { wc -c </tmp/changed && cat /tmp/changed; } >&4
     set -- --existing --inplace --ignore-times --ignore-missing-args --from0 --files-from=/tmp/changed
   else
-    set -- --recursive --sparse --delete
+    set -- --recursive --sparse --delete --filter="H $WORKSPACES"
   fi
   tolerate copy "$@" --force --blocking-io --rsh='sh /tmp/relay' /data/ peer:
   ;;

@@ -8,7 +8,7 @@ const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB'];
 /** With `--json`, restic would also change its error messages, which decide whether a backup is complete. */
 const resticStatus = /^\[[\d:]+\].* files ([\d.]+) (\w+), total \d+ files ([\d.]+) (\w+),/gm;
 
-/** Runs `du -sb` or `restic stats --json`. */
+/** Runs `du -sb`. */
 type Estimator = (streams: {
   readonly signal: AbortSignal;
   readonly output: (chunk: Buffer) => Promise<void>;
@@ -17,14 +17,17 @@ type Estimator = (streams: {
 export class JobMeter implements AsyncDisposable {
   readonly #ended = new AbortController();
   #progress: { bytes?: number; total_bytes?: number } = {};
+  #countsOutput = true;
+  readonly #report: (progress: JobProgress) => void;
   #sample: (() => number) | undefined;
   #estimator: Estimator | undefined;
   #estimated: Promise<void> | undefined;
   #cancel: () => void;
 
   constructor(clock: Pick<Clock, 'after'>, report: (progress: JobProgress) => void) {
+    this.#report = report;
     const output = async (chunk: Buffer) => {
-      const [, total] = /^(?:\{"total_size":)?(\d+)/.exec(String(chunk)) ?? [];
+      const [, total] = /^(\d+)/.exec(String(chunk)) ?? [];
       if (total) this.#progress.total_bytes = Number(total);
     };
     const tick = () => {
@@ -36,7 +39,7 @@ export class JobMeter implements AsyncDisposable {
   }
 
   add(bytes: number): void {
-    this.#progress.bytes = (this.#progress.bytes ?? 0) + bytes;
+    if (this.#countsOutput) this.#progress.bytes = (this.#progress.bytes ?? 0) + bytes;
   }
 
   /** The estimator runs beside the job, and only if the job lasts until the next report. */
@@ -51,12 +54,18 @@ export class JobMeter implements AsyncDisposable {
     return { [Symbol.dispose]: () => (this.#sample = undefined) };
   }
 
-  /** Reads the status lines of `restic backup`. */
+  /** Reads the status lines of restic.sh. The job's output is then only the traffic to a peer. */
   readRestic(text: string): void {
     const bytesOf = (amount = '', unit = '') =>
       Math.round(Number(amount) * 1024 ** units.indexOf(unit));
     for (const [, done, doneUnit, total, totalUnit] of text.matchAll(resticStatus))
       this.#progress = { bytes: bytesOf(done, doneUnit), total_bytes: bytesOf(total, totalUnit) };
+    const [, written] = /^wchar: (\d+)/.exec(text) ?? [];
+    if (written) this.#progress = { bytes: Number(written) };
+    // A repository with compression also has the stored size.
+    const [, added, unit] = /^Added to the repo.*[ (]([\d.]+) (\w*B)/.exec(text) ?? [];
+    if (added) this.#report({ added_bytes: bytesOf(added, unit) });
+    this.#countsOutput = false;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -1,4 +1,4 @@
-/** Runs tar, du, rsync or restic in a sandbox that contains only the files of one job. See README.md. */
+/** Runs tar, du, rsync, rclone or restic in a sandbox with only the files of one job. See README.md. */
 
 import { once } from 'node:events';
 import { release } from 'node:os';
@@ -47,6 +47,8 @@ export interface JobStreams {
   readonly output?: ((chunk: Buffer) => Promise<void>) | undefined;
   /** Receives each line of the error output. */
   readonly warn?: ((line: string) => void) | undefined;
+  /** Receives each line that the command writes to descriptor 5. */
+  readonly status?: ((line: string) => void) | undefined;
   readonly meter?: JobMeter | undefined;
   readonly signal: AbortSignal;
 }
@@ -79,7 +81,7 @@ const networkPaths = [
   'pki/tls/certs',
   'pki/ca-trust',
 ];
-const [optionsFd, seccompFd] = [3, 4];
+const [optionsFd, seccompFd, statusFd] = [3, 4, 5];
 const errorLengthMax = 600;
 const notFoundStatus = 127;
 
@@ -97,7 +99,7 @@ export async function runSandboxed(job: SandboxedCommand, streams: JobStreams): 
     env: { PATH: systemPath },
     // A new session has no terminal, and its process group includes a sandbox that is still starting.
     detached: true,
-    stdio: ['pipe', 'pipe', 'pipe', 'pipe', 'pipe'],
+    stdio: ['pipe', 'pipe', 'pipe', 'pipe', 'pipe', 'pipe'],
   });
   const closed = once(child, 'exit').catch(() => {
     throw missingProgram('bubblewrap');
@@ -117,7 +119,17 @@ export async function runSandboxed(job: SandboxedCommand, streams: JobStreams): 
     if (line === '' || job.tolerated?.lines.test(line) || errors.includes('BusyBox v')) return;
     errors = `${errors}${line}\n`.slice(-errorLengthMax);
   });
-  const errorsRead = once(lines, 'close');
+  const linesRead = [once(lines, 'close')];
+  const statusPipe = child.stdio.at(statusFd);
+  if (statusPipe instanceof Duplex)
+    linesRead.push(
+      once(
+        createInterface({ input: statusPipe.on('error', () => {}).end() }).on('line', (line) =>
+          streams.status?.(line),
+        ),
+        'close',
+      ),
+    );
   const kill = () => {
     const isRunning = child.exitCode === null && child.signalCode === null;
     if (child.pid !== undefined && isRunning) sendSignal(-child.pid, 'SIGKILL');
@@ -134,7 +146,7 @@ export async function runSandboxed(job: SandboxedCommand, streams: JobStreams): 
     streams.signal.throwIfAborted();
     // A stream without an encoding yields buffers.
     for await (const chunk of child.stdout as AsyncIterable<Buffer>) await streams.output?.(chunk);
-    await Promise.all([closed, errorsRead]);
+    await Promise.all([closed, ...linesRead]);
     const status = child.exitCode;
     const isSuccess = status === 0 || (status === job.tolerated?.status && errors === '');
     if (isSuccess && !job.endsBeforeInput) await fed;

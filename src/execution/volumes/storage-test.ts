@@ -17,6 +17,7 @@ export async function testStorage(): Promise<StorageTest[]> {
     'volume backups': [
       run(['tar', '-c', '--xattrs', '-C', '/tmp', '.']),
       run(['restic', 'version']),
+      run(['rclone', 'version']),
       rsync,
     ],
     replication: [rsync],

@@ -1,4 +1,5 @@
-/** Tests volume jobs with real tar and restic, and an S3 server. */
+/** Tests volume jobs with real tar and restic, and servers for S3, REST and SFTP. */
+
 import assert from 'node:assert/strict';
 import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
@@ -17,20 +18,17 @@ import { Directory } from '../../lib/linux/directory.ts';
 import { setXattr } from '../../lib/linux/special-files.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { MountStage } from '../mounts/mount-stage.ts';
+import { freePort } from '../network/free-port.ts';
 import { runSandboxed } from './job-sandbox.ts';
 import { JobOutputDecoder } from './model/job-output.ts';
-import type { VolumeJob } from './model/jobs.ts';
+import type { Repository, VolumeJob } from './model/jobs.ts';
 import { SandboxedVolumeJobs } from './volume-jobs.ts';
 import { VolumeDirectories } from './volumes.ts';
 
 const noRestic = spawnSync('restic', ['version']).error !== undefined && 'restic is not installed';
 
-const local = {
-  set: '1',
-  content: 'directory',
-  data: { id: 'c', names: ['data'], paths: [], live: ['data'] },
-} as const;
-const streamed = { set: '2', content: 'archive' } as const;
+const streamed = { action: 'backup', tags: [], at: Date.now(), host: 'muster' } as const;
+const local = { ...streamed, data: { id: 'c', names: ['data'], paths: [], live: ['data'] } };
 
 async function setUp(t: TestContext, hostNetwork: HostNetworkRule = 'permitted') {
   const root = await mkdtemp(join(tmpdir(), 'volumes-'));
@@ -78,27 +76,84 @@ test('an import needs an idle volume, and a cancelled one leaves the files uncha
   assert.equal(await content('data'), 'content');
 });
 
+/** Backs up the volume `data`, checks the repository, and restores the volume under another name. */
+async function assertRestorable(t: TestContext, repository: Repository) {
+  const { run, content } = await setUp(t);
+  await run({ action: 'prepare', repository });
+  await run({ ...local, repository });
+  await run({ action: 'check', repository });
+  const parts = { into: 'c', parts: ['data'], filter: 'include', patterns: ['data'] } as const;
+  await run({ action: 'fetch', repository, snapshot: 'latest', ...parts });
+  const volumes = [{ part: 'data', name: 'restored', aside: 'aside' }];
+  await run({ action: 'restore', id: 'c', phase: 'apply', volumes, targets: [] });
+  assert.equal(await content('restored'), 'content');
+  return (changes: Partial<Repository>) =>
+    run({ action: 'snapshots', repository: { ...repository, ...changes } });
+}
+
 test('a volume is backed up to S3 and restored', {
   skip: noRestic || garageSkipReason,
 }, async (t) => {
-  const { run, content } = await setUp(t);
   const garage = await startGarage();
   t.after(() => garage.stop());
-  const repository = {
+  const listWith = await assertRestorable(t, {
     kind: 's3',
     location: `${garage.endpoint}/files/restic`,
     password: 'pw',
     ...{ access_key_id: garage.accessKeyId, secret_access_key: garage.secretAccessKey },
     region: garage.region,
-  } as const;
-  await run({ action: 'backup', name: 'data', repository, ...local, host: 'muster' });
-  const dump = { action: 'dump', repository, snapshot: 'latest', content: 'directory' } as const;
-  await run({ action: 'unpack', id: 'c' }, await run(dump));
-  const volumes = [{ part: 'data', name: 'restored', aside: 'aside' }];
-  await run({ action: 'activate', id: 'c', phase: 'apply', volumes, targets: [] });
-  assert.equal(await content('restored'), 'content');
-  await assert.rejects(run({ ...dump, repository: { ...repository, password: 'other' } }), {
-    details: /wrong password/,
+  });
+  await assert.rejects(listWith({ password: 'other' }), { details: /wrong password/ });
+});
+
+/** Starts a server of rclone in a directory with the SSH keys `host` and `user`. */
+async function startServer(t: TestContext, ...args: readonly string[]) {
+  const cwd = await mkdtemp(join(tmpdir(), 'server-'));
+  for (const name of ['host', 'user'])
+    execFileSync('ssh-keygen', ['-qt', 'ed25519', '-N', '', '-f', name], { cwd });
+  const address = `127.31.0.1:${await freePort('127.31.0.1')}`;
+  const server = spawn('rclone', ['serve', ...args, '--config=none', `--addr=${address}`, '.'], {
+    cwd,
+  });
+  t.after(async () => {
+    server.kill('SIGKILL');
+    await once(server, 'exit');
+    await rm(cwd, { recursive: true });
+  });
+  let log = '';
+  server.stderr.on('data', (chunk) => (log += String(chunk)));
+  await until('the server listens', () => log.includes(address));
+  return { address, read: (name: string) => readFile(join(cwd, name), 'utf8') };
+}
+
+test('a REST server gets the login, and no error reveals it', { skip: noRestic }, async (t) => {
+  const { address } = await startServer(t, 'restic', '--user=ann', '--pass=a:%@/b');
+  const location = `http://${address}/backups`;
+  const listWith = await assertRestorable(t, {
+    kind: 'rest',
+    location,
+    password: 'pw',
+    login: 'ann:a:%@/b',
+  });
+  await assert.rejects(listWith({ login: 'ann:mistyped' }), { details: /^(?!.*mistyped).*401/s });
+});
+
+test('an SFTP server must have the pinned host key', { skip: noRestic }, async (t) => {
+  const { address, read } = await startServer(
+    t,
+    'sftp',
+    '--key=host',
+    '--authorized-keys=user.pub',
+  );
+  const listWith = await assertRestorable(t, {
+    kind: 'sftp',
+    location: `//ann@${address}/backups`,
+    password: 'pw',
+    login: await read('user'),
+    host_key: await read('host.pub'),
+  });
+  await assert.rejects(listWith({ host_key: await read('user.pub') }), {
+    details: /Host key verification failed/,
   });
 });
 
@@ -127,11 +182,8 @@ test('disappearing files and the lock of an interrupted run prevent neither a ba
 }, async (t) => {
   const { run, jobs, volumes } = await setUp(t);
   const repository = { kind: 'managed', location: 'data', password: 'pw' } as const;
-  const common = { name: 'data', repository, host: 'muster' };
-  const interrupted = await jobs.run(
-    { action: 'backup', ...common, ...streamed },
-    new PassThrough(),
-  );
+  await run({ action: 'prepare', repository });
+  const interrupted = await jobs.run({ repository, ...streamed }, new PassThrough());
   const locks = join(volumes.path, '.backups/data/locks');
   await until('the repository is locked', async () =>
     (await readdir(locks)).some(({ length }) => length === 64),
@@ -141,7 +193,8 @@ test('disappearing files and the lock of an interrupted run prevent neither a ba
     cwd: volumes.filesOf('data'),
   });
   try {
-    await run({ action: 'backup', ...common, ...local });
+    await run({ action: 'prepare', repository });
+    await run({ repository, ...local });
   } finally {
     await Promise.all([once(churn, 'exit'), writeFile(join(volumes.filesOf('data'), 'stop'), '')]);
   }
@@ -161,18 +214,20 @@ test('in a bucket, only the node of an interrupted backup removes its lock', {
     ...{ access_key_id: garage.accessKeyId, secret_access_key: garage.secretAccessKey },
     region: garage.region,
   } as const;
-  const common = { name: 'data', repository, host: 'muster' };
+  await node.run({ action: 'prepare', repository });
   const input = new PassThrough();
-  const interrupted = await node.jobs.run({ action: 'backup', ...common, ...streamed }, input);
+  const interrupted = await node.jobs.run({ repository, ...streamed }, input);
   // restic has its lock once it reads the input.
   for (let count = 0; count < 8; count++)
     if (!input.write(Buffer.alloc(1 << 20))) await once(input, 'drain');
   interrupted.destroy();
-  await other.run({ action: 'backup', ...common, ...local });
+  await other.run({ action: 'prepare', repository });
+  await other.run({ repository, ...local });
   await assert.rejects(other.run({ action: 'forget', repository, snapshots: ['latest'] }), {
     details: /locked/,
   });
-  await node.run({ action: 'backup', ...common, ...local });
+  await node.run({ action: 'prepare', repository });
+  await node.run({ repository, ...local });
   await node.run({ action: 'forget', repository, snapshots: ['latest'] });
 });
 

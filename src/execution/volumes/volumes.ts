@@ -9,12 +9,13 @@ import { ContainerLayers } from '../exec-driver/container-layers.ts';
 import { MountStage } from '../mounts/mount-stage.ts';
 import { PathClaims } from '../mounts/path-claims.ts';
 import { CacheClaims } from './cache-claims.ts';
+import { openWorkspace, removeWorkspace, workspaceExists } from './private-workspace.ts';
 
 /**
  * The directory of all volumes. It is inside the attempts directory, so that runners can access it.
  */
 const volumesDirectory = 'volumes';
-const filesDirectory = 'files';
+export const filesDirectory = 'files';
 /**
  * Temporary name of the files directory during a chown, so that an interrupted chown is detected
  * and repeated.
@@ -29,12 +30,15 @@ const replacedDirectory = 'files.old';
  * mode, including setuid root, regardless of the owner of its top directory.
  */
 const containerMark = 'used-by-container';
+/** Has the path of the directory with the `files` of a volume that a restore set aside on another disk. */
+const locationFile = 'location';
+const pathBytesMax = 4096;
 
 /**
  * Caches are stored as volumes with this name prefix. Users cannot give a volume such a name, so a
  * cache is reachable only through `CacheClaims`.
  */
-const cachePrefix = '_';
+export const cachePrefix = '_';
 const dayMs = 24 * 3_600_000;
 
 export function isCache(name: string): boolean {
@@ -125,6 +129,14 @@ export class VolumeDirectories {
   assertExist(names: readonly string[] = []): void {
     for (const name of names) {
       if (this.exists(name)) continue;
+      if (Directory.exists(join(this.path, name, locationFile)))
+        throw new MusterError(
+          'CONFLICT',
+          `the volume ${name} is on the disk where it was set aside`,
+          {
+            details: `read it with muster volumes export ${name}, or undo its restore`,
+          },
+        );
       const path = this.filesOf(name);
       // Put the advice in `details`, because the task's status does not show a suggestion.
       throw new MusterError('NOT_FOUND', `the volume ${name} is missing on its node`, {
@@ -355,6 +367,39 @@ export class VolumeDirectories {
     await volume.syncFileSystem();
   }
 
+  /** Creates the directory of a volume, but not its files. They will be in `location`, if that is set. */
+  async reserve(name: string, location: string | undefined): Promise<void> {
+    using volume = await Directory.create(join(this.path, name), 0o700);
+    if (location === undefined || (await this.#locationOf(name)) === location) return;
+    await volume.replaceFile(locationFile, location, 0o600);
+    await volume.sync(locationFile);
+  }
+
+  async #locationOf(name: string): Promise<string | undefined> {
+    using volume = Directory.find(join(this.path, name));
+    return (await volume?.read(locationFile, pathBytesMax))?.bytes.toString() || undefined;
+  }
+
+  /** Opens the files of a volume that was set aside on another disk. Undefined for any other volume. */
+  async findElsewhere(name: string): Promise<Directory | undefined> {
+    const location = this.exists(name) ? undefined : await this.#locationOf(name);
+    using parent = workspaceExists(location) ? await openWorkspace(location) : undefined;
+    return parent?.stat(filesDirectory) && parent.openDirectory(filesDirectory);
+  }
+
+  /** Opens the parent of an idle volume's files, for a job that may add files of any owner. */
+  async openIdle(name: string): Promise<Directory> {
+    this.assertIdle(name);
+    const location = this.exists(name) ? undefined : await this.#locationOf(name);
+    if (location) return await openWorkspace(location);
+    using volume = Directory.open(join(this.path, name));
+    await volume.chmod('', 0o700);
+    await undoHalfReplacement(volume);
+    if (volume.stat(chownTempDirectory)) await volume.rename(chownTempDirectory, filesDirectory);
+    if (process.getuid?.() === 0) await volume.writeFile(containerMark, '', 0o600);
+    return volume.openDirectory('');
+  }
+
   /** Renames an idle volume, unless that has been done. Rejects with NOT_FOUND if neither name exists. */
   async rename(name: string, to: string): Promise<void> {
     using _ = await this.lock([name, to]);
@@ -366,10 +411,10 @@ export class VolumeDirectories {
   }
 
   /** Creates a directory for restic next to the volumes, and returns its path. */
-  async openRepository(path: string): Promise<string> {
+  async openForRestic(path: string, uid: number = serviceUids.files): Promise<string> {
     using volumes = await Directory.create(this.path, 0o711);
     await volumes.makeDirectory(path, 0o700);
-    if (process.getuid?.() === 0) await volumes.chown(path, serviceUids.files, serviceUids.files);
+    if (process.getuid?.() === 0) await volumes.chown(path, uid, uid);
     return join(this.path, path);
   }
 
@@ -380,6 +425,7 @@ export class VolumeDirectories {
     using _ = await this.lock([name]);
     this.assertIdle(name);
     using volumes = Directory.find(this.path);
+    await removeWorkspace(await this.#locationOf(name));
     await volumes?.removeTreeSafely(name);
   }
 

@@ -9,7 +9,16 @@ import { makeImage } from '../../support/images.ts';
 import type { MusterNode } from '../support/muster-node.ts';
 import { type TestBed, useTestBed } from '../support/test-bed.ts';
 
-const missing = missingPackages(['acl', 'attr', 'busybox', 'python3', 'restic', 'rsync', 'runc']);
+const missing = missingPackages([
+  'acl',
+  'attr',
+  'busybox',
+  'python3',
+  'rclone',
+  'restic',
+  'rsync',
+  'runc',
+]);
 const skip = missing.length > 0 && `not installed: ${missing.join(', ')}`;
 const script = readFileSync(join(import.meta.dirname, '../../support/file-tree.sh'), 'utf8');
 

@@ -109,7 +109,10 @@ describe('volume transfers and backups', () => {
 
     // An unmounted disk leaves no directory, or an empty one.
     await rename(repository, `${repository}.away`);
-    assert.match(await failure('backup', 'data', '--keep', '5'), /no repository.*mount its disk/s);
+    assert.match(
+      await failure('backup', 'data', '--keep-last', '5'),
+      /no repository.*mount its disk/s,
+    );
     await mkdir(repository);
     assert.match(await failure('backup', 'data'), /no repository.*mount its disk/s);
     await rmdir(repository);
@@ -211,7 +214,8 @@ describe('volume transfers and backups', () => {
     skip,
   }, async () => {
     const command = 'test ! -e /v/broken && echo dump >>/v/log';
-    const settings = ['--to', 'nas', '--pre-command', command, '--stop', '--keep', '1'];
+    const settings = ['--to', 'nas', '--pre-command', command, '--stop', '--keep-last', '1'];
+    settings.push('--keep-daily=0', '--keep-weekly=0', '--keep-monthly=0');
     await volumes('backup', 'live', ...settings, '--schedule', '* * * * *');
     await untilReady();
     const files = filesOf((await show('live'))?.node === 'nas' ? nas : controller, 'live');
@@ -383,6 +387,84 @@ describe('a disk that is 80% full', { skip }, () => {
     await node.machine.expect('rm', ballast);
     await node.expect('restore', 'db', '--into', 'check');
     assert.equal((await stat(join(filesOf(node, 'check'), 'big'))).size, 64 << 20);
+  });
+
+  test('a project on a full data disk is restored there: one file, with an undo, and in place', async () => {
+    const disk = await node.machine.addDisk('data', '512M');
+    const [cwd, library] = [join(disk, 'album'), join(disk, 'library')];
+    shell(
+      `mkdir -p album/db album/photos/cache library; head -c 30M /dev/urandom >album/photos/film
+      echo then | tee album/db/table album/photos/cat library/book; chown -R 1234 album library`,
+      disk,
+    );
+    const volumes = ['./db:/db', './photos:/photos', `${library}:/library`];
+    await writeFile(
+      join(cwd, 'compose.yaml'),
+      JSON.stringify({ services: { web: { command: ['sleep', '1000'], volumes } } }),
+    );
+    const { bavail, bsize } = await statfs(disk);
+    shell(`fallocate -l ${bavail * bsize - ((256 + 15) << 20)} ballast`, disk);
+    async function muster(line: string, isSuccess = true): Promise<string> {
+      const { exitCode, stderr } = await node.muster(line.split(' '), { cwd });
+      assert.equal(exitCode === 0, isSuccess, stderr);
+      return stderr;
+    }
+    await muster(`deploy --yes --allow=write:${library}`);
+    assert.match(
+      await muster('backup album --to pi --exclude ./photos/cache', false),
+      /--live \S+photos to/,
+    );
+    await muster('backup album --live ./photos');
+    const files = 'db/table photos/cat photos/cache/a ../library/book';
+    const state = () => shell(`echo $(cat ${files})`, cwd).trim();
+    shell(`echo now | tee ${files}`, cwd);
+
+    await muster('restore album --path ./photos/cat');
+    assert.equal(state(), 'now then now now');
+    await muster('restore album --skip-live');
+    assert.equal(state(), 'then then now now');
+    await muster('restore album --undo');
+    assert.equal(state(), 'now then now now');
+    assert.match(await muster('restore album --yes', false), /overwrite \S+photos.*--in-place/s);
+    shell('echo now >photos/cat', cwd);
+    await muster(`restore album --yes --in-place --include ${library}`);
+    assert.equal(state(), 'then then now then');
+    assert.match(await node.expect('df', '--verbose'), /repository .* album-/);
+  });
+
+  test('a staged and a stopped backup have a second write to a mapped page', async () => {
+    const program = `import mmap, os, time
+file = os.open('/v/map', os.O_CREAT | os.O_RDWR)
+os.ftruncate(file, 1)
+page = mmap.mmap(file, 1)
+while not time.sleep(0.1): page[0] = ord(max(name for name in ['0', *os.listdir('/v')] if len(name) == 1))`;
+    await node.expect(
+      'deploy',
+      'mapped',
+      '--volume',
+      'mapped:/v',
+      '--',
+      '/usr/bin/python3',
+      '-c',
+      program,
+    );
+    const read = (name: string) => readFile(join(filesOf(node, name), 'map'), 'utf8');
+    const steps = { 1: [], 2: [], 3: ['--live=mapped'], 4: ['--no-live', '--stop'] };
+    for (const [value, flags] of Object.entries(steps)) {
+      await writeFile(join(filesOf(node, 'mapped'), value), '');
+      await until('the page is written', async () => (await read('mapped')) === value);
+      await node.expect('backup', 'mapped', '--to=pi', '--max-pause=60s', ...flags);
+      if (Number(value) % 2 === 1) continue;
+      await node.expect('restore', 'mapped', '--into', `page-${value}`);
+      assert.equal(await read(`page-${value}`), value);
+    }
+  });
+
+  test('the state of the cluster is backed up to an empty mount point', async () => {
+    const stick = join(usb, 'stick');
+    await node.machine.expect('mount', '--mkdir', '-t', 'tmpfs', 'stick', stick);
+    await node.expect('admin', 'backup', stick);
+    assert.equal(await node.machine.expect('stat', '-c%a', join(stick, 'store.sqlite')), '600\n');
   });
 
   test('a command that loses the controller waits for the outcome', async () => {

@@ -311,6 +311,7 @@ export function approvalsOf(
     );
     hosts[id] = {
       directory: boundDirectory(input, id),
+      base: host.facts.get(claimedDirectory(input))?.real ?? claimedDirectory(input),
       paths: merged(stored?.paths, paths),
       links: merged(stored?.links, Object.fromEntries(links)),
       unlocked: union(

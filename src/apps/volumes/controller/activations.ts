@@ -2,12 +2,19 @@
  * Has nodes put copies into use. An activation is stored in the commit that gives the data its new location,
  * and is repeated until it succeeds, also by another leader. No service starts with half of its data.
  */
+
 import { errorText, MusterError } from '../../../lib/errors.ts';
 import { printable } from '../../../lib/printable.ts';
 import { type Repeater, repeat } from '../../../lib/repeat.ts';
-import type { Activation, VolumeRecord } from '../controller.ts';
+import { type Step } from '../../../platform/store/controller/collection.ts';
+import { type Activation, consumedBy, type VolumeRecord } from '../controller.ts';
 import type { ApplicationDeps } from './applications.ts';
-import type { Tracker, Warnings } from './operations.ts';
+import { type Tracker, untracked, type Warnings } from './operations.ts';
+import { type Repositories } from './repositories.ts';
+
+interface Deps extends ApplicationDeps {
+  readonly repositories: Repositories;
+}
 
 const [retryMs, unusedRetryMs] = [5000, 3_600_000];
 /** After a start of the controller, a node may need this long to reconnect. */
@@ -15,12 +22,12 @@ const reconnectMsMax = 120_000;
 const pollMs = 100;
 
 export class Activations {
-  readonly #deps: ApplicationDeps;
+  readonly #deps: Deps;
   readonly #running = new Map<string, Promise<Warnings>>();
   readonly #errors = new WeakMap<Activation, string>();
   #loop: Repeater | undefined;
 
-  constructor(deps: ApplicationDeps) {
+  constructor(deps: Deps) {
     this.#deps = deps;
   }
 
@@ -54,21 +61,28 @@ export class Activations {
     return this.#errors.has(activation) && !this.#running.has(activation.id);
   }
 
-  /** Runs a phase of the job `activate`, and returns its output. */
+  /** Runs a phase of the job `activate` or `restore`, returns its output, and appends to `warnings`. */
   run(
-    { id, nodeId, volumes, targets, accounts }: Activation,
-    phase: 'check' | 'prepare' | 'apply',
+    { id, nodeId, volumes, targets, accounts, restore }: Activation,
+    phase: 'locate' | 'check' | 'prepare' | 'clear' | 'apply',
     signal: AbortSignal,
+    warnings?: string[],
   ): Promise<string> {
-    const job = { action: 'activate', id, phase, volumes, targets } as const;
-    return this.#deps.jobs.read({ nodeId, accounts, job }, signal);
+    const kind =
+      restore || phase === 'locate' || phase === 'clear'
+        ? ({ action: 'restore', phase } as const)
+        : ({ action: 'activate', phase } as const);
+    return this.#deps.jobs.read(
+      { nodeId, accounts, job: { ...kind, id, volumes, targets } },
+      signal,
+      warnings,
+    );
   }
 
   /** Applies a stored activation, and names the files that were set aside. */
-  async apply(activation: Activation, { begin }: Tracker): Promise<Warnings> {
-    begin('putting the data in place');
+  async apply(activation: Activation, tracker: Tracker): Promise<Warnings> {
     try {
-      return await this.#once(activation);
+      return await this.#once(activation, tracker);
     } catch (error) {
       this.#loop?.wake();
       throw new MusterError(
@@ -94,30 +108,60 @@ export class Activations {
     }
   }
 
-  #once(activation: Activation): Promise<Warnings> {
+  #once(activation: Activation, tracker = untracked(this.#deps.stopping)): Promise<Warnings> {
     const { id } = activation;
     const running =
-      this.#running.get(id) ?? this.#apply(activation).finally(() => this.#running.delete(id));
+      this.#running.get(id) ??
+      this.#apply(activation, tracker).finally(() => this.#running.delete(id));
     this.#running.set(id, running);
     running.catch((error: unknown) => this.#errors.set(activation, printable(errorText(error))));
     return running;
   }
 
-  async #apply(activation: Activation): Promise<Warnings> {
-    const { volumes, services, queue, staleCopies, nodeDirectory, stopping } = this.#deps;
+  async #apply(activation: Activation, tracker: Tracker): Promise<Warnings> {
+    const { volumes, services, queue, staleCopies, nodeDirectory, repositories, stopping } =
+      this.#deps;
     const isMember = nodeDirectory
       .list()
-      .some(({ id, state }) => id === activation.nodeId && state !== 'removed');
-    const names = isMember ? (await this.run(activation, 'apply', stopping)).split('\n') : [];
+      .some((it) => it.id === activation.nodeId && it.state !== 'removed');
+    const { id, nodeId, restore } = activation;
+    const warnings: string[] = [];
+    if (isMember && restore?.inPlace) {
+      tracker.begin('deleting the present data');
+      await this.run(activation, 'clear', stopping);
+      for (const fetch of restore.inPlace.fetches)
+        warnings.push(...(await repositories.fetch(restore.inPlace.place, fetch, id, tracker)));
+    }
+    tracker.begin('putting the data in place');
+    const names = isMember
+      ? (await this.run(activation, 'apply', stopping, restore && warnings)).split('\n')
+      : [];
     const kept = activation.asides.filter(({ name }) => names.includes(name));
     await volumes.commit([
       volumes.activations.delete(activation.id),
       ...kept.flatMap((volume) => volumes.stepsToPlace(volume, false)),
+      ...consumedBy(activation).flatMap((name) => volumes.stepsToDiscard({ name, nodeId })),
+      ...this.#stepsToAllowUndo(activation, names),
     ]);
     services.replan();
     queue.volumesChanged();
     staleCopies.wake();
-    return kept.map(asideText);
+    return [...warnings, ...kept.map(asideText)];
+  }
+
+  /** Also drops the records whose volumes have all been removed. */
+  #stepsToAllowUndo({ name, restore }: Activation, asides: readonly string[]): readonly Step[] {
+    const { volumes } = this.#deps;
+    if (restore === undefined) return [];
+    const { undo } = restore;
+    const parts = undo?.parts.filter(({ aside }) => asides.includes(aside)) ?? [];
+    const ended = volumes.undos
+      .all()
+      .filter(([key, it]) => key === name || !it.parts.some(({ aside }) => volumes.find(aside)));
+    return [
+      ...ended.map(([key]) => volumes.undos.delete(key)),
+      ...(undo && parts.length > 0 ? [volumes.undos.put(name, { ...undo, parts })] : []),
+    ];
   }
 }
 

@@ -29,7 +29,7 @@ export function requireCurrentRights(
       details: 'an account that may do so must name the repository again, with --password-secret',
     });
   if (role !== 'admin' && role !== 'submitter') throw refusal('use backups');
-  if (nodeId === undefined && !access.may(author, 'backup.useS3'))
+  if (nodeId === undefined && !access.may(author, 'backup.useServer'))
     throw refusal(`use the host network to reach ${location}`);
   if (isApproved && !access.may(author, 'workload.usePrivileges')) throw refusal(`use ${location}`);
   for (const { name } of secretsOf(repository)) {

@@ -1,11 +1,11 @@
-/** Tests backups through the CLI, with a real controller and a scripted node. */
+/** Tests backups, restores and moves through the CLI, with a real controller and a scripted node. */
 
 import assert from 'node:assert/strict';
 import { afterEach, test } from 'node:test';
 import { until } from '../../../../tests/support/until.ts';
 import { runCliToCompletion } from '../../../cli/testing.ts';
 import { startCluster } from '../../../daemon/testing/setup.ts';
-import { encodeFrame } from '../../../execution/volumes/model/jobs.ts';
+import { encodeFrame, type VolumeJob } from '../../../execution/volumes/model/jobs.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { setsOf } from '../model/backup-format.ts';
 import { storageNode } from '../testing.ts';
@@ -20,6 +20,7 @@ const { backups, operations } = cluster.modules.volumeTransfers;
 const key = await cluster.key('admin');
 afterEach(() => {
   node.intercept = () => undefined;
+  node.facts.clear();
 });
 
 const post = (path: string, json: object = {}) =>
@@ -39,6 +40,7 @@ async function deploy(name: string): Promise<void> {
   await until('the volume exists', () => cluster.modules.volumes.volumes.findUsed(`${name}-data`));
 }
 
+const noPeriods = '--keep-daily 0 --keep-weekly 0 --keep-monthly 0';
 const snapshotsIn = (location: string) =>
   setsOf(node.repositories.get(location) ?? []).map(({ id }) => id);
 const recordsOf = (name: string) => backups.all.filter((it) => it.name === name);
@@ -53,11 +55,11 @@ function failBackupsTo(location: string): void {
 test('a flag changes only its own setting, however the repository is spelled', async () => {
   await deploy('flags');
   await muster(
-    'backup flags --to /flags --keep 365 --schedule @yearly --time-zone Asia/Tokyo --pre-command dump --live /data',
+    'backup flags --to /flags --keep-last 365 --schedule @yearly --time-zone Asia/Tokyo --pre-command dump --live /data',
   );
   const settings = () =>
     recordsOf('flags').map((it) => [
-      it.retention.last,
+      it.retention.keep_last,
       it.schedule,
       it.preCommand?.command,
       it.live,
@@ -77,7 +79,7 @@ test('each repository has its own schedule, state and snapshots', async () => {
   await muster('backup two --to /local --schedule @monthly');
   await muster('backup two --to /remote --schedule @yearly');
   await muster('backup two --to /usb');
-  assert.match(await muster('backup two --keep 50', 2), /one of: nas:.local, nas:.remote/);
+  assert.match(await muster('backup two --keep-last 50', 2), /one of: nas:.local, nas:.remote/);
   failBackupsTo('/local');
   assert.match(await muster('backup two', 1), /nas:.local: the disk has failed/);
   assert.deepEqual(
@@ -94,21 +96,21 @@ test('each repository has its own schedule, state and snapshots', async () => {
 
 test('a shorter retention deletes nothing until it is confirmed, also after --off', async () => {
   await deploy('old');
-  for (let count = 0; count < 4; count++) await muster('backup old --to /old');
-  assert.match(await muster('backup old --keep 3', 2), /delete 2 of the 4 snapshots.*--yes/s);
+  for (let count = 0; count < 4; count++) await muster(`backup old --to /old ${noPeriods}`);
+  assert.match(await muster('backup old --keep-last 3', 2), /delete 2 of the 4 snapshots.*--yes/s);
   assert.match(
-    (await post('volumes/old/backup-settings', { to: '/old', keep: 3 })).text,
+    (await post('volumes/old/backup-settings', { to: '/old', keep_last: 3 })).text,
     /unconfirmed_loss/,
   );
-  assert.equal(recordsOf('old')[0]?.retention.last, 30);
-  await muster('backup old --keep 3 --yes');
+  assert.equal(recordsOf('old')[0]?.retention.keep_last, 7);
+  await muster('backup old --keep-last 3 --yes');
   assert.equal(snapshotsIn('/old').length, 3);
 
   await muster('backup old --off');
-  await muster('backup old --to /old --keep 1');
+  await muster(`backup old --to /old --keep-last 1 ${noPeriods}`);
   assert.match(await muster('backup -o json'), /3 snapshots exceed the retention/);
   assert.equal(snapshotsIn('/old').length, 4);
-  await muster('backup old --keep 1 --yes');
+  await muster('backup old --keep-last 1 --yes');
   assert.equal(snapshotsIn('/old').length, 1);
 
   const foreign = node.repositories.get('/old')?.map((it) => ({ ...it, hostname: 'other' }));
@@ -230,7 +232,15 @@ async function backedUpProject(name: string) {
   await outcomeOf(deployProject(name, 1));
   const service = () => cluster.services.find(`${name}-db`);
   await until('the first version works', () => service()?.isProven);
-  await outcomeOf(post(`volumes/${name}/backup-settings`, { to: `/${name}`, keep: 1 }));
+  await outcomeOf(
+    post(`volumes/${name}/backup-settings`, {
+      to: `/${name}`,
+      keep_last: 1,
+      keep_daily: 0,
+      keep_weekly: 0,
+      keep_monthly: 0,
+    }),
+  );
   return service;
 }
 
@@ -324,4 +334,194 @@ test('one request removes a project, and its volumes only on request', async () 
       [undefined, withData],
     );
   }
+});
+
+const lastJob = <Action extends VolumeJob['action']>(action: Action) =>
+  node.jobs.findLast((it): it is Extract<VolumeJob, { action: Action }> => it.action === action) ??
+  assert.fail(action);
+const lastSave = () =>
+  node.jobs.filter((it) => it.action === 'backup').findLast(({ data }) => data) ?? assert.fail();
+
+function failAt(action: VolumeJob['action']): void {
+  node.intercept = (job) => {
+    if (job.action === action) throw new MusterError('CONFLICT', 'a pack is missing');
+  };
+}
+
+test('a part that outgrows its stage fails until the user chooses, and is read again once it is not live', async () => {
+  await deploy('big');
+  await muster('backup big --to /big');
+  node.facts.set('big-data', { bytes: 2 ** 30 });
+  assert.match(await muster('backup big', 1), /--stop.*safe for a database.*--live big-data/s);
+  assert.deepEqual(recordsOf('big')[0]?.oversized, ['big-data']);
+  const hasParent: boolean[] = [];
+  for (const flags of [' --live big-data', '', ' --no-live --stop', '']) {
+    await muster(`backup big${flags}`);
+    hasParent.push(lastSave().parent !== undefined);
+  }
+  assert.deepEqual(hasParent, [true, true, false, true]);
+});
+
+test('neither a forged snapshot nor one that fails its check displaces another', async () => {
+  await deploy('safe');
+  await muster(`backup safe --to /safe --keep-last 2 ${noPeriods}`);
+  assert.equal(lastJob('check').subset, '1/12');
+  const [[first = ''], real = []] = [snapshotsIn('/safe'), node.repositories.get('/safe')];
+  const forged = ['a', 'b'].flatMap((digit) =>
+    real.map((it, at) => ({
+      ...it,
+      id: digit.repeat(63) + at,
+      tags: ['muster=safe', `set=${digit.repeat(8)}`],
+    })),
+  );
+  node.repositories.set('/safe', [...real, ...forged]);
+  failAt('check');
+  assert.match(await muster('backup safe', 1), /failed its check/);
+  node.intercept = () => undefined;
+  await muster('backup safe');
+  assert.ok(snapshotsIn('/safe').includes(first));
+  assert.equal(lastJob('check').subset, undefined);
+
+  failBackupsTo('/safe');
+  await muster('backup safe --keep-last 1 --yes', 1);
+  assert.equal(snapshotsIn('/safe').length, 1, 'a full repository is pruned first');
+});
+
+test('an SFTP server needs a host key, and gets the secret of the caller', async () => {
+  await deploy('far');
+  await post('secrets', { name: 'KEY', value: 'private' });
+  const settings = { to: 'sftp:ann@example.org:far', login_secret: 'KEY' };
+  assert.match((await post('volumes/far/backup-settings', settings)).text, /--host-key/);
+  await post('volumes/far/backup-settings', { ...settings, host_key: 'ssh-ed25519 AAAA' });
+  await muster('backup far --keep-yearly 3');
+  const { login, host_key } = lastSave().repository;
+  assert.deepEqual([login, host_key], ['private', 'ssh-ed25519 AAAA']);
+  await muster('secrets remove KEY', 1);
+});
+
+test('the repository of a node is listed, and removed only without settings and with consent', async () => {
+  await muster('backup far --to nas');
+  assert.match(await muster('snapshots --from nas'), / far /);
+  const [id] = /far-\w+@nas/.exec(await muster('volumes repositories')) ?? [];
+  const colleague = { key: await cluster.key('submitter') };
+  assert.equal(
+    (await client.call('DELETE', `/api/v1/volume-repositories/${id}`, colleague)).status,
+    404,
+  );
+  assert.match(await muster(`volumes repositories --remove ${id} --yes`, 1), /--off --to nas/);
+  await muster('backup far --off');
+  await muster(`volumes repositories --remove ${id}`, 2);
+  await muster(`volumes repositories --remove ${id} --yes`);
+  assert.doesNotMatch(await muster('volumes repositories'), /far-/);
+});
+
+test('the undo of an update keeps live data, and the undo of that restore returns to the update', async () => {
+  const service = await backedUpProject('pics');
+  await muster('backup pics --live /data/photos --exclude *.tmp');
+  const { undo } = (await outcomeOf(deployProject('pics', 2))) ?? {};
+  assert.match(
+    await muster(undo?.replace('muster ', '') ?? ''),
+    /keep +pics_data.photos .*stays migrated.*restore pics --undo/s,
+  );
+  const [{ kept, aside } = assert.fail()] = lastJob('restore').volumes;
+  assert.deepEqual(
+    [kept, lastJob('fetch').patterns],
+    [['**/*.tmp', 'photos'], ['pics_data/photos']],
+  );
+  assert.equal(service()?.spec.image, 'db:1');
+
+  const colleague = { key: await cluster.key('submitter'), json: { undo: true } };
+  assert.equal((await client.call('POST', '/api/v1/volumes/pics/restore', colleague)).status, 403);
+  await muster('restore pics --undo');
+  assert.partialDeepStrictEqual(lastJob('restore').volumes, [{ from: aside, kept }]);
+  assert.deepEqual(
+    [service()?.spec.image, cluster.modules.volumes.volumes.find(aside)],
+    ['db:2', undefined],
+  );
+  assert.deepEqual(await node.worker.respond('volume_deleted', {}), { name: aside });
+
+  await muster('restore pics --path /data/photos/a[1].jpg');
+  assert.deepEqual(lastJob('fetch').patterns, ['pics_data/photos/a\\[1].jpg']);
+  assert.deepEqual(
+    [lastJob('restore').volumes[0]?.subpaths, service()?.spec.image],
+    [['photos/a[1].jpg'], 'db:2'],
+  );
+  assert.match(
+    (await post('volumes/pics/restore', { paths: ['data/missing'] })).text,
+    /does not have pics_data.missing/,
+  );
+});
+
+test('a restore in place is confirmed, verified and committed before it deletes anything', async () => {
+  await deploy('full');
+  await muster('backup full --to /full');
+  await muster('restore full');
+  node.facts.set('full-data', { free_bytes: 10, bytes: 10 });
+  assert.match((await post('volumes/full/restore')).text, /needs 1 KiB/);
+  node.facts.set('full-data', { free_bytes: 10 });
+  assert.match((await post('volumes/full/restore', { confirm_losses: true })).text, /--in-place/);
+  assert.match(await muster('restore full --in-place', 2), /no undo exists/);
+  failAt('verify');
+  await muster('restore full --in-place --yes', 1);
+  assert.equal(lastJob('restore').phase, 'locate');
+  const committed: string[] = [];
+  node.intercept = (job) =>
+    operations.show('full').is_committed &&
+    ['restore', 'fetch'].includes(job.action) &&
+    committed.push('phase' in job ? job.phase : job.action);
+  await muster('restore full --in-place --yes');
+  assert.deepEqual(committed, ['clear', 'fetch', 'apply']);
+  assert.match(
+    (await post('volumes/full/restore', { undo: true })).text,
+    /no restore that can be undone/,
+  );
+});
+
+test('a cancelled restore or move changes nothing, and a move checks for space first', async () => {
+  await deploy('stay');
+  await muster('backup stay --to /stay');
+  const other = await storageNode(cluster, 'other');
+  const { volumes } = cluster.modules.volumes;
+  const before = volumes.find('stay-data');
+  for (const [line, target] of [
+    ['restore stay', node],
+    ['volumes move stay other --stop', other],
+  ] as const) {
+    const stalled = Promise.withResolvers<string>();
+    target.intercept = (job) =>
+      'phase' in job && job.phase === 'prepare' && new Promise(() => stalled.resolve(job.id));
+    const waiting = muster(line, 1);
+    const id = await stalled.promise;
+    assert.ok(volumes.isHeld('stay'));
+    await muster('volumes cancel stay');
+    assert.match(await waiting, /was cancelled/);
+    await muster('wait stay');
+    await until('the copy is deleted', () =>
+      target.jobs.some((it) => it.action === 'discard' && it.id === id),
+    );
+    assert.deepEqual(volumes.find('stay-data'), before);
+  }
+  node.facts.set('stay-data', { bytes: 2 ** 31 });
+  assert.match(await muster('volumes move stay other --stop', 1), /other has no disk space/);
+  assert.match((await post('volumes/stay/replication', { to: 'other' })).text, /needs 2 GiB/);
+});
+
+test('data on a lent node needs a repository and a password of its own', async () => {
+  const laptop = await storageNode(cluster, 'laptop');
+  await muster('deploy lent --detach --on laptop --cpus 0.1 --volume lent-data:/data -- db');
+  const { nodeId } = await until('it has data', () =>
+    cluster.modules.volumes.volumes.findUsed('lent-data'),
+  );
+  await cluster.enrolment.markLent(nodeId);
+  await post('secrets', { name: 'LENT', value: 'own' });
+  const refusal = /the owner of a lent node could read/;
+  assert.match(await muster('backup lent --to nas', 1), refusal);
+  assert.match(await muster('backup lent --to nas:/stay --password-secret LENT', 1), refusal);
+  assert.match(await muster('restore stay --on laptop', 1), refusal);
+  await muster('backup lent --to nas --password-secret LENT');
+  assert.match(await muster('backup stay --to nas --password-secret LENT', 1), refusal);
+  const opened = laptop.jobs.flatMap((it) =>
+    'repository' in it ? `${it.action} ${it.repository.kind}` : [],
+  );
+  assert.deepEqual(opened, ['backup peer']);
 });

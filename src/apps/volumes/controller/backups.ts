@@ -1,12 +1,10 @@
-/** Backs up projects, services and volumes with restic, on request and on their schedules. */
+/** Stores the backup settings of projects, services and volumes, and starts their backups when they are due. */
 
 import { randomUUID } from 'node:crypto';
-import type { Identities } from '../../../cluster/accounts/controller/identities.ts';
 import { nextRun } from '../../../core/tasks/schedules/model.ts';
 import { unconfirmedLoss } from '../../../domain/changes/losses.ts';
 import { isInside } from '../../../domain/nodes/shares.ts';
-import { blobsOf } from '../../../domain/tasks/storage-spec.ts';
-import { partNamesOf } from '../../../execution/volumes/model/jobs.ts';
+import type { SnapshotOccasion } from '../../../execution/volumes/model/jobs.ts';
 import { shellWords } from '../../../lib/command-text.ts';
 import { errorText, MusterError, reworded, toMusterError } from '../../../lib/errors.ts';
 import { type Owned, ownedByCluster } from '../../../lib/principals.ts';
@@ -19,63 +17,50 @@ import {
   Collection,
   commitWith,
 } from '../../../platform/store/controller/collection.ts';
-import type { Store } from '../../../platform/store/ports.ts';
-import type { Secrets } from '../../secrets/controller.ts';
 import { serviceLimits } from '../../services/limits.ts';
 import type { BackupRequest, BackupSettings, DataBackupView } from '../api.ts';
 import {
   type Anchor,
   type Application,
-  checkSelection,
-  mountPointsOf,
   ownDataOf,
   ownerKey,
   selectParts,
-  uncopiedStorageOf,
-  without,
 } from '../model/application.ts';
 import {
+  type BackupPlace,
   type BackupRecord,
   backupStatus,
   dueAt,
+  isMissingRepository,
   isWrongPassword,
   keyOf,
+  LastingFailure,
   optionsOf,
+  type RepositoryRef,
   regularOf,
   secretsOf,
 } from '../model/backup.ts';
-import { type Manifest, setsOf } from '../model/backup-format.ts';
-import { expiredSets, isShorter, planPruning, snapshotsOf } from '../model/retention.ts';
-import { requireCurrentRights } from './backup-rights.ts';
-import type { Definitions } from './definitions.ts';
-import type { MoveDeps } from './moves.ts';
+import { recordedSets, setsOf, snapshotsOf } from '../model/backup-format.ts';
+import { expiredSets, isShorter, retentionOf, retentionRules } from '../model/retention.ts';
+import { checkWords } from '../model/selection.ts';
+import { BackupRuns } from './backup-runs.ts';
+import { type BackupDeps, BackupSubjects } from './backup-subjects.ts';
 import type { Operation, Tracker } from './operations.ts';
-import type { BackupPlace, Repositories, SetPlace } from './repositories.ts';
-
-export interface BackupDeps extends MoveDeps {
-  readonly store: Store;
-  readonly clusterId: string;
-  readonly repositories: Repositories;
-  readonly definitions: Definitions;
-  readonly identities: Pick<Identities, 'lastingRoleOf'>;
-  readonly secrets: Pick<Secrets, 'find' | 'open' | 'holds'>;
-}
 
 const checkMs = 15_000;
 /** After a start of the controller, scheduled backups wait this long for the nodes to reconnect. */
 const firstCheckMs = 60_000;
-const replicaPollMs = 250;
 
-interface TakeOptions extends Pick<SetPlace, 'before'> {
+interface TakeOptions {
+  readonly before?: SnapshotOccasion;
   /** Restores the previous settings, if the new ones turn out to be unusable. */
   readonly undo?: (() => Promise<unknown>) | undefined;
 }
 
-/** A consistent copy has exceeded the pause or the disk space. */
-class TooLarge extends MusterError {}
-
 export class VolumeBackups {
+  readonly subjects: BackupSubjects;
   readonly #deps: BackupDeps;
+  readonly #runs: BackupRuns;
   readonly #records = new Collection<BackupRecord>('volume_backups');
   /**
    * The end of the last backup to each repository. Backups take turns, because pruning needs exclusive
@@ -86,6 +71,8 @@ export class VolumeBackups {
 
   constructor(deps: BackupDeps) {
     this.#deps = deps;
+    this.subjects = new BackupSubjects(deps);
+    this.#runs = new BackupRuns(deps, this.subjects);
   }
 
   async start(): Promise<void> {
@@ -105,7 +92,7 @@ export class VolumeBackups {
       for (const record of this.active.toSorted((a, b) => (a.endedAt ?? 0) - (b.endedAt ?? 0))) {
         if ((dueAt(record) ?? Infinity) > clock.wallNow() || operations.isBusy(record.name))
           continue;
-        const application = this.#dataOf(record);
+        const application = this.subjects.dataOf(record);
         const isOnline = applications
           .nodesOf(application)
           .every((id) => links.get(id) !== undefined);
@@ -114,23 +101,13 @@ export class VolumeBackups {
     });
   }
 
-  #ownerOf({ kind, name }: Anchor) {
-    const { volumes, services } = this.#deps;
-    if (kind === 'volume') return volumes.find(name);
-    return kind === 'project' ? services.findProject(name) : services.find(name);
-  }
-
-  #dataOf(record: Anchor & Pick<BackupRecord, 'exclude'>): Application {
-    return without(ownDataOf(record, this.#deps.services.all), record.exclude);
-  }
-
   get all(): readonly BackupRecord[] {
     return this.#records.all().map(([, record]) => record);
   }
 
   /** The settings whose application exists and has not been recreated by another user. */
   get active(): readonly BackupRecord[] {
-    return this.all.filter((record) => this.#ownerOf(record)?.owner === record.owner);
+    return this.all.filter((record) => this.subjects.ownerOf(record)?.owner === record.owner);
   }
 
   /** The settings for the repository that the text of `--to` or `--from` names. */
@@ -139,7 +116,11 @@ export class VolumeBackups {
     return this.all.find(
       (it) =>
         it.name === name &&
-        repositories.isNamedBy(it.repository, text, applications.nodesOf(this.#dataOf(it))[0]),
+        repositories.isNamedBy(
+          it.repository,
+          text,
+          applications.nodesOf(this.subjects.dataOf(it))[0],
+        ),
     );
   }
 
@@ -182,13 +163,19 @@ export class VolumeBackups {
     return {
       name: record.name,
       kind: record.kind,
-      data: selectParts(this.#dataOf(record), ['*']),
+      data: selectParts(this.subjects.dataOf(record), ['*']),
       to: this.#repositoryOf(record),
       schedule: record.schedule?.cron ?? null,
       state: this.#statusOf(record).state,
       error: record.error ?? null,
       warnings: record.warnings ?? [],
       snapshot: record.snapshot ?? null,
+      oversized: record.oversized ?? [],
+      size_bytes: record.sizes?.data ?? null,
+      added_bytes: record.sizes?.added ?? null,
+      repository_bytes: record.sizes?.repository ?? null,
+      checked_at: isoTimeOrNull(record.checkedAt ?? null),
+      data_read_at: isoTimeOrNull(record.dataCheck?.at ?? null),
       succeeded_at: isoTimeOrNull(record.succeededAt ?? null),
       next_at: isoTimeOrNull(dueAt(record)),
     };
@@ -214,7 +201,7 @@ export class VolumeBackups {
       ...changes
     } = request;
     const anchor = this.#anchorOf(caller, name);
-    const owned = this.#ownerOf(anchor);
+    const owned = this.subjects.ownerOf(anchor);
     if (owned) access.require(caller, 'volume.manage', owned);
     operations.assertNotBusy(name);
     const own = this.active.filter((it) => it.name === name);
@@ -224,7 +211,7 @@ export class VolumeBackups {
     if (Object.keys(changes).every((field) => field === 'to' && named)) {
       const saved = this.#saved(caller, name);
       const records = named ? [named] : regularOf(saved);
-      for (const record of records) applications.authorise(caller, this.#dataOf(record));
+      for (const record of records) applications.authorise(caller, this.subjects.dataOf(record));
       return this.#start(saved[0], records);
     }
     const to = changes.to ?? this.#onlyRepository(caller, name);
@@ -234,10 +221,9 @@ export class VolumeBackups {
     // The saved service belongs to the saved command.
     if (changes.pre_command === null && changes.service === undefined) delete settings.service;
     const planned = this.#recordOf(caller, anchor, settings, known);
-    const record =
-      changes.keep === undefined
-        ? planned
-        : await this.#withRetentionChecked(planned, known, isConfirmed);
+    const record = retentionRules.every((rule) => changes[rule] === undefined)
+      ? planned
+      : await this.#withRetentionChecked(planned, known, isConfirmed);
     await this.#store(record, known, commit);
     const key = keyOf(record);
     const undo = () =>
@@ -282,21 +268,26 @@ export class VolumeBackups {
     );
   }
 
-  /** Rejects if a shorter retention would delete snapshots, unless the caller has confirmed that. */
+  /** Applies a retention to all of this cluster's snapshots. A further loss needs confirmation. */
   async #withRetentionChecked(
     record: BackupRecord,
     known: BackupRecord | undefined,
     isConfirmed = false,
   ): Promise<BackupRecord> {
-    if (isConfirmed) return { ...record, isRetentionInForce: true };
-    // A new repository cannot be listed yet, so `#prune` protects any history in it.
-    if (known?.succeededAt === undefined) return record;
-    if (known.isRetentionInForce && !isShorter(record.retention, known.retention)) return record;
-    const sets = setsOf(await this.#ownSnapshots(this.#placeOf(record)));
-    const atMs = this.#deps.clock.wallNow();
-    const lost = expiredSets([...sets, { atMs, before: null }], record.retention);
+    // A new repository cannot be listed yet, so any history in it stays unrecorded.
+    if (known?.recorded === undefined) return record;
+    const snapshots = await this.#runs.ownSnapshots(this.subjects.placeOf(record));
+    const next = { id: '', atMs: this.#deps.clock.wallNow(), before: null };
+    const sets = setsOf(snapshots);
+    const due = expiredSets(
+      [...recordedSets(snapshots, known.recorded), next],
+      known.retention,
+      known.schedule?.zone,
+    );
+    const lost = expiredSets([...sets, next], record.retention, record.schedule?.zone);
     const [first, last] = [lost.at(0), lost.at(-1)];
-    if (!first || !last) return { ...record, isRetentionInForce: true };
+    if (isConfirmed || !first || !last || lost.every(({ id }) => due.some((it) => it.id === id)))
+      return { ...record, recorded: sets.flatMap(snapshotsOf) };
     throw unconfirmedLoss(
       `the next backup would delete ${lost.length} of the ${sets.length} snapshots of ${record.name} in ${this.#repositoryOf(record)}`,
       `those from ${isoTime(first.atMs)} to ${isoTime(last.atMs)}`,
@@ -324,7 +315,9 @@ export class VolumeBackups {
         },
       );
     const isFull = !known && this.#records.size >= volumeBackupsMax;
-    const evicted = isFull ? this.all.find((it) => this.#ownerOf(it) === undefined) : undefined;
+    const evicted = isFull
+      ? this.all.find((it) => this.subjects.ownerOf(it) === undefined)
+      : undefined;
     const dropped = this.all.filter(
       (it) => it === evicted || (it.name === name && !own.includes(it)),
     );
@@ -361,12 +354,22 @@ export class VolumeBackups {
   }
 
   #settingsOf(record: BackupRecord): BackupSettings {
-    const { repository, schedule, retention, stops, pauseMsMax, preCommand, live, exclude } =
-      record;
+    const {
+      repository,
+      schedule,
+      retention,
+      stops,
+      pauseMsMax,
+      preCommand,
+      live,
+      exclude,
+      include,
+    } = record;
     return {
       to: this.#repositoryOf(record),
       ...(schedule && { schedule: schedule.cron, time_zone: schedule.zone }),
-      ...{ keep: retention.last, stop: stops, live, exclude, max_pause_ms: pauseMsMax },
+      ...retention,
+      ...{ stop: stops, live, exclude, include, max_pause_ms: pauseMsMax },
       ...optionsOf(repository),
       ...(preCommand && { pre_command: preCommand.command, service: preCommand.service }),
     };
@@ -419,18 +422,19 @@ export class VolumeBackups {
     const { clock, applications, repositories, services, access } = this.#deps;
     const to = known ? this.#repositoryOf(known) : request.to;
     const { schedule: cron, time_zone: zone = 'UTC', pre_command: command } = request;
-    const { keep = serviceLimits.snapshotsDefault, stop: stops = false } = request;
-    const { live = [], exclude = [] } = request;
+    const { live = [], exclude = [], include = [], stop: stops = false } = request;
+    const words = { live, exclude, include };
     const { name, kind } = anchor;
-    const { owner, ownerId, createdAt } = this.#ownerOf(anchor) ?? {
+    const { owner, ownerId, createdAt } = this.subjects.ownerOf(anchor) ?? {
       ...ownedByCluster,
       createdAt: 0,
     };
-    const data = this.#dataOf({ ...anchor, exclude });
+    const data = this.subjects.dataOf({ ...anchor, ...words });
     const affected = stops ? applications.withUsers(data) : data;
     applications.authorise(caller, affected);
-    for (const owned of this.#definedBy(anchor)) access.require(caller, 'service.readSpec', owned);
-    checkSelection(ownDataOf(anchor, services.all), [...live, ...exclude]);
+    for (const owned of this.subjects.definedBy(anchor))
+      access.require(caller, 'service.readSpec', owned);
+    checkWords(ownDataOf(anchor, services.all), this.subjects.directoriesOf(anchor), words);
     const [nodeId = to.startsWith('/') ? repositories.anyWorker(to) : undefined] =
       applications.nodesOf(data);
     const named = repositories.resolve(caller, to, request, { name, owner, nodeId });
@@ -446,6 +450,14 @@ export class VolumeBackups {
           suggestion: `choose another directory, or pass ${shellWords(['--exclude', around.source])}`,
         },
       );
+    for (const other of this.#sharing(name, repository)) {
+      const [otherId] = applications.nodesOf(this.subjects.dataOf(other));
+      if (
+        this.#isOpenedOnLent(repository, nodeId) ||
+        this.#isOpenedOnLent(other.repository, otherId)
+      )
+        throw sharedWithLent(name, other.name);
+    }
     const configuredAt = clock.wallNow();
     if (cron) nextRun({ cron, zone }, configuredAt);
     if (request.service !== undefined && !command)
@@ -464,10 +476,9 @@ export class VolumeBackups {
         ownerId,
         createdAt,
         configuredAt,
-        retention: { last: keep },
+        retention: retentionOf(request),
         stops,
-        live,
-        exclude,
+        ...words,
         repository,
       },
       owners: [...new Set([ownerId, ...applications.recordsOf(affected).map(ownerKey)])],
@@ -477,6 +488,41 @@ export class VolumeBackups {
         preCommand: { command, ...this.#serviceOf(caller, data, request.service) },
       }),
     };
+  }
+
+  /** The settings of other applications that have the same repository or password. */
+  #sharing(name: string, { nodeId, location, password }: RepositoryRef): readonly BackupRecord[] {
+    return this.all.filter(
+      ({ name: other, repository: it }) =>
+        other !== name &&
+        (it.password.name === password.name || (it.nodeId === nodeId && it.location === location)),
+    );
+  }
+
+  /** Whether restic runs on a lent node, although the user has not put the repository there. */
+  #isOpenedOnLent(repository: RepositoryRef, dataNodeId: string | undefined): boolean {
+    const nodes = this.#deps.nodeDirectory.list();
+    return (
+      repository.nodeId !== dataNodeId &&
+      nodes.some(({ id, isLent }) => id === dataNodeId && isLent)
+    );
+  }
+
+  /** Rejects if the owner of a lent node would get the password for the backups of another application. */
+  async requirePrivacy(place: BackupPlace): Promise<void> {
+    const { repositories } = this.#deps;
+    const { name, repository, nodeId } = place;
+    if (!this.#isOpenedOnLent(repository, nodeId)) return;
+    const [known] = this.#sharing(name, repository);
+    if (known) throw sharedWithLent(name, known.name);
+    const all = await repositories
+      .list({ repository, name: '', nodeId: repositories.anyWorker() })
+      .catch((error: unknown) => {
+        if (isMissingRepository(error)) return [];
+        throw error;
+      });
+    if (all.some(({ tags }) => !tags?.includes(`muster=${name}`)))
+      throw sharedWithLent(name, 'other data');
   }
 
   /** Identifies the service in which the pre-backup command runs. */
@@ -535,16 +581,23 @@ export class VolumeBackups {
     const earlier = this.#turns.get(key);
     tracker.begin(`waiting for ${this.#repositoryOf(record)}`);
     const work = unlessAborted(earlier, tracker.signal).then(() =>
-      this.#run(record, { set, before }, tracker),
+      this.#runs.run({
+        record,
+        tracker,
+        id: set,
+        before: before ?? null,
+        update: (changes) => this.#update(record, (current) => ({ ...current, ...changes })),
+        requirePrivacy: (place) => this.requirePrivacy(place),
+      }),
     );
     const turn = Promise.allSettled([earlier, work]).then(() => {
       if (this.#turns.get(key) === turn) this.#turns.delete(key);
     });
     this.#turns.set(key, turn);
     try {
-      const result = await work;
-      if (before !== 'repair') await this.#recordEnd(record, { snapshot: set, ...result });
-      return { set, warnings: result.warnings };
+      const warnings = await work;
+      if (before !== 'repair') await this.#recordEnd(record, { snapshot: set, warnings });
+      return { set, warnings };
     } catch (error) {
       if (undo && isUnusable(error) && this.#records.get(keyOf(record)) === record) {
         await undo();
@@ -552,7 +605,10 @@ export class VolumeBackups {
           details: errorText(error),
         });
       }
-      const failure = { error: printable(errorText(error)), isTooLarge: error instanceof TooLarge };
+      const failure = {
+        error: printable(errorText(error)),
+        ...(error instanceof LastingFailure && { isLasting: true, oversized: error.oversized }),
+      };
       // A cancelled backup has not failed, and is not repeated until it is due again.
       if (!this.#deps.stopping.aborted && before !== 'repair')
         await this.#recordEnd(record, tracker.signal.aborted ? {} : failure);
@@ -560,278 +616,49 @@ export class VolumeBackups {
     }
   }
 
-  async #recordEnd(
+  #recordEnd(
     record: BackupRecord,
-    end: Pick<
-      BackupRecord,
-      'snapshot' | 'warnings' | 'isRetentionInForce' | 'error' | 'isTooLarge'
-    >,
+    end: Pick<BackupRecord, 'snapshot' | 'warnings' | 'error' | 'isLasting' | 'oversized'>,
   ): Promise<void> {
-    const { clock, store } = this.#deps;
-    if (this.#records.get(keyOf(record)) !== record) return;
-    const { error: _earlier, failures = 0, ...rest } = record;
-    const endedAt = clock.wallNow();
-    const repository = { ...record.repository, mustExist: true };
-    const result = end.snapshot
-      ? { ...rest, succeededAt: endedAt, repository }
-      : { ...record, ...(end.error && { failures: failures + 1 }) };
+    const endedAt = this.#deps.clock.wallNow();
+    return this.#update(record, (current) => {
+      const {
+        error: _error,
+        isLasting: _isLasting,
+        oversized: _oversized,
+        failures = 0,
+        ...rest
+      } = current;
+      if (end.error) return { ...rest, ...end, endedAt, failures: failures + 1 };
+      if (!end.snapshot) return { ...current, endedAt };
+      const repository = { ...current.repository, mustExist: true };
+      return { ...rest, ...end, endedAt, succeededAt: endedAt, repository };
+    });
+  }
+
+  /** Does nothing if the settings have been deleted or replaced since the backup began. */
+  async #update(
+    record: BackupRecord,
+    change: (current: BackupRecord) => BackupRecord,
+  ): Promise<void> {
+    const current = this.#records.get(keyOf(record));
+    if (current?.configuredAt !== record.configuredAt) return;
     await commitWith().commit(
-      store,
+      this.#deps.store,
       [],
-      [this.#records.put(keyOf(record), { ...result, ...end, endedAt })],
+      [this.#records.put(keyOf(record), change(current))],
     );
   }
+}
 
-  /** The host name of this cluster's snapshots. */
-  get #host(): string {
-    return `muster-${this.#deps.clusterId.slice(0, 8)}`;
-  }
-
-  /** The retention never applies to the snapshots of another cluster. */
-  async #ownSnapshots(place: BackupPlace, signal?: AbortSignal) {
-    return (await this.#deps.repositories.list(place, signal)).filter(
-      (it) => it.hostname === this.#host,
-    );
-  }
-
-  #placeOf(record: BackupRecord): BackupPlace {
-    const { applications, repositories } = this.#deps;
-    const { name, repository } = record;
-    const [nodeId = repository.nodeId ?? repositories.anyWorker()] = applications.nodesOf(
-      this.#affectedBy(record),
-    );
-    return { name, repository, nodeId };
-  }
-
-  async #run(record: BackupRecord, tags: Pick<SetPlace, 'set' | 'before'>, tracker: Tracker) {
-    const { applications, repositories } = this.#deps;
-    const { signal } = tracker;
-    const { name, stops } = record;
-    const place = { ...this.#placeOf(record), host: this.#host, ...tags };
-    // Do not stop the services again while the repository is still unavailable.
-    if (stops && record.error !== undefined)
-      await repositories.list(place, signal).catch((error: unknown) => {
-        if (toMusterError(error).code === 'UNAVAILABLE' || isUnusable(error)) throw error;
-      });
-    // A repair must not wait for the version that has failed.
-    const waitMs = tags.before === 'repair' ? 0 : serviceLimits.preBackupWaitMsMax;
-    await this.#runPreCommand(record, waitMs, tracker);
-    const save = () => this.#saveData(record, place, tracker);
-    const { manifest, warnings } = await (stops
-      ? applications.whileStopped(this.#affectedBy(record), `the backup of ${name}`, tracker, save)
-      : save());
-    tracker.begin('completing the snapshot');
-    await repositories.saveManifest(place, manifest, signal);
-    tracker.begin('deleting old snapshots');
-    const spared = await this.#prune(record, place, signal).catch((error: unknown) => {
-      throw new MusterError(
-        'CONFLICT',
-        'the snapshot was saved, but old ones could not be deleted',
-        { details: errorText(error) },
-      );
-    });
-    if (spared > 0)
-      warnings.push(
-        `${spared} snapshots exceed the retention, but earlier settings kept them; none is deleted until you repeat the backup with --keep`,
-      );
-    return {
-      warnings: [...new Set(warnings)].map((line) => printable(line)),
-      isRetentionInForce: spared === 0,
-    };
-  }
-
-  /** Returns the number of expired backups that stay, because their deletion needs confirmation. */
-  async #prune(record: BackupRecord, place: SetPlace, signal: AbortSignal): Promise<number> {
-    const snapshots = await this.#ownSnapshots(place, signal);
-    const { expired, incomplete } = planPruning(snapshots, record.retention, place.set);
-    // One backup may always replace another.
-    const deleted = record.isRetentionInForce || expired.length === 1 ? expired : [];
-    await this.#deps.repositories.forget(
-      place,
-      [...deleted.flatMap(snapshotsOf), ...incomplete],
-      signal,
-    );
-    return expired.length - deleted.length;
-  }
-
-  /** The data, and the services that the backup stops. Throws if the settings do not cover one of them. */
-  #affectedBy(record: BackupRecord): Application {
-    const { applications } = this.#deps;
-    const data = this.#dataOf(record);
-    const affected = record.stops ? applications.withUsers(data) : data;
-    requireCurrentRights(this.#deps, record.repository, [
-      ...this.#definedBy(record),
-      ...applications.recordsOf(affected),
-    ]);
-    const foreign = applications
-      .recordsOf(affected)
-      .find((it) => !record.owners.includes(ownerKey(it)));
-    if (foreign === undefined) return affected;
-    throw new MusterError('PERMISSION_DENIED', `${foreign.name} has another owner`, {
-      details: 'save the backup settings again, with --to and --password-secret',
-    });
-  }
-
-  async #saveData(record: BackupRecord, place: SetPlace, tracker: Tracker) {
-    const { applications, copier, repositories, volumes, nodeDirectory } = this.#deps;
-    using temporary = await copier.temporary(place.nodeId);
-    const data = this.#dataOf(record);
-    const { omitted, ...definition } = await this.#definitionOf(record);
-    this.#affectedBy(record);
-    const isInUse = () =>
-      applications.replicasOf(data).length > 0 ||
-      data.volumes.some((name) => volumes.locations.usersOf(name).length > 0);
-    // A service without a replica can wake or restart at any time.
-    const mayChange = () =>
-      isInUse() ||
-      (!record.stops &&
-        applications.withUsers(data).services.some((it) => !it.isStopped && it.replicas > 0));
-    // Idle data is read in place, which needs no disk space.
-    const isIdle = !mayChange();
-    const content = applications.contentOf(
-      record,
-      data,
-      place.nodeId,
-      isIdle ? ['*'] : record.live,
-    );
-    const source = { ...content, id: temporary.id, pauseMsMax: record.pauseMsMax };
-    const copy = await copier.snapshot(source, tracker).catch((error: unknown) => {
-      const { code } = toMusterError(error);
-      if (code !== 'TIMEOUT' && code !== 'RESOURCE_EXHAUSTED') throw error;
-      throw new TooLarge(code, `cannot take a consistent copy of ${record.name}`, {
-        details: `${errorText(error)}; add --stop to stop its services for each backup, or --live or --exclude for large media${code === 'TIMEOUT' ? ', or raise --max-pause' : ''}`,
-      });
-    });
-    const versionsOf = ({ services }: Application) =>
-      services.map(({ id, generation }) => [id, generation]).join();
-    if (versionsOf(data) !== versionsOf(this.#dataOf(record)))
-      throw new MusterError('CONFLICT', `${record.name} was deployed during its backup; try again`);
-    const warnings = [
-      ...omitted,
-      ...uncopiedStorageOf(data.services).map(
-        (it) => `${it} is not in the backup; back it up separately`,
-      ),
-      ...copy.omissions,
-      ...(await repositories.saveData(place, source, tracker)),
-    ];
-    if (isIdle && mayChange() && selectParts(without(data, record.live), ['*']).length > 0)
-      throw new MusterError('CONFLICT', `${record.name} was started during its backup; try again`);
-    const isAllLive =
-      content.live.length > 0 && content.live.length === partNamesOf(content).length;
-    if (isAllLive && isInUse() && !record.preCommand)
-      warnings.push('a workload was using the data, so the copy of a database may be inconsistent');
-    const parts = [
-      ...copy.volumes.map((name) => ({
-        name,
-        source: name,
-        isFile: volumes.find(name)?.standIn?.isFile ?? false,
-      })),
-      ...copy.paths,
-    ];
-    const owned = this.#ownerOf(record) ?? record;
-    const manifest: Manifest = {
-      format: 1,
-      owner: {
-        name: owned.owner,
-        id: owned.ownerId,
-        role: this.#deps.identities.lastingRoleOf(owned),
-      },
-      kind: record.kind,
-      node: nodeDirectory.live(place.nodeId)?.name ?? '',
-      ...definition,
-      parts: parts.map(({ name, source: mounted, isFile }) => ({
-        name,
-        is_file: isFile,
-        mounts: mountPointsOf(data.services, mounted).map((it) =>
-          isFile ? { ...it, subpath: 'file' } : it,
-        ),
-      })),
-    };
-    return { manifest, warnings };
-  }
-
-  /** The project and services whose specs a backup contains. */
-  #definedBy(anchor: Anchor) {
-    const project = anchor.kind === 'project' ? this.#ownerOf(anchor) : undefined;
-    return [...(project ? [project] : []), ...ownDataOf(anchor, this.#deps.services.all).services];
-  }
-
-  async #definitionOf(record: BackupRecord) {
-    const { access, identities, secrets, definitions } = this.#deps;
-    const reader = record.repository.chosenBy;
-    const { definition, warnings } = await definitions.of(record);
-    const actor = access.ownerOf(reader, identities.lastingRoleOf(reader));
-    // A secret is at least as confidential as the variables in a spec. A grant allows only its use.
-    const mayRead = (owned: Owned | undefined) =>
-      owned !== undefined && access.may(actor, 'service.readSpec', owned);
-    const services = definition === null ? [] : this.#dataOf(record).services;
-    const specs = services.map(({ spec }) => spec);
-    const names = [...new Set(specs.flatMap((spec) => Object.keys(spec.secrets ?? {})))];
-    const readable = names.filter((it) => mayRead(secrets.find(it)));
-    const blobs = new Map(
-      specs.flatMap(blobsOf).map(({ sha256, size_bytes }) => [sha256, { sha256, size_bytes }]),
-    );
-    return {
-      definition,
-      blobs: [...blobs.values()],
-      secrets: readable.map((it) => ({ name: it, value: secrets.open(it) })),
-      omitted: names
-        .filter((it) => !readable.includes(it))
-        .map(
-          (it) => `the secret ${it} is not in the backup, because ${reader.owner} may not read it`,
-        )
-        .concat(warnings),
-    };
-  }
-
-  /** Waits for a replica in which the pre-backup command can run. */
-  async #replicaFor(
-    { service: name, ownerId }: NonNullable<BackupRecord['preCommand']>,
-    waitMs: number,
-    signal: AbortSignal,
-  ) {
-    const { services, queue, clock } = this.#deps;
-    const deadlineMs = clock.now() + waitMs;
-    const failure = (problem: string, step: string) =>
-      new MusterError('CONFLICT', `the pre-backup command cannot run, because ${name} ${problem}`, {
-        details: `${step}, or remove the command with --no-pre-command`,
-      });
-    for (;;) {
-      signal.throwIfAborted();
-      const service = services.find(name);
-      if (service?.ownerId !== ownerId)
-        throw failure(
-          service ? 'has another owner' : 'was removed',
-          'choose a service with --service',
-        );
-      if (service.isStopped || service.replicas === 0) throw failure('is stopped', 'start it');
-      const replica = queue.dispatcher
-        .tasksInGroup(service.id)
-        .find(({ isServing, record }) => isServing && record.cancelReason === null)?.record;
-      if (replica?.nodeId) return { service, replica: { ...replica, nodeId: replica.nodeId } };
-      if (clock.now() > deadlineMs) throw failure('has no ready replica', `see muster why ${name}`);
-      await new Promise<void>((resolve) => clock.after(replicaPollMs, resolve));
-    }
-  }
-
-  async #runPreCommand(
-    { repository, preCommand }: BackupRecord,
-    waitMs: number,
-    { signal, begin }: Tracker,
-  ): Promise<void> {
-    const { services, jobs } = this.#deps;
-    if (preCommand === undefined) return;
-    begin(`waiting for ${preCommand.service} to be ready`);
-    using _ = services.keepAwake(services.find(preCommand.service)?.id);
-    const { service, replica } = await this.#replicaFor(preCommand, waitMs, signal);
-    requireCurrentRights(this.#deps, repository, [service]);
-    const { id: task_id, attempt, nodeId } = replica;
-    begin('running the pre-backup command');
-    await jobs.run(
-      { nodeId, job: { action: 'exec', task_id, attempt, command: preCommand.command } },
-      signal,
-    );
-  }
+function sharedWithLent(name: string, other: string): MusterError {
+  return new MusterError(
+    'CONFLICT',
+    `the owner of a lent node could read the backups of both ${name} and ${other}`,
+    {
+      details: `give ${name} a repository and a --password-secret of its own, or use a managed node`,
+    },
+  );
 }
 
 /** Whether a program is missing or the password is wrong. */

@@ -8,13 +8,20 @@ import {
   type CopiedPath,
   copiesFeature,
   freezerFeature,
+  type PartFacts,
+  partNamesOf,
+  Survey,
 } from '../../../execution/volumes/model/jobs.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
+import { formatSize } from '../../../lib/size.ts';
+import { matches } from '../../../lib/validate.ts';
 import { serviceLimits } from '../../services/limits.ts';
 import type { Volumes } from '../controller.ts';
+import { parseJson } from '../model/backup-format.ts';
 import type { Copy } from '../model/replication.ts';
 import { parseSnapshotReport } from '../model/snapshot-report.ts';
+import { sum } from '../model/space.ts';
 import type { NodeJobs, PlacedJob } from './node-jobs.ts';
 import type { Tracker } from './operations.ts';
 import type { StaleCopies } from './stale-copies.ts';
@@ -49,6 +56,12 @@ interface Source extends Content {
   readonly isFinal?: boolean;
   /** Absent for a temporary copy. */
   readonly versioned?: Versioned;
+}
+
+interface SurveyOptions {
+  readonly measured?: readonly string[];
+  readonly omitted?: readonly string[];
+  readonly mayBeMissing?: boolean;
 }
 
 export class Copier {
@@ -132,6 +145,53 @@ export class Copier {
     throw new MusterError('UNAVAILABLE', 'the node sent an invalid response');
   }
 
+  /** Runs the job `survey`. Returns a function that has the facts of each part. */
+  async survey(
+    { fromId: nodeId, names, paths, accounts }: Omit<Content, 'live'>,
+    { measured = [], omitted = [], mayBeMissing = false }: SurveyOptions,
+    signal: AbortSignal,
+    warnings?: string[],
+  ): Promise<(part: string) => PartFacts> {
+    const job = {
+      action: 'survey',
+      names,
+      paths,
+      measured,
+      omitted,
+      may_be_missing: mayBeMissing,
+    } as const;
+    const parsed = parseJson(
+      await this.#deps.jobs.read({ nodeId, accounts, job }, signal, warnings),
+    );
+    const parts = matches(Survey, parsed) ? parsed : [];
+    return (part) => {
+      const facts = parts.find(({ name }) => name === part);
+      if (facts) return facts;
+      throw new MusterError('UNAVAILABLE', 'the node sent an invalid response');
+    };
+  }
+
+  /** Rejects with RESOURCE_EXHAUSTED unless the data directory of `toId` has room for a new copy. */
+  async requireSpace(content: Content, toId: string, { signal, begin }: Tracker): Promise<void> {
+    begin('measuring the data');
+    const measured = partNamesOf(content);
+    const destination = { fromId: toId, names: [randomUUID()], paths: [], accounts: [] };
+    const [source, target] = await Promise.all([
+      this.survey(content, { measured }, signal),
+      this.survey(destination, { mayBeMissing: true }, signal),
+    ]);
+    const needed = sum(measured.map((name) => source(name).bytes));
+    const free = sum(destination.names.map((name) => target(name).free_bytes));
+    if (needed <= free) return;
+    throw new MusterError(
+      'RESOURCE_EXHAUSTED',
+      `${this.#deps.nodeDirectory.live(toId)?.name} has no disk space for the copy`,
+      {
+        details: `it needs ${formatSize(needed)} in the node's data directory, and ${formatSize(Math.max(0, free))} are available; free space there, or use muster backup and muster restore --on`,
+      },
+    );
+  }
+
   async snapshot(source: Source, { signal, begin, report }: Tracker): Promise<Copy> {
     const {
       id,
@@ -149,6 +209,7 @@ export class Copier {
       names,
       paths,
       live,
+      ...(source.filter && { filter: source.filter }),
       must_be_idle: source.isFinal ?? false,
       pause_ms_max: pauseMsMax,
     } as const;

@@ -130,6 +130,11 @@ export class Moves {
     using _ = this.#deps.services.reserveRoom(this.#applicationOf(anchor).services, toId);
     await this.#untilRoom(route, context);
     const left = this.#applicationOf(anchor).volumes;
+    await copier.requireSpace(
+      applications.contentOf(anchor, this.#applicationOf(anchor), fromId),
+      toId,
+      context,
+    );
     using temporary = await copier.temporary(fromId, toId);
     const { id } = temporary;
     const warnings: string[] = [];

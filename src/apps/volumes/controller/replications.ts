@@ -92,6 +92,9 @@ const promotionRetryMs = 5000;
 /** A registry is contacted for an image without a digest, so a ready image is checked only this often. */
 const imageCheckMs = 3_600_000;
 
+/** A request must end before its client gives up. */
+const measureMsMax = 30_000;
+
 export class VolumeReplications {
   readonly #deps: ReplicationDeps;
   readonly #activities = new Map<string, Activity>();
@@ -402,6 +405,7 @@ export class VolumeReplications {
     checkSelection(application, settings.live);
     this.#contentOf(record);
     for (const nodeId of [fromId, toId]) copier.assertAble(nodeId, record.failover);
+    if (!known) await this.#requireSpace(record);
     for (const one of [anchor.name, ...application.volumes])
       this.#deps.operations.assertNotBusy(one);
     this.#assertNotPromoting(record);
@@ -729,6 +733,22 @@ export class VolumeReplications {
     const abort = () => activity?.abort.abort(context.signal.reason);
     context.signal.addEventListener('abort', abort);
     return result.finally(() => context.signal.removeEventListener('abort', abort));
+  }
+
+  /** Rejects a new replication whose copy cannot fit. Its first round reports all other problems. */
+  async #requireSpace(record: ReplicationRecord): Promise<void> {
+    const { copier, applications, clock } = this.#deps;
+    const timeout = new AbortController();
+    const cancel = clock.after(measureMsMax, () => timeout.abort());
+    try {
+      await copier.requireSpace(this.#contentOf(record), record.toId, untracked(timeout.signal));
+    } catch (error) {
+      if (toMusterError(error).code === 'RESOURCE_EXHAUSTED') throw error;
+    } finally {
+      cancel();
+    }
+    if (applications.replicationsOf(this.#applicationOf(record)).length > 0)
+      throw new MusterError('CONFLICT', `${record.anchor.name} is already replicated; try again`);
   }
 
   /** Runs one round. Rejects with CONFLICT if the copy is held. */

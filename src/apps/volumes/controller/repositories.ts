@@ -8,11 +8,7 @@ import type { Blobs } from '../../../core/task-files/ports/blobs.ts';
 import type { FileOperations } from '../../../core/tasks/controller/files.ts';
 import { userRefusal } from '../../../domain/nodes/served-shares.ts';
 import { isInside, missingShare, shareNamesAround } from '../../../domain/nodes/shares.ts';
-import type {
-  Repository,
-  SnapshotOccasion,
-  snapshotPaths,
-} from '../../../execution/volumes/model/jobs.ts';
+import type { Repository, ResticJob } from '../../../execution/volumes/model/jobs.ts';
 import { shellWords } from '../../../lib/command-text.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { ownedBy } from '../../../lib/principals.ts';
@@ -23,6 +19,9 @@ import { serviceLimits } from '../../services/limits.ts';
 import type { RepositoryOptions } from '../api.ts';
 import type { VolumeRecord } from '../controller.ts';
 import {
+  type BackupPlace,
+  type Destination,
+  dataSubsets,
   defaultPasswordSecret,
   parseDestination,
   type RepositoryRef,
@@ -30,11 +29,13 @@ import {
 } from '../model/backup.ts';
 import {
   type BackupSet,
+  listedBytes,
   Manifest,
   parseSnapshots,
   type ResticSnapshots,
   readManifest,
 } from '../model/backup-format.ts';
+import { type Fetch } from '../model/restore-plan.ts';
 import type { ApplicationDeps } from './applications.ts';
 import { requireCurrentRights } from './backup-rights.ts';
 import type { Content } from './copier.ts';
@@ -47,19 +48,12 @@ export interface RepositoryDeps extends ApplicationDeps {
   readonly files: Pick<FileOperations, 'storeBlob'>;
 }
 
-/** The backups of one application. */
-export interface BackupPlace {
-  readonly name: string;
-  readonly repository: RepositoryRef;
-  /** The node of the data, which also connects to S3. */
-  readonly nodeId: string;
-}
-
 /** A backup that is being saved. */
 export interface SetPlace extends BackupPlace {
-  readonly set: string;
+  readonly tags: readonly string[];
   readonly host: string;
-  readonly before?: SnapshotOccasion | undefined;
+  /** Wall-clock ms. */
+  readonly at: number;
 }
 
 /** Something that the user must set up before a repository can be used. */
@@ -69,10 +63,15 @@ interface Prerequisite {
   readonly step: string;
 }
 
+type WithoutRepository<Job> = Job extends unknown ? Omit<Job, 'repository'> : never;
 type BackedUp = Pick<VolumeRecord, 'name' | 'owner'> & { readonly nodeId?: string | undefined };
 
-/** The limit of the job `forget`. Later backups delete the remaining snapshots. */
+/** The limit of the job `forget`. */
 const prunedMax = 1000;
+
+/** Ends the name of each managed repository, so that a later owner of a name gets another one. */
+export const suffixFor = (owner: string) =>
+  `-${createHash('sha256').update(owner).digest('hex').slice(0, 12)}`;
 
 export class Repositories {
   readonly #deps: RepositoryDeps;
@@ -104,7 +103,8 @@ export class Repositories {
   describe({ kind, location, nodeId }: RepositoryRef): string {
     const node =
       this.#deps.nodeDirectory.list().find(({ id }) => id === nodeId)?.name ?? 'a removed node';
-    return { s3: `s3:${location}`, directory: `${node}:${location}`, managed: node }[kind];
+    if (kind === 'managed') return node;
+    return `${kind === 'directory' ? node : kind}:${location}`;
   }
 
   /**
@@ -116,7 +116,7 @@ export class Repositories {
     const named = parseDestination(text);
     const isAt = (path: string) => posix.join(path, '/') === posix.join(repository.location, '/');
     if (named.kind !== repository.kind) return false;
-    if (named.kind === 's3') return isAt(named.url);
+    if ('url' in named) return isAt(named.url);
     const nodeId = named.node ? this.#deps.nodeDirectory.find(named.node).id : dataNodeId;
     if (nodeId !== undefined && nodeId !== repository.nodeId) return false;
     return named.kind === 'managed' || isAt(named.path);
@@ -151,29 +151,31 @@ export class Repositories {
     const { kind } = destination;
     const secretOf = (name: string) => this.#secretOf(caller, name, volume.owner, missing);
     const password = secretOf(options.password_secret ?? defaultPasswordSecret);
-    const { s3_region: region, s3_key_id_secret: keyId, s3_key_secret: key } = options;
+    checkOptions(kind, options);
     const chosenBy = { ...ownedBy(caller.principal), createdAt: this.#deps.clock.wallNow() };
-    if (kind === 's3') {
-      if (!this.#deps.access.may(caller, 'backup.useS3'))
-        throw new MusterError('PERMISSION_DENIED', 'S3 requires permission for the host network', {
-          suggestion: 'an admin can run: muster users limit USER --host-network',
-        });
-      const s3 = {
-        keyId: secretOf(keyId ?? 'AWS_ACCESS_KEY_ID'),
-        key: secretOf(key ?? 'AWS_SECRET_ACCESS_KEY'),
-        ...(region !== undefined && { region }),
+    if ('url' in destination) {
+      if (!this.#deps.access.may(caller, 'backup.useServer'))
+        throw new MusterError(
+          'PERMISSION_DENIED',
+          `${kind.toUpperCase()} requires permission for the host network`,
+          {
+            suggestion: 'an admin can run: muster users limit USER --host-network',
+          },
+        );
+      return {
+        kind,
+        location: destination.url,
+        password,
+        chosenBy,
+        ...credentialsOf(kind, options, secretOf),
       };
-      return { kind, location: destination.url, password, chosenBy, s3 };
     }
-    if ((region ?? keyId ?? key) !== undefined)
-      throw new MusterError('INVALID_ARGUMENT', 'the S3 options require an s3: repository');
     const node = destination.node ?? volume.nodeId;
     if (node === undefined)
       throw new MusterError('INVALID_ARGUMENT', `name the node of the repository: NODE:${text}`);
     const nodeId = transfers.storageNode(node);
-    if (kind === 'managed') {
-      const account = createHash('sha256').update(volume.owner).digest('hex').slice(0, 12);
-      return { kind, location: `${volume.name}-${account}`, nodeId, password, chosenBy };
+    if (destination.kind === 'managed') {
+      return { kind, location: volume.name + suffixFor(volume.owner), nodeId, password, chosenBy };
     }
     const { name, lending, isLent } = nodeDirectory.find(nodeId);
     const [share] = shareNamesAround(lending?.rules ?? {}, destination.path);
@@ -259,61 +261,95 @@ export class Repositories {
       password: open(password),
       ...keys,
       ...region,
+      ...(repository.login && { login: open(repository.login) }),
+      ...(repository.hostKey && { host_key: repository.hostKey }),
       ...(kind === 'directory' && { user: granted.shareUserOf(chosenBy, { command: [] }, mount) }),
       ...(isApproved && { is_approved: true }),
       ...(mustExist && kind === 'directory' && { must_exist: true }),
     };
   }
 
-  async list(place: BackupPlace, signal = this.#deps.stopping): Promise<ResticSnapshots> {
-    const { jobs } = this.#deps;
-    const job = {
-      action: 'snapshots',
-      name: place.name,
-      repository: this.#opened(place.repository),
-    } as const;
-    return parseSnapshots(await jobs.read({ ...placeOf(place), job }, signal));
+  /** Runs a job where the repository is, and returns its output. */
+  #read(
+    place: BackupPlace,
+    job: WithoutRepository<ResticJob>,
+    signal: AbortSignal,
+  ): Promise<string> {
+    const placed = this.#placed(place, job);
+    return this.#deps.jobs.read(placed, signal);
   }
 
-  #backupJob(
-    { name, set, host, before, repository }: SetPlace,
-    content: keyof typeof snapshotPaths,
-  ) {
+  #placed({ repository, nodeId }: BackupPlace, job: WithoutRepository<ResticJob>) {
     return {
-      action: 'backup',
-      name,
-      set,
-      host,
-      ...(before && { before }),
-      content,
-      repository: this.#opened(repository),
-    } as const;
+      nodeId: repository.nodeId ?? nodeId,
+      accounts: repository.account === undefined ? [] : [repository.account],
+      job: { ...job, repository: this.#opened(repository) },
+    };
   }
 
-  saveData(
-    place: SetPlace,
-    { id, names, paths, live, accounts }: Content & { readonly id: string },
+  /**
+   * Runs a job on the node of the data, to which another node serves its repository.
+   * @param peer Names that repository in the locks and the cache of the job.
+   */
+  #runBesideData(
+    place: BackupPlace,
+    job: WithoutRepository<ResticJob>,
+    { peer, accounts }: { readonly peer: string; readonly accounts: readonly string[] },
     tracker: Tracker,
   ): Promise<Warnings> {
     const { jobs } = this.#deps;
-    const [data, to] = [{ id, names, paths, live }, placeOf(place)];
-    tracker.begin(`saving to ${this.describe(place.repository)}`);
-    // The job `snapshot` has checked `accounts`, which need no access to the repository.
-    if (to.nodeId === place.nodeId)
-      return jobs.run(
-        {
-          ...to,
-          accounts: to.accounts.length > 0 ? to.accounts : accounts,
-          job: { ...this.#backupJob(place, 'directory'), data },
-        },
-        tracker.signal,
-        { report: tracker.report },
-      );
+    const own = this.#placed(place, job);
+    // An earlier job has checked `accounts`, which need no access to the repository.
+    if (own.nodeId === place.nodeId)
+      return jobs.run(own.accounts.length > 0 ? own : { ...own, accounts }, tracker.signal, {
+        report: tracker.report,
+      });
+    const repository = {
+      kind: 'peer',
+      location: peer,
+      password: own.job.repository.password,
+    } as const;
     return jobs.pipe(
-      { nodeId: place.nodeId, accounts, job: { action: 'pack', ...data } },
-      { ...to, job: this.#backupJob(place, 'archive') },
+      { nodeId: place.nodeId, accounts, job: { ...job, repository } },
+      this.#placed(place, { action: 'serve', is_writable: job.action === 'backup' }),
       tracker,
     );
+  }
+
+  /** Lists the snapshots of the name, or all if it is empty. */
+  async list(place: BackupPlace, signal = this.#deps.stopping): Promise<ResticSnapshots> {
+    const { name } = place;
+    return parseSnapshots(
+      await this.#read(place, { action: 'snapshots', ...(name && { name }) }, signal),
+    );
+  }
+
+  /** Must precede every change. Returns `peer` for `saveData`. */
+  prepare(place: BackupPlace, signal: AbortSignal): Promise<string> {
+    return this.#read(place, { action: 'prepare' }, signal);
+  }
+
+  async saveData(
+    place: SetPlace,
+    { fromId: _fromId, accounts, ...data }: Content & { readonly id: string },
+    { peer, parent }: { readonly peer: string; readonly parent: string | undefined },
+    tracker: Tracker,
+  ) {
+    const { tags, host, at } = place;
+    const result: { addedBytes: number | null } = { addedBytes: null };
+    const report: Tracker['report'] = (progress) => {
+      result.addedBytes = progress.added_bytes ?? result.addedBytes;
+      tracker.report(progress);
+    };
+    tracker.begin(`saving to ${this.describe(place.repository)}`);
+    const job = { action: 'backup', tags, host, at, data, ...(parent && { parent }) } as const;
+    const warnings = await this.#runBesideData(
+      place,
+      job,
+      { peer, accounts },
+      { ...tracker, report },
+    );
+    return { ...result, warnings };
   }
 
   async saveManifest(place: SetPlace, manifest: Manifest, signal: AbortSignal): Promise<void> {
@@ -341,7 +377,8 @@ export class Repositories {
     }
     const input = Readable.from(content(), { objectMode: false }).on('error', () => {});
     try {
-      await jobs.run({ ...placeOf(place), job: this.#backupJob(place, 'manifest') }, signal, {
+      const { tags, host, at } = place;
+      await jobs.run(this.#placed(place, { action: 'backup', tags, host, at }), signal, {
         input,
       });
     } catch (error) {
@@ -352,14 +389,23 @@ export class Repositories {
   }
 
   async forget(place: BackupPlace, ids: readonly string[], signal: AbortSignal): Promise<void> {
-    const { jobs } = this.#deps;
-    const snapshots = ids.slice(0, prunedMax);
-    const job = {
-      action: 'forget',
-      repository: this.#opened(place.repository),
-      snapshots,
-    } as const;
-    if (snapshots.length > 0) await jobs.run({ ...placeOf(place), job }, signal);
+    for (let at = 0; at < ids.length; at += prunedMax)
+      await this.#read(
+        place,
+        { action: 'forget', snapshots: ids.slice(at, at + prunedMax) },
+        signal,
+      );
+  }
+
+  /** Returns the size of the repository in bytes, or null for a server. */
+  async check(
+    place: BackupPlace,
+    subset: number | undefined,
+    signal: AbortSignal,
+  ): Promise<number | null> {
+    const job = { action: 'check', ...(subset && { subset: `${subset}/${dataSubsets}` }) } as const;
+    const [kibibytes] = /^\d{1,12}/.exec(await this.#read(place, job, signal)) ?? [];
+    return kibibytes ? Number(kibibytes) * 1024 : null;
   }
 
   /** Returns the manifest of a backup, and stores its blobs as uploads of the caller. */
@@ -369,48 +415,78 @@ export class Repositories {
     set: BackupSet,
   ): Promise<Manifest> {
     const { jobs, files, stopping } = this.#deps;
-    const job = {
-      action: 'dump',
-      repository: this.#opened(place.repository),
-      snapshot: set.manifest,
-      content: 'manifest',
-    } as const;
-    return await jobs.consume({ ...placeOf(place), job }, stopping, (output) =>
-      readManifest(output, (sha256, content) =>
-        files.storeBlob(caller, sha256, Readable.from(content, { objectMode: false })),
-      ),
+    return await jobs.consume(
+      this.#placed(place, { action: 'dump', snapshot: set.manifest }),
+      stopping,
+      (output) =>
+        readManifest(output, (sha256, content) =>
+          files.storeBlob(caller, sha256, Readable.from(content, { objectMode: false })),
+        ),
     );
   }
 
-  /** Makes the data of a backup the copy `id` on the node of the place. */
-  loadData(
+  /** Returns the size of the files at a path of a snapshot, or undefined if it has no such path. */
+  sizeOf(place: BackupPlace, snapshot: string, path: string): Promise<number | undefined> {
+    const { jobs, stopping } = this.#deps;
+    return jobs.consume(
+      this.#placed(place, { action: 'list-files', snapshot, path }),
+      stopping,
+      (output) => listedBytes(output, path),
+    );
+  }
+
+  async verify(
     place: BackupPlace,
-    { data: snapshot, content }: BackupSet,
-    id: string,
+    snapshot: string,
+    path: string,
+    signal: AbortSignal,
+  ): Promise<void> {
+    await this.#read(place, { action: 'verify', snapshot, path }, signal);
+  }
+
+  /** Restores parts into the copy `into` on the node of the place. */
+  fetch(
+    place: BackupPlace,
+    { bytes, ...fetch }: Fetch,
+    into: string,
     tracker: Tracker,
   ): Promise<Warnings> {
-    const { jobs } = this.#deps;
-    const job = {
-      action: 'dump',
-      repository: this.#opened(place.repository),
-      snapshot,
-      content,
-    } as const;
-    const from = placeOf(place);
     tracker.begin(`reading from ${this.describe(place.repository)}`);
-    if (from.nodeId === place.nodeId && content === 'directory')
-      return jobs.run({ ...from, job: { ...job, into: id } }, tracker.signal, {
-        report: tracker.report,
-      });
-    return jobs.pipe(
-      { ...from, job },
-      { nodeId: place.nodeId, job: { action: 'unpack', id } },
+    tracker.report({ total_bytes: bytes });
+    return this.#runBesideData(
+      place,
+      { action: 'fetch', into, ...fetch },
+      { peer: 'restore', accounts: [] },
       tracker,
     );
   }
 }
 
-/** Where and on whose behalf the jobs of a repository run. */
-function placeOf({ repository: { nodeId, account }, nodeId: defaultNodeId }: BackupPlace) {
-  return { nodeId: nodeId ?? defaultNodeId, accounts: account === undefined ? [] : [account] };
+function checkOptions(kind: Destination['kind'], options: RepositoryOptions): void {
+  const { s3_region, s3_key_id_secret, s3_key_secret, login_secret, host_key } = options;
+  if (kind !== 's3' && (s3_region ?? s3_key_id_secret ?? s3_key_secret))
+    throw new MusterError('INVALID_ARGUMENT', 'the S3 options require an s3: repository');
+  if (kind === 'sftp' && !(login_secret && host_key))
+    throw new MusterError('INVALID_ARGUMENT', 'SFTP requires --login-secret and --host-key', {
+      suggestion:
+        "store a private key with `muster secrets set NAME <FILE`, and pass the content of the server's /etc/ssh/ssh_host_ed25519_key.pub",
+    });
+  if (kind !== 'sftp' && (host_key ?? (kind !== 'rest' && login_secret)))
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      '--host-key requires an sftp: repository, and --login-secret also a rest: one',
+    );
+}
+
+function credentialsOf(
+  kind: Destination['kind'],
+  options: RepositoryOptions,
+  secretOf: (name: string) => SecretRef,
+): Pick<RepositoryRef, 's3' | 'login' | 'hostKey'> {
+  const { s3_region: region, login_secret: login, host_key: hostKey } = options;
+  if (kind !== 's3')
+    return { ...(login && { login: secretOf(login) }), ...(hostKey && { hostKey }) };
+  const keyId = secretOf(options.s3_key_id_secret ?? 'AWS_ACCESS_KEY_ID');
+  const key = secretOf(options.s3_key_secret ?? 'AWS_SECRET_ACCESS_KEY');
+  return { s3: { keyId, key, ...(region && { region }) } };
 }

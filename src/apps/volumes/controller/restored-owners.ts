@@ -28,7 +28,7 @@ import { publishedPortsOf } from '../../services/model/published-ports.ts';
 import type { Anchor } from '../model/application.ts';
 import type { Manifest } from '../model/backup-format.ts';
 import { type Account, chooseOwner } from '../model/restored-owner.ts';
-import type { BackupDeps } from './backups.ts';
+import type { BackupDeps } from './backup-subjects.ts';
 import type { DefinitionNeeds, RestoreTerms } from './definitions.ts';
 
 export interface RestoredOwnerDeps extends BackupDeps {
@@ -47,8 +47,8 @@ interface Restore {
   readonly anchor: Anchor;
   readonly manifest: Manifest;
   readonly terms: RestoreTerms;
-  /** The name of the secret that has opened the repository. */
-  readonly password: string;
+  /** The name of the secret that has opened the repository. Undefined for an undo. */
+  readonly password: string | undefined;
 }
 
 const shortName = (owner: string) => owner.replace(/^user:/, '');
@@ -163,7 +163,7 @@ function choose(
     service: services.find(anchor.name),
     volume: volumes.find(anchor.name),
   }[anchor.kind];
-  const secret = secrets.find(password);
+  const secret = password === undefined ? ownedBy(caller.principal) : secrets.find(password);
   if (!secret)
     throw new MusterError('CONFLICT', `the secret ${password} was removed during the restore`);
   return chooseOwner({

@@ -1,4 +1,5 @@
 /** Takes a snapshot before an image changes, because the new one may migrate the data. */
+
 import { untilPrepared } from '../../../domain/changes/preparing.ts';
 import { shellWords } from '../../../lib/command-text.ts';
 import { errorText, MusterError } from '../../../lib/errors.ts';
@@ -8,7 +9,8 @@ import type { ServiceUpdates } from '../../services/controller/storage.ts';
 import type { ServiceRecord } from '../../services/model/service.ts';
 import { type Anchor, ownDataOf } from '../model/application.ts';
 import { type BackupRecord, regularOf } from '../model/backup.ts';
-import type { BackupDeps, VolumeBackups } from './backups.ts';
+import { type BackupDeps } from './backup-subjects.ts';
+import type { VolumeBackups } from './backups.ts';
 import type { OperationContext, Warnings } from './operations.ts';
 
 interface Deps extends Pick<BackupDeps, 'services' | 'operations' | 'repositories'> {
@@ -21,7 +23,7 @@ const isUnsettled = ({ isProven, earlier, failure, isStopped, replicas }: Servic
 
 /** Prefers a repository that works, and then one that is near. */
 const rankOf = ({ error, repository }: BackupRecord) =>
-  2 * Number(error !== undefined) + Number(repository.kind === 's3');
+  2 * Number(error !== undefined) + Number(repository.nodeId === undefined);
 
 export class Updates implements ServiceUpdates {
   readonly #deps: Deps;
@@ -84,7 +86,10 @@ export class Updates implements ServiceUpdates {
         before: isRepair ? 'repair' : 'update',
       });
       const from = records.length > 1 ? ['--from', repositories.describe(record.repository)] : [];
-      context.setUndo(shellWords(['muster', 'restore', anchor.name, '--snapshot', set, ...from]));
+      const live = kind !== 'restore' && record.live.length > 0 ? ['--skip-live'] : [];
+      context.setUndo(
+        shellWords(['muster', 'restore', anchor.name, '--snapshot', set, ...from, ...live]),
+      );
       return warnings;
     } catch (error) {
       context.signal.throwIfAborted();

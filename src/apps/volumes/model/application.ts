@@ -188,13 +188,3 @@ export function checkSelection(application: Application, words: readonly string[
     suggestion: `name one of: ${selectParts(application, ['*']).join(', ')}`,
   });
 }
-
-/** The application without the parts that the words name. */
-export function without(application: Application, words: readonly string[] = []): Application {
-  const excluded = selectParts(application, words);
-  return {
-    ...application,
-    volumes: application.volumes.filter((name) => !excluded.includes(name)),
-    paths: application.paths.filter(({ source }) => !excluded.includes(source)),
-  };
-}

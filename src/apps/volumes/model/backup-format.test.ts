@@ -4,8 +4,8 @@ import assert from 'node:assert/strict';
 import { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
-import { readManifest, receiverOf } from './backup-format.ts';
-import { snapshotsOf as idsOf, planPruning } from './retention.ts';
+import { incompleteSnapshots, readManifest, receiverOf, recordedSets } from './backup-format.ts';
+import { expiredSets, retentionOf } from './retention.ts';
 
 const snapshotsOf = (set: number, day: number, paths = ['/data', '/manifest']) =>
   paths.map((path) => ({
@@ -16,19 +16,39 @@ const snapshotsOf = (set: number, day: number, paths = ['/data', '/manifest']) =
     tags: [`set=0000000${set}`],
   }));
 
-test('retention counts complete backups, and spares the latest one', () => {
+test('recorded backups keep their order even if a clock was wrong', () => {
   const all = [
     ...snapshotsOf(1, 2),
     ...snapshotsOf(2, 3),
     ...snapshotsOf(3, 4, ['/data']),
     ...snapshotsOf(4, 1),
   ];
-  const expired = (latest: string) => {
-    const plan = planPruning(all, { last: 2 }, latest);
-    return [...plan.expired.flatMap(idsOf), ...plan.incomplete];
-  };
-  assert.deepEqual(expired('00000004'), ['1/data', '1/manifest', '3/data']);
-  assert.deepEqual(expired('00000003'), []);
+  const sets = recordedSets(all, ['1/data', '1/manifest', '4/data', '4/manifest']);
+  assert.deepEqual(
+    sets.map(({ data }) => data),
+    ['1/data', '4/data'],
+  );
+  assert.deepEqual(incompleteSnapshots(all), ['3/data']);
+});
+
+test('each rule keeps the last backup of its periods, in the time zone of the schedule', () => {
+  const retention = retentionOf({
+    keep_last: 1,
+    keep_daily: 2,
+    keep_weekly: 3,
+    keep_monthly: 3,
+    keep_yearly: 2,
+  });
+  let sets: readonly { atMs: number; before: null }[] = [];
+  for (let day = 0; day < 100; day++) {
+    const all = [...sets, { atMs: Date.UTC(2029, 11, 31 + day, 20), before: null }];
+    const expired = expiredSets(all, retention, 'Asia/Tokyo');
+    sets = all.filter((it) => !expired.includes(it));
+  }
+  assert.deepEqual(
+    sets.map(({ atMs }) => new Date(atMs).toISOString().slice(5, 10)),
+    ['02-27', '03-30', '04-06', '04-08', '04-09'],
+  );
 });
 
 test('a manifest is read in any chunks, and rejected if it is truncated or names a path', async () => {
@@ -38,6 +58,7 @@ test('a manifest is read in any chunks, and rejected if it is truncated or names
     owner: { name: 'user:anna', id: 'user:anna/1', role: 'admin' },
     kind: 'project',
     node: 'n',
+    directories: [],
     parts: [],
     definition: null,
     secrets: [],
@@ -53,7 +74,18 @@ test('a manifest is read in any chunks, and rejected if it is truncated or names
   const whole = `${JSON.stringify(manifest)}\na\nbcd`;
   for (const chunks of [[whole], whole.split('')])
     assert.deepEqual(await read(...chunks), ['a\nb', '', 'cd']);
-  const parts = [{ name: '../x', is_file: false, mounts: [] }];
+  const parts = [
+    {
+      name: '../x',
+      is_file: false,
+      mounts: [],
+      source: 'x',
+      bytes: 0,
+      consistent_bytes: 0,
+      live: [],
+      excluded: [],
+    },
+  ];
   for (const bad of ['', whole.slice(0, -1), `${JSON.stringify({ ...manifest, parts })}\nabcde`])
     await assert.rejects(read(bad), /damaged/);
 });

@@ -2,10 +2,11 @@
  * The format of a backup in a restic repository. A backup is two snapshots with the same tag `set=ID`: the
  * data, and then a manifest. The manifest is a line of JSON, followed by the content of its `blobs`.
  *
- * A repository is untrusted input. A manifest therefore names no volume or host path to write to: each part
- * goes wherever the admitted services mount it.
+ * A repository is untrusted input. A manifest therefore chooses no volume or host path to write to: each
+ * part goes wherever the admitted services mount it.
  */
 
+import { isInside } from '../../../domain/nodes/shares.ts';
 import { apiRoles } from '../../../domain/roles.ts';
 import {
   type HostMount,
@@ -20,6 +21,7 @@ import {
   snapshotOccasions,
   snapshotPaths,
 } from '../../../execution/volumes/model/jobs.ts';
+import { isPattern, isPlainPath } from '../../../execution/volumes/model/patterns.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { type Static, Type } from '../../../lib/schema.ts';
 import { matches } from '../../../lib/validate.ts';
@@ -28,6 +30,8 @@ import { specForReplicaNumber } from '../../services/model/service.ts';
 import { isCopied } from './application.ts';
 
 const Text = Type.String({ maxLength: 4096 });
+const Texts = Type.Array(Text, { maxItems: 200 });
+const ByteCount = Type.Integer({ minimum: 0 });
 
 export const Manifest = Type.Object({
   format: Type.Literal(1),
@@ -40,10 +44,20 @@ export const Manifest = Type.Object({
     id: Text,
     role: Type.Union([Type.Enum([...apiRoles]), Type.Null()]),
   }),
+  /** See `PartNames`. */
+  directories: Texts,
   parts: Type.Array(
     Type.Object({
       name: VolumeName,
       is_file: Type.Boolean(),
+      /** The volume or host path, as the user knows it. */
+      source: Text,
+      /** The disk space of its files, and of those that are not `live`. */
+      bytes: ByteCount,
+      consistent_bytes: ByteCount,
+      /** See `Selection`. */
+      live: Texts,
+      excluded: Texts,
       mounts: Type.Array(
         Type.Object({
           service: Text,
@@ -68,6 +82,7 @@ export const Manifest = Type.Object({
   blobs: Type.Array(Type.Object({ sha256: Sha256, size_bytes: Type.Integer({ minimum: 0 }) })),
 });
 export type Manifest = Static<typeof Manifest>;
+export type SavedPart = Manifest['parts'][number];
 
 const ResticSnapshots = Type.Array(
   Type.Object({
@@ -75,13 +90,14 @@ const ResticSnapshots = Type.Array(
     time: Type.String(),
     hostname: Type.String(),
     paths: Type.Array(Type.String()),
-    tags: Type.Array(Type.String()),
+    /** Other programs can use the repository too. */
+    tags: Type.Optional(Type.Array(Type.String())),
   }),
 );
 export type ResticSnapshots = Static<typeof ResticSnapshots>;
 
 /** The error of `JSON.parse` would quote the text, which may contain secrets. */
-function parseJson(text: string): unknown {
+export function parseJson(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch {
@@ -95,6 +111,26 @@ export function parseSnapshots(text: string): ResticSnapshots {
   if (parsed === null) return [];
   if (matches(ResticSnapshots, parsed)) return parsed;
   throw new MusterError('UNAVAILABLE', 'the node sent an invalid list of snapshots');
+}
+
+const ListedFile = Type.Object({ path: Type.String(), size: Type.Optional(ByteCount) });
+const listedLineLengthMax = 1 << 20;
+
+/** Sums the sizes at a path in the output of `restic ls --json`. Undefined if it lists nothing there. */
+export async function listedBytes(
+  output: AsyncIterable<Buffer>,
+  path: string,
+): Promise<number | undefined> {
+  let rest = '';
+  let bytes: number | undefined;
+  for await (const chunk of output) {
+    const lines = (rest + chunk.toString('latin1')).split('\n');
+    rest = lines.pop()?.slice(-listedLineLengthMax) ?? '';
+    for (const file of lines.map((line) => parseJson(String(Buffer.from(line, 'latin1')))))
+      if (matches(ListedFile, file) && isInside(file.path, `${snapshotPaths.directory}/${path}`))
+        bytes = (bytes ?? 0) + (file.size ?? 0);
+  }
+  return bytes;
 }
 
 export const damagedBackup = (): MusterError =>
@@ -128,6 +164,9 @@ export async function readManifest(
   }
   const manifest = parseJson(String(Buffer.concat(line)));
   if (!matches(Manifest, manifest)) throw damagedBackup();
+  for (const { live, excluded } of manifest.parts)
+    if (!excluded.every(isPattern) || !live.filter(Boolean).every(isPlainPath))
+      throw damagedBackup();
   let remaining = 0;
   async function* blob() {
     while (remaining > 0) {
@@ -154,32 +193,69 @@ export interface BackupSet {
   /** The ids of the restic snapshots. */
   readonly manifest: string;
   readonly data: string;
-  readonly content: 'directory' | 'archive';
+  readonly name: string;
+  /** The hashes of the paths that were read live. */
+  readonly live: readonly string[];
 }
 
-/** The complete backups, oldest first. */
+export const tagsOf = ({
+  name,
+  id,
+  before,
+  live,
+}: Pick<BackupSet, 'name' | 'id' | 'before' | 'live'>) => [
+  `muster=${name}`,
+  `set=${id}`,
+  ...(before ? [`before=${before}`] : []),
+  ...live.map((it) => `live=${it}`),
+];
+
+const valuesOf = ({ tags = [] }: ResticSnapshots[number], key: string) =>
+  tags.flatMap((tag) => (tag.startsWith(`${key}=`) ? tag.slice(key.length + 1) : []));
+
+export const setIdOf = (snapshot: ResticSnapshots[number]): string | undefined =>
+  valuesOf(snapshot, 'set').find((id) => /^[\da-f]{8}$/.test(id));
+
+/** The complete backups, oldest first. The manifest dates each, because the data's node saves the rest. */
 export function setsOf(snapshots: ResticSnapshots): readonly BackupSet[] {
-  const byTag = Map.groupBy(snapshots, ({ tags }) =>
-    tags.find((tag) => /^set=[\da-f]{8}$/.test(tag)),
-  );
-  const sets = [...byTag].flatMap(([tag, members]): BackupSet[] => {
-    const find = (content: keyof typeof snapshotPaths) =>
-      members.find(({ paths }) => paths.includes(snapshotPaths[content]));
-    const content = find('archive') ? 'archive' : 'directory';
-    const [manifest, data] = [find('manifest'), find(content)];
-    if (!tag || !manifest || !data) return [];
+  const sets = [...Map.groupBy(snapshots, setIdOf)].flatMap(([id, members]): BackupSet[] => {
+    const find = (path: string) => members.find(({ paths }) => paths.includes(path));
+    const [manifest, data] = [find(snapshotPaths.manifest), find(snapshotPaths.directory)];
+    if (!id || !manifest || !data) return [];
     return [
       {
-        id: tag.slice('set='.length),
-        atMs: Date.parse(data.time),
-        before: snapshotOccasions.find((it) => data.tags.includes(`before=${it}`)) ?? null,
+        id,
+        atMs: Date.parse(manifest.time),
+        before: snapshotOccasions.find((it) => valuesOf(manifest, 'before').includes(it)) ?? null,
         manifest: manifest.id,
         data: data.id,
-        content,
+        name: valuesOf(manifest, 'muster')[0] ?? '',
+        live: valuesOf(manifest, 'live'),
       },
     ];
   });
   return sets.filter(({ atMs }) => atMs >= 0).toSorted((a, b) => a.atMs - b.atMs);
+}
+
+export const snapshotsOf = ({ data, manifest }: BackupSet): readonly string[] => [data, manifest];
+
+/** The backups with these snapshots, in the order of their ids, which holds even if a clock was wrong. */
+export function recordedSets(
+  snapshots: ResticSnapshots,
+  ids: readonly string[] = [],
+): readonly BackupSet[] {
+  const ranks = new Map(ids.map((id, at) => [id, at]));
+  const rankOf = ({ data }: BackupSet) => ranks.get(data) ?? 0;
+  return setsOf(snapshots.filter(({ id }) => ranks.has(id))).toSorted(
+    (a, b) => rankOf(a) - rankOf(b),
+  );
+}
+
+/** The ids of the snapshots that interrupted backups have left. */
+export function incompleteSnapshots(snapshots: ResticSnapshots): readonly string[] {
+  return [...Map.groupBy(snapshots, setIdOf)].flatMap(([set, members]) =>
+    set && members.length === 1 ? members.map(({ id }) => id) : [],
+  );
 }
 
 /** The volume or host path that receives a part. */
@@ -188,9 +264,12 @@ export type Receiver = { readonly part: string; readonly service: string } & (
   | { readonly mount: HostMount; readonly isFile: boolean }
 );
 
+export const sourceOf = (receiver: Receiver): string =>
+  'volume' in receiver ? receiver.volume : receiver.mount.source;
+
 /** Finds where the services mount a part. Undefined if none does, or only with another layout. */
 export function receiverOf(
-  { name: part, is_file: isFile, mounts }: Manifest['parts'][number],
+  { name: part, is_file: isFile, mounts }: Pick<SavedPart, 'name' | 'is_file' | 'mounts'>,
   specs: readonly TaskSpec[],
 ): Receiver | undefined {
   for (const { service, replica, target, subpath } of mounts) {

@@ -1,16 +1,28 @@
 /** Tests for backup destinations and states. */
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type BackupRecord, backupStatus, dueAt, parseDestination } from './backup.ts';
+import { type BackupRecord, backupStatus, dueAt, dueSubset, parseDestination } from './backup.ts';
+import { retentionOf } from './retention.ts';
 
-test('a destination is a directory, a node or an S3 URL without credentials', () => {
+test('a destination is a directory, a node or a server without credentials', () => {
   assert.deepEqual(['/b/', 'nas:/b', 'nas', 's3:https://h:9/b'].map(parseDestination), [
     { kind: 'directory', path: '/b' },
     { kind: 'directory', path: '/b', node: 'nas' },
     { kind: 'managed', node: 'nas' },
     { kind: 's3', url: 'https://h:9/b' },
   ]);
-  for (const text of ['', '/', './b', 'nas:b', 'sftp:u@h:/b', 's3://b', 's3:https://k:s@h/b'])
+  for (const text of [
+    '',
+    '/',
+    './b',
+    'nas:b',
+    'sftp:-oX@h:/b',
+    'sftp:/b',
+    'rest:https://u:p@h/',
+    's3://b',
+    's3:https://k:s@h/b',
+  ])
     assert.throws(() => parseDestination(text), { code: 'INVALID_ARGUMENT' }, text);
 });
 
@@ -23,11 +35,11 @@ test('a scheduled backup becomes stale when it is overdue, and stays failed unti
       ownerId: 'ann/0',
       createdAt: 0,
       configuredAt: 0,
-      retention: { last: 1 },
+      retention: retentionOf({}),
       stops: false,
     },
     kind: 'volume',
-    ...{ owners: [], exclude: [], live: [], pauseMsMax: 5000 },
+    ...{ owners: [], exclude: [], include: [], live: [], pauseMsMax: 5000 },
     repository: {
       kind: 'managed',
       location: 'data',
@@ -44,8 +56,14 @@ test('a scheduled backup becomes stale when it is overdue, and stays failed unti
   assert.deepEqual(states(done), ['ok', 'ok', 'stale']);
   assert.deepEqual(states({ ...done, error: 'no space' }), ['failed', 'failed', 'failed']);
   assert.equal(backupStatus(done, 4 * hourMs, 'nas', false).state, 'unreachable');
-  assert.equal(dueAt({ ...done, error: 'too slow', isTooLarge: true }), 27 * hourMs);
+  assert.equal(dueAt({ ...done, error: 'too slow', isLasting: true }), 27 * hourMs);
   const retryMs = (failures: number) =>
     (dueAt({ ...done, error: 'no space', failures }) ?? 0) - done.endedAt;
   assert.deepEqual([1, 2, 5000].map(retryMs), [30_000, 60_000, hourMs]);
+});
+
+test('another part of the data is read every week', () => {
+  const dueAfter = (days: number, subset: number) =>
+    dueSubset({ dataCheck: { at: 0, subset } }, days * 86_400_000);
+  assert.deepEqual([dueAfter(6, 1), dueAfter(7, 1), dueAfter(7, 12)], [undefined, 2, 1]);
 });

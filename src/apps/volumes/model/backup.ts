@@ -1,29 +1,35 @@
 /** The backup settings of an application, and the rules for when a backup is due, stale or failed. */
 
 import { nextRun } from '../../../core/tasks/schedules/model.ts';
+import { parseSftp } from '../../../execution/volumes/model/sftp.ts';
 import { backoffMs } from '../../../lib/backoff.ts';
-import { MusterError, toMusterError } from '../../../lib/errors.ts';
+import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
 import type { Owned } from '../../../lib/principals.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
 import type { Anchor } from './application.ts';
 import type { Retention } from './retention.ts';
+import { type SelectionWords } from './selection.ts';
 
 export type Destination =
-  | { readonly kind: 's3'; readonly url: string }
+  | { readonly kind: 's3' | 'rest' | 'sftp'; readonly url: string }
   /** Without a node, the directory is on the volume's node. */
   | { readonly kind: 'directory'; readonly node?: string; readonly path: string }
   | { readonly kind: 'managed'; readonly node: string };
 
-/** Parses `/DIR`, `NODE:/DIR`, `NODE` or `s3:URL`. Throws INVALID_ARGUMENT. */
+/** Parses `/DIR`, `NODE:/DIR`, `NODE` or the address of a server, without a password. Throws INVALID_ARGUMENT. */
 export function parseDestination(text: string): Destination {
   const [, url] = /^s3:((?:https?:\/\/)?[^\s/@]+\/[^\s@]+)$/.exec(text) ?? [];
   if (url !== undefined) return { kind: 's3', url };
+  const address = text.slice(text.indexOf(':') + 1);
+  if (/^rest:https?:\/\/[^\s@]+$/.test(text)) return { kind: 'rest', url: address };
+  if (text.startsWith('sftp:') && parseSftp(address)) return { kind: 'sftp', url: address };
   const [, node, path] = /^(?:([\w.-]+):)?(\/[^\0]*?[^/\0])\/*$/.exec(text) ?? [];
-  if (path !== undefined && node !== 's3')
+  if (path !== undefined && !['s3', 'rest', 'sftp'].includes(node ?? ''))
     return { kind: 'directory', path, ...(node && { node }) };
   if (/^\w[\w.-]*$/.test(text)) return { kind: 'managed', node: text };
   throw new MusterError('INVALID_ARGUMENT', 'invalid backup destination', {
-    suggestion: 'use /DIRECTORY, NODE, NODE:/DIRECTORY or s3:https://HOST/BUCKET',
+    suggestion:
+      'use /DIRECTORY, NODE, NODE:/DIRECTORY, s3:https://HOST/BUCKET, rest:https://HOST/PATH or sftp:USER@HOST:PATH, without a password',
   });
 }
 
@@ -33,6 +39,10 @@ export const defaultPasswordSecret = 'RESTIC_PASSWORD';
 export function isWrongPassword(error: unknown): boolean {
   return toMusterError(error).details?.includes('wrong password or no key found') ?? false;
 }
+
+/** The result of a job has no reason, and restic reports a missing repository only as text. */
+export const isMissingRepository = (error: unknown): boolean =>
+  /\bno repository\b|unable to open config file/.test(errorText(error));
 
 /** A secret, with the creation time that distinguishes it from a later one with the same name. */
 export interface SecretRef {
@@ -44,7 +54,7 @@ export interface RepositoryRef {
   readonly kind: Destination['kind'];
   /** See `Repository.location`. */
   readonly location: string;
-  /** The node that has the repository. Absent for S3. */
+  /** The node that has the repository. Absent for a server. */
   readonly nodeId?: string;
   /** The account that a share with `--user` must admit. */
   readonly account?: string;
@@ -58,17 +68,30 @@ export interface RepositoryRef {
   readonly share?: string;
   readonly password: SecretRef;
   readonly s3?: { readonly keyId: SecretRef; readonly key: SecretRef; readonly region?: string };
+  /** See `Repository.login`. */
+  readonly login?: SecretRef;
+  readonly hostKey?: string;
 }
 
-export const secretsOf = ({ password, s3 }: RepositoryRef): readonly SecretRef[] =>
-  s3 ? [password, s3.keyId, s3.key] : [password];
+/** The backups of one application. */
+export interface BackupPlace {
+  readonly name: string;
+  readonly repository: RepositoryRef;
+  /** The node of the data, which also connects to a server. */
+  readonly nodeId: string;
+}
 
-/** The fields of a request that name the secrets and the region of a repository. */
-export function optionsOf({ password, s3 }: RepositoryRef) {
+export const secretsOf = ({ password, s3, login }: RepositoryRef): readonly SecretRef[] =>
+  [password, s3?.keyId, s3?.key, login].filter((it) => it !== undefined);
+
+/** The fields of a request that open a repository. */
+export function optionsOf({ password, s3, login, hostKey }: RepositoryRef) {
   return {
     password_secret: password.name,
     ...(s3 && { s3_key_id_secret: s3.keyId.name, s3_key_secret: s3.key.name }),
     ...(s3?.region !== undefined && { s3_region: s3.region }),
+    ...(login && { login_secret: login.name }),
+    ...(hostKey && { host_key: hostKey }),
   };
 }
 
@@ -76,16 +99,16 @@ export function optionsOf({ password, s3 }: RepositoryRef) {
  * The backups of one application to one repository. All records of a name have the same kind and owner.
  * They outlive the application, so that a lost one can be restored.
  */
-export interface BackupRecord extends Owned, Anchor {
+export interface BackupRecord extends Owned, Anchor, SelectionWords {
   /** See `ReplicationRecord.owners`. The record itself has the owner of its anchor. */
   readonly owners: readonly string[];
-  /** See `selectParts`. */
-  readonly exclude: readonly string[];
-  readonly live: readonly string[];
   readonly repository: RepositoryRef;
   readonly retention: Retention;
-  /** Until this is set, the repository may have a longer history, which earlier settings kept. */
-  readonly isRetentionInForce?: boolean;
+  /**
+   * The restic snapshots of the checked backups, oldest first. The retention counts and deletes only these,
+   * because others may be forged, or belong to a longer history that earlier settings kept.
+   */
+  readonly recorded?: readonly string[];
   readonly stops: boolean;
   /** The limit for a consistent copy. */
   readonly pauseMsMax: number;
@@ -102,8 +125,18 @@ export interface BackupRecord extends Owned, Anchor {
   readonly succeededAt?: number;
   /** The error of the last backup, if it failed. */
   readonly error?: string;
-  /** The last backup exceeded the pause or the disk space, which a prompt retry would repeat. */
-  readonly isTooLarge?: boolean;
+  /** A prompt retry would repeat that error: the data is too large, or the repository is damaged. */
+  readonly isLasting?: boolean;
+  /** The volumes and host paths that the last backup could not stage. */
+  readonly oversized?: readonly string[];
+  readonly sizes?: {
+    readonly data: number;
+    readonly added: number | null;
+    readonly repository: number | null;
+  };
+  readonly checkedAt?: number;
+  /** The last check that read a part of the data, and the number of that part. */
+  readonly dataCheck?: { readonly at: number; readonly subset: number };
   /** The id of the last complete backup. */
   readonly snapshot?: string;
   /** What that backup has omitted. */
@@ -113,12 +146,39 @@ export interface BackupRecord extends Owned, Anchor {
 }
 
 export const keyOf = ({ name, repository }: BackupRecord): string =>
-  `${name} ${repository.nodeId ?? 's3'} ${repository.location}`;
+  `${name} ${repository.nodeId ?? repository.kind} ${repository.location}`;
 
 /** The records for a backup that names no repository. One without a schedule may be an unplugged disk. */
 export function regularOf(records: readonly BackupRecord[]): readonly BackupRecord[] {
   const scheduled = records.filter(({ schedule }) => schedule);
   return scheduled.length > 0 ? scheduled : records;
+}
+
+/** See `BackupRecord.isLasting`. */
+export class LastingFailure extends MusterError {
+  oversized: readonly string[] = [];
+}
+
+/** The choices for data that is too large for a consistent copy. */
+export const largeDataChoices = {
+  live: 'read it while it changes, which suits photos and media, but a database in it may not be restorable',
+  stop: 'stop the services during each backup, which is safe for a database',
+} as const;
+
+/** One of these parts of a repository's data is read every week. */
+export const dataSubsets = 12;
+/** Less than a week, so that a nightly backup keeps its weekday. */
+const dataCheckMs = 6.5 * 86_400_000;
+
+/** The part of the data that a check at this time reads, if any. */
+export function dueSubset(
+  { dataCheck }: Pick<BackupRecord, 'dataCheck'>,
+  wallMs: number,
+): number | undefined {
+  if (dataCheck === undefined) return 1;
+  return Math.abs(wallMs - dataCheck.at) < dataCheckMs
+    ? undefined
+    : (dataCheck.subset % dataSubsets) + 1;
 }
 
 /** A backup is stale if it has not succeeded this long after it was due. */
@@ -135,7 +195,7 @@ export function dueAt(record: BackupRecord): number | null {
   const { schedule, configuredAt, endedAt = 0, error, failures = 1, stops } = record;
   if (!schedule) return null;
   const scheduledAt = nextRun(schedule, Math.max(configuredAt, endedAt));
-  if (error === undefined || record.isTooLarge) return scheduledAt;
+  if (error === undefined || record.isLasting) return scheduledAt;
   return Math.min(
     scheduledAt ?? Infinity,
     endedAt + backoffMs(stops ? stoppingRetryBackoff : retryBackoff, failures - 1),

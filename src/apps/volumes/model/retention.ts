@@ -1,47 +1,75 @@
 /** Decides which backups in a repository are kept. */
 import { serviceLimits } from '../../services/limits.ts';
-import { type BackupSet, type ResticSnapshots, setsOf } from './backup-format.ts';
 
-/** Each field is a `--keep-*` rule of restic. A backup stays if any rule keeps it. */
-export interface Retention {
-  readonly last: number;
+/** The `--keep-*` rules of restic. A backup stays if any rule keeps it. */
+export const retentionRules = [
+  'keep_last',
+  'keep_hourly',
+  'keep_daily',
+  'keep_weekly',
+  'keep_monthly',
+  'keep_yearly',
+] as const;
+type Rule = (typeof retentionRules)[number];
+export type Retention = Readonly<Record<Rule, number>>;
+
+/** Adds the defaults, and drops other fields. */
+export function retentionOf({
+  keep_last = 7,
+  keep_hourly = 0,
+  keep_daily = 14,
+  keep_weekly = 8,
+  keep_monthly = 12,
+  keep_yearly = 0,
+}: Partial<Retention>): Retention {
+  return { keep_last, keep_hourly, keep_daily, keep_weekly, keep_monthly, keep_yearly };
+}
+
+const dayMs = 86_400_000;
+
+/** @param local Such as `2030-01-31 23:59:59`. */
+function periodsOf(local: string, index: number): Record<Rule, string | number> {
+  const day = local.slice(0, 10);
+  return {
+    keep_last: index,
+    keep_hourly: local.slice(0, 13),
+    keep_daily: day,
+    // A week begins on Monday, and 1970 began on a Thursday.
+    keep_weekly: Math.floor((Date.parse(day) / dayMs + 3) / 7),
+    keep_monthly: local.slice(0, 7),
+    keep_yearly: local.slice(0, 4),
+  };
 }
 
 /**
- * Each occasion is counted separately, so that neither updates nor their retries displace other snapshots.
+ * Each rule keeps the newest backup of its last periods that have one. Each occasion is counted separately,
+ * so that neither updates nor their retries displace other snapshots.
  * @param sets Oldest first, like the result.
  */
-export function expiredSets<Backup extends Pick<BackupSet, 'atMs' | 'before'>>(
-  sets: readonly Backup[],
-  { last }: Retention,
-): readonly Backup[] {
-  const groups = [...Map.groupBy(sets, ({ before }) => before)];
+export function expiredSets<
+  Backup extends { readonly atMs: number; readonly before: string | null },
+>(sets: readonly Backup[], retention: Retention, timeZone = 'UTC'): readonly Backup[] {
+  const format = new Intl.DateTimeFormat('sv-SE', {
+    timeZone,
+    dateStyle: 'short',
+    timeStyle: 'medium',
+  });
   const kept = new Set(
-    groups.flatMap(([before, group]) =>
-      group.slice(before ? -serviceLimits.updateSnapshotsMax : -last),
-    ),
+    [...Map.groupBy(sets, ({ before }) => before)].flatMap(([before, group]) => {
+      if (before) return group.slice(-serviceLimits.updateSnapshotsMax);
+      const dated = group.map((set, at) => ({
+        set,
+        periods: periodsOf(format.format(set.atMs), at),
+      }));
+      return retentionRules.flatMap((rule) => {
+        const newest = new Map(dated.map(({ set, periods }) => [periods[rule], set]));
+        return [...newest.values()].toReversed().slice(0, retention[rule]);
+      });
+    }),
   );
   return sets.filter((it) => !kept.has(it));
 }
 
 /** Whether `next` may delete a backup that `previous` keeps. */
 export const isShorter = (next: Retention, previous: Retention): boolean =>
-  next.last < previous.last;
-
-/**
- * What can be deleted after a backup: the expired backups, and the ids of incomplete snapshots.
- * @param latest The backup that has just been saved. It stays even if a clock was wrong.
- */
-export function planPruning(snapshots: ResticSnapshots, retention: Retention, latest: string) {
-  const sets = setsOf(snapshots).toSorted(
-    (a, b) => Number(a.id === latest) - Number(b.id === latest),
-  );
-  if (sets.at(-1)?.id !== latest) return { expired: [], incomplete: [] };
-  const complete = new Set(sets.flatMap(snapshotsOf));
-  return {
-    expired: expiredSets(sets, retention),
-    incomplete: snapshots.flatMap(({ id }) => (complete.has(id) ? [] : id)),
-  };
-}
-
-export const snapshotsOf = ({ data, manifest }: BackupSet): readonly string[] => [data, manifest];
+  retentionRules.some((rule) => next[rule] < previous[rule]);

@@ -109,7 +109,7 @@ const cases: { readonly [Of in Action]: readonly Case<FactsOf<Of>>[] } = {
   'volume.manage': ownerOrAdmin,
   'cache.remove': ownerOrAdmin,
   'backup.manage': ownerOrAdmin,
-  'backup.useS3': [...adminsOnly, [ben, 'may', undefined]],
+  'backup.useServer': [...adminsOnly, [ben, 'may', undefined]],
   'grant.offer': ownerOrAdmin,
   'grant.revoke': [
     ...withFacts(ownerOrAdmin, { grantee: 'user:cleo' }),

@@ -74,8 +74,8 @@ const table = {
   'share.mount': anyOf<is.Shareable>(is.owner, is.admin, is.granted, [is.colleague, is.shared]),
   'cache.remove': anyOf<Owned>(is.owner, is.admin),
   'backup.manage': anyOf<Owned>(is.owner, is.admin),
-  /** restic connects to S3 from the host network. */
-  'backup.useS3': anyOf<undefined>(is.admin, is.permittedHostNetwork),
+  /** restic connects to an S3, REST or SFTP server from the host network. */
+  'backup.useServer': anyOf<undefined>(is.admin, is.permittedHostNetwork),
 
   'grant.offer': anyOf<Owned>(is.owner, is.admin),
   'grant.revoke': anyOf<is.GrantFacts>(is.owner, is.admin, is.grantee),

@@ -23,7 +23,7 @@ const quotas = {
   requests_per_minute: RequestsPerMinute,
   host_network: Type.Boolean({
     description:
-      'permits the host network, multi-node jobs and S3 backups, which admins always have',
+      'permits the host network, multi-node jobs and backups to servers, which admins always have',
   }),
 };
 

@@ -13,12 +13,18 @@ const Text = Type.String({ maxLength: 32 << 10, pattern: '^[^\\u0000]*$' });
 /** A restic repository. */
 const Repository = Type.Object(
   {
-    /** `directory` is on the host. `managed` is in the node's data directory. */
-    kind: Type.Enum(['directory', 'managed', 's3']),
-    /** A host path, the name of a managed repository, or a URL. */
+    /**
+     * `directory` is on the host, and `managed` is in the node's data directory. A `peer` is the job `serve`
+     * of another node, behind the input and output of this job.
+     */
+    kind: Type.Enum(['directory', 'managed', 'peer', 's3', 'rest', 'sftp']),
+    /** A host path, the name of a managed repository, a URL, or the output of the peer's `prepare`. */
     location: Text,
     password: Text,
     ...optional({ access_key_id: Text, secret_access_key: Text, region: Text }),
+    /** `USER:PASSWORD` for a REST server, or a private key for SFTP. */
+    login: Type.Optional(Text),
+    host_key: Type.Optional(Text),
     /** An admin has chosen the directory, so it need not be in a writable share. */
     is_approved: Type.Optional(Type.Boolean()),
     /** The account that has chosen the directory. */
@@ -30,8 +36,8 @@ const Repository = Type.Object(
 );
 export type Repository = Static<typeof Repository>;
 
-export function mayCreateRepository(job: Extract<VolumeJob, { repository: unknown }>): boolean {
-  return job.action === 'backup' && !job.repository.must_exist;
+export function mayCreateRepository(job: ResticJob): boolean {
+  return job.action === 'prepare' && !job.repository.must_exist;
 }
 
 export function missingRepository({ location, must_exist }: Repository): MusterError {
@@ -68,8 +74,29 @@ const CopiedPath = Type.Object(
 export type CopiedPath = Static<typeof CopiedPath>;
 const Paths = listOf(CopiedPath);
 
+/** The paths that a backup does not stage. Each begins with the name of its part. */
+const Filter = Type.Object(
+  {
+    /** See patterns.ts. */
+    excluded: listOf(Text),
+    /** These are read in place. */
+    live: listOf(Text),
+  },
+  closed,
+);
+
 /** The parts of the copy `id` on its source. Those in `live` are read in place, and have no stage. */
-const CopiedData = Type.Object({ id: Name, names: Names, paths: Paths, live: Names }, closed);
+const CopiedData = Type.Object(
+  {
+    id: Name,
+    names: Names,
+    paths: Paths,
+    live: Names,
+    /** Set for a backup, which also stages each part on its own file system. */
+    filter: Type.Optional(Filter),
+  },
+  closed,
+);
 export type CopiedData = Static<typeof CopiedData>;
 
 export const partNamesOf = ({ names, paths }: Pick<CopiedData, 'names' | 'paths'>): string[] => [
@@ -77,8 +104,20 @@ export const partNamesOf = ({ names, paths }: Pick<CopiedData, 'names' | 'paths'
   ...paths.map(({ name }) => name),
 ];
 
+/** What a target receives. A move uses only `subpaths`. */
+const scope = optional({
+  /** Unless the target is missing, only these relative paths in it are written. */
+  subpaths: listOf(Text),
+  /** The patterns of the present files that stay. */
+  kept: listOf(Text),
+  /** The part is fetched after the phase `clear`, which may `delete` its present files. */
+  in_place: Type.Enum(['delete', 'wait']),
+  /** The set-aside volume whose files replace the part. */
+  from: Name,
+});
+
 /** A volume that receives `part`. Its present files become the volume `aside`. */
-const VolumeTarget = Type.Object({ part: Name, name: Name, aside: Name }, closed);
+const VolumeTarget = Type.Object({ part: Name, name: Name, aside: Name, ...scope }, closed);
 export type VolumeTarget = Static<typeof VolumeTarget>;
 
 /** Like `VolumeTarget`, for a host path. */
@@ -88,6 +127,7 @@ const PathTarget = Type.Object(
     source: Text,
     aside: Name,
     is_file: Type.Boolean(),
+    ...scope,
     ...rights,
     ...optional({
       project: Name,
@@ -95,8 +135,6 @@ const PathTarget = Type.Object(
       is_read_only: Type.Boolean(),
       /** The files keep their owners even in a share, because an admin's container writes to it. */
       keeps_owners: Type.Boolean(),
-      /** Unless the path is missing, only these relative paths in it are written. */
-      subpaths: listOf(Text),
       /** The path is not set aside if it still has this fingerprint. */
       fingerprint: Name,
     }),
@@ -105,13 +143,29 @@ const PathTarget = Type.Object(
 );
 export type PathTarget = Static<typeof PathTarget>;
 
-/** What a restic snapshot contains. Data that was sent from another node is one archive. */
-export const snapshotPaths = {
-  directory: '/data',
-  archive: '/data.tar',
-  manifest: '/manifest',
-} as const;
-const Content = Type.Enum(['directory', 'archive', 'manifest']);
+/** The paths of the two snapshots of a backup. `directory` has one directory per part. */
+export const snapshotPaths = { directory: '/data', manifest: '/manifest' } as const;
+
+const ByteCount = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
+
+const PartFacts = Type.Object({
+  name: Name,
+  /** The disk space of the measured files. */
+  bytes: ByteCount,
+  is_file: Type.Boolean(),
+  /** Also true if the part is missing. */
+  is_empty: Type.Boolean(),
+  /** The directory that would have its workspace. Empty for the node's data directory. */
+  workspace: Text,
+  /** Identifies the file system of that workspace. */
+  disk: Text,
+  /** What a job may write there. Negative if less than the reserve is free. */
+  free_bytes: Type.Integer(),
+  /** How a restore would move files from the workspace into the part. */
+  method: Type.Enum(['rename', 'copy', 'copy between disks']),
+});
+export type PartFacts = Static<typeof PartFacts>;
+export const Survey = listOf(PartFacts);
 
 /** A line of JSON in the output of `snapshot`. */
 export const SnapshotReport = Type.Object(
@@ -158,10 +212,6 @@ export const VolumeJob = Type.Union([
     prepares_next: Type.Optional(Type.Boolean()),
     versions: Type.Optional(DataVersions),
   }),
-  /** Outputs the data as a tar archive with one directory per part. */
-  jobOf('pack', CopiedData.properties),
-  /** Makes a generation of such an archive in the input. */
-  jobOf('unpack', { id: Name }),
   /** Outputs a line `PART HASH` for each path. */
   jobOf('fingerprint', { id: Name, paths: Paths }),
   /** Outputs the `DataVersions` of the newest generation. */
@@ -178,6 +228,13 @@ export const VolumeJob = Type.Union([
     volumes: listOf(VolumeTarget),
     targets: listOf(PathTarget),
   }),
+  /** Like `activate`, for parts from `fetch`. restoration.ts describes the phases. */
+  jobOf('restore', {
+    id: Name,
+    phase: Type.Enum(['locate', 'check', 'prepare', 'clear', 'apply']),
+    volumes: listOf(VolumeTarget),
+    targets: listOf(PathTarget),
+  }),
   jobOf('discard', { id: Name }),
   /** Outputs the `DataVersions` of volumes and paths, in order. Fails with NOT_FOUND if one is missing. */
   jobOf('source-versions', {
@@ -185,6 +242,14 @@ export const VolumeJob = Type.Union([
     paths: Paths,
     /** Increases the generations, if the sources continue `from`. The `renewed` parts get new identities. */
     advance: Type.Optional(Type.Object({ from: DataVersions, renewed: Names }, closed)),
+  }),
+  /** Outputs a `Survey`. The paths `measured` and the patterns `omitted` begin with the name of a part. */
+  jobOf('survey', {
+    names: Names,
+    paths: Paths,
+    measured: listOf(Text),
+    omitted: listOf(Text),
+    may_be_missing: Type.Boolean(),
   }),
   /** Renames an idle volume. Fails with NOT_FOUND if neither name exists. */
   jobOf('rename', { name: Name, to: Name }),
@@ -196,32 +261,51 @@ export const VolumeJob = Type.Union([
   jobOf('export', { name: Name, copy: Type.Optional(Name) }),
   /** Replaces the volume's files with the tar archive in the input. */
   jobOf('import', { name: Name }),
-  /** Saves one of the two snapshots of the backup `set`: from local `data`, or else from the input. */
+  /** Outputs the lines of `du -k` for the managed repositories. */
+  jobOf('repositories', {}),
+  jobOf('remove-repository', { location: Name }),
+  /** Creates the repository, or clears what interrupted jobs have left. Outputs its location for a peer. */
+  jobOf('prepare', { repository: Repository }),
+  /** Serves the repository to one job of another node, which can at most add files. */
+  jobOf('serve', { repository: Repository, is_writable: Type.Boolean() }),
+  /** Saves one of the two snapshots of a backup: the local `data`, or else the manifest in the input. */
   jobOf('backup', {
-    name: Name,
-    set: Name,
-    before: Type.Optional(SnapshotOccasion),
     repository: Repository,
-    content: Content,
+    tags: listOf(Text),
+    /** Wall-clock ms. */
+    at: Type.Number({ minimum: 0 }),
+    /** The snapshot whose unchanged files are not read again. */
+    parent: Type.Optional(Name),
     data: Type.Optional(CopiedData),
     /** The host name of the snapshots, which identifies the cluster. */
     host: Name,
   }),
   jobOf('forget', { repository: Repository, snapshots: Names }),
   /** Outputs the JSON of `restic snapshots`. */
-  jobOf('snapshots', { name: Name, repository: Repository }),
-  /** Outputs a manifest, or data in the format of `pack`. A directory can instead become the copy `into`. */
-  jobOf('dump', {
+  jobOf('snapshots', { name: Type.Optional(Name), repository: Repository }),
+  /** Also reads the data in `subset`, such as `1/12`. Outputs the size of a local repository in KiB. */
+  jobOf('check', { repository: Repository, subset: Type.Optional(Text) }),
+  /** Outputs a manifest. */
+  jobOf('dump', { repository: Repository, snapshot: Name }),
+  /** Outputs the lines of `restic ls --json` for a path, which begins with the name of a part. */
+  jobOf('list-files', { repository: Repository, snapshot: Name, path: Text }),
+  /** Reads all data of such a path. */
+  jobOf('verify', { repository: Repository, snapshot: Name, path: Text }),
+  /** Restores parts into their common workspace in the copy `into`. restic has only one kind of filter. */
+  jobOf('fetch', {
     repository: Repository,
     snapshot: Name,
-    content: Content,
-    into: Type.Optional(Name),
+    into: Name,
+    parts: Names,
+    filter: Type.Enum(['include', 'exclude']),
+    patterns: listOf(Text),
   }),
   /** Runs a shell command in an attempt. */
   jobOf('exec', { task_id: Name, attempt: Type.Integer({ minimum: 1 }), command: Text }),
 ]);
 export type VolumeJob = Static<typeof VolumeJob>;
 export type CopyJob = Extract<VolumeJob, { id: string }>;
+export type ResticJob = Extract<VolumeJob, { repository: unknown }>;
 
 /** The feature of a node that runs `find`, `rename` and each `CopyJob`. */
 export const copiesFeature = 'volume_copies';
@@ -230,7 +314,8 @@ export const freezerFeature = 'cgroup_freezer';
 
 export function hasInput(job: VolumeJob): boolean {
   return (
-    ['import', 'send', 'receive', 'unpack'].includes(job.action) ||
+    ['import', 'send', 'receive', 'serve'].includes(job.action) ||
+    ('repository' in job && job.repository.kind === 'peer') ||
     (job.action === 'backup' && !job.data)
   );
 }
@@ -253,13 +338,13 @@ export async function withResolvedPaths(
         const { path, identity } = await find({
           ...mount,
           writable: !mount.project,
-          create: false,
+          create: job.action === 'survey' && job.may_be_missing,
         });
         return { ...mount, name, is_read_only, source: path, ...(identity && { identity }) };
       }),
     );
   if ('paths' in job) return { job: { ...job, paths: await resolved(job.paths) } };
-  if (job.action === 'activate') {
+  if ('targets' in job) {
     const targets = job.targets.map(async ({ identity: _claimed, ...target }) => {
       const { source, project, user } = target;
       const writable = !project || !target.is_read_only;
@@ -296,10 +381,9 @@ export async function withResolvedPaths(
   return { job: { ...own, repository: { ...repository, location: path } }, identity };
 }
 
-const ByteCount = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
 /** An omitted field keeps its value. */
 export const JobProgress = Type.Object(
-  optional({ bytes: ByteCount, total_bytes: ByteCount }),
+  optional({ bytes: ByteCount, total_bytes: ByteCount, added_bytes: ByteCount }),
   closed,
 );
 export type JobProgress = Static<typeof JobProgress>;

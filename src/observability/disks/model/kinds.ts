@@ -3,6 +3,7 @@
 /** The first match applies. Its group identifies the item, and items without one are summed. */
 const patterns = [
   ['replication', /^attempts\/volumes\/\.copies$/],
+  ['repository', /^attempts\/volumes\/\.backups\/(.+)$/],
   ['cache', /^attempts\/volumes\/_(.+)\.\d+$/],
   ['volume', /^attempts\/volumes\/([^.].*)$/],
   ['image', /^(?:attempts\/\.exec\/(?:microvm-)?images|engine)\/([0-9a-f]+)/],

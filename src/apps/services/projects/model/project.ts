@@ -35,6 +35,8 @@ export interface ProjectRecord extends ComposeProject, Owned {
 export interface ProjectHost {
   /** The real path of the directory to which the project is bound. Paths below it need no approval. */
   readonly directory?: string | undefined;
+  /** The real path from which the relative bind mounts start. Unlike `directory`, it approves nothing. */
+  readonly base?: string;
   /** By real path. */
   readonly paths: Readonly<Record<string, 'read' | 'write'>>;
   /** Those of `paths` to which several containers may write, although locks are unreliable there. */

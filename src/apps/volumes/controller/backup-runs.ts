@@ -1,0 +1,400 @@
+/** Takes one backup: runs its command, stages and saves the data, checks the repository and prunes it. */
+import { hash } from 'node:crypto';
+import { partNamesOf } from '../../../execution/volumes/model/jobs.ts';
+import { literalPattern } from '../../../execution/volumes/model/patterns.ts';
+import { shellWords } from '../../../lib/command-text.ts';
+import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
+import { printable } from '../../../lib/printable.ts';
+import { formatSize } from '../../../lib/size.ts';
+import { serviceLimits } from '../../services/limits.ts';
+import { type Application, uncopiedStorageOf } from '../model/application.ts';
+import {
+  type BackupPlace,
+  type BackupRecord,
+  dueSubset,
+  LastingFailure,
+  largeDataChoices,
+} from '../model/backup.ts';
+import {
+  type BackupSet,
+  incompleteSnapshots,
+  recordedSets,
+  type SavedPart,
+  setIdOf,
+  setsOf,
+  snapshotsOf,
+  tagsOf,
+} from '../model/backup-format.ts';
+import { below } from '../model/restore-plan.ts';
+import { expiredSets } from '../model/retention.ts';
+import type { Selection } from '../model/selection.ts';
+import { oversizedParts, sum } from '../model/space.ts';
+import { requireCurrentRights } from './backup-rights.ts';
+import type { BackupDeps, BackupSubjects } from './backup-subjects.ts';
+import type { Content } from './copier.ts';
+import type { Tracker, Warnings } from './operations.ts';
+
+const replicaPollMs = 250;
+/** A larger stage gets a warning, because every backup copies and reads all of it. */
+const cheapStageBytesMax = 10 * 2 ** 30;
+
+interface Run extends Pick<BackupSet, 'id' | 'before'> {
+  readonly record: BackupRecord;
+  readonly tracker: Tracker;
+  /** Stores results that hold even if the backup then fails. */
+  update(this: void, changes: Partial<BackupRecord>): Promise<void>;
+  /** See `VolumeBackups.requirePrivacy`. */
+  requirePrivacy(this: void, place: BackupPlace): Promise<void>;
+}
+
+export class BackupRuns {
+  readonly #deps: BackupDeps;
+  readonly #subjects: BackupSubjects;
+
+  constructor(deps: BackupDeps, subjects: BackupSubjects) {
+    this.#deps = deps;
+    this.#subjects = subjects;
+  }
+
+  /** The host name of this cluster's snapshots. */
+  get #host(): string {
+    return `muster-${this.#deps.clusterId.slice(0, 8)}`;
+  }
+
+  /** The retention never applies to the snapshots of another cluster. */
+  async ownSnapshots(place: BackupPlace, signal?: AbortSignal) {
+    return (await this.#deps.repositories.list(place, signal)).filter(
+      (it) => it.hostname === this.#host,
+    );
+  }
+
+  async run(run: Run): Promise<Warnings> {
+    const { applications, repositories } = this.#deps;
+    const { record, tracker, update } = run;
+    const { signal, begin } = tracker;
+    const place = this.#subjects.placeOf(record);
+    const expired = (sets: readonly BackupSet[]) =>
+      expiredSets(sets, record.retention, record.schedule?.zone);
+    begin(`opening ${repositories.describe(place.repository)}`);
+    await run.requirePrivacy(place);
+    const peer = await repositories.prepare(place, signal);
+    const earlier = record.recorded
+      ? recordedSets(await this.ownSnapshots(place, signal), record.recorded)
+      : [];
+    // A shorter retention makes room in a full repository. One that refuses deletions still gets its backup.
+    await this.#prune(place, expired(earlier).flatMap(snapshotsOf), tracker).catch(() =>
+      signal.throwIfAborted(),
+    );
+    // A repair must not wait for the version that has failed.
+    await this.#runPreCommand(
+      record,
+      run.before === 'repair' ? 0 : serviceLimits.preBackupWaitMsMax,
+      tracker,
+    );
+    const save = () => this.#saveData(run, place, peer, earlier.at(-1));
+    const { setPlace, manifest, addedBytes, warnings } = await (record.stops
+      ? applications.whileStopped(
+          this.#subjects.affectedBy(record),
+          `the backup of ${record.name}`,
+          tracker,
+          save,
+        )
+      : save());
+    begin('completing the snapshot');
+    await repositories.saveManifest(setPlace, manifest, signal);
+
+    // A backup that fails its check is not recorded, so it displaces no older one.
+    const { repositoryBytes, ...checked } = await this.#check(run, place);
+    const snapshots = await this.ownSnapshots(place, signal);
+    const added = snapshots.filter((it) => setIdOf(it) === run.id);
+    if (added.length !== 2 || setsOf(added).length !== 1)
+      throw new MusterError(
+        'CONFLICT',
+        `the repository has other snapshots for ${run.id} than were saved`,
+      );
+    const sets = [...recordedSets(snapshots, record.recorded), ...setsOf(added)];
+    const sizes = {
+      data: sum(manifest.parts.map(({ bytes }) => bytes)),
+      added: addedBytes,
+      repository: repositoryBytes,
+    };
+    await update({ ...checked, sizes, recorded: sets.flatMap(snapshotsOf) });
+    await this.#prune(
+      place,
+      [...expired(sets).flatMap(snapshotsOf), ...incompleteSnapshots(snapshots)],
+      tracker,
+    );
+    const spared = expired(setsOf(snapshots)).filter(({ id }) => !sets.some((it) => it.id === id));
+    if (spared.length > 0)
+      warnings.push(
+        `${spared.length} snapshots exceed the retention, but are not from these settings; none is deleted until you repeat the backup with --keep-last`,
+      );
+    return [...new Set(warnings)].map((line) => printable(line));
+  }
+
+  async #prune(
+    place: BackupPlace,
+    ids: readonly string[],
+    { signal, begin }: Tracker,
+  ): Promise<void> {
+    if (ids.length === 0) return;
+    begin('deleting old snapshots');
+    await this.#deps.repositories.forget(place, ids, signal).catch((error: unknown) => {
+      throw new MusterError(
+        'CONFLICT',
+        'the snapshot was saved, but old ones could not be deleted',
+        { details: errorText(error) },
+      );
+    });
+  }
+
+  async #check({ record, before, tracker }: Run, place: BackupPlace) {
+    const { repositories, clock } = this.#deps;
+    const at = clock.wallNow();
+    // An update does not wait for the data to be read, unless its success would hide an earlier failure.
+    const subset = before && record.error === undefined ? undefined : dueSubset(record, at);
+    tracker.begin('checking the repository');
+    const repositoryBytes = await repositories
+      .check(place, subset, tracker.signal)
+      .catch((error: unknown) => {
+        if (toMusterError(error).code !== 'CONFLICT') throw error;
+        throw new LastingFailure(
+          'CONFLICT',
+          'the repository failed its check, so its snapshots may not be restorable',
+          {
+            details: `${errorText(error)}; back up to a new repository with --to, or repair this one with restic`,
+          },
+        );
+      });
+    return { repositoryBytes, checkedAt: at, ...(subset && { dataCheck: { at, subset } }) };
+  }
+
+  async #saveData(
+    { record, tracker, id, before }: Run,
+    place: BackupPlace,
+    peer: string,
+    last: BackupSet | undefined,
+  ) {
+    const { applications, copier, repositories, volumes, clock } = this.#deps;
+    const { name, stops, pauseMsMax } = record;
+    using temporary = await copier.temporary(place.nodeId);
+    const selection = this.#subjects.selectionOf(record);
+    const { data } = selection;
+    const { manifest, omitted } = await this.#subjects.manifestOf(
+      record,
+      place.nodeId,
+      record.repository.chosenBy,
+    );
+    this.#subjects.affectedBy(record);
+    const isInUse = () =>
+      applications.replicasOf(data).length > 0 ||
+      data.volumes.some((it) => volumes.locations.usersOf(it).length > 0);
+    // A service without a replica can wake or restart at any time.
+    const mayChange = () =>
+      isInUse() ||
+      (!stops &&
+        applications.withUsers(data).services.some((it) => !it.isStopped && it.replicas > 0));
+    // Idle data is read in place, which needs no disk space.
+    const isIdle = !mayChange();
+    const content = applications.contentOf(record, data, place.nodeId);
+    const warnings = [...omitted, ...omissionsOf(selection)];
+    const { parts, consistent } = await this.#measure(
+      record,
+      selection,
+      content,
+      tracker,
+      warnings,
+    );
+    const staged = isIdle ? [] : consistent;
+    const oversized = oversizedParts(staged);
+    if (oversized.length > 0) {
+      const sizes = oversized.map(
+        (it) =>
+          `${it.source} has ${formatSize(it.bytes)}, and may use ${formatSize(Math.max(0, it.free_bytes / 2))}`,
+      );
+      throw tooLarge(
+        name,
+        `there is no disk space for the copy: ${sizes.join('; ')}`,
+        oversized.map(({ source }) => source),
+      );
+    }
+    for (const { source, bytes } of staged.filter((it) => it.bytes > cheapStageBytesMax))
+      warnings.push(
+        `each backup copies all ${formatSize(bytes)} of ${source}; unless it has a database, pass ${shellWords(['--live', source])}`,
+      );
+    const isStaged = (part: string) => staged.some((it) => it.name === part);
+    const source = {
+      ...content,
+      id: temporary.id,
+      live: partNamesOf(content).filter((it) => !isStaged(it)),
+      filter: {
+        excluded: pathsOf(parts, 'excluded'),
+        live: pathsOf(
+          parts.filter((it) => isStaged(it.name)),
+          'live',
+        ),
+      },
+    };
+    const copy = await copier
+      .snapshot({ ...source, pauseMsMax }, tracker)
+      .catch((error: unknown) => {
+        const { code } = toMusterError(error);
+        if (code === 'TIMEOUT')
+          throw tooLarge(name, `${errorText(error)}; raise --max-pause if you can`);
+        throw code === 'RESOURCE_EXHAUSTED' ? tooLarge(name, errorText(error)) : error;
+      });
+    if (versionsOf(data) !== versionsOf(this.#subjects.dataOf(record)))
+      throw new MusterError('CONFLICT', `${name} was deployed during its backup; try again`);
+
+    const live = pathsOf(parts, 'live').map((path) => hash('sha256', path).slice(0, 8));
+    // A write through a mapping can leave the times of a file as restic saw them while it was live.
+    const parent = last?.live.every((it) => live.includes(it)) ? last.data : undefined;
+    const setPlace = {
+      ...place,
+      host: this.#host,
+      at: clock.wallNow(),
+      tags: tagsOf({ name, id, before, live }),
+    };
+    const saved = await repositories.saveData(setPlace, source, { peer, parent }, tracker);
+    warnings.push(...copy.omissions, ...saved.warnings);
+    if (isIdle && mayChange() && consistent.length > 0)
+      throw new MusterError('CONFLICT', `${name} was started during its backup; try again`);
+    if (parts.length > 0 && consistent.length === 0 && isInUse() && !record.preCommand)
+      warnings.push('a workload was using the data, so the copy of a database may be inconsistent');
+    return { ...saved, setPlace, manifest: { ...manifest, parts }, warnings };
+  }
+
+  /** Returns the parts for the manifest, and the facts of what is not live in them. */
+  async #measure(
+    record: BackupRecord,
+    selection: Selection,
+    content: Content,
+    { signal, begin }: Tracker,
+    warnings: string[],
+  ) {
+    const { copier, volumes } = this.#deps;
+    const all = [...content.names.map((name) => ({ name, source: name })), ...content.paths].map(
+      ({ name, source }) => ({
+        ...{ name, source },
+        live: [...selection.liveIn(source)],
+        excluded: selection.excludedIn(source),
+      }),
+    );
+    const [excluded, live] = [pathsOf(all, 'excluded'), pathsOf(all, 'live')];
+    const survey = (measured: readonly string[], omitted: readonly string[]) =>
+      copier.survey(content, { measured, omitted }, signal, warnings);
+    begin('measuring the data');
+    const factsOf = await survey(partNamesOf(content), [...excluded, ...live.map(literalPattern)]);
+    const liveFactsOf = live.length > 0 ? await survey(live, excluded) : undefined;
+    const parts = all.map((part): SavedPart => {
+      const { standIn } = volumes.find(part.source) ?? {};
+      const { bytes, is_file } = factsOf(part.name);
+      const isFile = standIn?.isFile ?? is_file;
+      return {
+        ...part,
+        // A single file is saved under another name, which no pattern should match.
+        ...(isFile && { excluded: [] }),
+        source: standIn?.source ?? part.source,
+        is_file: isFile,
+        bytes: bytes + (liveFactsOf?.(part.name).bytes ?? 0),
+        consistent_bytes: bytes,
+        mounts: this.#subjects.mountsOf(record, part.source, isFile),
+      };
+    });
+    for (const { name, source, bytes } of parts) {
+      const { method, free_bytes: free } = factsOf(name);
+      if (method !== 'rename' && bytes > free)
+        warnings.push(
+          `muster restore needs room for another copy of ${source} ${method === 'copy' ? 'on its disk' : "in the node's data directory"}; without it, only plain restic can restore that path`,
+        );
+    }
+    const consistent = parts.flatMap((it) =>
+      it.live.includes('') ? [] : { ...factsOf(it.name), source: it.source },
+    );
+    return { parts, consistent };
+  }
+
+  /** Waits for a replica in which the pre-backup command can run. */
+  async #replicaFor(
+    { service: name, ownerId }: NonNullable<BackupRecord['preCommand']>,
+    waitMs: number,
+    signal: AbortSignal,
+  ) {
+    const { services, queue, clock } = this.#deps;
+    const deadlineMs = clock.now() + waitMs;
+    const failure = (problem: string, step: string) =>
+      new MusterError('CONFLICT', `the pre-backup command cannot run, because ${name} ${problem}`, {
+        details: `${step}, or remove the command with --no-pre-command`,
+      });
+    for (;;) {
+      signal.throwIfAborted();
+      const service = services.find(name);
+      if (service?.ownerId !== ownerId)
+        throw failure(
+          service ? 'has another owner' : 'was removed',
+          'choose a service with --service',
+        );
+      if (service.isStopped || service.replicas === 0) throw failure('is stopped', 'start it');
+      const replica = queue.dispatcher
+        .tasksInGroup(service.id)
+        .find(({ isServing, record }) => isServing && record.cancelReason === null)?.record;
+      if (replica?.nodeId) return { service, replica: { ...replica, nodeId: replica.nodeId } };
+      if (clock.now() > deadlineMs) throw failure('has no ready replica', `see muster why ${name}`);
+      await new Promise<void>((resolve) => clock.after(replicaPollMs, resolve));
+    }
+  }
+
+  async #runPreCommand(
+    { repository, preCommand }: BackupRecord,
+    waitMs: number,
+    { signal, begin }: Tracker,
+  ): Promise<void> {
+    const { services, jobs } = this.#deps;
+    if (preCommand === undefined) return;
+    begin(`waiting for ${preCommand.service} to be ready`);
+    using _ = services.keepAwake(services.find(preCommand.service)?.id);
+    const { service, replica } = await this.#replicaFor(preCommand, waitMs, signal);
+    requireCurrentRights(this.#deps, repository, [service]);
+    const { id: task_id, attempt, nodeId } = replica;
+    begin('running the pre-backup command');
+    await jobs.run(
+      { nodeId, job: { action: 'exec', task_id, attempt, command: preCommand.command } },
+      signal,
+    );
+  }
+}
+
+const pathsOf = (
+  parts: readonly Pick<SavedPart, 'name' | 'live' | 'excluded'>[],
+  field: 'live' | 'excluded',
+) => parts.flatMap((part) => part[field].map((path) => below(part.name, path)));
+
+const versionsOf = ({ services }: Application) =>
+  services.map(({ id, generation }) => [id, generation]).join();
+
+const omissionsOf = ({ data, omittedLibraries }: Selection): Warnings => [
+  ...uncopiedStorageOf(data.services).map(
+    (it) => `${it} is not in the backup; back it up separately`,
+  ),
+  ...omittedLibraries.map(
+    (it) =>
+      `the read-only path ${it} is not in the backup; name it with --include to save it, or with --exclude to end this warning`,
+  ),
+];
+
+function tooLarge(
+  name: string,
+  problem: string,
+  oversized: readonly string[] = [],
+): LastingFailure {
+  const flags = shellWords(oversized.flatMap((it) => ['--live', it])) || '--live DATA';
+  const error = new LastingFailure(
+    'RESOURCE_EXHAUSTED',
+    `cannot take a consistent copy of ${name}`,
+    {
+      details: `${problem}; add --stop to ${largeDataChoices.stop}; or add ${flags} to ${largeDataChoices.live}`,
+    },
+  );
+  error.oversized = oversized;
+  return error;
+}

@@ -1,0 +1,88 @@
+/** Lists and removes the repositories that nodes keep in their data directories. */
+import { unconfirmedLoss } from '../../../domain/changes/losses.ts';
+import { copiesFeature } from '../../../execution/volumes/model/jobs.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import { ownedByCluster } from '../../../lib/principals.ts';
+import { formatSize } from '../../../lib/size.ts';
+import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
+import type { RepositoryView } from '../api.ts';
+import type { BackupDeps } from './backup-subjects.ts';
+import type { VolumeBackups } from './backups.ts';
+import { suffixFor } from './repositories.ts';
+
+interface Deps extends BackupDeps {
+  readonly backups: VolumeBackups;
+}
+
+export class NodeRepositories {
+  readonly #deps: Deps;
+
+  constructor(deps: Deps) {
+    this.#deps = deps;
+  }
+
+  /** The repositories on a node that the caller may manage. */
+  async on(caller: AuthenticatedCaller, nodeId: string) {
+    const { jobs, access, stopping } = this.#deps;
+    const text = await jobs.read({ nodeId, job: { action: 'repositories' } }, stopping);
+    const managesAll = access.may(caller, 'backup.manage', { ...ownedByCluster, createdAt: 0 });
+    return [...text.matchAll(/^(\d{1,12})\t\/repositories\/([\w.-]+)$/gm)]
+      .map(([, kibibytes, location = '']) => ({ location, bytes: Number(kibibytes) * 1024 }))
+      .filter(({ location }) => managesAll || location.endsWith(suffixFor(caller.principal.actor)));
+  }
+
+  #settingsFor(nodeId: string, location: string) {
+    return this.#deps.backups.all.find(
+      ({ repository: it }) => it.nodeId === nodeId && it.location === location,
+    );
+  }
+
+  async list(caller: AuthenticatedCaller): Promise<readonly RepositoryView[]> {
+    const { nodeDirectory } = this.#deps;
+    const nodes = nodeDirectory
+      .list()
+      .filter(
+        (it) =>
+          it.state === 'online' &&
+          !it.isUntrusted &&
+          nodeDirectory.live(it.id)?.features.has(copiesFeature),
+      );
+    const lists = nodes.map(async ({ id, name }) =>
+      (await this.on(caller, id)).map(({ location, bytes }) => ({
+        id: `${location}@${name}`,
+        size_bytes: bytes,
+        is_used: this.#settingsFor(id, location) !== undefined,
+      })),
+    );
+    return (await Promise.all(lists)).flat();
+  }
+
+  async remove(caller: AuthenticatedCaller, id: string, isConfirmed = false): Promise<void> {
+    const { transfers, jobs, volumes, operations, stopping } = this.#deps;
+    const all = await this.list(caller);
+    const found = all.find((it) => it.id === id);
+    if (found === undefined)
+      throw new MusterError('NOT_FOUND', `no online node has the repository ${id}`, {
+        suggestion: 'see: muster volumes repositories',
+      });
+    const [location = '', node = ''] = id.split('@');
+    const nodeId = transfers.storageNode(node);
+    const name = location.slice(0, location.lastIndexOf('-'));
+    operations.assertNotBusy(name);
+    if (volumes.activations.all().some(([, it]) => it.restore?.inPlace?.place.name === name))
+      throw new MusterError(
+        'CONFLICT',
+        `a restore still needs the backups of ${name}; wait for it`,
+      );
+    if (this.#settingsFor(nodeId, location))
+      throw new MusterError('CONFLICT', `${name} is still backed up to ${node}`, {
+        suggestion: `first run: muster backup ${name} --off --to ${node}`,
+      });
+    if (!isConfirmed)
+      throw unconfirmedLoss(
+        `this deletes every snapshot of ${name} on ${node}`,
+        formatSize(found.size_bytes),
+      );
+    await jobs.run({ nodeId, job: { action: 'remove-repository', location } }, stopping);
+  }
+}

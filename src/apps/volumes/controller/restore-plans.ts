@@ -1,0 +1,644 @@
+/** Plans a restore: its snapshot, its deployment, the paths that it replaces and the space that it needs. */
+import { isInside, overlaps } from '../../../domain/nodes/shares.ts';
+import type { HostMount, TaskSpec } from '../../../domain/tasks/spec.ts';
+import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
+import { shellWords } from '../../../lib/command-text.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import { type Ownership, ownedBy } from '../../../lib/principals.ts';
+import { formatSize } from '../../../lib/size.ts';
+import { matches } from '../../../lib/validate.ts';
+import { isoTime } from '../../../lib/wall-time.ts';
+import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
+import { specUsers } from '../../services/controller/spec-references.ts';
+import { locatedSpec } from '../../services/model/data-location.ts';
+import {
+  type RepositoryOptions,
+  type RestorePlanView,
+  type RestoreRequest,
+  repositoryOptions,
+  type SnapshotView,
+} from '../api.ts';
+import { type Anchor, type Application, ownDataOf } from '../model/application.ts';
+import { type BackupPlace, isWrongPassword, optionsOf } from '../model/backup.ts';
+import {
+  type BackupSet,
+  damagedBackup,
+  Manifest,
+  parseJson,
+  type Receiver,
+  type ResticSnapshots,
+  receiverOf,
+  type SavedPart,
+  setsOf,
+  sourceOf,
+} from '../model/backup-format.ts';
+import {
+  below,
+  keptIn,
+  type LeftPath,
+  leftAlone,
+  namesIn,
+  type RestoredPart,
+  type UndoRecord,
+  undoLabel,
+} from '../model/restore-plan.ts';
+import { requireLocated, subpathsIn } from '../model/selection.ts';
+import { isRenamed, planSpace } from '../model/space.ts';
+import type { VolumeBackups } from './backups.ts';
+import type { PlannedDefinition } from './definitions.ts';
+import type { NodeRepositories } from './node-repositories.ts';
+import { blamingOwner, type RestoredOwnerDeps, restoreOwner } from './restored-owners.ts';
+
+export interface RestorePlanDeps extends RestoredOwnerDeps {
+  readonly backups: VolumeBackups;
+  readonly nodeRepositories: NodeRepositories;
+}
+
+/** The state to which a restore returns: that of a `backup`, or that before the restore to `undo`. */
+interface Origin {
+  readonly manifest: Manifest;
+  readonly atMs: number;
+  readonly backup?: { readonly place: BackupPlace; readonly set: BackupSet };
+  readonly undo?: UndoRecord;
+  readonly notes: readonly string[];
+}
+
+interface Draft extends Origin {
+  readonly caller: AuthenticatedCaller;
+  /** Stands for the owner of the restored work. See `restoreOwner`. */
+  readonly deployer: AuthenticatedCaller;
+  readonly anchor: Anchor;
+  readonly nodeId: string;
+  /** Null if only data is restored. */
+  readonly definition: PlannedDefinition | null;
+}
+
+export interface Plan extends Draft {
+  readonly parts: readonly RestoredPart[];
+  readonly left: readonly LeftPath[];
+  readonly disks: RestorePlanView['disks'];
+}
+
+type Received = Pick<RestoredPart, 'saved' | 'receiver' | 'from'>;
+
+export class RestorePlans {
+  readonly #deps: RestorePlanDeps;
+
+  constructor(deps: RestorePlanDeps) {
+    this.#deps = deps;
+  }
+
+  /** The node that has the data, unless it was removed. */
+  nodeOf(anchor: Anchor): string | undefined {
+    const { applications, services } = this.#deps;
+    const project = anchor.kind === 'project' ? services.findProject(anchor.name) : undefined;
+    return [project?.nodeId ?? [], applications.nodesOf(ownDataOf(anchor, services.all))]
+      .flat()
+      .find((id) => applications.isMember(id));
+  }
+
+  /** The repository that a request names, or else that of the last backup. */
+  #placeOf(caller: AuthenticatedCaller, request: RestoreRequest): BackupPlace {
+    const { applications, backups, repositories, nodeDirectory, access, accountOf } = this.#deps;
+    const { id: name, from } = request;
+    const saved =
+      from === undefined
+        ? backups.latest(caller, name)
+        : backups.all.find((it) => it.name === name);
+    const anchor = saved ?? applications.find(name);
+    const homeId = anchor && this.nodeOf(anchor);
+    const nodeId =
+      homeId && nodeDirectory.live(homeId)?.online ? homeId : repositories.anyWorker(from);
+    const known = saved ?? (anchor && backups.subjects.ownerOf(anchor));
+    // The backups of a project or service contain its specs and secrets.
+    if (known)
+      access.require(
+        caller,
+        anchor?.kind === 'volume' ? 'backup.manage' : 'service.readSpec',
+        known,
+      );
+    const same = (from === undefined ? saved : backups.find(name, from))?.repository;
+    const hasOptions = Object.keys(repositoryOptions).some((option) => option in request);
+    if (saved && same && !hasOptions && access.may(caller, 'backup.manage', saved))
+      return { name, nodeId, repository: { ...same, account: accountOf(caller.principal.actor) } };
+    if (from === undefined)
+      throw new MusterError('INVALID_ARGUMENT', 'the options of a repository require --from');
+    const owner = known?.owner ?? caller.principal.actor;
+    const options = { ...(same && optionsOf(same)), ...request };
+    return {
+      name,
+      nodeId,
+      repository: repositories.resolve(caller, from, options, { name, owner, nodeId }),
+    };
+  }
+
+  async snapshots(
+    caller: AuthenticatedCaller,
+    request: RestoreRequest,
+  ): Promise<readonly SnapshotView[]> {
+    return snapshotViews(await this.#deps.repositories.list(this.#placeOf(caller, request)));
+  }
+
+  /** A node has one repository for each name. Those with another password are omitted. */
+  async allSnapshots(
+    caller: AuthenticatedCaller,
+    request: RepositoryOptions & { readonly from: string },
+  ): Promise<readonly SnapshotView[]> {
+    const { repositories, nodeRepositories } = this.#deps;
+    const place = { name: '', nodeId: repositories.anyWorker(request.from) };
+    const repository = repositories.resolve(caller, request.from, request, {
+      ...place,
+      owner: caller.principal.actor,
+    });
+    const all =
+      repository.kind === 'managed'
+        ? await nodeRepositories.on(caller, repository.nodeId ?? '')
+        : [repository];
+    const lists: ResticSnapshots[] = [];
+    for (const [at, { location }] of all.entries()) {
+      try {
+        lists.push(await repositories.list({ ...place, repository: { ...repository, location } }));
+      } catch (error) {
+        if (!isWrongPassword(error) || (lists.length === 0 && at === all.length - 1)) throw error;
+      }
+    }
+    return snapshotViews(lists.flat());
+  }
+
+  /** Rejects if the backup or its deployment is not acceptable, or if the data cannot fit. */
+  async plan(caller: AuthenticatedCaller, request: RestoreRequest): Promise<Plan> {
+    const { repositories, definitions, backups } = this.#deps;
+    const { id: name, into, paths = [] } = request;
+    const origin = request.undo
+      ? this.#lastRestore(caller, request)
+      : await this.#backup(caller, request);
+    const manifest = paths.length > 0 ? { ...origin.manifest, definition: null } : origin.manifest;
+    const original: Anchor = { kind: manifest.kind, name };
+    const anchor: Anchor = into === undefined ? original : { kind: 'volume', name: into };
+    const nodeId = this.#destinationOf(
+      request,
+      this.nodeOf(anchor) ?? this.nodeOf(original) ?? origin.undo?.nodeId,
+      manifest,
+    );
+    this.authorise({ caller, deployer: caller, anchor, nodeId }, []);
+    const { backup } = origin;
+    if (backup) await backups.requirePrivacy({ ...backup.place, nodeId });
+    const terms = {
+      name,
+      nodeId,
+      isNodeChosen: request.node !== undefined,
+      nodeDirectory: request.node_directory,
+      allow: request.allow ?? [],
+      confirmsLosses: request.confirm_losses ?? false,
+    };
+    const password = backup?.place.repository.password.name;
+    const { deployer, notes } = await restoreOwner(this.#deps, {
+      caller,
+      anchor,
+      manifest,
+      terms,
+      password,
+    });
+    // A submitter may use only the files whose content they have supplied.
+    if (backup && deployer !== caller && manifest.blobs.length > 0)
+      await repositories.loadManifest(deployer, backup.place, backup.set);
+    const definition =
+      anchor.kind === 'volume' || manifest.definition === null
+        ? null
+        : await definitions.plan(deployer, manifest, terms).catch(blamingOwner(deployer));
+    const draft = {
+      ...origin,
+      caller,
+      deployer,
+      anchor,
+      nodeId,
+      definition,
+      notes: [...notes, ...origin.notes],
+    };
+    const { parts, left } = await this.#select(draft, request);
+    return { ...draft, left, ...(await this.#fit(draft, parts)) };
+  }
+
+  viewOf({ backup, atMs, nodeId, definition, parts, left, disks, notes }: Plan): RestorePlanView {
+    const paths = parts.flatMap(({ receiver, saved, subpaths, facts, isInPlace }) => {
+      const entry =
+        (action: RestorePlanView['paths'][number]['action'], reason: string | null = null) =>
+        (path: string) => ({ path: below(sourceOf(receiver), path), action, reason });
+      if (facts.is_empty) return subpaths.map(entry('create'));
+      return [
+        ...subpaths.map(entry(isInPlace ? 'overwrite' : 'replace')),
+        ...saved.excluded.map(entry('keep', 'it was excluded')),
+      ];
+    });
+    return {
+      snapshot: backup?.set.id ?? null,
+      created_at: isoTime(atMs),
+      node: this.#deps.nodeDirectory.find(nodeId).name,
+      deploys: definition !== null,
+      paths: [...paths, ...left.map((it) => ({ ...it, action: 'keep' as const }))],
+      disks,
+      notes,
+    };
+  }
+
+  async #backup(caller: AuthenticatedCaller, request: RestoreRequest): Promise<Origin> {
+    const { repositories } = this.#deps;
+    const { id: name, snapshot: wanted = 'latest' } = request;
+    const place = this.#placeOf(caller, request);
+    const sets = setsOf(await repositories.list(place));
+    // Otherwise a second restore would bring back what the first one has replaced.
+    const set = sets.findLast(({ id, before }) =>
+      wanted === 'latest' ? before !== 'repair' : id.startsWith(wanted),
+    );
+    if (set === undefined)
+      throw new MusterError(
+        'NOT_FOUND',
+        `${repositories.describe(place.repository)} has no such snapshot of ${name}`,
+        {
+          suggestion: `name another repository with --from, or see: muster volumes snapshots ${name}`,
+        },
+      );
+    const manifest = await repositories.loadManifest(caller, place, set);
+    const notes =
+      wanted === 'latest' && set !== sets.at(-1)
+        ? [`the newer snapshot ${sets.at(-1)?.id} was not used, because it precedes a repair`]
+        : [];
+    return { manifest, atMs: set.atMs, backup: { place, set }, notes };
+  }
+
+  #lastRestore(
+    caller: AuthenticatedCaller,
+    { id: name, from, snapshot, into, node, paths }: RestoreRequest,
+  ): Origin {
+    const { volumes, access, secrets } = this.#deps;
+    if (from ?? snapshot ?? into ?? node ?? paths?.length)
+      throw new MusterError(
+        'INVALID_ARGUMENT',
+        '--undo cannot be combined with --from, --snapshot, --into, --on or --path',
+      );
+    const undo = volumes.undos.get(name);
+    if (undo === undefined)
+      throw new MusterError('NOT_FOUND', `${name} has no restore that can be undone`, {
+        suggestion: `see muster volumes list for data that was set aside, and muster volumes snapshots ${name}`,
+      });
+    access.require(caller, 'backup.manage', undo);
+    const manifest = parseJson(secrets.box.open(undoLabel(name), undo.manifest) ?? '');
+    if (!matches(Manifest, manifest)) throw damagedBackup();
+    const parts = manifest.parts.filter((part) => undo.parts.some((it) => it.name === part.name));
+    return { manifest: { ...manifest, parts }, atMs: undo.createdAt, undo, notes: [] };
+  }
+
+  /** Decides which parts are restored, and which paths in them. */
+  async #select(draft: Draft, request: RestoreRequest) {
+    const { manifest, undo, anchor, definition } = draft;
+    const specs =
+      definition?.specs ?? ownDataOf(anchor, this.#deps.services.all).services.map(locatedSpec);
+    const names = namesIn(
+      manifest,
+      request.id,
+      manifest.parts.flatMap((it) => receiverOf(it, specs) ?? []),
+    );
+    const only = (request.paths ?? []).flatMap((word) => requireLocated(word, names));
+    const included = (request.include ?? []).flatMap((word) =>
+      requireLocated(word, names, () => false, '; and name all of it'),
+    );
+    const wanted = manifest.parts.filter(
+      ({ source }) => only.length === 0 || only.some((it) => it.source === source),
+    );
+    const { received, left } =
+      anchor.kind === 'volume'
+        ? volumeReceiver(wanted, request)
+        : this.#receiversOf(draft, wanted, specs, request);
+    this.authorise(draft, received);
+    const factsOf = await this.#survey(draft, received);
+    const parts: RestoredPart[] = [];
+    for (const part of received) {
+      const { saved, receiver } = part;
+      const facts = factsOf(part);
+      const undone = undo?.parts.find(({ name }) => name === saved.name);
+      const isNamed =
+        undone ?? request.into ?? [...only, ...included].some((it) => it.source === saved.source);
+      const alone = isNamed ? [] : leftAlone(manifest, saved, facts, request.skip_live);
+      left.push(...alone.map((it) => ({ ...it, path: below(sourceOf(receiver), it.path) })));
+      const skipped = alone.map(({ path }) => path);
+      if (skipped.includes('')) continue;
+      const subpaths =
+        undone?.subpaths ?? (only.length > 0 ? subpathsIn(saved.source, only) : ['']);
+      const bytes =
+        skipped.length > 0 ? saved.consistent_bytes : await this.#sizeOf(draft, part, subpaths);
+      parts.push({ ...part, facts, subpaths, skipped, bytes, from: undone?.aside });
+    }
+    this.authorise(draft, parts);
+    return { parts, left };
+  }
+
+  /** Rejects if a path is not in the snapshot, or if the rest of its volume would stay behind. */
+  async #sizeOf(
+    { backup, nodeId }: Draft,
+    { saved, receiver }: Received,
+    subpaths: readonly string[],
+  ): Promise<number> {
+    const { repositories, volumes } = this.#deps;
+    if (backup === undefined) return 0;
+    if (subpaths.includes('')) return saved.bytes;
+    if ((volumes.find(sourceOf(receiver))?.nodeId ?? nodeId) !== nodeId)
+      throw new MusterError(
+        'CONFLICT',
+        `the other files of ${sourceOf(receiver)} are on another node`,
+        {
+          suggestion: 'omit --on, or restore the files to a new volume with --into',
+        },
+      );
+    let total = 0;
+    for (const path of subpaths) {
+      const bytes = await repositories.sizeOf(
+        backup.place,
+        backup.set.data,
+        below(saved.name, path),
+      );
+      if (bytes === undefined)
+        throw new MusterError(
+          'NOT_FOUND',
+          `the snapshot ${backup.set.id} does not have ${below(saved.source, path)}`,
+          {
+            suggestion: 'check the path, or select an earlier snapshot with --snapshot',
+          },
+        );
+      total += bytes;
+    }
+    return total;
+  }
+
+  /** Returns a function that has the facts of each target, with the present size of those in `measured`. */
+  async #survey(
+    draft: Draft,
+    received: readonly Received[],
+    measured: readonly RestoredPart[] = [],
+  ) {
+    const { copier, stopping } = this.#deps;
+    const nameOf = ({ receiver }: Received) =>
+      'volume' in receiver ? receiver.volume : receiver.part;
+    const receivers = received.map(({ receiver }) => receiver);
+    const factsOf = await copier.survey(
+      {
+        fromId: draft.nodeId,
+        names: receivers.flatMap((it) => ('volume' in it ? it.volume : [])),
+        paths: receivers.flatMap((it) =>
+          'mount' in it ? { name: it.part, ...this.rightsOf(draft, it) } : [],
+        ),
+        accounts: this.accountsOf(draft, received),
+      },
+      {
+        mayBeMissing: true,
+        measured: measured.flatMap((it) => it.subpaths.map((path) => below(nameOf(it), path))),
+        omitted: measured
+          .filter(isRenamed)
+          .flatMap((it) => keptIn(it).map((path) => below(nameOf(it), path))),
+      },
+      stopping,
+    );
+    return (part: Received) => ({
+      ...factsOf(nameOf(part)),
+      is_file: 'mount' in part.receiver && part.receiver.isFile,
+      ...(this.isUnknown(draft, part.receiver) && { is_empty: true }),
+    });
+  }
+
+  /** Chooses the parts that must be restored in place. It measures present files only where they matter. */
+  async #fit(
+    draft: Draft,
+    estimated: readonly RestoredPart[],
+  ): Promise<Pick<Plan, 'parts' | 'disks'>> {
+    const measure = async (all: readonly RestoredPart[], wanted: readonly RestoredPart[]) => {
+      const present = wanted.filter(({ facts }) => !facts.is_empty);
+      if (present.length === 0) return all;
+      const factsOf = await this.#survey(draft, present, present);
+      return all.map((it) => (present.includes(it) ? { ...it, facts: factsOf(it) } : it));
+    };
+    const sized = await measure(
+      estimated,
+      estimated.filter((it) => !isRenamed(it)),
+    );
+    const parts = await measure(
+      sized,
+      planSpace(sized).flatMap(({ inPlace }) => inPlace),
+    );
+    const space = planSpace(parts);
+    const disks = space.map(({ parts: own, neededBytes, freeBytes, fits }) => {
+      const paths = own.map(({ receiver }) => sourceOf(receiver));
+      if (fits) return { paths, needed_bytes: neededBytes, free_bytes: freeBytes };
+      const where = own[0]?.facts.workspace || "the node's data directory";
+      throw new MusterError(
+        'RESOURCE_EXHAUSTED',
+        `there is no disk space to restore ${paths.join(', ')}`,
+        {
+          details: `it needs ${formatSize(neededBytes)} on the disk of ${where}, and ${formatSize(freeBytes)} are available`,
+          suggestion:
+            'mount the disk or free space on it, restore less with --path, or choose another place with --on or --node-directory',
+        },
+      );
+    });
+    const inPlace = space.flatMap((it) => it.inPlace);
+    return { disks, parts: parts.map((it) => ({ ...it, isInPlace: inPlace.includes(it) })) };
+  }
+
+  #destinationOf(
+    { id, node }: RestoreRequest,
+    currentId: string | undefined,
+    manifest: Manifest,
+  ): string {
+    const { transfers, nodeDirectory, repositories } = this.#deps;
+    const current = nodeDirectory.live(currentId ?? '');
+    if (node === undefined && current && !current.online)
+      throw new MusterError('UNAVAILABLE', `${id} is on ${current.name}, which is not online`, {
+        suggestion: `start that node, or switch it off and repeat the command with: --on ${nodeDirectory.find(repositories.anyWorker()).name}`,
+      });
+    const namesake = nodeDirectory
+      .list()
+      .find(({ name, state, isLent }) => name === manifest.node && state === 'online' && !isLent);
+    return transfers.destination(node ?? currentId ?? namesake?.id, currentId);
+  }
+
+  #receiversOf(
+    { deployer, anchor, nodeId, definition }: Draft,
+    parts: readonly SavedPart[],
+    specs: readonly TaskSpec[],
+    { allow = [], paths = [], undo }: RestoreRequest,
+  ) {
+    const { services, applications, access } = this.#deps;
+    const present = ownDataOf(anchor, services.all);
+    if (definition === null) {
+      if (this.nodeOf(anchor) !== nodeId)
+        throw new MusterError(
+          'CONFLICT',
+          `only data is restored, and ${anchor.name} is not deployed on that node`,
+          {
+            suggestion: 'deploy it there first, or restore the files with --path and --into VOLUME',
+          },
+        );
+      for (const { refusal } of applications.mountsOf(present, nodeId)) if (refusal) throw refusal;
+    }
+    const written = specs.flatMap(hostMountsOf).filter(({ writable }) => writable);
+    const mayWrite = (source: string) =>
+      definition?.mayWrite(source) ??
+      (access.may(deployer, 'workload.usePrivileges') && allow.includes(`write:${source}`));
+    const received: Received[] = [];
+    const left: LeftPath[] = [];
+    for (const part of parts) {
+      const receiver = receiverOf(part, specs);
+      if (receiver === undefined)
+        throw new MusterError(
+          'CONFLICT',
+          `the services in the backup would not mount its part ${part.name} on this node`,
+          {
+            suggestion: `as an admin, pass --node-directory; or recover the files with --path ${part.name} --into VOLUME`,
+          },
+        );
+      const source = sourceOf(receiver);
+      if (
+        received.some(({ receiver: it }) => it.part === part.name || overlaps(sourceOf(it), source))
+      )
+        throw damagedBackup();
+      if ('volume' in receiver || written.some((it) => it.source === source) || mayWrite(source)) {
+        received.push({ saved: part, receiver });
+        continue;
+      }
+      const flag = shellWords(['--allow', `write:${source}`]);
+      if (undo || paths.length > 0 || written.some((it) => isInside(it.source, source)))
+        throw new MusterError(
+          'PERMISSION_DENIED',
+          `the read-only path ${source} contains data of ${anchor.name}`,
+          { suggestion: `repeat the command with: ${flag}` },
+        );
+      left.push({ path: source, reason: `it is read-only; to restore it too, pass ${flag}` });
+    }
+    return { received, left };
+  }
+
+  /** Returns the present services and data that the restore affects. Throws unless the caller may do so. */
+  authorise(
+    { caller, deployer, anchor, nodeId }: Pick<Draft, 'caller' | 'deployer' | 'anchor' | 'nodeId'>,
+    parts: readonly Received[],
+  ): Application {
+    const { applications, services, admission, granted } = this.#deps;
+    const receivers = parts.map(({ receiver }) => receiver);
+    const consumed = parts.flatMap(({ from }) => from ?? []);
+    for (const name of consumed) this.#assertUntouched(name, nodeId);
+    for (const receiver of receivers) {
+      const refusal = 'mount' in receiver && granted.misnamedShare(receiver.mount, nodeId);
+      if (refusal) throw refusal;
+    }
+    const own = ownDataOf(anchor, services.all);
+    const written = receivers.flatMap((it) => ('volume' in it ? it.volume : []));
+    for (const name of written)
+      admission.check(
+        ['access'],
+        { command: [], volumes: [{ name, target: '/data' }] },
+        { caller: deployer },
+      );
+    const isMoved = applications.nodesOf(own).some((id) => id !== nodeId);
+    const affected = applications.withUsers({
+      ...own,
+      volumes: [...new Set([...written, ...consumed, ...(isMoved ? own.volumes : [])])],
+    });
+    applications.authorise(caller, affected);
+    const other = affected.services.find((it) => !own.services.includes(it));
+    if (isMoved && other && anchor.kind !== 'volume')
+      throw new MusterError(
+        'CONFLICT',
+        `${other.name} also uses a volume of ${anchor.name}, and would stay behind`,
+        {
+          suggestion: 'omit --on, or first remove that service',
+        },
+      );
+    const replication = applications
+      .replicationsOf(affected)
+      .find(({ fromId }) => fromId !== nodeId);
+    if (replication === undefined) return affected;
+    throw new MusterError('CONFLICT', `${anchor.name} is replicated from another node`, {
+      suggestion: `omit --on; if that node is lost, first run: muster volumes promote ${replication.anchor.name}`,
+    });
+  }
+
+  /** The owner of the data that a receiver has, or will have. */
+  ownerOf({ deployer }: Draft, receiver: Receiver): Ownership {
+    const { volumes, services, queue } = this.#deps;
+    const source = sourceOf(receiver);
+    // A service that names a volume has reserved it for its owner.
+    const [user] = specUsers({ ...this.#deps, tasks: queue.dispatcher }, 'volumes', source);
+    const { owner, ownerId } =
+      volumes.find(source) ??
+      services.find(receiver.service) ??
+      user ??
+      ownedBy(deployer.principal);
+    return { owner, ownerId };
+  }
+
+  /** Whether the receiver is a volume without a record on the node. Its files may be those of any user. */
+  isUnknown({ nodeId }: Draft, receiver: Receiver): boolean {
+    return 'volume' in receiver && this.#deps.volumes.find(receiver.volume)?.nodeId !== nodeId;
+  }
+
+  /** A host path, with the rights with which a job uses it. */
+  rightsOf(draft: Draft, receiver: Receiver & { readonly mount: HostMount }) {
+    const { granted, clock } = this.#deps;
+    const { source, project } = receiver.mount;
+    const work = { ...this.ownerOf(draft, receiver), createdAt: clock.wallNow() };
+    const user = granted.shareUserOf(work, { command: [] }, receiver.mount, draft.nodeId);
+    return { source, user, ...(project && { project }) };
+  }
+
+  accountsOf(draft: Draft, parts: readonly Received[]): readonly string[] {
+    return parts.flatMap(({ receiver }) =>
+      'mount' in receiver ? this.#deps.accountOf(this.ownerOf(draft, receiver).owner) : [],
+    );
+  }
+
+  /** Throws unless an undo can take the files of a set-aside volume. */
+  #assertUntouched(name: string, nodeId: string): void {
+    const { volumes, queue } = this.#deps;
+    const volume = volumes.find(name);
+    if (!volume?.setAsideFrom || volume.nodeId !== nodeId)
+      throw new MusterError(
+        'CONFLICT',
+        `the undo needs the volume ${name}, which was removed or is on another node`,
+        {
+          suggestion: 'restore a snapshot instead',
+        },
+      );
+    if (specUsers({ ...this.#deps, tasks: queue.dispatcher }, 'volumes', name).some(() => true))
+      throw new MusterError(
+        'CONFLICT',
+        `the volume ${name} is in use; remove the work that mounts it`,
+      );
+  }
+}
+
+/** Oldest first. */
+const snapshotViews = (snapshots: ResticSnapshots): readonly SnapshotView[] =>
+  setsOf(snapshots).map(({ id, name, atMs, before }) => ({
+    id,
+    name,
+    created_at: isoTime(atMs),
+    ...(before && { before }),
+  }));
+
+/** Selects the one part that becomes a volume. */
+function volumeReceiver(
+  parts: readonly SavedPart[],
+  { id, into = id, paths = [] }: RestoreRequest,
+) {
+  const saved = parts.find(({ name }) => parts.length === 1 || (name === id && paths.length === 0));
+  if (saved === undefined)
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      `select the part of the backup that becomes the volume ${into}`,
+      {
+        suggestion: `pass --path with one of: ${parts.map(({ source }) => source).join(', ')}`,
+      },
+    );
+  const received: readonly Received[] = [
+    { saved, receiver: { part: saved.name, service: '', volume: into } },
+  ];
+  return { received, left: new Array<LeftPath>() };
+}

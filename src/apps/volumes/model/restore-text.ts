@@ -1,0 +1,46 @@
+/** Describes the plan of a restore, for the CLI and the console. */
+import { formatSize } from '../../../lib/size.ts';
+
+/** The fields of `RestorePlanView`. */
+interface Plan {
+  readonly snapshot: string | null;
+  readonly created_at: string;
+  readonly node: string;
+  readonly deploys: boolean;
+  readonly paths: readonly {
+    readonly path: string;
+    readonly action: string;
+    readonly reason: string | null;
+  }[];
+  readonly disks: readonly {
+    readonly paths: readonly string[];
+    readonly needed_bytes: number;
+    readonly free_bytes: number;
+  }[];
+  readonly notes: readonly string[];
+}
+
+export const overwrittenBy = ({ paths }: Plan): string[] =>
+  paths.flatMap(({ path, action }) => (action === 'overwrite' ? path : []));
+
+export function planLines(plan: Plan): readonly string[] {
+  const { snapshot, created_at: at, node, deploys, paths, disks, notes } = plan;
+  const lost = overwrittenBy(plan).join(', ');
+  return [
+    `${snapshot ? `Snapshot ${snapshot}` : 'The state before the restore'} of ${at}, on ${node}:`,
+    ...paths.map(
+      ({ path, action, reason }) => `  ${action.padEnd(9)} ${path}${reason ? ` (${reason})` : ''}`,
+    ),
+    ...disks.map(
+      (it) =>
+        `Needs ${formatSize(it.needed_bytes)} for ${it.paths.join(', ')}; ${formatSize(it.free_bytes)} are available.`,
+    ),
+    `The services restart with their ${deploys ? 'earlier' : 'present'} settings. Replaced files are set aside.`,
+    ...notes.map((note) => `Note: ${note}.`),
+    ...(lost
+      ? [
+          `The restore fits only in place. Once the snapshot is verified, the present files of ${lost} are deleted, and no undo exists.`,
+        ]
+      : []),
+  ];
+}

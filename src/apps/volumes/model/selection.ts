@@ -1,0 +1,135 @@
+/** Resolves the words of `--exclude`, `--live`, `--include` and `--path` to parts, and to paths in them. */
+import { isInside } from '../../../domain/nodes/shares.ts';
+import { isPattern, isPlainPath } from '../../../execution/volumes/model/patterns.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import { type Application, selectParts } from './application.ts';
+
+/** How the user names the parts of an application or a backup. */
+export interface PartNames {
+  /** Returns the parts that a word names, or all for `*`. */
+  select(this: void, word: string): readonly string[];
+  /** The directories of the project. */
+  readonly directories: readonly string[];
+}
+
+export interface Located {
+  readonly source: string;
+  /** Empty for the whole part. */
+  readonly subpath: string;
+}
+
+/** A host path outside the project belongs to other programs too. */
+export const isLibrary = (source: string, directories: readonly string[]): boolean =>
+  source.startsWith('/') && !directories.some((it) => isInside(source, it));
+
+/** Resolves the `./` or `../` with which a word begins. */
+function resolve(directory: string, word: string): string {
+  if (word.startsWith('../')) return resolve(directory.replace(/\/[^/]*$/, ''), word.slice(3));
+  return `${directory}/${word.replace(/^\.(\/|$)/, '')}`;
+}
+
+/** Splits a word after the longest beginning that names a part. */
+function locate(word: string, { select, directories }: PartNames): readonly Located[] {
+  const absolute = /^\.\.?(\/|$)/.test(word) ? directories.map((it) => resolve(it, word)) : [];
+  for (const spelling of [...absolute, word]) {
+    const names = spelling.replace(/\/+$/, '').split('/');
+    for (let count = names.length; count > 0; count--) {
+      const [head, subpath] = [names.slice(0, count).join('/'), names.slice(count).join('/')];
+      const sources = head === '*' && subpath ? [] : select(head);
+      if (sources.length > 0) return sources.map((source) => ({ source, subpath }));
+    }
+  }
+  return [];
+}
+
+/** Like `locate`, but throws INVALID_ARGUMENT if a word could affect other data than the user means. */
+export function requireLocated(
+  word: string,
+  names: PartNames,
+  isValid = isPlainPath,
+  hint = '',
+): readonly Located[] {
+  const found = locate(word, names);
+  if (
+    word === '*' ||
+    (found.length === 1 && found.every((it) => !it.subpath || isValid(it.subpath)))
+  )
+    return found;
+  throw new MusterError(
+    'INVALID_ARGUMENT',
+    `${word} does not identify one volume or bind mount, or a path in one`,
+    {
+      suggestion: `begin with one of: ${names.select('*').join(', ')}${hint}`,
+    },
+  );
+}
+
+/** The paths in one part, without those inside another. `['']` is the whole part. */
+export function subpathsIn(source: string, all: readonly Located[]): readonly string[] {
+  const own = [...new Set(all.flatMap((it) => (it.source === source ? it.subpath : [])))];
+  if (own.includes('')) return [''];
+  return own.filter((path) => !own.some((other) => path.startsWith(`${other}/`)));
+}
+
+export interface SelectionWords {
+  readonly exclude: readonly string[];
+  readonly live: readonly string[];
+  /** The read-only libraries that are saved. */
+  readonly include: readonly string[];
+}
+
+/** Its first name needs a wildcard, so that a mistyped or removed volume does not become a pattern. */
+const appliesAnywhere = (word: string) =>
+  word !== '*' && /^(?!!)[^/]*[*?[]/.test(word) && isPattern(word);
+
+const namesOf = (application: Application, directories: readonly string[]): PartNames => ({
+  select: (word) => selectParts(application, [word]),
+  directories,
+});
+
+export function checkWords(
+  application: Application,
+  directories: readonly string[],
+  { exclude, live, include }: SelectionWords,
+): void {
+  const names = namesOf(application, directories);
+  for (const word of exclude.filter((it) => !appliesAnywhere(it)))
+    requireLocated(word, names, isPattern, "; or use a pattern such as '*.tmp' or '**/cache'");
+  for (const word of live) requireLocated(word, names);
+  for (const word of include) requireLocated(word, names, () => false, '; and name all of it');
+}
+
+/** What a backup saves. */
+export function selectionOf(
+  application: Application,
+  directories: readonly string[],
+  words: SelectionWords,
+) {
+  const located = (list: readonly string[]) =>
+    list.flatMap((word) => locate(word, namesOf(application, directories)));
+  const [excluded, live] = [located(words.exclude), located(words.live)];
+  const named = located([...words.include, ...words.live.filter((word) => word !== '*')]);
+  const isSaved = (source: string) => !subpathsIn(source, excluded).includes('');
+  const paths = application.paths.filter(({ source }) => isSaved(source));
+  const omittedLibraries = paths.flatMap(({ source, writable }) =>
+    writable || !isLibrary(source, directories) || named.some((it) => it.source === source)
+      ? []
+      : source,
+  );
+  const data: Application = {
+    services: application.services,
+    volumes: application.volumes.filter(isSaved),
+    paths: paths.filter(({ source }) => !omittedLibraries.includes(source)),
+  };
+  const anywhere = words.exclude
+    .filter(appliesAnywhere)
+    .map((it) => it.replace(/^(\*\*\/)*/, '**/'));
+  return {
+    data,
+    directories,
+    omittedLibraries,
+    liveIn: (source: string) => subpathsIn(source, live),
+    excludedIn: (source: string) => [...subpathsIn(source, excluded), ...anywhere],
+  };
+}
+export type Selection = ReturnType<typeof selectionOf>;

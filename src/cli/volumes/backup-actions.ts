@@ -1,0 +1,270 @@
+/** Handlers for the commands that back up and restore projects, services and volumes. */
+import { resolve } from 'node:path';
+import type { RepositoryView, SnapshotView } from '../../apps/volumes/api.ts';
+import { largeDataChoices } from '../../apps/volumes/model/backup.ts';
+import { overwrittenBy, planLines } from '../../apps/volumes/model/restore-text.ts';
+import { shellWords } from '../../lib/command-text.ts';
+import { errorText, MusterError } from '../../lib/errors.ts';
+import { definedFields } from '../../lib/pick.ts';
+import { printable } from '../../lib/printable.ts';
+import { formatSize } from '../../lib/size.ts';
+import type { Cli } from '../cli.ts';
+import { suggestProjectFiles } from '../compose/recover-files.ts';
+import {
+  canPrompt,
+  confirm,
+  confirmingLosses,
+  promptLine,
+  requireConfirmation,
+} from '../prompt.ts';
+import { viewOf } from '../render/column.ts';
+import { withPassword } from './repository-password.ts';
+import { backupView, follow, showProtection, untilServicesReady } from './transfer-actions.ts';
+
+type Arguments = readonly string[];
+
+interface RepositoryFlags {
+  readonly passwordSecret?: string;
+  readonly s3KeyIdSecret?: string;
+  readonly s3KeySecret?: string;
+  readonly s3Region?: string;
+  readonly loginSecret?: string;
+  readonly hostKey?: string;
+}
+
+const withAbsolutePath = (repository: string | undefined) =>
+  repository && /^\.\.?(\/|$)/.test(repository) ? resolve(repository) : repository;
+
+function repositoryFields(flags: RepositoryFlags) {
+  return {
+    password_secret: flags.passwordSecret,
+    s3_key_id_secret: flags.s3KeyIdSecret,
+    s3_key_secret: flags.s3KeySecret,
+    s3_region: flags.s3Region,
+    login_secret: flags.loginSecret,
+    host_key: flags.hostKey,
+  };
+}
+
+/** The `--no-` form of a flag sets it to false. */
+interface BackupFlags extends RepositoryFlags {
+  readonly live?: readonly string[] | false;
+  readonly exclude?: readonly string[] | false;
+  readonly include?: readonly string[] | false;
+  readonly maxPause?: number;
+  readonly to?: string;
+  readonly schedule?: string | false;
+  readonly timeZone?: string;
+  readonly keepLast?: number;
+  readonly keepHourly?: number;
+  readonly keepDaily?: number;
+  readonly keepWeekly?: number;
+  readonly keepMonthly?: number;
+  readonly keepYearly?: number;
+  readonly preCommand?: string | false;
+  readonly service?: string;
+  readonly stop?: boolean;
+  readonly off?: boolean;
+  readonly yes?: boolean;
+}
+
+export async function backUpVolume(
+  cli: Cli,
+  [id = '']: Arguments,
+  flags: BackupFlags,
+): Promise<number> {
+  const { schedule, preCommand, service, stop, live, exclude, include, off } = flags;
+  const to = withAbsolutePath(flags.to);
+  const settings = definedFields({
+    ...{ service, stop, ...repositoryFields(flags) },
+    schedule: schedule === false ? null : schedule,
+    time_zone: flags.timeZone,
+    default_time_zone: schedule ? Intl.DateTimeFormat().resolvedOptions().timeZone : undefined,
+    pre_command: preCommand === false ? null : preCommand,
+    live: live === false ? [] : live,
+    exclude: exclude === false ? [] : exclude,
+    include: include === false ? [] : include,
+    keep_last: flags.keepLast,
+    keep_hourly: flags.keepHourly,
+    keep_daily: flags.keepDaily,
+    keep_weekly: flags.keepWeekly,
+    keep_monthly: flags.keepMonthly,
+    keep_yearly: flags.keepYearly,
+    max_pause_ms: flags.maxPause,
+  });
+  const hasSettings = Object.keys(settings).length > 0;
+  if (!id) {
+    if (off || to || hasSettings)
+      throw new MusterError('INVALID_ARGUMENT', 'name the project, service or volume to back up');
+    await cli.showList(
+      backupView,
+      await cli.request('GET /volume-backups'),
+      'no backups; start one with: muster backup NAME --to DESTINATION',
+    );
+    return 0;
+  }
+  if (off) {
+    if (hasSettings)
+      throw new MusterError('INVALID_ARGUMENT', '--off cannot be combined with backup settings');
+    await cli.request('DELETE /volumes/:id/backup', { id, to });
+    await cli.note(
+      `muster: ${id} is no longer backed up${to ? ` to ${to}` : ''}; its snapshots are kept`,
+    );
+    return 0;
+  }
+  return await withPassword(cli, id, flags, async () => {
+    const started = await confirmingLosses(cli, flags, (consent) =>
+      cli.request('POST /volumes/:id/backup', { id, to, ...settings, ...consent }),
+    );
+    if (started === null) return 1;
+    try {
+      await follow(cli, started, stop);
+    } catch (error) {
+      const answer = await chooseForLargeData(cli, id, errorText(error));
+      if (answer === undefined) throw error;
+      return await backUpVolume(cli, [id], answer);
+    }
+    if (hasSettings) await cli.note(`muster: these settings also apply to later backups of ${id}`);
+    await showProtection(cli, id);
+    return 0;
+  });
+}
+
+/** Offers the choices for data that is too large to stage, if that has caused the failure. */
+async function chooseForLargeData(
+  cli: Cli,
+  id: string,
+  failure: string,
+): Promise<BackupFlags | undefined> {
+  const backups = canPrompt(cli) ? await cli.request('GET /volume-backups') : [];
+  const { to, oversized = [] } =
+    backups.find(({ name, error }) => name === id && error && failure.includes(error)) ?? {};
+  if (to === undefined || oversized.length === 0) return undefined;
+  await cli.note(printable(`There is no room for a consistent copy of ${oversized.join(', ')}.`));
+  for (const [choice, effect] of Object.entries(largeDataChoices))
+    await cli.note(`  ${choice}: ${effect}`);
+  const answer = await promptLine('Choose for this and later backups [live/stop/Cancel] ');
+  if (answer !== 'live') return answer === 'stop' ? { to, stop: true } : undefined;
+  const saved = await cli.request('GET /volumes/:id/backup', { id });
+  return { to, live: [...(saved.find((it) => it.to === to)?.live ?? []), ...oversized] };
+}
+
+export async function manageRepositories(
+  cli: Cli,
+  _args: Arguments,
+  flags: { readonly remove?: string; readonly yes?: boolean },
+): Promise<number> {
+  const { remove: id } = flags;
+  if (id === undefined) {
+    const view = viewOf<RepositoryView>('id', {
+      id: {},
+      size_bytes: { title: 'size', as: formatSize },
+      is_used: { title: 'in use' },
+    });
+    await cli.showList(
+      view,
+      await cli.request('GET /volume-repositories'),
+      'no online node has a repository in its data directory',
+    );
+    return 0;
+  }
+  const removed = await confirmingLosses(cli, flags, (consent) =>
+    cli.request('DELETE /volume-repositories/:id', { id, ...consent }),
+  );
+  if (removed === null) return 1;
+  await cli.note(`muster: removed the repository ${id}`);
+  return 0;
+}
+
+export async function listSnapshots(
+  cli: Cli,
+  [id = '']: Arguments,
+  flags: RepositoryFlags & { readonly from?: string },
+) {
+  const source = definedFields({ from: withAbsolutePath(flags.from), ...repositoryFields(flags) });
+  const { from = '' } = source;
+  if (!id && !from)
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      'name a project, service or volume, or a repository with --from',
+    );
+  const view = viewOf<SnapshotView>('id', {
+    id: {},
+    name: {},
+    created_at: { title: 'created' },
+    before: {},
+  });
+  const snapshots = await withPassword(cli, id, flags, () =>
+    id
+      ? cli.request('GET /volumes/:id/snapshots', { id, ...source })
+      : cli.request('GET /volume-snapshots', { ...source, from }),
+  );
+  await cli.showList(view, snapshots, `the repository has no snapshots${id && ` of ${id}`}`);
+}
+
+interface RestoreFlags extends RepositoryFlags {
+  readonly from?: string;
+  readonly snapshot?: string;
+  readonly into?: string;
+  readonly path?: readonly string[];
+  readonly include?: readonly string[];
+  readonly skipLive?: boolean;
+  readonly inPlace?: boolean;
+  readonly undo?: boolean;
+  readonly on?: string;
+  readonly nodeDirectory?: string;
+  readonly skipBackup?: boolean;
+  readonly allow?: readonly string[];
+  readonly yes?: boolean;
+}
+
+export async function restoreVolume(
+  cli: Cli,
+  [id = '']: Arguments,
+  flags: RestoreFlags,
+): Promise<number> {
+  const { from, snapshot, into, path: paths, include, undo, on: node, allow, yes } = flags;
+  if (id.includes('/') || id.endsWith('.age'))
+    throw new MusterError('INVALID_ARGUMENT', 'muster restore takes a project, service or volume', {
+      suggestion: `for the state of the cluster, run: ${shellWords(['muster', 'admin', 'restore', id])}`,
+    });
+  const options = definedFields({
+    from: withAbsolutePath(from),
+    ...{ snapshot, into, paths, include, undo, node, allow },
+    skip_live: flags.skipLive,
+    node_directory: flags.nodeDirectory,
+    confirm_losses: yes,
+    skip_backup: flags.skipBackup,
+    ...repositoryFields(flags),
+  });
+  const plan = await withPassword(cli, id, flags, () =>
+    cli.request('POST /volumes/:id/restore/plan', { id, ...options }),
+  );
+  for (const line of planLines(plan)) await cli.err.write(`${printable(line)}\n`);
+  // --yes alone does not accept a loss that a script could not foresee.
+  const lost = flags.inPlace || (!yes && canPrompt(cli)) ? overwrittenBy(plan) : [];
+  const isConfirmed = () =>
+    lost.length > 0
+      ? requireConfirmation(cli, 'a restore in place needs confirmation')
+      : confirm(cli, `Restore ${into ?? id}?`, true);
+  if (!yes && !(await isConfirmed())) return 1;
+  const started = await cli.request('POST /volumes/:id/restore', {
+    id,
+    ...options,
+    ...(plan.snapshot && { snapshot: plan.snapshot }),
+    in_place: lost,
+  });
+  await follow(cli, started);
+  const status = await untilServicesReady(cli, started.name);
+  if (!into) await suggestProjectFiles(cli, id);
+  // A backup does not contain its own settings, so a new cluster has no schedule.
+  if (
+    options.from &&
+    !into &&
+    !(await cli.request('GET /volume-backups')).some(({ name }) => name === id)
+  )
+    await cli.note(
+      `muster: no backup of ${id} is scheduled on this cluster; see muster backup --help`,
+    );
+  return status;
+}
