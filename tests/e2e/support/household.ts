@@ -6,7 +6,7 @@
  */
 import assert from 'node:assert/strict';
 import { chown, mkdir, rm, writeFile } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { after } from 'node:test';
 import { succeeds } from '../../../src/lib/errors.ts';
 import { applicationImage } from '../../support/application-image.ts';
@@ -18,7 +18,7 @@ import type { MusterNode } from './muster-node.ts';
 import { postgresScript } from './replicated-shop.ts';
 import { type TestBed, untilOnline, useTestBed } from './test-bed.ts';
 
-const sizes = { systemDisk: '1500M', library: '1600M', dataDisk: '4G' };
+const sizes = { systemDisk: '1500M', library: '1600M', dataDisk: '3G' };
 const script = `chown 999 /uploads\n${postgresScript} -c cluster_name="$1 $(cat /run/secrets/token) $MUSTER_NODE"`;
 const env = {
   // The machines would share the state of the host's Podman.
@@ -38,7 +38,7 @@ const composeOf = (release: Release, mounts: readonly string[]) => `services:
     stop_signal: SIGINT
     ports: ["5432:5432"]
     secrets: [token]
-    deploy: {resources: {reservations: {cpus: "1"}}}
+    deploy: {resources: {reservations: {cpus: "1"}, limits: {cpus: "1"}}}
     volumes: ${JSON.stringify(['./data:/var/lib/postgresql/data', './uploads:/uploads', './db:/scripts/db:ro', ...mounts])}
 secrets: {token: {file: ./token}}
 `;
@@ -107,6 +107,7 @@ export class Household {
     await chown(this.repository, 12_345, 12_345);
     await mkdir(this.library);
     await home.machine.expect('fallocate', '-l', sizes.library, join(this.library, 'holiday.mov'));
+    await writeFile(join(this.library, 'cat.jpg'), 'cat');
     if (controllers.length > 0) await main.expect('controllers', 'add', 'home', ...controllers);
     await this.#untilWhole();
     const client = await main.client();
@@ -144,12 +145,17 @@ export class Household {
     await this.#untilWhole();
   }
 
-  /** Loses every machine, and makes `main` a new cluster that has only the password of the backups. */
+  /** Loses every machine. `main` becomes a new cluster like `home`, with only the password of the backups. */
   async replaceMachines(): Promise<void> {
     await Promise.all(this.bed.nodes.map((node) => node.powerOff()));
-    // The parent is a link to the lost disk.
-    await rm(dirname(this.directory));
-    [this.main] = await this.bed.cluster(['new'], { env });
+    const { directory } = this.home.machine;
+    for (const name of ['data', 'data.img']) await rm(join(directory, name), { recursive: true });
+    [this.main] = await this.bed.cluster(['new'], {
+      env,
+      hasDisk: true,
+      diskSizes: { new: sizes.systemDisk },
+    });
+    await this.main.machine.addDisk('data', sizes.dataDisk, directory);
     await serveImage(this.main.machine, this.#archive);
     await this.#setBackupPassword();
   }
@@ -195,11 +201,7 @@ export class Household {
 
   /** Saves the settings of the project's backup, and takes the first one. */
   async setUpBackup(): Promise<void> {
-    const settings = [
-      `--to=main:${this.repository}`,
-      '--max-pause=60s',
-      `--exclude=${this.library}`,
-    ];
+    const settings = [`--to=main:${this.repository}`, '--max-pause=60s', `--live=${this.library}`];
     await this.main.expect('backup', 'shop', ...settings);
   }
 

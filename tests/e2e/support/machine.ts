@@ -61,8 +61,8 @@ export class Machine {
   }
 
   /** Adds a data disk of a size such as `4G`, and returns a directory on it. */
-  async addDisk(name: string, size: string): Promise<string> {
-    const disk = await Disk.create(this.directory, size, name);
+  async addDisk(name: string, size: string, parent = this.directory): Promise<string> {
+    const disk = await Disk.create(parent, size, name);
     await disk.mount(this.firstPid);
     this.disks.push(disk);
     return disk.directory;

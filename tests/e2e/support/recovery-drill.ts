@@ -3,7 +3,7 @@
  * Each recovery uses only the commands that Muster prints.
  */
 import assert from 'node:assert/strict';
-import { readdir, rm, writeFile } from 'node:fs/promises';
+import { readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { before, test } from 'node:test';
 import type { ReplicationView, VolumeView } from '../../../src/apps/volumes/api.ts';
@@ -172,14 +172,42 @@ export function useRecoveryDrill(household: () => Household): () => Promise<void
   });
 
   return async () => {
+    await house.main.expect('volumes', 'replicate', 'shop', '--off');
+    house.usesLibrary = true;
+    await house.deploy('v1', '--allow=storage-change');
+    await house.untilIntact(home);
+    const listFiles = 'stat -c "%u %a %s" *photos*/* *uploads*/*; cat *photos*/cat.jpg *uploads*/*';
+    const filesOn = ({ machine }: MusterNode) =>
+      machine.expect(
+        'sh',
+        '-ec',
+        `cd ${house.directory}; ${listFiles.replaceAll('*photos*', house.library)}`,
+      );
     await house.write(home);
     await house.main.expect('backup', 'shop');
+    const files = await filesOn(home);
     await house.replaceMachines();
-    const restore = ['restore', 'shop', `--from=${house.repository}`];
+    const restore = [
+      'restore',
+      'shop',
+      `--from=${house.repository}`,
+      `--allow=write:${house.library}`,
+    ];
     const refusal = await untilPrints(/Repeat the command with/, ...restore);
     await assert.rejects(readdir(house.directory), { code: 'ENOENT' });
     const [, flags = ''] = /Repeat the command with: (.*)/.exec(refusal) ?? [];
     await house.main.expect(...restore, ...flags.replaceAll("'", '').split(' '));
     await house.untilIntact(house.main);
+    assert.equal(await filesOn(house.main), files);
+
+    const guide = await readFile(
+      new URL('../../../docs/guides/application-backups.md', import.meta.url),
+      'utf8',
+    );
+    const [, commands] = /## Restore without Muster.*?```sh\n(.*?)```/s.exec(guide) ?? [];
+    const plain = `cd ${house.library}/..; rm photos/holiday.mov
+      export RESTIC_REPOSITORY=${house.repository} RESTIC_PASSWORD=pw RESTIC_CACHE_DIR=cache
+      { ${commands} } >&2; grep -q compose.yaml restored/manifest.json; cd restored/data; ${listFiles}`;
+    assert.equal(await house.main.machine.expect('sh', '-ec', plain), files);
   };
 }
