@@ -240,11 +240,14 @@ export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndp
       : nodeDirectory
           .list()
           .filter((it) => it.state === 'online' && !it.isUntrusted && it.roles.includes('worker'));
+  const listsFor = (caller: Call['caller']) => ({
+    replicated: replications.list(),
+    backedUp: backups.list(caller),
+    recent: operations.list(caller),
+  });
   const view = (
     volume: VolumeRecord,
-    replicated = replications.list(),
-    backedUp = backups.list(),
-    recent = operations.list(),
+    { replicated, backedUp, recent }: ReturnType<typeof listsFor>,
   ): VolumeView => {
     const offering = candidatesFor(volume).find(
       ({ id }) => sizes.of({ ...volume, nodeId: id }) !== null,
@@ -273,20 +276,20 @@ export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndp
   };
   const caches = cacheOperations(deps);
   return {
-    async list() {
+    async list(_request, { caller }) {
       const isReachable = (volume: VolumeRecord) => nodeOf(volume)?.state === 'online';
       const sought = volumes.all.flatMap((volume) =>
         candidatesFor(volume).map(({ id }) => ({ ...volume, nodeId: id })),
       );
       await sizes.refresh([...volumes.all.filter(isReachable), ...sought], deps.stopping);
-      const lists = [replications.list(), backups.list(), operations.list()] as const;
-      const all = [...volumes.all.map((volume) => view(volume, ...lists)), ...caches.list()];
+      const lists = listsFor(caller);
+      const all = [...volumes.all.map((volume) => view(volume, lists)), ...caches.list()];
       return all.toSorted((a, b) => compareNames(a.name, b.name));
     },
     move: ({ id, node, stop }, { caller }) => moves.move(caller, id, node, stop).view,
     backUp: async (request, { caller, commit }) =>
       (await backups.backUp(request, caller, commit)).view,
-    backups: () => backups.list(),
+    backups: (_request, { caller }) => backups.list(caller),
     backupSettings: ({ id }, { caller }) => backups.settingsOf(caller, id),
     configureBackup: (request, { caller, commit }) => backups.configure(request, caller, commit),
     async forgetBackup({ id, to }, { caller, commit }) {
@@ -313,10 +316,10 @@ export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndp
       return {};
     },
     promote: ({ id, last_copy }, { caller }) => replications.promote(caller, id, last_copy).view,
-    operations: () => operations.list(),
-    operation: ({ id }) => operations.show(id),
-    waitForOperation: ({ id, timeout_ms: timeoutMs = 30_000 }, call) =>
-      operations.wait(id, call.abortSignal(), timeoutMs),
+    operations: (_request, { caller }) => operations.list(caller),
+    operation: ({ id }, { caller }) => operations.showTo(caller, id),
+    waitForOperation: async ({ id, timeout_ms: timeoutMs = 30_000 }, call) =>
+      operations.showTo(call.caller, (await operations.wait(id, call.abortSignal(), timeoutMs)).id),
     cancelOperation: ({ id }, { caller }) => operations.cancel(caller, id),
     remove: async ({ id: name }, call) => {
       const { caller, commit } = call;
@@ -325,7 +328,7 @@ export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndp
       access.require(caller, 'volume.manage', volume);
       await staleCopies.clear(volume);
       removals.assertUnused(volume);
-      const removed = view(volume);
+      const removed = view(volume, listsFor(caller));
       // Delete the files first, so that the next user of the name cannot read them.
       if (nodeOf(volume)) await links.request(volume.nodeId, 'volume_deleted', { name });
       await volumes.remove(volume, commit);

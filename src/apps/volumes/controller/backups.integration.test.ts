@@ -89,8 +89,12 @@ test('each repository has its own schedule, state and snapshots', async () => {
   assert.equal(await muster('snapshots two -q'), `${snapshotsIn('/remote').join('\n')}\n`);
   await muster('backup two --off --to /usb');
   assert.deepEqual(
-    backups.list().flatMap((it) => (it.name === 'two' ? `${it.schedule} ${it.state}` : [])),
-    ['@monthly failed', '@yearly ok'],
+    backups.statuses.flatMap(({ name, state }) => (name.startsWith('two ') ? state : [])),
+    ['failed', 'ok'],
+  );
+  assert.deepEqual(
+    recordsOf('two').map(({ schedule }) => schedule?.cron),
+    ['@monthly', '@yearly'],
   );
 });
 
@@ -475,6 +479,19 @@ test('a restore in place is confirmed, verified and committed before it deletes 
     (await post('volumes/full/restore', { undo: true })).text,
     /no restore that can be undone/,
   );
+});
+
+test('only its owner and admins see the details of a failed backup', async () => {
+  await deploy('leak');
+  node.intercept = ({ action }) => {
+    if (action === 'exec') throw new MusterError('CONFLICT', 'it failed', { details: 'PASSWORD' });
+  };
+  assert.match(await muster('backup leak --to /leak --pre-command env', 1), /PASSWORD/);
+  const viewer = { key: await cluster.key('viewer') };
+  const texts = [JSON.stringify(backups.statuses)];
+  for (const path of ['s', '-backups', '-operations', '-operations/leak', '-operations/leak/wait'])
+    texts.push((await client.call('GET', `/api/v1/volume${path}`, viewer)).text);
+  for (const text of texts) assert.match(text, /^(?!.*PASSWORD).*it failed/s);
 });
 
 test('a cancelled restore or move changes nothing, and a move checks for space first', async () => {

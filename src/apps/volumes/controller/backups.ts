@@ -41,6 +41,7 @@ import {
   secretsOf,
 } from '../model/backup.ts';
 import { recordedSets, setsOf, snapshotsOf } from '../model/backup-format.ts';
+import { summarised } from '../model/progress.ts';
 import { expiredSets, isShorter, retentionOf, retentionRules } from '../model/retention.ts';
 import { checkWords } from '../model/selection.ts';
 import { BackupRuns } from './backup-runs.ts';
@@ -155,8 +156,11 @@ export class VolumeBackups {
     }));
   }
 
-  list(): readonly DataBackupView[] {
-    return this.active.map((record) => this.#viewOf(record));
+  list(caller: AuthenticatedCaller): readonly DataBackupView[] {
+    return this.active.map((record) => {
+      const view = this.#viewOf(record);
+      return this.#deps.access.may(caller, 'backup.manage', record) ? view : summarised(view);
+    });
   }
 
   #viewOf(record: BackupRecord): DataBackupView {

@@ -19,7 +19,7 @@ const newController = () =>
   new DataOperations({
     store,
     clock,
-    access: { require() {} },
+    access: { require() {}, may: () => true },
     log: { warn() {} },
     stopping: signal,
   });
@@ -53,7 +53,7 @@ test('an operation is either cancelled or committed, and only a committed one su
     return await second.wait(id, signal);
   };
   // The client sends only this request.
-  const outcomes = first.list().map(({ id }) => waitForOperation({ request } as never, id));
+  const outcomes = first.list(caller).map(({ id }) => waitForOperation({ request } as never, id));
   const finished: Remainder[] = [];
   second = newController();
   await second.load(async (remainder) => {

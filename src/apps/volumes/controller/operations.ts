@@ -25,7 +25,7 @@ import type { Store, Write } from '../../../platform/store/ports.ts';
 import { serviceLimits } from '../../services/limits.ts';
 import type { VolumeOperationView } from '../api.ts';
 import type { Application } from '../model/application.ts';
-import { progressView, type StepProgress } from '../model/progress.ts';
+import { progressView, type StepProgress, summarised } from '../model/progress.ts';
 
 export type Warnings = readonly string[];
 
@@ -83,7 +83,7 @@ interface OperationRecord extends Omit<VolumeOperationView, 'progress' | 'is_com
 
 interface Deps {
   readonly store: Pick<Store, 'commit' | 'documents'>;
-  readonly access: Pick<Authoriser, 'require'>;
+  readonly access: Pick<Authoriser, 'require' | 'may'>;
   readonly clock: Clock;
   readonly log: Pick<Log, 'warn'>;
   /** Aborted when the controller stops. */
@@ -132,8 +132,8 @@ export class DataOperations {
   }
 
   /** Oldest first. */
-  list(): readonly VolumeOperationView[] {
-    return [...this.#records.keys()].map((id) => this.show(id));
+  list(caller: AuthenticatedCaller): readonly VolumeOperationView[] {
+    return [...this.#records.keys()].map((id) => this.showTo(caller, id));
   }
 
   get running(): readonly VolumeOperationView[] {
@@ -149,6 +149,17 @@ export class DataOperations {
       is_committed: remainder !== undefined,
       progress: progress ? progressView(progress, this.#deps.clock.now()) : null,
     };
+  }
+
+  /** Like `show`, with only what the caller may read. */
+  showTo(caller: AuthenticatedCaller, id: string): VolumeOperationView {
+    const { owner, ownerId, started_at: at } = this.#find(id);
+    const mayRead = this.#deps.access.may(caller, 'volume.manage', {
+      owner,
+      ownerId,
+      createdAt: Date.parse(at),
+    });
+    return mayRead ? this.show(id) : summarised(this.show(id));
   }
 
   #find(id: string): OperationRecord {

@@ -7,6 +7,7 @@ import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
 import type { Owned } from '../../../lib/principals.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
 import type { Anchor } from './application.ts';
+import { withoutDetails } from './progress.ts';
 import type { Retention } from './retention.ts';
 import { type SelectionWords } from './selection.ts';
 
@@ -16,7 +17,7 @@ export type Destination =
   | { readonly kind: 'directory'; readonly node?: string; readonly path: string }
   | { readonly kind: 'managed'; readonly node: string };
 
-/** Parses `/DIR`, `NODE:/DIR`, `NODE` or the address of a server, without a password. Throws INVALID_ARGUMENT. */
+/** Parses `/DIR`, `NODE:/DIR`, `NODE` or the address of a server. Throws INVALID_ARGUMENT. */
 export function parseDestination(text: string): Destination {
   const [, url] = /^s3:((?:https?:\/\/)?[^\s/@]+\/[^\s@]+)$/.exec(text) ?? [];
   if (url !== undefined) return { kind: 's3', url };
@@ -220,7 +221,8 @@ export function backupStatus(
     summary: `the backup of ${name} to ${to} ${text}`,
   });
   if (!isReachable) return status('unreachable', 'is on a node that is offline or was removed');
-  if (error !== undefined) return status('failed', `failed: ${error}`);
+  if (error !== undefined)
+    return status('failed', `failed: ${withoutDetails(error)}; see muster backup`);
   if (wallMs - (dueAt(record) ?? wallMs) > staleAfterMs)
     return status('stale', `is overdue and ${last}`);
   return status(succeededAt === undefined ? 'pending' : 'ok', last);

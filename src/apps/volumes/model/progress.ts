@@ -1,4 +1,4 @@
-/** Measures and describes the progress of an operation on data. */
+/** Measures and describes the progress and the outcome of an operation on data. */
 import type { JobProgress } from '../../../execution/volumes/model/jobs.ts';
 import { formatSize } from '../../../lib/size.ts';
 import { roundedDuration } from './replication-text.ts';
@@ -47,4 +47,14 @@ export function progressText(progress: ReturnType<typeof progressView>): string 
   ]
     .filter(Boolean)
     .join(', ');
+}
+
+/** The details of an error can have the output of a command, or the names of files. */
+export const withoutDetails = (error: string): string => error.replace(/: .*/s, '');
+
+/** An operation or a backup, as those see it who may not read its data. */
+export function summarised<
+  View extends { readonly error: string | null; readonly warnings: readonly string[] },
+>(view: View): View {
+  return { ...view, error: view.error && withoutDetails(view.error), warnings: [] };
 }
