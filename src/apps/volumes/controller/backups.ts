@@ -91,7 +91,10 @@ export class VolumeBackups {
       this.#checkIn(checkMs);
       // The retries of one repository must not starve the schedule of another.
       for (const record of this.active.toSorted((a, b) => (a.endedAt ?? 0) - (b.endedAt ?? 0))) {
-        if ((dueAt(record) ?? Infinity) > clock.wallNow() || operations.isBusy(record.name))
+        if (
+          (dueAt(record) ?? Infinity) > clock.wallNow() ||
+          operations.isBusy(record.name, this.#coveredBy(record), record)
+        )
           continue;
         const application = this.subjects.dataOf(record);
         const isOnline = applications
@@ -207,7 +210,7 @@ export class VolumeBackups {
     const anchor = this.#anchorOf(caller, name);
     const owned = this.subjects.ownerOf(anchor);
     if (owned) access.require(caller, 'volume.manage', owned);
-    operations.assertNotBusy(name);
+    operations.assertNotBusy(name, this.#coveredBy(anchor), owned);
     const own = this.active.filter((it) => it.name === name);
     if (changes.to === undefined && own.length === 0) throw noSettings(name);
     const named = changes.to === undefined ? undefined : this.#knownAt(name, changes.to);
@@ -306,7 +309,7 @@ export class VolumeBackups {
   ): Promise<void> {
     const { name } = record;
     const { backupRepositoriesMax, volumeBackupsMax } = serviceLimits;
-    this.#deps.operations.assertNotBusy(name);
+    this.#deps.operations.assertNotBusy(name, this.#coveredBy(record), record);
     const own = this.active.filter((it) => it.name === name);
     if (own.find((it) => keyOf(it) === keyOf(record)) !== known)
       throw new MusterError('CONFLICT', `the backup of ${name} has changed meanwhile; try again`);
@@ -549,14 +552,18 @@ export class VolumeBackups {
     return { service: service.name, ownerId: service.ownerId };
   }
 
+  #coveredBy(anchor: Anchor): Application {
+    return this.#deps.applications.withUsers(ownDataOf(anchor, this.#deps.services.all));
+  }
+
   /** Backs up to each repository in turn, even if one fails. */
   #start(
     anchor: Anchor & Owned,
     records: readonly BackupRecord[],
     undo?: () => Promise<unknown>,
   ): Operation {
-    const { operations, applications, services } = this.#deps;
-    const covers = applications.withUsers(ownDataOf(anchor, services.all));
+    const { operations } = this.#deps;
+    const covers = this.#coveredBy(anchor);
     return operations.start(
       { kind: 'backup', name: anchor.name, by: anchor, covers },
       async (tracker) => {

@@ -68,8 +68,10 @@ export class NodeRepositories {
     const [location = '', node = ''] = id.split('@');
     const nodeId = transfers.storageNode(node);
     const name = location.slice(0, location.lastIndexOf('-'));
-    operations.assertNotBusy(name);
-    if (volumes.activations.all().some(([, it]) => it.restore?.inPlace?.place.name === name))
+    if (
+      operations.running.some((it) => it.kind === 'restore' && it.name === name) ||
+      volumes.activations.all().some(([, it]) => it.restore?.inPlace?.place.name === name)
+    )
       throw new MusterError(
         'CONFLICT',
         `a restore still needs the backups of ${name}; wait for it`,

@@ -82,3 +82,18 @@ test('the rate and the time left are those of the current step', async () => {
   begin('stopping');
   assert.equal(text(), 'stopping');
 });
+
+test("an operation on another user's volume does not block the service of that name", () => {
+  const operations = newController();
+  const start = (owner: string, volume: string) => {
+    const subject = {
+      name: 'db',
+      by: { owner, ownerId: owner },
+      covers: { services: [], volumes: [volume] },
+    };
+    operations.start({ kind: 'backup', ...subject }, () => new Promise(() => {}));
+  };
+  start('user:eve', 'db');
+  start('user:ann', 'db-data');
+  assert.throws(() => start('user:ben', 'db-data'), /still running/);
+});

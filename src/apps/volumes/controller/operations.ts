@@ -3,9 +3,9 @@
  *
  * States: `running`, and then `succeeded`, `failed` or `cancelled`.
  *
- * Invariants: one operation at a time works on a name. An operation takes effect in one commit, which also
- * marks it as committed. Before that, a cancellation or a restart of the controller ends it, and the services
- * that it stopped start again. Afterwards it can only finish, if necessary under the next leader.
+ * Invariants: one operation at a time works on a project, service or volume. An operation takes effect in one
+ * commit, which also marks it as committed. Before that, a cancellation or a restart of the controller ends
+ * it, and the services that it stopped start again. Afterwards it can only finish, also under another leader.
  */
 
 import { randomUUID } from 'node:crypto';
@@ -227,13 +227,29 @@ export class DataOperations {
     return this.show(id);
   }
 
-  isBusy(name: string): boolean {
-    return this.running.some((it) => it.name === name);
+  /** A volume can have the name of another user's service, so an equal name alone is no conflict. */
+  #runningOn(
+    name: string,
+    covers: Subject['covers'] = { services: [], volumes: [name] },
+    by?: Ownership,
+  ) {
+    return this.running.filter(
+      (it) =>
+        it.name === name &&
+        (it.owner === by?.owner ||
+          covers.volumes.some((volume) => it.volumes.includes(volume)) ||
+          covers.services.some((service) => it.services.includes(service.name))),
+    );
   }
 
-  /** Throws CONFLICT while the name has an operation. */
-  assertNotBusy(name: string): void {
-    const running = this.running.find((it) => it.name === name);
+  /** @param covers Default: the volume of that name. */
+  isBusy(name: string, covers?: Subject['covers'], by?: Ownership): boolean {
+    return this.#runningOn(name, covers, by).length > 0;
+  }
+
+  /** Throws CONFLICT if `isBusy` holds. */
+  assertNotBusy(name: string, covers?: Subject['covers'], by?: Ownership): void {
+    const [running] = this.#runningOn(name, covers, by);
     if (running === undefined) return;
     throw new MusterError('CONFLICT', `the ${running.kind} of ${name} is still running`, {
       suggestion: `run \`muster volumes wait ${name}\` or \`muster volumes cancel ${name}\``,
@@ -242,13 +258,13 @@ export class DataOperations {
 
   /** Throws CONFLICT if the name already has an operation. */
   start(subject: Subject, work: Work): Operation {
-    this.assertNotBusy(subject.name);
+    this.assertNotBusy(subject.name, subject.covers, subject.by);
     return this.#add(subject, work);
   }
 
   /** Like `start`, but waits for a running backup, which a schedule can start at any time. */
   startAfterBackup(subject: Subject, work: Work): Operation {
-    const [backup, other] = this.running.filter(({ name }) => name === subject.name);
+    const [backup, other] = this.#runningOn(subject.name, subject.covers, subject.by);
     if (backup?.kind !== 'backup' || other) return this.start(subject, work);
     return this.#add(subject, async (context) => {
       context.begin(`waiting for the backup ${backup.id}`);

@@ -407,7 +407,7 @@ export class VolumeReplications {
     for (const nodeId of [fromId, toId]) copier.assertAble(nodeId, record.failover);
     if (!known) await this.#requireSpace(record);
     for (const one of [anchor.name, ...application.volumes])
-      this.#deps.operations.assertNotBusy(one);
+      this.#deps.operations.assertNotBusy(one, application, record);
     this.#assertNotPromoting(record);
     this.#deps.moves.assertMovable(record);
     await commit.commit(store, [], [volumes.replications.put(id, record)]);
@@ -671,7 +671,9 @@ export class VolumeReplications {
         rounds.length < serviceLimits.replicationRoundsMax &&
         !this.#departing.has(toId),
       mayPromote:
-        !isHeld && nowMs >= delays.promotion && !this.#deps.operations.isBusy(anchor.name),
+        !isHeld &&
+        nowMs >= delays.promotion &&
+        !this.#deps.operations.isBusy(anchor.name, this.#applicationOf(record), record),
     };
   }
 
