@@ -111,7 +111,7 @@ export function volumeTransfersModule(context: ControllerContext, given: Transfe
   const transfers = new VolumeTransfers(deps);
   const applications = new Applications({ ...deps, transfers });
   const repositories = new Repositories({ ...deps, transfers });
-  const activations = new Activations({ ...deps, transfers, repositories });
+  const activations = new Activations({ ...deps, transfers, applications, repositories });
   const shared = {
     ...deps,
     transfers,
@@ -185,6 +185,7 @@ export function volumeTransfersModule(context: ControllerContext, given: Transfe
     sizes,
     jobs,
     applications,
+    activations,
     audit: given.audit,
     holdingsOf: (nodeId: string) => holdingsOf({ ...shared, backups }, nodeId),
     holdOn(this: void, service: string): string | undefined {

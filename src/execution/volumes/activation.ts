@@ -65,6 +65,8 @@ export async function activate(
   }
   if (job.phase === 'check') return;
   for (const { target, entry } of pending) {
+    if ('source' in target && job.phase === 'prepare')
+      await assertWritable(target, { parent: copy, entry }, context);
     if ('source' in target) await preservePath(target, { parent: copy, entry }, context);
     else volumes.assertIdle(target.name);
   }
@@ -184,13 +186,10 @@ export async function createPath({ source, is_file: isFile }: PathTarget, identi
 /** Overwrites the path as its identity, after `preservePath`. */
 export async function writePath(
   target: PathTarget,
-  { parent, entry }: Incoming,
+  incoming: Incoming,
   context: Context,
 ): Promise<void> {
-  const {
-    workspaces,
-    streams: { warn, signal },
-  } = context;
+  const { workspaces } = context;
   const copy = workspaces.home;
   const { source, identity: owner, project } = target;
   const exists = statOf(source) !== undefined;
@@ -211,34 +210,13 @@ export async function writePath(
   const subpaths = copy.entries.stat(creating) ? undefined : target.subpaths;
   if (!exists) await createPath(target, owner);
   const confinedTo = isConfined(owner) ? owner : undefined;
-  // Without capabilities, rsync can read only a copy that belongs to its user.
-  if (confinedTo) await parent.entries.chownTree(entry, owner.uid);
+  await assertSetAside(target, incoming, context, subpaths);
   const overwrite = (setsOwners: boolean, ...options: readonly string[]) =>
-    withMounted(target, '/target', context, (mounts) => {
-      const args = [project ? 'project' : 'share', suffixOf(target), ...options];
-      // A sandbox owns the files of a stand-in, but writes to a host path as the owner of that path.
-      const range = `${attemptUids.first}-${attemptUids.last}`;
-      if (setsOwners)
-        args.push(`--usermap=${range}:${owner.uid}`, `--groupmap=${range}:${owner.gid}`);
-      if (setsOwners && !project) args.push('--owner', '--group', '--numeric-ids', '--super');
-      if (subpaths)
-        args.push('--from0', '--files-from=-', '--no-implied-dirs', '--ignore-missing-args');
-      const input = subpaths && Readable.from(subpaths.map((path) => Buffer.from(`./${path}\0`)));
-      const step = copyStep(
-        'overwrite',
-        args,
-        [...mounts, '--ro-bind', parent.pathOf(entry), '/source'],
-        target.kept,
-      );
-      return runSandboxed(
-        {
-          ...step,
-          setsOwners,
-          confinedTo,
-          ...(!project && { user: owner, dropsPrivileges: true }),
-        },
-        { input, warn, signal },
-      );
+    runOverwrite({ ...target, identity: owner }, incoming, context, {
+      step: 'overwrite',
+      subpaths,
+      setsOwners,
+      options,
     });
   if (project) return await overwrite(true);
   // A file server ignores the job's capabilities, and accepts only the owner of the share.
@@ -260,5 +238,97 @@ export async function writePath(
   }
   throw new MusterError('CONFLICT', `the owner of the share cannot replace ${source}`, {
     details: `move it away on its node, and the next try creates it again; ${problem}`,
+  });
+}
+
+/** Rejects if the path has got a file since the first try to write it. */
+async function assertSetAside(
+  target: PathTarget,
+  { parent, entry }: Incoming,
+  context: Context,
+  subpaths: readonly string[] | undefined,
+): Promise<void> {
+  const [{ home }, work] = [context.workspaces, `listed-${target.aside}`];
+  // A single file is written in place, so an interrupted try would look like another program's.
+  if (target.is_file) return;
+  await home.entries.makeDirectory(work, 0o700);
+  const starts = subpaths?.map((path) => `./${path}`) ?? ['.'];
+  const others = [
+    '--ro-bind',
+    parent.pathOf(entry),
+    '/incoming',
+    '--bind',
+    home.pathOf(work),
+    '/work',
+  ];
+  await withMounted(target, '/source', context, (mounts) =>
+    runSandboxed(
+      { ...copyStep('unsaved', starts, [...mounts, ...others], target.kept), setsOwners: true },
+      { signal: context.streams.signal },
+    ),
+  );
+}
+
+/** Rejects if `writePath` would fail halfway, because its identity cannot change another user's files. */
+export async function assertWritable(
+  target: PathTarget,
+  incoming: Incoming,
+  context: Context,
+): Promise<void> {
+  const { source, identity, subpaths } = target;
+  if (!identity || !isConfined(identity) || target.is_read_only || !statOf(source)) return;
+  await runOverwrite({ ...target, identity }, incoming, context, { step: 'try', subpaths }).catch(
+    (error: unknown) => {
+      throw new MusterError('CONFLICT', `the owner of the share cannot replace ${source}`, {
+        details: `${errorText(error)}; have its owner move that file away, or restore the others with --path or --into`,
+      });
+    },
+  );
+}
+
+interface Overwrite {
+  readonly step: 'overwrite' | 'try';
+  readonly subpaths: readonly string[] | undefined;
+  readonly setsOwners?: boolean;
+  /** For rsync. */
+  readonly options?: readonly string[];
+}
+
+async function runOverwrite(
+  target: PathTarget & { readonly identity: ShareIdentity },
+  { parent, entry }: Incoming,
+  context: Context,
+  { step: name, subpaths, setsOwners = false, options = [] }: Overwrite,
+): Promise<void> {
+  const { identity: owner, project } = target;
+  const { warn, signal } = context.streams;
+  const confinedTo = isConfined(owner) ? owner : undefined;
+  // Without capabilities, rsync can read only a copy that belongs to its user.
+  if (confinedTo) await parent.entries.chownTree(entry, owner.uid);
+  await withMounted(target, '/target', context, (mounts) => {
+    const args = [project ? 'project' : 'share', suffixOf(target), ...options];
+    // A sandbox owns the files of a stand-in, but writes to a host path as the owner of that path.
+    const range = `${attemptUids.first}-${attemptUids.last}`;
+    if (setsOwners)
+      args.push(`--usermap=${range}:${owner.uid}`, `--groupmap=${range}:${owner.gid}`);
+    if (setsOwners && !project) args.push('--owner', '--group', '--numeric-ids', '--super');
+    if (subpaths)
+      args.push('--from0', '--files-from=-', '--no-implied-dirs', '--ignore-missing-args');
+    const input = subpaths && Readable.from(subpaths.map((path) => Buffer.from(`./${path}\0`)));
+    const step = copyStep(
+      name,
+      args,
+      [...mounts, '--ro-bind', parent.pathOf(entry), '/source'],
+      target.kept,
+    );
+    return runSandboxed(
+      {
+        ...step,
+        setsOwners,
+        confinedTo,
+        ...(!project && { user: owner, dropsPrivileges: true }),
+      },
+      { input, warn, signal },
+    );
   });
 }

@@ -115,14 +115,43 @@ compare)
   cmp -s /tmp/old /tmp/new && diff -rq --no-dereference /source /incoming >/tmp/errors 2>&1 && exit 0
   fingerprint "/source$1"
   ;;
+# The first run lists the files at the given paths of /source. A later one fails if one of them is neither in
+# that list nor in /incoming, because no volume that was set aside has it.
+unsaved)
+  list() {
+    cd "$1" && shift
+    find "$@" -regextype posix-extended \( -name "$WORKSPACES" -o -regex "\.$omitted" \) -prune -o \
+      ! -type d -printf '%s %T@ %p\0' 2>/tmp/errors || :
+  }
+  list /source "$@" | sort -zu >/tmp/present
+  if ! cat /work/listed >/tmp/listed 2>/tmp/errors; then
+    cat /tmp/present >/work/new
+    sync /work/new
+    exec mv /work/new /work/listed
+  fi
+  list /incoming "$@" | sort -zu - /tmp/listed | comm -z -13 - /tmp/present | cut -zd' ' -f3- | with_list sh -c '
+    for file; do
+      cmp -s "/source/$file" "/incoming/$file" && continue
+      # An interrupted rsync leaves `.NAME.XXXXXX`.
+      name=${file##*/.}
+      case ${file##*/} in .*.??????) [ -e "/incoming/${file%/*}/${name%.*}" ] && continue ;; esac
+      echo "another program has since written $file; move that file away on its node" >&2
+      exit 1
+    done' sh
+  ;;
 # Makes /target$2 equal to /source$2, with further options for rsync.
 # The writers of a share must not gain privileges.
-overwrite)
-  [ "$1" = project ] || copy() { rsync -lptH --specials --chmod=Fug-s --modify-window=-1 --quiet "$@"; }
+# `try` changes nothing, but fails if the user lacks a permission for that.
+overwrite | try)
+  [ "$1" = project ] || copy() { rsync -lptH --specials --chmod=Fug-s --modify-window=-1 "$@" >/tmp/changes; }
   file=$2
   shift 2
   # The file system of the path may have no extended attributes, unlike that of its stand-in.
   set -- "$@" --filter='-x user.muster.version'
+  if [ "$step" = try ]; then
+    find "/target$file" ! -uid "$(id -u)" -print -quit 2>/tmp/errors | grep -q . || exit 0
+    set -- "$@" --dry-run --omit-dir-times -8 --out-format='%i %n'
+  fi
   if [ "$file" ]; then
     copy "$@" --inplace --ignore-times "/source$file" "/target$file"
   else
@@ -132,7 +161,18 @@ overwrite)
     set -- "$@" --from0 --exclude-from=/tmp/kept --exclude="$WORKSPACES"
     copy "$@" --recursive --checksum --sparse --delete --force /source/ /target/
   fi
-  sync -f "/target$file"
+  [ "$step" = try ] || exec sync -f "/target$file"
+  is_own() { [ "$(stat -c %u "$1" 2>/tmp/errors || id -u)" = "$(id -u)" ]; }
+  is_sticky() { [ "$(find "$1" -prune -perm -1000)" ]; }
+  while read -r change name; do
+    path=/target/${name%/}
+    parent=${path%/*}
+    while [ ! -d "$parent/" ]; do parent=${parent%/*}; done
+    case $file$change in
+    /* | .*) is_own "$path" ;;
+    *) is_own "$parent" || { [ -w "$parent" ] && { ! is_sticky "$parent" || is_own "$path"; }; } ;;
+    esac || { echo "$name: Permission denied" >&2 && exit 1; }
+  done </tmp/changes
   ;;
 # Sends /data over stdin and stdout. With a time, it lists the files changed since then, and sends their
 # changed blocks. Without one, it sends all other differences.

@@ -1,4 +1,4 @@
-/** Tests backups and restores with real restic and rclone, on nodes whose system disk cannot hold the data. */
+/** Tests backups and restores with real restic and rclone, on nodes whose system disk is too small. */
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
@@ -109,7 +109,11 @@ async function setUp(
       ? ({ identity: { ...admin, kind: 'writer' } } as const)
       : { identity: admin, project: 'shop' };
   /** Runs the phases after the commit twice, as after a lost response. Returns what was set aside. */
-  async function restore(id: string, scope: Scope): Promise<string> {
+  async function restore(
+    id: string,
+    scope: Scope,
+    meanwhile?: (apply: () => Promise<unknown>) => Promise<void>,
+  ): Promise<string> {
     const target = { part: 'p', aside: `${id}-aside`, ...scope };
     const job = {
       action: 'restore',
@@ -129,6 +133,7 @@ async function setUp(
       assert.equal(shell(`find ${disk} ${volumes.path} -name table`, '/'), '');
       fetch();
     }
+    await meanwhile?.(() => run({ ...job, phase: 'apply' }));
     for (const phase of ['apply', 'clear'] as const) await run({ ...job, phase });
     const asides = await run({ ...job, phase: 'apply' });
     await run({ action: 'discard', id });
@@ -174,4 +179,20 @@ test('a directory that takes the name of a set-aside one is neither read nor del
   );
   await assert.rejects(run({ action: 'export', name }), /another program has changed it/);
   await assert.rejects(volumes.remove(name), /another program has changed it/);
+});
+
+test("another user's directory fails a grantee's restore early, and a retry deletes no new file", async (t) => {
+  const { source, restore } = await setUp(t, "grantee's share");
+  shell('chown 5 logs', source);
+  await assert.rejects(restore('early', {}), { details: /logs.*Permission denied/ });
+  assert.equal(contentOf(source), present);
+  shell('chown 1234 logs', source);
+  await restore('late', {}, async (apply) => {
+    shell('chown 5 logs', source);
+    await assert.rejects(apply(), /cannot replace/);
+    shell('chown 1234 logs; echo precious >new', source);
+    await assert.rejects(apply(), { details: /has since written ..new/ });
+    shell('rm new', source);
+  });
+  assert.equal(contentOf(source), 'db/table:then lost/photo:then');
 });

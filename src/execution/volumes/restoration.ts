@@ -15,6 +15,7 @@ import type { Directory } from '../../lib/linux/directory.ts';
 import { attemptUids } from '../exec-driver/host/uid-range.ts';
 import {
   assertReplaceable,
+  assertWritable,
   type Context,
   createPath,
   type Incoming,
@@ -128,7 +129,11 @@ class PartRestore {
     const [target, context] = [this.#target, this.#context];
     if ('name' in target) context.volumes.assertIdle(target.name);
     else if (this.#isDone('choosing renames')) assertReplaceable(target, context);
-    else await preservePath(target, await this.#incoming(), context, target.subpaths);
+    else {
+      const incoming = await this.#incoming();
+      await assertWritable(target, incoming, context);
+      await preservePath(target, incoming, context, target.subpaths);
+    }
     if (!target.subpaths || ('source' in target && !statOf(target.source))) return;
     using present = await this.#open();
     const blocked = target.subpaths.find((path) => isBlocked(present, rawPath(path)));
@@ -152,8 +157,9 @@ class PartRestore {
     const [target, context] = [this.#target, this.#context];
     if ('source' in target && !this.#isDone('choosing renames'))
       return await this.#once('copying', async () => {
-        await this.prepare();
-        await writePath(target, await this.#incoming(), context);
+        const incoming = await this.#incoming();
+        await preservePath(target, incoming, context, target.subpaths);
+        await writePath(target, incoming, context);
       });
     await this.#once('finding the new files', async () => {
       const { parent, entry } = await this.#incoming();

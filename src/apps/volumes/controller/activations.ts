@@ -8,11 +8,12 @@ import { printable } from '../../../lib/printable.ts';
 import { type Repeater, repeat } from '../../../lib/repeat.ts';
 import { type Step } from '../../../platform/store/controller/collection.ts';
 import { type Activation, consumedBy, type VolumeRecord } from '../controller.ts';
-import type { ApplicationDeps } from './applications.ts';
+import type { ApplicationDeps, Applications } from './applications.ts';
 import { type Tracker, untracked, type Warnings } from './operations.ts';
 import { type Repositories } from './repositories.ts';
 
 interface Deps extends ApplicationDeps {
+  readonly applications: Applications;
   readonly repositories: Repositories;
 }
 
@@ -119,12 +120,20 @@ export class Activations {
   }
 
   async #apply(activation: Activation, tracker: Tracker): Promise<Warnings> {
-    const { volumes, services, queue, staleCopies, nodeDirectory, repositories, stopping } =
-      this.#deps;
+    const { volumes, services, nodeDirectory, repositories, applications, stopping } = this.#deps;
     const isMember = nodeDirectory
       .list()
       .some((it) => it.id === activation.nodeId && it.state !== 'removed');
     const { id, nodeId, restore } = activation;
+    // Host paths belong to others too, so only a service that may still mount them writes to them.
+    const users = activation.services.flatMap((name) => services.find(name) ?? []);
+    const paths = activation.targets.map(({ source }) => ({ source, target: source }));
+    const mounts = applications.mountsOf({ services: users, volumes: [], paths }, nodeId);
+    if (paths.length > 0 && mounts.length === 0) {
+      await this.#end(this.stepsToAbandon(activation));
+      return [`the data of ${activation.name} is incomplete, because its services were removed`];
+    }
+    for (const { refusal } of isMember ? mounts : []) if (refusal) throw refusal;
     const warnings: string[] = [];
     if (isMember && restore?.inPlace) {
       tracker.begin('deleting the present data');
@@ -137,16 +146,36 @@ export class Activations {
       ? (await this.run(activation, 'apply', stopping, restore && warnings)).split('\n')
       : [];
     const kept = activation.asides.filter(({ name }) => names.includes(name));
-    await volumes.commit([
+    await this.#end([
       volumes.activations.delete(activation.id),
       ...kept.flatMap((volume) => volumes.stepsToPlace(volume, false)),
       ...consumedBy(activation).flatMap((name) => volumes.stepsToDiscard({ name, nodeId })),
       ...this.#stepsToAllowUndo(activation, names),
     ]);
+    return [...warnings, ...kept.map(asideText)];
+  }
+
+  async #end(steps: readonly Step[]): Promise<void> {
+    const { volumes, services, queue, staleCopies } = this.#deps;
+    await volumes.commit(steps);
     services.replan();
     queue.volumesChanged();
     staleCopies.wake();
-    return [...warnings, ...kept.map(asideText)];
+  }
+
+  /** Ends an activation, and keeps the files that its move has left behind. */
+  stepsToAbandon(stuck: Activation): readonly Step[] {
+    const { volumes } = this.#deps;
+    return [
+      volumes.activations.delete(stuck.id),
+      // The node may already have set the earlier files aside, and will never report that.
+      ...stuck.asides.flatMap((volume) => volumes.stepsToPlace(volume, false)),
+      ...volumes.staleCopies.flatMap(({ name, nodeId, moved }) =>
+        moved?.toId === stuck.nodeId
+          ? volumes.stepsToSetAside({ name, nodeId, owner: moved.owner, ownerId: moved.ownerId })
+          : [],
+      ),
+    ];
   }
 
   /** Also drops the records whose volumes have all been removed. */

@@ -9,6 +9,7 @@ import { encodeFrame, type VolumeJob } from '../../../execution/volumes/model/jo
 import { MusterError } from '../../../lib/errors.ts';
 import { setsOf } from '../model/backup-format.ts';
 import { storageNode } from '../testing.ts';
+import { untracked } from './operations.ts';
 
 /** The image to which every tag points. */
 let digest = 'a';
@@ -492,6 +493,29 @@ test('only its owner and admins see the details of a failed backup', async () =>
   for (const path of ['s', '-backups', '-operations', '-operations/leak', '-operations/leak/wait'])
     texts.push((await client.call('GET', `/api/v1/volume${path}`, viewer)).text);
   for (const text of texts) assert.match(text, /^(?!.*PASSWORD).*it failed/s);
+});
+
+test('the retries to write a host path end with its service', async () => {
+  const { volumes } = cluster.modules.volumes;
+  const { nodeId = '' } = volumes.find('leak-data') ?? {};
+  const targets = [{ part: 'p', source: '/srv/lab', aside: 'old', is_file: false }];
+  const stuck = {
+    id: 'stuck',
+    name: 'removed',
+    nodeId,
+    services: ['removed'],
+    targets,
+    volumes: [],
+    accounts: [],
+    asides: [],
+  };
+  await volumes.commit([volumes.activations.put(stuck.id, stuck)]);
+  await cluster.modules.volumeTransfers.activations.apply(
+    stuck,
+    untracked(new AbortController().signal),
+  );
+  assert.equal(volumes.activations.get(stuck.id), undefined);
+  assert.ok(!node.jobs.some((it) => 'id' in it && it.id === stuck.id));
 });
 
 test('a cancelled restore or move changes nothing, and a move checks for space first', async () => {

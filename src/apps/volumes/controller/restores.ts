@@ -340,9 +340,9 @@ export class Restores {
     );
   }
 
-  /** Abandons an activation that cannot finish, and keeps the files that its move has left behind. */
+  /** Replaces an activation that cannot finish. */
   #stepsToSupersede(stuck: Activation, next: Activation): readonly Step[] {
-    const { volumes, activations } = this.#deps;
+    const { activations } = this.#deps;
     if (
       !activations.hasFailed(stuck) ||
       stuck.volumes.length + stuck.targets.length > next.volumes.length + next.targets.length
@@ -351,15 +351,6 @@ export class Restores {
         'CONFLICT',
         `a move or a restore is still writing the data of ${stuck.name}`,
       );
-    return [
-      volumes.activations.delete(stuck.id),
-      // The node may already have set the earlier files aside, and will never report that.
-      ...stuck.asides.flatMap((volume) => volumes.stepsToPlace(volume, false)),
-      ...volumes.staleCopies.flatMap(({ name, nodeId, moved }) =>
-        moved?.toId === stuck.nodeId
-          ? volumes.stepsToSetAside({ name, nodeId, owner: moved.owner, ownerId: moved.ownerId })
-          : [],
-      ),
-    ];
+    return activations.stepsToAbandon(stuck);
   }
 }
