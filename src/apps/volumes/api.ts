@@ -338,6 +338,7 @@ const BackupRequest = Type.Object({
   ...optional({
     to: repository,
     schedule: nullable(text('cron expression; null ends the schedule', 256)),
+    origin_node_id: text('the caller’s machine, which a `/DIRECTORY` could also mean', 256),
     default_time_zone: text('time zone for a schedule that has none yet', 64),
     pre_command: nullable(text('shell command to run before each backup; null removes it')),
   }),

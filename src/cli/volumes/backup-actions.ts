@@ -1,4 +1,5 @@
 /** Handlers for the commands that back up and restore projects, services and volumes. */
+
 import { resolve } from 'node:path';
 import type { RepositoryView, SnapshotView } from '../../apps/volumes/api.ts';
 import { largeDataChoices } from '../../apps/volumes/model/backup.ts';
@@ -10,6 +11,7 @@ import { printable } from '../../lib/printable.ts';
 import { formatSize } from '../../lib/size.ts';
 import type { Cli } from '../cli.ts';
 import { suggestProjectFiles } from '../compose/recover-files.ts';
+import { originOf } from '../origin.ts';
 import {
   canPrompt,
   confirm,
@@ -114,7 +116,13 @@ export async function backUpVolume(
   }
   return await withPassword(cli, id, flags, async () => {
     const started = await confirmingLosses(cli, flags, (consent) =>
-      cli.request('POST /volumes/:id/backup', { id, to, ...settings, ...consent }),
+      cli.request('POST /volumes/:id/backup', {
+        id,
+        to,
+        origin_node_id: originOf(cli),
+        ...settings,
+        ...consent,
+      }),
     );
     if (started === null) return 1;
     try {

@@ -94,8 +94,9 @@ describe('volume transfers and backups', () => {
     const repository = join(usb, 'restic');
     const withPassword = (password: string, ...args: readonly string[]) =>
       controller.muster(args, { env: { RESTIC_PASSWORD: password } });
-    const first = await withPassword('pw', 'backup', 'data', '--to', repository);
+    const first = await withPassword('pw', 'backup', 'data', '--to', `nas:${repository}`);
     assert.equal(first.exitCode, 0, first.stderr);
+    assert.match(await failure('backup', 'data', '--to', usb), /--to controller:.* or --to nas:/);
     assert.equal((await stat(join(repository, 'config'))).uid, 12_345);
     assert.deepEqual(await (await controller.client()).request('GET /shares'), []);
 
@@ -105,7 +106,7 @@ describe('volume transfers and backups', () => {
     assert.match((await withPassword('typo', ...restore)).stderr, /wrong password/);
     const restored = await withPassword('pw', ...restore);
     assert.equal(restored.exitCode, 0, restored.stderr);
-    await volumes('backup', 'data', '--to', repository);
+    await volumes('backup', 'data', '--to', `nas:${repository}`);
 
     // An unmounted disk leaves no directory, or an empty one.
     await rename(repository, `${repository}.away`);
@@ -155,7 +156,7 @@ describe('volume transfers and backups', () => {
       'sleep',
       '1000',
     );
-    const to = ['--exclude', '/own', '--password-secret', 'ANN', '--to', `${own}/restic`];
+    const to = ['--exclude', '/own', '--password-secret', 'ANN', '--to', `nas:${own}/restic`];
     await assert.rejects(
       asAnn('backup', 'notes', '--password-secret', 'ANN', '--to', `${own}-unshared`),
       /secrets set ANN/,
@@ -166,7 +167,7 @@ describe('volume transfers and backups', () => {
 
     const refusal = /only key:\w+ may mount/;
     const restore = ['restore', 'notes', '--into', 'stolen', '--on', 'nas'];
-    assert.match(await failure('backup', 'data', '--to', `${own}/other`), refusal);
+    assert.match(await failure('backup', 'data', '--to', `nas:${own}/other`), refusal);
     assert.match(await failure(...restore, '--from', `${own}/restic`), refusal);
     assert.match(await failure(...restore), refusal);
 

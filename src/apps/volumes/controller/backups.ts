@@ -1,4 +1,4 @@
-/** Stores the backup settings of projects, services and volumes, and starts their backups when they are due. */
+/** Stores the backup settings of projects, services and volumes, and starts the backups that are due. */
 
 import { randomUUID } from 'node:crypto';
 import { nextRun } from '../../../core/tasks/schedules/model.ts';
@@ -204,6 +204,7 @@ export class VolumeBackups {
     const {
       id: name,
       confirm_losses: isConfirmed,
+      origin_node_id: originId,
       default_time_zone: zone = 'UTC',
       ...changes
     } = request;
@@ -228,6 +229,7 @@ export class VolumeBackups {
     // The saved service belongs to the saved command.
     if (changes.pre_command === null && changes.service === undefined) delete settings.service;
     const planned = this.#recordOf(caller, anchor, settings, known);
+    if (!known && to.startsWith('/')) this.#checkMachine(planned, originId);
     const record = retentionRules.every((rule) => changes[rule] === undefined)
       ? planned
       : await this.#withRetentionChecked(planned, known, isConfirmed);
@@ -240,6 +242,16 @@ export class VolumeBackups {
         [known ? this.#records.put(key, known) : this.#records.delete(key)],
       );
     return this.#start(record, [record], undo);
+  }
+
+  /** Throws if a directory without a node could be on the caller's machine, or on that of the data. */
+  #checkMachine(record: BackupRecord, originId: string | undefined): void {
+    const { name, repository } = record;
+    const origin = this.#deps.nodeDirectory.list().find(({ id }) => id === originId);
+    if (!origin?.roles.includes('worker') || origin.id === repository.nodeId) return;
+    throw new MusterError('INVALID_ARGUMENT', `the data of ${name} is not on this machine`, {
+      suggestion: `name the node of the directory: --to ${origin.name}:${repository.location} or --to ${this.#repositoryOf(record)}`,
+    });
   }
 
   /** Like `find`, but ignores the settings that an earlier owner of the name has left. */
