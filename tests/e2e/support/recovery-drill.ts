@@ -194,6 +194,7 @@ export function useRecoveryDrill(household: () => Household): () => Promise<void
       `--allow=write:${house.library}`,
     ];
     const refusal = await untilPrints(/Repeat the command with/, ...restore);
+    assert.match(refusal, /--node-directory/);
     await assert.rejects(readdir(house.directory), { code: 'ENOENT' });
     const [, flags = ''] = /Repeat the command with: (.*)/.exec(refusal) ?? [];
     await house.main.expect(...restore, ...flags.replaceAll("'", '').split(' '));

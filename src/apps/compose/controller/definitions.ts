@@ -177,7 +177,7 @@ export async function planDefinition(
 async function deploymentOf(
   deps: ProjectDeps,
   caller: AuthenticatedCaller,
-  { definition, secrets }: Manifest,
+  { definition, secrets, node: formerNode }: Manifest,
   terms: RestoreTerms,
   losses: readonly string[] = [],
 ): Promise<Deployment> {
@@ -188,7 +188,8 @@ async function deploymentOf(
     ...definition.project,
     name,
     ...(origin && { origin: { ...origin, node_id: nodeId } }),
-    ...(node !== undefined && terms.isNodeChosen && { node: nodeNameOf(deps, nodeId) }),
+    ...(node !== undefined &&
+      (terms.isNodeChosen || node === formerNode) && { node: nodeNameOf(deps, nodeId) }),
     ...(nodeDirectory !== undefined && { node_directory: nodeDirectory }),
     // As for an export, this also keeps the directory that the backup claims from approving its paths.
     withheld: { secrets: withheld?.secrets ?? [] },
@@ -229,7 +230,7 @@ const nodeNameOf = ({ queue }: ProjectDeps, id: string) => queue.dispatcher.node
 async function planService(
   deps: ProjectDeps,
   caller: AuthenticatedCaller,
-  { definition, secrets: values }: Manifest,
+  { definition, secrets: values, node: formerNode }: Manifest,
   terms: RestoreTerms,
 ): Promise<PlannedDefinition> {
   const { services, secrets, operations } = deps;
@@ -241,7 +242,9 @@ async function planService(
     name,
     ...(hostAccess?.node_id && { host_access: { ...hostAccess, node_id: nodeId } }),
     ...(requirements?.node !== undefined &&
-      terms.isNodeChosen && { requirements: { ...requirements, node: nodeNameOf(deps, nodeId) } }),
+      (terms.isNodeChosen || requirements.node === formerNode) && {
+        requirements: { ...requirements, node: nodeNameOf(deps, nodeId) },
+      }),
   };
   const access = unapproved(newServiceAccess(deps, spec), terms.allow);
   if (access.length > 0)

@@ -518,6 +518,19 @@ test('the retries to write a host path end with its service', async () => {
   assert.ok(!node.jobs.some((it) => 'id' in it && it.id === stuck.id));
 });
 
+test('a service that is removed during its restore stays removed, and can return on a renamed node', async () => {
+  await muster('deploy pin --detach --on nas --cpus 0.1 --memory 16m -- db');
+  await muster('backup pin --to /pin');
+  node.intercept = (job) =>
+    job.action === 'restore' && job.phase === 'check' && muster('services remove pin --yes');
+  assert.match(await muster('restore pin', 1), /was removed during its restore/);
+  node.intercept = () => undefined;
+  for (const [id, text] of node.manifests)
+    node.manifests.set(id, text.replaceAll('"nas"', '"lost"'));
+  await muster('restore pin');
+  assert.equal(cluster.services.find('pin')?.spec.requirements?.node, 'nas');
+});
+
 test('a cancelled restore or move changes nothing, and a move checks for space first', async () => {
   await deploy('stay');
   await muster('backup stay --to /stay');

@@ -3,7 +3,7 @@ import { isInside, overlaps } from '../../../domain/nodes/shares.ts';
 import type { HostMount, TaskSpec } from '../../../domain/tasks/spec.ts';
 import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
 import { shellWords } from '../../../lib/command-text.ts';
-import { MusterError } from '../../../lib/errors.ts';
+import { MusterError, reworded, toMusterError } from '../../../lib/errors.ts';
 import { type Ownership, ownedBy } from '../../../lib/principals.ts';
 import { formatSize } from '../../../lib/size.ts';
 import { matches } from '../../../lib/validate.ts';
@@ -19,7 +19,7 @@ import {
   type SnapshotView,
 } from '../api.ts';
 import { type Anchor, type Application, ownDataOf } from '../model/application.ts';
-import { type BackupPlace, isWrongPassword, optionsOf } from '../model/backup.ts';
+import { type BackupPlace, isWrongPassword, optionsOf, parseDestination } from '../model/backup.ts';
 import {
   type BackupSet,
   damagedBackup,
@@ -144,16 +144,17 @@ export class RestorePlans {
     caller: AuthenticatedCaller,
     request: RepositoryOptions & { readonly from: string },
   ): Promise<readonly SnapshotView[]> {
-    const { repositories, nodeRepositories } = this.#deps;
-    const place = { name: '', nodeId: repositories.anyWorker(request.from) };
+    const { repositories, nodeRepositories, transfers } = this.#deps;
+    const named = parseDestination(request.from);
+    const nodeId =
+      'node' in named ? transfers.storageNode(named.node) : repositories.anyWorker(request.from);
+    const place = { name: '', nodeId };
     const repository = repositories.resolve(caller, request.from, request, {
       ...place,
       owner: caller.principal.actor,
     });
     const all =
-      repository.kind === 'managed'
-        ? await nodeRepositories.on(caller, repository.nodeId ?? '')
-        : [repository];
+      repository.kind === 'managed' ? await nodeRepositories.on(caller, nodeId) : [repository];
     const lists: ResticSnapshots[] = [];
     for (const [at, { location }] of all.entries()) {
       try {
@@ -205,7 +206,10 @@ export class RestorePlans {
     const definition =
       anchor.kind === 'volume' || manifest.definition === null
         ? null
-        : await definitions.plan(deployer, manifest, terms).catch(blamingOwner(deployer));
+        : await definitions
+            .plan(deployer, manifest, terms)
+            .catch(blamingOwner(deployer))
+            .catch(offeringDirectory(manifest, request));
     const draft = {
       ...origin,
       caller,
@@ -612,6 +616,23 @@ export class RestorePlans {
         `the volume ${name} is in use; remove the work that mounts it`,
       );
   }
+}
+
+/** The paths that need approval may be those of another machine or account. */
+function offeringDirectory({ directories: [original] }: Manifest, request: RestoreRequest) {
+  return (error: unknown): never => {
+    const { code, details } = toMusterError(error);
+    if (
+      code !== 'PERMISSION_DENIED' ||
+      request.node_directory ||
+      !original ||
+      !details?.includes(original)
+    )
+      throw error;
+    throw reworded(error, {
+      suggestion: `approve that, or restore to another directory than ${original} with --node-directory`,
+    });
+  };
 }
 
 /** Oldest first. */

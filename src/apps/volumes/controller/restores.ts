@@ -103,6 +103,8 @@ export class Restores {
       store,
     } = this.#deps;
     const { anchor, nodeId, definition, manifest } = plan;
+    const createdAt = () => this.#deps.backups.subjects.ownerOf(anchor)?.createdAt;
+    const original = createdAt();
     context.begin('fetching the images');
     if (definition)
       await untilPrepared(definition.requireImages, () => context.signal.throwIfAborted());
@@ -138,10 +140,14 @@ export class Restores {
         for (const { name } of activation.volumes) await staleCopies.clear({ name, nodeId });
         context.begin('setting the earlier data aside');
         await activations.run(activation, 'prepare', context.signal);
-        const commit = commitWith().with(() => [
-          ...this.#stepsOf(plan, activation),
-          context.stepToCommit({ activationId: activation.id }),
-        ]);
+        const commit = commitWith().with(() => {
+          if (original !== undefined && createdAt() !== original)
+            throw new MusterError('CONFLICT', `${anchor.name} was removed during its restore`);
+          return [
+            ...this.#stepsOf(plan, activation),
+            context.stepToCommit({ activationId: activation.id }),
+          ];
+        });
         await (definition ? definition.apply(commit) : commit.commit(store, []));
         const setAside = transfers
           .setAsideWarnings(affected.volumes)
