@@ -20,6 +20,7 @@ export async function runPreCommand(
 ): Promise<void> {
   const [key, id] = [{ taskId, attempt }, randomUUID()];
   const named = ['sh', '-c', 'sh -c "$1"; exit', `pre-backup-${id}`, command];
+  // A check never rejects.
   const ended = driver.check(key, named, driverLimits.preBackupCommandMsMax);
   const details = await unlessAborted(ended, signal).catch(() => 'it was cancelled');
   if (details === null) return;
