@@ -5,6 +5,7 @@ import type { ShareIdentity, ShareUser } from '../domain/nodes/share-identity.ts
 import type { Writers } from '../domain/nodes/shares.ts';
 import type { BuildOptions } from '../domain/runtimes/build-options.ts';
 import type { ContainerOptions } from '../domain/runtimes/container-options.ts';
+import { type GatewayHosts } from '../domain/runtimes/gateway-hosts.ts';
 import type { ImageCheck } from '../domain/runtimes/image-check.ts';
 import type { IsolationLevel } from '../domain/runtimes/isolation.ts';
 import type { MicrovmMode } from '../domain/runtimes/microvm.ts';
@@ -296,13 +297,18 @@ export interface JoinedNetwork {
 export interface Login {
   readonly name: string;
   readonly home: string;
-  /** Whether the sandbox sees the node's shell profiles and module configuration. */
-  readonly hasProfiles: boolean;
   /** Whether the work belongs to an admin of a managed node. See `namespacesOf`. */
   readonly isTrusted: boolean;
   readonly hostname?: string;
   /** Addresses by host name, which take precedence over the node's /etc/hosts. */
   readonly hosts?: Readonly<Record<string, string>>;
+}
+
+/** What an attempt needs to call the cluster's services by their URLs. */
+export interface ClusterAccess {
+  /** The content of `clusterCaPath`. */
+  readonly caPem: string;
+  readonly serviceHosts?: GatewayHosts;
 }
 
 export interface Launch {
@@ -358,6 +364,8 @@ export interface Launch {
   readonly hasHostAccess?: boolean;
   /** Requires the level `sandbox`, and no image. */
   readonly login?: Login;
+  /** Set if the attempt has a sandbox and network access. */
+  readonly cluster?: ClusterAccess;
   readonly env: Readonly<Record<string, string>>;
   /**
    * Secret values, keyed by environment variable name or by a file path under /run/secrets (which

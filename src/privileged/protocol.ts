@@ -20,6 +20,7 @@ import { ShareIdentity, ShareUser } from '../domain/nodes/share-identity.ts';
 import { type PathFacts, unixOwnerPattern } from '../domain/nodes/shares.ts';
 import { BuildOptions } from '../domain/runtimes/build-options.ts';
 import { ContainerOptions } from '../domain/runtimes/container-options.ts';
+import { GatewayHosts } from '../domain/runtimes/gateway-hosts.ts';
 import type { ImageCheck } from '../domain/runtimes/image-check.ts';
 import { type IsolationLevel, isolationNames } from '../domain/runtimes/isolation.ts';
 import { networkModes } from '../domain/runtimes/network-mode.ts';
@@ -108,10 +109,10 @@ const launch = fields({
     container: ContainerOptions,
     privileged: Flag,
     hasHostAccess: Flag,
+    cluster: fields({ caPem: Type.String(), ...optional({ serviceHosts: GatewayHosts }) }),
     login: fields({
       name: Text,
       home: Text,
-      hasProfiles: Flag,
       isTrusted: Flag,
       ...optional({ hostname: Text, hosts: Type.Record(Name, Text) }),
     }),

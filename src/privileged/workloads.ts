@@ -93,6 +93,7 @@ export function createWorkloads(settings: WorkloadSettings, checks?: RootChecks)
     networks: new AttemptNetworks(home),
   };
   const items = checks?.items ?? new ItemLedger(attemptsDirectory);
+  const isLent = () => isLentMachine(home);
   const exec = new ExecDriver({
     ...common,
     items,
@@ -100,6 +101,7 @@ export function createWorkloads(settings: WorkloadSettings, checks?: RootChecks)
     levelMax,
     microvmKernel: config['worker.microvm_kernel'].text ?? undefined,
     hiddenDirectories: [home],
+    isLent,
     optDirectories: listOf(config, 'worker.opt_directories'),
     allowsUserNamespaces: textOf(config, 'worker.user_namespaces') === 'on',
   });
@@ -115,7 +117,6 @@ export function createWorkloads(settings: WorkloadSettings, checks?: RootChecks)
     records: new ProjectRecords(home),
   });
   const ptys = new HelperPtys({ clock, newMark: randomUUID });
-  const isLent = () => isLentMachine(home);
   const directories = new FileAttemptDirectories({ root: attemptsDirectory, clock, items });
   const sharedDirectories = new HostDirectories([home, attemptsDirectory], { isLent });
   const driver = withLaunchSteps(routed, [

@@ -690,15 +690,16 @@ test('Podman runs images when Docker is unavailable', { skip: missing ?? noPodma
     extra_hosts: { nas: ['10.0.0.9'] },
   };
   const probeSettings =
-    'echo $$ $(id -u) $(hostname) $(grep nas /etc/hosts) $(grep CapBnd /proc/self/status); touch /cache/a';
+    'echo $$ $(id -u) $(hostname) $(grep nas /etc/hosts) $(grep web.local /etc/hosts) $(cat /etc/muster-ca.pem) $(grep CapBnd /proc/self/status); touch /cache/a';
   const set = await world.run(['sh', '-c', probeSettings], {
     ...base,
     container,
+    cluster: { caPem: 'CA', serviceHosts: { address: '10.0.0.1', names: ['nas', 'web.local'] } },
     network: 'outbound',
   });
   assert.deepEqual(
     [set.stdout, set.exit.exitCode],
-    [`1 33 app 10.0.0.9 nas CapBnd: ${'0'.repeat(16)}\n`, 0],
+    [`1 33 app 10.0.0.9 nas 10.0.0.1 web.local CA CapBnd: ${'0'.repeat(16)}\n`, 0],
     set.exit.reason,
   );
   await checkSharedVolumes(world, { ...base });

@@ -70,7 +70,8 @@ test('a command with short output succeeds although the disk fills up', {
 test("an attempt that exhausts the disk's inodes is killed", {
   skip: smallDiskSkipReason,
 }, async (t) => {
-  const disk = createSmallDisk(64, 12_000);
+  // The driver's copy of /etc takes a few thousand of the inodes.
+  const disk = createSmallDisk(64, 20_000);
   const world = worldOn(t, disk);
   const isolationLevel = (await world.start()).isolationLevels.at(-1) ?? 'none';
   const { key, directory } = await world.makeDirectory();
@@ -80,6 +81,6 @@ test("an attempt that exhausts the disk's inodes is killed", {
   assert.equal(interrupted, false);
   assert.match(
     reason,
-    /^too many files: the attempt created 1[0-2]\d{3}, and the disk has \d+ inodes free$/,
+    /^too many files: the attempt created 1\d{4}, and the disk has \d+ inodes free$/,
   );
 });

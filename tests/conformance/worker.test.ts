@@ -112,6 +112,7 @@ class Rig {
       replicaStore: replicaFilesIn(`${root}/replicas`, 'test'),
       onServingChanged: () => {},
       gpus: { access: () => ({ devices: [], env: {} }) },
+      clusterAccess: async () => ({ caPem: '' }),
       baseEnv: { PATH: '/usr/local/bin:/usr/bin:/bin' },
       sharedDirectory: async ({ source }) => ({ path: source }),
       lend: ({ isolationLevels }) => ({

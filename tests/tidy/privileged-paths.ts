@@ -38,9 +38,11 @@ export const pathExemptions: Readonly<Record<string, string>> = {
     'uses /proc, cgroups and a list that only the driver can write',
   'src/execution/exec-driver/host/uid-range.ts':
     "claims under /run, and the driver's own directory",
-  'src/execution/runtimes/bubblewrap/login.ts': 'reads /etc/hosts',
-  'src/execution/runtimes/bubblewrap/system-view.ts':
-    "copies parts of /etc into the driver's own directory",
+  'src/execution/network/host-names.ts': 'reads /etc/hosts and /etc/resolv.conf',
+  'src/execution/runtimes/bubblewrap/public-copy.ts':
+    'reads single names in directories that it holds open, and writes where no task can',
+  'src/execution/runtimes/bubblewrap/sandbox-etc.ts': "writes to the driver's own directory",
+  'src/execution/runtimes/bubblewrap/system-view.ts': 'lists system directories',
   'src/execution/network/network-namespaces.ts': 'port records in a private directory',
   'src/execution/network/isolated-network.ts': 'resolves the link /etc/resolv.conf',
   'src/execution/network/namespace-sockets.ts': 'opens /dev/net/tun',

@@ -3,7 +3,7 @@
 import { authFailureReporter } from '../../cluster/accounts/node.ts';
 import { servingPort } from '../../core/worker/node/hooks/host-ports.ts';
 import type { Worker } from '../../core/worker/node/worker.ts';
-import type { SetProjectRoutes } from '../../execution/ports.ts';
+import type { ClusterAccess, SetProjectRoutes } from '../../execution/ports.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import type { Endpoint } from '../../lib/ports/network.ts';
 import { version } from '../../lib/version.ts';
@@ -197,7 +197,11 @@ export function gatewayModule(
       await updateFirewall([]);
     },
   };
-  return { ...module, gateway };
+  async function clusterAccess(): Promise<ClusterAccess> {
+    const serviceHosts = await gateway.serviceHosts();
+    return { caPem: credentials().caPem, ...(serviceHosts && { serviceHosts }) };
+  }
+  return { ...module, gateway, clusterAccess };
 }
 
 /** The ports that Muster itself listens on, now or after its next start. */

@@ -165,6 +165,11 @@ export class NodeGateway {
     this.#applyRoutes();
   }
 
+  /** After a reboot, replicas start before the saved table has been loaded. */
+  async serviceHosts(): Promise<ServiceRoutes['hosts']> {
+    return (this.#routes ?? (await this.#deps.store.read('routes').catch(() => null)))?.hosts;
+  }
+
   /** The names of the services for which the gateway terminates TLS. */
   get publicServices(): readonly string[] {
     return (

@@ -91,12 +91,23 @@ export function servicesModule(
     return partOf(routes, { id: nodeId, runs });
   }
 
+  /** The address of the gateway that a node's workloads use: its own, or else a connected one. */
+  function gatewayAddressFor(nodeId: string): string | undefined {
+    const rank = (id: string) => (id === nodeId ? 0 : links.get(id) ? 1 : 2);
+    return gateways()
+      .toSorted((a, b) => rank(a) - rank(b))
+      .flatMap((id) => nodeDirectory.addressOf(id) ?? [])
+      .find((address) => /^[\da-f.:]+$/i.test(address));
+  }
+
   function routesFor(nodeId: string): OutgoingMessage[] {
     const { routes, placedLinks } = services;
     if (routes === null) return [];
     const visible = visibleRoutes(routes, nodeId);
+    const address = !visible.is_tunnel_only && gatewayAddressFor(nodeId);
     const data = {
       ...visible,
+      ...(address && { hosts: { address, names: later().hosts.workloadNames() } }),
       ...(visible.services.some(isWebPort) && { reserved_hosts: later().hosts.reservedNames() }),
       tunnel_access: {
         gateways: gateways(),

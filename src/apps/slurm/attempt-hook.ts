@@ -65,8 +65,6 @@ export function slurmHook(
         login: {
           name,
           home,
-          // A lender has not agreed to show the profiles, which can contain the password of a proxy.
-          hasProfiles: isManaged,
           isTrusted: isManaged && hasRole(role, 'admin'),
           ...(hostname && { hostname, hosts }),
         },

@@ -52,7 +52,7 @@ export interface WorkerModuleAdapters {
 const cacheSweepMs = 3600 * 1000;
 const ephemeralFailureDelayMs = 250;
 
-interface TasksDeps extends Pick<WorkerDeps, 'sharedDirectory'> {
+interface TasksDeps extends Pick<WorkerDeps, 'sharedDirectory' | 'clusterAccess'> {
   readonly hooks: readonly AttemptHook[];
   readonly frozen: FrozenAttempts;
   readonly link: LinkClient;
@@ -75,6 +75,7 @@ export function tasksModule(
     metricsSampler,
     onServingChanged,
     sharedDirectory,
+    clusterAccess,
   }: TasksDeps,
 ) {
   const { driver, gpus, directories, cache, blobSender, workFiles } = adapters;
@@ -106,6 +107,7 @@ export function tasksModule(
     baseEnv: adapters.baseEnv,
     lend,
     sharedDirectory,
+    clusterAccess,
     onDiskUnwritable: () => void metricsSampler.reportNow(),
     register: () => link.renew(),
     send: (message) => link.send(message),

@@ -24,6 +24,7 @@ import { httpsAddressesOf } from '../../domain/cluster/controller-set.ts';
 import type { ControllerAddress } from '../../domain/cluster/join-messages.ts';
 import { servesShares } from '../../domain/nodes/served-shares.ts';
 import { driversModule } from '../../execution/node-module.ts';
+import { type ClusterAccess } from '../../execution/ports.ts';
 import { watcherModule } from '../../observability/alerts/node-module.ts';
 import { disksModule } from '../../observability/disks/node-module.ts';
 import { nodeLogModule } from '../../observability/logs/node-module.ts';
@@ -113,6 +114,7 @@ export function createWorkerModules(
     metricsSampler: measuring,
     lending: lending.lending,
     sharedDirectory: (...request) => shares.resolveMount(...request),
+    clusterAccess: (): Promise<ClusterAccess> => gateway.clusterAccess(),
     onServingChanged: (): void => gateway.gateway.servingChanged(),
   });
   const { worker } = tasks;

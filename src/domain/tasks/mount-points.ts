@@ -94,3 +94,6 @@ function overlapProblem(path: string, others: readonly string[]): string | undef
 
 /** Name of the file in the working directory to which a task can write its progress. */
 export const progressFile = '.muster-progress';
+
+/** Where a workload with a network finds the certificate of the cluster CA. */
+export const clusterCaPath = '/etc/muster-ca.pem';

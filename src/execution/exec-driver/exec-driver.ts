@@ -117,6 +117,8 @@ export interface ExecDriverOptions {
    * directory.
    */
   readonly hiddenDirectories?: readonly string[];
+  /** Whether the machine is lent, which limits what sandboxes see of /etc. Default: false. */
+  readonly isLent?: () => boolean;
   /** Directories in /opt that sandboxes see, in addition to known toolchains. */
   readonly optDirectories?: readonly string[];
   /** Whether a sandbox with `Launch.login` may create user namespaces. */
@@ -196,6 +198,7 @@ export class ExecDriver implements Driver, RuntimeImages {
       attemptsDirectory,
       uidBase,
       hiddenDirectories,
+      isLent: this.#options.isLent ?? (() => false),
       optDirectories: this.#options.optDirectories,
       allowsUserNamespaces: this.#options.allowsUserNamespaces,
       programDirectories,

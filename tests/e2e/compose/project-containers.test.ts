@@ -67,7 +67,7 @@ describe('project networks with images', () => {
       );
       await get(9000);
       const report =
-        'busybox wget -qO- db:81; busybox hostname; cat /proc/sys/net/core/somaxconn /etc/hosts /etc/resolv.conf';
+        'busybox wget -qO- db:81; busybox hostname; cat /proc/sys/net/core/somaxconn /etc/hosts /etc/resolv.conf /etc/muster-ca.pem; busybox nslookup -type=a models.local';
       await deploy('web', `{ ${report}; } >/work/index.html 2>&1; ${serve}`, {
         ...published(9001),
         container: {
@@ -83,6 +83,8 @@ describe('project networks with images', () => {
         /^10\.\S+\s+web$/m,
         /^192.0.2.1\s+extra$/m,
         /^search example.org$/m,
+        /BEGIN CERTIFICATE/,
+        /^Name:\s+models.local\nAddress: \d/m,
       ])
         assert.match(text, expected);
       assert.deepEqual(text.match(/^nameserver .*/gm), ['nameserver 127.0.0.11']);

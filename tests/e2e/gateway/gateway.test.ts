@@ -64,6 +64,7 @@ describe('a service behind the gateway', () => {
       'nas',
       '--port',
       'http',
+      '--network',
       ...command,
     );
     assert.match(output, /^URL +https:\/\/web\.local$/m);
@@ -97,6 +98,16 @@ describe('a service behind the gateway', () => {
     const members = [first, nas].map(({ machine }) => bed.lan.addressOf(machine));
     assert.ok(found.every((address) => members.includes(address)));
     for (const node of [first, nas]) await untilServedBy(node);
+  });
+
+  test('is reachable by its URL from a task on another node, and from itself', async () => {
+    const get =
+      'getent hosts "$(hostname)" >/dev/null && curl -sS --cacert /etc/muster-ca.pem https://web.local';
+    for (const how of [
+      ['run', '--on', 'pi', '--network'],
+      ['exec', 'web'],
+    ])
+      assert.match(await first.expect(...how, '--', 'sh', '-c', get), /^hello from nas$/m);
   });
 
   test('is served by another node only after that node gets the gateway role', async () => {

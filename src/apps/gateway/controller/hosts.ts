@@ -1,6 +1,8 @@
 /** The host names under which the cluster serves its services. */
+
 import { lanNames } from '../../../domain/cluster/certificates.ts';
 import { isDomainName } from '../../../lib/domain-name.ts';
+import { modelEndpointName } from '../model/model-routing.ts';
 import { serviceOfHost } from '../model/routes.ts';
 
 export interface NamedService {
@@ -72,6 +74,15 @@ export class ServiceHosts {
     if (this.publicNames(service).length > 0) return undefined;
     const [address] = this.#deps.gatewayAddresses();
     return address && `${address} ${service.name}.local`;
+  }
+
+  /**
+   * The names that workloads cannot find in DNS. The model endpoint is always among them, because its clients
+   * may start before the first model.
+   */
+  workloadNames(): string[] {
+    const names = new Set([modelEndpointName, ...this.#deps.services().map(({ name }) => name)]);
+    return [...names].map((name) => `${name}.local`);
   }
 
   /** The names that never lead to a service that publishes port 80 or 443. */

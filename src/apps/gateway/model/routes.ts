@@ -1,6 +1,7 @@
 /** The gateway's routing table and load balancing. */
 
 import { clusterLimits } from '../../../domain/cluster/limits.ts';
+import { GatewayHosts } from '../../../domain/runtimes/gateway-hosts.ts';
 import { ProjectRoutes } from '../../../domain/runtimes/project-network.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { type Static, Type } from '../../../lib/schema.ts';
@@ -134,6 +135,8 @@ export const ServiceRoutes = Type.Object({
   ),
   /** If a service publishes a web port: the public names that gateways keep. See `isGatewayHost`. */
   reserved_hosts: Type.Optional(Type.Array(Type.String())),
+  /** For the workloads of the node that receives the table. Absent if the node is untrusted. */
+  hosts: Type.Optional(GatewayHosts),
   /** Added for each node that receives the table. Without it, the gateway accepts no tunnel. */
   tunnel_access: Type.Optional(TunnelAccess),
 });

@@ -337,7 +337,7 @@ export class Gateway {
       ...Array.from(this.#directServices.keys(), (port) => ({ port })),
     ]);
     this.#udp.sweep();
-    this.#projects.setRoutes(routes.projects ?? []);
+    this.#projects.setRoutes(routes.projects ?? [], routes.hosts);
     this.accessLog.pruneServices((name) => this.replicas.has(name));
     for (const name of this.#serviceContexts.keys()) {
       if (!this.replicas.has(name)) this.#serviceContexts.delete(name);

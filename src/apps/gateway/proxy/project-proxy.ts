@@ -2,8 +2,10 @@
  * The gateway's part of project networks: a DNS resolver for each local member, and the transport of IP
  * packets between the routers that a project has on different nodes. The routers filter those packets.
  */
+
 import { closeSync, writeSync } from 'node:fs';
 import type { Socket } from 'node:net';
+import { type GatewayHosts } from '../../../domain/runtimes/gateway-hosts.ts';
 import type { ProjectRoute, RoutedMember } from '../../../domain/runtimes/project-network.ts';
 import {
   type ProjectService,
@@ -38,6 +40,7 @@ interface Project {
 export class ProjectProxy {
   readonly #deps: ProjectProxyDeps;
   #routes: readonly ProjectRoute[] = [];
+  #hosts: GatewayHosts | undefined;
   /** The projects that have a member on this node, by name. */
   #projects = new Map<string, Project>();
   /** The resolvers and TUN devices, by namespace. An entry is added before its sockets are open. */
@@ -61,7 +64,8 @@ export class ProjectProxy {
     await this.#reconcile();
   }
 
-  setRoutes(routes: readonly ProjectRoute[]): void {
+  setRoutes(routes: readonly ProjectRoute[], hosts: GatewayHosts | undefined): void {
+    this.#hosts = hosts;
     this.#routes = routes;
     void this.#reconcile();
   }
@@ -131,7 +135,7 @@ export class ProjectProxy {
 
   #startResolver(member: MemberRecord): Promise<Disposable> {
     const services = () => this.#projects.get(member.project)?.services ?? [];
-    return startResolver({ ...this.#deps, member, services });
+    return startResolver({ ...this.#deps, member, services, hosts: () => this.#hosts });
   }
 
   async #openDevice({ id, project }: RouterRecord): Promise<Disposable> {

@@ -2,8 +2,10 @@
  * The DNS resolver of one member of a project. It answers the project's names, and forwards other queries
  * from the member's own namespace, so that they are subject to the same rules as its other traffic.
  */
+
 import { once } from 'node:events';
-import { createServer, Socket } from 'node:net';
+import { createServer, isIPv4, Socket } from 'node:net';
+import { type GatewayHosts } from '../../../domain/runtimes/gateway-hosts.ts';
 import type { Protocol } from '../../../domain/runtimes/network-mode.ts';
 import { flowOf, sendTo, udpSocketOf } from '../../../execution/network/datagram-sockets.ts';
 import {
@@ -27,6 +29,7 @@ interface ResolverDeps {
   readonly networks: ProjectAccess;
   readonly member: MemberRecord;
   services(): readonly ProjectService[];
+  hosts(): GatewayHosts | undefined;
 }
 
 /** Starts the resolver. Rejects if its sockets cannot be opened. */
@@ -78,6 +81,9 @@ class Resolver {
     if (addresses.length > 0) return responseTo(query, responseCodes.ok, addresses);
     if (member.nameservers.length === 0 || isReverseName(services, query.name))
       return responseTo(query, responseCodes.noSuchName);
+    const hosts = this.#deps.hosts();
+    if (hosts?.names.includes(query.name))
+      return responseTo(query, responseCodes.ok, [hosts.address].filter(isIPv4));
     if (this.#forwardedCount < gatewayLimits.dnsQueriesMax) {
       this.#forwardedCount += 1;
       const reply = await this.#forward(message, protocol);

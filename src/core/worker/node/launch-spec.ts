@@ -52,6 +52,8 @@ export async function launchSpecOf(deps: WorkerDeps, request: LaunchRequest): Pr
   const mounts = await request.recentMounts.get(key, () =>
     mountsOf(deps, assignment, isolationLevel),
   );
+  const cluster =
+    request.network !== 'none' && isSandboxed(isolationLevel) && (await deps.clusterAccess());
   return {
     ...processSpecOf(deps, request, image),
     ...(account !== '' && { account }),
@@ -62,6 +64,7 @@ export async function launchSpecOf(deps: WorkerDeps, request: LaunchRequest): Pr
     ...(secrets && { secrets }),
     ...(trees && { trees }),
     ...(login && { login }),
+    ...(cluster && { cluster }),
     ...mounts,
   };
 }

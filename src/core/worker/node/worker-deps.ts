@@ -2,6 +2,7 @@
 
 import type { Assignment } from '../../../domain/tasks/assignment.ts';
 import type {
+  ClusterAccess,
   DriverCapabilities,
   Housekeeping,
   RemoteSource,
@@ -41,6 +42,7 @@ export interface WorkerDeps {
   nodeName(): string;
   /** Default environment variables of every attempt, such as PATH and LANG. */
   readonly baseEnv: Readonly<Record<string, string>>;
+  clusterAccess(): Promise<ClusterAccess>;
   /** The resources that this node lends, given the driver's current capabilities. */
   lend(capabilities: DriverCapabilities): Lending;
   /** Resolves a shared host directory (see `SharedDirectories.find`), or connects to a served one. */

@@ -106,6 +106,7 @@ async function startWorker(
     },
     gpus: { access: () => ({ devices: [], env: {} }) },
     baseEnv: {},
+    clusterAccess: async () => ({ caPem: '' }),
     nodeName: () => 'nas',
     sharedDirectory: async ({ source }) => ({ path: source }),
     lend: ({ isolationLevels }) => ({

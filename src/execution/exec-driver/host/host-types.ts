@@ -10,6 +10,8 @@ import type { UidRanges } from './uid-range.ts';
 export interface SandboxHost {
   readonly bwrap: string;
   readonly system: SystemView;
+  /** Brings the sandboxes' /etc up to date, so that new software needs no restart of the node. */
+  refreshView(): { readonly packageDirectories: readonly string[] };
   readonly login: LoginHost;
   /** The path of the seccomp filter, as runners see it. */
   readonly seccompFile: string;

@@ -13,9 +13,9 @@ import { ImageStore } from '../../images/image-store.ts';
 import { egressResolver, makeEmptyNetwork } from '../../network/isolated-network.ts';
 import { projectResolver } from '../../network/projects/model/topology.ts';
 import itemRunnerScript from '../../runtimes/bubblewrap/item-runner.sh' with { type: 'text' };
-import { prepareLoginEtc } from '../../runtimes/bubblewrap/login.ts';
+import { createEtc, updateEtc } from '../../runtimes/bubblewrap/sandbox-etc.ts';
 import { isSeccompArchitecture, seccompFilter } from '../../runtimes/bubblewrap/seccomp.ts';
-import { prepareSystemView } from '../../runtimes/bubblewrap/system-view.ts';
+import { findPackageDirectories, findSystemView } from '../../runtimes/bubblewrap/system-view.ts';
 import { findOciRuntime } from '../../runtimes/runc/support.ts';
 import { CpuPins, usableCpus } from '../launch/cpu-pins.ts';
 import { renderUlimits } from '../launch/launch-script.ts';
@@ -55,6 +55,7 @@ export interface HostSettings {
   readonly attemptsDirectory: string;
   readonly uidBase: number | undefined;
   readonly hiddenDirectories: readonly string[];
+  isLent(): boolean;
   readonly optDirectories?: readonly string[] | undefined;
   readonly allowsUserNamespaces?: boolean | undefined;
   /** Directories to search for programs. Undefined: the standard locations. */
@@ -217,10 +218,11 @@ function uidRunnerCommand({
 }
 
 async function prepareSandbox(
-  { attemptsDirectory, hiddenDirectories, optDirectories, allowsUserNamespaces }: HostSettings,
+  settings: HostSettings,
   programs: Programs,
   visibleDirectory: string,
 ): Promise<{ sandbox: SandboxHost | undefined; notes: string[] }> {
+  const { attemptsDirectory, hiddenDirectories, optDirectories, allowsUserNamespaces } = settings;
   const none = (note: string) => ({ sandbox: undefined, notes: [note] });
   const { bwrap } = programs;
   if (bwrap === undefined) {
@@ -251,12 +253,10 @@ async function prepareSandbox(
   await readFile(programs.sh ?? '')
     .then((shell) => replaceFile(join(attemptsDirectory, itemRunnerFiles.shell), shell, 0o111))
     .catch(() => undefined);
-  const view = await prepareSystemView(join(driverDirectory, 'etc'), optDirectories);
-  await prepareLoginEtc(join(driverDirectory, 'login-etc'));
+  const visibleDriverDirectory = join(visibleDirectory, driverDirectoryName);
+  const view = await findSystemView(join(visibleDriverDirectory, 'etc'), optDirectories);
   // The data directory may itself be one of the listed directories.
   const directories = view.directories.filter((path) => !hiddenDirectories.includes(path));
-  const system = { ...view, directories };
-  const visibleDriverDirectory = join(visibleDirectory, driverDirectoryName);
   const processCountWrapper = await findProcessCountWrapper(programs);
   const supportsTmpfsSize = await runProgram(bwrap, ['--help']).then(
     (help) => help.includes('--size '),
@@ -266,9 +266,9 @@ async function prepareSandbox(
   return {
     sandbox: {
       bwrap,
-      system: { ...system, etcDirectory: join(visibleDriverDirectory, 'etc') },
+      system: { ...view, directories },
+      refreshView: viewRefresher(join(driverDirectory, 'etc'), settings),
       login: {
-        etcDirectory: join(visibleDriverDirectory, 'login-etc'),
         namespacesFilterFile: allowsUserNamespaces
           ? join(visibleDirectory, namespacesFilterFile)
           : undefined,
@@ -287,6 +287,24 @@ async function prepareSandbox(
         ? []
         : ['limits: before bubblewrap 0.7, /dev/shm may take half of the memory']),
     ],
+  };
+}
+
+/** Comparing /etc with its copy takes tens of milliseconds, so launches within this time share the result. */
+const viewAgeMsMax = 2000;
+
+function viewRefresher(etcDirectory: string, settings: HostSettings): SandboxHost['refreshView'] {
+  const { clock, hiddenDirectories } = settings;
+  const refresh = () => {
+    const isRoot = process.getuid?.() === 0;
+    updateEtc(etcDirectory, { isRoot, isLent: settings.isLent(), hiddenDirectories });
+    return { view: { packageDirectories: findPackageDirectories() }, atMs: clock.now() };
+  };
+  createEtc(etcDirectory);
+  let last = refresh();
+  return () => {
+    if (clock.now() - last.atMs > viewAgeMsMax) last = refresh();
+    return last.view;
   };
 }
 

@@ -4,7 +4,6 @@ import { closeSync, constants, type Stats } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { Directory } from '../../../lib/linux/directory.ts';
 import { attemptVariable } from '../../../lib/system/process-table.ts';
-import { hostsOf } from '../../network/network-namespaces.ts';
 import type { Launch } from '../../ports.ts';
 import type { Invocation, Place } from '../../runtimes/runtime.ts';
 import { attemptName } from '../attempt.ts';
@@ -116,21 +115,14 @@ export async function writeStartFiles(
   });
   writeScript(host, runner, 'start', start);
   using attempt = Directory.open(launch.directory);
-  await Promise.all([
-    // Only this process and the attempt's group can read these files.
-    ...Object.entries(files ?? {}).map(([file, text]) => attempt.writeFile(file, text, 0o640)),
-    ...(launch.links ? [attempt.writeFile('hosts', renderHosts(launch.links), 0o644)] : []),
-  ]);
+  // Only this process and the attempt's group can read these files.
+  await Promise.all(
+    Object.entries(files ?? {}).map(([file, text]) => attempt.writeFile(file, text, 0o640)),
+  );
 }
 
 /** Returns the metadata of a host device, or undefined if it does not exist. */
 export function statDevice(path: string): Stats | undefined {
   using parent = Directory.find(dirname(path));
   return parent?.stat(basename(path));
-}
-
-/** The content of the sandbox's /etc/hosts. */
-export function renderHosts(links: NonNullable<Launch['links']>): string {
-  const hosts = hostsOf(links).map(([name, address]) => `${address} ${name} ${name}.local\n`);
-  return `127.0.0.1 localhost\n::1 localhost\n${hosts.join('')}`;
 }

@@ -1,4 +1,5 @@
 /** Rules for the paths in an image that a sandbox mounts over. */
+import { clusterCaPath } from '../../../domain/tasks/mount-points.ts';
 
 /** Directories and files that are created in the image's root during extraction. */
 export const imageMountPoints = [
@@ -10,7 +11,7 @@ export const imageMountPoints = [
   '/run',
   '/work',
 ];
-export const imageNetworkFiles = ['/etc/hosts', '/etc/resolv.conf'];
+export const imageNetworkFiles = ['/etc/hosts', '/etc/resolv.conf', clusterCaPath];
 
 /** The subdirectory of an attempt directory that holds its writable copies of image directories. */
 export const writableCopiesDirectory = 'own';

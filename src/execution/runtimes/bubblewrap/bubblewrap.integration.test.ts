@@ -9,8 +9,6 @@ const settings: SandboxSettings = {
     directories: ['/usr', '/opt'],
     links: [{ path: '/bin', target: 'usr/bin' }],
     etcDirectory: '/attempts/.exec/etc',
-    etc: ['/etc/alternatives'],
-    etcForNetwork: ['/etc/resolv.conf'],
     forDevices: ['/sys/devices'],
     forHostNetwork: ['/sys/class/net'],
   },
@@ -18,7 +16,7 @@ const settings: SandboxSettings = {
   temporaryDirectory: '/attempts/a.1/tmp',
   groupDirectory: undefined,
   env: { TOKEN: 'a b', EMPTY: '' },
-  network: false,
+  packageDirectories: [],
   isHostNetwork: false,
   newNetwork: true,
   devices: [],
@@ -28,8 +26,7 @@ const settings: SandboxSettings = {
   memoryBytes: undefined,
   workdir: '/work',
   hiddenDirectories: ['/opt/muster', '/opt/muster/attempts', '/home/muster', '/usr'],
-  resolverFile: undefined,
-  hostsFile: undefined,
+  networkFiles: {},
   seccompFd: 8,
   statusFd: 7,
 };
@@ -44,7 +41,11 @@ test('all namespaces are unshared, except the network when access is requested',
   for (const name of ['user', 'pid', 'ipc', 'uts', 'cgroup-try', 'net']) {
     assert.ok(options.includes(`--unshare-${name}`), name);
   }
-  const open = bubblewrapArguments({ ...settings, network: true, newNetwork: false });
+  const open = bubblewrapArguments({
+    ...settings,
+    networkFiles: { '/etc/resolv.conf': '/etc/resolv.conf' },
+    newNetwork: false,
+  });
   assert.ok(!open.includes('--unshare-net'));
   assert.ok(indexOf(open, '--ro-bind-try', '/etc/resolv.conf', '/etc/resolv.conf') > 0);
   assert.equal(indexOf(options, '--ro-bind-try', '/etc/resolv.conf'), -1);

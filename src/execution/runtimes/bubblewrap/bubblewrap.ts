@@ -1,6 +1,6 @@
 /** Builds the bubblewrap options for an attempt's sandbox. */
 
-import { imageNetworkFiles, type WritableDirectories } from '../../images/model/image-paths.ts';
+import { type WritableDirectories } from '../../images/model/image-paths.ts';
 import type { BindMount } from '../../mounts/bind-mounts.ts';
 import { type SystemView, sandboxUid } from './system-view.ts';
 
@@ -15,6 +15,8 @@ export interface SandboxImage {
 
 export interface SandboxSettings {
   readonly system: SystemView;
+  /** See `findPackageDirectories`. */
+  readonly packageDirectories: readonly string[];
   readonly image: SandboxImage | undefined;
   /** The ids without an image. Undefined: `sandboxUid`. */
   readonly user?: SandboxImage['user'] | undefined;
@@ -28,14 +30,10 @@ export interface SandboxSettings {
   /** The attempt's cgroup, from which programs read their memory and CPU limits. */
   readonly groupDirectory: string | undefined;
   readonly env: Readonly<Record<string, string>>;
-  /** Whether the attempt has network access. If so, the network configuration files are mounted. */
-  readonly network: boolean;
   /** Whether the attempt runs in the host's network namespace. */
   readonly isHostNetwork: boolean;
-  /** The resolv.conf for an attempt with its own network. Undefined: use the host's. */
-  readonly resolverFile: string | undefined;
-  /** A custom /etc/hosts. Undefined: use the default. */
-  readonly hostsFile: string | undefined;
+  /** The files that are mounted over those in /etc, keyed by sandbox path. */
+  readonly networkFiles: Readonly<Record<string, string>>;
   /** Create a network namespace with only loopback. Unnecessary if the runner is already in one. */
   readonly newNetwork: boolean;
   /** Devices to add to bwrap's default set, as host path and sandbox path. */
@@ -85,6 +83,11 @@ export function bubblewrapArguments(settings: SandboxSettings): string[] {
     ...['--uid', String(uid), '--gid', String(gid)],
     ...['--die-with-parent', '--new-session'],
     ...(image ? imageMounts(image, settings) : systemMounts(settings)),
+    ...Object.entries(settings.networkFiles).flatMap(([path, file]) => [
+      '--ro-bind-try',
+      file,
+      path,
+    ]),
     ...['--proc', '/proc', '--dev', '/dev'],
     // The task cannot write there, but could pass a descriptor to a container that runs as the host's root.
     ...['--ro-bind-try', '/proc/sys', '/proc/sys'],
@@ -126,9 +129,7 @@ export function bubblewrapArguments(settings: SandboxSettings): string[] {
 }
 
 function systemMounts(settings: SandboxSettings): string[] {
-  const { system, network, hiddenDirectories } = settings;
-  const hosts = settings.hostsFile === undefined ? [] : ['/etc/hosts'];
-  const etc = [...system.etc, ...(network ? system.etcForNetwork : hosts)];
+  const { system, packageDirectories, hiddenDirectories } = settings;
   return [
     ...system.directories.flatMap((path) => ['--ro-bind', path, path]),
     ...system.links.flatMap(({ path, target }) => ['--symlink', target, path]),
@@ -138,8 +139,8 @@ function systemMounts(settings: SandboxSettings): string[] {
       path,
     ]),
     ...['--ro-bind', system.etcDirectory, '/etc'],
-    ...etc.flatMap((path) => ['--ro-bind-try', sourceOf(path, settings), path]),
     ...['--dir', '/run', '--dir', '/var', '--symlink', '../tmp', '/var/tmp'],
+    ...packageDirectories.flatMap((path) => ['--ro-bind-try', path, path]),
     ...hiddenBelow(system.directories, hiddenDirectories).flatMap((path) =>
       tmpfsOptions(path, { ...settings, memoryBytes: 1 }),
     ),
@@ -150,15 +151,12 @@ function imageMounts(
   { root, writableCopies: own }: SandboxImage,
   settings: SandboxSettings,
 ): string[] {
-  const hosts = settings.hostsFile === undefined ? [] : ['/etc/hosts'];
-  const network = settings.network ? imageNetworkFiles : hosts;
   return [
     ...['--ro-bind', root, '/'],
     ...own.copied.flatMap(([directory, mountPath]) => ['--bind', directory, mountPath]),
     ...own.readOnlyPaths.flatMap((mountPath) => ['--ro-bind', `${root}${mountPath}`, mountPath]),
     ...tmpfsOptions('/run', settings),
     ...['--bind', settings.temporaryDirectory, '/var/tmp'],
-    ...network.flatMap((path) => ['--ro-bind-try', sourceOf(path, settings), path]),
   ];
 }
 
@@ -172,12 +170,6 @@ function tmpfsOptions(
 ): string[] {
   const isBounded = supportsTmpfsSize && memoryBytes !== undefined;
   return [...(isBounded ? ['--size', String(memoryBytes)] : []), '--tmpfs', mountPath];
-}
-
-function sourceOf(path: string, settings: SandboxSettings): string {
-  const { resolverFile = path, hostsFile = path } = settings;
-  if (path === '/etc/hosts') return hostsFile;
-  return path === '/etc/resolv.conf' ? resolverFile : path;
 }
 
 /**

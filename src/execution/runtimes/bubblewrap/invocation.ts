@@ -1,6 +1,8 @@
 /** Builds the bubblewrap command of an attempt, and recognises the errors with which it fails to start. */
 
+import { hostname } from 'node:os';
 import { basename, join } from 'node:path';
+import { clusterCaPath } from '../../../domain/tasks/mount-points.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { Directory } from '../../../lib/linux/directory.ts';
 import { runProgram } from '../../../lib/system/programs.ts';
@@ -15,6 +17,8 @@ import { commandEnvironment, statDevice } from '../../exec-driver/launch/prepare
 import { secretFiles, secretsMountPath } from '../../exec-driver/launch/secret-files.ts';
 import { execError, readError } from '../../exec-driver/launch/start-errors.ts';
 import { gpuDirectory, gpuVariables } from '../../gpu/model.ts';
+import { renderHosts } from '../../model/hosts-file.ts';
+import { hostEntriesOf, readNodeFile } from '../../network/host-names.ts';
 import type { Launch } from '../../ports.ts';
 import type { Exited, Invocation, Place } from '../runtime.ts';
 import { bubblewrapArguments, commandRan, type SandboxSettings } from './bubblewrap.ts';
@@ -60,9 +64,11 @@ export async function invokeSandbox(
   const ownCommand = image?.command ?? launch.command;
   const command = launch.terminal ? terminalPlaceholder(ownCommand) : ownCommand;
   const hasLimits = (launch.memoryBytes ?? launch.cpus ?? launch.pids) !== undefined;
-  const login = await loginOf(sandbox, launch, visibleDirectory, user);
+  const login = loginOf(sandbox, launch, visibleDirectory, user);
+  const network = networkFilesOf(sandbox, launch, visibleDirectory, image !== undefined);
   const options = bubblewrapArguments({
-    system: login.sandbox.system,
+    system: sandbox.system,
+    ...sandbox.refreshView(),
     loginOptions: login.options,
     image,
     user,
@@ -70,14 +76,8 @@ export async function invokeSandbox(
     temporaryDirectory: join(visibleDirectory, 'tmp'),
     groupDirectory: hasLimits ? group?.exposedDirectory : undefined,
     env,
-    network: launch.network !== 'none' || launch.joinedNetwork !== undefined,
     isHostNetwork: launch.network === 'host',
-    resolverFile: launch.joinedNetwork
-      ? sandbox.projectResolverFile
-      : launch.network === 'outbound'
-        ? sandbox.resolverFile
-        : undefined,
-    hostsFile: launch.links && join(visibleDirectory, 'hosts'),
+    networkFiles: network.mounts,
     newNetwork: launch.network === 'none' && runner.network === 'host',
     devices: await openDevices(host, launch, visibleDirectory),
     readOnlyMounts: shownDirectories(secretsDirectory),
@@ -98,14 +98,40 @@ export async function invokeSandbox(
     sandbox: login.sandbox,
     files: {
       ...login.files,
+      ...network.files,
       'sandbox-options': encodeOptions(options),
       ...(longCommand !== undefined && { command: longCommand }),
     },
   };
 }
 
+/** Returns the files to write to the attempt directory, and `SandboxSettings.networkFiles`. */
+function networkFilesOf(
+  sandbox: SandboxHost,
+  launch: Launch,
+  directory: string,
+  hasImage: boolean,
+) {
+  const { network, joinedNetwork, links, login, cluster } = launch;
+  const resolvers = { none: undefined, outbound: sandbox.resolverFile, host: '/etc/resolv.conf' };
+  const resolver = joinedNetwork ? sandbox.projectResolverFile : resolvers[network];
+  if (!resolver && !links && !login?.hosts && !hasImage) return { files: {}, mounts: {} };
+  const base = network === 'none' ? undefined : readNodeFile('/etc/hosts');
+  return {
+    files: {
+      hosts: renderHosts(login?.hostname ?? hostname(), hostEntriesOf(launch), base),
+      ...(cluster && { 'ca.pem': cluster.caPem }),
+    },
+    mounts: {
+      '/etc/hosts': join(directory, 'hosts'),
+      ...(resolver && { '/etc/resolv.conf': resolver }),
+      ...(cluster && { [clusterCaPath]: join(directory, 'ca.pem') }),
+    },
+  };
+}
+
 /** Returns the sandbox for `Launch.login`, with its additional options and files. */
-async function loginOf(
+function loginOf(
   sandbox: SandboxHost,
   launch: Launch,
   directory: string,
@@ -113,13 +139,13 @@ async function loginOf(
 ) {
   const { login } = launch;
   if (!login) return { sandbox, options: [], files: {} };
-  const { etcDirectory, namespacesFilterFile = '' } = sandbox.login;
+  const { namespacesFilterFile = '' } = sandbox.login;
   const hasNamespaces = namespacesOf(sandbox.login, launch) === 'on';
   const seccompFile = hasNamespaces ? namespacesFilterFile : sandbox.seccompFile;
   return {
-    sandbox: { ...sandbox, seccompFile, system: { ...sandbox.system, etcDirectory } },
+    sandbox: { ...sandbox, seccompFile },
     options: loginOptions(login, directory, hasNamespaces),
-    files: await loginFiles(login, user),
+    files: loginFiles(login, user),
   };
 }
 

@@ -45,6 +45,7 @@ const sandboxFields = [
   'mountOptions',
   'leased',
   'login',
+  'cluster',
 ] as const;
 /** The fields that can differ between the items in one sandbox. */
 const itemFields = [

@@ -1,85 +1,104 @@
 /** Tests for the host paths and the /etc that a sandbox sees. */
 import assert from 'node:assert/strict';
-import {
-  chmod,
-  mkdir,
-  mkdtemp,
-  readdir,
-  readFile,
-  readlink,
-  rm,
-  stat,
-  symlink,
-  writeFile,
-} from 'node:fs/promises';
+import { execFileSync, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { existsSync, lstatSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type TestContext } from 'node:test';
-import { copyPublicConfig, prepareSystemView, visibleInOpt } from './system-view.ts';
+import { createEtc, type EtcSettings, updateEtc } from './sandbox-etc.ts';
+import { findPackageDirectories, findSystemView, visibleInOpt } from './system-view.ts';
 
-async function makeDirectory(t: TestContext): Promise<string> {
-  const directory = await mkdtemp(join(tmpdir(), 'muster-view-'));
-  t.after(() => rm(directory, { recursive: true }));
-  return directory;
+/** A stand-in for the host's /etc, filled by a script, and the sandbox's copy in `../copy`. */
+function hostWith(t: TestContext, setup: string) {
+  const directory = mkdtempSync(join(tmpdir(), 'muster-view-'));
+  t.after(() => rmSync(directory, { recursive: true }));
+  const [source, copy] = [join(directory, 'etc'), join(directory, 'copy')];
+  const sh = (script: string) =>
+    execFileSync('sh', ['-ec', `umask 022; ${script}`], { cwd: source, encoding: 'utf8' }).trim();
+  const list = () => sh('cd ../copy; find . ! -type d | cut -c3-').split('\n');
+  mkdirSync(source);
+  sh(setup);
+  createEtc(copy);
+  const generated = list();
+  const update = (settings: Partial<EtcSettings> = {}) =>
+    updateEtc(copy, { isRoot: true, isLent: false, hiddenDirectories: [], ...settings }, source);
+  const shown = (settings?: Partial<EtcSettings>) => {
+    update(settings);
+    return list()
+      .filter((path) => !generated.includes(path))
+      .toSorted()
+      .join(' ');
+  };
+  return { source, copy, sh, update, shown };
 }
 
-test('programs and libraries are visible, and home directories and secrets are not', async (t) => {
-  const etcDirectory = join(await makeDirectory(t), 'etc');
-  const view = await prepareSystemView(etcDirectory);
-  assert.ok(view.directories.includes('/usr'));
-  assert.ok(!view.directories.includes('/opt'));
-  const shown = [
-    ...view.directories,
-    ...view.links.map(({ path }) => path),
-    ...view.etc,
-    ...view.etcForNetwork,
-  ];
-  assert.deepEqual(
-    shown.filter((path) =>
-      /^\/(home|root|var|run|srv|mnt|sys(?!\/devices\/system$)|proc|tmp)|shadow|sudoers|ssh/.test(
-        path,
-      ),
-    ),
-    [],
+test('programs and libraries are visible, and home directories and data are not', async () => {
+  const { directories, links } = await findSystemView('/unused');
+  assert.ok(directories.includes('/usr'));
+  const hidden = /^\/(etc|opt$|home|root|var|run|srv|mnt|sys(?!\/devices\/system$)|proc|tmp)/;
+  for (const path of [...directories, ...links.map((link) => link.path)])
+    assert.doesNotMatch(path, hidden);
+});
+
+test("a sandbox's /etc has no socket, no private file, and nothing of Muster or of a project", async (t) => {
+  const { source, sh, shown } = hostWith(
+    t,
+    `mkdir app closed unlisted muster data stack; mkfifo -m 666 app/fifo
+    touch app/open shadow closed/a unlisted/a muster/a app/muster.service data/a stack/.env stack/compose.yaml
+    chmod 640 shadow; chmod 754 closed; chmod 751 unlisted; chmod 6777 app/open
+    ln shadow hard; ln -s shadow soft; echo ann >passwd`,
   );
-  const names = await readdir(etcDirectory);
-  assert.ok(!names.some((name) => /shadow|sudoers|ssh|hostname|fstab|crypttab/.test(name)));
-  assert.match(await readFile(join(etcDirectory, 'passwd'), 'utf8'), /^muster:x:1000:1000:/m);
+  const server = createServer().listen(join(source, 'socket'));
+  await once(server, 'listening');
+  t.after(() => server.close());
+  sh('chmod 777 socket');
+  assert.equal(shown({ hiddenDirectories: [join(source, 'data')] }), 'app/open soft');
+  sh('cd ../copy; test ! -e soft; test ! -u app/open; test -x app/open; grep ^muster: passwd');
+  const [app, data] = [join(source, 'app'), join(source, 'data')];
+  assert.deepEqual(findPackageDirectories([source, app, data, join(source, 'absent')]), [data]);
 });
 
-test('each mounted part of /etc has a mount point', async (t) => {
-  const etcDirectory = join(await makeDirectory(t), 'etc');
-  const { etc, etcForNetwork } = await prepareSystemView(etcDirectory);
-  for (const path of [...etc, ...etcForNetwork]) {
-    const [own, host] = await Promise.all([stat(path.replace('/etc', etcDirectory)), stat(path)]);
-    assert.equal(own.isDirectory(), host.isDirectory(), path);
+test('the copy follows changes of content, type and permissions, and keeps unchanged files', (t) => {
+  const { sh, shown } = hostWith(t, 'mkdir a ../outside; touch a/x b c d same; ln -s ../outside e');
+  assert.equal(shown(), 'a/x b c d e same');
+  const inode = sh('ls -i ../copy/same');
+  sh('rm -r a b e; touch a; echo new >c; chmod 600 d; mkdir e; touch e/x');
+  assert.equal(shown(), 'a c e/x same');
+  assert.equal(sh('cat ../copy/c; ls ../outside'), 'new');
+  assert.equal(sh('ls -i ../copy/same'), inode);
+});
+
+test('swapping a directory for a link during the copy reveals nothing behind the link', async (t) => {
+  const { source, copy, update } = hostWith(
+    t,
+    'mkdir app ../closed; echo open >app/x; echo secret >../closed/x; chmod 700 ../closed; ln -s "$PWD/../closed" link',
+  );
+  const swap = `const { renameSync: move } = require('fs'); console.log();
+    for (;;) { move('app', 'spare'); move('link', 'app'); move('spare', 'link'); }`;
+  const attacker = spawn(process.execPath, ['-e', swap], { cwd: source });
+  await once(attacker.stdout, 'data');
+  const seen = new Set<string>();
+  for (let round = 0; round < 500; round++) {
+    update();
+    const app = join(copy, 'app');
+    if (existsSync(join(app, 'x')) && lstatSync(app).isDirectory())
+      seen.add(readFileSync(join(app, 'x'), 'utf8'));
   }
+  attacker.kill('SIGKILL');
+  await once(attacker, 'exit');
+  assert.ok(!seen.has('secret\n'));
 });
 
-test('a second preparation writes nothing', async (t) => {
-  const etcDirectory = join(await makeDirectory(t), 'etc');
-  const first = await prepareSystemView(etcDirectory);
-  const before = await stat(join(etcDirectory, 'passwd'));
-  assert.deepEqual(await prepareSystemView(etcDirectory), first);
-  assert.equal((await stat(join(etcDirectory, 'passwd'))).mtimeMs, before.mtimeMs);
-});
-
-test('configuration is copied with its links, omitting files that are not world-readable', async (t) => {
-  const directory = await makeDirectory(t);
-  const source = join(directory, 'source');
-  await mkdir(join(source, 'deep'), { recursive: true });
-  await writeFile(join(source, 'deep', 'open'), 'text');
-  await writeFile(join(source, 'secret'), 'text', { mode: 0o640 });
-  await chmod(join(source, 'secret'), 0o640);
-  await symlink('deep/open', join(source, 'link'));
-  const target = join(directory, 'target');
-  await copyPublicConfig(source, target);
-  assert.equal(await readFile(join(target, 'deep', 'open'), 'utf8'), 'text');
-  assert.equal(await readlink(join(target, 'link')), 'deep/open');
-  assert.deepEqual((await readdir(target)).sort(), ['deep', 'link']);
-  await writeFile(join(source, 'deep', 'open'), 'new');
-  await copyPublicConfig(source, target);
-  assert.equal(await readFile(join(target, 'deep', 'open'), 'utf8'), 'new');
+test('a node without root shows only listed entries, and a lent machine also no profiles', (t) => {
+  const { shown } = hostWith(
+    t,
+    'mkdir maven; touch fstab matplotlibrc profile maven/m2.conf maven/settings.xml',
+  );
+  assert.equal(shown(), 'fstab matplotlibrc maven/m2.conf maven/settings.xml profile.node');
+  assert.equal(shown({ isRoot: false }), 'matplotlibrc maven/m2.conf profile.node');
+  assert.equal(shown({ isLent: true }), 'matplotlibrc maven/m2.conf');
 });
 
 test('of /opt, only toolchains and the directories that the owner lists are visible', () => {

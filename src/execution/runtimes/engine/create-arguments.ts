@@ -1,5 +1,6 @@
 /** Builds the `docker create` or `podman create` command line for an attempt. */
 
+import { clusterCaPath } from '../../../domain/tasks/mount-points.ts';
 import { toolboxMount } from '../../../domain/tasks/toolbox.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { defaultProcessLimit } from '../../exec-driver/host/process-limit.ts';
@@ -10,12 +11,11 @@ import { defaultWorkdirOf } from '../../images/workdir-files.ts';
 import { type PreparedMounts, writesToHost } from '../../mounts/bind-mounts.ts';
 import { setuidCapabilities } from '../../mounts/setuid-profile.ts';
 import { toolboxName } from '../../mounts/toolbox.ts';
-import { hostsOf } from '../../network/network-namespaces.ts';
 import { splitNetworkOptions } from '../../network/projects/model/container-network.ts';
 import { hashOf } from '../../network/projects/model/topology.ts';
 import type { JoinedNetwork, Launch } from '../../ports.ts';
 import type { ImageConfig } from './engine.ts';
-import { isPrivileged } from './launch-options.ts';
+import { isPrivileged, mountsCa } from './launch-options.ts';
 import { optionArguments } from './option-arguments.ts';
 
 /** Label that identifies Muster's containers. Its value is the directory of the attempt or layer. */
@@ -48,6 +48,9 @@ export const readerId = 65_534;
 
 /** The file in the attempt directory that holds `setuidProfile`. */
 export const profileFile = 'seccomp.json';
+
+/** The file in the attempt directory that is mounted at `clusterCaPath`. */
+export const caFile = 'ca.pem';
 
 const variablesFile = '/run/muster-variables';
 
@@ -131,9 +134,9 @@ export function createArguments(
     ...(launch.joinedNetwork
       ? joinedNetworkOf(engine, launch.joinedNetwork)
       : networkOf(network === 'outbound' ? networkName : network)),
-    ...hostsOf(launch.links ?? {}).flatMap(([host, address]) =>
-      [host, `${host}.local`].flatMap((each) => ['--add-host', `${each}:${address}`]),
-    ),
+    ...(mountsCa(launch)
+      ? ['--mount', `${bindOf(`${directory}/${caFile}`, clusterCaPath)},readonly`]
+      : []),
     ...limitArguments(launch, { name, cpusWithoutQuota }),
     ...devices.flatMap((path) => ['--device', path]),
     ...deviceGroups.flatMap((gid) => ['--group-add', String(gid)]),

@@ -20,7 +20,13 @@ import type { Launch } from '../../ports.ts';
 import type { VolumeDirectories } from '../../volumes/volumes.ts';
 import { adoptVolume } from '../runc/container-mounts.ts';
 import type { ContainerRecord } from './container-record.ts';
-import { createArguments, directoryLabel, profileFile, readerId } from './create-arguments.ts';
+import {
+  caFile,
+  createArguments,
+  directoryLabel,
+  profileFile,
+  readerId,
+} from './create-arguments.ts';
 import type { Engine } from './engine.ts';
 import type { EngineHost } from './engine-host.ts';
 import { continueContainer } from './kept-container.ts';
@@ -106,6 +112,7 @@ export class ContainerCreator {
       for (const path of Object.keys(caches)) await attempt.makeDirectory(path.slice(1), 0o777);
       // Images run as different users, so cache files must be accessible to all of them.
       for (const cache of Object.values(caches)) await directories.makeWorldWritable(cache);
+      if (launch.cluster) await attempt.writeFile(caFile, launch.cluster.caPem, 0o644);
       const withCaches = { ...launch, volumes: { ...volumes, ...caches } };
       const create = async (seesStage: boolean) => {
         const mounts = await prepareBindMounts(directories, withCaches, { ...mounter, seesStage });

@@ -1,5 +1,7 @@
 /** The handling of `Launch.container` that the OCI runtime and the container engines share. */
+
 import { networkInterfaces } from 'node:os';
+import { clusterCaPath } from '../../../domain/tasks/mount-points.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Launch } from '../../ports.ts';
 import { checkContainerOptions, hostGateway } from './model/check-options.ts';
@@ -32,4 +34,11 @@ export function extraHostsOf({ container, network }: Launch): (readonly [string,
   return Object.entries(container?.extra_hosts ?? {}).flatMap(([name, addresses]) =>
     addresses.map((address) => [name, address === hostGateway ? nodeAddress() : address] as const),
   );
+}
+
+/** Whether a container gets `clusterCaPath`. Its mount point must not be created in another mount. */
+export function mountsCa({ cluster, mounts, volumes, files = [], container }: Launch): boolean {
+  const hostPaths = container?.host_paths?.map(({ target }) => target) ?? [];
+  const targets = [...Object.keys({ ...mounts, ...volumes }), ...files, ...hostPaths];
+  return cluster !== undefined && !targets.some((it) => it === '/etc' || it === clusterCaPath);
 }

@@ -1,6 +1,6 @@
 /** Converts `Launch.container` to options of `docker create` and `podman create`. */
+import { hostEntriesOf } from '../../network/host-names.ts';
 import type { Launch } from '../../ports.ts';
-import { extraHostsOf } from './launch-options.ts';
 import { capabilitiesOf, engineCapabilities, tmpfsOptions } from './model/privileges.ts';
 
 /** Returns the options for every setting except `user` and `host_paths`, which depend on the mounts. */
@@ -21,6 +21,8 @@ export function optionArguments(launch: Launch): string[] {
     (name) => name === 'NET_RAW' || !engineCapabilities.includes(name),
   );
   const dropped = engineCapabilities.filter((name) => !capabilities.includes(name));
+  // A container that joins the network of another also gets its /etc/hosts.
+  const hosts = launch.joinedNetwork?.container === undefined ? hostEntriesOf(launch) : [];
   const addsAll = options.cap_add?.some((name) => name.toUpperCase() === 'ALL');
   return [
     ...each('--group-add', options.group_add),
@@ -38,7 +40,7 @@ export function optionArguments(launch: Launch): string[] {
     ...each('--dns', options.dns),
     ...each('--dns-search', options.dns_search),
     ...each('--dns-option', options.dns_options),
-    ...extraHostsOf(launch).flatMap(([name, address]) => ['--add-host', `${name}:${address}`]),
+    ...hosts.flatMap(([name, address]) => ['--add-host', `${name}:${address}`]),
     ...when(options.privileged, '--privileged'),
     ...(options.devices ?? []).flatMap(({ host, container, permissions = 'rwm' }) => [
       '--device',

@@ -99,6 +99,7 @@ prepare_root() {
   for directory in proc sys dev; do mount -o rbind /$directory $root/$directory; done
   mount -o bind /host/work $root/work
   printf %s "$hosts" >$root/etc/hosts
+  printf %s "$cluster_ca" >$root/etc/muster-ca.pem
   echo "$host_name" >$root/etc/hostname
   echo 'nameserver 10.0.2.3' >$root/etc/resolv.conf
   if [ -d /host/secrets ]; then

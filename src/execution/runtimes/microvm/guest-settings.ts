@@ -1,8 +1,11 @@
 /** Renders the settings files that launcher.sh and guest-init.sh read, including QEMU's arguments. */
+
 import { driverLimits } from '../../../domain/runtimes/limits.ts';
 import { guestMemoryBytes } from '../../../domain/runtimes/microvm.ts';
 import { shellQuote } from '../../exec-driver/runner/runner.ts';
 import { systemDirectories } from '../../images/workdir-files.ts';
+import { renderHosts } from '../../model/hosts-file.ts';
+import { hostEntriesOf } from '../../network/host-names.ts';
 import { hostsOf } from '../../network/network-namespaces.ts';
 import type { Launch } from '../../ports.ts';
 
@@ -150,7 +153,7 @@ function qemuArguments({ launch, busybox, usesKvm, memoryBytes }: Guest): string
 export function renderTaskSettings(guest: Guest): string {
   const { launch, hostName, env, command, mounts } = guest;
   const hex = (port: number) => port.toString(16).toUpperCase().padStart(4, '0');
-  const links = linksOf(launch).map(({ name, inner }) => `${inner} ${name} ${name}.local\n`);
+  const links = linksOf(launch).map(({ name, inner }) => [name, inner] as const);
   const variables = assignments({
     is_test: command.length === 0,
     uid: guest.user.uid,
@@ -160,7 +163,8 @@ export function renderTaskSettings(guest: Guest): string {
     system_directories: systemDirectories.join(' '),
     search_path: env['PATH'] ?? '',
     host_name: hostName,
-    hosts: `127.0.0.1 localhost\n::1 localhost\n127.0.1.1 ${hostName}\n${links.join('')}`,
+    hosts: renderHosts(hostName, hostEntriesOf(launch, links)),
+    cluster_ca: launch.cluster?.caPem ?? '',
     stop_signal: guest.stopSignal,
     memory_bytes: guest.memoryBytes,
     pids: launch.pids ?? 'max',

@@ -1,13 +1,17 @@
 /** Reads what a container takes from its host: devices, capabilities and network settings. */
 
-import { existsSync, lstatSync, readdirSync, readFileSync, statSync } from 'node:fs';
-import { join } from 'node:path';
+import { lstatSync, readdirSync, readFileSync, statSync } from 'node:fs';
+import { basename, join } from 'node:path';
+import { clusterCaPath } from '../../../domain/tasks/mount-points.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { deviceNumbers } from '../../exec-driver/host/device-numbers.ts';
-import { renderHosts } from '../../exec-driver/launch/prepare-directory.ts';
+import { renderHosts } from '../../model/hosts-file.ts';
+import { hostEntriesOf, readNodeFile } from '../../network/host-names.ts';
 import { egressResolver } from '../../network/isolated-network.ts';
 import type { Launch } from '../../ports.ts';
+import { mountsCa } from '../engine/launch-options.ts';
 import { allCapabilities } from '../engine/model/privileges.ts';
+import { resolverText } from './model/network-files.ts';
 import type { ContainerDevice } from './runtime-config.ts';
 
 /** The entries of /dev that every container has its own version of. */
@@ -50,13 +54,19 @@ export function hostCapabilities(): string[] {
   return allCapabilities.filter((_, index) => (BigInt(`0x${bits}`) >> BigInt(index)) & 1n);
 }
 
-/** Returns the content of /etc/hosts and /etc/resolv.conf, before container settings are applied. */
-export function networkFilesOf(launch: Launch) {
-  const ofHost = (path: string) => (existsSync(path) ? readFileSync(path, 'utf8') : '');
-  if (launch.network === 'host')
-    return { hosts: ofHost('/etc/hosts'), resolver: ofHost('/etc/resolv.conf') };
-  const resolver = launch.network === 'outbound' ? `nameserver ${egressResolver}\n` : '';
-  return { hosts: renderHosts(launch.links ?? {}), resolver };
+/** Returns the generated files of the container's /etc, by name. */
+export function networkFilesOf(launch: Launch, hostname: string): Readonly<Record<string, string>> {
+  const { network, cluster, container = {} } = launch;
+  const ofHost: typeof readNodeFile = (path) =>
+    network === 'host' ? readNodeFile(path) : undefined;
+  const resolver =
+    network === 'outbound' ? `nameserver ${egressResolver}\n` : ofHost('/etc/resolv.conf');
+  return {
+    hostname: `${hostname}\n`,
+    hosts: renderHosts(hostname, hostEntriesOf(launch), ofHost('/etc/hosts')),
+    'resolv.conf': resolverText(resolver ?? '', container),
+    ...(cluster && mountsCa(launch) && { [basename(clusterCaPath)]: cluster.caPem }),
+  };
 }
 
 /**

@@ -33,12 +33,11 @@ import { defaultWorkdirOf, workdirToKeep } from '../../images/workdir-files.ts';
 import { writesToHost } from '../../mounts/bind-mounts.ts';
 import { mountWork } from '../../mounts/work-overlay.ts';
 import type { Launch } from '../../ports.ts';
-import { assertContainerOptions, extraHostsOf, isPrivileged } from '../engine/launch-options.ts';
+import { assertContainerOptions, isPrivileged } from '../engine/launch-options.ts';
 import type { Place } from '../runtime.ts';
 import { prepareMounts, spareGroupsOf } from './container-mounts.ts';
 import { foreignCgroups, hostCapabilities, hostDevices, networkFilesOf } from './host-files.ts';
 import { bundleDirectory } from './model/mount-plan.ts';
-import { hostsText, resolverText } from './model/network-files.ts';
 import {
   createNamespaces,
   createUserNamespace,
@@ -125,12 +124,7 @@ export async function prepareContainer(request: ContainerRequest): Promise<Prepa
   await prepareDirectory(request, rootId);
   const mounts = await prepareMounts({ ...request, programs, image, user, uid, rootId });
   const hostname = options.hostname ?? launch.key.taskId.slice(-12);
-  const network = networkFilesOf(launch);
-  const networkFiles = {
-    hostname: `${hostname}\n`,
-    hosts: hostsText(network.hosts, hostname, extraHostsOf(launch)),
-    'resolv.conf': resolverText(network.resolver, options),
-  };
+  const networkFiles = networkFilesOf(launch, hostname);
   for (const name of Object.keys(networkFiles)) {
     if (mounts.binds.some(({ target }) => target === `/etc/${name}`)) continue;
     mounts.direct(join(bundleDirectory, name), `/etc/${name}`, options.read_only ?? false);

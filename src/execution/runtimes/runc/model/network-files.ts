@@ -1,4 +1,4 @@
-/** Applies container settings to /etc/hosts and /etc/resolv.conf. */
+/** Applies container settings to /etc/resolv.conf. */
 import type { ContainerOptions } from '../../../../domain/runtimes/container-options.ts';
 
 /** Each of `dns`, `dns_search` and `dns_options` replaces the corresponding lines, as in Docker. */
@@ -22,15 +22,4 @@ export function resolverText(
     ...(dns_options?.length ? [`options ${dns_options.join(' ')}`] : []),
     '',
   ].join('\n');
-}
-
-/** Adds the extra hosts, and the container's own name, which many programs resolve at startup. */
-export function hostsText(
-  base: string,
-  hostname: string,
-  extraHosts: readonly (readonly [name: string, address: string])[],
-): string {
-  const extra = extraHosts.map(([name, address]) => `${address} ${name}`);
-  const own = extraHosts.some(([name]) => name === hostname) ? [] : [`127.0.0.1 ${hostname}`];
-  return [base.trimEnd(), ...extra, ...own, ''].join('\n');
 }

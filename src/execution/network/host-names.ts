@@ -1,0 +1,26 @@
+/** Selects the host names that an attempt resolves without DNS. */
+import { existsSync, readFileSync } from 'node:fs';
+import { type HostEntry, linkEntries, mergeHosts } from '../model/hosts-file.ts';
+import type { Launch } from '../ports.ts';
+import { extraHostsOf } from '../runtimes/engine/launch-options.ts';
+import { hostsOf } from './network-namespaces.ts';
+
+/** @param links The addresses of the linked services, as the program sees them. */
+export function hostEntriesOf(
+  launch: Launch,
+  links: readonly HostEntry[] = hostsOf(launch.links ?? {}),
+): readonly HostEntry[] {
+  const { login, cluster, project } = launch;
+  // The resolver of a project has the current names, which an entry would hide.
+  const services = project && !project.engine ? undefined : cluster?.serviceHosts;
+  return mergeHosts(
+    extraHostsOf(launch),
+    Object.entries(login?.hosts ?? {}),
+    linkEntries(links),
+    services?.names.map((name) => [name, services.address] as const) ?? [],
+  );
+}
+
+export function readNodeFile(path: '/etc/hosts' | '/etc/resolv.conf'): string | undefined {
+  return existsSync(path) ? readFileSync(path, 'utf8') : undefined;
+}
