@@ -28,7 +28,7 @@ export interface PatternState {
 
 /** Escapes a path as a pattern that matches only that path and, for a directory, its contents. */
 export function exactPattern(path: string): string {
-  return path.replace(/[*?[]/g, '[$&]');
+  return path.replace(/[*?[{]/g, '[$&]');
 }
 
 /**

@@ -106,6 +106,34 @@ test('tasks print the same output as in GNU parallel', { skip }, async () => {
   assert.ok(expected.endsWith('a\ta\n') && actual.endsWith('a\ta\n'), actual);
 });
 
+test('the names of inputs and outputs are literals, whatever their characters', async () => {
+  const printable = String.fromCharCode(...Array.from({ length: 95 }, (_, at) => 32 + at));
+  // No path in a task may contain a backslash.
+  const names = ['talk [1080p]', 'camera-12:30', '{}*?', printable.replace(/[/\\]/g, '')];
+  for (const name of names) await writeFile(join(directory, `${name}.avi`), name);
+  const line = "map --input {}:{/} --output {/.}.mp4 --output-dir @out 'cp {/} {/.}.mp4' :::";
+  const files = names.map((name) => join(directory, `${name}.avi`));
+  const { code, stderr } = await runCliToCompletion([...wordsOf(line), ...files], { home, env });
+  assert.equal(code, 0, stderr);
+  for (const name of names)
+    assert.equal(await readFile(join(directory, 'out', `${name}.mp4`), 'utf8'), name);
+});
+
+test('exported variables and functions arrive only with the --env that a warning suggests', async () => {
+  const exported = {
+    ...env,
+    RATE: '0.1',
+    OTHER: 'x',
+    'BASH_FUNC_show%%': '() { echo "$RATE ${1} {}"\n}',
+  };
+  const without = await map('show ::: a', exported);
+  assert.notEqual(without.code, 0);
+  assert.match(without.stderr, /; add --env show --env RATE\n/);
+  const { stdoutBytes, stderr } = await map('--env show --env RATE show ::: a', exported);
+  assert.equal(String(stdoutBytes), '0.1 a {}\n', stderr);
+  assert.doesNotMatch(stderr, /warning/);
+});
+
 test('unsupported syntax is rejected before anything runs', async () => {
   const thousand = `::: ${'a '.repeat(1000)}`;
   for (const [line, message] of [

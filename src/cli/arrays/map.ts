@@ -1,5 +1,6 @@
 /** The handler of `muster map`, which implements a subset of GNU parallel and rejects the rest. */
 
+import { readFileSync, statSync } from 'node:fs';
 import { basename } from 'node:path';
 import {
   type Element,
@@ -16,12 +17,13 @@ import {
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Cli } from '../cli.ts';
-import { sendInputs } from '../tasks/inputs.ts';
+import { type InputFlag, sendInputs, splitInput } from '../tasks/inputs.ts';
 import { taskInputOf } from '../tasks/pipelines.ts';
 import { prepareSpec } from '../tasks/prepare-spec.ts';
-import type { RunOptions } from '../tasks/spec.ts';
+import { parseVariables, type RunOptions } from '../tasks/spec.ts';
 import { runJobArray, submit } from './actions.ts';
 import { type ListOptions, readRows, splitArguments } from './lists.ts';
+import { usedExports, withFunctions } from './shell-exports.ts';
 
 type Words = readonly string[];
 
@@ -71,11 +73,15 @@ export async function map(cli: Cli, words: Words, mapOptions: MapOptions): Promi
   const perItem: string[] = [];
   for (const flag of input.filter(hasPlaceholder))
     if (!(await taskInputOf(cli, flag))) perItem.push(flag);
+  const { command: taskCommand, ...variables } = isShell
+    ? await inShell(cli, script, options)
+    : { command: template };
   const spec = await prepareSpec(
     cli,
-    isShell ? [await shellOf(cli, options), '-c', script] : template,
+    taskCommand,
     {
       ...options,
+      ...variables,
       input: input.filter((flag) => !perItem.includes(flag)),
       programWords: programWordsOf(template, options),
     },
@@ -137,11 +143,40 @@ async function mapIndexes(
       "use $MUSTER_INDEX instead: muster map --array 1-9 'echo $MUSTER_INDEX'",
     );
   }
-  const command = options.quote ? words : [await shellOf(cli, options), '-c', words.join(' ')];
+  const { command, ...variables } = options.quote
+    ? { command: words }
+    : await inShell(cli, words.join(' '), options);
   return await runJobArray(cli, command, {
     ...options,
+    ...variables,
     programWords: programWordsOf(words, options),
   });
+}
+
+/** Returns the command and the `--env` flags for a script, and warns about the exports that it lacks. */
+async function inShell(cli: Cli, script: string, options: Omit<MapOptions, 'tag'>) {
+  const { env = [], secret = [], envFrom = [] } = options;
+  const fromFiles = cli.remoteCaller ? [] : envFrom.flatMap(namesInFile);
+  const passed = [...env, ...secret, ...fromFiles].map((flag) => flag.replace(/=.*/s, ''));
+  const missing = usedExports(script, cli.env).filter((name) => !passed.includes(name));
+  if (missing.length > 0)
+    await cli.note(
+      `muster: warning: tasks do not inherit what your shell exports; add ${missing.map((name) => `--env ${name}`).join(' ')}`,
+    );
+  const { flags, prelude } = withFunctions(env, cli.env);
+  if (prelude !== '' && parseScript(script).isCode)
+    throw invalid(
+      'a function cannot be passed to items that are commands',
+      "use the command 'eval {}'",
+    );
+  const shell = prelude === '' ? await shellOf(cli, options) : 'bash';
+  return { command: [shell, '-c', prelude + script], env: flags };
+}
+
+/** Skips a pipe, which can be read only once. */
+function namesInFile(path: string): Words {
+  if (!statSync(path, { throwIfNoEntry: false })?.isFile()) return [];
+  return Object.keys(parseVariables(readFileSync(path), path));
 }
 
 /** The shell would hide a local program. It is not uploaded if the task may get it in another way. */
@@ -261,11 +296,16 @@ function checkOutputNames(templates: Words, elements: readonly Element[]): void 
 }
 
 /** Returns the `--input` flags of one task. A file without an explicit destination keeps its local path. */
-function inputFlagsOf(templates: Words, element: Element): Words {
-  const flags = templates.flatMap((template) =>
-    fillPath(template, element).map((flag) => (template.includes(':') ? flag : `${flag}:${flag}`)),
-  );
-  return [...new Set(flags)];
+function inputFlagsOf(templates: Words, element: Element): readonly InputFlag[] {
+  const pairs = templates.flatMap((template) => {
+    const { local, path } = splitInput(template, () => false);
+    // NUL is a safe separator, because a value cannot contain it.
+    return fillPath(`${local}\0${local === template ? local : path}`, element);
+  });
+  return [...new Set(pairs)].map((pair) => {
+    const [local = '', path = ''] = pair.split('\0');
+    return { local, path };
+  });
 }
 
 function invalid(message: string, suggestion?: string): MusterError {

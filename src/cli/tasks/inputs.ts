@@ -42,9 +42,14 @@ export function insidePath(path: string): string {
   });
 }
 
+/** The text of an `--input` flag, or its parts if they are literal names. */
+export type InputFlag = string | ReturnType<typeof splitInput>;
+
+const keyOf = (flag: InputFlag) => JSON.stringify(flag);
+
 /** A file or directory that a flag names. */
 interface Source {
-  readonly flag: string;
+  readonly flag: InputFlag;
   readonly local: string;
   readonly path: string;
   readonly directory?: ScannedDirectory & { readonly modifiedAtMs: number };
@@ -79,7 +84,7 @@ const entryBytes = 160;
  */
 export async function sendInputs(
   cli: Cli,
-  flagsOfTasks: readonly (readonly string[])[],
+  flagsOfTasks: readonly (readonly InputFlag[])[],
   common: readonly TreeEntry[] = [],
 ): Promise<readonly SentInputs[]> {
   const archived = new Map<string, InputDirectory>();
@@ -92,7 +97,7 @@ export async function sendInputs(
   for (const flags of flagsOfTasks) {
     const scannedAtMs = Date.now();
     const skipped: string[] = [];
-    const unsent = flags.filter((flag) => !archived.has(flag));
+    const unsent = flags.filter((flag) => !archived.has(keyOf(flag)));
     const sources = await findSources(cli, unsent, (path) => skipped.push(path));
     if (skipped.length > 0)
       await cli.note(`muster: skipped entries that are not regular files: ${skipped.join(', ')}`);
@@ -100,8 +105,11 @@ export async function sendInputs(
     const listed = await listInputs(sources.filter((source) => !packed.includes(source)));
     for (const { flag, path, directory } of packed)
       if (directory)
-        archived.set(flag, { path, ...(await uploadDirectory(cli, directory, scannedAtMs)) });
-    tasks.push({ listed, directories: flags.flatMap((flag) => archived.get(flag) ?? []) });
+        archived.set(keyOf(flag), {
+          path,
+          ...(await uploadDirectory(cli, directory, scannedAtMs)),
+        });
+    tasks.push({ listed, directories: flags.flatMap((flag) => archived.get(keyOf(flag)) ?? []) });
   }
   const files = await uploadInputs(
     cli,
@@ -154,7 +162,7 @@ async function uploadDirectory(cli: Cli, directory: ScannedDirectory, scannedAtM
 
 async function findSources(
   { remoteCaller }: Pick<Cli, 'remoteCaller'>,
-  flags: readonly string[],
+  flags: readonly InputFlag[],
   onSkipped: (localPath: string) => void,
 ): Promise<readonly Source[]> {
   if (remoteCaller !== null && flags.length > 0) {
@@ -162,14 +170,17 @@ async function findSources(
       'INVALID_ARGUMENT',
       'local files cannot be uploaded from a remote command line',
       {
-        details: flags.join(' ').slice(0, 200),
+        details: flags
+          .map((flag) => (typeof flag === 'string' ? flag : flag.local))
+          .join(' ')
+          .slice(0, 200),
         suggestion: 'use muster run on your own machine, or the console’s submit form',
       },
     );
   }
   const sources: Source[] = [];
   for (const flag of flags) {
-    const { local, path: given } = splitInput(flag, existsSync);
+    const { local, path: given } = typeof flag !== 'string' ? flag : splitInput(flag, existsSync);
     const stats = await stat(local).catch(() => undefined);
     // For a file, a destination such as `in/` or `.` is the directory to put it in.
     const isInto = (given.endsWith('/') || given === '.') && stats?.isFile();

@@ -475,7 +475,8 @@ function checkFiles(spec: TaskSpec): Violation | undefined {
   }
   for (const output of spec.outputs ?? []) {
     if (!isPlainPath(output)) return violation('outputs', `${quote(output)} ${plainPath}`);
-    if (output.includes('{')) return violation('outputs', `${quote(output)} ${noBraces}`);
+    if (output.replaceAll('[{]', '').includes('{'))
+      return violation('outputs', `${quote(output)} ${noBraces}`);
   }
   return undefined;
 }
@@ -521,7 +522,8 @@ function checkSize(spec: TaskSpec): Violation | undefined {
   };
 }
 
-const noBraces = 'contains a brace: list each file separately, or use "?" to match a literal brace';
+const noBraces =
+  'contains a brace: list each file separately, or use "[{]" to match a literal brace';
 const plainPath = 'has an empty or "." path segment: remove it';
 
 /**

@@ -38,6 +38,8 @@ function wordsOf(word: string, { values, index }: Element): readonly string[] {
   return selected.filter((value) => value !== undefined).map((value) => partOf(value, part));
 }
 
+const unchanged = (value: string) => value;
+
 function partOf(path: string, part: string): string {
   const slash = path.lastIndexOf('/') + 1;
   const dot = path.lastIndexOf('.');
@@ -66,9 +68,11 @@ function directoryOf(path: string): string {
 }
 
 /** Fills in an item that is a single text. Positions such as `{2}` are left unchanged. */
-export function fillText(template: string, text: string, index: number): string {
+export function fillText(template: string, text: string, index: number, quote = unchanged): string {
   return template.replace(placeholder, (word) =>
-    positionOf(word) === undefined ? wordsOf(word, { values: [text], index }).join('') : word,
+    positionOf(word) === undefined
+      ? quote(wordsOf(word, { values: [text], index }).join(''))
+      : word,
   );
 }
 
@@ -81,13 +85,14 @@ export function fillArgument(template: string, element: Element): readonly strin
 /**
  * Fills in a path. `{}` and its variants yield one path per value, and a position at which the element has
  * no value yields no path.
+ * @param quote Escapes a value for the syntax of the template.
  */
-export function fillPath(template: string, element: Element): readonly string[] {
+export function fillPath(template: string, element: Element, quote = unchanged): readonly string[] {
   const words = placeholdersOf(template);
   if (words.some((word) => wordsOf(word, element).length === 0)) return [];
   const fill = (single: Element) =>
     template.replace(placeholder, (word) =>
-      wordsOf(word, positionOf(word) === undefined ? single : element).join(''),
+      quote(wordsOf(word, positionOf(word) === undefined ? single : element).join('')),
     );
   if (words.every((word) => word === '{#}' || positionOf(word) !== undefined))
     return [fill(element)];

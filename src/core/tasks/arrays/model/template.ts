@@ -1,6 +1,7 @@
 /** Builds the task spec of a job array's element from the template and the element's item. */
 
 import type { InputDirectory, TaskSpec, TreeEntry } from '../../../../domain/tasks/spec.ts';
+import { exactPattern } from '../../../../lib/glob.ts';
 import { pinned } from '../../../scheduler/placement/selector.ts';
 import {
   type Element,
@@ -88,15 +89,19 @@ export function specOf(
     ? { ...template, env: { ...template.env, MUSTER_INDEX: String(index) } }
     : template;
   if (item === undefined) return spec;
-  const fill = (words: readonly string[], fillValues: typeof fillPath) =>
+  const fill = (
+    words: readonly string[],
+    fillValues: typeof fillPath,
+    quote?: typeof exactPattern,
+  ) =>
     words.flatMap((word) => {
-      if (values !== undefined) return fillValues(word, { values, index });
-      return text === undefined ? word : fillText(word, text, index);
+      if (values !== undefined) return fillValues(word, { values, index }, quote);
+      return text === undefined ? word : fillText(word, text, index, quote);
     });
   // Strip a leading `./`, which `find .` puts on every path.
-  const fillPaths = (paths: readonly string[]) =>
-    fill(paths, fillPath).map((path) => path.replace(/^(\.\/+)+/, ''));
-  const outputs = fillPaths(spec.outputs ?? []);
+  const fillPaths = (paths: readonly string[], quote?: typeof exactPattern) =>
+    fill(paths, fillPath, quote).map((path) => path.replace(/^(\.\/+)+/, ''));
+  const outputs = fillPaths(spec.outputs ?? [], exactPattern);
   const taskInputs = spec.task_inputs?.flatMap(({ task, source = '.', path }) => {
     const paths = path === undefined ? [] : fillPaths([path]);
     return fillPaths([source]).map((filled, at) => {
