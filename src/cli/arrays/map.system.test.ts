@@ -242,3 +242,9 @@ test('the script of sh -c stays in one piece, and its items are not code', async
   for (const command of ["sh -c 'echo got {}'", `sh -c 'echo got "$1"' _ {}`])
     assert.equal((await map(`-- ${command} ::: 'a; exit 1'`)).stdout, 'got a; exit 1\n');
 });
+
+test('a failure of run names --setup and srun if a virtual environment is active', async () => {
+  const context = { home, env: { VIRTUAL_ENV: '/home/ann/.venv' } };
+  const { stderr } = await runCliToCompletion(['run', '--no-stdin', '--', 'false'], context);
+  assert.match(stderr, /\.venv; .*--setup.* srun /);
+});

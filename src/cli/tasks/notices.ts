@@ -1,13 +1,16 @@
 /** Hints and status messages printed while a task is followed, and task exit codes. */
+
 import { constants } from 'node:os';
 import { posix } from 'node:path';
 import type { StateEventView } from '../../core/tasks/api/logs.ts';
 import type { TaskView } from '../../core/tasks/api/tasks.ts';
+import { type TaskSpec } from '../../domain/tasks/spec.ts';
 import type { TaskState } from '../../domain/tasks/states.ts';
 import { shellWords } from '../../lib/command-text.ts';
 import type { MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import { type Cli, commandName } from '../cli.ts';
+import { type Environment } from '../environment.ts';
 
 /** Prints a status message to stderr, but only if it is a terminal. */
 export function printStatus(cli: Cli, text: string): void {
@@ -91,6 +94,17 @@ export function requeueNotice(
 export function setupHint(task: Pick<TaskView, 'reason_code'>): string | undefined {
   if (task.reason_code !== 'setup_failed') return undefined;
   return 'muster: hint: the setup command cannot use programs in home directories; install the program in /usr/local/bin on the nodes, or upload it with --input';
+}
+
+/** For a failed task: explains that the caller's active Python environment did not come along. */
+export function environmentHint(
+  { setup, image, mounts }: TaskSpec,
+  env: Environment,
+): string | undefined {
+  // Many shells activate conda's base environment at every start.
+  const active = env['VIRTUAL_ENV'] || (env['CONDA_DEFAULT_ENV'] !== 'base' && env['CONDA_PREFIX']);
+  if (!active || (setup ?? image ?? mounts) !== undefined) return undefined;
+  return `muster: hint: the task did not run in your environment ${printable(active)}; install its packages with --sync --setup COMMAND, or use it in a shared home with: ${commandName()} srun COMMAND`;
 }
 
 /** Suggests `sh -c` for a command such as `'ls | wc -l'`. Returns undefined for other commands. */

@@ -12,6 +12,7 @@ import { requireTerminal, stayAttachedToTask } from '../terminals/actions.ts';
 import { isStdinShared, sendStdin, stdinSource, TaskFollower, takesStdin } from './follow-task.ts';
 import {
   endNotice,
+  environmentHint,
   forgottenFiles,
   printPolicyWarnings,
   printStatus,
@@ -73,7 +74,6 @@ export async function run(
 
 /** Like `run`, for a complete spec. */
 export async function runSpec(cli: Cli, spec: TaskSpec, options: RunOptions): Promise<number> {
-  const { command } = spec;
   const stdin = spec.stdin === 'stream';
   const globs = localFlags(options.output).map(normalizeGlob);
   const directory = options.outputDir ?? '.';
@@ -120,6 +120,16 @@ export async function runSpec(cli: Cli, spec: TaskSpec, options: RunOptions): Pr
     await cli.note(`muster: ${printable(end.reason)}`);
   if (spec.checkpoint)
     await (await import('./checkpoints.ts')).printCheckpointNotice(cli, client, end.id);
+  await printFailureHints(cli, spec, end);
+  return following.interrupted && !end.exit_code && !end.signal
+    ? signalExitCode('SIGINT')
+    : taskExitCode(end);
+}
+
+async function printFailureHints(cli: Cli, spec: TaskSpec, end: TaskView): Promise<void> {
+  const { command } = spec;
+  const inactive = end.state === 'failed' && environmentHint(spec, cli.env);
+  if (inactive) await cli.note(inactive);
   const hint = end.exit_code === 127 ? (setupHint(end) ?? shellHint(command)) : undefined;
   if (hint) await cli.note(hint);
   // Skip the hint about forgotten files for a remote caller, whose files are not on this machine.
@@ -138,9 +148,6 @@ export async function runSpec(cli: Cli, spec: TaskSpec, options: RunOptions): Pr
         `muster: hint: ${file} was not uploaded; add --input ${file}, or --sync for the whole directory`,
       );
   }
-  return following.interrupted && !end.exit_code && !end.signal
-    ? signalExitCode('SIGINT')
-    : taskExitCode(end);
 }
 
 /** Warns if input that a shell loop expects may have gone to the task instead, even with `--quiet`. */

@@ -280,6 +280,21 @@ describe('Slurm’s commands', () => {
       );
   });
 
+  test('a job may raise its core limit, and a step with several tasks stops MPI_Init', async () => {
+    const commands = `ulimit -c; ulimit -c ${(await shell("bash -c 'ulimit -Hc'")).trim()}
+      srun -n1 printenv PMI_PORT; srun -O -n2 printenv PMI_PORT`;
+    assert.match(await job('', commands), /^0\n(.*with mpirun\n){2}$/);
+  });
+
+  test('the commands of Muster accept job numbers', async () => {
+    const submit = async (flags: string) =>
+      (await shell(`sbatch -W --parsable ${flags} --wrap true`)).trim();
+    const [single, array] = [await submit('-J single'), await submit('-a 3-4')];
+    assert.match(await desk.expect('show', single), /^NAME +single$/m);
+    assert.match(await desk.expect('why', `${array}_4`), /completed/);
+    assert.match(await desk.expect('show', array), /^ID +g\d+$/m);
+  });
+
   test('the GPUs of a job are divided between tasks', async () => {
     // srun learns of the job's GPUs only from these variables.
     const commands = `export SLURM_GPUS_ON_NODE=2 CUDA_VISIBLE_DEVICES=0,1

@@ -145,6 +145,8 @@ export async function submitJob(deps: SlurmDeps, input: Submission, call: Call) 
       );
     });
   const warnings = [...(work.policy_warnings ?? [])];
+  if (/gpu/i.test(input.partition ?? '') && !spec.resources?.gpus)
+    warnings.push('the job gets no GPU, because a partition only selects nodes; add --gres=gpu:1');
   for (const source of origin.shareWriters.exclusiveSources(origin, { mounts }))
     warnings.push(
       `jobs that write to ${source} run one at a time; if they need no file locks, share it again on each node with --write --no-locks`,

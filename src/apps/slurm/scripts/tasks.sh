@@ -42,6 +42,8 @@ _export() {
 _enter() {
   export SLURM_PROCID=$((_first + $1)) SLURM_LOCALID=$1 SLURM_TASK_PID=$BASHPID SLURM_STEP_NUM_TASKS=$_tasks
   _selectGpus "$1"; _export
+  # MPICH would run each task as a program of size 1. With this, MPI_Init prints the text and fails.
+  ((_tasks == 1)) || export PMI_PORT='srun, which has no PMI in Muster; start MPI programs with mpirun'
   _redirect "$_input" "$_output" "$_error" || exit 1
 }
 _prefix() { while IFS= read -r _line || [ -n "$_line" ]; do printf '%*d: %s\n' ${#_last} "$SLURM_PROCID" "$_line"; done; }

@@ -460,18 +460,18 @@ async function processLimits(
   ownUid: number | undefined,
 ): Promise<Rlimits> {
   const { memoryBytes, pids, fileSizeBytes, leased, isolationLevel } = launch;
-  const size = fileSizeBytes === undefined ? {} : { fileSizeBytes };
+  const files = { fileSizeBytes, mayDumpCore: launch.login !== undefined };
   const isMemoryLimited = hasGroup && hasMemoryCgroup(cgroups);
   const memory = isMemoryLimited || memoryBytes === undefined ? {} : { dataBytes: memoryBytes };
   const hasOwnProcessCount =
     isSandboxed(isolationLevel) && sandbox?.processCountWrapper !== undefined;
   const isCounted = pids === undefined ? ownUid !== undefined || hasOwnProcessCount : !hasGroup;
-  if (!isCounted) return { ...size, ...memory };
+  if (!isCounted) return { ...files, ...memory };
   const overhead = isSandboxed(isolationLevel) ? sandboxProcesses : 0;
   const inside = overhead + (pids ?? defaultProcessLimit());
-  if (hasOwnProcessCount) return { ...size, ...memory, processes: inside };
+  if (hasOwnProcessCount) return { ...files, ...memory, processes: inside };
   const supervisors = runnerProcesses + (leased ? guardProcesses : 0);
   const others =
     ownUid === undefined ? ((await threadsByUid()).get(process.getuid?.() ?? 0) ?? 0) : supervisors;
-  return { ...size, ...memory, processes: others + inside };
+  return { ...files, ...memory, processes: others + inside };
 }

@@ -39,6 +39,8 @@ export interface LaunchSettings {
 
 /** Per-process limits, for resources that no cgroup limits. */
 export interface Rlimits {
+  /** Whether the command may turn core dumps on, as many batch scripts do. */
+  readonly mayDumpCore?: boolean | undefined;
   readonly fileSizeBytes?: number | undefined;
   /**
    * Limit on writable private memory. The address space is not limited, because runtimes such as V8
@@ -152,7 +154,7 @@ export function renderItemScript(settings: ItemSettings): string {
   return [
     ...(pinning.length > 0 ? ['cd -P /proc/self', ...pinning] : []),
     `exec </dev/null >>${stdout} 2>>${stderr}`,
-    ...(fileSizeBytes === undefined ? [] : renderUlimits({ fileSizeBytes })),
+    ...(fileSizeBytes === undefined ? [] : renderUlimits({ fileSizeBytes, mayDumpCore: true })),
     `cd ${shellQuote(workdir)} || exit 126`,
     ...renderEnvironment(env),
     ...(secretsFile === undefined ? [] : [`. ${shellQuote(secretsFile)}`]),
@@ -186,8 +188,13 @@ function pinned({
  * is -u in bash and -p in dash. If a stricter limit is already in force, it stays and the error is
  * discarded.
  */
-export function renderUlimits({ fileSizeBytes, dataBytes, processes }: Rlimits): string[] {
-  const lines = ['ulimit -c 0'];
+export function renderUlimits({
+  fileSizeBytes,
+  dataBytes,
+  processes,
+  mayDumpCore,
+}: Rlimits): string[] {
+  const lines = [mayDumpCore ? 'ulimit -S -c 0' : 'ulimit -c 0'];
   const limit = (option: string, value: number) => `ulimit -${option} ${value} 2>/dev/null`;
   if (fileSizeBytes !== undefined) lines.push(limit('f', Math.ceil(fileSizeBytes / 512)));
   if (dataBytes !== undefined) lines.push(limit('d', Math.ceil(dataBytes / 1024)));
@@ -202,10 +209,14 @@ function executed({ sandbox, command, wrapper, secretsFile, rlimits }: LaunchSet
   const options = [sandboxFds.options, ...secrets].flatMap((fd) => ['--args', String(fd)]);
   if (!sandbox) return [...wrapper, ...command];
   const { bwrap, processCountWrapper } = sandbox;
-  const { processes } = rlimits;
+  const { processes, mayDumpCore } = rlimits;
   const counted =
     processCountWrapper && processes !== undefined
-      ? [...processCountWrapper, [...renderUlimits({ processes }), 'exec "$@"'].join('\n'), 'sh']
+      ? [
+          ...processCountWrapper,
+          [...renderUlimits({ processes, mayDumpCore }), 'exec "$@"'].join('\n'),
+          'sh',
+        ]
       : [];
   return [...counted, bwrap, ...options, '--', ...inside];
 }
