@@ -2,7 +2,7 @@
  * The context in which a command runs: environment variables, output streams and interrupt
  * handling.
  */
-import { write } from 'node:fs';
+import { readFileSync, write } from 'node:fs';
 import type { Duplex } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
 import { isatty } from 'node:tty';
@@ -108,7 +108,7 @@ export function onInterrupt(
 }
 
 /**
- * Runs `work` and, on Ctrl-C, aborts its signal so that it can clean up before the process exits.
+ * Runs `work` and, on Ctrl-C or SIGHUP, aborts its signal so that it can clean up before the process exits.
  * For a remote caller, Ctrl-C closes the connections instead, which makes `work` fail.
  */
 export function withInterruptCleanup<T>(
@@ -117,15 +117,34 @@ export function withInterruptCleanup<T>(
 ): Promise<T> {
   const controller = new AbortController();
   if (remoteCaller !== null) return work(controller.signal);
-  const release = onInterrupt(null, (signal) => {
-    // A second Ctrl-C exits immediately.
-    release();
+  const interrupt = (signal: NodeJS.Signals) => {
+    // A second Ctrl-C exits immediately. A closing terminal sends SIGHUP twice, so that handler stays.
+    releaseCtrlC();
     controller.abort();
-    const end = () => process.kill(process.pid, signal);
+    const end = () => {
+      release();
+      process.kill(process.pid, signal);
+    };
     setTimeout(end, cleanUpMsMax);
     done.then(end, end);
-  });
+  };
+  const releaseCtrlC = onInterrupt(null, interrupt);
+  // A handler would undo `nohup`.
+  if (endsOnHangUp()) process.on('SIGHUP', interrupt);
+  const release = () => {
+    releaseCtrlC();
+    process.off('SIGHUP', interrupt);
+  };
   const done = work(controller.signal);
   const hangIfAborted = () => (controller.signal.aborted ? new Promise<never>(() => {}) : done);
   return done.then(hangIfAborted, hangIfAborted).finally(release);
+}
+
+/** SIGHUP is the lowest bit in the mask of ignored signals. `nohup` also redirects stderr. */
+function endsOnHangUp(): boolean {
+  try {
+    return /^SigIgn:.*[02468ace]$/m.test(readFileSync('/proc/self/status', 'latin1'));
+  } catch {
+    return process.stderr.isTTY;
+  }
 }

@@ -28,6 +28,8 @@ export interface CopyTarget {
   /** Absent for a node. */
   readonly task?: TaskView;
   readonly target: ExecOptions['target'];
+  /** The same container as its root user. Absent without an image, or if the caller has named a user. */
+  readonly asRoot?: ExecOptions['target'] | undefined;
   /** Returns the command that starts a shell with these arguments. */
   shell(this: void, args: readonly string[]): readonly string[];
   /** Aborts on Ctrl-C. */
@@ -54,7 +56,9 @@ export async function withCopyTarget(
   const workload = await findWorkload(client, await qualifiedName(cli, name), scope);
   const useTask: UseTask = async (task, shell, signal) => {
     const target = { task: task.id, settings: await settingsFor(cli, task.id, user) };
-    await use({ task, target, shell: (args) => [...shell, ...args], signal });
+    const mayUseRoot = user === undefined && task.spec?.image !== undefined;
+    const asRoot = mayUseRoot ? { task: task.id, settings: { user: '0:0' } } : undefined;
+    await use({ task, target, asRoot, shell: (args) => [...shell, ...args], signal });
   };
   const service = workload.kind === 'task' ? undefined : onlyServiceOf(workload);
   if (service && ['stopped', 'completed', 'failed'].includes(service.state)) {

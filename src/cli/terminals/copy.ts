@@ -1,6 +1,7 @@
 /**
  * Handler for `muster cp`, whose paths follow the rules of `docker cp`. Files move through a command in the
- * task, so the copy has exactly the task's view of its files, and its permissions.
+ * task, so the copy has exactly the task's view of its files. In a share, the mount limits every user
+ * of a container to the identity of the work.
  */
 
 import { once } from 'node:events';
@@ -26,17 +27,23 @@ import { extractArchive, mergeInto, removeTree } from './local-tree.ts';
 
 /** The status with which the scripts report a missing path. */
 const missingStatus = 66;
+/** The status for a failure that permissions can cause, and after which the script can safely run again. */
+const deniedStatus = 77;
 const errorBytesMax = 4096;
 /** Two of tar's default records, which include the blocks that end an archive. */
 const archiveEndBytes = 20 << 10;
 
+/** Keeps the statuses of missing programs and of signals. */
+const orDenied = `|| exit $(($? < 126 ? ${deniedStatus} : $?))`;
+
 /** Archives the directory `$1` as `.`, or the file `$1` under its name. */
 const sendScript = `[ -e "$1" ] || exit ${missingStatus}
-if [ -d "$1" ]; then cd "$1" && exec tar -cf - .; else cd "\${1%/*}/" && exec tar -chf - "./\${1##*/}"; fi`;
+if [ -d "$1" ]; then cd "$1" && tar -cf - .; else cd "\${1%/*}/" && tar -chf - "./\${1##*/}"; fi ${orDenied}`;
 
 /** Extracts into `$1/$2` if `$1` is a directory, and otherwise into the new directory `$1`. */
 const receiveDirectoryScript = `to=$1; [ -d "$to" ] && to=$to/$2
-[ -d "$to" ] || mkdir "$to" || exit
+if [ -d "$to" ]; then cd "$to" && tar -xpof - ${orDenied}; exit; fi
+mkdir "$to" ${orDenied}
 cd "$to" && exec tar -xpof -`;
 
 /**
@@ -48,8 +55,8 @@ const receiveFileScript = `to=$1; [ -d "$to" ] && to=$to/$2
 [ -d "\${to%/*}/" ] || exit ${missingStatus}
 part=\${to%/*}/.muster-cp-$$; [ -w "\${to%/*}/" ] || part=\${TMPDIR:-/tmp}/.muster-cp-$$
 trap 'rm -f "$part"' EXIT; trap 'trap "" HUP; exit 129' HUP; trap '' PIPE
-(umask 77; set -C; cat >"$part") || exit
-if [ -e "$to" ]; then cat "$part" >"$to"; else mv "$part" "$to"; fi || exit
+(umask 77; set -C; cat >"$part") ${orDenied}
+if [ -e "$to" ]; then cat "$part" >"$to"; else mv "$part" "$to"; fi ${orDenied}
 [ -f "$to" ] && [ -O "$to" ] || exit 0
 chmod "$3" "$to" && TZ=UTC0 touch -m -t "$4" "$to"`;
 
@@ -81,7 +88,7 @@ async function copyOne(cli: Cli, source: string, destination: string): Promise<v
   }
   if (from && !to)
     return await withCopyTarget(cli, from, 'all', (target) =>
-      download(cli, target, from.path, destination),
+      withRootIfDenied(target, (as) => download(cli, as, from.path, destination)),
     );
   if (to && !from)
     return await withCopyTarget(cli, to, 'active', (target) =>
@@ -96,6 +103,30 @@ async function copyOne(cli: Cli, source: string, destination: string): Promise<v
   );
 }
 
+/** The failure of a script for lack of permission. A path in a closed directory appears to be missing. */
+class AccessError extends MusterError {}
+
+/**
+ * Copies as the container's user, so that the program can use new files. If that user has no access, this
+ * repeats the copy as the container's root, which `docker cp` always uses.
+ */
+async function withRootIfDenied(
+  own: CopyTarget,
+  transfer: (as: CopyTarget) => Promise<void>,
+): Promise<void> {
+  try {
+    await transfer(own);
+  } catch (error) {
+    if (!(error instanceof AccessError) || !own.asRoot) throw error;
+    await transfer({ ...own, target: own.asRoot }).catch((second: unknown) => {
+      // Some containers have only one user.
+      throw ['UNSATISFIABLE', 'PERMISSION_DENIED'].includes(toMusterError(second).code)
+        ? error
+        : second;
+    });
+  }
+}
+
 async function upload(cli: Cli, source: string, target: CopyTarget, path: string): Promise<void> {
   const stats = await stat(source).catch((error: unknown) => {
     throw fileError(error, source);
@@ -104,16 +135,20 @@ async function upload(cli: Cli, source: string, target: CopyTarget, path: string
   if (state !== 'running')
     throw new MusterError('CONFLICT', `cannot copy into the task: it is ${state}`);
   if (stats.isDirectory()) {
-    const stdin = archiveOf(source);
-    return await runScript(cli, target, [receiveDirectoryScript, path, nameOf(source)], { stdin });
+    const script = [receiveDirectoryScript, path, nameOf(source)];
+    return await withRootIfDenied(target, (as) =>
+      runScript(cli, as, script, { stdin: archiveOf(source) }),
+    );
   }
   const mode = (stats.mode & 0o777).toString(8);
   const time = stats.mtime
     .toISOString()
     .replace(/\D/g, '')
     .replace(/(..)...$/, '.$1');
-  const stdin = contentOf(source);
-  await runScript(cli, target, [receiveFileScript, path, nameOf(source), mode, time], { stdin });
+  const script = [receiveFileScript, path, nameOf(source), mode, time];
+  const send = (as: CopyTarget) => runScript(cli, as, script, { stdin: contentOf(source) });
+  // A pipe can be read only once.
+  await (stats.isFile() ? withRootIfDenied(target, send) : send(target));
 }
 
 async function* contentOf(path: string): AsyncGenerator<Buffer> {
@@ -279,8 +314,9 @@ async function runScript(
   });
   if (status === 0) return await cli.err.writeTaskOutput(Buffer.from(errors));
   if (status === missingStatus)
-    throw new MusterError('NOT_FOUND', `no such file or directory ${place}: ${args[0]}`);
-  throw new MusterError('CONFLICT', `the copy failed ${place}, with status ${status}`, {
+    throw new AccessError('NOT_FOUND', `no such file or directory ${place}: ${args[0]}`);
+  const Failure = status === deniedStatus ? AccessError : MusterError;
+  throw new Failure('CONFLICT', `the copy failed ${place}, with status ${status}`, {
     details: errors.trim(),
     suggestion:
       status !== null && status >= 126

@@ -252,6 +252,24 @@ describe('debugging', { skip }, () => {
       assert.equal(output, 'old\nnew\n');
     });
 
+  test('a hangup during cp ends the stand-in of a stopped service', async () => {
+    await sh(`mkfifo in; exec 3<>in; env --default-signal=HUP ${shellWords(musterCommand)} cp in web-runc:/data/x &
+      active() { muster tasks list --state running --format json | grep web-runc-run; }
+      until active; do sleep 0.1; done; kill -HUP $!; wait $! || while active; do sleep 0.1; done`);
+  });
+
+  for (const name of ['runc', 'docker'] as const)
+    test(`${name}: cp reaches files that the container’s user cannot`, async () => {
+      const id = await node.submit([...places[name](), '--user', '500'], 'sleep', '600');
+      await node.untilTask(id, 'runs', ({ state }) => state === 'running');
+      const output =
+        await sh(`mkdir -m 700 d; echo a >d/f; muster cp d/f ${id}:/work; muster cp d/f ${id}:/etc
+        muster cp d ${id}:/etc; muster cp ${id}:/etc/d back; cat back/f
+        muster exec ${id} -- busybox stat -c %u /work/f /etc/f /etc/d`);
+      assert.equal(output, 'a\n500\n0\n0\n');
+      await node.expect('tasks', 'cancel', id, '--signal', 'SIGKILL');
+    });
+
   test('lines keep their times while a task runs and after it has ended', async () => {
     const id = await node.submit(
       ['--on', 'main'],
