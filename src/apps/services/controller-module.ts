@@ -2,7 +2,9 @@
 
 import type { NodeDirectory } from '../../core/nodes/controller/directory.ts';
 import type { Queue } from '../../core/tasks/controller/queue.ts';
+import { type CopyOfService } from '../../core/tasks/schedules/model.ts';
 import { isGateway } from '../../domain/nodes/node-record.ts';
+import { derivedSpec } from '../../domain/tasks/admitted-spec.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
@@ -19,6 +21,7 @@ import { Services } from './controller/services.ts';
 import type { ServiceSecrets, ServiceVolumes } from './controller/storage.ts';
 import { imageUpdates as imageEndpoints } from './image-updates/api.ts';
 import { ImageUpdates } from './image-updates/controller.ts';
+import { scheduledSpec } from './projects/model/one-off.ts';
 
 export interface ServicesAdapters {
   readonly imageByDigest: ImageByDigest;
@@ -175,5 +178,15 @@ export function servicesModule(
       links.nodeIds.forEach(sendRoutes);
     },
   };
-  return { ...module, services, operations };
+
+  const copyFor: CopyOfService = ({ id, ownerId, spec }) => {
+    const service = services.all.find(({ name }) => name === spec.copy_of);
+    if (!service || service.ownerId !== ownerId || service.isStopped) return undefined;
+    const project =
+      service.member?.isColocated && services.findProject(service.project?.name ?? '');
+    const nodeId = (project ? project.nodeId : null) ?? service.dataNode?.nodeId;
+    // Both specs were admitted for this owner, who may run any command in the service.
+    return derivedSpec(spec, scheduledSpec(service, nodeId, spec, id));
+  };
+  return { ...module, services, operations, copyFor };
 }

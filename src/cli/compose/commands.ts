@@ -39,6 +39,7 @@ export function defineProjects(program: MusterCommand, run: Run): void {
   leaf(projects, 'run <service> [command...]', 'run a one-off container of a deployed service', [
     ['muster projects run web -- ./manage.py migrate', 'in the directory of the Compose file'],
     ['muster projects run --project shop db -- sh', 'from anywhere'],
+    ["muster projects run --every '*/5 * * * *' app -- php cron.php", 'on a schedule'],
   ])
     .option('--project <name>', 'project name (default: the project in the current directory)')
     .repeated('-e, --env <name=value>', 'set an environment variable')
@@ -46,6 +47,10 @@ export function defineProjects(program: MusterCommand, run: Run): void {
     .option('-w, --workdir <path>', 'directory to start in')
     .option('-d, --detach', 'print the task ID and return without waiting')
     .option('--entrypoint <program>', 'replace the entrypoint')
+    .option('--every <cron>', 'run on a cron schedule, while the service is not stopped')
+    .option('--zone <zone>', 'with --every: time zone, e.g. Europe/Berlin (default: local)')
+    .option('--name <name>', 'name of the task or schedule (default: derived from the service)')
+    .option('-y, --yes', 'with --every: confirm what the replaced schedule drops')
     .option('--no-deps', 'do not start or wait for the services that it depends on')
     .option(
       '-T, --no-tty',

@@ -1,15 +1,19 @@
 /** Handler for `muster projects run`, which runs a one-off container of a service. */
 
-import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import { hash } from 'node:crypto';
+import { inputOfImage, type TaskSpec } from '../../domain/tasks/spec.ts';
 import { MusterError } from '../../lib/errors.ts';
+import { pick } from '../../lib/pick.ts';
 import type { Cli } from '../cli.ts';
+import { createSchedule } from '../schedules/actions.ts';
 import { untilSettled } from '../services/deployment.ts';
 import { takesStdin } from '../tasks/follow-task.ts';
 import { runSpec } from '../tasks/run.ts';
+import { type RunOptions } from '../tasks/spec.ts';
 import { commandOf } from '../terminals/actions.ts';
 import { localProject } from './local-source.ts';
 
-interface OneOffOptions {
+interface OneOffOptions extends Pick<RunOptions, 'every' | 'zone' | 'name'> {
   readonly project?: string;
   readonly env?: readonly string[];
   readonly user?: string;
@@ -35,14 +39,19 @@ export async function runOneOff(
     deps = true,
     tty: mayUseTerminal = true,
     stdin = true,
+    ...options
   }: OneOffOptions,
 ): Promise<number> {
   const command = commandOf(words);
   const { id, ...where } = project === undefined ? localProject(cli.env) : { id: project };
   const found = await cli.request('GET /projects/:id/one-off', { id, service, ...where });
-  if (deps && found.dependencies.length > 0) await startServices(cli, id, found.dependencies);
+  const isScheduled = options.every !== undefined;
+  if (deps && !isScheduled && found.dependencies.length > 0)
+    await startServices(cli, id, found.dependencies);
   // Only this function holds the response, so it is safe to treat as mutable.
-  const spec = found.spec as TaskSpec;
+  const complete = found.spec as TaskSpec;
+  const spec = isScheduled ? scheduleSpecOf(complete, command) : complete;
+  if (options.name !== undefined) spec.name = options.name;
   if (command.length > 0 || entrypoint !== undefined) spec.command = [...command];
   if (entrypoint !== undefined) spec.entrypoint = entrypoint === '' ? [] : [entrypoint];
   if (user !== undefined) spec.container = { ...spec.container, user };
@@ -51,11 +60,26 @@ export async function runOneOff(
     if (value !== undefined) spec.env = { ...spec.env, [name]: value };
   }
   if (workdir !== undefined) spec.workdir = workdir;
+  if (isScheduled) return await createSchedule(cli, spec, options);
   if (detach) return await runSpec(cli, spec, { detach });
   const tty = mayUseTerminal && process.stdin.isTTY && cli.out.isTty;
   if (tty) spec.terminal = true;
   else if (stdin && (await takesStdin(cli, {}))) spec.stdin = 'stream';
   return await runSpec(cli, spec, { tty });
+}
+
+/**
+ * The controller adds the service's current settings to each run. The name depends on the command, so that
+ * repeating a line replaces its schedule.
+ */
+function scheduleSpecOf(spec: TaskSpec, command: readonly string[]): TaskSpec {
+  const suffix = hash('sha256', JSON.stringify([spec.copy_of, command])).slice(0, 6);
+  const archive = spec.inputs?.find(({ path }) => path === inputOfImage(spec.image ?? ''));
+  return {
+    ...pick(spec, ['copy_of', 'command', 'image', 'isolation']),
+    ...(archive && { inputs: [archive] }),
+    name: `${spec.copy_of?.slice(0, 48)}-cron-${suffix}`,
+  };
 }
 
 async function startServices(cli: Cli, id: string, names: readonly string[]): Promise<void> {

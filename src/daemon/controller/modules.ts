@@ -233,6 +233,7 @@ export function createControllerModules(
   });
   const arrays = arraysModule(context, { notifications, later: scheduling });
   const schedules = schedulesModule(context, {
+    copyFor: services.copyFor,
     later: () => ({ ...scheduling(), secrets: secrets.secrets }),
   });
   const taskCreators = {

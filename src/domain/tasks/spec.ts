@@ -695,7 +695,7 @@ export const TaskSpec = Type.Object(
       }),
       copy_of: text(
         taskLimits.taskNameLengthMax,
-        'the service from which this one-off task was derived; the task belongs to the owner of that service',
+        'the service from which this one-off task was derived; the task belongs to the owner of that service; a schedule runs the service’s current spec with its own name, command, entrypoint, workdir, env and container.user',
       ),
       preemptible: Type.Boolean({
         description:

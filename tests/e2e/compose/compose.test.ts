@@ -119,6 +119,40 @@ describe('Compose projects', () => {
     );
   });
 
+  test('a scheduled command follows its service, and does not run while that is stopped', async () => {
+    const cloud = (VERSION: string) => ({
+      services: { app: { command: idle('true'), environment: { VERSION }, configs: ['conf'] } },
+      configs: { conf: { content: 'mounted' } },
+    });
+    const line = ['projects', 'run', '--project', 'cloud', '-e', 'OWN=own', '--every'];
+    const schedule = async (cron: string) =>
+      (
+        await controller.expect(
+          ...line,
+          cron,
+          'app',
+          '--',
+          'sh',
+          '-c',
+          'echo $VERSION $OWN $(cat /conf)',
+        )
+      ).trim();
+    await deployed('cloud', cloud('1'));
+    const id = await schedule('@monthly');
+    assert.equal(await schedule('@yearly'), id);
+    await deployed('cloud', cloud('2'), ['--yes']);
+    const task = (await controller.expect('schedules', 'run', id)).trim();
+    await controller.expect('wait', task);
+    assert.equal(await controller.expect('logs', task), '2 own mounted\n');
+    await controller.expect('projects', 'stop', 'cloud');
+    assert.match(
+      (await controller.muster(['schedules', 'run', id])).stderr,
+      /cloud-app is stopped/,
+    );
+    await (await controller.client()).request('DELETE /schedules/:id', { id });
+    await controller.expect('projects', 'remove', 'cloud', '--yes');
+  });
+
   test('a second deployment changes only what differs, and removes what the file lacks', async () => {
     const { app, db } = shop.services;
     const next = { ...shop, services: { db, app: { ...app, depends_on: ['db'] } } };

@@ -20,9 +20,15 @@ import type { Queue } from '../controller/queue.ts';
 import type { TaskOperations } from '../controller/tasks.ts';
 import { type ScheduleView, schedules as scheduleEndpoints } from './api.ts';
 import { Schedules } from './controller.ts';
-import { nextRun, type ScheduleProgress, type ScheduleRecord } from './model.ts';
+import {
+  type CopyOfService,
+  nextRun,
+  type ScheduleProgress,
+  type ScheduleRecord,
+} from './model.ts';
 
 interface SchedulesDeps {
+  readonly copyFor: CopyOfService;
   later(): SubmissionDeps;
 }
 
@@ -35,8 +41,11 @@ interface SubmissionDeps {
   readonly secrets: { digestOf(text: string): string };
 }
 
-export function schedulesModule({ store, clock }: ControllerContext, { later }: SchedulesDeps) {
-  const schedules = new Schedules(store, clock, () => later().queue.wake());
+export function schedulesModule(
+  { store, clock }: ControllerContext,
+  { later, copyFor }: SchedulesDeps,
+) {
+  const schedules = new Schedules(store, clock, () => later().queue.wake(), copyFor);
   const module: ControllerModule = {
     start: () => schedules.start(),
     addEndpoints: (endpoints) =>

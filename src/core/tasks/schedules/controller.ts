@@ -15,6 +15,7 @@ import type { Batch } from '../../scheduler/outbox.ts';
 import type { DispatcherView } from '../../scheduler/view.ts';
 import type { ReconcileChanges, ReconcileResult, Reconciler } from '../controller/reconciler.ts';
 import {
+  type CopyOfService,
   dueRun,
   neverRun,
   problemOf,
@@ -37,6 +38,7 @@ export class Schedules implements Reconciler {
   readonly #store: Store;
   readonly #clock: Clock;
   readonly #wake: () => void;
+  readonly #copyFor: CopyOfService | undefined;
   readonly #schedules = new Collection<ScheduleRecord>('schedules');
   readonly #progress = new Collection<ScheduleProgress>('schedule-progress');
   readonly #numbers = new Collection<number>('schedule-numbers');
@@ -46,10 +48,11 @@ export class Schedules implements Reconciler {
   #computedAt = Number.NEGATIVE_INFINITY;
 
   /** @param wake Schedules a tick of the queue. */
-  constructor(store: Store, clock: Clock, wake: () => void) {
+  constructor(store: Store, clock: Clock, wake: () => void, copyFor?: CopyOfService) {
     this.#store = store;
     this.#clock = clock;
     this.#wake = wake;
+    this.#copyFor = copyFor;
   }
 
   async start(): Promise<void> {
@@ -109,12 +112,21 @@ export class Schedules implements Reconciler {
     const isActive = before.last !== null && !isTerminal(before.last.state);
     if (schedule.isPaused) throw cannotRunNow(schedule, null);
     if (isActive && schedule.overlap === 'skip') throw cannotRunNow(schedule, before.last.taskId);
+    const { copy_of: service } = schedule.spec;
+    if (!this.#specOf(schedule))
+      throw new MusterError('CONFLICT', `the service ${service} is stopped or was removed`, {
+        suggestion: `run muster start ${service}, or muster schedules remove ${schedule.id}`,
+      });
     const progress = { ...before, nextAt: this.#clock.wallNow() };
     await this.#change(commit, [this.#progress.put(schedule.id, progress)]);
   }
 
   async remove({ id }: ScheduleRecord, commit: AuditedCommit): Promise<void> {
     await this.#change(commit, [this.#schedules.delete(id), this.#progress.delete(id)]);
+  }
+
+  #specOf(schedule: ScheduleRecord) {
+    return schedule.spec.copy_of === undefined ? schedule.spec : this.#copyFor?.(schedule);
   }
 
   async #change(commit: AuditedCommit, steps: readonly Step[]): Promise<void> {
@@ -139,7 +151,7 @@ export class Schedules implements Reconciler {
     this.#computedAt = at.wallMs;
     this.#nextAt = Number.POSITIVE_INFINITY;
     for (const schedule of this.all) {
-      const { id, owner, spec } = schedule;
+      const { id, owner } = schedule;
       const before = this.progressOf(schedule);
       // Reuse the stored due time if possible. Computing one takes milliseconds, and there may be a
       // thousand schedules.
@@ -154,19 +166,20 @@ export class Schedules implements Reconciler {
       }
       const all = tasks.tasksInGroup(id);
       const active = all.filter(({ record }) => record.cancelReason === null);
+      const spec = this.#specOf(schedule);
       // If the owner has no free queue slots, allow only one run at a time.
-      const isFull = all.length > 0 && slotBudget.take(owner, spec, 1) === 0;
+      const isBlocked = !spec || (all.length > 0 && slotBudget.take(owner, spec, 1) === 0);
       const { isStarted, isReplacing, progress } = dueRun(
-        isFull ? { ...schedule, overlap: 'skip' } : schedule,
+        isBlocked ? { ...schedule, overlap: 'skip' } : schedule,
         before,
         at.wallMs,
-        isFull || active.length > 0,
+        isBlocked || active.length > 0,
       );
       const reason = 'replaced by the next run of its schedule';
       if (isReplacing) {
         result.stop.push(...active.map(({ record }) => ({ taskId: record.id, reason })));
       }
-      if (isStarted)
+      if (isStarted && spec)
         result.start.push({
           owner,
           spec,

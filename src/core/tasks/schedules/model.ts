@@ -36,6 +36,9 @@ export interface ScheduleRecord extends Owned {
   readonly isPaused: boolean;
 }
 
+/** Returns the next task of a schedule with `copy_of`, or undefined if the service is stopped or gone. */
+export type CopyOfService = (schedule: ScheduleRecord) => AdmittedSpec | undefined;
+
 /** The progress of a schedule. It is updated in the same commit as the schedule's tasks. */
 export interface ScheduleProgress {
   /** When the next run is due, or null if that has yet to be computed. */

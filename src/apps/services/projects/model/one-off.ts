@@ -1,7 +1,9 @@
 /** Derives the tasks of `muster projects run` and `muster exec --debug` from a service. */
+
 import { pinned } from '../../../../core/scheduler/placement/selector.ts';
 import type { TaskSpec } from '../../../../domain/tasks/spec.ts';
 import { volumesOf } from '../../../../domain/tasks/storage-spec.ts';
+import { definedFields } from '../../../../lib/pick.ts';
 import { locatedSpec } from '../../model/data-location.ts';
 import type { ServiceRecord } from '../../model/service.ts';
 
@@ -58,6 +60,25 @@ export function debugSpec(
 ): TaskSpec {
   const spec = oneOffSpec({ ...service, imageVolumes: [] }, nodeId, suffix);
   return { ...spec, command: ['sh'], ...(spec.image !== undefined && { entrypoint: [] }) };
+}
+
+/**
+ * The task for one run of a schedule with `copy_of`. The schedule supplies only what `projects run` can
+ * override, so that its runs follow updates and moves of the service.
+ */
+export function scheduledSpec(
+  service: ServiceRecord,
+  nodeId: string | undefined,
+  { name, command, entrypoint, workdir, env, container: { user } = {} }: TaskSpec,
+  suffix: string,
+): TaskSpec {
+  const spec = oneOffSpec(service, nodeId, suffix);
+  return {
+    ...spec,
+    ...definedFields({ name, command, entrypoint, workdir }),
+    env: { ...spec.env, ...env },
+    ...(user !== undefined && { container: { ...spec.container, user } }),
+  };
 }
 
 /** The names of the services that a service depends on, directly or indirectly. */
