@@ -14,6 +14,7 @@ import { holdWorkloadScope } from '../lib/linux/workload-scope.ts';
 import { isWindows, portableSystem } from '../lib/operating-system.ts';
 import { longRunningEnvironment } from '../lib/subprocess.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
+import { useStandardUmask } from '../lib/system/current-process.ts';
 import { assertDataFormat } from '../lib/system/data-format.ts';
 import { lockDataDirectory } from '../lib/system/directory-lock.ts';
 import { serviceUids } from '../lib/system/service-users.ts';
@@ -52,6 +53,7 @@ export async function dropPrivileges(
       details: 'it has no sandbox, so every task would run as root',
       suggestion: 'run this command as an ordinary user, ideally a dedicated one',
     });
+  useStandardUmask();
   const home = ownHome();
   nodeSocketPath(home);
   await assertDataFormat(home);

@@ -4,7 +4,11 @@ import { nodeSocketPath } from '../lib/data-directory.ts';
 import { MusterError } from '../lib/errors.ts';
 import { holdWorkloadScope } from '../lib/linux/workload-scope.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
-import { logUncaughtErrors, returnIdleMemory } from '../lib/system/current-process.ts';
+import {
+  logUncaughtErrors,
+  returnIdleMemory,
+  useStandardUmask,
+} from '../lib/system/current-process.ts';
 import { assertDataFormat } from '../lib/system/data-format.ts';
 import { forceExitAfterShutdown, stopOnSignals } from '../lib/system/shutdown.ts';
 import { openLog } from '../observability/logs/pino-log.ts';
@@ -28,6 +32,7 @@ export async function main(
   argv: readonly string[],
   report: (report: DaemonReport) => void,
 ): Promise<number> {
+  useStandardUmask();
   const args = readArguments(argv);
   const home = ownHome();
   // Validate the socket path first, so that nothing is written to an unusable directory.

@@ -1,11 +1,14 @@
 /** Runs the self-tests of the runtimes while no node is running. */
+
 import { chmod, mkdtemp } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { selfTestOf } from '../core/worker/node/local-replicas.ts';
 import type { SelfTest } from '../domain/runtimes/self-test.ts';
 import { findEngine } from '../execution/runtimes/engine/engine.ts';
+import { testStorage } from '../execution/volumes/storage-test.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
+import { useStandardUmask } from '../lib/system/current-process.ts';
 import { userEnvironment } from '../lib/system/programs.ts';
 import { removeTree } from '../lib/system/remove-tree.ts';
 import { loadConfig } from '../platform/config/model/config.ts';
@@ -13,13 +16,14 @@ import { createWorkloads } from '../privileged/workloads.ts';
 
 /** Starts a driver in a temporary directory. It boots no microVM, and creates no network in an engine. */
 export async function runSelfTest(): Promise<SelfTest> {
+  useStandardUmask();
   // Unlike /tmp, /var/tmp is usually on the same file system as the data directory.
   const makeIn = (parent: string) => mkdtemp(join(parent, 'muster-self-test-'));
   const home = await makeIn('/var/tmp').catch(() => makeIn(tmpdir()));
   await using cleanup = new AsyncDisposableStack();
   cleanup.defer(() => removeTree(home));
   await chmod(home, 0o711);
-  const { driver, housekeeping } = createWorkloads({
+  const { driver } = createWorkloads({
     home,
     attemptsDirectory: join(home, 'attempts'),
     config: loadConfig({ flags: {}, env: { MUSTER_WORKER_ISOLATION_MAX: 'sandbox' }, file: null }),
@@ -28,7 +32,7 @@ export async function runSelfTest(): Promise<SelfTest> {
   });
   cleanup.defer(() => driver.stop());
   const capabilities = await driver.start({ started() {}, exited() {} });
-  const found = { ...selfTestOf(capabilities), storage: await housekeeping.testStorage() };
+  const found = { ...selfTestOf(capabilities), storage: await testStorage() };
   const engine = found.has_own_uids ? await findEngine(userEnvironment(), home) : null;
   if (engine === null) return found;
   return typeof engine === 'string'

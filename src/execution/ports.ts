@@ -615,7 +615,7 @@ export interface RuntimeImages {
 
 /** Manages the files that outlive attempts. */
 export interface Housekeeping {
-  /** Tries backups, replication and served shares. Unlike the driver's self-test, it runs only on request. */
+  /** Tries a task, backups, replication and served shares. Unlike the self-test, it runs only on request. */
   testStorage(): Promise<StorageTest[]>;
   /** Deletes a volume. Rejects with UNAVAILABLE while an attempt uses it. */
   removeVolume(name: string): Promise<void>;

@@ -134,7 +134,7 @@ export function createWorkloads(settings: WorkloadSettings, checks?: RootChecks)
     driver,
     runtimeImages: container ? unlessLent(routedImages(exec, container), isLent) : exec,
     housekeeping: {
-      testStorage,
+      testStorage: async () => (await Promise.all([exec.testTask(), testStorage()])).flat(),
       removeVolume: (name) => volumes.remove(name),
       removeCache: (cache) => volumes.removeCache(cache),
       containerLevel: async (id) => volumes.layers.levelOf(id),

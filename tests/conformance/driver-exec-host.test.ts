@@ -145,16 +145,6 @@ test('a hidden directory stays hidden inside a visible system directory', {
   assert.equal(stdout, `${shown}/open\n${home}\n`);
 });
 
-test('a strict daemon umask does not disable any isolation level', {
-  skip: needsRoot,
-}, async (t) => {
-  const before = process.umask(0o077);
-  t.after(() => process.umask(before));
-  const world = await startedWorld(t, await makeDirectory(t));
-  await chmod(world.root, 0o711);
-  assert.deepEqual(world.capabilities?.isolationLevels, ['none', 'limits', 'sandbox']);
-});
-
 test('attempts run behind a symlink into a private directory', {
   skip: needsRoot,
 }, async (t) => {

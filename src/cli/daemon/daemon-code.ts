@@ -105,6 +105,7 @@ interface CommandsModule {
 }
 
 interface ConfigModule {
+  useStandardUmask(this: void): void;
   isLentMachine(home: string): boolean;
   markLent(home: string): Promise<void>;
   /** @param given `configPath` overrides the configuration file in the data directory. */

@@ -54,8 +54,9 @@ export async function setup(
   _: readonly string[],
   { yes = false, dryRun = false, start: wantsStart = true }: SetupOptions,
 ): Promise<number> {
-  const { assertDataFormat, readConfig } = await cli.daemonCode.config();
+  const { assertDataFormat, readConfig, useStandardUmask } = await cli.daemonCode.config();
   assertRootOnLinux();
+  useStandardUmask();
   const user = await invokingUser(cli);
   const isMember = existsSync(membershipPath(cli.home));
   const interrupted = isMember ? undefined : await interruptedAdoption(cli.home);

@@ -40,7 +40,9 @@ export const localReplicas = defineEndpoints('node', {
     role: 'local',
     input: {
       storage: Type.Optional(
-        Type.Boolean({ description: 'true: also try backups, replication and served shares' }),
+        Type.Boolean({
+          description: 'true: also try a task, backups, replication and served shares',
+        }),
       ),
     },
     output: nullable(SelfTest),

@@ -3,6 +3,7 @@
 import { resolve } from 'node:path';
 import type { Writable } from 'node:stream';
 import type { IsolationLevel } from '../../domain/runtimes/isolation.ts';
+import { type StorageTest } from '../../domain/runtimes/self-test.ts';
 import type { ExecSettings } from '../../domain/tasks/exec-settings.ts';
 import type { Usage } from '../../domain/tasks/outcome.ts';
 import { MusterError, succeeds, toMusterError } from '../../lib/errors.ts';
@@ -49,6 +50,7 @@ import { DiskUsageMonitor } from './disk-usage.ts';
 import { type AttemptEndingDeps, endAttempt } from './end-attempt.ts';
 import { prepareHost } from './host/host.ts';
 import type { ExecHost } from './host/host-types.ts';
+import { testTask } from './host/task-test.ts';
 import { ItemLedger } from './items/item-ledger.ts';
 import { SandboxItems } from './items/sandbox-items.ts';
 import {
@@ -396,6 +398,15 @@ export class ExecDriver implements Driver, RuntimeImages {
   async pruneImages(keptIds: readonly string[]): Promise<void> {
     const { host, runtimes } = this.#parts;
     for (const { images } of [host, ...runtimes]) await images?.prune(keptIds);
+  }
+
+  /** Has no result if the self-test has already found that no task can run. */
+  async testTask(): Promise<StorageTest[]> {
+    const levels = this.#partsOrNull?.support.levels ?? [];
+    const level = (['sandbox', 'none'] as const).find((it) => levels.includes(it));
+    return level
+      ? [await testTask({ driver: this, host: this.#parts.host, clock: this.#clock }, level)]
+      : [];
   }
 
   async launch(launch: Launch): Promise<void> {

@@ -2,7 +2,6 @@
 # $1 is the path of that directory in the container. An image may have another C library or none, so each
 # program starts through the copy of the node's dynamic loader. $2 has further directories to search.
 set -eu
-umask 022
 cd /proc/self/fd/3
 draft=$(mktemp -d draft-XXXXXX)
 trap 'rm -rf "$draft"' EXIT

@@ -70,3 +70,11 @@ export function logUncaughtErrors(log: Pick<Log, 'error'>): void {
   process.on('uncaughtException', logError);
   process.on('unhandledRejection', logError);
 }
+
+/**
+ * Replaces the caller's umask. A node's processes and tasks have different users, which a strict umask would
+ * lock out of each other's directories. Private files get an explicit mode.
+ */
+export function useStandardUmask(): void {
+  process.umask(0o022);
+}

@@ -7,6 +7,7 @@ import { readConfigFile } from './config-file.ts';
 import { type Config, type ConfigSources, loadConfig } from './model/config.ts';
 import { settings } from './model/settings.ts';
 
+export { useStandardUmask } from '../../lib/system/current-process.ts';
 export { assertDataFormat } from '../../lib/system/data-format.ts';
 export { isLentMachine, markLent } from '../../lib/system/machine-mode.ts';
 

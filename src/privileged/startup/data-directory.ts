@@ -97,8 +97,7 @@ export async function assertNotPlanted(path: string): Promise<void> {
  * daemon read the file, which is part of a backup.
  */
 async function reserveConfigFile(path: string, isTrusted: boolean): Promise<void> {
-  // Other users read the file in `muster doctor`, so override the umask.
-  if (await succeeds(writeFile(path, '', { flag: 'wx' }))) await chmod(path, 0o644);
+  await succeeds(writeFile(path, '', { flag: 'wx' }));
   if (isTrusted) await lchown(path, 0, 0);
   await assertOwnedByRoot(path);
   const found = await lstat(path);

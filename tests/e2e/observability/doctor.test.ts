@@ -69,7 +69,9 @@ describe('muster doctor', () => {
   useTestBed(async (testBed) => {
     bed = testBed;
     await bed.lan.dropMulticast(['239.77.77.77', 'ff12::4d75:7374']);
-    [nas, pi, box] = await bed.cluster(['nas', 'pi', 'box']);
+    // The nodes inherit the umask of a hardened server.
+    const umask = process.umask(0o077);
+    [nas, pi, box] = await bed.cluster(['nas', 'pi', 'box']).finally(() => process.umask(umask));
   });
 
   test('reports filtered multicast', async () => {
@@ -93,6 +95,19 @@ describe('muster doctor', () => {
     assert.match(finding(report, 'peer:box').summary, /both directions, gossip, https$/);
     const { stdout } = await pi.muster(['doctor'], { env: noTimeServers });
     assert.match(stdout, /No blockers found/);
+  });
+
+  test('runs a task with an input, and names what prevents that', async () => {
+    await nas.expect('run', '--on', 'pi', '--input', program, '--', 'cat', 'muster');
+    assert.equal(finding(await runDoctor(pi), 'tasks').level, 'ok');
+    const sh = (script: string) =>
+      pi.machine.expect('sh', '-ec', script, join(pi.home, 'attempts/active'));
+    const cause = async () => (await blocker(pi, 'tasks', /fails/)).details.join();
+    await sh('chmod 710 "$0"');
+    assert.match(await cause(), /chmod 711 \S+active/);
+    await sh('chmod 711 "$0"; mount --bind -o noexec "$0" "$0"');
+    assert.match(await cause(), /without noexec/);
+    await sh('umount -l "$0"');
   });
 
   test('a filtered gateway port is reported before any service uses it', async (t) => {

@@ -158,9 +158,7 @@ function required(program: string | undefined, name: string, suggestion: string)
   });
 }
 
-/**
- * Creates a directory that other users can traverse but not list, regardless of the daemon's umask.
- */
+/** Creates a directory that other users can traverse but not list. */
 async function makeDirectory(path: string): Promise<void> {
   await mkdir(path, { recursive: true });
   await chmod(path, 0o711);
@@ -173,8 +171,7 @@ async function replaceFile(
   mode = 0o644,
 ): Promise<void> {
   await rm(path, { force: true });
-  await writeFile(path, content);
-  await chmod(path, mode);
+  await writeFile(path, content, { mode });
 }
 
 type RunnerSettings = Pick<ExecHost, 'programs' | 'attemptsDirectory'> & { readonly sh: string };

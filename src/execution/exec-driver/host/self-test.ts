@@ -36,6 +36,8 @@ export interface ProbeOptions {
   /** See `Launch.series`. */
   readonly series?: string;
   readonly timeoutMs?: number;
+  /** The directory for the probe's own, relative to the attempts directory. Default: the driver's. */
+  readonly parent?: string;
   /** Kills the probe. */
   readonly abort?: AbortSignal;
   /** Places input files in the work directory. */
@@ -112,7 +114,11 @@ export async function runProbe(
   const { driver, host, clock } = deps;
   const { timeoutMs = probeMsMax, network = 'none', memoryBytes, series, abort } = options;
   const key = { taskId: `self-test-${randomUUID()}`, attempt: 1 };
-  const directory = join(host.attemptsDirectory, driverDirectoryName, `${key.taskId}.1`);
+  const directory = join(
+    host.attemptsDirectory,
+    options.parent ?? driverDirectoryName,
+    `${key.taskId}.1`,
+  );
   const launch: Launch = {
     key,
     directory,

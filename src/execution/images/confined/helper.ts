@@ -41,7 +41,6 @@ import { copyDirectory, copyWritableDirectories } from './writable-directories.t
 
 const volumesMax = 100;
 
-process.umask(0o022);
 await loadTarParser();
 loadSpecialFileCalls();
 serveConfined((directory) => dispatchTo(imageOperations, handlersFor(directory)));

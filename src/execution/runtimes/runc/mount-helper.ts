@@ -147,7 +147,6 @@ function enter(pid: number): void {
   }
 }
 
-process.umask(0o022);
 for await (const line of createInterface({ input: process.stdin })) {
   let problem = null;
   try {

@@ -48,6 +48,16 @@ export function diagnoseFeatures(test: SelfTest | null, machine: MachineFacts): 
 }
 
 function storageFinding({ feature, problems }: StorageTest): Finding {
+  if (feature === 'tasks')
+    return problems.length === 0
+      ? ok(feature, 'a task with an input runs')
+      : issue(
+          'blocker',
+          feature,
+          'a task with an input fails',
+          'fix this cause, and run muster doctor again',
+          problems,
+        );
   const [success, advice] =
     feature === 'served shares'
       ? [
