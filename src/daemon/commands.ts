@@ -193,6 +193,7 @@ export { restrictsSandboxes } from '../lib/system/apparmor.ts';
 export { findPrivateDirectory } from '../lib/system/private-directory.ts';
 export { externalAttemptsDirectory } from '../lib/system/task-paths.ts';
 export { UndoScript } from '../lib/system/undo-script.ts';
+export { readSavedProxy, saveProxy } from '../platform/config/saved-proxy.ts';
 export { programFingerprint, writeOwnExecutable } from '../privileged/startup/public-program.ts';
 export { adoptionObstacle, copySecretFiles, discarded, restrictModes } from './adoptable.ts';
 export { removeData };

@@ -31,6 +31,7 @@ import {
   textOf,
 } from '../platform/config/model/config.ts';
 import { ownHome, readArguments, readConfig } from '../platform/config/read-config.ts';
+import { applySavedProxy } from '../platform/config/saved-proxy.ts';
 import { freeSpaceForStartup, storePath } from '../platform/store/data-directory.ts';
 import { assertNotPlanted, divideDataDirectory } from '../privileged/startup/data-directory.ts';
 import { publicProgram } from '../privileged/startup/public-program.ts';
@@ -57,6 +58,7 @@ export async function dropPrivileges(
   const home = ownHome();
   nodeSocketPath(home);
   await assertDataFormat(home);
+  await applySavedProxy(home, process.env);
   const args = readArguments(daemonArguments);
   await assertNotPlanted(resolve(args.configPath ?? join(home, 'muster.toml')));
   const config = await readConfig(home, args);

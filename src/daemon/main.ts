@@ -14,6 +14,7 @@ import { forceExitAfterShutdown, stopOnSignals } from '../lib/system/shutdown.ts
 import { openLog } from '../observability/logs/pino-log.ts';
 import { isEphemeral, textOf } from '../platform/config/model/config.ts';
 import { type DaemonArguments, ownHome, readArguments } from '../platform/config/read-config.ts';
+import { applySavedProxy } from '../platform/config/saved-proxy.ts';
 import { type Host, openHost } from './host.ts';
 import type { DaemonReport } from './model/start-report.ts';
 import { notifyReady } from './notify-ready.ts';
@@ -38,6 +39,7 @@ export async function main(
   // Validate the socket path first, so that nothing is written to an unusable directory.
   nodeSocketPath(home);
   await assertDataFormat(home);
+  await applySavedProxy(home, process.env);
   await using _ = await holdWorkloadScope();
   const host = await openHost(home, args);
   try {

@@ -32,6 +32,7 @@ import { openNetworkAccess } from '../execution/network/network-access.ts';
 import { KernelFiles } from '../lib/linux/kernel-files.ts';
 import { usableCpus, usableMemoryBytes } from '../lib/linux/process-limits.ts';
 import { portableSystem } from '../lib/operating-system.ts';
+import { proxySettingsOf } from '../lib/proxy-variables.ts';
 import { detachedProcesses } from '../lib/system/detached-processes.ts';
 import { isLentMachine } from '../lib/system/machine-mode.ts';
 import { TransferCap } from '../lib/transfer-cap.ts';
@@ -142,6 +143,7 @@ export async function createWorkerDeps(
     },
     capacity: () => ({ cpus: usableCpus(), memoryBytes: usableMemoryBytes() }),
     isTermux: isTermux(env),
+    proxy: proxySettingsOf(env),
     baseEnv: {
       PATH: taskPath,
       LANG: env['LANG'] ?? 'C.UTF-8',

@@ -198,7 +198,7 @@ export function gatewayModule(
     },
   };
   async function clusterAccess(): Promise<ClusterAccess> {
-    const serviceHosts = await gateway.serviceHosts();
+    const serviceHosts = (await gateway.knownRoutes())?.hosts;
     return { caPem: credentials().caPem, ...(serviceHosts && { serviceHosts }) };
   }
   return { ...module, gateway, clusterAccess };

@@ -165,9 +165,9 @@ export class NodeGateway {
     this.#applyRoutes();
   }
 
-  /** After a reboot, replicas start before the saved table has been loaded. */
-  async serviceHosts(): Promise<ServiceRoutes['hosts']> {
-    return (this.#routes ?? (await this.#deps.store.read('routes').catch(() => null)))?.hosts;
+  /** The latest table. After a reboot, replicas start before the saved one has been loaded. */
+  async knownRoutes(): Promise<ServiceRoutes | null> {
+    return this.#routes ?? (await this.#deps.store.read('routes').catch(() => null));
   }
 
   /** The names of the services for which the gateway terminates TLS. */

@@ -24,6 +24,7 @@ import {
   refuseNixos,
 } from './setup-machine.ts';
 import { programChanges, shadowWarning } from './setup-program.ts';
+import { proxyChanges } from './setup-proxy.ts';
 import {
   adoption,
   invokingUser,
@@ -85,7 +86,15 @@ export async function setup(
     await assertCanStart(cli, adopted ?? cli.home);
     if (interrupted) node.push(await resumedAdoption(cli, interrupted));
     else if (user && adopted) node.push(await adoption(cli, user, adopted));
-    node.push(await startChange(cli, machine, { command, user, isNew: !isMember && !adopted }));
+    const proxy = await proxyChanges(cli);
+    node.push(
+      ...proxy,
+      await startChange(cli, [...machine, ...proxy], {
+        command,
+        user,
+        isNew: !isMember && !adopted,
+      }),
+    );
     if (user?.nodeHome && user.nodeHome !== adopted)
       await cli.note(`root already has a node, so the node in ${user.nodeHome} stays separate`);
   }

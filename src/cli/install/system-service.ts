@@ -1,4 +1,5 @@
 /** Handlers for `muster daemon`, which runs the node as a systemd service. */
+
 import { readlink, stat } from 'node:fs/promises';
 import { userInfo } from 'node:os';
 import { isAbsolute, join } from 'node:path';
@@ -8,6 +9,7 @@ import { programArguments } from '../../lib/subprocess.ts';
 import { runProgram } from '../../lib/system/programs.ts';
 import { type Cli, commandName } from '../cli.ts';
 import { viewOf } from '../render/column.ts';
+import { proxyChanges } from './setup-proxy.ts';
 import {
   createSystemctl,
   hasUnit,
@@ -49,7 +51,11 @@ export async function installService(
   requirePrivilege(scope);
   await requireNoOtherNode(cli, scope);
   const place = unitLocation(cli, scope);
+  const [proxy] = await proxyChanges(cli);
+  if (proxy) await cli.note(`→ ${proxy.description}`);
+  await proxy?.apply();
   const result = await installUnit(place, text);
+  if (proxy && result === 'unchanged') await restartService(cli);
   const what = {
     installed: 'installed',
     replaced: 'updated; the node has restarted',

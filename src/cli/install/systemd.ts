@@ -313,7 +313,7 @@ export function renderUnit({ scope, home, command }: UnitOptions): string {
   };
   const lines = [
     mark,
-    '# Override with `systemctl edit`. Configure the node in MUSTER_HOME/muster.toml.',
+    '# Override with `systemctl edit`. Configure the node in MUSTER_HOME/muster.toml and proxy.env.',
     '[Unit]',
     'Description=Muster node',
     ...(isSystem ? ['Wants=network-online.target', `After=${neededByWorkloads}`] : []),

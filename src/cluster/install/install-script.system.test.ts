@@ -174,10 +174,14 @@ describe('the install command', () => {
     const command = curlCommand({ ...target(), address: '127.0.0.1:9' });
     // `address()` returns an `AddressInfo` for a listening TCP server.
     const url = `http://127.0.0.1:${(proxy.address() as AddressInfo).port}`;
-    assert.match(
-      await paste(`export https_proxy=${url}; ${command}`),
-      /installed as.*HTTPS_PROXY/s,
-    );
+    assert.match(await paste(`export https_proxy=${url}; ${command}`), /installed as.*has joined/s);
+  });
+
+  test('bypasses the proxy only for a private address', () => {
+    const at = (address: string) => ({ ...target(), address });
+    assert.match(curlCommand(at('192.168.1.2:7443')), /--noproxy '\*'/);
+    assert.match(wgetCommand(at('[fd00::2]:7443')), /-Y off/);
+    assert.doesNotMatch(curlCommand(at('198.51.100.1:443')), /noproxy/);
   });
 
   test('does not install an executable that cannot run', async () => {

@@ -136,17 +136,25 @@ if [ "$kind" = user ]; then
   exit
 fi
 
+# Runs Muster with the join code $1 and this shell's proxy. sudo clears the environment and logs its
+# arguments, so they go through standard input.
+# shellcheck disable=SC2016
+with_secrets() {
+  join=$1; shift
+  printf '%s\n' "$join" "${https_proxy:-${HTTPS_PROXY:-}}" "${http_proxy:-${HTTP_PROXY:-}}" "${no_proxy:-${NO_PROXY:-}}" |
+    $sudo sh -c 'for name in MUSTER_JOIN https_proxy http_proxy no_proxy; do
+      read -r value; [ -z "$value" ] || export "$name=$value"
+    done; exec "$@"' sh "$muster" "$@"
+}
+
 # Prepare the machine first, because joining tests its sandbox and its inbound ports.
 if [ "$is_system" ]; then
-  $sudo "$muster" setup --yes --no-start || echo "muster: joining without a complete setup" >&2
+  with_secrets '' setup --yes --no-start || echo "muster: joining without a complete setup" >&2
 fi
 
 set -- join --detach ${is_system:+--quiet}
 if [ "$kind" = lent ]; then set -- "$@" --lent; fi
-# sudo clears the environment and logs its arguments, so the secrets go through standard input.
-# shellcheck disable=SC2016
-printf '%s\n' "$code" "${https_proxy:-${HTTPS_PROXY:-}}" |
-  $sudo sh -c 'read -r MUSTER_JOIN; read -r proxy; export MUSTER_JOIN ${proxy:+"HTTPS_PROXY=$proxy"}; exec "$@"' sh "$muster" "$@" || {
+with_secrets "$code" "$@" || {
   status=$?
   if [ "$is_system" ] && [ -e /var/lib/muster/node.json ]; then
     echo "muster: if this machine was removed from its cluster, paste the line again after: ${sudo:+sudo }muster leave --force" >&2
@@ -157,12 +165,10 @@ printf '%s\n' "$code" "${https_proxy:-${HTTPS_PROXY:-}}" |
 status=0
 if [ "$user" != - ]; then MUSTER_JOIN=$code "$muster" login </dev/null || status=$?; fi
 
-if [ -z "$direct" ]; then
-  echo "muster: to start Muster at boot, see the guide to remote machines: its service needs HTTPS_PROXY" >&2
-elif [ "$is_system" ]; then
+if [ "$is_system" ]; then
   # Stop the gateway too, because it would otherwise stay in this login session.
   $sudo "$muster" down --stop-tasks --kill-tasks --quiet
-  $sudo "$muster" setup --yes
+  with_secrets '' setup --yes
 elif [ -z "${MUSTER_HOME:-}" ] && systemctl --user show-environment >/dev/null 2>&1; then
   # If this is not permitted, `daemon install` prints the command for an administrator.
   loginctl --no-ask-password enable-linger 2>/dev/null || true

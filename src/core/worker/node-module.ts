@@ -9,6 +9,7 @@ import {
 } from '../../execution/ports.ts';
 import { parseDuration } from '../../lib/duration.ts';
 import { toMusterError } from '../../lib/errors.ts';
+import { type ProxySettings } from '../../lib/proxy-variables.ts';
 import { isEphemeral, textOf } from '../../platform/config/model/config.ts';
 import type { LinkClient } from '../../platform/link/node.ts';
 import type { ControllerClient } from '../../platform/link/ports.ts';
@@ -45,6 +46,7 @@ export interface WorkerModuleAdapters {
   readonly workFiles: WorkFiles;
   readonly readLog: ReadLog;
   readonly replicaStore: ReplicaStore;
+  readonly proxy?: ProxySettings | undefined;
   /** Default environment variables of every attempt: PATH and LANG. */
   readonly baseEnv: Readonly<Record<string, string>>;
 }
@@ -52,7 +54,7 @@ export interface WorkerModuleAdapters {
 const cacheSweepMs = 3600 * 1000;
 const ephemeralFailureDelayMs = 250;
 
-interface TasksDeps extends Pick<WorkerDeps, 'sharedDirectory' | 'clusterAccess'> {
+interface TasksDeps extends Pick<WorkerDeps, 'sharedDirectory' | 'clusterAccess' | 'proxyEnv'> {
   readonly hooks: readonly AttemptHook[];
   readonly frozen: FrozenAttempts;
   readonly link: LinkClient;
@@ -76,6 +78,7 @@ export function tasksModule(
     onServingChanged,
     sharedDirectory,
     clusterAccess,
+    proxyEnv,
   }: TasksDeps,
 ) {
   const { driver, gpus, directories, cache, blobSender, workFiles } = adapters;
@@ -108,6 +111,7 @@ export function tasksModule(
     lend,
     sharedDirectory,
     clusterAccess,
+    proxyEnv,
     onDiskUnwritable: () => void metricsSampler.reportNow(),
     register: () => link.renew(),
     send: (message) => link.send(message),

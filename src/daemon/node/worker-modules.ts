@@ -1,5 +1,6 @@
 /** The ordered list of modules that run only on workers. See ../README.md. */
 
+import { type ServiceRoutes } from '../../apps/gateway/model/routes.ts';
 import { gatewayModule } from '../../apps/gateway/node-module.ts';
 import { memoryModule } from '../../apps/memory/node-module.ts';
 import { recoveryModule } from '../../apps/recovery/node-module.ts';
@@ -34,6 +35,7 @@ import type { NodeModule } from '../../platform/node/module.ts';
 import { linkProtocol } from '../link-messages.ts';
 import { attemptHooks } from './attempt-hooks.ts';
 import type { NodeWorkerDeps } from './worker-adapters.ts';
+import { proxyEnvOf } from './workload-proxy.ts';
 
 export type WorkerAdapters = NodeWorkerDeps & { readonly providers: Providers };
 
@@ -115,6 +117,13 @@ export function createWorkerModules(
     lending: lending.lending,
     sharedDirectory: (...request) => shares.resolveMount(...request),
     clusterAccess: (): Promise<ClusterAccess> => gateway.clusterAccess(),
+    proxyEnv:
+      adapters.proxy &&
+      proxyEnvOf(
+        context,
+        adapters.proxy,
+        (): Promise<ServiceRoutes | null> => gateway.gateway.knownRoutes(),
+      ),
     onServingChanged: (): void => gateway.gateway.servingChanged(),
   });
   const { worker } = tasks;

@@ -11,9 +11,10 @@ import { type Credentials, hasAllIds, setprivTo } from '../../lib/linux/credenti
 import { Directory } from '../../lib/linux/directory.ts';
 import type { Ids } from '../../lib/linux/mount-api.ts';
 import { pathIfTrustedXattr } from '../../lib/linux/special-files.ts';
+import { proxySettingsOf, proxyVariables } from '../../lib/proxy-variables.ts';
 import { findBubblewrap } from '../../lib/system/apparmor.ts';
 import { sendSignal } from '../../lib/system/process-table.ts';
-import { startProgram, systemPath } from '../../lib/system/programs.ts';
+import { startProgram, systemPath, userEnvironment } from '../../lib/system/programs.ts';
 import { serviceUids } from '../../lib/system/service-users.ts';
 import { attemptUids } from '../exec-driver/host/uid-range.ts';
 import { isSeccompArchitecture, seccompFilter } from '../runtimes/bubblewrap/seccomp.ts';
@@ -204,6 +205,7 @@ function sandboxOf({
     '--cap-add',
     `CAP_${name.toUpperCase()}`,
   ]);
+  const proxy = hasNetwork && proxyVariables(proxySettingsOf(userEnvironment()));
   const shown = [...systemPaths, ...(hasNetwork ? networkPaths.map((name) => `/etc/${name}`) : [])];
   const options = [
     ...(isRoot
@@ -221,7 +223,7 @@ function sandboxOf({
     ...(setsOwners ? [] : ['--dev', '/dev']),
     ...['--proc', '/proc', '--remount-ro', '/proc', '--tmpfs', '/tmp'],
     ...[...mounts, '--remount-ro', '/', '--chdir', '/', '--seccomp', String(seccompFd)],
-    ...Object.entries(env).flatMap(([name, value]) => ['--setenv', name, value]),
+    ...Object.entries({ ...proxy, ...env }).flatMap(([name, value]) => ['--setenv', name, value]),
   ];
   const { uid, gid } = user ?? { uid: serviceUids.files, gid: serviceUids.files };
   const list = kept.map((name) => `+${name}`).join();

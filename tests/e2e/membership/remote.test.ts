@@ -135,6 +135,20 @@ describe('machines outside the LAN', { skip }, () => {
     assert.match(await hub.expect('nodes', 'show', 'vpn'), /100\.64\.27\.2,192\.168\.3\.2/);
   });
 
+  test("a task gets its node's proxy without the password", async () => {
+    const line = [
+      'run',
+      '--on',
+      'office',
+      '--network',
+      '--',
+      'printenv',
+      'https_proxy',
+      'no_proxy',
+    ];
+    assert.match(await hub.expect(...line), /^http:\/\/192.168.2.1:3128\nlocalhost,.*\.local,/);
+  });
+
   test('tasks with files and terminals run on them', async () => {
     const cwd = await bed.sharedDirectory('files');
     writeFileSync(join(cwd, 'in'), 'data');

@@ -2,7 +2,7 @@
 import { createHash, createPublicKey } from 'node:crypto';
 import { MusterError } from '../../../lib/errors.ts';
 import { executableBytesMax } from '../../../lib/executable.ts';
-import { isServerAddress } from '../../../lib/ip-address.ts';
+import { isServerAddress, splitHostPort } from '../../../lib/ip-address.ts';
 import script from '../install.sh' with { type: 'text' };
 
 export interface InvitationTarget {
@@ -23,6 +23,13 @@ export function originOf(address: string): string {
   throw new MusterError('INVALID_ARGUMENT', 'invalid address of the controller', {
     suggestion: 'use HOST or HOST:PORT, with an IPv6 address in brackets',
   });
+}
+
+/** Whether the controller is in a LAN or a VPN, which a proxy for the internet does not reach. */
+function isPrivate(address: string): boolean {
+  return /^(10|192\.168|172\.(1[6-9]|2\d|3[01])|100\.(6[4-9]|[7-9]\d|1[01]\d|12[0-7]))\.[\d.]+$|^f[cd]\w\w:|\.local$/i.test(
+    splitHostPort(address)?.host ?? '',
+  );
 }
 
 /** Returns the script for a machine that reaches the controller at this address. It contains no secret. */
@@ -46,7 +53,8 @@ export function curlCommand({ address, serverKeyPem, token }: InvitationTarget):
   const key = createPublicKey(serverKeyPem).export({ type: 'spki', format: 'der' });
   const pin = createHash('sha256').update(key).digest('base64');
   const url = address.startsWith('[') ? `'${originOf(address)}/i'` : `${originOf(address)}/i`;
-  return `MUSTER_JOIN=${token} sh -c "$(curl -fsSk --pinnedpubkey sha256//${pin} ${url} || echo exit 1)"`;
+  const direct = isPrivate(address) ? " --noproxy '*'" : '';
+  return `MUSTER_JOIN=${token} sh -c "$(curl -fsSk${direct} --pinnedpubkey sha256//${pin} ${url} || echo exit 1)"`;
 }
 
 /** The wget of BusyBox cannot pin a key, so this command verifies the script's hash. */
@@ -54,7 +62,7 @@ export function wgetCommand({ address, token }: InvitationTarget): string {
   // The shell's `$(…)` removes trailing newlines.
   const expected = hash(installScript(address).trimEnd());
   return [
-    `MUSTER_JOIN=${token} sh -c 's=$(wget -qO- -T 15 -t 1 --no-check-certificate "${originOf(address)}/i" | head -c 65536);`,
+    `MUSTER_JOIN=${token} sh -c 's=$(wget -qO- -T 15 -t 1${isPrivate(address) ? ' -Y off' : ''} --no-check-certificate "${originOf(address)}/i" | head -c 65536);`,
     `[ "$(printf %s "$s" | sha256sum)" = "${expected}  -" ] && exec sh -c "$s";`,
     `echo "muster: not installed: cannot download or verify the script" >&2; exit 1'`,
   ].join(' ');

@@ -54,8 +54,12 @@ export async function launchSpecOf(deps: WorkerDeps, request: LaunchRequest): Pr
   );
   const cluster =
     request.network !== 'none' && isSandboxed(isolationLevel) && (await deps.clusterAccess());
+  const network = isSandboxed(isolationLevel) ? request.network : 'host';
+  const proxy = network !== 'none' && (await deps.proxyEnv?.(assignment, network === 'host'));
+  const launch = processSpecOf(deps, request, image);
   return {
-    ...processSpecOf(deps, request, image),
+    ...launch,
+    ...(proxy && { env: { ...launch.env, ...proxy } }),
     ...(account !== '' && { account }),
     ...(shareRights && { shareRights }),
     ...(series !== undefined && { series }),

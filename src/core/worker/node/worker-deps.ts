@@ -5,6 +5,7 @@ import type {
   ClusterAccess,
   DriverCapabilities,
   Housekeeping,
+  Launch,
   RemoteSource,
   WorkerDriver,
 } from '../../../execution/ports.ts';
@@ -43,6 +44,10 @@ export interface WorkerDeps {
   /** Default environment variables of every attempt, such as PATH and LANG. */
   readonly baseEnv: Readonly<Record<string, string>>;
   clusterAccess(): Promise<ClusterAccess>;
+  /** The proxy variables for an attempt with network access. Absent if the node has no proxy. */
+  readonly proxyEnv?:
+    | ((assignment: Assignment, isHostNetwork: boolean) => Promise<Launch['env']>)
+    | undefined;
   /** The resources that this node lends, given the driver's current capabilities. */
   lend(capabilities: DriverCapabilities): Lending;
   /** Resolves a shared host directory (see `SharedDirectories.find`), or connects to a served one. */

@@ -444,6 +444,13 @@ const table = [
       'let Slurm jobs create user namespaces, mount file systems in them and use FUSE, as Apptainer does; this exposes more of the kernel to every submitter',
   },
   {
+    key: 'worker.proxy',
+    kind: { oneOf: ['on', 'with-password', 'off'] },
+    default: 'on',
+    description:
+      'give the HTTP proxy of this node to workloads with network access; with-password also shows its credentials to every submitter',
+  },
+  {
     key: 'worker.min_role',
     kind: { oneOf: ['submitter', 'admin'] },
     description:
