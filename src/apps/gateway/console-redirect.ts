@@ -1,9 +1,11 @@
 /** Redirects `https://NODE.local/` to the console while no gateway uses port 443. */
+
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { Socket } from 'node:net';
 import type { Server } from 'node:tls';
 import type { TlsCredentials } from '../../domain/cluster/credentials.ts';
+import { listenOn } from '../../lib/net/listen-address.ts';
 import { ConnectionLimit, createTlsServer, tlsServerOptions } from '../../lib/net/listeners.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { consoleLocation } from './model/console-location.ts';
@@ -31,7 +33,7 @@ export function createConsoleRedirect(deps: RedirectDeps): ConsoleRedirect {
   return {
     async open() {
       if (server !== null) return;
-      server = createRedirectServer(deps).listen({ host: deps.host, port: httpsPort });
+      server = listenOn(createRedirectServer(deps), { host: deps.host, port: httpsPort });
       // The redirect is optional. Listening fails if another program uses the port, or if the node
       // lacks root privileges.
       await once(server, 'listening').catch(close);

@@ -1,9 +1,11 @@
 /** The TLS listener for one direct connection to a port of a task. */
+
 import { createHash, randomBytes, timingSafeEqual, X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
 import type { TLSSocket } from 'node:tls';
 import type { TlsCredentials } from '../../domain/cluster/credentials.ts';
+import { listenOn } from '../../lib/net/listen-address.ts';
 import { ConnectionLimit, createTlsServer } from '../../lib/net/listeners.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { TicketListener } from './ports.ts';
@@ -47,7 +49,7 @@ export async function listenForTicket(
     requiresCertificate: false,
     accept,
   });
-  await once(server.listen(0, host), 'listening');
+  await once(listenOn(server, { host, port: 0 }), 'listening');
   const close = () => {
     stopTimer();
     if (server.listening) server.close();

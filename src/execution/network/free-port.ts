@@ -1,9 +1,11 @@
 /** Finds free TCP ports, and checks whether ports can be bound. */
+
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { createServer } from 'node:net';
 import type { Protocol } from '../../domain/runtimes/network-mode.ts';
 import { toMusterError } from '../../lib/errors.ts';
+import { listenOn, socketAddressOf } from '../../lib/net/listen-address.ts';
 import { socketsAt } from './listening-sockets.ts';
 
 /**
@@ -11,7 +13,7 @@ import { socketsAt } from './listening-sockets.ts';
  */
 export async function freePort(host: string): Promise<number> {
   const server = createServer();
-  server.listen(0, host);
+  listenOn(server, { host, port: 0 });
   await once(server, 'listening');
   const address = server.address();
   server.close();
@@ -23,7 +25,7 @@ export async function freePort(host: string): Promise<number> {
 export async function checkPorts(host: string, ports: readonly number[]): Promise<void> {
   for (const port of ports) {
     const server = createServer();
-    server.listen(port, host);
+    listenOn(server, { host, port });
     try {
       await once(server, 'listening');
     } catch (error) {
@@ -40,10 +42,10 @@ export async function isPortTaken(
   port: number,
   protocol: Protocol = 'tcp',
 ): Promise<boolean> {
-  if (protocol === 'udp') return await isUdpPortTaken(host, port);
+  if (protocol === 'udp') return await isUdpPortTaken(socketAddressOf(host), port);
   const server = createServer();
   try {
-    server.listen({ host, port, exclusive: true });
+    listenOn(server, { host, port, exclusive: true });
     await once(server, 'listening');
   } catch (error) {
     const code = error instanceof Error && 'code' in error ? error.code : undefined;

@@ -1,9 +1,11 @@
 /** The TCP implementation of `Streams`, used for gossip. */
+
 import { createConnection, createServer, type Server, type Socket } from 'node:net';
 import { MusterError, toMusterError } from '../errors.ts';
 import { addressGroup, FairShare } from '../fair-share.ts';
 import { limits } from '../limits.ts';
 import type { ByteStream, ByteStreamHandlers, Endpoint, Streams } from '../ports/network.ts';
+import { listenOn, unmapped } from './listen-address.ts';
 import { ConnectionLimit } from './listeners.ts';
 
 /** Accepts TCP streams on one address and port, and dials peers. */
@@ -34,7 +36,7 @@ export class TcpStreams implements Streams {
   async start(accept: (stream: ByteStream, from: Endpoint) => ByteStreamHandlers): Promise<void> {
     const server = createServer((socket) => {
       const { remoteAddress, remotePort } = socket;
-      if (remoteAddress === undefined || remotePort === undefined) {
+      if (socket.destroyed || remoteAddress === undefined || remotePort === undefined) {
         socket.destroy();
         return;
       }
@@ -42,14 +44,14 @@ export class TcpStreams implements Streams {
       this.#track(
         socket,
         this.#timeoutMs,
-        accept(stream, { host: remoteAddress, port: remotePort }),
+        accept(stream, { host: unmapped(remoteAddress), port: remotePort }),
       );
       this.#enforceLimits(socket, addressGroup(remoteAddress));
     });
     try {
       await new Promise<void>((resolve, reject) => {
         server.once('error', reject);
-        server.listen({ host: this.#bind.host, port: this.#bind.port, exclusive: true }, resolve);
+        listenOn(server.once('listening', resolve), { ...this.#bind, exclusive: true });
       });
     } catch (error) {
       throw toMusterError(error);

@@ -1,8 +1,10 @@
 /** The UDP implementation of `Datagrams`. */
+
 import { createSocket, type Socket } from 'node:dgram';
 import { isIP } from 'node:net';
 import { toMusterError } from '../errors.ts';
 import type { Datagrams, Endpoint } from '../ports/network.ts';
+import { servesAddress, socketAddressOf, unmapped } from './listen-address.ts';
 
 /**
  * The requested receive buffer size, enough for bursts in a large cluster. The kernel may grant
@@ -13,11 +15,13 @@ const receiveBufferBytes = 2 << 20;
 /** A UDP socket on one address and port. */
 export class UdpSocket implements Datagrams {
   readonly #bind: Endpoint;
+  readonly #address: string;
   #socket: Socket | undefined;
   #unsent = 0;
 
   constructor(bind: Endpoint) {
     this.#bind = bind;
+    this.#address = socketAddressOf(bind.host);
   }
 
   get unsent(): number {
@@ -25,7 +29,7 @@ export class UdpSocket implements Datagrams {
   }
 
   async start(received: (from: Endpoint, bytes: Uint8Array) => void): Promise<void> {
-    const family = this.#bind.host.includes(':') ? 6 : 4;
+    const family = this.#address.includes(':') ? 6 : 4;
     const socket = createSocket({
       type: family === 6 ? 'udp6' : 'udp4',
       // Hosts are always IP addresses, so skip the DNS lookup.
@@ -34,7 +38,7 @@ export class UdpSocket implements Datagrams {
     try {
       await new Promise<void>((resolve, reject) => {
         socket.once('error', reject);
-        socket.bind({ address: this.#bind.host, port: this.#bind.port, exclusive: true }, resolve);
+        socket.bind({ address: this.#address, port: this.#bind.port, exclusive: true }, resolve);
       });
     } catch (error) {
       socket.close();
@@ -44,7 +48,10 @@ export class UdpSocket implements Datagrams {
     socket.on('error', () => {
       this.#unsent += 1;
     });
-    socket.on('message', (bytes, { address, port }) => received({ host: address, port }, bytes));
+    socket.on('message', (bytes, { address, port }) => {
+      if (servesAddress(this.#bind.host, address))
+        received({ host: unmapped(address), port }, bytes);
+    });
     try {
       socket.setRecvBufferSize(receiveBufferBytes);
     } catch {
@@ -60,7 +67,8 @@ export class UdpSocket implements Datagrams {
       this.#unsent += 1;
       return;
     }
-    this.#socket?.send(bytes, to.port, to.host, (error) => {
+    const host = this.#address === '::' && isIP(to.host) === 4 ? `::ffff:${to.host}` : to.host;
+    this.#socket?.send(bytes, to.port, host, (error) => {
       if (error) this.#unsent += 1;
     });
   }

@@ -11,12 +11,12 @@ import {
   STATUS_CODES,
 } from 'node:http';
 import { createServer as createSocketServer, type Server, type Socket } from 'node:net';
-import { networkInterfaces } from 'node:os';
 import type { Duplex } from 'node:stream';
 import { TLSSocket, type Server as TlsServer } from 'node:tls';
 import type { TlsCredentials } from '../../domain/cluster/credentials.ts';
 import { isNamedPipe } from '../../lib/data-directory.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
+import { listenOn } from '../../lib/net/listen-address.ts';
 import {
   ConnectionLimit,
   createTlsServer,
@@ -139,9 +139,7 @@ export class ApiServer {
     this.#installSniCertificates(credentials);
     try {
       await this.#listenLocally(this.#http1, socketPath);
-      const isDualStack = host === '0.0.0.0' && hasIPv6();
-      if (isDualStack) this.#tls.on('connection', rejectGlobalIPv6);
-      await this.#listen(this.#tls, { host: isDualStack ? '::' : host, port });
+      await this.#listen(this.#tls, { host, port });
     } catch (error) {
       await this.stop();
       throw toMusterError(error);
@@ -309,24 +307,10 @@ export class ApiServer {
       track(this.#sockets, socket);
       open.add(socket);
     });
-    server.listen(address);
+    if ('host' in address) listenOn(server, address);
+    else server.listen(address);
     await once(server, 'listening');
   }
-}
-
-function hasIPv6(): boolean {
-  return Object.values(networkInterfaces()).some((all) =>
-    all?.some(({ family }) => family === 'IPv6'),
-  );
-}
-
-/**
- * Rejects connections to a global IPv6 address. A server on 0.0.0.0 is usually behind NAT, and
- * link-local and unique local IPv6 addresses are similarly private. A global address would
- * unexpectedly expose the server to the internet.
- */
-function rejectGlobalIPv6(socket: Socket): void {
-  if (/^[23][\da-f]{3}:/i.test(socket.localAddress ?? '')) socket.destroy();
 }
 
 function http1OptionsOf({ headMs, checkMs }: ServerTiming) {

@@ -110,6 +110,22 @@ describe('a service behind the gateway', () => {
       assert.match(await first.expect(...how, '--', 'sh', '-c', get), /^hello from nas$/m);
   });
 
+  test('is reachable on a private IPv6 address, but not on a global one', async (t) => {
+    const change = async (verb: string) => {
+      for (const address of ['fd66::1', '2001:db8::1'])
+        await first.machine.expect('ip', 'address', verb, `${address}/128`, 'dev', 'lo');
+    };
+    await change('add');
+    t.after(() => change('delete'));
+    const [, port] = /http:\/\/[\d.]+:(\d+)/.exec(await first.expect('show', 'web')) ?? [];
+    for (const [address, page] of Object.entries({
+      '[fd66::1]': 'hello from nas\n',
+      '[2001:db8::1]': '',
+    }))
+      for (const args of [curl(address), ['-sg', `http://${address}:${port}`]])
+        assert.equal((await first.machine.execute('curl', args)).stdout, page, args.join(' '));
+  });
+
   test('is served by another node only after that node gets the gateway role', async () => {
     const args = ['--insecure', ...curl(bed.lan.addressOf(pi.machine))];
     const page = await until('the node responds', async () => {

@@ -16,6 +16,7 @@ import type { Protocol } from '../../../domain/runtimes/network-mode.ts';
 import type { NetworkAccess } from '../../../execution/network/network-namespaces.ts';
 import type { ProjectAccess } from '../../../execution/network/projects/sockets.ts';
 import { toMusterError } from '../../../lib/errors.ts';
+import { listenOn } from '../../../lib/net/listen-address.ts';
 import {
   ConnectionLimit,
   createTlsServer,
@@ -234,7 +235,7 @@ export class Gateway {
   ): Promise<void> {
     this.#consolePort = consolePort;
     this.#udp.virtualIp = virtualIp;
-    const server = this.#createHttpsServer().listen({ host, port, reusePort: true });
+    const server = listenOn(this.#createHttpsServer(), { host, port, reusePort: true });
     await listening(server);
     const address = server.address();
     this.#address = { host, port: typeof address === 'object' && address ? address.port : port };
@@ -277,7 +278,7 @@ export class Gateway {
     if (old === null || isShared === (this.#sharedListener !== null)) return;
     const server = this.#createHttpsServer();
     const listener = isShared ? this.#createWebListener(true) : server;
-    await listening(listener.listen({ ...this.#address, reusePort: true }));
+    await listening(listenOn(listener, { ...this.#address, reusePort: true }));
     if (this.#server === null) return void listener.close();
     this.#server = server;
     this.#sharedListener = isShared ? listener : null;
@@ -286,6 +287,7 @@ export class Gateway {
 
   #createWebListener(isTls: boolean): PlainServer {
     return createPlainServer(tcpOptions, (socket) => {
+      if (socket.destroyed) return;
       this.#track(socket);
       if (!this.#published.acceptWeb(socket)) this.#takeOver(socket, isTls);
     });
@@ -304,7 +306,7 @@ export class Gateway {
    */
   async listenPlain(host: string, port: number): Promise<void> {
     const server = this.#createWebListener(false);
-    server.listen({ host, port, reusePort: true });
+    listenOn(server, { host, port, reusePort: true });
     await listening(server);
     this.#plainServer = server;
   }

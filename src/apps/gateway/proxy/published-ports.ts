@@ -8,6 +8,7 @@ import { once } from 'node:events';
 import { createServer, Server, type Socket } from 'node:net';
 import type { Protocol } from '../../../domain/runtimes/network-mode.ts';
 import { canonicalAddress, isLoopback } from '../../../lib/ip-address.ts';
+import { listenOn, servesAddress } from '../../../lib/net/listen-address.ts';
 import { tcpOptions } from '../../../lib/net/listeners.ts';
 import { splice } from '../../../lib/net/splice.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
@@ -135,7 +136,8 @@ export class PublishedPorts {
     const host = this.#host === null ? undefined : listenAddressOf(published, this.#host);
     if (host === undefined) return;
     const isCovered =
-      ['::', host].includes(this.#host ?? '') || (this.#host === '0.0.0.0' && !host.includes(':'));
+      ['::', host].includes(this.#host ?? '') ||
+      (this.#host === '0.0.0.0' && servesAddress(this.#host, host));
     // The gateway's own listener passes these connections to `acceptWeb`.
     if (isWebPort(published) && isCovered && this.#deps.isGatewayPort(port))
       return void this.#failed.delete(publishedPortKey(published));
@@ -213,16 +215,19 @@ export class PublishedPorts {
   }
 
   #listenTcp(host: string, port: number, key: string): Server {
-    return createServer({ ...tcpOptions, allowHalfOpen: true, pauseOnConnect: true }, (socket) => {
-      this.#deps.trackConnection(socket);
-      if (isWebPort({ port })) void this.#dispatchByHost(socket, key);
-      else if (this.#deps.isDirectPort(port)) {
-        socket.allowHalfOpen = false;
-        this.#deps.handOverToGateway(socket, false);
-      } else this.#forward(socket, key, this.#browserGuard(port, socket));
-    })
-      .on('error', () => undefined)
-      .listen({ host, port, reusePort: true });
+    const server = createServer(
+      { ...tcpOptions, allowHalfOpen: true, pauseOnConnect: true },
+      (socket) => {
+        if (socket.destroyed) return;
+        this.#deps.trackConnection(socket);
+        if (isWebPort({ port })) void this.#dispatchByHost(socket, key);
+        else if (this.#deps.isDirectPort(port)) {
+          socket.allowHalfOpen = false;
+          this.#deps.handOverToGateway(socket, false);
+        } else this.#forward(socket, key, this.#browserGuard(port, socket));
+      },
+    ).on('error', () => undefined);
+    return listenOn(server, { host, port, reusePort: true });
   }
 
   /**

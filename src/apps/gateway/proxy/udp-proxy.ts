@@ -5,10 +5,12 @@
  * nothing but that replica's replies. All sessions with a remote replica share one tunnel, so a new
  * client costs no TLS handshake.
  */
+
 import { createSocket, type Socket as UdpSocket } from 'node:dgram';
 import type { Socket } from 'node:net';
 import { sendTo } from '../../../execution/network/datagram-sockets.ts';
 import { addressGroup } from '../../../lib/fair-share.ts';
+import { servesAddress, socketAddressOf } from '../../../lib/net/listen-address.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Flow, FlowHandlers, Loopback } from '../../../lib/ports/network.ts';
 import { gatewayLimits } from '../limits.ts';
@@ -80,13 +82,15 @@ export class UdpProxy {
     return socket.once('listening', bindSecond).once('close', () => close());
   }
 
-  #bind(address: string, port: number, routeKey: string): UdpSocket {
+  #bind(host: string, port: number, routeKey: string): UdpSocket {
+    const address = socketAddressOf(host);
     const socket = createSocket({ type: address.includes(':') ? 'udp6' : 'udp4', reusePort: true });
     const prefix = this.#nextNumber();
     const choose = () => this.#deps.replicas.choose(routeKey, []);
     return socket
       .on('error', () => undefined)
       .on('message', (bytes, client) => {
+        if (!servesAddress(host, client.address)) return;
         const key = `${prefix} ${client.address} ${client.port}`;
         const source = addressGroup(client.address);
         this.#forward(

@@ -5,10 +5,12 @@
  * nothing. The machine replies with a token from its join request and the address that it saw, so the test
  * also fails if NAT rewrites the controller's address.
  */
+
 import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
 import { toMusterError } from '../../../lib/errors.ts';
 import { canonicalAddress } from '../../../lib/ip-address.ts';
+import { listenOn } from '../../../lib/net/listen-address.ts';
 import { ConnectionLimit } from '../../../lib/net/listeners.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { DialBackListener, Endpoint } from '../../../lib/ports/network.ts';
@@ -27,7 +29,7 @@ export async function listenForDialBack(at: Endpoint, token: string): Promise<Di
       socket.destroy(),
     );
   });
-  server.listen(at.port, at.host);
+  listenOn(server, at);
   await once(server, 'listening').catch((error: unknown) => {
     throw toMusterError(error);
   });

@@ -101,7 +101,8 @@ const table = [
     flag: '--bind',
     kind: 'address',
     default: '0.0.0.0',
-    description: 'IP address that the servers of this node listen on',
+    description:
+      'IP address that the servers of this node listen on; the default includes private IPv6 addresses, and :: also global ones',
   },
   {
     key: 'advertise',

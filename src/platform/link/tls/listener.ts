@@ -2,6 +2,7 @@
  * The TLS listener for control links, with limits on handshakes, connections and processing time
  * per node.
  */
+
 import type { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import type { Server, TLSSocket } from 'node:tls';
@@ -9,6 +10,7 @@ import { type PeerIdentity, readPeerCertificate } from '../../../domain/cluster/
 import type { TlsCredentials } from '../../../domain/cluster/credentials.ts';
 import { toMusterError } from '../../../lib/errors.ts';
 import { FairShare } from '../../../lib/fair-share.ts';
+import { listenOn } from '../../../lib/net/listen-address.ts';
 import { createTlsServer, tlsServerOptions } from '../../../lib/net/listeners.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { LineConnection, LineHandlers, LineListener } from '../../../lib/ports/network.ts';
@@ -79,7 +81,7 @@ export class TlsListener implements LineListener {
     });
     // The event is typed as Socket, but a TLS server's sockets are TLSSockets from the start.
     server.on('connection', (socket) => this.#onConnection(socket as TLSSocket));
-    server.listen(port, host);
+    listenOn(server, { host, port });
     try {
       await once(server, 'listening');
     } catch (error) {

@@ -14,6 +14,7 @@ import { clusterLimits } from '../../../../domain/cluster/limits.ts';
 import type { MachineProfile, SystemMetrics } from '../../../../domain/nodes/inventory.ts';
 import { isPrivateDomain } from '../../../../lib/domain-name.ts';
 import { KernelFiles } from '../../../../lib/linux/kernel-files.ts';
+import { servesAddress } from '../../../../lib/net/listen-address.ts';
 import type { Clock } from '../../../../lib/ports/clock.ts';
 import type { LocalAddresses } from '../../../../lib/ports/network.ts';
 import { type Config, textOf } from '../../../../platform/config/model/config.ts';
@@ -125,8 +126,12 @@ export function localAddressesOf(config: Config): LocalAddresses {
   // The virtual IP moves between nodes, so it identifies none of them.
   const own = () =>
     externalAddresses().filter(({ address }) => address !== config['gateway.virtual_ip'].text);
-  const interfaces = () =>
-    own().filter(({ address }) => bind !== '0.0.0.0' || !address.includes(':'));
+  const interfaces = () => {
+    const served = own().filter(({ address }) => servesAddress(bind, address));
+    const ipv4 = served.filter(({ address }) => !address.includes(':'));
+    // Private IPv6 addresses often rotate, so by default they name only a node that has no other.
+    return bind === '0.0.0.0' && ipv4.length > 0 ? ipv4 : served;
+  };
   const reachable = () => (isWildcard ? bestFirst(interfaces()) : [bind]);
   return {
     reachable,
