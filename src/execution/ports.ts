@@ -5,7 +5,7 @@ import type { ShareIdentity, ShareUser } from '../domain/nodes/share-identity.ts
 import type { Writers } from '../domain/nodes/shares.ts';
 import type { BuildOptions } from '../domain/runtimes/build-options.ts';
 import type { ContainerOptions } from '../domain/runtimes/container-options.ts';
-import { type GatewayHosts } from '../domain/runtimes/gateway-hosts.ts';
+import type { GatewayHosts } from '../domain/runtimes/gateway-hosts.ts';
 import type { ImageCheck } from '../domain/runtimes/image-check.ts';
 import type { IsolationLevel } from '../domain/runtimes/isolation.ts';
 import type { MicrovmMode } from '../domain/runtimes/microvm.ts';

@@ -2,7 +2,7 @@
 
 import type { NodeDirectory } from '../../core/nodes/controller/directory.ts';
 import type { Queue } from '../../core/tasks/controller/queue.ts';
-import { type CopyOfService } from '../../core/tasks/schedules/model.ts';
+import type { CopyOfService } from '../../core/tasks/schedules/model.ts';
 import { isGateway } from '../../domain/nodes/node-record.ts';
 import { derivedSpec } from '../../domain/tasks/admitted-spec.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';

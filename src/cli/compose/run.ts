@@ -9,7 +9,7 @@ import { createSchedule } from '../schedules/actions.ts';
 import { untilSettled } from '../services/deployment.ts';
 import { takesStdin } from '../tasks/follow-task.ts';
 import { runSpec } from '../tasks/run.ts';
-import { type RunOptions } from '../tasks/spec.ts';
+import type { RunOptions } from '../tasks/spec.ts';
 import { commandOf } from '../terminals/actions.ts';
 import { localProject } from './local-source.ts';
 

@@ -14,7 +14,7 @@ import type { DaemonReport } from '../../daemon/model/start-report.ts';
 import type { MigratedStore, StoreMigration } from '../../daemon/model/store-migration.ts';
 import type { LendingChange } from '../../domain/nodes/lending-change.ts';
 import type { Command, Reversible } from '../../lib/command-text.ts';
-import { type ProxySettings } from '../../lib/proxy-variables.ts';
+import type { ProxySettings } from '../../lib/proxy-variables.ts';
 import type { DoctorReport } from '../../observability/doctor/model/diagnose.ts';
 import type { Config } from '../../platform/config/model/config.ts';
 

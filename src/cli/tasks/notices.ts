@@ -4,13 +4,13 @@ import { constants } from 'node:os';
 import { posix } from 'node:path';
 import type { StateEventView } from '../../core/tasks/api/logs.ts';
 import type { TaskView } from '../../core/tasks/api/tasks.ts';
-import { type TaskSpec } from '../../domain/tasks/spec.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import type { TaskState } from '../../domain/tasks/states.ts';
 import { shellWords } from '../../lib/command-text.ts';
 import type { MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import { type Cli, commandName } from '../cli.ts';
-import { type Environment } from '../environment.ts';
+import type { Environment } from '../environment.ts';
 
 /** Prints a status message to stderr, but only if it is a terminal. */
 export function printStatus(cli: Cli, text: string): void {

@@ -9,7 +9,7 @@ import {
 } from '../../execution/ports.ts';
 import { parseDuration } from '../../lib/duration.ts';
 import { toMusterError } from '../../lib/errors.ts';
-import { type ProxySettings } from '../../lib/proxy-variables.ts';
+import type { ProxySettings } from '../../lib/proxy-variables.ts';
 import { isEphemeral, textOf } from '../../platform/config/model/config.ts';
 import type { LinkClient } from '../../platform/link/node.ts';
 import type { ControllerClient } from '../../platform/link/ports.ts';

@@ -1,6 +1,6 @@
 /** The ordered list of modules that run only on workers. See ../README.md. */
 
-import { type ServiceRoutes } from '../../apps/gateway/model/routes.ts';
+import type { ServiceRoutes } from '../../apps/gateway/model/routes.ts';
 import { gatewayModule } from '../../apps/gateway/node-module.ts';
 import { memoryModule } from '../../apps/memory/node-module.ts';
 import { recoveryModule } from '../../apps/recovery/node-module.ts';
@@ -25,7 +25,7 @@ import { httpsAddressesOf } from '../../domain/cluster/controller-set.ts';
 import type { ControllerAddress } from '../../domain/cluster/join-messages.ts';
 import { servesShares } from '../../domain/nodes/served-shares.ts';
 import { driversModule } from '../../execution/node-module.ts';
-import { type ClusterAccess } from '../../execution/ports.ts';
+import type { ClusterAccess } from '../../execution/ports.ts';
 import { watcherModule } from '../../observability/alerts/node-module.ts';
 import { disksModule } from '../../observability/disks/node-module.ts';
 import { nodeLogModule } from '../../observability/logs/node-module.ts';

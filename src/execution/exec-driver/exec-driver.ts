@@ -3,7 +3,7 @@
 import { resolve } from 'node:path';
 import type { Writable } from 'node:stream';
 import type { IsolationLevel } from '../../domain/runtimes/isolation.ts';
-import { type StorageTest } from '../../domain/runtimes/self-test.ts';
+import type { StorageTest } from '../../domain/runtimes/self-test.ts';
 import type { ExecSettings } from '../../domain/tasks/exec-settings.ts';
 import type { Usage } from '../../domain/tasks/outcome.ts';
 import { MusterError, succeeds, toMusterError } from '../../lib/errors.ts';

@@ -5,7 +5,7 @@
 
 import { closeSync, writeSync } from 'node:fs';
 import type { Socket } from 'node:net';
-import { type GatewayHosts } from '../../../domain/runtimes/gateway-hosts.ts';
+import type { GatewayHosts } from '../../../domain/runtimes/gateway-hosts.ts';
 import type { ProjectRoute, RoutedMember } from '../../../domain/runtimes/project-network.ts';
 import {
   type ProjectService,

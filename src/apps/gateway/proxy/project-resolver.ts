@@ -5,7 +5,7 @@
 
 import { once } from 'node:events';
 import { createServer, isIPv4, Socket } from 'node:net';
-import { type GatewayHosts } from '../../../domain/runtimes/gateway-hosts.ts';
+import type { GatewayHosts } from '../../../domain/runtimes/gateway-hosts.ts';
 import type { Protocol } from '../../../domain/runtimes/network-mode.ts';
 import { flowOf, sendTo, udpSocketOf } from '../../../execution/network/datagram-sockets.ts';
 import {

@@ -1,6 +1,6 @@
 /** Builds the bubblewrap options for an attempt's sandbox. */
 
-import { type WritableDirectories } from '../../images/model/image-paths.ts';
+import type { WritableDirectories } from '../../images/model/image-paths.ts';
 import type { BindMount } from '../../mounts/bind-mounts.ts';
 import { type SystemView, sandboxUid } from './system-view.ts';
 
