@@ -332,7 +332,12 @@ describe('Slurm’s commands', () => {
       id=$(sbatch --parsable -J down -o down-%N --no-requeue -w desk --wrap 'sleep 600')
       sbatch -Q -J cleanup -d afterok:$id --wrap true`;
     assert.equal(await shell(submit), '');
-    await until('the job runs', async () => (await query()).startsWith('RUNNING'));
+    // sacct already reports RUNNING while the node prepares the job.
+    await controller.untilTask('down', 'runs', ({ state }) => state === 'running');
+    await until(
+      'the output exists',
+      async () => (await shell(`cat ${outside}/lab/down-desk`)) === '',
+    );
     await bed.cutPower(desk);
     await until('the job has failed', async () =>
       (await query()).startsWith('NODE_FAIL|desk\nCANCELLED'),
