@@ -176,7 +176,7 @@ function forCompose(words: readonly string[], isInProject: boolean): readonly st
   return forProject(command);
 }
 
-/** The verbs after `muster docker` that are Muster's own. Others, such as `login`, mean something else here. */
+/** The verbs after `muster docker` that are Muster's own. Others, such as `login`, mean something else. */
 const dockerVerbs =
   /^(attach|cp|events|exec|images|info|inspect|kill|logs|port|ps|pull|restart|rm|start|stats|stop|top|version|volume|wait|image (ls|list|prune)|system (df|events|info|prune)|ls|list)( |$)/;
 

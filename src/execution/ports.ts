@@ -235,7 +235,7 @@ export interface ExportedPath {
   /** Relative to the share, and without symbolic links. */
   readonly subpath: string;
   readonly isFile: boolean;
-  /** Whether the served directory has the setgid bit, or is the home of its only user. Never for a grantee. */
+  /** Whether the served directory is setgid, or is the home of its only user. Never for a grantee. */
   readonly allowsSetgid: boolean;
 }
 

@@ -1,4 +1,4 @@
-/** Handler for the lines of `muster docker` that no other verb handles. A container is a project of one service. */
+/** Handler for `muster docker run`. A container is a Compose project with one service. */
 import { randomBytes } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import { ifVisible } from '../../client/workloads.ts';
@@ -84,7 +84,7 @@ async function run(cli: Cli, line: RunLine): Promise<number> {
   }
 }
 
-/** As in Docker, a file's values are literal, and a name alone passes on the caller's value, if it has one. */
+/** As in Docker, a file's values are literal, and a name alone passes on the caller's value, if any. */
 async function environmentOf(
   cli: Cli,
   { flags }: RunLine,
@@ -98,7 +98,7 @@ async function environmentOf(
   return Object.fromEntries(pairs.map(([name = '', value = cli.env[name]]) => [name, value]));
 }
 
-/** The name of the project and its service. Rejects with CONFLICT, because a deployment would replace them. */
+/** Names the project and its service. Rejects with CONFLICT, because a deployment would replace them. */
 async function unusedName(cli: Cli, { flags, image }: RunLine): Promise<string> {
   const repository = /([^/:@]+)(?:[:@][^/]*)?$/.exec(image)?.[1] ?? 'container';
   const given =

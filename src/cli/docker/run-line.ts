@@ -1,4 +1,4 @@
-/** Converts the arguments of `docker run` to a Compose file. The Compose translator gives them their meaning. */
+/** Converts the arguments of `docker run` to a Compose file, whose translator gives them their meaning. */
 import { resolve } from 'node:path';
 import { shellWords } from '../../lib/command-text.ts';
 import { MusterError } from '../../lib/errors.ts';

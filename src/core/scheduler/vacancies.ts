@@ -2,8 +2,8 @@
  * Passes the resources of a replica on to its replacement. A *vacancy* is the room that a replica has left on
  * a node while its service still needs it: during a restart, an update, a backoff, or a stop for a backup.
  *
- * While a service changes its reservation, a running replica also has a *margin*: the room that its successor, or
- * a rollback, needs beyond its own. A margin holds back only jobs.
+ * While a service changes its reservation, a running replica also has a *margin*: the room that its
+ * successor, or a rollback, needs beyond its own. A margin holds back only jobs.
  *
  * Invariant: no other task is placed on the resources of a vacancy. The exception is a replica that has a
  * vacancy of its own on that node, so that two services never wait for each other.

@@ -1,5 +1,5 @@
 /** Looks up the identity of work in a share, and applies it to subprocesses and to ID-mapped mounts. */
-import { type BigIntStats, fstatSync, statSync } from 'node:fs';
+import { type BigIntStats, fstatSync } from 'node:fs';
 import { dirname, relative } from 'node:path';
 import {
   grantedShareOf,
@@ -47,15 +47,18 @@ export async function identityIn(
 }
 
 /** See `PathFacts.inode`. */
-export const inodeAt = (path: string): string => inodeText(statSync(path, { bigint: true }));
+export function inodeAt(path: string): string {
+  using opened = openWithoutLinks(path);
+  return inodeText(fstatSync(opened.fd, { bigint: true }));
+}
 
 /** Includes the time of creation, because file systems reuse inode numbers. */
 const inodeText = ({ ino, birthtimeNs }: BigIntStats) => `${ino}-${birthtimeNs}`;
 
 /** Whether an account other than root and the owner can rename the directory or one above it. */
 function othersCanReplace(directory: string, ownerUid: number): boolean {
-  if (directory === '/') return false;
-  const { uid, mode } = statSync(dirname(directory));
+  if (dirname(directory) === '/') return false;
+  const { uid, mode } = statOf(dirname(directory));
   const isOpen = (mode & 0o022) !== 0 && (mode & stickyBit) === 0;
   return isOpen || ![0, ownerUid].includes(uid) || othersCanReplace(dirname(directory), ownerUid);
 }

@@ -1,4 +1,4 @@
-/** Tests `muster docker` and `muster pull`, with the steps of typical installation and upgrade instructions. */
+/** Tests `muster docker` and `muster pull`, with the steps of installation and upgrade instructions. */
 import assert from 'node:assert/strict';
 import { mkdir, readFile, symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';

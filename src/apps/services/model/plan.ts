@@ -284,7 +284,7 @@ function planReplicas(state: PlannerInput, steps: ReplicaSteps): ServicePlan {
   };
 }
 
-/** Of the replicas to stop, those that still serve and whose successor could not start, with what it lacks. */
+/** Of the replicas to stop, those that serve and whose successor could not start, with what it lacks. */
 function irreplaceable(state: PlannerInput, stop: readonly string[], nodeId: string | null) {
   const { service, replicas, nodes } = state;
   const kept = new Map<string, keyof typeof shortageReasons>();

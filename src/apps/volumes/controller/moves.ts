@@ -8,7 +8,6 @@ import { isDeepStrictEqual } from 'node:util';
 import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
 import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
 import { ownedBy, ownedByCluster } from '../../../lib/principals.ts';
-import { pause } from '../../../lib/system/clock.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import type { Step } from '../../../platform/store/controller/collection.ts';
 import { specUsers } from '../../services/controller/spec-references.ts';
@@ -179,7 +178,7 @@ export class Moves {
     const room = () => roomOn(toId, this.#applicationOf(anchor), queue.dispatcher);
     if (room() === 'later') begin(`waiting for jobs on ${node} to end`);
     while (room() === 'later') {
-      await pause(clock, roomCheckMs, signal);
+      await new Promise<void>((resolve) => clock.after(roomCheckMs, resolve));
       signal.throwIfAborted();
     }
     if (room() === 'never')

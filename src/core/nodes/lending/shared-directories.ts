@@ -86,7 +86,7 @@ export class HostDirectories implements SharedDirectories {
       needs_bindfs: isOrdinary && (await needsBindfs(found.real)),
       ...(found.type === 'directory' && {
         serving: servingFacts(real),
-        inode: inodeAt(real),
+        ...(isOrdinary && process.getuid?.() === 0 && { inode: inodeAt(real) }),
         needs_owner: process.getuid?.() === 0 && isWritableOnlyByRoot(await stat(real)),
       }),
     };
