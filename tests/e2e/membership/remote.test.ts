@@ -58,7 +58,8 @@ describe('machines outside the LAN', { skip }, () => {
   let vpn: MusterNode;
 
   const invite = async (lent = false) =>
-    (await (await hub.client()).request('POST /join/codes', { lent })).code;
+    (await (await hub.client()).request('POST /join/codes', lent ? { lent, name: 'vpn' } : {}))
+      .code;
   const viewOf = async ({ name }: MusterNode) =>
     (await hub.nodes()).find((node) => node.name === name);
   const gossipKeyOf = ({ home }: MusterNode): string =>
