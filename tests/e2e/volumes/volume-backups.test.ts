@@ -473,7 +473,7 @@ while not time.sleep(0.1): page[0] = ord(max(name for name in ['0', *os.listdir(
     await until('the command runs', async () =>
       (await node.expect('why', 'db')).includes('running the pre-backup command'),
     );
-    await node.expect('down');
+    await node.kill();
     await node.up();
     const { exitCode, stderr } = await backup;
     assert.equal(exitCode, 1, stderr);
