@@ -198,6 +198,8 @@ test('restores a project after showing the plan', async () => {
   await button('Restore').click();
   await dialog.waitFor({ state: 'detached' });
   await muster.muster('wait', 'shop');
+  const [aside = ''] = /shop_data-aside-\w+/.exec(await muster.muster('volumes', 'list')) ?? [];
+  await muster.muster('volumes', 'remove', aside, '--yes');
 });
 
 test('stops, starts, restarts and removes a project with its volumes', async () => {
