@@ -25,6 +25,8 @@ export interface NodeObservation {
   closedMs: number;
   /** Whether the last link closed within three heartbeats of its last message. */
   wasActiveAtClose: boolean;
+  /** Time at which a heartbeat last ended a silence on that link. */
+  resumedMs: number;
   /** Whether, at any time since the last drain, the controller's own network was not in doubt. */
   wasNetworkTrusted: boolean;
   /**
@@ -78,6 +80,7 @@ export class Mirror {
     this.observations.set(nodeId, {
       id: nodeId,
       wasActiveAtClose: false,
+      resumedMs: Number.NEGATIVE_INFINITY,
       wasNetworkTrusted: false,
       session: null,
       draining,
@@ -116,9 +119,13 @@ export class Mirror {
   }
 
   /** Returns the time until which the controller must blame its own network for a node's silence. */
-  #doubtEndsMs({ id, wasActiveAtClose, lastSeenMs, wasSeen }: NodeObservation): number {
+  #doubtEndsMs(sight: NodeObservation): number {
+    const { id, wasActiveAtClose, closedMs, resumedMs, lastSeenMs, wasSeen } = sight;
     const { heartbeatMs, isolationMs, reconnectMs } = this.#timing;
-    if (id === this.#ownNodeId || wasActiveAtClose) return 0;
+    if (id === this.#ownNodeId) return 0;
+    // A link that closes just after a silence may have delivered only old heartbeats.
+    if (wasActiveAtClose)
+      return closedMs - resumedMs < 1.2 * heartbeatMs ? resumedMs + reconnectMs : 0;
     const hasWitness = this.#contactMs > lastSeenMs + (wasSeen ? 1.2 * heartbeatMs : 0);
     if (!hasWitness) return lastSeenMs + isolationMs;
     if (this.#recoveredMs <= lastSeenMs) return this.#contactMs;
@@ -194,10 +201,12 @@ export class Mirror {
     }
     if (input.type === 'register' && !sight.removed) {
       Object.assign(sight, { session: input.session, stopping: false, wasActiveAtClose: false });
+      sight.resumedMs = Number.NEGATIVE_INFINITY;
       this.#seen(sight, nowMs);
     }
     if (input.type !== 'message' || input.session !== sight.session) return;
     if (input.message.message_type !== 'heartbeat') return;
+    if (nowMs - sight.lastSeenMs > this.#timing.silentMs) sight.resumedMs = nowMs;
     this.#seen(sight, nowMs);
     if (input.message.data.status === 'stopping') sight.stopping = true;
   }
