@@ -165,7 +165,7 @@ const system: UnitOptions = {
 };
 
 const systemText = `# Written by \`muster daemon install\`, which also replaces it.
-# Override with \`systemctl edit\`. Configure the node in MUSTER_HOME/muster.toml.
+# Override with \`systemctl edit\`. Configure the node in MUSTER_HOME/muster.toml and proxy.env.
 [Unit]
 Description=Muster node
 Wants=network-online.target
