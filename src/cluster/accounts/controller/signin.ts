@@ -94,7 +94,7 @@ export class SigninOperations {
     const action = 'login.create';
     const user = await this.#authenticate(caller, { name: login.user, password }, action);
     return await logins.issue(
-      { ...login, maker: this.#passwordMakerOf(user) },
+      { ...login, user, maker: this.#passwordMakerOf(user) },
       audit.auditedCommit(caller, { action, subject: user }, `user:${user}`),
     );
   }

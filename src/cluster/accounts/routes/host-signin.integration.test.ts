@@ -128,6 +128,15 @@ test('a linked user signs in with the Unix password, and keeps the role', async 
   assert.equal((await signIn('the host password')).status, 401);
 });
 
+test('a login with the name of a Unix account belongs to its linked user', async () => {
+  const password = 'a password of the cluster';
+  await local.call('POST', '/api/v1/users', { json: { name: 'lena', role: 'viewer', password } });
+  await local.call('POST', '/api/v1/users/lena/unix-account', { json: { unix_account: 'daemon' } });
+  const json = { user: 'daemon', password: 'the host password' };
+  const login = await client.call('POST', '/api/v1/login', { json });
+  assert.match(login.text, /"user":"lena"/);
+});
+
 test('failed sign-ins of host accounts are throttled too', async () => {
   for (let i = 0; i < 6; i++) await signIn('a wrong password');
   const throttled = await signIn('the host password');
