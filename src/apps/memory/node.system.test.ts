@@ -195,12 +195,14 @@ test('the memory process resumes after SIGSTOP, even during a daemon restart', a
   client.close();
 });
 
-test('revoking access closes open connections', async (context) => {
+test('revoking access closes open connections, and ends tickets', async (context) => {
   const home = await testHome(context);
   const memory = await home.daemon();
   const retained = await home.client(memory);
   const revoked = await home.client(memory, 'good');
+  const ticket = memory.ticketFor('key:good');
   home.removed.add('key:good');
+  await assert.rejects(home.client(memory, ticket), { code: 'PERMISSION_DENIED' });
   const isClosed = () =>
     revoked.request(commands.PING).then(
       () => false,

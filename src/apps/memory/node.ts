@@ -19,6 +19,7 @@ import {
   type MemoryUsage,
   type RegionRole,
   type ReservedPort,
+  revalidationOf,
   type ToMemory,
   ticketKeySeparator,
   ticketPrefix,
@@ -411,16 +412,21 @@ export class NodeMemory {
   }
 
   async #responseFor(question: MemoryClusterRequest): Promise<string | number> {
-    if (question.kind === 'key' && question.key.startsWith(ticketPrefix)) {
-      const ticket = this.#tickets.get(question.key);
-      const isValid = ticket !== undefined && this.#deps.clock.now() < ticket.untilMs;
-      return isValid ? ticket.name : memoryErrors.DENIED;
-    }
+    if (question.kind === 'key' && question.key.startsWith(ticketPrefix))
+      return await this.#redeem(question.key);
     try {
       return await this.#deps.requestCluster(question);
     } catch (error) {
       return codes[toMusterError(error).code] ?? memoryErrors.TIMEOUT;
     }
+  }
+
+  /** Like an open connection, a ticket ends with its holder's access, but outlasts a lost controller. */
+  async #redeem(key: string): Promise<string | number> {
+    const ticket = this.#tickets.get(key);
+    if (!ticket || this.#deps.clock.now() >= ticket.untilMs) return memoryErrors.DENIED;
+    const access = await this.#responseFor(revalidationOf(ticket.name, key));
+    return access === memoryErrors.DENIED ? access : ticket.name;
   }
 }
 

@@ -24,6 +24,12 @@ export const ticketPrefix = 'ticket:';
 /** Precedes the id of the API key for which a ticket was issued, if there is one. */
 export const ticketKeySeparator = '/';
 
+/** Asks whether the holder of a ticket or certificate still has access. Its name is the first line. */
+export function revalidationOf(holder: string, ticket: string): MemoryClusterRequest {
+  const [name = ''] = holder.split('\n');
+  return { kind: 'still', name, keyId: ticket.split(ticketKeySeparator)[1] };
+}
+
 /** The address that a node's memory server listens on. */
 export interface MemoryListenAddress {
   readonly host: string;

@@ -8,7 +8,7 @@ import { MemorySession } from '../../apps/memory/model/session.ts';
 import type { MemoryClusterClient } from '../../apps/memory/model/session-state.ts';
 import {
   type MemoryClusterRequest,
-  ticketKeySeparator,
+  revalidationOf,
   ticketPrefix,
 } from '../../apps/memory/ports.ts';
 import { listenHostsOf } from '../../apps/memory/reserved-port.ts';
@@ -305,13 +305,10 @@ export class MemoryServer {
       const onResult = (result: string | number) => {
         // The socket may have closed in the meantime.
         if (typeof result === 'string' && socket.data !== null) {
-          const [name = ''] = result.split('\n');
           // Revalidate with the API key if there is one, rather than the name. The key also lets
           // a restarted controller record again that this client has access to this node.
           const question: MemoryClusterRequest =
-            apiKey === null
-              ? { kind: 'still', name, keyId: key.split(ticketKeySeparator)[1] }
-              : { kind: 'key', key: apiKey };
+            apiKey === null ? revalidationOf(result, key) : { kind: 'key', key: apiKey };
           this.#callers.set(socket, JSON.stringify(question));
           this.#unauthenticated.delete(socket);
           this.#handshakes.succeeded(socket);
