@@ -210,7 +210,7 @@ export function composeVariables(argv: readonly string[]): Readonly<Record<strin
 
 /** Makes the commands for the node in a suggestion keep their meaning in a project's directory. */
 export function withSystemCommands(text: string): string {
-  return text.replace(/\bmuster (?=(up|down)\b)/g, 'muster system ');
+  return text.replace(/(?<!=)\bmuster (?=(up|down)\b)/g, 'muster system ');
 }
 
 /**

@@ -52,7 +52,7 @@ function deployment(args: readonly string[]): readonly string[] {
     });
   return [
     ...['deploy', name, '--image', image, '--cpus', cpus, '--memory', `${megabytes}m`],
-    ...[...new Set(ports)].flatMap((flag) => flag.split(' ')),
+    ...[...new Set(ports)].flatMap((flag) => flag.split(/ (.*)/s, 2)),
     ...valuesOf(args, '--env').flatMap((variable) => ['--env', variable]),
   ];
 }
