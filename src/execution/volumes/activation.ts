@@ -95,12 +95,13 @@ const writingEntry = ({ aside }: PathTarget) => `writing-${aside}`;
 /** Runs `work` with the options that mount the path at `top`. */
 export async function withMounted(
   target: PathTarget,
-  top: '/source' | '/target',
+  top: string,
   { volumes, place }: Context,
   work: (mounts: readonly string[]) => Promise<void>,
+  isReadOnly = top === '/source',
 ): Promise<void> {
   const { source } = target;
-  const [own, isReadOnly] = [`${place}-${randomUUID().slice(0, 8)}`, top === '/source'];
+  const own = `${place}-${randomUUID().slice(0, 8)}`;
   using opened = await openSharedPath(source, { ...target, writable: !isReadOnly });
   try {
     let path = source;

@@ -29,7 +29,7 @@ import {
 } from './model/jobs.ts';
 import { literalPattern } from './model/patterns.ts';
 import { entriesOf } from './renames.ts';
-import { fetchParts, restore } from './restoration.ts';
+import { fetchDirectly, fetchParts, type PartWriter, restore } from './restoration.ts';
 import { stageForReading } from './stage-path.ts';
 import { measureTree } from './tree-search.ts';
 import { advanceMark, markOf } from './version-marks.ts';
@@ -84,17 +84,20 @@ export class VolumeCopies {
     return new Workspaces(this.#deps, all.openDirectory(join(copiesDirectory, id)), place);
   }
 
-  /** See `fetchParts`. */
+  /** See `fetchParts` and `fetchDirectly`. */
   async fill(
-    { into, parts }: Job<'fetch'>,
+    { into, parts, target }: Job<'fetch'>,
     place: string,
     signal: AbortSignal,
-    write: (path: string, signal: AbortSignal) => Promise<void>,
+    write: PartWriter,
   ): Promise<void> {
-    using _ = await this.#deps.volumes.lock([join(copiesDirectory, into)]);
+    const { volumes } = this.#deps;
+    using _ = await volumes.lock([join(copiesDirectory, into)]);
     signal.throwIfAborted();
     using workspaces = await this.#open(into, place);
-    await fetchParts(workspaces, parts, signal, write);
+    if (target)
+      await fetchDirectly(target, { volumes, workspaces, place, streams: { signal } }, write);
+    else await fetchParts(workspaces, parts, signal, write);
   }
 
   /**

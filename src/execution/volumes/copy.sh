@@ -174,6 +174,17 @@ overwrite | try)
     esac || { echo "$name: Permission denied" >&2 && exit 1; }
   done </tmp/changes
   ;;
+# Fails unless the job can delete the files of /target, and create them with the same owners. A file server
+# may treat root as an ordinary user.
+try-clear)
+  probe=$(mktemp -d "/target/${WORKSPACES%?}XXXXXX")
+  trap 'rmdir "$probe"' EXIT
+  own=$(stat -c %u "$probe")
+  chown $((own == 1 ? 2 : 1)) "$probe" 2>/tmp/errors && exit 0
+  other=$(find /target -regextype posix-extended -mindepth 1 -regex "/target$omitted" -prune -o \
+    \( ! -uid "$own" -o -type d ! -perm -700 \) -printf %P -quit)
+  [ -z "$other" ] || { echo "the node may not replace $other; move it away first" >&2 && exit 1; }
+  ;;
 # Sends /data over stdin and stdout. With a time, it lists the files changed since then, and sends their
 # changed blocks. Without one, it sends all other differences.
 send)

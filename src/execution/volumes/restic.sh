@@ -112,7 +112,7 @@ backup)
   exec restic $options --quiet=false backup "$@" >&5
   ;;
 # Restores below /restore. restic writes sparse files from version 0.15 on, and reports progress from 0.16 on.
-fetch)
+fetch | fetch-directly)
   help=$(restic restore --help)
   case $help in *--sparse*) set -- --sparse "$@" ;; esac
   restic $options --no-lock restore --target /restore "$@" &
@@ -120,7 +120,8 @@ fetch)
   while grep wchar /proc/$pid/io >&5; do sleep 1 5>&-; done >/dev/null 2>&1 4>&- &
   status=0
   wait $pid || status=$?
-  [ "$1" != --sparse ] || exit $status
+  # The target of a direct restore also has files that are not from the snapshot.
+  [ "$1" != --sparse ] && [ $step = fetch ] || exit $status
   # Skip executables, because punching a hole removes file capabilities.
   find /restore -type f -size +256k ! -perm -100 -exec sh -c '
     for file; do touch -r "$file" /tmp/time && fallocate -d "$file"; touch -r /tmp/time "$file"; done

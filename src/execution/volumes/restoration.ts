@@ -5,8 +5,8 @@
  * - `clear` deletes the present files of the parts that are restored in place. They are fetched after it.
  * - `apply` sets the present files aside, moves the new ones in, and returns the files that are kept.
  *
- * Invariants: only `clear` and `apply` change a target. Both can be repeated after a crash, because a step is
- * marked as done only once it is on disk. Only `clear` deletes files that are not set aside.
+ * Invariants: no target changes before `clear`. All later steps can be repeated after a crash, because a step
+ * is marked as done only once it is on disk. Only `clear` deletes files that are not set aside.
  */
 import { randomUUID } from 'node:crypto';
 import { join } from 'node:path';
@@ -24,8 +24,14 @@ import {
   writePath,
 } from './activation.ts';
 import { copyStep } from './copy-directory.ts';
+import {
+  assertClearable,
+  clearDirectory,
+  flushAllDisks,
+  withDirectAccess,
+} from './direct-restore.ts';
 import { runSandboxed } from './job-sandbox.ts';
-import type { PathTarget, VolumeJob, VolumeTarget } from './model/jobs.ts';
+import { type PathTarget, snapshotPaths, type VolumeJob, type VolumeTarget } from './model/jobs.ts';
 import { workspacePrefix } from './model/patterns.ts';
 import { entriesOf, isBlocked, moveEntry, rawPath } from './renames.ts';
 import { deleteOthers, forEachMatch } from './tree-search.ts';
@@ -50,12 +56,32 @@ async function once(workspaces: Workspaces, step: string, work?: () => Promise<v
   await workspaces.home.entries.syncEntries();
 }
 
+/** Writes parts below `fetchDirectory`, in a sandbox with these mounts. */
+export type PartWriter = (mounts: readonly string[], signal: AbortSignal) => Promise<void>;
+const fetchDirectory = `/restore${snapshotPaths.directory}`;
+
+/** Lets `write` put a part into its target, unless it has already done so. */
+export async function fetchDirectly(
+  target: PathTarget,
+  context: Context,
+  write: PartWriter,
+): Promise<void> {
+  const { workspaces, streams } = context;
+  await once(workspaces, `fetching ${target.part}`, async () => {
+    const parent = ['--bind', await workspaces.home.emptied('incoming'), fetchDirectory];
+    await withDirectAccess(target, join(fetchDirectory, target.part), context, (mounts) =>
+      write([...parent, ...mounts], streams.signal),
+    );
+    await flushAllDisks(context);
+  });
+}
+
 /** Keeps the parts that `write` puts into a directory of their workspace, unless they are already there. */
 export async function fetchParts(
   workspaces: Workspaces,
   parts: readonly string[],
   signal: AbortSignal,
-  write: (path: string, signal: AbortSignal) => Promise<void>,
+  write: PartWriter,
 ): Promise<void> {
   await once(workspaces, `fetching ${parts[0] ?? ''}`, async () => {
     const workspace = await workspaces.of(parts[0] ?? '');
@@ -64,7 +90,9 @@ export async function fetchParts(
     using fetched = entries.openDirectory(fetchedDirectory);
     for (const part of parts) await fetched.removeTreeSafely(part);
     const path = await workspace.emptied('incoming');
-    await workspace.whileSpaceLasts('incoming', signal, (stop) => write(path, stop));
+    await workspace.whileSpaceLasts('incoming', signal, (stop) =>
+      write(['--bind', path, fetchDirectory], stop),
+    );
     using incoming = entries.openDirectory('incoming');
     for (const part of entriesOf(incoming, parts)) await moveEntry(incoming, fetched, part);
     await entries.syncFileSystem();
@@ -88,6 +116,29 @@ export async function restore(
 async function hasFiles(volume: string, { volumes }: Context): Promise<boolean> {
   using elsewhere = await volumes.findElsewhere(volume);
   return elsewhere !== undefined || volumes.exists(volume);
+}
+
+/** Gives the new files the owners and modes that `writePath` would. False if a share needs a copy. */
+async function setOwners(
+  { identity, project, keeps_owners: keepsOwners }: PathTarget,
+  parent: Directory,
+  entry: string,
+): Promise<boolean> {
+  const owner = process.getuid?.() === 0 ? identity : undefined;
+  const isKept = (id: number) =>
+    (project !== undefined || keepsOwners) && (id < attemptUids.first || id > attemptUids.last);
+  const isComplete = await parent.changeTree(entry, (stats) => {
+    if (project && isKept(stats.uid) && isKept(stats.gid)) return {};
+    // Setting any owner also removes the capabilities of a file.
+    return {
+      ...(owner && {
+        uid: isKept(stats.uid) ? stats.uid : owner.uid,
+        gid: isKept(stats.gid) ? stats.gid : owner.gid,
+      }),
+      ...(stats.isFile() && { mode: stats.mode & 0o1777 }),
+    };
+  });
+  return isComplete || project !== undefined;
 }
 
 class PartRestore {
@@ -114,7 +165,7 @@ class PartRestore {
   async check(): Promise<void> {
     const target = this.#target;
     if (!target.in_place) await this.#incoming();
-    if ('name' in target) return;
+    if ('name' in target || target.is_direct) return;
     // The files of an undo must stay as they are until the commit.
     const isFetched = !target.in_place && !target.from;
     if ((await this.#canRename(target)) && (!isFetched || (await this.#setOwners(target))))
@@ -128,6 +179,7 @@ class PartRestore {
   async prepare(): Promise<void> {
     const [target, context] = [this.#target, this.#context];
     if ('name' in target) context.volumes.assertIdle(target.name);
+    else if (target.is_direct) await assertClearable(target, context);
     else if (this.#isDone('choosing renames')) assertReplaceable(target, context);
     else {
       const incoming = await this.#incoming();
@@ -148,13 +200,21 @@ class PartRestore {
   }
 
   async clear(): Promise<void> {
-    if (this.#target.in_place !== 'delete') return;
+    const target = this.#target;
+    if ('source' in target && target.is_direct)
+      return await this.#once('deleting', () => clearDirectory(target, this.#context));
+    if (target.in_place !== 'delete') return;
     await this.#setAside();
     await this.#once('deleting', () => this.#deleteUnkept());
   }
 
   async apply(): Promise<void> {
     const [target, context] = [this.#target, this.#context];
+    if ('source' in target && target.is_direct)
+      return await this.#once('setting owners', async () => {
+        using restored = await this.#open();
+        await setOwners(target, restored, '');
+      });
     if ('source' in target && !this.#isDone('choosing renames'))
       return await this.#once('copying', async () => {
         const incoming = await this.#incoming();
@@ -234,24 +294,9 @@ class PartRestore {
     return isRenamed;
   }
 
-  /** Gives the new files the owners and modes that `writePath` would. False if a share needs a copy. */
-  async #setOwners({ identity, project, keeps_owners: keepsOwners }: PathTarget): Promise<boolean> {
+  async #setOwners(target: PathTarget): Promise<boolean> {
     const { parent, entry } = await this.#incoming();
-    const owner = process.getuid?.() === 0 ? identity : undefined;
-    const isKept = (id: number) =>
-      (project !== undefined || keepsOwners) && (id < attemptUids.first || id > attemptUids.last);
-    const isComplete = await parent.entries.changeTree(entry, (stats) => {
-      if (project && isKept(stats.uid) && isKept(stats.gid)) return {};
-      // Setting any owner also removes the capabilities of a file.
-      return {
-        ...(owner && {
-          uid: isKept(stats.uid) ? stats.uid : owner.uid,
-          gid: isKept(stats.gid) ? stats.gid : owner.gid,
-        }),
-        ...(stats.isFile() && { mode: stats.mode & 0o1777 }),
-      };
-    });
-    return isComplete || project !== undefined;
+    return await setOwners(target, parent.entries, entry);
   }
 
   #copyAttributes(mounts: readonly string[]): Promise<void> {

@@ -13,6 +13,7 @@ import { copyOwner } from './job-sandbox.ts';
 interface HostPath {
   readonly source: string;
   readonly identity?: ShareIdentity;
+  readonly project?: string;
 }
 
 /**
@@ -48,17 +49,19 @@ export async function stageForReading(
 /**
  * Stages a path with its own owners. A FUSE file system ignores the capabilities of a job, and mergerfs then
  * shows a private directory as empty. An admin's job therefore uses bindfs, as that admin's containers do.
+ * A file server ignores them too, but a job in a share acts as its owner, whom the server knows.
  */
 export async function stageUnmapped(
   stage: MountStage,
   path: HostPath,
   opened: StagedSource,
 ): Promise<string> {
-  const { source, identity } = path;
+  const { source, identity, project } = path;
   const mounts = readMounts();
   const used = [mountOf(mounts, source), ...mounts.filter((it) => isInside(it.mountPoint, source))];
-  const hasFuse = used.some((it) => /^fuse(\.|$)/.test(it?.type ?? ''));
-  if (!hasFuse || (identity && isConfined(identity))) return stage.add(opened);
+  const has = (types: RegExp) => used.some((it) => types.test(it?.type ?? ''));
+  const needsBindfs = has(/^fuse(\.|$)/) || (project !== undefined && has(/^nfs4?$/));
+  if (!needsBindfs || (identity && isConfined(identity))) return stage.add(opened);
   return await throughBindfs(stage, path, opened, { offset: 0 });
 }
 

@@ -74,8 +74,12 @@ export function forEachMatch(
   return runSandboxed(find(search, expression), { output, signal });
 }
 
-/** Deletes everything but the matches and the directories that lead to them. */
-export function deleteOthers(search: Search, signal: AbortSignal): Promise<void> {
-  const expression = String.raw`-mindepth 1 ! -regex "$matches(/.*)?" \( ! -type d -o -empty \) -delete`;
-  return runSandboxed({ ...find(search, expression), setsOwners: true }, { signal });
+/** Deletes everything at a path but the matches, mount points, and the directories that lead to them. */
+export function deleteOthers(search: Search, signal: AbortSignal, path = ''): Promise<void> {
+  const expression = String.raw`! -path /source ! -regex "$matches(/.*)?" \( ! -type d -o -empty \) -delete`;
+  const tolerated = { status: 1, lines: /(No such file or directory|resource busy)$/i };
+  return runSandboxed(
+    { ...find(search, expression, path), tolerated, setsOwners: true },
+    { signal },
+  );
 }

@@ -15,12 +15,12 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import { MountStage } from '../mounts/mount-stage.ts';
 import { isConfined } from '../mounts/share-identity.ts';
 import { CopyDirectory } from './copy-directory.ts';
-import type { CopiedPath, PartFacts } from './model/jobs.ts';
+import type { CopiedPath, DiskSpace, PartFacts } from './model/jobs.ts';
 import { workspacePrefix } from './model/patterns.ts';
 import { openWorkspace, removeWorkspace } from './private-workspace.ts';
 import type { VolumeDirectories } from './volumes.ts';
 
-type HostPath = Pick<CopiedPath, 'source' | 'identity'>;
+type HostPath = Pick<CopiedPath, 'source' | 'identity' | 'project'>;
 
 /** These store owners and modes, honour the capabilities of a job, and can rename any directory. */
 const localFileSystems = /^(ext[234]|xfs|btrfs|zfs|f2fs|bcachefs|tmpfs)$/;
@@ -74,11 +74,15 @@ function parentFor({ source, identity }: HostPath, mount: string): string {
   return found;
 }
 
+/** Only the containers of such a project could already create any file that a snapshot may contain. */
+export const allowsDirectRestore = ({ project, identity }: HostPath): boolean =>
+  project !== undefined && identity !== undefined && !isConfined(identity);
+
 /** Finds the place of the workspace for a host path, or else for a volume. */
 export async function placeFor(
   volumes: VolumeDirectories,
   path?: HostPath,
-): Promise<Pick<PartFacts, 'workspace' | 'disk' | 'can_snapshot' | 'free_bytes' | 'method'>> {
+): Promise<Pick<PartFacts, 'workspace' | keyof DiskSpace | 'method' | 'direct'>> {
   using home = await Directory.create(volumes.path, 0o711);
   const mounts = readMounts();
   const around = (directory: Directory) => mountOf(mounts, directory.realPath());
@@ -94,14 +98,34 @@ export async function placeFor(
   const isLocal = localFileSystems.test(around(own)?.type ?? '');
   const isAtHome = renameScopeOf(own) === renameScopeOf(home);
   const workspace = isLocal && !isAtHome ? parentFor(path, renameScopeOf(own)) : '';
-  if (!workspace && !isAtHome) return { ...spaceOf(home), workspace, method: 'copy between disks' };
+  const inner = mounts.filter(({ mountPoint }) => mountPoint.startsWith(`${source}/`));
+  const direct =
+    allowsDirectRestore(path) &&
+    directSpaceOf([nearestDirectory(source), ...inner.map((it) => it.mountPoint)], spaceOf);
+  const place = { workspace, ...(direct && { direct }) };
+  if (!workspace && !isAtHome) return { ...spaceOf(home), ...place, method: 'copy between disks' };
   // A rename would override the permissions of a confined identity, and take inner mounts along.
   const canRename =
-    isLocal &&
-    identity !== undefined &&
-    !isConfined(identity) &&
-    !mounts.some(({ mountPoint }) => mountPoint.startsWith(`${source}/`));
-  return { ...spaceOf(own), workspace, method: canRename ? 'rename' : 'copy' };
+    isLocal && identity !== undefined && !isConfined(identity) && inner.length === 0;
+  return { ...spaceOf(own), ...place, method: canRename ? 'rename' : 'copy' };
+}
+
+/** The roomiest of these mounts, if all are writable. A sum would count a ZFS pool once for each dataset. */
+function directSpaceOf(
+  paths: readonly string[],
+  spaceOf: (directory: Directory) => DiskSpace,
+): DiskSpace | undefined {
+  try {
+    const spaces = paths.flatMap((path) => {
+      using directory = openHostDirectory(path);
+      return isWritable(directory) ? spaceOf(directory) : [];
+    });
+    if (spaces.length < paths.length) return undefined;
+    return spaces.reduce((a, b) => (b.free_bytes > a.free_bytes ? b : a));
+  } catch {
+    // An inner mount can be a file, or belong to another user.
+    return undefined;
+  }
 }
 
 /** The key of the mount stage for the workspaces of a job. */

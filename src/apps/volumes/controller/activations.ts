@@ -140,8 +140,13 @@ export class Activations {
     if (isMember && restore?.inPlace) {
       tracker.begin('deleting the present data');
       await this.run(activation, 'clear', stopping);
-      for (const fetch of restore.inPlace.fetches)
-        warnings.push(...(await repositories.fetch(restore.inPlace.place, fetch, id, tracker)));
+      for (const fetch of restore.inPlace.fetches) {
+        const target = activation.targets.find(
+          (it) => it.is_direct && fetch.parts.includes(it.part),
+        );
+        const job = { ...fetch, ...(target && { target }) };
+        warnings.push(...(await repositories.fetch(restore.inPlace.place, job, id, tracker)));
+      }
     }
     tracker.begin('putting the data in place');
     const names = isMember

@@ -320,8 +320,8 @@ export class BackupRuns {
       };
     });
     for (const { name, source, bytes } of parts) {
-      const { method, free_bytes: free } = factsOf(name);
-      if (method !== 'rename' && bytes > free)
+      const { method, direct, free_bytes: free } = factsOf(name);
+      if (method !== 'rename' && !direct && bytes > free)
         warnings.push(
           `muster restore needs room for another copy of ${source} ${method === 'copy' ? 'on its disk' : "in the node's data directory"}; without it, only plain restic can restore that path`,
         );

@@ -43,7 +43,7 @@ import {
   undoLabel,
 } from '../model/restore-plan.ts';
 import { requireLocated, subpathsIn } from '../model/selection.ts';
-import { isRenamed, planSpace } from '../model/space.ts';
+import { diskOf, isRenamed, planSpace, withDirectParts } from '../model/space.ts';
 import type { VolumeBackups } from './backups.ts';
 import type { PlannedDefinition } from './definitions.ts';
 import type { NodeRepositories } from './node-repositories.ts';
@@ -444,7 +444,7 @@ export class RestorePlans {
         mayBeMissing: true,
         measured: measured.flatMap((it) => it.subpaths.map((path) => below(nameOf(it), path))),
         omitted: measured
-          .filter(isRenamed)
+          .filter((it) => isRenamed(it) || it.isDirect)
           .flatMap((it) => keptIn(it).map((path) => below(nameOf(it), path))),
       },
       stopping,
@@ -471,15 +471,21 @@ export class RestorePlans {
       estimated,
       estimated.filter((it) => !isRenamed(it)),
     );
-    const parts = await measure(
+    const staged = await measure(
       sized,
       planSpace(sized).flatMap(({ inPlace }) => inPlace),
+    );
+    const chosen = draft.backup ? withDirectParts(staged) : staged;
+    const parts = await measure(
+      chosen,
+      chosen.filter(({ isDirect }) => isDirect),
     );
     const space = planSpace(parts);
     const disks = space.map(({ parts: own, neededBytes, freeBytes, fits }) => {
       const paths = own.map(({ receiver }) => sourceOf(receiver));
       if (fits) return { paths, needed_bytes: neededBytes, free_bytes: freeBytes };
-      const where = own[0]?.facts.workspace || "the node's data directory";
+      const where =
+        (own[0]?.isDirect ? paths[0] : own[0]?.facts.workspace) || "the node's data directory";
       throw new MusterError(
         'RESOURCE_EXHAUSTED',
         `there is no disk space to restore ${paths.join(', ')}`,
@@ -491,6 +497,7 @@ export class RestorePlans {
       );
     });
     const inPlace = space.flatMap((it) => it.inPlace);
+    assertRepositorySurvives(draft, inPlace);
     return { disks, parts: parts.map((it) => ({ ...it, isInPlace: inPlace.includes(it) })) };
   }
 
@@ -666,9 +673,34 @@ export class RestorePlans {
   }
 }
 
+/** A backup rejects such a repository, but a user can copy one there before a restore. */
+function assertRepositorySurvives(
+  { backup, nodeId }: Draft,
+  inPlace: readonly RestoredPart[],
+): void {
+  const repository = backup?.place.repository;
+  const around = inPlace
+    .flatMap(({ receiver, subpaths }) => subpaths.map((path) => below(sourceOf(receiver), path)))
+    .find(
+      (path) =>
+        repository?.nodeId === nodeId &&
+        path.startsWith('/') &&
+        isInside(repository.location, path),
+    );
+  if (around)
+    throw new MusterError(
+      'CONFLICT',
+      `a restore in place would delete the repository in ${around}`,
+      {
+        suggestion: 'move the repository out of that directory',
+      },
+    );
+}
+
 /** Only the tools of each file system could measure what its snapshots keep. */
-function snapshotNoteOf({ receiver, facts, isInPlace }: RestoredPart): readonly string[] {
-  if (!isInPlace || facts.is_empty || !facts.can_snapshot) return [];
+function snapshotNoteOf(part: RestoredPart): readonly string[] {
+  const { receiver, facts, isInPlace } = part;
+  if (!isInPlace || facts.is_empty || !diskOf(part).can_snapshot) return [];
   return [
     `if the file system has snapshots of ${sourceOf(receiver)}, deleting its files frees no space, and the services stay stopped until you remove those snapshots`,
   ];

@@ -262,6 +262,7 @@ export class Restores {
           ...targetOf(part),
           ...plans.rightsOf(plan, receiver),
           is_file: receiver.isFile,
+          ...(part.isDirect && { is_direct: true }),
           keeps_owners: applications.hasContainerOwners(specs, {
             nodeId,
             source: sourceOf(receiver),

@@ -91,7 +91,7 @@ export const keptIn = ({ saved, skipped }: RestoredPart): string[] => [
 
 export type Fetch = Pick<
   Extract<VolumeJob, { action: 'fetch' }>,
-  'snapshot' | 'parts' | 'filter' | 'patterns'
+  'snapshot' | 'parts' | 'filter' | 'patterns' | 'target'
 > & { readonly bytes: number };
 
 /** The parts of one workspace are fetched together, which keeps the hard links between them. */
@@ -100,7 +100,8 @@ export function fetchesOf(
   manifest: Manifest,
   restored: readonly RestoredPart[],
 ): readonly Fetch[] {
-  return [...Map.groupBy(restored, ({ facts }) => facts.workspace).values()].map((group) => {
+  const groups = Map.groupBy(restored, (it) => (it.isDirect ? it : it.facts.workspace));
+  return [...groups.values()].map((group) => {
     const parts = group.map(({ saved }) => saved.name);
     const patternsOf = (field: 'subpaths' | 'skipped') =>
       group.flatMap((it) => it[field].map((path) => literalPattern(below(it.saved.name, path))));

@@ -9,7 +9,7 @@ import {
   type SelectionWords,
   selectionOf,
 } from './selection.ts';
-import { oversizedParts, planSpace } from './space.ts';
+import { oversizedParts, planSpace, withDirectParts } from './space.ts';
 
 const directories = ['/srv/shop'];
 const application = {
@@ -97,4 +97,14 @@ test('on a full disk, the database gets a stage and is set aside, and only the p
     );
   assert.deepEqual(plan('rename'), [[500], []]);
   assert.deepEqual(plan('copy'), [false, []]);
+
+  const direct = { disk: 'pool', can_snapshot: false, free_bytes: 100 };
+  const onPool = (bytes: number, present = bytes) => ({
+    bytes,
+    facts: { ...factsOf(present, 'ssd'), method: 'copy between disks' as const, direct },
+  });
+  const planned = (...parts: readonly ReturnType<typeof onPool>[]) =>
+    planSpace(withDirectParts(parts)).map(({ fits, inPlace }) => fits && inPlace.length);
+  assert.deepEqual(planned(onPool(500), onPool(50)), [1, 0]);
+  assert.deepEqual(planned(onPool(500, 300)), [false]);
 });

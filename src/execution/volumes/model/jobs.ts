@@ -137,6 +137,8 @@ const PathTarget = Type.Object(
       keeps_owners: Type.Boolean(),
       /** The path is not set aside if it still has this fingerprint. */
       fingerprint: Name,
+      /** With `in_place`, restic writes to the path itself; see direct-restore.ts. */
+      is_direct: Type.Boolean(),
     }),
   },
   closed,
@@ -148,6 +150,17 @@ export const snapshotPaths = { directory: '/data', manifest: '/manifest' } as co
 
 const ByteCount = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
 
+const DiskSpace = Type.Object({
+  /** Identifies a file system. */
+  disk: Text,
+  /** Whether it supports snapshots, which keep the space of deleted files. */
+  can_snapshot: Type.Boolean(),
+  /** What a job may write there. Negative if less than the reserve is free. */
+  free_bytes: Type.Integer(),
+});
+export type DiskSpace = Static<typeof DiskSpace>;
+
+/** A part, and the disk of its workspace. */
 const PartFacts = Type.Object({
   name: Name,
   /** The disk space of the measured files. */
@@ -159,14 +172,11 @@ const PartFacts = Type.Object({
   is_empty: Type.Boolean(),
   /** The directory that would have its workspace. Empty for the node's data directory. */
   workspace: Text,
-  /** Identifies the file system of that workspace. */
-  disk: Text,
-  /** Whether that file system supports snapshots, which keep the space of deleted files. */
-  can_snapshot: Type.Boolean(),
-  /** What a job may write there. Negative if less than the reserve is free. */
-  free_bytes: Type.Integer(),
+  ...DiskSpace.properties,
   /** How a restore would move files from the workspace into the part. */
   method: Type.Enum(['rename', 'copy', 'copy between disks']),
+  /** The part's own disk, if restic may write to the part directly. */
+  direct: Type.Optional(DiskSpace),
 });
 export type PartFacts = Static<typeof PartFacts>;
 export const Survey = listOf(PartFacts);
@@ -303,6 +313,8 @@ export const VolumeJob = Type.Union([
     parts: Names,
     filter: Type.Enum(['include', 'exclude']),
     patterns: listOf(Text),
+    /** Receives the only part, instead of its workspace. */
+    target: Type.Optional(PathTarget),
   }),
   /** Runs a shell command in an attempt. */
   jobOf('exec', { task_id: Name, attempt: Type.Integer({ minimum: 1 }), command: Text }),
@@ -347,28 +359,28 @@ export async function withResolvedPaths(
         return { ...mount, name, is_read_only, source: path, ...(identity && { identity }) };
       }),
     );
-  if ('paths' in job) return { job: { ...job, paths: await resolved(job.paths) } };
-  if ('targets' in job) {
-    const targets = job.targets.map(async ({ identity: _claimed, ...target }) => {
-      const { source, project, user } = target;
-      const writable = !project || !target.is_read_only;
-      const { path, identity } = await find({
-        source,
-        writable,
-        create: true,
-        ...(project && { project }),
-        ...(user && { user }),
-      });
-      return { ...target, source: path, ...(identity && { identity }) };
+  const resolvedTarget = async ({ identity: _claimed, ...target }: PathTarget) => {
+    const { source, project, user } = target;
+    const writable = !project || !target.is_read_only;
+    const { path, identity } = await find({
+      source,
+      writable,
+      create: true,
+      ...(project && { project }),
+      ...(user && { user }),
     });
-    return { job: { ...job, targets: await Promise.all(targets) } };
-  }
+    return { ...target, source: path, ...(identity && { identity }) };
+  };
+  if ('paths' in job) return { job: { ...job, paths: await resolved(job.paths) } };
+  if ('targets' in job)
+    return { job: { ...job, targets: await Promise.all(job.targets.map(resolvedTarget)) } };
   if (!('repository' in job)) return { job };
   const { repository } = job;
-  const own =
-    job.action === 'backup' && job.data
-      ? { ...job, data: { ...job.data, paths: await resolved(job.data.paths) } }
-      : job;
+  let own = job;
+  if (job.action === 'backup' && job.data)
+    own = { ...job, data: { ...job.data, paths: await resolved(job.data.paths) } };
+  if (job.action === 'fetch' && job.target)
+    own = { ...job, target: await resolvedTarget(job.target) };
   if (repository.kind !== 'directory') return { job: own };
   const { path, identity } = await find({
     source: repository.location,
