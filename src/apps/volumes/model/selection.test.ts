@@ -108,3 +108,10 @@ test('on a full disk, the database gets a stage and is set aside, and only the p
   assert.deepEqual(planned(onPool(500), onPool(50)), [1, 0]);
   assert.deepEqual(planned(onPool(500, 300)), [false]);
 });
+
+test('without a project directory, an unknown word selects nothing', () => {
+  const volume = { services: [], volumes: ['data'], paths: [] };
+  const words = { exclude: ['typo', '*.tmp'], live: ['./photos'], include: [] };
+  assert.deepEqual(selectionOf(volume, [], words).data, volume);
+  assert.throws(() => checkWords(volume, [], words), /typo does not identify/);
+});

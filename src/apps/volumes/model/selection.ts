@@ -29,7 +29,7 @@ function resolve(directory: string, word: string): string {
 }
 
 /** Splits a word after the longest beginning that names a part. */
-function locate(word: string, { select, directories }: PartNames): readonly Located[] {
+function split(word: string, { select, directories }: PartNames): readonly Located[] {
   const absolute = /^\.\.?(\/|$)/.test(word) ? directories.map((it) => resolve(it, word)) : [];
   for (const spelling of [...absolute, word]) {
     const names = spelling.replace(/\/+$/, '').split('/');
@@ -39,10 +39,15 @@ function locate(word: string, { select, directories }: PartNames): readonly Loca
       if (sources.length > 0) return sources.map((source) => ({ source, subpath }));
     }
   }
-  // `photos` means `./photos`, but a mistyped volume must not become a path in a mount of `.`.
-  if (absolute.length > 0 || word.startsWith('/')) return [];
-  return locate(`./${word}`, { select, directories }).filter(({ source }) =>
-    directories.some((it) => source.startsWith(`${it}/`)),
+  return [];
+}
+
+/** `photos` means `./photos`, but a mistyped volume must not become a path in a mount of `.`. */
+function locate(word: string, names: PartNames): readonly Located[] {
+  const found = split(word, names);
+  if (found.length > 0 || /^\.{0,2}(\/|$)/.test(word)) return found;
+  return split(`./${word}`, names).filter(({ source }) =>
+    names.directories.some((it) => source.startsWith(`${it}/`)),
   );
 }
 
