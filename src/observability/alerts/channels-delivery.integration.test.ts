@@ -167,7 +167,7 @@ test('a command that fails, is missing or is aborted produces an error', async (
     command: ['/bin/sh', '-c', 'echo no paper >&2; exit 3'],
     env,
   });
-  await assert.rejects(failing.send(message, never), { details: 'exit code 3: no paper' });
+  await assert.rejects(failing.send(message, never), { details: 'exit code 3', cause: 'no paper' });
   await assert.rejects(
     createCommandChannel({ command: ['/none/here'], env }).send(message, never),
     {

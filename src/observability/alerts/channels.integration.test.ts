@@ -67,3 +67,11 @@ test('a key with scopes cannot run a program on the controller', async () => {
   });
   assert.match(text, /cannot add a command/);
 });
+
+test("only a test shows a command's error output", async () => {
+  const command = ['/bin/sh', '-c', 'echo t0p >&2; exit 3'];
+  await add(201, { name: 'printer', kind: 'command', command, test: false });
+  const json = { channel: 'printer' };
+  assert.match((await client.call('POST', '/api/v1/alerts/test', { key, json })).text, /3: t0p/);
+  assert.match(JSON.stringify(await call(200, 'GET', '/alerts/channels')), /exit code 3/);
+});

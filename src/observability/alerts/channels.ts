@@ -118,9 +118,11 @@ function killGroup(pid: number | undefined): void {
   }
 }
 
+/** The error output may quote a credential, so it is only the cause, which is neither stored nor logged. */
 function failure(how: string, stderr: string): MusterError {
   return new MusterError('UNAVAILABLE', 'the alert command failed', {
-    details: stderr === '' ? how : `${how}: ${stderr}`,
+    details: how,
+    cause: stderr,
   });
 }
 

@@ -260,7 +260,7 @@ export class Alerts {
   async test(channel: AlertChannel): Promise<string | null> {
     const sender = this.#createSender(channel, () => []);
     this.#tests.add(sender);
-    const problem = await sender.sendNow(this.#testMessage()).then(() => null, errorText);
+    const problem = await sender.sendNow(this.#testMessage()).then(() => null, withErrorOutput);
     this.#tests.delete(sender);
     await sender.stop();
     return problem;
@@ -447,6 +447,14 @@ interface AlertOperationsDeps {
   readonly alerts: Alerts;
   readonly channels: Channels;
   readonly nodeDirectory: NodeDirectory;
+}
+
+/** Only the admin who tests a channel sees the error output of its command. */
+function withErrorOutput(error: unknown): string {
+  const { cause } = toMusterError(error);
+  return typeof cause === 'string' && cause !== ''
+    ? `${errorText(error)}: ${cause}`
+    : errorText(error);
 }
 
 /** The endpoints for alerts, rules, silences and notification channels. */
