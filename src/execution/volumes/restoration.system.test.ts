@@ -5,10 +5,8 @@ import { PassThrough } from 'node:stream';
 import { type TestContext, test } from 'node:test';
 import { adminOf } from '../mounts/share-identity.ts';
 import type { PathTarget, VolumeJob } from './model/jobs.ts';
-import { newDisk, newNode, shell } from './testing.ts';
+import { backup, checkDirectRestore, newDisk, newNode, repository, shell } from './testing.ts';
 
-const repository = { kind: 'managed', location: 'shop', password: 'pw' } as const;
-const backup = { action: 'backup', tags: [], host: 'muster' } as const;
 /** Lists `PATH:CONTENT`. */
 const contentOf = (directory: string) =>
   shell(
@@ -111,41 +109,7 @@ for (const [kind, mount] of Object.entries({
   'a directory around a disk': 'mkdir shop/photos; mount -t tmpfs inner shop/photos',
 }))
   test(`${kind} is restored in place without room on the system disk`, async (t) => {
-    const [{ run, volumes }, disk] = [newNode(t, '4m'), newDisk(t)];
-    const [source, stored] = [join(disk, 'shop'), join(volumes.path, '.backups')];
-    shell(`mkdir -p a shop stored ${stored}; mount --bind stored ${stored}; ${mount}`, disk);
-    shell(
-      `mkdir -pm 700 db photos; echo then >db/table; ln -s table db/link; mkfifo db/pipe
-      head -c 6M /dev/urandom >photos/a; chown -hR 999:70 db`,
-      source,
-    );
-    const path = { source, project: 'shop', identity: adminOf(source) };
-    const data = { id: 'c', names: [], paths: [{ name: 'p', ...path }], live: ['p'] };
-    await run({ action: 'prepare', repository });
-    await run({ ...backup, at: Date.now(), repository, data });
-    shell('touch db/a.tmp', source);
-    const listing = () =>
-      shell("find . -printf '%p %y %U:%G %m\\n' | sort; cksum db/table photos/a", source);
-    const expected = listing();
-    shell('echo now | tee db/table db/log photos/a', source);
-
-    const place = { part: 'p', aside: 'old', is_file: false, is_direct: true, ...path };
-    const target = { ...place, kept: ['**/*.tmp'], in_place: 'delete' } as const;
-    const restore = { action: 'restore', id: 'r', volumes: [], targets: [target] } as const;
-    await assert.rejects(
-      run({ ...restore, phase: 'prepare', targets: [{ ...target, in_place: 'wait' }] }),
-      { details: /no longer empty/ },
-    );
-    for (const phase of ['locate', 'check', 'prepare', 'clear'] as const)
-      await run({ ...restore, phase });
-    const parts = { parts: ['p'], filter: 'include', patterns: ['p'] } as const;
-    const fetch = { action: 'fetch', repository, snapshot: 'latest', ...parts, target } as const;
-    // The second fetch finds the files of the first, as after an interruption.
-    for (const into of ['interrupted', 'r']) await run({ ...fetch, into });
-    for (const phase of ['clear', 'apply'] as const) await run({ ...restore, phase });
-    assert.equal(listing(), expected);
-    const confined = { ...target, identity: { ...path.identity, kind: 'writer' } } as const;
-    await assert.rejects(run({ ...fetch, into: 'share', target: confined }), /in place/);
+    await checkDirectRestore(t, mount);
   });
 
 type Scope = Pick<PathTarget, 'subpaths' | 'kept' | 'in_place' | 'from'>;

@@ -1,4 +1,5 @@
 /** Nodes that run real volume jobs, for tests that have root. */
+import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -6,10 +7,14 @@ import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
 import type { TestContext } from 'node:test';
 import { createSystemClock } from '../../lib/system/clock.ts';
+import { adminOf } from '../mounts/share-identity.ts';
 import { JobOutputDecoder } from './model/job-output.ts';
 import type { VolumeJob } from './model/jobs.ts';
 import { SandboxedVolumeJobs } from './volume-jobs.ts';
 import { VolumeDirectories } from './volumes.ts';
+
+export const repository = { kind: 'managed', location: 'shop', password: 'pw' } as const;
+export const backup = { action: 'backup', tags: [], host: 'muster' } as const;
 
 export const shell = (script: string, cwd: string) =>
   String(execFileSync('sh', ['-ec', script], { cwd }));
@@ -45,4 +50,46 @@ export function newNode(t: TestContext, size?: string) {
     return Buffer.concat(chunks);
   };
   return { root, volumes, pids, run, copy: join(volumes.path, '.copies', 'c') };
+}
+
+/**
+ * Saves a project's directory that is larger than the system disk, and restores it in place.
+ * @param mount A script that mounts a file system at or below `shop`. It may use the empty directory `a`.
+ */
+export async function checkDirectRestore(t: TestContext, mount: string): Promise<void> {
+  const [{ run, volumes }, disk] = [newNode(t, '4m'), newDisk(t)];
+  const [source, stored] = [join(disk, 'shop'), join(volumes.path, '.backups')];
+  shell(`mkdir -p a shop stored ${stored}; mount --bind stored ${stored}; ${mount}`, disk);
+  shell(
+    `mkdir -pm 700 db photos; echo then >db/table; ln -s table db/link; mkfifo db/pipe
+      head -c 6M /dev/urandom >photos/a; chown -hR 999:70 db`,
+    source,
+  );
+  const path = { source, project: 'shop', identity: adminOf(source) };
+  const data = { id: 'c', names: [], paths: [{ name: 'p', ...path }], live: ['p'] };
+  await run({ action: 'prepare', repository });
+  await run({ ...backup, at: Date.now(), repository, data });
+  shell('touch db/a.tmp', source);
+  const listing = () =>
+    shell("find . -printf '%p %y %U:%G %m\\n' | sort; cksum db/table photos/a", source);
+  const expected = listing();
+  shell('echo now | tee db/table db/log photos/a', source);
+
+  const place = { part: 'p', aside: 'old', is_file: false, is_direct: true, ...path };
+  const target = { ...place, kept: ['**/*.tmp'], in_place: 'delete' } as const;
+  const restore = { action: 'restore', id: 'r', volumes: [], targets: [target] } as const;
+  await assert.rejects(
+    run({ ...restore, phase: 'prepare', targets: [{ ...target, in_place: 'wait' }] }),
+    { details: /no longer empty/ },
+  );
+  for (const phase of ['locate', 'check', 'prepare', 'clear'] as const)
+    await run({ ...restore, phase });
+  const parts = { parts: ['p'], filter: 'include', patterns: ['p'] } as const;
+  const fetch = { action: 'fetch', repository, snapshot: 'latest', ...parts, target } as const;
+  // The second fetch finds the files of the first, as after an interruption.
+  for (const into of ['interrupted', 'r']) await run({ ...fetch, into });
+  for (const phase of ['clear', 'apply'] as const) await run({ ...restore, phase });
+  assert.equal(listing(), expected);
+  const confined = { ...target, identity: { ...path.identity, kind: 'writer' } } as const;
+  await assert.rejects(run({ ...fetch, into: 'share', target: confined }), /in place/);
 }
