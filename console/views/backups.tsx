@@ -4,6 +4,7 @@ import { useSignal } from '@preact/signals';
 import { needsAttention } from '../../src/core/high-availability/backups/model/status.ts';
 import { formatSize } from '../../src/lib/size.ts';
 import { request } from '../api/api.ts';
+import { isAdmin } from '../api/identity.ts';
 import { useEndpoint } from '../api/live.ts';
 import { useAction } from '../api/use-action.ts';
 import { ErrorMessage, LoadingOrError } from '../components/feedback.tsx';
@@ -63,14 +64,16 @@ function ClusterBackups() {
         backup. It needs the recovery key, so keep that key outside the cluster. Volumes are not
         included.
       </p>
-      <div class="buttons">
-        <button type="button" disabled={backups.is_running} onClick={() => void backUp()}>
-          Back up now
-        </button>
-        <button type="button" onClick={() => void showKey()}>
-          Show recovery key
-        </button>
-      </div>
+      {isAdmin() && (
+        <div class="buttons">
+          <button type="button" disabled={backups.is_running} onClick={() => void backUp()}>
+            Back up now
+          </button>
+          <button type="button" onClick={() => void showKey()}>
+            Show recovery key
+          </button>
+        </div>
+      )}
       <ErrorMessage error={action.error} />
       {key.value === null ? null : <CopyText text={key.value} />}
     </section>

@@ -1,12 +1,14 @@
 /** The application shell: top bar, navigation, routing and the signed-out page. */
 
-import { signal, useSignal } from '@preact/signals';
+import { useSignal } from '@preact/signals';
 import { Bell, BellRing, Moon, Sun, TriangleAlert } from 'lucide-preact';
 import type { ComponentType } from 'preact';
 import { useEffect } from 'preact/hooks';
 import type { NodeListTotals, StatusView } from '../../src/client/client.ts';
 import { call, isSignedOut, lostSince, request } from '../api/api.ts';
+import { identity } from '../api/identity.ts';
 import { isDrawerOpen, listenToKeys, shortcuts } from '../api/keyboard.ts';
+import { useEndpoint } from '../api/live.ts';
 import { status as liveStatus, useNodeTotals, useStatus } from '../api/live-tables.ts';
 import { segments } from '../api/location.ts';
 import {
@@ -51,9 +53,6 @@ const TerminalDrawer = lazy(async () => (await import('./terminal.tsx')).Termina
 const TrustPage = lazy(async () => (await import('./trust-guide.tsx')).TrustPage);
 const GuestPage = lazy(async () => (await import('./settings/settings.tsx')).GuestPage);
 
-/** Set once the session is known to have the role `guest`, which can read nothing in the console. */
-const isGuest = signal(false);
-
 /** The layout around every page. */
 export function Shell() {
   const isHelpOpen = useSignal(false);
@@ -70,7 +69,7 @@ export function Shell() {
   }, [view]);
   if (view === 'trust') return <TrustPage />;
   if (isSignedOut.value) return <SignedOut />;
-  if (isGuest.value) return <GuestPage />;
+  if (identity.value?.role === 'guest') return <GuestPage />;
   return (
     <div class={lostSince.value === null ? 'shell' : 'shell stale'}>
       <a class="skip" href="#content" data-leave>
@@ -302,27 +301,14 @@ function TaskSummary({ status: { tasks, alerts, store } }: { readonly status: St
   );
 }
 
-/** The fields of `GET /session` that the top bar uses. */
-interface Identity {
-  readonly actor: string;
-  readonly user?: string | null;
-  readonly role: string | null;
-}
+const sessionRefreshMs = 15_000;
 
 /** The signed-in user and role, the notification and theme toggles, and the sign-out button. */
 function Account() {
-  const identity = useSignal<Identity | null>(null);
+  const session = useEndpoint('GET /session', {}, sessionRefreshMs).data.value;
   useEffect(() => {
-    const abortController = new AbortController();
-    request('GET /session', {}, { signal: abortController.signal })
-      .then((session) => {
-        identity.value = session;
-        isGuest.value = session.role === 'guest';
-      })
-      // The rest of the console works without the identity.
-      .catch(() => undefined);
-    return () => abortController.abort();
-  }, []);
+    if (session) identity.value = session;
+  }, [session]);
   useEffect(
     () => (areNotificationsOn.value ? subscribeToNotifications() : undefined),
     [areNotificationsOn.value],

@@ -8,9 +8,10 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { testCertificates } from '../../src/apps/gateway/testing/gateways.ts';
 import { until } from '../support/until.ts';
-import { openConsole } from './test-browser.ts';
+import { viewerLink } from './muster-home.ts';
+import { openConsole, openPage } from './test-browser.ts';
 
-const { muster, page, pageErrors } = await openConsole('127.0.6.9');
+const { muster, browser, page, pageErrors } = await openConsole('127.0.6.9');
 
 test('deploys, scales and removes a service', async () => {
   await page.goto(`${muster.origin}/services`);
@@ -51,6 +52,19 @@ test('deploys a service with a secret and a volume', async () => {
     .first()
     .waitFor();
   assert.deepEqual(pageErrors, []);
+});
+
+test('another user is offered no action on the data of an admin', async () => {
+  const other = await openPage(browser, await viewerLink(muster), pageErrors);
+  const actionsOn = async (path: string, content: string) => {
+    await other.goto(`${muster.origin}/${path}`);
+    await other.getByText('vera viewer').waitFor();
+    await other.getByText(content).first().waitFor();
+    return new Set(await other.locator('main :is(button, .button)').allInnerTexts());
+  };
+  assert.deepEqual(await actionsOn('volumes', 'Grants…'), new Set(['Grants…']));
+  assert.deepEqual(await actionsOn('backups', 'Status:'), new Set());
+  await other.context().close();
 });
 
 test('exports a volume, imports it under another name and checks the password of its first backup', async () => {

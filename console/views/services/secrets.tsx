@@ -3,6 +3,7 @@
 import { useSignal } from '@preact/signals';
 import type { SecretView } from '../../../src/client/client.ts';
 import { request } from '../../api/api.ts';
+import { mayManage, maySubmit } from '../../api/identity.ts';
 import { useEndpoint } from '../../api/live.ts';
 import { Confirm, DialogButton, RemoveButton } from '../../components/dialog.tsx';
 import { Empty, LoadingOrError } from '../../components/feedback.tsx';
@@ -25,9 +26,11 @@ export function Secrets() {
     <main>
       <div class="title">
         <h1>Secrets</h1>
-        <DialogButton label="Set secret…" onClosed={refresh}>
-          {(onClose) => <NewSecret onClose={onClose} />}
-        </DialogButton>
+        {maySubmit() && (
+          <DialogButton label="Set secret…" onClosed={refresh}>
+            {(onClose) => <NewSecret onClose={onClose} />}
+          </DialogButton>
+        )}
       </div>
       <PlainTable
         label="Secrets"
@@ -38,15 +41,17 @@ export function Secrets() {
           usedBy,
           { title: 'Owner', cell: ({ owner }) => sanitise(owner) },
         ]}
-        actions={({ name }) => (
+        actions={({ name, owner }) => (
           <>
             <GrantsButton kind="secret" name={name} />
-            <RemoveButton
-              name={name}
-              remove={() => request('DELETE /secrets/:id', { id: name }).then(refresh)}
-            >
-              <p>The secret is permanently deleted. This cannot be undone.</p>
-            </RemoveButton>
+            {mayManage({ owner }) && (
+              <RemoveButton
+                name={name}
+                remove={() => request('DELETE /secrets/:id', { id: name }).then(refresh)}
+              >
+                <p>The secret is permanently deleted. This cannot be undone.</p>
+              </RemoveButton>
+            )}
           </>
         )}
         empty={

@@ -7,6 +7,7 @@ import type { JobArrayResultView, JobArrayView } from '../../../src/client/clien
 import { commandText } from '../../../src/lib/command-text.ts';
 import { request } from '../../api/api.ts';
 import { decodeBase64 } from '../../api/follow-stream.ts';
+import { mayManage } from '../../api/identity.ts';
 import { useLive } from '../../api/live.ts';
 import { search } from '../../api/location.ts';
 import { withProof } from '../../api/session-proof.ts';
@@ -145,7 +146,7 @@ function ArrayLine({
           <span class="muted">{duration(remainingMs)} left</span>
         )}
       </span>
-      {state === 'completed' ? null : (
+      {state === 'completed' || !mayManage(array) ? null : (
         <button type="button" class="small" onClick={() => void act(endpoint, id)}>
           {label}
         </button>

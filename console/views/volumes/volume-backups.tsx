@@ -3,6 +3,7 @@ import type { JSX } from 'preact';
 import { formatSize } from '../../../src/lib/size.ts';
 import { request } from '../../api/api.ts';
 import type { Backup } from '../../api/backups.ts';
+import { mayManage, maySubmit } from '../../api/identity.ts';
 import { useEndpoint, useLive } from '../../api/live.ts';
 import { ConfirmButton, Dialog, DialogButton, RemoveButton } from '../../components/dialog.tsx';
 import { LoadingOrError } from '../../components/feedback.tsx';
@@ -81,30 +82,32 @@ export function BackupTable({
             ),
         },
       ]}
-      actions={(backup) => (
-        <>
-          <DialogButton label="Back up now" onClosed={onChanged}>
-            {(onClose) => <BackUpNow backup={backup} onClose={onClose} />}
-          </DialogButton>
-          <DialogButton label="Restore…" onClosed={onChanged}>
-            {(onClose) => <RestoreDialog name={backup.name} backup={backup} onClose={onClose} />}
-          </DialogButton>
-          <DialogButton label="Change…" onClosed={onChanged}>
-            {(onClose) => <BackupDialog name={backup.name} to={backup.to} onClose={onClose} />}
-          </DialogButton>
-          <ConfirmButton
-            label="Turn off…"
-            title={`Stop backing up ${backup.name} to ${sanitise(backup.to)}?`}
-            action="Turn off"
-            onClosed={onChanged}
-            onConfirm={() =>
-              request('DELETE /volumes/:id/backup', { id: backup.name, to: backup.to })
-            }
-          >
-            <p>The existing backups are kept, and “Restore from a repository” finds them.</p>
-          </ConfirmButton>
-        </>
-      )}
+      actions={(backup) =>
+        mayManage(backup) && (
+          <>
+            <DialogButton label="Back up now" onClosed={onChanged}>
+              {(onClose) => <BackUpNow backup={backup} onClose={onClose} />}
+            </DialogButton>
+            <DialogButton label="Restore…" onClosed={onChanged}>
+              {(onClose) => <RestoreDialog name={backup.name} backup={backup} onClose={onClose} />}
+            </DialogButton>
+            <DialogButton label="Change…" onClosed={onChanged}>
+              {(onClose) => <BackupDialog name={backup.name} to={backup.to} onClose={onClose} />}
+            </DialogButton>
+            <ConfirmButton
+              label="Turn off…"
+              title={`Stop backing up ${backup.name} to ${sanitise(backup.to)}?`}
+              action="Turn off"
+              onClosed={onChanged}
+              onConfirm={() =>
+                request('DELETE /volumes/:id/backup', { id: backup.name, to: backup.to })
+              }
+            >
+              <p>The existing backups are kept, and “Restore from a repository” finds them.</p>
+            </ConfirmButton>
+          </>
+        )
+      }
       empty={children}
     />
   );
@@ -157,15 +160,19 @@ export function ApplicationBackups() {
     <>
       <div class="title">
         <h2>Applications</h2>
-        <DialogButton label="New backup…" class="primary" onClosed={refresh}>
-          {(onClose) => <BackupDialog name="" onClose={onClose} />}
-        </DialogButton>
-        <DialogButton label="Restore from a repository…" onClosed={refresh}>
-          {(onClose) => <RestoreDialog name="" backup={null} onClose={onClose} />}
-        </DialogButton>
-        <DialogButton label="Repositories on nodes…">
-          {(onClose) => <NodeRepositories onClose={onClose} />}
-        </DialogButton>
+        {maySubmit() && (
+          <>
+            <DialogButton label="New backup…" class="primary" onClosed={refresh}>
+              {(onClose) => <BackupDialog name="" onClose={onClose} />}
+            </DialogButton>
+            <DialogButton label="Restore from a repository…" onClosed={refresh}>
+              {(onClose) => <RestoreDialog name="" backup={null} onClose={onClose} />}
+            </DialogButton>
+            <DialogButton label="Repositories on nodes…">
+              {(onClose) => <NodeRepositories onClose={onClose} />}
+            </DialogButton>
+          </>
+        )}
       </div>
       <BackupTable backups={data.value} onChanged={refresh}>
         <p class="muted">No project, service or volume is backed up.</p>

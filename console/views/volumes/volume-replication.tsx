@@ -10,6 +10,7 @@ import {
 import type { VolumeView } from '../../../src/client/client.ts';
 import { parseDuration } from '../../../src/lib/duration.ts';
 import { request } from '../../api/api.ts';
+import { mayManage, maySubmit } from '../../api/identity.ts';
 import { useEndpoint } from '../../api/live.ts';
 import { Confirm, DialogButton } from '../../components/dialog.tsx';
 import { Checkbox, SelectField, TextField } from '../../components/form.tsx';
@@ -40,9 +41,11 @@ export function Replications() {
     <>
       <div class="title second">
         <h2>Replication</h2>
-        <DialogButton label="Replicate…" onClosed={refresh}>
-          {(onClose) => <Replicate onClose={onClose} />}
-        </DialogButton>
+        {maySubmit() && (
+          <DialogButton label="Replicate…" onClosed={refresh}>
+            {(onClose) => <Replicate onClose={onClose} />}
+          </DialogButton>
+        )}
       </div>
       <PlainTable
         label="Replications"
@@ -76,6 +79,7 @@ export function Replications() {
           },
         ]}
         actions={(replication) =>
+          mayManage(replication) &&
           dialogsOf(replication).map(([label, Content]) => (
             <DialogButton key={label} label={label} onClosed={refresh}>
               {(onClose) => <Content replication={replication} onClose={onClose} />}

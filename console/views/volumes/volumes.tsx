@@ -3,6 +3,7 @@
 import { useSignal } from '@preact/signals';
 import type { VolumeView } from '../../../src/client/client.ts';
 import { call, request } from '../../api/api.ts';
+import { mayManage, maySubmit } from '../../api/identity.ts';
 import { useEndpoint } from '../../api/live.ts';
 import { withProof } from '../../api/session-proof.ts';
 import { Confirm, DialogButton, RemoveButton } from '../../components/dialog.tsx';
@@ -37,9 +38,11 @@ export function Volumes() {
     <main>
       <div class="title">
         <h1>Volumes</h1>
-        <DialogButton label="Import volume…" onClosed={refresh}>
-          {(onClose) => <Import onClose={onClose} />}
-        </DialogButton>
+        {maySubmit() && (
+          <DialogButton label="Import volume…" onClosed={refresh}>
+            {(onClose) => <Import onClose={onClose} />}
+          </DialogButton>
+        )}
       </div>
       <PlainTable
         label="Volumes and caches"
@@ -70,21 +73,25 @@ export function Volumes() {
         ]}
         actions={(volume) => (
           <>
-            {!volume.is_cache && (
+            {!volume.is_cache && mayManage(volume) && (
               <>
-                <a class="button" href={withProof(`/api/v1${archivePath(volume.name)}`)} download>
-                  Export
-                </a>
+                {volume.is_reachable && (
+                  <a class="button" href={withProof(`/api/v1${archivePath(volume.name)}`)} download>
+                    Export
+                  </a>
+                )}
                 <DataButtons volume={volume} onClosed={refresh} />
-                <GrantsButton kind="volume" name={volume.name} />
               </>
             )}
-            <RemoveButton
-              name={volume.name}
-              remove={() => request('DELETE /volumes/:id', { id: volume.name }).then(refresh)}
-            >
-              <p>All of its files are permanently deleted. This cannot be undone.</p>
-            </RemoveButton>
+            {!volume.is_cache && <GrantsButton kind="volume" name={volume.name} />}
+            {mayManage(volume) && (
+              <RemoveButton
+                name={volume.name}
+                remove={() => request('DELETE /volumes/:id', { id: volume.name }).then(refresh)}
+              >
+                <p>All of its files are permanently deleted. This cannot be undone.</p>
+              </RemoveButton>
+            )}
           </>
         )}
         empty={

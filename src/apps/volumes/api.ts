@@ -72,6 +72,7 @@ export type SnapshotView = Wire<typeof Snapshot>;
 
 const Backup = namedObject('VolumeBackup', {
   name: Type.String(),
+  owner: Type.String(),
   kind: Type.Enum(['project', 'service', 'volume']),
   data: Type.Array(Type.String(), { description: 'the volumes and host paths that it covers' }),
   snapshot: nullable(Type.String({ description: 'the id of the last complete backup' })),

@@ -200,6 +200,7 @@ export const backupView = viewOf<DataBackupView>('name', {
     text: (it) => it.error ?? (it.warnings.join('; ') || '-'),
     mayShrink: true,
   },
+  owner: [],
   warnings: [],
   next_at: [],
   oversized: [],

@@ -168,6 +168,7 @@ export class VolumeBackups {
   #viewOf(record: BackupRecord): DataBackupView {
     return {
       name: record.name,
+      owner: record.owner,
       kind: record.kind,
       data: selectParts(this.subjects.dataOf(record), ['*']),
       to: this.#repositoryOf(record),
