@@ -61,7 +61,7 @@ async function writeOrders(text: string): Promise<void> {
 /** Confirms the plan in the dialog, and waits until the services run again. */
 async function restore(): Promise<void> {
   await dialog.getByRole('button', { name: 'Restore', exact: true }).click();
-  await dialog.getByText('The restore of shop succeeded').waitFor();
+  await dialog.getByText(/The (undo of the )?restore of shop succeeded/).waitFor();
   await dialog
     .getByRole('listitem')
     .filter({ hasText: /shop-web\s+running/ })

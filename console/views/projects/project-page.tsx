@@ -103,7 +103,7 @@ function Content({ project }: ProjectProps) {
           </a>
         )}
       </div>
-      <CurrentOperations name={name} />
+      <CurrentOperations name={name} services={services.map(({ service }) => service)} />
       <Services project={project} />
       <nav ref={tabBar} class="tabs" aria-label="Project details">
         {tabs.map(([key, label]) => (

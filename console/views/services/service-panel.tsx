@@ -42,7 +42,7 @@ export function ServicePanel({ name }: { readonly name: string }) {
   return (
     <Panel title={service.name} subtitle={<State state={state} />}>
       {reason === null ? null : <p class="muted">{sanitise(reason)}</p>}
-      <CurrentOperations name={service.name} />
+      <CurrentOperations name={service.name} services={[service]} />
       {(url ?? service.address) && (
         <p>
           <ServiceAddresses service={service} />

@@ -1,6 +1,6 @@
 /** The progress and the result of one operation on data. */
 import type { ComponentChildren } from 'preact';
-import { progressText } from '../../../src/apps/volumes/model/progress.ts';
+import { outcomeText, progressText } from '../../../src/apps/volumes/model/progress.ts';
 import type { OutputOf } from '../../../src/client/client.ts';
 import { request } from '../../api/api.ts';
 import { useEndpoint } from '../../api/live.ts';
@@ -13,22 +13,23 @@ export type Operation = OutputOf<'GET /volume-operations/:id'>;
 
 const progressMs = 1000;
 
-const outcomes = {
-  running: ['off', 'is running'],
-  succeeded: ['ok', 'succeeded'],
-  failed: ['danger', 'failed'],
-  cancelled: ['warning', 'was cancelled'],
-} as const;
+const levels = { running: 'off', succeeded: 'ok', failed: 'danger', cancelled: 'warning' } as const;
 
 export function detailsOf({ progress, error, warnings }: Operation): string {
   return advice(progress ? progressText(progress) : (error ?? warnings.join('; ')));
 }
 
-export function Outcome({ operation: { kind, name, state } }: { readonly operation: Operation }) {
-  const [level, text] = outcomes[state];
+export function Outcome({
+  operation,
+  problem,
+}: {
+  readonly operation: Operation;
+  readonly problem?: string;
+}) {
   return (
-    <Verdict level={level}>
-      The {kind} of {name} {text}
+    <Verdict level={problem ? 'danger' : levels[operation.state]}>
+      The {outcomeText(operation)}
+      {problem && `, but ${problem}`}
     </Verdict>
   );
 }

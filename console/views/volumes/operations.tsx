@@ -1,9 +1,13 @@
 /** Lists of operations on data, with the buttons that cancel and undo them. */
 import { useSignal } from '@preact/signals';
+import { operationTitle } from '../../../src/apps/volumes/model/progress.ts';
+import type { ServiceView } from '../../../src/client/client.ts';
+import { mayManage } from '../../api/identity.ts';
 import { useEndpoint } from '../../api/live.ts';
 import { PlainTable } from '../../components/plain-table.tsx';
 import { State } from '../../components/state.tsx';
 import { ago } from '../../model/format.ts';
+import { currentOperations, problemAfter } from '../../model/operations.ts';
 import { CancelButton, detailsOf, type Operation, Outcome } from './operation-progress.tsx';
 import { UndoDialog } from './restore-dialog.tsx';
 
@@ -17,22 +21,15 @@ function useOperations(name?: string) {
     (it) => name === undefined || it.name === name || it.services.includes(name),
   );
   const toUndo = useSignal<Operation | null>(null);
-  const isLastChange = (operation: Operation) =>
-    operation ===
-    all.findLast(
-      (it) =>
-        it.name === operation.name &&
-        it.state === 'succeeded' &&
-        (it.undo !== null || it.kind === 'restore'),
-    );
   const actions = (operation: Operation) =>
-    operation.undo !== null && isLastChange(operation) ? (
+    mayManage(operation) &&
+    (operation.undo !== null && operation.state === 'succeeded' ? (
       <button type="button" onClick={() => (toUndo.value = operation)}>
         Undo…
       </button>
     ) : (
       <CancelButton operation={operation} />
-    );
+    ));
   const dialog = toUndo.value && (
     <UndoDialog operation={toUndo.value} onClose={() => (toUndo.value = null)} />
   );
@@ -40,18 +37,20 @@ function useOperations(name?: string) {
 }
 
 /** The running operations of a project, service or volume, or the outcome of its last update. */
-export function CurrentOperations({ name }: { readonly name: string }) {
+export function CurrentOperations({
+  name,
+  services,
+}: {
+  readonly name: string;
+  readonly services: readonly ServiceView[];
+}) {
   const { all, actions, dialog } = useOperations(name);
-  const current = all.filter(
-    (it) =>
-      it.state === 'running' || (it === all.at(-1) && ['update', 'rollback'].includes(it.kind)),
-  );
   return (
     <>
-      {current.map((it) => (
+      {currentOperations(all, Date.now()).map((it) => (
         <div key={it.id} class="notice verdict">
           <div>
-            <Outcome operation={it} />{' '}
+            <Outcome operation={it} problem={problemAfter(it, services)} />{' '}
             <span class="muted">(started {ago(it.started_at, Date.now())})</span>
             <div>{detailsOf(it)}</div>
           </div>
@@ -75,7 +74,7 @@ export function Operations({ name }: { readonly name?: string }) {
         rows={all.toReversed().filter((it, at) => at < recentMax || it.state === 'running')}
         keyOf={({ id }) => id}
         columns={[
-          { title: 'Operation', isLong: true, cell: (it) => `${it.kind} of ${it.name}` },
+          { title: 'Operation', isLong: true, cell: operationTitle },
           { title: 'State', cell: ({ state }) => <State state={state} /> },
           { title: 'Started', cell: (it) => ago(it.started_at, Date.now()) },
           { title: 'Details', isLong: true, cell: detailsOf },

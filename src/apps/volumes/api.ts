@@ -18,20 +18,23 @@ import { backupStates } from './model/backup.ts';
 import { replicationStates } from './model/replication-text.ts';
 import { type Retention, retentionOf } from './model/retention.ts';
 
+const operationKind = Type.Enum([
+  'export',
+  'import',
+  'move',
+  'backup',
+  'restore',
+  'replication',
+  'promotion',
+  'update',
+  'rollback',
+  'removal',
+]);
+
 export const VolumeOperation = namedObject('VolumeOperation', {
   id: Type.String(),
-  kind: Type.Enum([
-    'export',
-    'import',
-    'move',
-    'backup',
-    'restore',
-    'replication',
-    'promotion',
-    'update',
-    'rollback',
-    'removal',
-  ]),
+  kind: operationKind,
+  undoes: Type.Optional({ ...operationKind, description: 'for a restore that is an undo' }),
   name: Type.String({ description: 'the project, service or volume' }),
   owner: Type.String({ description: 'the account that may cancel it, besides admins' }),
   services: Type.Array(Type.String()),
@@ -55,7 +58,7 @@ export const VolumeOperation = namedObject('VolumeOperation', {
     description: 'the files that a successful operation omitted, or that changed meanwhile',
   }),
   undo: nullable(
-    Type.String({ description: 'the command that restores the snapshot from before it' }),
+    Type.String({ description: 'the command that undoes it, until a later change prevents that' }),
   ),
   started_at: Time,
   ended_at: nullable(Time),

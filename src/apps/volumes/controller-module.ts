@@ -96,7 +96,11 @@ export function volumeTransfersModule(context: ControllerContext, given: Transfe
   const jobs = new NodeJobs(given.logs, given.nodeDirectory, clock);
   const staleCopies = new StaleCopies({ ...given, jobs, stopping: stopped.signal });
   const copier = new Copier({ ...given, jobs, staleCopies, clock });
-  const operations = new DataOperations({ ...given, store, clock, log, stopping: stopped.signal });
+  const operations = new DataOperations({
+    ...{ ...given, store, clock, log, stopping: stopped.signal },
+    asides: () => given.volumes.all.flatMap((it) => (it.setAsideFrom ? it.name : [])),
+    canUndoRestore: (name): boolean => restores.canUndo(name),
+  });
   const deps = {
     ...given,
     store,

@@ -1,7 +1,7 @@
 /** Lists, follows and cancels operations on data. */
 import type { ServiceView } from '../../apps/services/api.ts';
 import type { VolumeOperationView } from '../../apps/volumes/api.ts';
-import { progressText } from '../../apps/volumes/model/progress.ts';
+import { outcomeText, progressText } from '../../apps/volumes/model/progress.ts';
 import { requireSuccess, waitForOperation } from '../../client/operations.ts';
 import { printable } from '../../lib/printable.ts';
 import { type Cli, changing, listing } from '../cli.ts';
@@ -12,7 +12,8 @@ import { withInterruptNote } from '../services/deployment.ts';
 const fields: Fields<VolumeOperationView> = {
   id: [],
   name: {},
-  kind: { title: 'operation' },
+  kind: { title: 'operation', text: ({ kind, undoes }) => (undoes ? `undo of ${undoes}` : kind) },
+  undoes: [],
   state: { tone: ({ state }) => (state === 'failed' ? 'danger' : 'plain') },
   started_at: [],
   progress: [],
@@ -47,19 +48,15 @@ export const waitOperation = changing(
   operationView,
   async (cli, id) =>
     untilSucceeded(cli, (await cli.request('GET /volume-operations/:id', { id })).id),
-  outcomeText,
+  (it) => `the ${outcomeText(it)}`,
 );
 
 export const cancelOperation = changing(
   operationView,
   async (cli, id) =>
     untilEnded(cli, (await cli.request('POST /volume-operations/:id/cancel', { id })).id),
-  outcomeText,
+  (it) => `the ${outcomeText(it)}`,
 );
-
-function outcomeText({ kind, name, state }: VolumeOperationView): string {
-  return `the ${kind} of ${name} ${state === 'cancelled' ? 'was cancelled' : state}`;
-}
 
 async function untilEnded(cli: Cli, id: string): Promise<VolumeOperationView> {
   const status = showStatus(cli);

@@ -315,6 +315,29 @@ test('a restore saves the version that it replaces, and a second one does not re
   }
 });
 
+test('operations name their undos, and offer only what still exists', async () => {
+  const service = await backedUpProject('memo');
+  const { id, undo } = (await outcomeOf(deployProject('memo', 2))) ?? assert.fail();
+  await muster('backup memo');
+  assert.match(await muster(`volumes wait ${id}`), /update of memo was deployed/);
+  assert.equal(operations.show(id).undo, undo);
+  await muster(undo?.replace('muster ', '') ?? '');
+  const first = operations.show('memo');
+  assert.deepEqual([first.undoes, operations.show(id).undo], ['update', null]);
+  assert.equal(cluster.services.historyOf(service() ?? assert.fail())[0]?.by, first.owner);
+  assert.match(first.warnings.join(), /kept as the volume/);
+
+  await muster('restore memo --undo');
+  await node.worker.respond('volume_deleted', {});
+  assert.doesNotMatch(operations.show(first.id).warnings.join(), /kept as the volume/);
+  assert.match(await muster('volumes wait memo'), /undo of the restore of memo succeeded/);
+  assert.equal(operations.show('memo').undo, 'muster restore memo --undo');
+  const { volumes } = cluster.modules.volumes;
+  const aside = volumes.find(lastJob('restore').volumes[0]?.aside ?? '') ?? assert.fail();
+  await volumes.commit(volumes.stepsToPlace({ ...aside, nodeId: 'another' }, false));
+  assert.equal(operations.show('memo').undo, null);
+});
+
 test('an update waits for a running backup, and does not overwrite a later change', async () => {
   const service = await backedUpProject('wiki');
   stallBackups();

@@ -22,6 +22,8 @@ const newController = () =>
     access: { require() {}, may: () => true },
     log: { warn() {} },
     stopping: signal,
+    asides: () => [],
+    canUndoRestore: () => true,
   });
 
 /** Starts a restore that never ends by itself. */

@@ -59,26 +59,40 @@ export interface Tracker {
 /** For work that belongs to no operation. */
 export const untracked = (signal: AbortSignal): Tracker => ({ signal, begin() {}, report() {} });
 
+interface Undo {
+  readonly command: string;
+  /** Absent if the command puts back the volumes that a restore has set aside. */
+  readonly snapshot?: string;
+}
+
 export interface OperationContext extends Tracker {
   /** Throws if the operation was cancelled. Nothing may be awaited between this call and the commit. */
   stepToCommit(this: void, remainder?: Remainder): Step;
-  setUndo(this: void, command: string): void;
+  setUndo(this: void, undo: Undo): void;
 }
 
 type Work = (context: OperationContext) => Promise<Warnings>;
 
 interface Subject {
   readonly kind: VolumeOperationView['kind'];
+  readonly undoes?: VolumeOperationView['kind'] | undefined;
   readonly name: string;
   /** The account that may cancel the operation, besides admins. */
   readonly by: Ownership;
   readonly covers: Pick<Application, 'services' | 'volumes'>;
 }
 
-interface OperationRecord extends Omit<VolumeOperationView, 'progress' | 'is_committed'> {
+interface OperationRecord extends Omit<VolumeOperationView, 'progress' | 'is_committed' | 'undo'> {
   readonly ownerId: string;
+  readonly undo: Undo | null;
+  /** The set-aside volumes with whose names warnings end. */
+  readonly asides?: readonly string[];
   /** Set by the commit. */
   readonly remainder?: Remainder;
+}
+
+interface Scope extends Pick<VolumeOperationView, 'services' | 'volumes'> {
+  readonly owner: string | undefined;
 }
 
 interface Deps {
@@ -88,7 +102,13 @@ interface Deps {
   readonly log: Pick<Log, 'warn'>;
   /** Aborted when the controller stops. */
   readonly stopping: AbortSignal;
+  /** The names of the volumes that are set aside now. */
+  asides(): readonly string[];
+  canUndoRestore(name: string): boolean;
 }
+
+/** These operations end the undo of an earlier one, which would revert them too. */
+const supersedingKinds = new Set<Subject['kind']>(['update', 'rollback', 'restore', 'removal']);
 
 const collection = 'volume_operations';
 const writeOf = (body: OperationRecord): Write => ({
@@ -97,6 +117,12 @@ const writeOf = (body: OperationRecord): Write => ({
   id: body.id,
   body,
 });
+
+/** A volume can have the name of another user's service, so an equal name alone does not count. */
+const overlaps = (a: Scope, b: Scope) =>
+  a.owner === b.owner ||
+  a.volumes.some((name) => b.volumes.includes(name)) ||
+  a.services.some((name) => b.services.includes(name));
 
 export class DataOperations {
   readonly #deps: Deps;
@@ -142,13 +168,37 @@ export class DataOperations {
 
   /** @param id An id, or a name, which selects its running or else its last operation. */
   show(id: string): VolumeOperationView {
-    const { ownerId: _ownerId, remainder, ...record } = this.#find(id);
+    const found = this.#find(id);
+    const { ownerId: _ownerId, remainder, asides = [], ...record } = found;
+    const gone = asides.filter((name) => !this.#deps.asides().includes(name));
     const progress = this.#running.get(record.id)?.progress;
     return {
       ...record,
+      warnings: record.warnings.filter((line) => !gone.some((name) => line.endsWith(name))),
+      undo: this.#undoOf(found)?.command ?? null,
       is_committed: remainder !== undefined,
       progress: progress ? progressView(progress, this.#deps.clock.now()) : null,
     };
+  }
+
+  #undoOf(record: OperationRecord): Undo | null {
+    const { name, owner, services, volumes, undo, remainder } = record;
+    if (!undo || !remainder) return null;
+    const lastChange = [...this.#records.values()].findLast(
+      (it) =>
+        it.name === name &&
+        it.remainder &&
+        supersedingKinds.has(it.kind) &&
+        overlaps(it, { owner, services, volumes }),
+    );
+    return lastChange === record && (undo.snapshot || this.#deps.canUndoRestore(name))
+      ? undo
+      : null;
+  }
+
+  /** The kind of the operation that a restore of this snapshot undoes, if any. */
+  undoneBy(snapshot: string): Subject['undoes'] {
+    return this.#records.values().find((it) => this.#undoOf(it)?.snapshot === snapshot)?.kind;
   }
 
   /** Like `show`, with only what the caller may read. */
@@ -227,19 +277,14 @@ export class DataOperations {
     return this.show(id);
   }
 
-  /** A volume can have the name of another user's service, so an equal name alone is no conflict. */
   #runningOn(
     name: string,
     covers: Subject['covers'] = { services: [], volumes: [name] },
     by?: Ownership,
   ) {
-    return this.running.filter(
-      (it) =>
-        it.name === name &&
-        (it.owner === by?.owner ||
-          covers.volumes.some((volume) => it.volumes.includes(volume)) ||
-          covers.services.some((service) => it.services.includes(service.name))),
-    );
+    const services = covers.services.map((it) => it.name);
+    const scope = { owner: by?.owner, services, volumes: covers.volumes };
+    return this.running.filter((it) => it.name === name && overlaps(it, scope));
   }
 
   /** @param covers Default: the volume of that name. */
@@ -274,9 +319,10 @@ export class DataOperations {
     });
   }
 
-  #add({ kind, name, by, covers }: Subject, work: Work): Operation {
+  #add({ kind, undoes, name, by, covers }: Subject, work: Work): Operation {
     const record: OperationRecord = {
       ...{ id: randomUUID().slice(-12), kind, name, owner: by.owner, ownerId: by.ownerId },
+      ...(undoes && { undoes }),
       services: covers.services.map((it) => it.name),
       volumes: covers.volumes,
       state: 'running',
@@ -321,7 +367,12 @@ export class DataOperations {
     };
     const ended = Promise.try(work, context);
     ended.then(
-      (warnings) => end({ state: 'succeeded', warnings: warnings.map((line) => printable(line)) }),
+      (warnings) =>
+        end({
+          state: 'succeeded',
+          warnings: warnings.map((line) => printable(line)),
+          asides: this.#deps.asides().filter((it) => warnings.some((line) => line.endsWith(it))),
+        }),
       (thrown: unknown) => {
         const { aborted: isCancelled } = abort.signal;
         const cause = toMusterError(isCancelled ? abort.signal.reason : thrown);

@@ -11,7 +11,7 @@ import { shellWords } from '../../../lib/command-text.ts';
 import { errorText, MusterError } from '../../../lib/errors.ts';
 import { ownedBy, ownedByCluster } from '../../../lib/principals.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
-import { commitWith, type Step } from '../../../platform/store/controller/collection.ts';
+import { commitBy, type Step } from '../../../platform/store/controller/collection.ts';
 import { specUsers } from '../../services/controller/spec-references.ts';
 import { locatedSpec } from '../../services/model/data-location.ts';
 import type { RestoreRequest } from '../api.ts';
@@ -66,10 +66,12 @@ export class Restores {
         },
       );
     const subject = { name, by: ownedBy(caller.principal), covers: this.#authorise(plan) };
-    return operations.start({ kind: 'restore', ...subject }, async (context) => {
+    const snapshot = request.into || request.paths?.length ? undefined : request.snapshot;
+    const undoes = request.undo ? 'restore' : operations.undoneBy(snapshot ?? 'latest');
+    return operations.start({ kind: 'restore', undoes, ...subject }, async (context) => {
       const warnings = await this.#run(plan, request, context);
       if (volumes.undos.get(name))
-        context.setUndo(shellWords(['muster', 'restore', name, '--undo']));
+        context.setUndo({ command: shellWords(['muster', 'restore', name, '--undo']) });
       // Comparing any other secret would let a forged backup test guesses of its value.
       const differing = manifest.secrets.filter(
         (it) =>
@@ -85,6 +87,15 @@ export class Restores {
         ),
       ];
     });
+  }
+
+  /** Whether all that the last restore has set aside is still on the node of the present data. */
+  canUndo(name: string): boolean {
+    const { volumes, plans } = this.#deps;
+    const undo = volumes.undos.get(name);
+    if (undo === undefined) return false;
+    const nodeId = plans.nodeOf({ kind: undo.kind, name }) ?? undo.nodeId;
+    return undo.parts.every(({ aside }) => volumes.find(aside)?.nodeId === nodeId);
   }
 
   #authorise(plan: Plan) {
@@ -142,7 +153,7 @@ export class Restores {
         for (const { name } of activation.volumes) await staleCopies.clear({ name, nodeId });
         context.begin('setting the earlier data aside');
         await activations.run(activation, 'prepare', context.signal);
-        const commit = commitWith().with(() => {
+        const commit = commitBy(plan.caller.principal.actor).with(() => {
           if (original !== undefined && createdAt() !== original)
             throw new MusterError('CONFLICT', `${anchor.name} was removed during its restore`);
           return [
@@ -220,6 +231,7 @@ export class Restores {
     const text = JSON.stringify({ ...manifest, parts: replaced.map(({ saved }) => saved) });
     return {
       ...owner,
+      kind: anchor.kind,
       nodeId,
       manifest: secrets.box.seal(undoLabel(anchor.name), text),
       parts: replaced.map(({ saved: { name }, subpaths, aside }) => ({ name, subpaths, aside })),

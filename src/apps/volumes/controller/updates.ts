@@ -97,9 +97,18 @@ export class Updates implements ServiceUpdates {
       });
       const from = records.length > 1 ? ['--from', repositories.describe(record.repository)] : [];
       const scope = kind === 'restore' ? [] : this.#consistentScopeOf(record);
-      context.setUndo(
-        shellWords(['muster', 'restore', anchor.name, '--snapshot', set, ...from, ...scope]),
-      );
+      context.setUndo({
+        snapshot: set,
+        command: shellWords([
+          'muster',
+          'restore',
+          anchor.name,
+          '--snapshot',
+          set,
+          ...from,
+          ...scope,
+        ]),
+      });
       return warnings;
     } catch (error) {
       context.signal.throwIfAborted();

@@ -49,6 +49,28 @@ export function progressText(progress: ReturnType<typeof progressView>): string 
     .join(', ');
 }
 
+interface Described {
+  readonly kind: string;
+  readonly undoes?: string;
+  readonly name: string;
+  readonly state: 'running' | 'succeeded' | 'failed' | 'cancelled';
+}
+
+/** Such as `backup of shop` or `undo of the update of shop`. */
+export const operationTitle = ({ kind, undoes, name }: Described): string =>
+  `${undoes ? `undo of the ${undoes}` : kind} of ${name}`;
+
+/** Such an operation ends with its deployment, before it is known whether that version works. */
+export const isDeployment = ({ kind }: Described): boolean =>
+  kind === 'update' || kind === 'rollback';
+
+/** Such as `backup of shop was cancelled`. */
+export function outcomeText(operation: Described): string {
+  const succeeded = isDeployment(operation) ? 'was deployed' : 'succeeded';
+  const texts = { running: 'is running', succeeded, failed: 'failed', cancelled: 'was cancelled' };
+  return `${operationTitle(operation)} ${texts[operation.state]}`;
+}
+
 /** The details of an error can have the output of a command, or the names of files. */
 export const withoutDetails = (error: string): string => error.replace(/: .*/s, '');
 

@@ -4,6 +4,7 @@ import { literalPattern } from '../../../execution/volumes/model/patterns.ts';
 import { shellWords } from '../../../lib/command-text.ts';
 import type { Owned } from '../../../lib/principals.ts';
 import { pathVolumeName, resourceName } from '../../services/projects/model/names.ts';
+import { type Anchor } from './application.ts';
 import { type Manifest, type Receiver, type SavedPart, sourceOf } from './backup-format.ts';
 import { isLibrary, type PartNames } from './selection.ts';
 import { type Replacement, sum } from './space.ts';
@@ -29,6 +30,7 @@ export interface LeftPath {
 
 /** What the last restore of a name has replaced. */
 export interface UndoRecord extends Owned {
+  readonly kind: Anchor['kind'];
   readonly nodeId: string;
   /** The encrypted `Manifest` of the earlier state. */
   readonly manifest: string;

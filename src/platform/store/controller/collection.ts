@@ -97,6 +97,11 @@ export interface Step {
   apply(): () => void;
 }
 
+interface CommitState {
+  isDone: boolean;
+  readonly actor?: string;
+}
+
 /**
  * Commits an operation's change atomically with its audit entry. The caller's authorisation is
  * checked again at commit time, because the operation may have waited for locks, password hashes or
@@ -107,7 +112,7 @@ export class AuditedCommit {
   readonly #check: () => void;
   readonly #cascade: () => readonly Step[];
   /** Shared with the copies that `with` and `withAuditFields` return. */
-  readonly #progress: { isDone: boolean };
+  readonly #shared: CommitState;
 
   /**
    * @param check Throws if the caller is no longer authorised.
@@ -117,12 +122,12 @@ export class AuditedCommit {
     lines: readonly Write[],
     check: () => void = () => undefined,
     cascade: () => readonly Step[] = () => [],
-    progress = { isDone: false },
+    shared: CommitState = { isDone: false },
   ) {
     this.#lines = lines;
     this.#check = check;
     this.#cascade = cascade;
-    this.#progress = progress;
+    this.#shared = shared;
   }
 
   /** The id of the request that makes the change. */
@@ -132,12 +137,14 @@ export class AuditedCommit {
 
   /** The principal that makes the change. */
   get actor(): string | undefined {
-    return this.#lines.find((line) => line.kind === 'audit.append')?.audit.actor;
+    return (
+      this.#lines.find((line) => line.kind === 'audit.append')?.audit.actor ?? this.#shared.actor
+    );
   }
 
   /** Whether a change, and with it the audit entry, has been committed. */
   get isDone(): boolean {
-    return this.#progress.isDone;
+    return this.#shared.isDone;
   }
 
   /** Returns a copy whose audit entry has details that only the operation knows. */
@@ -147,12 +154,12 @@ export class AuditedCommit {
     const lines = this.#lines.map((line) =>
       line.kind === 'audit.append' ? { ...line, audit: { ...line.audit, ...fields } } : line,
     );
-    return new AuditedCommit(lines, this.#check, this.#cascade, this.#progress);
+    return new AuditedCommit(lines, this.#check, this.#cascade, this.#shared);
   }
 
   /** Returns a copy that also commits these steps, such as revocations that the change causes. */
   with(cascade: () => readonly Step[]): AuditedCommit {
-    return new AuditedCommit(this.#lines, this.#check, cascade, this.#progress);
+    return new AuditedCommit(this.#lines, this.#check, cascade, this.#shared);
   }
 
   /**
@@ -165,7 +172,7 @@ export class AuditedCommit {
     const undo = steps.map((step) => step.apply());
     try {
       await store.commit([...writes, ...steps.map(({ write }) => write), ...this.#lines]);
-      this.#progress.isDone = true;
+      this.#shared.isDone = true;
     } catch (error) {
       for (const rollBack of undo.toReversed()) rollBack();
       throw error;
@@ -179,6 +186,11 @@ export class AuditedCommit {
  */
 export function commitWith(...lines: readonly Write[]): AuditedCommit {
   return new AuditedCommit(lines);
+}
+
+/** Like `commitWith`, for a change that follows long after the audited request of `actor`. */
+export function commitBy(actor: string): AuditedCommit {
+  return new AuditedCommit([], undefined, undefined, { isDone: false, actor });
 }
 
 /**
