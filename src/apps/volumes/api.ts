@@ -197,7 +197,9 @@ export const Volume = namedObject('Volume', {
     Type.Integer({ description: 'disk space at the last measurement; null for a cache' }),
   ),
   backup: nullable(
-    Type.Object(Backup.properties, { description: 'of several, one that needs attention' }),
+    Type.Object(Backup.properties, {
+      description: 'of several, one that needs attention, or else the newest',
+    }),
   ),
   ...optional({
     replication: Type.Object(Replication.properties),

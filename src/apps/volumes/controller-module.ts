@@ -259,7 +259,9 @@ export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndp
     );
     const replication = replicated.find((one) => one.volumes.includes(volume.name));
     const own = recent.filter((it) => it.volumes.includes(volume.name));
-    const covering = backedUp.filter(({ data }) => data.includes(volume.name));
+    const covering = backedUp
+      .filter(({ data }) => data.includes(volume.name))
+      .toSorted((a, b) => (b.succeeded_at ?? '').localeCompare(a.succeeded_at ?? ''));
     const node = nodeOf(volume);
     return {
       name: volume.name,

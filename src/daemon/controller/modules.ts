@@ -548,6 +548,7 @@ export function createControllerModules(
     sleep: sleepModule(context, { nodeDirectory, links, dispatcher, enrolment, runsProvider }),
     usage: usageModule(context, { queue, enrolment }),
     failurePlan: failurePlanModule({
+      backups: volumeTransfers.backups,
       replications: volumeTransfers.replications,
       applications: volumeTransfers.applications,
       nodeDirectory,

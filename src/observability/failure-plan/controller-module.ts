@@ -5,6 +5,7 @@ import type { ServiceRecord } from '../../apps/services/model/service.ts';
 import { isTiedToNode } from '../../apps/services/projects/model/coordination.ts';
 import type { ReplicationView } from '../../apps/volumes/api.ts';
 import type { Applications } from '../../apps/volumes/controller/applications.ts';
+import type { VolumeBackups } from '../../apps/volumes/controller/backups.ts';
 import type { VolumeReplications } from '../../apps/volumes/controller/replications.ts';
 import { obstaclesTo } from '../../apps/volumes/controller/standby.ts';
 import {
@@ -31,6 +32,7 @@ interface Deps {
   readonly services: Pick<Services, 'all'>;
   readonly replications: Pick<VolumeReplications, 'list'>;
   readonly applications: Pick<Applications, 'nodesOf'>;
+  readonly backups: Pick<VolumeBackups, 'newestElsewhere'>;
   controllerStates(): ControllersView;
 }
 
@@ -40,6 +42,7 @@ export function failurePlanModule({
   services,
   replications,
   applications,
+  backups,
   controllerStates,
 }: Deps): ControllerModule {
   function workloadOf(
@@ -159,6 +162,7 @@ export function failurePlanModule({
         const facts = {
           ...{ ...cluster, name, replication },
           keepsController: [...byNode.keys(), fromId ?? ''].every((id) => outlasts(states, id)),
+          backup: application && backups.newestElsewhere(name, application, fromId ?? ''),
           obstacle: ofData ?? stuck[0] ?? null,
           isSourceLost: fromId !== undefined && !dispatcher.node(fromId)?.online,
           nodeWithoutFreezer: [dispatcher.node(fromId ?? ''), standby?.node].find(

@@ -6,7 +6,7 @@ import { chown, mkdir, readFile, rename, rmdir, stat, statfs, writeFile } from '
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import type { ServiceView } from '../../../src/apps/services/api.ts';
-import type { SnapshotView, VolumeView } from '../../../src/apps/volumes/api.ts';
+import type { DataBackupView, SnapshotView, VolumeView } from '../../../src/apps/volumes/api.ts';
 import { until } from '../../support/until.ts';
 import type { MusterNode } from '../support/muster-node.ts';
 import { type TestBed, useTestBed } from '../support/test-bed.ts';
@@ -223,7 +223,9 @@ describe('volume transfers and backups', () => {
     assert.match(await readFile(join(files, 'log'), 'utf8'), /\ndump\nstart \w+\n/);
     for (const flag of ['--max-pause=9s', '--to=controller']) {
       await until('the backup succeeds', () => volumes('backup', 'live', flag));
-      assert.equal((await show('live'))?.backup?.schedule, '* * * * *', flag);
+      const all = await controller.json<DataBackupView[]>('backup');
+      const scheduled = all.find(({ name, to }) => name === 'live' && to === 'nas');
+      assert.equal(scheduled?.schedule, '* * * * *', flag);
     }
     await writeFile(join(files, 'broken'), '');
     const isFiring = async () =>

@@ -80,6 +80,11 @@ test('each repository has its own schedule, state and snapshots', async () => {
   await muster('backup two --to /local --schedule @monthly');
   await muster('backup two --to /remote --schedule @yearly');
   await muster('backup two --to /usb');
+  assert.match(await muster('volumes show two-data'), /nas:.usb/);
+  const data = backups.subjects.dataOf(recordsOf('two')[0] ?? assert.fail());
+  const afterLossOf = (nodeId = '') => backups.newestElsewhere('two', data, nodeId)?.to;
+  assert.equal(afterLossOf('another'), 'nas:/usb');
+  assert.equal(afterLossOf(recordsOf('two')[0]?.repository.nodeId), undefined);
   assert.match(await muster('backup two --keep-last 50', 2), /one of: nas:.local, nas:.remote/);
   failBackupsTo('/local');
   assert.match(await muster('backup two', 1), /nas:.local: the disk has failed/);

@@ -150,6 +150,24 @@ export class VolumeBackups {
     );
   }
 
+  /** The newest backup of an application that the loss of its node would leave. */
+  newestElsewhere(name: string, application: Application, nodeId: string) {
+    const { applications, clock } = this.#deps;
+    const partsOf = (data: Application) => new Set(selectParts(data, ['*']));
+    const covers = (it: BackupRecord) =>
+      (it.name === name && it.kind !== 'volume') ||
+      partsOf(this.subjects.dataOf(it)).isSupersetOf(partsOf(application));
+    const remains = ({ nodeId: id }: RepositoryRef) =>
+      id === undefined || (id !== nodeId && applications.isMember(id));
+    return this.active
+      .flatMap((it) =>
+        it.succeededAt && remains(it.repository) && covers(it)
+          ? { to: this.#repositoryOf(it), ageMs: Math.max(0, clock.wallNow() - it.succeededAt) }
+          : [],
+      )
+      .toSorted((a, b) => a.ageMs - b.ageMs)[0];
+  }
+
   /** The state of each backup, for alerts. */
   get statuses() {
     return this.active.map((record) => ({

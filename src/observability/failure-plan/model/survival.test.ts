@@ -13,6 +13,10 @@ test('each answer has the command for the next step', () => {
     },
     ...{ spareNodes: ['nas', 'pi'], obstacle: null, data: { node: 'main', standby: 'nas' } },
   };
+  assert.equal(
+    survivalOf({ ...facts, hasOtherWorker: true, backup: { to: 'nas', ageMs: 60_000 } }).reason,
+    'it would stop with main; its backup to nas is 1m old, and can be restored',
+  );
   const copy = { state: 'ok', failover: 'manual', every_ms: 60_000 } as const;
   const steps: readonly (readonly [Partial<SurvivalFacts>, string, string | null])[] = [
     [{}, 'no', 'muster nodes invite'],

@@ -28,6 +28,8 @@ export interface SurvivalFacts {
   readonly data: { readonly node: string; readonly standby: string } | null;
   /** One of the nodes in `data` that has no cgroup freezer, which automatic failover needs on both. */
   readonly nodeWithoutFreezer?: string | undefined;
+  /** The newest backup that is not on the node with the data. */
+  readonly backup?: { readonly to: string; readonly ageMs: number } | undefined;
   readonly replication?:
     | {
         readonly state: ReplicationState;
@@ -42,10 +44,12 @@ export interface SurvivalFacts {
 
 /** Reports the first thing that is missing. */
 export function survivalOf(facts: SurvivalFacts): Survival {
-  const { name, obstacle, data, replication, spareNodes, hasRedundantControllers } = facts;
+  const { name, obstacle, data, backup, replication, spareNodes, hasRedundantControllers } = facts;
   const no = (reason: string, command: string | null): Survival => ({
     survives: 'no',
-    reason,
+    reason: backup
+      ? `${reason}; its backup to ${backup.to} is ${roundedDuration(backup.ageMs)} old, and can be restored`
+      : reason,
     command,
   });
   const addControllers =
@@ -66,7 +70,7 @@ export function survivalOf(facts: SurvivalFacts): Survival {
   if (obstacle !== null) return no(obstacle, null);
   if (data && !replication)
     return no(
-      `its data is only on ${data.node}`,
+      backup ? `it would stop with ${data.node}` : `its data is only on ${data.node}`,
       `${replicate} --to ${data.standby}${canFailOver ? ' --failover auto' : ''}`,
     );
   if (replication && replication.state !== 'ok')
