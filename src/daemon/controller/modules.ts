@@ -444,6 +444,7 @@ export function createControllerModules(
   });
   const cluster = clusterModule(context, {
     ...workloadHealth,
+    arrays: arrays.arrays,
     ca,
     events,
     nodeDirectory,

@@ -25,6 +25,7 @@ export const Status = namedObject('Status', {
   }),
   tasks: Type.Object({
     pending: Count,
+    /** Includes the elements of job arrays that have no task yet. */
     queued: Count,
     assigned: Count,
     running: Count,

@@ -14,7 +14,7 @@ import type { Alerts } from '../alerts/controller/alerts.ts';
 import { cluster as clusterEndpoints, type StatusView } from './api.ts';
 import { type ClusterOperationsDeps, clusterOperations, type TaskSummary } from './controller.ts';
 
-interface ClusterDeps extends Pick<ClusterOperationsDeps, 'services' | 'schedules'> {
+interface ClusterDeps extends Pick<ClusterOperationsDeps, 'services' | 'schedules' | 'arrays'> {
   readonly ca: ClusterCa;
   readonly alerts: Alerts;
   readonly events: Events;

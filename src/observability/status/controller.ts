@@ -35,6 +35,7 @@ export interface TaskSummary {
 export interface ClusterOperationsDeps {
   readonly nodeDirectory: NodeDirectory;
   readonly tasks: TaskSummary;
+  readonly arrays: { readonly backlog: number };
   readonly clock: Clock;
   readonly store: Store;
   readonly alerts: Alerts;
@@ -75,12 +76,13 @@ export function clusterOperations(
       const nodes = nodeDirectory.list();
       const online = nodes.filter(({ state }) => state === 'online');
       const { state: backupState, summary } = deps.backup();
+      const counts = allCounts(await tasks.counts());
       return {
         cluster: { id: cluster.id, name: cluster.name },
         node: node(),
         controllers: controllerCounts(deps.controllerStates()),
         nodes: nodeCounts(nodes),
-        tasks: allCounts(await tasks.counts()),
+        tasks: { ...counts, queued: counts.queued + deps.arrays.backlog },
         services: serviceSummary(deps.services()),
         schedules: scheduleSummary(deps.schedules()),
         orphans: tasks.orphans().length,

@@ -176,6 +176,16 @@ test('placeholder expansion is bounded, and large arrays do not block other requ
   assert.equal((await submit({ spec: { command: ['true'], outputs }, items })).status, 400);
 });
 
+test('the status counts the elements that have no task yet as queued', async () => {
+  const queued = async () => (await cluster.modules.cluster.status()).tasks.queued;
+  const json = { spec: { command: ['true'] }, array: { first: 1, last: 50_000 } };
+  const before = await queued();
+  const { id } = (await client.call('POST', '/api/v1/arrays', { key, json })).json.data;
+  assert.ok((await queued()) > before + 40_000);
+  await client.call('POST', `/api/v1/arrays/${id}/cancel`, { key, json: {} });
+  assert.ok((await queued()) < before + 10_000);
+});
+
 test('a name refers to the caller’s own job array and to its elements', async () => {
   const spec = { name: 'sweep', command: ['true'] };
   const json = { spec, array: { first: 3, last: 3 } };

@@ -110,6 +110,14 @@ export class JobArrays implements Reconciler {
     return this.#progress.get(id) ?? newProgress(createdAt);
   }
 
+  /** The number of elements that are waiting to run, and have no task yet. */
+  get backlog(): number {
+    return this.unfinished().reduce((sum, array) => {
+      const progress = this.progressOf(array);
+      return isEnding(array, progress) ? sum : sum + array.count - progress.next + progress.again;
+    }, 0);
+  }
+
   /** Returns a function that finds an element's result by its index. It is valid during this tick. */
   resultsOf(id: string, tasks: DispatcherView): (index: number) => ElementResult {
     const array = this.find(id);
