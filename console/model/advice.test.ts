@@ -5,6 +5,7 @@ import { advice } from './advice.ts';
 
 test('flags become fields, and commands become pages', () => {
   const cases = {
+    'web is down; see: muster why web': 'web is down; see its details and logs',
     'choose one with --service': 'choose one with “Service for the command”',
     'add --stop to stop them; or add --live ./photos to read it':
       'use “Stop the services meanwhile” to stop them; or use “Copy live” (./photos) to read it',

@@ -2,6 +2,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ProjectView } from '../apps/compose/api.ts';
 import type { ServiceView } from '../apps/services/api.ts';
+import { isPendingState } from '../apps/services/model/pending-state.ts';
 import { isTerminal } from '../domain/tasks/states.ts';
 import { MusterError } from '../lib/errors.ts';
 import { isArrayId, isTaskId } from '../lib/ids.ts';
@@ -179,7 +180,7 @@ export async function connectableTasks(
     if (service.is_summary) return [id];
     const running = tasks?.filter((task) => task.state === 'running') ?? [];
     const ready = running.filter((task) => task.is_ready);
-    const isStarting = state === 'starting' || state === 'updating';
+    const isStarting = isPendingState(state);
     const [first, ...others] = ready.length > 0 || (wasAsleep && isStarting) ? ready : running;
     if (first !== undefined) return [first.id, ...others.map((task) => task.id)];
     const isQueued =

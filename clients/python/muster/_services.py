@@ -10,7 +10,9 @@ from ._api import Api, MusterError, segment
 from ._options import LocalPath, TaskOptions, Unpack, command_of, list_of, spec_of
 from ._tasks import Task
 
-ServiceState = Literal["running", "starting", "updating", "failing", "sleeping", "stopped", "completed", "failed"]
+ServiceState = Literal[
+    "running", "starting", "updating", "unreachable", "failing", "sleeping", "stopped", "completed", "failed"
+]
 _POLL_SECONDS = 0.3
 
 
@@ -47,7 +49,7 @@ class Service:
         seconds.
         """
         version, started = self.info["version"], time.monotonic()
-        while self.poll() in ("starting", "updating") or self._awaits_gateway():
+        while self.poll() in ("starting", "updating", "unreachable") or self._awaits_gateway():
             if timeout is not None and time.monotonic() - started >= timeout:
                 raise TimeoutError(f"service {self.name} is not ready after {timeout} s: {self.info['reason']}")
             time.sleep(_POLL_SECONDS)

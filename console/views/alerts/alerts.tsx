@@ -8,6 +8,7 @@ import { Confirm, DialogButton } from '../../components/dialog.tsx';
 import { Empty, ErrorMessage, Loading } from '../../components/feedback.tsx';
 import { SelectField, TextField } from '../../components/form.tsx';
 import { State } from '../../components/state.tsx';
+import { advice } from '../../model/advice.ts';
 import { ago, sanitise } from '../../model/format.ts';
 import { AlertRules, useAlertRules } from './alert-rules.tsx';
 import { AlertChannels } from './channels.tsx';
@@ -78,16 +79,19 @@ function AlertList({
   );
 }
 
+const textOf = ({ text }: AlertView) => advice(text, { keepsFlags: true });
+
 function Alert({ alert }: { readonly alert: AlertView }) {
   const nowMs = Date.now();
-  const { state, text, resolution, rule, node, since } = alert;
+  const { state, resolution, rule, node, since } = alert;
+  const text = textOf(alert);
   return (
     <>
       <b>
         <State state={state} />
       </b>{' '}
       {node === null ? null : <a href={`/nodes/${alert.node_id ?? ''}`}>{sanitise(node)}</a>}{' '}
-      {sanitise(node !== null && text.startsWith(`${node} `) ? text.slice(node.length + 1) : text)}
+      {node !== null && text.startsWith(`${node} `) ? text.slice(node.length + 1) : text}
       <div class="muted">
         {rule}, <time dateTime={since}>{ago(since, nowMs)}</time>
         {resolution === null
@@ -182,7 +186,7 @@ function Acknowledge({
         await request('POST /alerts/:id/acknowledge', { id: alert.id, ...noteField });
       }}
     >
-      <p>{sanitise(alert.text)}</p>
+      <p>{textOf(alert)}</p>
       <p class="muted">No more notifications are sent for this alert until it resolves.</p>
       <TextField
         label="Note (optional)"

@@ -149,7 +149,7 @@ function Attention({ totals }: Totals) {
   const { data } = useNodePage({ list: 'hardware', filter: problemFilter, page_size: listRowsMax });
   const services = useLive('failing services', async (abort) => {
     const { items } = await request('GET /services', {}, { signal: abort });
-    return items.filter(({ state }) => state === 'failing' || state === 'failed');
+    return items.filter(({ state }) => ['failing', 'failed', 'unreachable'].includes(state));
   }).data.value;
   const requests = useEndpoint('GET /nodes/requests').data.value ?? [];
   const backups = useEndpoint('GET /volume-backups', {}, slowRefreshMs).data.value ?? [];

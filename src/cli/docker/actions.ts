@@ -1,6 +1,7 @@
 /** Handler for `muster docker run`. A container is a Compose project with one service. */
 import { randomBytes } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
+import { isPendingState } from '../../apps/services/model/pending-state.ts';
 import { ifVisible } from '../../client/workloads.ts';
 import type { AccessItem } from '../../domain/changes/allow.ts';
 import { MusterError, succeeds } from '../../lib/errors.ts';
@@ -163,7 +164,7 @@ async function untilStarted(cli: Cli, id: string): Promise<number> {
     const gist = reason?.replace(/[\d.]+/g, '') ?? printed;
     if (gist !== printed) await cli.note(printable(`muster: ${id}: ${reason}`));
     printed = gist;
-    if (state !== 'starting') return notStarted;
+    if (!isPendingState(state)) return notStarted;
   }
 }
 

@@ -10,6 +10,7 @@ export const stateTones: Readonly<Record<ServiceState, Tone>> = {
   running: 'ok',
   starting: 'plain',
   updating: 'plain',
+  unreachable: 'danger',
   failing: 'danger',
   sleeping: 'off',
   stopped: 'off',

@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ProjectView } from '../../apps/compose/api.ts';
 import type { ServiceView } from '../../apps/services/api.ts';
+import { isPendingState } from '../../apps/services/model/pending-state.ts';
 import { toleratedRestarts } from '../../apps/services/projects/model/coordination.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import { untilStopped } from '../../client/services.ts';
@@ -32,7 +33,7 @@ export function replicaCountFields(replicas: number | 'each' | undefined) {
 export async function untilReady(cli: Cli, client: MusterClient, first: ServiceView) {
   const progress = new RolloutProgress();
   let service = first;
-  while (service.state === 'starting' || service.state === 'updating') {
+  while (isPendingState(service.state)) {
     for (const line of progress.lines(service, performance.now())) await cli.note(line);
     await delay(pollMs);
     service = await client.request('GET /services/:id', { id: service.name });
@@ -60,7 +61,7 @@ export function outcomeOf(
   if (failure?.version === deployedVersion)
     return `the update failed and was rolled back: ${failure.reason}`;
   if (service.reason_code === 'dependency_blocked') return reason;
-  if (current === 'starting' || current === 'updating') return undefined;
+  if (isPendingState(current)) return undefined;
   if (current !== 'failing' && current !== 'failed') return null;
   const mayRecover = tasks.some(({ restarts }) => restarts > 0 && restarts <= toleratedRestarts);
   return current === 'failing' && mayRecover ? undefined : `${current}: ${reason}`;

@@ -186,6 +186,13 @@ export function describeExit({
   return line === '' ? `the process ${how}` : `the process ${how}: ${line.slice(-200)}`;
 }
 
+/** The start of a reason that states how the process ended, without any of its output. */
+export function publicExit(reason: string): string | undefined {
+  return /^(the process (exited with status \d+|was killed by SIG[A-Z]+)|OOM killed)/.exec(
+    reason,
+  )?.[0];
+}
+
 /** The readiness of an attempt that accepts connections, according to its node's health check. */
 export const Readiness = Type.Object({
   is_ready: Type.Boolean(),

@@ -32,6 +32,7 @@ import { checkSourceAccess, sourceView } from './source.ts';
 const statesByUrgency: readonly ServiceState[] = [
   'failed',
   'failing',
+  'unreachable',
   'updating',
   'starting',
   'running',

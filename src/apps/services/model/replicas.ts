@@ -6,7 +6,7 @@ import { chooseLevel, chooseNetwork } from '../../../core/scheduler/placement/no
 import { place } from '../../../core/scheduler/placement/place.ts';
 import { pinOf } from '../../../core/scheduler/placement/selector.ts';
 import type { DispatcherView } from '../../../core/scheduler/view.ts';
-import { describeExit } from '../../../domain/tasks/outcome.ts';
+import { describeExit, publicExit } from '../../../domain/tasks/outcome.ts';
 import { reportsReadiness } from '../../../domain/tasks/port-spec.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { mountedVolumesOf } from '../../../domain/tasks/storage-spec.ts';
@@ -14,7 +14,9 @@ import type { Moment } from '../../../domain/tasks/timing.ts';
 import { refusedVolumePaths } from '../../../execution/images/model/declared-volumes.ts';
 import type { SpreadTargets } from './rebalancer.ts';
 import {
+  isFailing,
   lacksIsolation,
+  type Outage,
   type ReplicaState,
   remainingMinReadyMs,
   replicaSpec,
@@ -107,7 +109,7 @@ export function homeNodeOf({ member }: ServiceRecord, projectNodeId: string | nu
 export function replicasOf(
   tasks: DispatcherView,
   serviceId: string,
-  at: Moment,
+  at: Pick<Moment, 'wallMs'>,
 ): readonly Replica[] {
   return tasks.tasksInGroup(serviceId).map((task) => {
     const { record } = task;
@@ -251,6 +253,21 @@ export function serviceCounts(
     const replicas = Math.max(0, desiredReplicaCount(service, tasks) - completed);
     const hasWorked = service.isProven || service.earlier.length > 0;
     const isDown = hasWorked && replicas > 0 && ready === 0 && !isHeld(service.name);
-    return { name: service.name, ready, replicas, isDown };
+    const outage = isDown ? outageOf(service, tasks, wallMs) : null;
+    return { name: service.name, ready, replicas, outage };
   });
+}
+
+function outageOf({ id, exits }: ServiceRecord, tasks: DispatcherView, wallMs: number): Outage {
+  const replicas = replicasOf(tasks, id, { wallMs });
+  const failing = replicas.find(isFailing);
+  if (failing?.isUnhealthy) return { cause: 'its health check fails' };
+  const problem = failing?.reason ?? exits?.find((it) => it.problem !== null)?.problem;
+  if (problem) return { cause: publicExit(problem) ?? 'a replica has failed' };
+  const node = replicas
+    .flatMap(({ slot }) => tasks.node(slot ?? '') ?? [])
+    .find((it) => !it.online);
+  if (node) return { cause: `its node ${node.name} is not online`, offlineNodeId: node.id };
+  const isQueued = replicas.some(({ state }) => state === 'queued');
+  return { cause: isQueued ? 'no node can run it now' : 'no replica has become ready' };
 }

@@ -2,7 +2,7 @@
  * The service model: stored records, version history, and the pure reconciler for rolling updates.
  *
  * A service's state is derived from its replicas by `stateOf`: stopped, sleeping, completed, failed,
- * failing, updating, running or starting.
+ * failing, updating, running, unreachable or starting.
  *
  * Invariants: every version in `earlier` was once fully ready. An update adds at most one extra
  * replica. It stops a ready replica only after the replacement is ready, unless the replacement
@@ -424,14 +424,22 @@ export interface ServiceCount {
   readonly name: string;
   readonly replicas: number;
   readonly ready: number;
-  /** The service has worked before and should be running, but no replica is ready. */
-  readonly isDown: boolean;
+  /** Set if the service has worked before and should be running, but no replica is ready. */
+  readonly outage: Outage | null;
+}
+
+/** Why a service is down. */
+export interface Outage {
+  /** Every viewer can read it, so it quotes neither the spec nor the output of a replica. */
+  readonly cause: string;
+  readonly offlineNodeId?: string;
 }
 
 export const serviceStates = [
   'running',
   'starting',
   'updating',
+  'unreachable',
   'failing',
   'sleeping',
   'stopped',
@@ -470,6 +478,9 @@ export function stateOf(
     return { state: 'updating', reason: 'the replicas are being replaced', ready };
   }
   if (ready + exits.length >= service.replicas) return { state: 'running', reason: null, ready };
+  const placed = present.filter(({ state }) => state === 'assigned' || state === 'running');
+  if (placed[0] && placed.every(({ isUnreachable }) => isUnreachable))
+    return { state: 'unreachable', reason: placed[0].reason, ready };
   const waiting = present.find(({ isReady, reason }) => !isReady && reason !== null);
   return { state: 'starting', reason: waiting?.reason ?? null, ready };
 }

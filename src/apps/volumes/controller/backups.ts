@@ -172,6 +172,7 @@ export class VolumeBackups {
   get statuses() {
     return this.active.map((record) => ({
       name: `${record.name} to ${this.#repositoryOf(record)}`,
+      nodeId: record.repository.nodeId,
       ...this.#statusOf(record),
     }));
   }

@@ -48,6 +48,22 @@ test('an alert fires once after its condition has lasted for the hold time', () 
   assert.equal(tracker.firing[0]?.value, 99);
 });
 
+test('the effects of an offline node fire with its alert, which delays no alert of a service', () => {
+  const minutesOf = (effects: readonly Reading['rule'][], changes?: AlertRuleChanges) => {
+    const tracker = new AlertTracker();
+    const readings: Reading[] = [
+      { ...disk(1), rule: 'node_offline' },
+      ...effects.map((rule) => ({ ...disk(1), rule, offlineNodeId: 'n1' })),
+    ];
+    return [0, 1, 5].flatMap((at) =>
+      tracker.evaluate(moment(at), input(readings, changes)).map(() => at),
+    );
+  };
+  assert.deepEqual(minutesOf(['volume_backup']), [5, 5]);
+  assert.deepEqual(minutesOf(['volume_backup', 'service_down']), [1, 1, 1]);
+  assert.deepEqual(minutesOf(['volume_backup'], { node_offline: { enabled: false } }), [0]);
+});
+
 test('recovery during the hold time drops the pending alert and resets the timer', () => {
   const tracker = new AlertTracker();
   tracker.evaluate(moment(0), input([disk(95)]));

@@ -93,6 +93,9 @@ export class AlertTracker {
   ): readonly AlertRecord[] {
     const changed: AlertRecord[] = [];
     const seen = new Set<string>();
+    const needed = new Set(
+      readings.flatMap((it) => (it.rule === 'service_down' && it.offlineNodeId) || []),
+    );
     for (const reading of readings) {
       const rule = rules[reading.rule];
       const key = keyOf(reading);
@@ -102,7 +105,11 @@ export class AlertTracker {
       const firing = this.#firing.get(key);
       const change =
         firing === undefined
-          ? this.#evaluatePending(moment, key, { reading, rule, verdict })
+          ? this.#evaluatePending(moment, key, {
+              reading,
+              holdMs: this.#holdMsOf(reading, rules, needed),
+              verdict,
+            })
           : this.#evaluateFiring(moment, key, firing, { reading, verdict });
       if (change !== null) changed.push(change);
     }
@@ -131,11 +138,27 @@ export class AlertTracker {
     return this.#resolved.splice(0, count);
   }
 
+  /**
+   * The effects of an offline node wait for its own alert, whose reading precedes theirs. That alert fires
+   * early if it would otherwise delay the alert of a service.
+   * @param needed The ids of the nodes without which a service is down.
+   */
+  #holdMsOf(
+    { rule, subject, offlineNodeId }: Reading,
+    rules: AlertEvaluationInput['rules'],
+    needed: ReadonlySet<string>,
+  ): number {
+    if (offlineNodeId && this.#pending.has(keyOf({ rule: 'node_offline', subject: offlineNodeId })))
+      return Infinity;
+    const isUrgent = rule === 'node_offline' && rules.service_down.enabled && needed.has(subject);
+    return Math.min(rules[rule].holdMs, isUrgent ? rules.service_down.holdMs : Infinity);
+  }
+
   /** Evaluates a reading that has no firing alert. Returns the alert if it fires now. */
   #evaluatePending(
     { nowMs, wallMs }: Moment,
     key: string,
-    { reading, rule, verdict }: { reading: Reading; rule: AlertRule; verdict: Verdict },
+    { reading, holdMs, verdict }: { reading: Reading; holdMs: number; verdict: Verdict },
   ): AlertRecord | null {
     if (verdict !== 'bad') {
       this.#pending.delete(key);
@@ -146,7 +169,7 @@ export class AlertTracker {
     const sinceMs = known?.sinceMs ?? nowMs;
     const number = known?.alert.number ?? ++this.#lastNumber;
     const alert = { ...reading, number, since: known?.alert.since ?? wallMs };
-    if (nowMs - sinceMs < rule.holdMs) {
+    if (nowMs - sinceMs < holdMs) {
       this.#pending.set(key, { alert, sinceMs });
       return null;
     }

@@ -25,6 +25,8 @@ export interface Reading {
   readonly value: number | null;
   /** A description of the value, shown to users. */
   readonly text: string;
+  /** The node whose absence causes the value. */
+  readonly offlineNodeId?: string | undefined;
 }
 
 /** The inputs other than node status. */
@@ -56,6 +58,7 @@ export interface ReadingInputs {
     readonly name: string;
     readonly state: string;
     readonly summary: string;
+    readonly nodeId?: string | undefined;
   }[];
   readonly replications?: readonly {
     readonly name: string;
@@ -91,7 +94,7 @@ export function readingsOf(
     backupReading(inputs.backup),
     ...(inputs.failover ? [failoverReading(inputs.failover)] : []),
     redundancyReading(inputs.controllers),
-    ...(inputs.volumeBackups ?? []).map(({ name, state, summary }): Reading => {
+    ...(inputs.volumeBackups ?? []).map(({ name, state, summary, nodeId }): Reading => {
       const value = valueOfCopy(state);
       return {
         rule: 'volume_backup',
@@ -100,6 +103,7 @@ export function readingsOf(
         nodeId: null,
         value,
         text: summary,
+        ...(state === 'unreachable' && { offlineNodeId: nodeId }),
       };
     }),
     ...(inputs.replications ?? []).map(({ name, state, copied_at: at, error }): Reading => {
@@ -237,7 +241,7 @@ function poolReading({ name, hasFailed }: NonNullable<ReadingInputs['pools']>[nu
 }
 
 function serviceReadings(
-  { name, ready, replicas, isDown }: ServiceCount,
+  { name, ready, replicas, outage }: ServiceCount,
   isStarting: boolean,
 ): Reading[] {
   const about = { subject: name, node: null, nodeId: null };
@@ -246,8 +250,9 @@ function serviceReadings(
     {
       ...about,
       rule: 'service_down',
-      value: isStarting ? null : Number(isDown),
-      text: isDown ? `${name} is down; see: muster why ${name}` : text,
+      value: isStarting ? null : Number(outage !== null),
+      text: outage ? printable(`${name} is down: ${outage.cause}; see: muster why ${name}`) : text,
+      offlineNodeId: outage?.offlineNodeId,
     },
     { ...about, rule: 'service_short', value: isStarting ? null : Number(ready < replicas), text },
   ];

@@ -8,6 +8,7 @@ import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { Gateways } from '../../../../apps/gateway/controller/reports.ts';
 import { portText } from '../../../../apps/gateway/model/routes.ts';
 import type { ServiceView } from '../../../../apps/services/api.ts';
+import { isPendingState } from '../../../../apps/services/model/pending-state.ts';
 import type { SignedStates } from '../../../../core/nodes/controller/signed-states.ts';
 import type { Policies, PolicyStatus } from '../../../../core/policy/controller.ts';
 import type { LogOperations } from '../../../../core/tasks/controller/logs/logs.ts';
@@ -182,7 +183,7 @@ class Workloads {
 
   async #ready(service: ServiceView, ports: Ports): Promise<ServiceView> {
     const { name: id } = service;
-    let now = await this.#pollWhile(service, ({ state }) => state === 'starting', readyTimeoutMs);
+    let now = await this.#pollWhile(service, ({ state }) => isPendingState(state), readyTimeoutMs);
     if (now.state === 'running' && Object.keys(ports).length > 0)
       now = await this.#pollWhile(now, ({ url }) => url === null, gatewayTimeoutMs);
     const error =
