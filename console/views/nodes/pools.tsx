@@ -32,7 +32,7 @@ export function Pools() {
         <Empty title="No pools">
           <p>
             A pool starts workers in Slurm, Kubernetes, a cloud or another cluster when tasks are
-            waiting. See <code>muster pools add --help</code>.
+            waiting. To set one up, select “Add pool”.
           </p>
         </Empty>
       ) : null}

@@ -84,7 +84,7 @@ function RunOneOff({ project, onClose }: ProjectProps & { readonly onClose: () =
 }
 
 export function RemoveProject({
-  project: { name, volumes },
+  project: { name, volumes, bind_volumes: binds },
   onClose,
 }: ProjectProps & { readonly onClose: () => void }) {
   const withData = useSignal(false);
@@ -104,6 +104,12 @@ export function RemoveProject({
           isOn={withData.value}
           onChange={(isOn) => (withData.value = isOn)}
         />
+      )}
+      {binds.length > 0 && (
+        <p class="muted">
+          As in Docker, the data of bind mounts is kept. To delete it, remove {binds.join(', ')} on
+          the Volumes page afterwards.
+        </p>
       )}
     </Confirm>
   );

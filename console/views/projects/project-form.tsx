@@ -3,6 +3,7 @@
 import { signal, useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import { type ApiError, toApiError } from '../../api/api.ts';
+import { isAdmin } from '../../api/identity.ts';
 import { navigate, query } from '../../api/location.ts';
 import {
   composePathOf,
@@ -289,16 +290,6 @@ const advancedFields = [
   ['node', 'Node', 'A node name or selector. Leave empty for any node.'],
   ['services', 'Services', 'The services to deploy. Leave empty for all.'],
   ['profiles', 'Profiles', 'The Compose profiles to enable.'],
-  [
-    'directory',
-    'Project directory',
-    'The absolute path on the node to which relative bind mounts refer. Unless the node shares it, they become empty volumes.',
-  ],
-  [
-    'nodeDirectory',
-    labels['node-directory'],
-    'Mounts relative paths from this directory without a share. Only for admins.',
-  ],
 ] as const;
 
 function AdvancedOptions({ form }: { readonly form: ProjectForm }) {
@@ -308,11 +299,20 @@ function AdvancedOptions({ form }: { readonly form: ProjectForm }) {
       form.skipBackup ||
       form.forceRecreate ||
       form.allowStorageChange ||
-      advancedFields.some(([key]) => form[key] !== '' && !(form.stored && key === 'directory')),
+      form.nodeDirectory !== '' ||
+      (form.directory !== '' && !form.stored) ||
+      advancedFields.some(([key]) => form[key] !== ''),
   );
   return (
     <details class="more" open={isOpen}>
       <Summary>Advanced options</Summary>
+      <TextField
+        label={labels['node-directory']}
+        name={isAdmin() ? 'node_directory' : 'directory'}
+        value={bindField(draft, isAdmin() ? 'nodeDirectory' : 'directory')}
+        required={false}
+        hint={`The absolute path to which relative bind mounts, such as ./data, refer. ${isAdmin() ? 'Without it, those of a new project' : 'Unless the node shares it, they'} become empty volumes.`}
+      />
       {advancedFields.map(([name, label, hint]) => (
         <TextField
           key={name}

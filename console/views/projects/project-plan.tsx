@@ -14,7 +14,10 @@ import { Diff } from '../services/changes.tsx';
 function verdictOf({ verdict, problems, node }: ProjectPlanView): readonly [Level, string] {
   if (verdict === 'invalid') return ['danger', `${plural(problems.length, 'problem')} to fix`];
   if (verdict === 'needs_permissions') return ['warning', 'Permissions are missing'];
-  return ['ok', `Ready to deploy${node === null ? '' : ` on ${sanitise(node)}`}`];
+  return [
+    'ok',
+    `No problems found${node === null ? '' : ` for a deployment on ${sanitise(node)}`}`,
+  ];
 }
 
 /** @param isCurrent False if the form has changed since the plan was made. */
@@ -74,6 +77,14 @@ function Changes({ services }: Pick<ProjectPlanView, 'services'>) {
           },
         ]}
       />
+      {services.some(
+        ({ action, image }) => image && (action === 'create' || action === 'update'),
+      ) && (
+        <p class="muted">
+          The plan does not check that new images exist. The deployment fetches them before it stops
+          any service.
+        </p>
+      )}
       {services.map(({ key, action, changes }) =>
         action === 'update' && changes.length > 0 ? (
           <div key={key}>

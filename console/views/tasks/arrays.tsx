@@ -15,7 +15,14 @@ import { useAction } from '../../api/use-action.ts';
 import { Empty, ErrorMessage, LoadingOrError } from '../../components/feedback.tsx';
 import { State } from '../../components/state.tsx';
 import { Summary } from '../../components/summary.tsx';
-import { count, duration, escapeInvisible, plural, sanitise } from '../../model/format.ts';
+import {
+  count,
+  duration,
+  escapeInvisible,
+  ownerName,
+  plural,
+  sanitise,
+} from '../../model/format.ts';
 import { SectionTabs } from '../navigation.tsx';
 import { FileList } from './task-files.tsx';
 
@@ -68,7 +75,9 @@ export function ArrayList({
     return isPage ? (
       <Empty title="No job arrays yet">
         <p>A job array runs one command for each index or item of a list.</p>
-        <code>muster map --help</code>
+        <p>
+          To start one, <a href="/tasks/new">submit a task</a> and set “Number of tasks”.
+        </p>
       </Empty>
     ) : null;
   }
@@ -137,7 +146,8 @@ function ArrayLine({
             {' '}
             <CircleX aria-hidden="true" /> {count(failed)} failed
           </span>
-        )}
+        )}{' '}
+        <span class="muted">({sanitise(ownerName(array.owner))})</span>
       </span>
       <span>
         {remainingMs === null ? (
