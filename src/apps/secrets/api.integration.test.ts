@@ -76,3 +76,9 @@ test('one owner cannot use up the limit on secrets, services, volumes or schedul
   assert.throws(() => make('key:greedy'), { code: 'RESOURCE_EXHAUSTED' });
   assert.doesNotThrow(() => make('key:modest'));
 });
+
+test('create_only never replaces a secret', async () => {
+  const create = (value: string) =>
+    call('POST', 'secrets', { name: 'ONCE', value, create_only: true });
+  assert.deepEqual([await create('first'), await create('second')], [200, 409]);
+});

@@ -45,6 +45,7 @@ export const secrets = defineEndpoints('services', {
         maxLength: serviceLimits.secretBytesMax,
         pattern: '^[^\\u0000]*$',
       }),
+      create_only: Type.Optional(Type.Boolean({ description: 'fail if the secret exists' })),
       confirm_losses: ConfirmLosses,
     },
     output: refTo(Secret),

@@ -67,8 +67,15 @@ export function secretOperations(deps: {
   });
   return {
     list: () => secrets.all.toSorted((a, b) => compareNames(a.name, b.name)).map(view),
-    set: async ({ name, value, confirm_losses: isConfirmed }, { caller, commit }) => {
+    set: async (
+      { name, value, create_only: isNew, confirm_losses: isConfirmed },
+      { caller, commit },
+    ) => {
       const known = secrets.find(name);
+      if (known && isNew)
+        throw new MusterError('CONFLICT', `the secret ${name} already exists`, {
+          suggestion: 'use that secret, or choose another name',
+        });
       if (known) access.require(caller, 'secret.manage', known);
       const suggestion = `choose another name, or remove the secret first with \`muster secrets remove ${name}\``;
       if (known) access.requireEntrust(caller, known, `the secret ${name}`, suggestion);

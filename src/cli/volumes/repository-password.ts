@@ -22,7 +22,7 @@ export async function withPassword<Result>(
   if (passwordSecret === undefined && (await isSaved(cli, id, repository))) return await use();
   const value = await readIfMissing(cli, name, to !== undefined);
   if (!value) return await use();
-  await cli.request('POST /secrets', { name, value });
+  await cli.request('POST /secrets', { name, value, create_only: true });
   await cli.note(
     `muster: stored the password as the secret ${name}; keep a copy outside the cluster`,
   );
