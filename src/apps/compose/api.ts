@@ -279,6 +279,10 @@ const source = {
         description: 'settings of single services, which take precedence over `x-muster`',
       },
     ),
+    revision: Type.String({
+      maxLength: 64,
+      description: 'identifies the stored files that were edited; replacing others is a loss',
+    }),
     withheld: Type.Object(optional({ files: names, variables: names, secrets: names }), {
       ...closed,
       description:
@@ -294,7 +298,7 @@ export const projectOptions = pick(source, [...sourceOptions, 'service_settings'
 
 const ProjectSource = Type.Object({
   ...projectOptions,
-  ...pick(source, ['files', 'environment']),
+  ...pick(source, ['files', 'environment', 'revision']),
   name: Type.String(),
 });
 export type ProjectSourceView = Wire<typeof ProjectSource>;

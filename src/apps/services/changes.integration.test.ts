@@ -85,6 +85,20 @@ test('a project has the same diff, confirmation and plan id', async () => {
   assert.match(await muster('projects history shop'), /- env\.A[^]*\+ env\.A/);
 });
 
+test('an edit reverts a later deployment only with a confirmation of that deployment', async () => {
+  const edit = (command: string, more = {}, path = 'projects') => {
+    const text = JSON.stringify({ services: { app: { command, scale: 0 } } });
+    return post(path, { name: 'tabs', files: { 'compose.yaml': text }, ...more });
+  };
+  await edit('original');
+  const { revision } = (await client.call('GET', '/api/v1/projects/tabs/source', { key })).json
+    .data;
+  assert.equal((await edit('first', { revision })).status, 200);
+  assert.match((await edit('second', { revision })).text, /deployed during this edit/);
+  const { losses } = (await edit('second', { revision }, 'projects/plan')).json.data;
+  assert.equal((await edit('second', { revision, confirmed_losses: losses })).status, 200);
+});
+
 test('repeating a schedule’s name replaces it, and moves its next run', async () => {
   await muster('run --every @hourly --zone UTC --name nightly --secret PW -- work');
   const again = 'run --every @yearly --zone UTC --name nightly';

@@ -167,7 +167,7 @@ export const project: Kind<Documents['project']> = {
         .request('GET /projects/:id/source', { id })
         .catch(skipping(id, skip));
       if (source === undefined) continue;
-      const { name, files, environment: _environment, ...options } = source;
+      const { name, files, environment: _environment, revision: _revision, ...options } = source;
       const unsafe = [...Object.keys(files), ...(options.withheld?.files ?? [])].find(isUnsafe);
       if (unsafe !== undefined) {
         skip(id, unsafePath(unsafe));

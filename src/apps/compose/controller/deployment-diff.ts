@@ -7,6 +7,7 @@ import { publicPortNames } from '../../../domain/tasks/port-spec.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { mountedVolumesOf, volumesOf } from '../../../domain/tasks/storage-spec.ts';
 import { canonicalJson } from '../../../lib/canonical-json.ts';
+import { isoTime } from '../../../lib/wall-time.ts';
 import { defaultGatewaySettings } from '../../gateway/model/settings.ts';
 import { serviceLimits } from '../../services/limits.ts';
 import { comparedServices, serviceLosses, signInLoss } from '../../services/model/changes.ts';
@@ -18,6 +19,7 @@ import type { PlacedDeployment } from './deployment-input.ts';
 import {
   mergedSource,
   openSource,
+  revisionOf,
   type StoredSource,
   serviceSettingsOf,
   sourceOf,
@@ -112,6 +114,14 @@ function changesOf(
   return showsValues ? changes : withoutValues(changes);
 }
 
+/** A deployment since the client has read the files. The time keeps a confirmation from covering the next. */
+function unseenDeployment({ deps, project, request }: PlacedDeployment): string[] {
+  const known = deps.services.findProject(project.name);
+  const source = request.revision && openSource(deps, known);
+  if (!known || !source || revisionOf(deps, source) === request.revision) return [];
+  return [`the changes that were deployed during this edit, at ${isoTime(known.deployedAt)}`];
+}
+
 export function lossesOf(input: PlacedDeployment, records: readonly ServiceRecord[]): string[] {
   const { services } = input.deps;
   const isAllowed = allows(input.request, 'storage-change');
@@ -122,6 +132,7 @@ export function lossesOf(input: PlacedDeployment, records: readonly ServiceRecor
       !services.find(name) && !gateway?.auth && publicPortNames(spec).length > 0,
   );
   return [
+    ...unseenDeployment(input),
     ...records.flatMap((next) => serviceLosses(services.find(next.name), next, isAllowed)),
     ...obsoleteServices(input).flatMap((service) => [
       ...droppedVolumes(service.spec, undefined)

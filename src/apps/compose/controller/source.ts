@@ -1,5 +1,6 @@
 /** Keeps the files and options of a project's last deployment, so that it can be exported and edited. */
 
+import { canonicalJson } from '../../../lib/canonical-json.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import type { Input } from '../../../platform/http/api/endpoint.ts';
@@ -42,6 +43,9 @@ export function openSource({ secrets }: ProjectDeps, project: ProjectRecord | un
   // `sealSource` wrote the text.
   return text ? (JSON.parse(text) as StoredSource) : undefined;
 }
+
+export const revisionOf = ({ secrets }: ProjectDeps, source: StoredSource): string =>
+  secrets.digestOf(canonicalJson(source));
 
 /** Throws unless the caller may read the project's specs and deploy it again. */
 export function checkSourceAccess(
@@ -173,6 +177,7 @@ export function sourceView(
   const [files, variables] = [split(source.files), split(source.variables)];
   return {
     name,
+    revision: revisionOf(deps, source),
     ...source.options,
     files: files.shown,
     environment: variables.shown,
