@@ -73,6 +73,27 @@ const Snapshot = namedObject('VolumeSnapshot', {
 });
 export type SnapshotView = Wire<typeof Snapshot>;
 
+const text = (description: string, maxLength = 4096) =>
+  Type.String({ minLength: 1, maxLength, pattern: '^[^\\u0000]*$', description });
+
+export const repositoryOptions = optional({
+  password_secret: { ...SecretName, description: 'default: `RESTIC_PASSWORD`' },
+  s3_key_id_secret: { ...SecretName, description: 'default: `AWS_ACCESS_KEY_ID`' },
+  s3_key_secret: { ...SecretName, description: 'default: `AWS_SECRET_ACCESS_KEY`' },
+  s3_region: text('region of the bucket', 64),
+  login_secret: {
+    ...SecretName,
+    description: 'has `USER:PASSWORD` for REST, or the private key for SFTP',
+  },
+  host_key: Type.String({
+    maxLength: 4096,
+    pattern: '^(ssh|ecdsa)-[\\w-]+ [\\w+/=]+( [ -~]*)?$',
+    description: 'the public key of an SFTP server, such as `ssh-ed25519 AAAA…`',
+  }),
+});
+const RepositoryOptions = Type.Object(repositoryOptions);
+export type RepositoryOptions = Wire<typeof RepositoryOptions>;
+
 const Backup = namedObject('VolumeBackup', {
   name: Type.String(),
   owner: Type.String(),
@@ -80,6 +101,11 @@ const Backup = namedObject('VolumeBackup', {
   data: Type.Array(Type.String(), { description: 'the volumes and host paths that it covers' }),
   snapshot: nullable(Type.String({ description: 'the id of the last complete backup' })),
   to: Type.String({ description: 'the repository' }),
+  options: Type.Optional(
+    Type.Object(repositoryOptions, {
+      description: 'the names of its secrets; only for callers who may reuse the settings',
+    }),
+  ),
   schedule: nullable(Type.String({ description: 'cron expression' })),
   state: Type.Enum([...backupStates]),
   error: nullable(Type.String()),
@@ -110,6 +136,7 @@ const RestorePlan = namedObject('RestorePlan', {
   snapshot: nullable(Type.String({ description: 'null for an undo' })),
   created_at: Time,
   node: Type.String(),
+  restarts: Type.Boolean({ description: 'whether any service starts or restarts' }),
   deploys: Type.Boolean({ description: 'whether the services get their earlier settings too' }),
   paths: Type.Array(
     Type.Object({
@@ -222,8 +249,6 @@ export const Volume = namedObject('Volume', {
 });
 export type VolumeView = Wire<typeof Volume>;
 
-const text = (description: string, maxLength = 4096) =>
-  Type.String({ minLength: 1, maxLength, pattern: '^[^\\u0000]*$', description });
 const repository = text(
   '`/DIRECTORY` on the volume’s node, `NODE`, `NODE:/DIRECTORY`, `s3:URL`, `rest:URL` or `sftp:USER@HOST:PATH`',
 );
@@ -282,24 +307,6 @@ export const ReplicationSettings = Type.Object({
   ...optional({ failover, live }),
 });
 
-export const repositoryOptions = optional({
-  password_secret: { ...SecretName, description: 'default: `RESTIC_PASSWORD`' },
-  s3_key_id_secret: { ...SecretName, description: 'default: `AWS_ACCESS_KEY_ID`' },
-  s3_key_secret: { ...SecretName, description: 'default: `AWS_SECRET_ACCESS_KEY`' },
-  s3_region: text('region of the bucket', 64),
-  login_secret: {
-    ...SecretName,
-    description: 'has `USER:PASSWORD` for REST, or the private key for SFTP',
-  },
-  host_key: Type.String({
-    maxLength: 4096,
-    pattern: '^(ssh|ecdsa)-[\\w-]+ [\\w+/=]+( [ -~]*)?$',
-    description: 'the public key of an SFTP server, such as `ssh-ed25519 AAAA…`',
-  }),
-});
-const RepositoryOptions = Type.Object(repositoryOptions);
-export type RepositoryOptions = Wire<typeof RepositoryOptions>;
-
 export const replaceOptions = optional({
   node: text('node for the volume; default: its current node, or the only worker', 256),
   replace: Type.Boolean({ description: 'overwrite the files of an existing volume' }),
@@ -344,6 +351,7 @@ const BackupRequest = Type.Object({
   ...optional({
     to: repository,
     schedule: nullable(text('cron expression; null ends the schedule', 256)),
+    create_only: Type.Boolean({ description: 'fail if the repository already has settings' }),
     origin_node_id: text('the caller’s machine, which a `/DIRECTORY` could also mean', 256),
     default_time_zone: text('time zone for a schedule that has none yet', 64),
     pre_command: nullable(text('shell command to run before each backup; null removes it')),

@@ -124,8 +124,8 @@ export function volumeTransfersModule(context: ControllerContext, given: Transfe
     repositories,
     clusterId: cluster.id,
   };
-  const moves = new Moves(shared);
   const backups = new VolumeBackups(shared);
+  const moves = new Moves({ ...shared, backups });
   const updates = new Updates({ ...shared, backups });
   const removals = new Removals(shared);
   const nodeRepositories = new NodeRepositories({ ...shared, backups });

@@ -203,6 +203,7 @@ export const backupView = viewOf<DataBackupView>('name', {
   owner: [],
   warnings: [],
   next_at: [],
+  options: [],
   oversized: [],
   data_read_at: [],
 });

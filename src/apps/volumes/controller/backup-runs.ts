@@ -42,6 +42,8 @@ const cheapStageBytesMax = 10 * 2 ** 30;
 interface Run extends Pick<BackupSet, 'id' | 'before'> {
   readonly record: BackupRecord;
   readonly tracker: Tracker;
+  /** Called once the repository has been reached, and has accepted the credentials. */
+  onOpened(this: void): void;
   /** Stores results that hold even if the backup then fails. */
   update(this: void, changes: Partial<BackupRecord>): Promise<void>;
   /** See `VolumeBackups.requirePrivacy`. */
@@ -82,6 +84,7 @@ export class BackupRuns {
     const earlier = record.recorded
       ? recordedSets(await this.ownSnapshots(place, signal), record.recorded)
       : [];
+    run.onOpened();
     // A shorter retention makes room in a full repository. One that refuses deletions still gets its backup.
     await this.#prune(place, expired(earlier).flatMap(snapshotsOf), tracker).catch(() =>
       signal.throwIfAborted(),

@@ -424,6 +424,32 @@ test('neither a forged snapshot nor one that fails its check displaces another',
   assert.equal(snapshotsIn('/safe').length, 1, 'a full repository is pruned first');
 });
 
+test('a new repository or login is saved only if it opens, and adding never replaces settings', async () => {
+  await deploy('typo');
+  await post('secrets', { name: 'LOGIN', value: 'ann:pw' });
+  const to = 'rest:http://host/typo';
+  await muster(`backup typo --to ${to} --exclude *.tmp`);
+  const again = await post('volumes/typo/backup', { to: `${to}/`, exclude: [], create_only: true });
+  assert.match(again.text, /already backed up there/);
+  failAt('prepare');
+  for (const flags of ['--to /typo --schedule @daily', '--login-secret LOGIN'])
+    assert.match(await muster(`backup typo ${flags}`, 1), /settings were not saved/);
+  // An outage of a known repository does not prevent other changes.
+  await muster('backup typo --stop', 1);
+  assert.deepEqual(
+    recordsOf('typo').map((it) => [it.exclude, it.repository.login, it.stops]),
+    [[['*.tmp'], undefined, true]],
+  );
+});
+
+test('the plan of a restore announces a restart only if a service uses the data', async () => {
+  await deploy('calm');
+  await muster('backup calm --to /calm');
+  assert.match(await muster('restore calm --into beside --yes'), /No service restarts\.\n/);
+  const { json } = await post('volumes/calm/restore/plan', { into: 'calm-data' });
+  assert.equal(json.data['restarts'], true);
+});
+
 test('an SFTP server needs a host key, and gets the secret of the caller', async () => {
   await deploy('far');
   await post('secrets', { name: 'KEY', value: 'private' });
@@ -698,4 +724,11 @@ test('data on a lent node needs a repository and a password of its own', async (
     'repository' in it ? `${it.action} ${it.repository.kind}` : [],
   );
   assert.deepEqual(opened, ['backup peer']);
+});
+
+test('a move to the node of the only backup warns', async () => {
+  await muster('restore calm --into moved --yes');
+  await storageNode(cluster, 'spare');
+  await muster('backup moved --to spare');
+  assert.match(await muster('volumes move moved spare'), /all its backups are now on one node/);
 });

@@ -1,12 +1,19 @@
 /** Stores the backup settings of projects, services and volumes, and starts the backups that are due. */
 
 import { randomUUID } from 'node:crypto';
+import { isDeepStrictEqual } from 'node:util';
 import { nextRun } from '../../../core/tasks/schedules/model.ts';
 import { unconfirmedLoss } from '../../../domain/changes/losses.ts';
 import { isInside } from '../../../domain/nodes/shares.ts';
 import type { SnapshotOccasion } from '../../../execution/volumes/model/jobs.ts';
 import { shellWords } from '../../../lib/command-text.ts';
-import { errorText, MusterError, reworded, toMusterError } from '../../../lib/errors.ts';
+import {
+  errorText,
+  invalidField,
+  MusterError,
+  reworded,
+  toMusterError,
+} from '../../../lib/errors.ts';
 import { type Owned, ownedByCluster } from '../../../lib/principals.ts';
 import { printable } from '../../../lib/printable.ts';
 import { KeyedSlots } from '../../../lib/slots.ts';
@@ -55,7 +62,9 @@ const firstCheckMs = 60_000;
 interface TakeOptions {
   readonly before?: SnapshotOccasion;
   /** Restores the previous settings, if the new ones turn out to be unusable. */
-  readonly undo?: (() => Promise<unknown>) | undefined;
+  readonly undo?: () => Promise<unknown>;
+  /** The repository or its credentials are new, so any failure to open it makes the settings unusable. */
+  readonly isUntried?: boolean;
 }
 
 export class VolumeBackups {
@@ -178,9 +187,12 @@ export class VolumeBackups {
   }
 
   list(caller: AuthenticatedCaller): readonly DataBackupView[] {
+    const { access } = this.#deps;
     return this.active.map((record) => {
       const view = this.#viewOf(record);
-      return this.#deps.access.may(caller, 'backup.manage', record) ? view : summarised(view);
+      if (!access.may(caller, 'backup.manage', record)) return summarised(view);
+      const mayReuse = access.may(caller, 'data.entrust', record.repository.chosenBy);
+      return { ...view, ...(mayReuse && { options: optionsOf(record.repository) }) };
     });
   }
 
@@ -223,6 +235,7 @@ export class VolumeBackups {
     const {
       id: name,
       confirm_losses: isConfirmed,
+      create_only: isNew,
       origin_node_id: originId,
       default_time_zone: zone = 'UTC',
       ...changes
@@ -234,6 +247,11 @@ export class VolumeBackups {
     const own = this.active.filter((it) => it.name === name);
     if (changes.to === undefined && own.length === 0) throw noSettings(name);
     const named = changes.to === undefined ? undefined : this.#knownAt(name, changes.to);
+    if (isNew && (named || changes.to === undefined))
+      throw invalidField('to', {
+        details: `${name} is already backed up there`,
+        suggestion: 'change that backup, or choose another destination',
+      });
     // Selecting a saved repository changes nothing, not even whose rights apply.
     if (Object.keys(changes).every((field) => field === 'to' && named)) {
       const saved = this.#saved(caller, name);
@@ -260,7 +278,9 @@ export class VolumeBackups {
         [],
         [known ? this.#records.put(key, known) : this.#records.delete(key)],
       );
-    return this.#start(record, [record], undo);
+    const isUntried =
+      !known || !isDeepStrictEqual(optionsOf(known.repository), optionsOf(record.repository));
+    return this.#start(record, [record], { undo, isUntried });
   }
 
   /** Throws if a directory without a node could be on the caller's machine, or on that of the data. */
@@ -591,7 +611,7 @@ export class VolumeBackups {
   #start(
     anchor: Anchor & Owned,
     records: readonly BackupRecord[],
-    undo?: () => Promise<unknown>,
+    options: TakeOptions = {},
   ): Operation {
     const { operations } = this.#deps;
     const covers = this.#coveredBy(anchor);
@@ -602,7 +622,7 @@ export class VolumeBackups {
         const failures: MusterError[] = [];
         for (const record of records) {
           try {
-            warnings.push(...(await this.take(record, tracker, { undo })).warnings);
+            warnings.push(...(await this.take(record, tracker, options)).warnings);
           } catch (error) {
             if (records.length === 1 || tracker.signal.aborted) throw error;
             const message = `${this.#repositoryOf(record)}: ${toMusterError(error).message}`;
@@ -617,10 +637,11 @@ export class VolumeBackups {
   }
 
   /** Takes one backup, within an operation. One from before a repair does not count as the last backup. */
-  async take(record: BackupRecord, tracker: Tracker, { before, undo }: TakeOptions) {
+  async take(record: BackupRecord, tracker: Tracker, { before, undo, isUntried }: TakeOptions) {
     const key = `${record.repository.nodeId} ${record.repository.location}`;
     const set = randomUUID().slice(0, 8);
     const { signal, begin } = tracker;
+    const repository = { isOpen: false };
     try {
       using held = new DisposableStack();
       begin(`waiting for ${this.#repositoryOf(record)}`);
@@ -632,13 +653,20 @@ export class VolumeBackups {
         tracker,
         id: set,
         before: before ?? null,
+        onOpened: () => (repository.isOpen = true),
         update: (changes) => this.#update(record, (current) => ({ ...current, ...changes })),
         requirePrivacy: (place) => this.requirePrivacy(place),
       });
       if (before !== 'repair') await this.#recordEnd(record, { snapshot: set, warnings });
       return { set, warnings };
     } catch (error) {
-      if (undo && isUnusable(error) && this.#records.get(keyOf(record)) === record) {
+      // This includes a cancellation, which is how a user ends the retries for a mistyped address.
+      const isUnopened = isUntried && !repository.isOpen && !this.#deps.stopping.aborted;
+      if (
+        undo &&
+        (isUnusable(error) || isUnopened) &&
+        this.#records.get(keyOf(record)) === record
+      ) {
         await undo();
         throw new MusterError('UNSATISFIABLE', 'the backup settings were not saved', {
           details: errorText(error),

@@ -13,6 +13,7 @@ import type { Step } from '../../../platform/store/controller/collection.ts';
 import { specUsers } from '../../services/controller/spec-references.ts';
 import { type Activation, asideName, type VolumeRecord } from '../controller.ts';
 import { type Anchor, type Application, applicationOf } from '../model/application.ts';
+import type { BackupRecord } from '../model/backup.ts';
 import { planDataMove } from '../model/relocation.ts';
 import type { Copy } from '../model/replication.ts';
 import type { Activations } from './activations.ts';
@@ -24,6 +25,8 @@ export interface MoveDeps extends ApplicationDeps {
   readonly applications: Applications;
   readonly activations: Activations;
 }
+
+type Deps = MoveDeps & { readonly backups: { readonly active: readonly BackupRecord[] } };
 
 interface Relocation {
   /** The id of the copy. */
@@ -43,9 +46,9 @@ interface Relocation {
 const roomCheckMs = 1000;
 
 export class Moves {
-  readonly #deps: MoveDeps;
+  readonly #deps: Deps;
 
-  constructor(deps: MoveDeps) {
+  constructor(deps: Deps) {
     this.#deps = deps;
   }
 
@@ -165,6 +168,11 @@ export class Moves {
     // A request that fails is retried.
     for (const name of left)
       await staleCopies.clear({ name, nodeId: fromId }).catch(() => undefined);
+    const backups = this.#deps.backups.active.filter(({ name }) => name === anchor.name);
+    if (backups.length > 0 && backups.every(({ repository }) => repository.nodeId === toId))
+      warnings.push(
+        `${anchor.name} and all its backups are now on one node; add a destination elsewhere with muster backup`,
+      );
     return [...new Set([...warnings, ...notes])];
   }
 

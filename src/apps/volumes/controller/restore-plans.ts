@@ -238,7 +238,8 @@ export class RestorePlans {
     return { ...draft, left, ...(await this.#fit(draft, parts)) };
   }
 
-  viewOf({ backup, atMs, nodeId, definition, parts, left, disks, notes }: Plan): RestorePlanView {
+  viewOf(plan: Plan): RestorePlanView {
+    const { backup, atMs, nodeId, definition, parts, left, disks, notes } = plan;
     const paths = parts.flatMap(({ receiver, saved, subpaths, facts, isInPlace }) => {
       const entry =
         (action: RestorePlanView['paths'][number]['action'], reason: string | null = null) =>
@@ -253,6 +254,7 @@ export class RestorePlans {
       snapshot: backup?.set.id ?? null,
       created_at: isoTime(atMs),
       node: this.#deps.nodeDirectory.find(nodeId).name,
+      restarts: definition !== null || this.authorise(plan, parts).services.length > 0,
       deploys: definition !== null,
       paths: [...paths, ...left.map((it) => ({ ...it, action: 'keep' as const }))],
       disks,

@@ -6,6 +6,7 @@ interface Plan {
   readonly snapshot: string | null;
   readonly created_at: string;
   readonly node: string;
+  readonly restarts: boolean;
   readonly deploys: boolean;
   readonly paths: readonly {
     readonly path: string;
@@ -23,8 +24,16 @@ interface Plan {
 export const overwrittenBy = ({ paths }: Plan): string[] =>
   paths.flatMap(({ path, action }) => (action === 'overwrite' ? path : []));
 
+export function effectsOf({ restarts, deploys, paths }: Plan): string {
+  const services = restarts
+    ? `The services restart with their ${deploys ? 'earlier' : 'present'} settings.`
+    : 'No service restarts.';
+  const setsAside = paths.some(({ action }) => action === 'replace');
+  return setsAside ? `${services} Replaced files are set aside.` : services;
+}
+
 export function planLines(plan: Plan): readonly string[] {
-  const { snapshot, created_at: at, node, deploys, paths, disks, notes } = plan;
+  const { snapshot, created_at: at, node, paths, disks, notes } = plan;
   const lost = overwrittenBy(plan).join(', ');
   return [
     `${snapshot ? `Snapshot ${snapshot}` : 'The state before the restore'} of ${at}, on ${node}:`,
@@ -35,7 +44,7 @@ export function planLines(plan: Plan): readonly string[] {
       (it) =>
         `Needs ${formatSize(it.needed_bytes)} for ${it.paths.join(', ')}; ${formatSize(it.free_bytes)} are available.`,
     ),
-    `The services restart with their ${deploys ? 'earlier' : 'present'} settings. Replaced files are set aside.`,
+    effectsOf(plan),
     ...notes.map((note) => `Note: ${note}.`),
     ...(lost
       ? [
