@@ -77,7 +77,7 @@ interface LogFollower {
   /** Called when the connection is established or restored. */
   onConnected(): void;
   /** Called when the log cannot be read. There will be no retry. */
-  onFailed(problem?: string): void;
+  onFailed(problem: string): void;
 }
 
 /** Only this many bytes at the end of a log are streamed. The full log can be downloaded. */
@@ -101,10 +101,10 @@ export function followLog(
   const task = `/api/v1/tasks/${encodeURIComponent(taskId)}`;
   return followStream({
     url: () => `${task}/logs?${query}`,
-    probe: task,
+    probe: `${task}/logs?tail_bytes=1`,
     listen: (source) => listen(source, follower),
     onInterrupted: () => follower.onInterrupted(),
-    onFailed: () => follower.onFailed(),
+    onFailed: ({ message }) => follower.onFailed(message),
   });
 }
 

@@ -39,6 +39,8 @@ export interface ProjectForm {
   /** Undefined keeps that of the last deployment. */
   readonly isolation?: 'sandbox' | 'container' | undefined;
   readonly allowStorageChange: boolean;
+  readonly adopt: boolean;
+  readonly copy: boolean;
   readonly pull: boolean;
   readonly skipBackup: boolean;
   readonly forceRecreate: boolean;
@@ -69,6 +71,7 @@ export async function storedForm(id: string): Promise<Partial<ProjectForm>> {
     profiles: stored.profiles?.join(' ') ?? '',
     services: stored.services?.join(' ') ?? '',
     isolation: stored.isolation,
+    copy: stored.copy ?? false,
     allowUntrusted: stored.allow_untrusted ?? false,
   };
 }
@@ -86,7 +89,14 @@ async function sourceOf(form: ProjectForm, gateway: GatewayForm) {
     texts.set(pastedFiles.variables, variables);
   const kept =
     stored &&
-    pick(stored, ['compose_files', 'env_files', 'copy', 'origin', 'build_contexts', 'withheld']);
+    pick(stored, [
+      'compose_files',
+      'env_files',
+      'origin',
+      'build_contexts',
+      'withheld',
+      'revision',
+    ]);
   const added = filesOf(form).map(({ name }) => [name, { type: 'file' as const }] as const);
   return {
     ...kept,
@@ -99,10 +109,15 @@ async function sourceOf(form: ProjectForm, gateway: GatewayForm) {
     gateway: unwrapForm(changedSettings(gateway)).value,
     ...(form.isolation && { isolation: form.isolation }),
     allow_untrusted: form.allowUntrusted,
+    ...(form.copy && { copy: true }),
     pull: form.pull,
     skip_backup: form.skipBackup,
     force_recreate: form.forceRecreate,
-    allow: [...form.allowed, ...(form.allowStorageChange ? ['storage-change'] : [])],
+    allow: [
+      ...form.allowed,
+      ...(form.allowStorageChange ? ['storage-change'] : []),
+      ...(form.adopt ? ['adopt'] : []),
+    ],
     ...(directory !== '' && { directory }),
     ...(form.nodeDirectory.trim() !== '' && { node_directory: form.nodeDirectory.trim() }),
     ...(node !== '' && { node }),

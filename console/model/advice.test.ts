@@ -17,6 +17,13 @@ test('flags become fields, and commands become pages', () => {
     'see muster volumes list for data that was set aside':
       'see the Volumes page for data that was set aside',
     'see: muster nodes list; or wait for one: --queue-if-unsatisfiable': 'see the Nodes page',
+    'use an image, or pass --isolation container':
+      'use an image, or clear “Run in a sandbox, never in Docker or Podman”',
+    '--copy keeps the volume': '“Keep relative bind mounts in volumes” keeps the volume',
+    'run `muster deploy` or `muster apply` with --allow adopt':
+      'deploy a Compose file with “Take over existing services, volumes and secrets”',
+    'pass --per-replica-volumes to muster deploy, services scale or services update':
+      'use a Compose file that sets x-muster.per_replica_volumes: true',
   };
   for (const [message, shown] of Object.entries(cases)) assert.equal(advice(message), shown);
 });

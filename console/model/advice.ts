@@ -6,11 +6,13 @@ import { escapeInvisible } from './format.ts';
 
 /** The label of the control for each flag. */
 export const labels = {
+  'allow adopt': 'Take over existing services, volumes and secrets',
   'allow storage-change': 'Replace or remove mounts that hold data',
   allow: 'Approved access',
   'allow-untrusted': 'Allow untrusted nodes',
   auth: 'Access',
   chown: 'New owner of the directory',
+  copy: 'Keep relative bind mounts in volumes',
   domain: 'Domains',
   exclude: 'Exclude',
   failover: 'Failover',
@@ -87,6 +89,15 @@ const places: readonly (readonly [command: RegExp, place: string])[] = [
   [/^status/, 'the Overview page'],
 ];
 
+/** Advice that has no control of the same meaning. */
+const phrases: readonly (readonly [advice: RegExp, replacement: string])[] = [
+  [/pass --isolation container/, `clear “${labels['isolation sandbox']}”`],
+  [/remove --isolation container, or |, or use --isolation container/, ''],
+  [/run `muster deploy` or `muster apply` with/, 'deploy a Compose file with'],
+  [/pass (--per-replica-volumes) to muster .* update/, 'use $1'],
+  [/--per-replica-volumes/, 'a Compose file that sets x-muster.per_replica_volumes: true'],
+];
+
 /** Words that continue the sentence after a command or a flag. */
 const prose =
   '(?:and|or|to|for|with|on|there|if|is|lists|shows|starts|prints|requires|options)(?: |$)';
@@ -117,7 +128,8 @@ function reword({ 0: text, groups = {} }: RegExpExecArray): string {
  * Returns a message of the controller for display. It also escapes invisible characters.
  * @param options `keepsFlags` is for a message that quotes a workload, whose flags are not Muster's.
  */
-export function advice(message: string, { keepsFlags = false } = {}): string {
+export function advice(original: string, { keepsFlags = false } = {}): string {
+  const message = phrases.reduce((text, [old, next]) => text.replace(old, next), original);
   let [text, end] = ['', 0];
   for (const match of message.matchAll(mention)) {
     if (keepsFlags && match.groups?.['name']) continue;

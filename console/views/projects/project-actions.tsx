@@ -8,6 +8,7 @@ import { useAction } from '../../api/use-action.ts';
 import { Confirm, DialogButton } from '../../components/dialog.tsx';
 import { ErrorMessage } from '../../components/feedback.tsx';
 import { Checkbox, SelectField, TextField } from '../../components/form.tsx';
+import { MoveDialog } from '../volumes/move-dialog.tsx';
 
 interface ProjectProps {
   readonly project: ProjectView;
@@ -51,6 +52,9 @@ export function ProjectActions({
         <a class="button" href={`/projects/${project.name}?tab=edit&pull=1`}>
           Update images…
         </a>
+        <DialogButton label="Move…" onClosed={onChanged}>
+          {(onClose) => <MoveDialog name={project.name} onClose={onClose} />}
+        </DialogButton>
         <button type="button" class="dangerous" onClick={onRemove}>
           Remove…
         </button>

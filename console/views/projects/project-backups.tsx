@@ -2,13 +2,13 @@
 import type { ProjectView } from '../../../src/client/client.ts';
 import { request } from '../../api/api.ts';
 import type { Backup } from '../../api/backups.ts';
+import { mayManage } from '../../api/identity.ts';
 import { useEndpoint } from '../../api/live.ts';
 import { DialogButton, RemoveButton } from '../../components/dialog.tsx';
 import { LoadingOrError } from '../../components/feedback.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
 import { ago, sanitise, size } from '../../model/format.ts';
 import { BackupDialog } from '../volumes/backup-dialog.tsx';
-import { MoveDialog } from '../volumes/move-dialog.tsx';
 import { Operations } from '../volumes/operations.tsx';
 import { RestoreDialog } from '../volumes/restore-dialog.tsx';
 import { BackupState, BackupTable } from '../volumes/volume-backups.tsx';
@@ -33,23 +33,22 @@ export function ProjectBackups({
           secrets.
         </p>
       </BackupTable>
-      <div class="buttons">
-        <DialogButton
-          label={isFirst ? 'Set up a backup…' : 'Add a destination…'}
-          class={isFirst ? 'primary' : ''}
-          onClosed={onChanged}
-        >
-          {(onClose) => <BackupDialog name={name} onClose={onClose} />}
-        </DialogButton>
-        <DialogButton label="Restore from a repository…">
-          {(onClose) => <RestoreDialog name={name} backup={null} onClose={onClose} />}
-        </DialogButton>
-      </div>
+      {mayManage(project) && (
+        <div class="buttons">
+          <DialogButton
+            label={isFirst ? 'Set up a backup…' : 'Add a destination…'}
+            class={isFirst ? 'primary' : ''}
+            onClosed={onChanged}
+          >
+            {(onClose) => <BackupDialog name={name} onClose={onClose} />}
+          </DialogButton>
+          <DialogButton label="Restore from a repository…">
+            {(onClose) => <RestoreDialog name={name} backup={null} onClose={onClose} />}
+          </DialogButton>
+        </div>
+      )}
       <div class="title second">
         <h2>Volumes</h2>
-        <DialogButton label="Move to another node…">
-          {(onClose) => <MoveDialog name={name} onClose={onClose} />}
-        </DialogButton>
       </div>
       <Volumes project={project} backups={backups} />
       <Operations name={name} />
@@ -86,8 +85,9 @@ function Volumes({ project, backups }: Props) {
           },
         },
       ]}
-      actions={({ name, set_aside_from: from }) =>
-        from && (
+      actions={({ name, owner, set_aside_from: from }) =>
+        from &&
+        mayManage({ owner }) && (
           <RemoveButton
             name={name}
             remove={() => request('DELETE /volumes/:id', { id: name }).then(refresh)}

@@ -15,7 +15,7 @@ import {
 } from '../../api/projects.ts';
 import { Approvals } from '../../components/approvals.tsx';
 import { CodeEditor } from '../../components/code-editor.tsx';
-import { ErrorMessage, LoadingOrError } from '../../components/feedback.tsx';
+import { ErrorMessage, Loading } from '../../components/feedback.tsx';
 import {
   bindField,
   Checkbox,
@@ -49,6 +49,8 @@ const emptyProject: ProjectForm = {
   node: '',
   allowUntrusted: false,
   allowStorageChange: false,
+  adopt: false,
+  copy: false,
   pull: false,
   skipBackup: false,
   forceRecreate: false,
@@ -58,6 +60,11 @@ const emptyProject: ProjectForm = {
 /** The form's values survive navigation until the project is deployed. They may contain passwords. */
 const draft = signal(emptyProject);
 const gatewayDraft = signal(unsetGatewayForm);
+let unedited = emptyProject;
+
+const isEdited = () =>
+  gatewayDraft.value !== unsetGatewayForm ||
+  JSON.stringify({ ...draft.value, pull: false }) !== JSON.stringify(unedited);
 
 function set(change: Partial<ProjectForm>): void {
   draft.value = { ...draft.value, ...change };
@@ -70,7 +77,8 @@ interface Checked extends PlannedProject {
 }
 
 function resetDraft(values: Partial<ProjectForm> = {}): void {
-  draft.value = { ...emptyProject, ...values };
+  unedited = { ...emptyProject, ...values };
+  draft.value = unedited;
   gatewayDraft.value = unsetGatewayForm;
 }
 
@@ -85,10 +93,10 @@ export function ProjectEditor({ name }: { readonly name: string | null }) {
       const values = await storedForm(id).catch((thrown: unknown) => {
         error.value = toApiError(thrown);
       });
-      if (!isCurrent) return;
-      // Unsaved edits survive, unless the project has been deployed meanwhile.
-      if (JSON.stringify(values?.stored) !== JSON.stringify(draft.value.stored))
-        resetDraft({ ...values, name: id });
+      // Only a project whose files the cluster lacks gets an empty editor.
+      if (!isCurrent || (!values && error.value?.code !== 'NOT_FOUND')) return;
+      // Unsaved edits keep their revision, so the plan reports a deployment that they would revert.
+      if (draft.value.stored?.name !== id || !isEdited()) resetDraft({ ...values, name: id });
       set({ pull });
       isLoaded.value = true;
     };
@@ -102,7 +110,7 @@ export function ProjectEditor({ name }: { readonly name: string | null }) {
   return (
     <>
       <ErrorMessage error={error.value} />
-      {isLoaded.value ? <DeployForm key={name} /> : <LoadingOrError error={null} />}
+      {isLoaded.value ? <DeployForm key={name} /> : !error.value && <Loading />}
     </>
   );
 }
@@ -292,13 +300,19 @@ const advancedFields = [
   ['profiles', 'Profiles', 'The Compose profiles to enable.'],
 ] as const;
 
+const switches = [
+  ['skipBackup', labels['skip-backup']],
+  ['forceRecreate', 'Re-create unchanged containers'],
+  ['allowStorageChange', labels['allow storage-change']],
+  ['adopt', labels['allow adopt']],
+  ['copy', labels.copy],
+] as const;
+
 function AdvancedOptions({ form }: { readonly form: ProjectForm }) {
   const { value: isOpen } = useSignal(
     form.allowUntrusted ||
       form.isolation === 'sandbox' ||
-      form.skipBackup ||
-      form.forceRecreate ||
-      form.allowStorageChange ||
+      switches.some(([key]) => form[key]) ||
       form.nodeDirectory !== '' ||
       (form.directory !== '' && !form.stored) ||
       advancedFields.some(([key]) => form[key] !== ''),
@@ -321,21 +335,14 @@ function AdvancedOptions({ form }: { readonly form: ProjectForm }) {
           {...{ name, label, hint }}
         />
       ))}
-      <Checkbox
-        label={labels['skip-backup']}
-        isOn={form.skipBackup}
-        onChange={(skipBackup) => set({ skipBackup })}
-      />
-      <Checkbox
-        label="Re-create unchanged containers"
-        isOn={form.forceRecreate}
-        onChange={(forceRecreate) => set({ forceRecreate })}
-      />
-      <Checkbox
-        label={labels['allow storage-change']}
-        isOn={form.allowStorageChange}
-        onChange={(allowStorageChange) => set({ allowStorageChange })}
-      />
+      {switches.map(([key, label]) => (
+        <Checkbox
+          key={key}
+          label={label}
+          isOn={form[key]}
+          onChange={(isOn) => set({ [key]: isOn })}
+        />
+      ))}
       <Checkbox
         label={labels['isolation sandbox']}
         isOn={form.isolation === 'sandbox'}

@@ -1,5 +1,5 @@
 /** The live log of all services of a project. */
-import { useSignal } from '@preact/signals';
+import { type Signal, useSignal } from '@preact/signals';
 import { useEffect, useMemo } from 'preact/hooks';
 import type { ProjectView } from '../../../src/client/client.ts';
 import { followLog } from '../../api/follow-stream.ts';
@@ -30,11 +30,21 @@ export function ProjectLog({ project }: { readonly project: ProjectView }) {
   const log = useMemo(() => new MergedLog(), []);
   const redraw = useRedraw();
   const sources = sourcesOf(project);
+  const shown = sources.slice(0, sourcesMax);
+  const failures = useSignal<Readonly<Record<string, string>>>({});
+  const reasons = shown.map(({ taskId }) => failures.value[taskId]);
+  const lines = log.lines();
+  if (lines.length === 0 && reasons[0] && reasons.every(Boolean))
+    return (
+      <p class="notice danger-edge" role="alert">
+        The log cannot be read: {sanitise(reasons[0])}
+      </p>
+    );
   return (
     <section class="log" aria-label="Log">
-      <LogView lines={log.lines()} dropped={0}>
-        {sources.slice(0, sourcesMax).map((source) => (
-          <Follower key={source.taskId} {...{ source, log, redraw }} />
+      <LogView lines={lines} dropped={0}>
+        {shown.map((source) => (
+          <Follower key={source.taskId} {...{ source, log, redraw, failures }} />
         ))}
         {sources.length > sourcesMax && (
           <Verdict level="warning">Only the first {sourcesMax} replicas are shown</Verdict>
@@ -49,10 +59,13 @@ function Follower({
   source,
   log,
   redraw,
+  failures,
 }: {
   readonly source: LogSource;
   readonly log: MergedLog;
   readonly redraw: () => void;
+  /** The permanent errors, by task. */
+  readonly failures: Signal<Readonly<Record<string, string>>>;
 }) {
   const { taskId, label } = source;
   const problem = useSignal<string | null>(null);
@@ -67,7 +80,10 @@ function Follower({
       onEnd: () => log.close(taskId),
       onInterrupted: () => (problem.value = 'reconnecting…'),
       onConnected: () => (problem.value = null),
-      onFailed: (message = 'failed to load the log') => (problem.value = message),
+      onFailed: (message) => {
+        problem.value = message;
+        failures.value = { ...failures.value, [taskId]: message };
+      },
     });
     return () => {
       stop();

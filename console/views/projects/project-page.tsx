@@ -3,6 +3,7 @@ import { useSignal } from '@preact/signals';
 import { useEffect, useRef } from 'preact/hooks';
 import type { ProjectView } from '../../../src/client/client.ts';
 import type { Backup } from '../../api/backups.ts';
+import { mayManage } from '../../api/identity.ts';
 import { useEndpoint } from '../../api/live.ts';
 import { query } from '../../api/location.ts';
 import { LoadingOrError } from '../../components/feedback.tsx';
@@ -62,7 +63,7 @@ export function ProjectPage({ name }: { readonly name: string }) {
           <a href="/projects">Projects</a> <span class="muted">/</span> {sanitise(name)}
         </h1>
         {project && <State state={project.state} />}
-        {project && (
+        {project && mayManage(project) && (
           <ProjectActions
             project={project}
             onChanged={refresh}
@@ -106,11 +107,13 @@ function Content({ project }: ProjectProps) {
       <CurrentOperations name={name} services={services.map(({ service }) => service)} />
       <Services project={project} />
       <nav ref={tabBar} class="tabs" aria-label="Project details">
-        {tabs.map(([key, label]) => (
-          <a key={key} href={tabHref(key)} aria-current={tab === key && !member}>
-            {label}
-          </a>
-        ))}
+        {tabs
+          .filter(([key]) => mayManage(project) || (key !== 'edit' && key !== 'history'))
+          .map(([key, label]) => (
+            <a key={key} href={tabHref(key)} aria-current={tab === key && !member}>
+              {label}
+            </a>
+          ))}
         {member && (
           <a href={tabHref(tab, member.key)} aria-current>
             {tab === 'shell' ? 'Shell in' : 'Logs of'} {member.key}
@@ -212,15 +215,16 @@ function Services({ project: { services } }: ProjectProps) {
             <a class="button" href={tabHref('log', member.key)}>
               Logs
             </a>
-            {runningReplica(member) ? (
-              <a class="button" href={tabHref('shell', member.key)}>
-                Shell
-              </a>
-            ) : (
-              <button type="button" disabled>
-                Shell
-              </button>
-            )}
+            {mayManage(member.service) &&
+              (runningReplica(member) ? (
+                <a class="button" href={tabHref('shell', member.key)}>
+                  Shell
+                </a>
+              ) : (
+                <button type="button" disabled>
+                  Shell
+                </button>
+              ))}
           </>
         )}
         empty={<p class="muted">No services.</p>}
