@@ -1,6 +1,7 @@
-/** Loads the lists from which the backup, restore and move dialogs offer their choices. */
-import type { VolumeView } from '../../src/client/client.ts';
-import { request } from './api.ts';
+/** The requests of the backup, restore and move dialogs. */
+import type { OutputOf, VolumeView } from '../../src/client/client.ts';
+import { secretChoices } from '../model/backup-form.ts';
+import { request, toApiError } from './api.ts';
 
 export type Backup = NonNullable<VolumeView['backup']>;
 export type BackupChoices = Awaited<ReturnType<typeof loadBackupChoices>>;
@@ -35,4 +36,39 @@ export async function loadBackupChoices(signal: AbortSignal) {
       ...data.map(({ name, node }) => ({ name, node, kind: 'volume' })),
     ].filter((it, at, all) => all.findIndex(({ name }) => name === it.name) === at),
   };
+}
+
+/** The secrets in which one dialog stores the credentials that were typed. */
+export class TypedSecrets {
+  readonly #created: OutputOf<'POST /secrets'>[] = [];
+  #removal = Promise.resolve();
+
+  /** Returns the name of the new secret, which starts with `base`. */
+  async create(base: string, value: string): Promise<string> {
+    const { freeName: name } = secretChoices(base, await request('GET /secrets', {}), '');
+    this.#created.push(await request('POST /secrets', { name, value, create_only: true }));
+    return name;
+  }
+
+  /** Removes those that are unused and unchanged. Never rejects, so that it hides no earlier error. */
+  discard(): Promise<void> {
+    this.#removal = this.#removal.then(() => this.#remove()).catch(() => undefined);
+    return this.#removal;
+  }
+
+  async #remove(): Promise<void> {
+    for (const { name, changed_at: at, used_by: users } of await request('GET /secrets', {})) {
+      const isOwn = this.#created.some((it) => it.name === name && it.changed_at === at);
+      if (isOwn && users.length === 0) await request('DELETE /secrets/:id', { id: name });
+    }
+  }
+}
+
+/** Deletes the settings that a failed first backup has left, if any. */
+export async function withdrawBackup(id: string, to: string): Promise<void> {
+  const all = await request('GET /volume-backups', {});
+  if (!all.some((it) => it.name === id && it.succeeded_at === null)) return;
+  await request('DELETE /volumes/:id/backup', { id, to }).catch((error: unknown) => {
+    if (toApiError(error).code !== 'NOT_FOUND') throw error;
+  });
 }

@@ -11,6 +11,7 @@ test('saved settings survive the form, and only an edited retention is sent', ()
   const saved = { ...kept, keep_last: 365 };
   const form = { ...backupFormOf(saved), keep_daily: '0' };
   assert.deepEqual(backupSettingsOf(form, saved), { ...kept, keep_daily: 0 });
+  assert.equal(backupSettingsOf({ ...form, max_pause_ms: '' }, saved).max_pause_ms, 5000);
 });
 
 test('a password is reused only if it is the user’s own and in use, and none is overwritten', () => {

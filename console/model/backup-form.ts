@@ -1,8 +1,10 @@
 /** Converts between the fields of the backup and restore dialogs and the API's requests. */
+import { serviceLimits } from '../../src/apps/services/limits.ts';
 import { retentionOf, retentionRules } from '../../src/apps/volumes/model/retention.ts';
 import type { InputOf, OutputOf } from '../../src/client/client.ts';
 import { splitWords } from '../../src/lib/command-text.ts';
 import { parseDuration } from '../../src/lib/duration.ts';
+import { pick } from '../../src/lib/pick.ts';
 
 export type BackupSettings = OutputOf<'GET /volumes/:id/backup'>[number];
 export type RestoreInput = InputOf<'POST /volumes/:id/restore'>;
@@ -21,6 +23,10 @@ export const frequencies = new Map([
   ['', 'Only on request'],
 ]);
 
+/** The settings that depend on the data, and so apply to a further destination too. */
+export const dataSettingsOf = (saved: BackupSettings) =>
+  pick(saved, ['pre_command', 'service', 'exclude', 'include', 'live', 'max_pause_ms', 'stop']);
+
 export function backupFormOf(saved: Partial<BackupSettings> = {}) {
   const retention = retentionOf(saved);
   return {
@@ -31,7 +37,6 @@ export function backupFormOf(saved: Partial<BackupSettings> = {}) {
     keep_weekly: String(retention.keep_weekly),
     keep_monthly: String(retention.keep_monthly),
     keep_yearly: String(retention.keep_yearly),
-    host_key: saved.host_key ?? '',
     pre_command: saved.pre_command ?? '',
     service: saved.service ?? '',
     exclude: saved.exclude?.join(', ') ?? '',
@@ -61,8 +66,10 @@ export function backupSettingsOf(form: BackupForm, saved?: Partial<BackupSetting
     exclude: listOf('exclude'),
     include: listOf('include'),
     live: listOf('live'),
-    ...(form.max_pause_ms !== '' && { max_pause_ms: parseDuration(form.max_pause_ms) }),
-    ...(form.host_key !== '' && { host_key: form.host_key.trim() }),
+    max_pause_ms:
+      form.max_pause_ms === ''
+        ? serviceLimits.copyPauseMsDefault
+        : parseDuration(form.max_pause_ms),
     stop: form.stop,
   };
 }

@@ -2,10 +2,11 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { viewerLink } from './muster-home.ts';
 import { nextFrame, overflowFindings } from './page-checks.ts';
-import { openConsole } from './test-browser.ts';
+import { openConsole, openPage } from './test-browser.ts';
 
-const { muster, page, pageErrors } = await openConsole('127.63.0.1');
+const { muster, browser, page, pageErrors } = await openConsole('127.63.0.1');
 
 const shop = `services:
   web:
@@ -166,6 +167,38 @@ test('edits a deployed project, and shows the diff and then the history', async 
   assert.deepEqual(pageErrors, []);
 });
 
+test('a draft survives a deployment in another tab, and does not revert it unnoticed', async () => {
+  await tab('Compose file').click();
+  const variables = page.getByRole('textbox', { name: 'web.env' });
+  await variables.fill('LEVEL=draft');
+  const other = await page.context().newPage();
+  await other.goto(page.url());
+  await other.getByRole('textbox', { name: 'web.env' }).fill('LEVEL=info\n# A comment');
+  for (const name of ['Show plan', 'Deploy']) await other.getByRole('button', { name }).click();
+  await other.getByRole('log').waitFor();
+  await other.close();
+  await tab('History').click();
+  await tab('Compose file').click();
+  assert.equal(await variables.inputValue(), 'LEVEL=draft');
+  await button('Show plan').click();
+  await page.getByLabel('Drop the changes that were deployed during this edit').waitFor();
+  assert.ok(await button('Deploy').isDisabled());
+  await button('Discard changes').click();
+});
+
+test('a viewer sees why the log is missing, and gets neither actions nor an editor', async () => {
+  const viewer = await openPage(browser, await viewerLink(muster), pageErrors);
+  await viewer.goto(`${muster.origin}/projects/shop`);
+  await viewer.getByText('The log cannot be read').waitFor();
+  await viewer.getByRole('link', { name: 'Not backed up' }).click();
+  await viewer.getByRole('row', { name: 'shop_data' }).waitFor();
+  assert.deepEqual(await viewer.locator('main').getByRole('button').allTextContents(), []);
+  await viewer.goto(`${muster.origin}/projects/shop?tab=edit`);
+  await viewer.getByText('Permission denied').waitFor();
+  assert.equal(await viewer.locator('main form').count(), 0);
+  await viewer.context().close();
+});
+
 test('creates, runs and removes a schedule that uses the volumes of a service', async () => {
   const previous = page.url();
   const create = async (runWith: string) => {
@@ -199,7 +232,7 @@ test('runs a one-off command with the volumes of a service', async () => {
   await page.getByText('the database was read').waitFor();
 });
 
-test('the first backup needs only a password, and a further destination reuses it', async () => {
+test('a failed first backup leaves nothing, and a further destination reuses the settings', async () => {
   await page.getByRole('link', { name: 'Projects' }).click();
   await page
     .getByRole('row', { name: /shop running .*db, web/ })
@@ -214,6 +247,16 @@ test('the first backup needs only a password, and a further destination reuses i
   await dialog.getByLabel(/^Password/).fill('password');
   await dialog.getByLabel(/^Repeat the password/).fill('password');
   await assertPresentable();
+  await dialog.getByText('Advanced options').click();
+  await dialog.getByLabel(/^Exclude/).fill('*.tmp');
+  const destination = dialog.getByLabel(/^Destination/);
+  const node = await destination.inputValue();
+  await destination.selectOption('A disk or directory…');
+  await dialog.getByLabel(/^Directory/).fill('/etc/passwd/backups');
+  await button('Back up').click();
+  await dialog.getByText('the backup settings were not saved').waitFor();
+  await button('Back').click();
+  await destination.selectOption(node);
   await button('Back up').click();
   await dialog.getByText('The backup of shop succeeded').waitFor();
   await button('Done').click();
@@ -222,6 +265,7 @@ test('the first backup needs only a password, and a further destination reuses i
   await dialog.getByLabel(/^Destination/).selectOption('An S3 bucket…');
   await dialog.getByLabel('Secret access key').waitFor();
   assert.equal(await dialog.getByLabel(/^Password/).inputValue(), 'RESTIC_PASSWORD');
+  assert.equal(await dialog.getByLabel(/^Exclude/).inputValue(), '*.tmp');
   await assertPresentable();
   await button('Cancel').click();
 });
@@ -285,6 +329,40 @@ test('changes a backup, follows the advice of an error, confirms a loss, and can
   await button('Close').click();
   await page.getByRole('row', { name: /Every Sunday at 03:00 ok/ }).waitFor();
   assert.deepEqual(pageErrors, []);
+});
+
+test('a listed repository selects its own secrets, and large data gets a choice', async () => {
+  const [saved] = JSON.parse(await muster.muster('backup', '--format', 'json'));
+  const options = { password_secret: 'FAR', login_secret: 'FAR_LOGIN' };
+  const far = { ...saved, name: 'wiki', to: 'rest:https://far/all', options };
+  const large = { ...saved, error: 'too large', oversized: ['shop_data'] };
+  const failed = {
+    id: 'x',
+    kind: 'backup',
+    name: 'shop',
+    state: 'failed',
+    error: 'too large',
+    warnings: [],
+  };
+  const respond = (url: string, data: object, times = 100) =>
+    page.route(url, (route) => route.fulfill({ json: { status: 'success', data } }), { times });
+  await respond('**/volume-backups', [far, large]);
+  await button('Add a destination…').click();
+  await dialog.getByLabel(/^Destination/).selectOption(far.to);
+  assert.equal(await dialog.getByLabel(/^Password/).inputValue(), 'FAR');
+  assert.equal(await dialog.getByLabel(/^Login/).inputValue(), 'FAR_LOGIN');
+  await button('Cancel').click();
+
+  await respond('**/volumes/shop/backup', failed, 1);
+  await respond('**/volume-operations/x', failed);
+  await button('Back up now').click();
+  const repeated = page.waitForRequest((it) => it.postData()?.includes('live') ?? false);
+  await button('Copy live').click();
+  assert.deepEqual((await repeated).postDataJSON(), { to: saved.to, live: ['shop_data'] });
+  await dialog.getByRole('button', { name: 'Cancel the backup' }).click();
+  await dialog.getByText('The backup of shop was cancelled').waitFor();
+  await button('Close').click();
+  await page.unrouteAll();
 });
 
 test('stops, starts, restarts and removes a project with its volumes', async () => {

@@ -1,10 +1,16 @@
 /** The dialogs that set up, change and start the backup of an application. */
 import { type Signal, useSignal } from '@preact/signals';
+import type { ComponentChildren } from 'preact';
 import { retentionRules } from '../../../src/apps/volumes/model/retention.ts';
-import { request } from '../../api/api.ts';
-import { type Backup, type BackupChoices, loadBackupChoices } from '../../api/backups.ts';
+import { request, toApiError } from '../../api/api.ts';
+import {
+  type Backup,
+  type BackupChoices,
+  loadBackupChoices,
+  withdrawBackup,
+} from '../../api/backups.ts';
 import { Dialog } from '../../components/dialog.tsx';
-import { bindField, Checkbox, Form, SelectField, TextField } from '../../components/form.tsx';
+import { bindField, Checkbox, SelectField, TextField } from '../../components/form.tsx';
 import { Loaded } from '../../components/loaded.tsx';
 import { useLossConsent } from '../../components/loss-consent.tsx';
 import { Summary } from '../../components/summary.tsx';
@@ -14,11 +20,12 @@ import {
   type BackupSettings,
   backupFormOf,
   backupSettingsOf,
+  dataSettingsOf,
   frequencies,
   nightly,
 } from '../../model/backup-form.ts';
 import { sanitise } from '../../model/format.ts';
-import { type Operation, OperationProgress } from './operation-progress.tsx';
+import { OperationForm, OperationProgress } from './operation-progress.tsx';
 import { useRepository } from './repository-fields.tsx';
 
 interface Props {
@@ -43,75 +50,114 @@ export function BackUpNow({
 
 /** Changes the settings for the repository `to`, or else adds a repository. */
 export function BackupDialog({ name, to, onClose }: Props & { readonly to?: string }) {
+  const selected = useSignal(name);
   const load = async (signal: AbortSignal) => {
-    const all = to ? await request('GET /volumes/:id/backup', { id: name }, { signal }) : [];
-    return { choices: await loadBackupChoices(signal), saved: all.find((it) => it.to === to) };
+    const choices = await loadBackupChoices(signal);
+    const id = selected.value || (choices.applications[0]?.name ?? '');
+    const own = choices.backups.filter((it) => it.name === id);
+    const origin = to ?? (own.find((it) => it.succeeded_at !== null) ?? own[0])?.to;
+    const all = origin
+      ? await request('GET /volumes/:id/backup', { id }, { signal }).catch((error: unknown) => {
+          if (to || toApiError(error).code !== 'PERMISSION_DENIED') throw error;
+          return [];
+        })
+      : [];
+    return { id, choices, origin, saved: all.find((it) => it.to === origin) };
   };
   const title = `Back up ${name || 'an application'}${to ? ` to ${sanitise(to)}` : ''}`;
   return (
     <Dialog title={title} isWide onClose={onClose}>
-      <Loaded load={load} onCancel={onClose}>
-        {(data) => <Settings {...{ name, onClose, ...data }} />}
+      <Loaded key={selected.value} load={load} onCancel={onClose}>
+        {(data) => (
+          <Settings {...{ ...data, onClose }} isNew={!to}>
+            {name === '' && (
+              <SelectField
+                label="Application"
+                value={{
+                  get value() {
+                    return data.id;
+                  },
+                  set value(id) {
+                    selected.value = id;
+                  },
+                }}
+                options={data.choices.applications.map((it) => [
+                  it.name,
+                  `${it.name} (${it.kind})`,
+                ])}
+              />
+            )}
+          </Settings>
+        )}
       </Loaded>
     </Dialog>
   );
 }
 
 function Settings({
-  name,
+  id,
   choices,
+  isNew,
+  origin,
   saved,
+  children,
   onClose,
-}: Props & { readonly choices: BackupChoices; readonly saved: BackupSettings | undefined }) {
-  const id = useSignal(name || (choices.applications[0]?.name ?? ''));
-  const repository = useRepository(choices, 'to', id.value);
-  const form = useSignal(backupFormOf(saved ?? { schedule: nightly }));
-  const started = useSignal<Operation | null>(null);
-  const to = saved?.to ?? repository.location;
-  const loss = useLossConsent(
-    [id.value, to, ...retentionRules.map((rule) => form.value[rule])].join(),
-  );
-  const submit = async () => {
-    started.value = await loss.send(async (consent) =>
-      request('POST /volumes/:id/backup', {
-        ...{ id: id.value, to, ...consent },
-        ...backupSettingsOf(form.value, saved),
-        ...(!saved && (await repository.save())),
-        default_time_zone: Intl.DateTimeFormat().resolvedOptions().timeZone,
-      }),
+}: Pick<Props, 'onClose'> & {
+  readonly id: string;
+  readonly choices: BackupChoices;
+  readonly isNew: boolean;
+  /** The repository whose settings are changed, or copied to the new one. */
+  readonly origin: string | undefined;
+  /** Those settings, if the user may read them. */
+  readonly saved: BackupSettings | undefined;
+  readonly children: ComponentChildren;
+}) {
+  const {
+    location: to,
+    fields,
+    send,
+    typedSecrets,
+  } = useRepository(choices, 'to', id, isNew ? undefined : origin);
+  const initial = isNew ? { ...(saved && dataSettingsOf(saved)), schedule: nightly } : saved;
+  const form = useSignal(backupFormOf(initial));
+  // The destination of the last try, which a correction replaces.
+  const added = useSignal<string | null>(null);
+  const loss = useLossConsent([to, ...retentionRules.map((rule) => form.value[rule])].join());
+  const start = async () => {
+    const settings = {
+      ...{ id, to, create_only: isNew, ...backupSettingsOf(form.value, initial) },
+      default_time_zone: Intl.DateTimeFormat().resolvedOptions().timeZone,
+    };
+    if (added.value !== null) await withdrawBackup(id, added.value);
+    const started = await loss.send((consent) =>
+      send((options) =>
+        request('POST /volumes/:id/backup', { ...settings, ...options, ...consent }),
+      ),
     );
+    if (isNew) added.value = to;
+    return started;
   };
-  if (started.value)
-    return (
-      <OperationProgress
-        started={started.value}
-        onBack={() => (started.value = null)}
-        onClose={onClose}
-      />
-    );
   return (
-    <Form
-      action={saved ? 'Save and back up' : 'Back up'}
-      cancel="Cancel"
-      isLocked={id.value === ''}
-      onCancel={onClose}
-      onSubmit={submit}
+    <OperationForm
+      action={isNew ? 'Back up' : 'Save and back up'}
+      isLocked={id === ''}
+      onFailed={() => void typedSecrets.discard()}
+      {...{ start, onClose }}
     >
-      {name === '' && (
-        <SelectField
-          label="Application"
-          value={id}
-          options={choices.applications.map((it) => [it.name, `${it.name} (${it.kind})`])}
-        />
-      )}
-      {!saved && repository.fields}
+      {children}
+      {fields}
       <Frequency form={form} />
-      {saved?.host_key && (
-        <TextField label={labels['host-key']} name="host_key" value={bindField(form, 'host_key')} />
+      {isNew && origin && (
+        <small class={saved ? 'muted' : 'warning'}>
+          Any pre-backup command and data options of the backup to {sanitise(origin)}{' '}
+          {saved
+            ? 'are copied to the advanced options.'
+            : 'are not copied, because another account set them.'}
+        </small>
       )}
       <AdvancedOptions form={form} />
       {loss.checkbox}
-    </Form>
+    </OperationForm>
   );
 }
 

@@ -3,10 +3,9 @@ import { useSignal } from '@preact/signals';
 import { request } from '../../api/api.ts';
 import { type BackupChoices, loadBackupChoices } from '../../api/backups.ts';
 import { Dialog } from '../../components/dialog.tsx';
-import { Checkbox, Form, SelectField } from '../../components/form.tsx';
+import { SelectField } from '../../components/form.tsx';
 import { Loaded } from '../../components/loaded.tsx';
-import { labels } from '../../model/advice.ts';
-import { type Operation, OperationProgress } from './operation-progress.tsx';
+import { OperationForm } from './operation-progress.tsx';
 
 interface Props {
   readonly name: string;
@@ -26,32 +25,12 @@ export function MoveDialog({ name, onClose }: Props) {
 function Move({ name: id, choices, onClose }: Props & { readonly choices: BackupChoices }) {
   const current = choices.applications.find(({ name }) => name === id)?.node;
   const others = choices.nodes.map(({ name }) => name).filter((name) => name !== current);
-  const node = useSignal(others[0] ?? '');
-  const stop = useSignal(false);
-  const started = useSignal<Operation | null>(null);
-  const submit = async () => {
-    started.value = await request('POST /volumes/:id/move', {
-      id,
-      node: node.value,
-      stop: stop.value,
-    });
-  };
-  if (started.value)
-    return (
-      <OperationProgress
-        started={started.value}
-        onBack={() => (started.value = null)}
-        onClose={onClose}
-      />
-    );
+  const hasBackup = (node: string) =>
+    choices.backups.some(({ name, to }) => name === id && to.split(':')[0] === node);
+  const node = useSignal(others.find((it) => !hasBackup(it)) ?? others[0] ?? '');
+  const start = () => request('POST /volumes/:id/move', { id, node: node.value, stop: true });
   return (
-    <Form
-      action="Move"
-      cancel="Cancel"
-      isLocked={others.length === 0}
-      onCancel={onClose}
-      onSubmit={submit}
-    >
+    <OperationForm action="Move" isLocked={others.length === 0} {...{ start, onClose }}>
       {others.length === 0 ? (
         <p>
           No other trusted worker is online. <a href="/nodes">Add a node</a> first.
@@ -59,13 +38,14 @@ function Move({ name: id, choices, onClose }: Props & { readonly choices: Backup
       ) : (
         <>
           <SelectField label="New node" value={node} options={others.map((it) => [it, it])} />
-          <Checkbox
-            label={labels.stop}
-            isOn={stop.value}
-            onChange={(isOn) => (stop.value = isOn)}
-          />
+          {hasBackup(node.value) && (
+            <small class="warning">
+              A backup of {id} is on this node too, so both could be lost together.
+            </small>
+          )}
+          <p>Running services stop for the final copy, and then start on the new node.</p>
         </>
       )}
-    </Form>
+    </OperationForm>
   );
 }

@@ -1,13 +1,16 @@
 /** The progress and the result of one operation on data. */
+import { useSignal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
+import { useEffect } from 'preact/hooks';
 import { outcomeText, progressText } from '../../../src/apps/volumes/model/progress.ts';
 import type { OutputOf } from '../../../src/client/client.ts';
 import { request } from '../../api/api.ts';
 import { useEndpoint } from '../../api/live.ts';
 import { useAction } from '../../api/use-action.ts';
 import { ErrorMessage } from '../../components/feedback.tsx';
+import { Form } from '../../components/form.tsx';
 import { State, Verdict } from '../../components/state.tsx';
-import { advice } from '../../model/advice.ts';
+import { advice, labels } from '../../model/advice.ts';
 
 export type Operation = OutputOf<'GET /volume-operations/:id'>;
 
@@ -34,22 +37,51 @@ export function Outcome({
   );
 }
 
+/** A form that starts an operation, and then follows it. */
+export function OperationForm({
+  start,
+  onFailed,
+  onClose,
+  ...form
+}: {
+  readonly action: string;
+  readonly isLocked: boolean;
+  readonly children: ComponentChildren;
+  readonly start: () => Promise<Operation>;
+  readonly onFailed?: () => void;
+  readonly onClose: () => void;
+}) {
+  const started = useSignal<Operation | null>(null);
+  const onBack = () => (started.value = null);
+  if (started.value)
+    return <OperationProgress started={started.value} {...{ onBack, onFailed, onClose }} />;
+  const submit = async () => (started.value = await start());
+  return <Form {...form} cancel="Cancel" onCancel={onClose} onSubmit={submit} />;
+}
+
 /** Follows an operation in the dialog that has started it, and ends with its result. */
 export function OperationProgress({
   started,
   onBack,
+  onFailed,
   onClose,
   actions,
 }: {
   readonly started: Operation;
   /** Returns to the form after a failure. */
   readonly onBack?: () => void;
+  readonly onFailed?: (() => void) | undefined;
   readonly onClose: () => void;
   /** Further buttons after a success. */
   readonly actions?: (operation: Operation) => ComponentChildren;
 }) {
-  const { data, error } = useEndpoint('GET /volume-operations/:id', { id: started.id }, progressMs);
-  const operation = data.value ?? started;
+  const current = useSignal(started);
+  const { id } = current.value;
+  const { data, error } = useEndpoint('GET /volume-operations/:id', { id }, progressMs);
+  const operation = data.value?.id === id ? data.value : current.value;
+  useEffect(() => {
+    if (operation.error !== null) onFailed?.();
+  }, [operation.error]);
   const { state, kind, progress, warnings } = operation;
   const hasSucceeded = state === 'succeeded';
   return (
@@ -77,6 +109,9 @@ export function OperationProgress({
           {advice(line)}
         </p>
       ))}
+      {kind === 'backup' && state === 'failed' && (
+        <LargeDataChoice failed={operation} onStarted={(it) => (current.value = it)} />
+      )}
       <ErrorMessage error={error.value} />
       <div class="buttons">
         <CancelButton operation={operation} />
@@ -90,6 +125,45 @@ export function OperationProgress({
           {hasSucceeded ? 'Done' : 'Close'}
         </button>
       </div>
+    </div>
+  );
+}
+
+/** Repeats a backup whose data was too large for a consistent copy. Its error explains both choices. */
+function LargeDataChoice({
+  failed: { name: id, error: failure },
+  onStarted,
+}: {
+  readonly failed: Operation;
+  readonly onStarted: (operation: Operation) => void;
+}) {
+  const { isBusy, error, run } = useAction();
+  const backups = useEndpoint('GET /volume-backups').data.value;
+  const { to, oversized = [] } =
+    backups?.find((it) => it.name === id && it.error && failure?.includes(it.error)) ?? {};
+  if (to === undefined || oversized.length === 0) return null;
+  const choose = async (choice: 'stop' | 'live') => {
+    const saved = await request('GET /volumes/:id/backup', { id });
+    const live = [...(saved.find((it) => it.to === to)?.live ?? []), ...oversized];
+    const change = choice === 'live' ? { live } : { stop: true };
+    onStarted(await request('POST /volumes/:id/backup', { id, to, ...change }));
+  };
+  return (
+    <div class="notice">
+      Choose for this and later backups:
+      <div class="buttons">
+        {(['stop', 'live'] as const).map((it) => (
+          <button
+            key={it}
+            type="button"
+            disabled={isBusy}
+            onClick={() => void run(() => choose(it))}
+          >
+            {labels[it]}
+          </button>
+        ))}
+      </div>
+      <ErrorMessage error={error} />
     </div>
   );
 }

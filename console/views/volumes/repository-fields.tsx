@@ -1,8 +1,9 @@
 /** The fields that select a backup repository and take its credentials, which are stored as secrets. */
 import { useSignal } from '@preact/signals';
+import { useMemo } from 'preact/hooks';
+import type { RepositoryOptions } from '../../../src/apps/volumes/api.ts';
 import { invalidField } from '../../../src/lib/errors.ts';
-import { request } from '../../api/api.ts';
-import type { BackupChoices } from '../../api/backups.ts';
+import { type BackupChoices, TypedSecrets } from '../../api/backups.ts';
 import { type FieldValue, SelectField, TextField } from '../../components/form.tsx';
 import { labels } from '../../model/advice.ts';
 import { secretChoices } from '../../model/backup-form.ts';
@@ -43,13 +44,27 @@ const credentials = [
     base: 'RESTIC_PASSWORD',
     label: labels['password-secret'],
   },
-];
+] as const;
+
+/** The options of a repository that is in use. A node has a separate repository for each application. */
+function knownOptions({ backups }: BackupChoices, name: string, location: string) {
+  const users = backups.filter(({ to, options }) => to === location && options);
+  const isShared = location.includes(':') || name === '';
+  return (users.find((it) => it.name === name) ?? (isShared ? users[0] : undefined))?.options;
+}
 
 /**
- * @param purpose `to` for a new backup, and `from` for a restore.
+ * @param purpose `to` for a backup, and `from` for a restore.
  * @param name The application, or an empty string.
+ * @param fixed The repository of a saved backup, of which only the credentials can change.
  */
-export function useRepository(choices: BackupChoices, purpose: 'to' | 'from', name: string) {
+export function useRepository(
+  choices: BackupChoices,
+  purpose: 'to' | 'from',
+  name: string,
+  fixed?: string,
+) {
+  const typedSecrets = useMemo(() => new TypedSecrets(), []);
   const values = useSignal<Readonly<Record<string, string>>>({});
   const bind = (key: string, initial = ''): FieldValue => ({
     get value() {
@@ -59,64 +74,61 @@ export function useRepository(choices: BackupChoices, purpose: 'to' | 'from', na
       values.value = { ...values.value, [key]: text };
     },
   });
-  const isNew = purpose === 'to';
+  const isNew = purpose === 'to' && fixed === undefined;
   const dataNode = choices.applications.find((it) => it.name === name)?.node;
   const nodes = choices.nodes.map((it) => it.name);
-  // Selecting a repository that the application already has would replace its settings.
   const isFree = (to: string) =>
     !(isNew && choices.backups.some((it) => it.name === name && it.to === to));
   const used = choices.backups.map(({ to }) => to).filter((to) => to.includes(':'));
   const listed = [...new Set([...nodes, ...used])].filter(isFree);
   const managed = choices.nodes.filter((it) => it.mode === 'managed' && isFree(it.name));
   const preferred = managed.find((it) => it.name !== dataNode) ?? managed[0];
-  const choice = bind(`choice for ${name}`, preferred?.name ?? '/');
+  const choice = bind('choice', fixed ?? preferred?.name ?? '/');
   const kind = kinds.find(({ prefix }) => prefix === choice.value);
   const isDirectory = choice.value === '/';
   const node = bind('node', nodes.find((it) => it === dataNode) ?? nodes[0]);
-  const [address, region, hostKey] = [
-    bind(`address ${choice.value}`),
-    bind('region'),
-    bind('host key'),
-  ];
+  const address = bind(`address ${choice.value}`);
   const repeated = bind('repeated');
   const location = (isDirectory ? `${node.value}:` : choice.value) + address.value.trim();
+  const known = knownOptions(choices, name, location);
+  const bindOption = (field: keyof RepositoryOptions, initial?: string) =>
+    bind(`${field} ${known ? location : choice.value}`, known ? known[field] : initial);
+  const [region, hostKey] = [bindOption('s3_region'), bindOption('host_key')];
   const [isS3, isSftp] = [location.startsWith('s3:'), location.startsWith('sftp:')];
   const needed = credentials
     .filter(({ prefix }) => location.startsWith(prefix))
     .map((it) => {
       const secrets = secretChoices(it.base, choices.secrets, choices.actor);
       // Unlike a key, a REST login is sent to the server, which may not be the one that it belongs to.
-      const secret = bind(`secret ${it.base}`, it.prefix === 'rest:' ? '' : secrets.preferred);
+      const secret = bindOption(it.field, it.prefix === 'rest:' ? '' : secrets.preferred);
       const isRepeated = isNew && it.prefix === '' && secret.value === '';
-      return { ...it, ...secrets, secret, typed: bind(it.base), isRepeated };
+      const saved = [...new Set([known?.[it.field] ?? [], secrets.saved].flat())];
+      return { ...it, saved, secret, typed: bind(it.base), isRepeated };
     });
 
-  /** Stores the credentials that were typed, and returns the fields of a request that open the repository. */
-  async function save() {
-    if (!isFree(location))
-      throw invalidField(purpose, { details: `${name} is already backed up there` });
+  /** Stores the credentials that were typed, and sends a request with their names. */
+  async function send<Result>(request: (options: RepositoryOptions) => Promise<Result>) {
     if (needed.some((it) => it.isRepeated && it.typed.value !== repeated.value))
       throw invalidField('repeated', { details: 'the passwords differ' });
-    const names: Record<string, string> = {};
-    for (const { field, base, secret, typed, freeName } of needed) {
-      if (secret.value !== '') names[field] = secret.value;
-      else if (typed.value !== '') {
-        // A retry replaces its mistyped value, but never one that a backup has since begun to use.
-        const present = await request('GET /secrets', {});
-        const isUsed = present.some((it) => it.name === freeName && it.used_by.length > 0);
-        const chosen = isUsed ? secretChoices(base, present, choices.actor).freeName : freeName;
-        await request('POST /secrets', { name: chosen, value: typed.value });
-        names[field] = chosen;
+    await typedSecrets.discard();
+    try {
+      const names: Record<string, string> = {};
+      for (const { field, base, secret, typed } of needed) {
+        if (secret.value !== '') names[field] = secret.value;
+        else if (typed.value !== '') names[field] = await typedSecrets.create(base, typed.value);
       }
+      return await request({
+        ...names,
+        ...(isS3 && region.value !== '' && { s3_region: region.value }),
+        ...(isSftp && { host_key: hostKey.value.trim() }),
+      });
+    } catch (error) {
+      await typedSecrets.discard();
+      throw error;
     }
-    return {
-      ...names,
-      ...(isS3 && region.value !== '' && { s3_region: region.value }),
-      ...(isSftp && { host_key: hostKey.value.trim() }),
-    };
   }
 
-  const placeFields = (
+  const placeFields = fixed === undefined && (
     <>
       <SelectField
         label={labels[purpose]}
@@ -142,6 +154,10 @@ export function useRepository(choices: BackupChoices, purpose: 'to' | 'from', na
           placeholder={kind.example}
         />
       )}
+    </>
+  );
+  const serverFields = (
+    <>
       {isS3 && (
         <TextField label="Region (optional)" name="s3_region" value={region} required={false} />
       )}
@@ -173,7 +189,7 @@ export function useRepository(choices: BackupChoices, purpose: 'to' | 'from', na
           <TextField
             label={saved.length > 0 ? `${label} to save` : label}
             value={typed}
-            required={prefix !== 'rest:'}
+            required={prefix !== 'rest:' || known?.login_secret !== undefined}
             autocomplete="new-password"
             {...(prefix === 'sftp:' ? { rows: 3 } : { type: 'password' })}
           />
@@ -191,5 +207,5 @@ export function useRepository(choices: BackupChoices, purpose: 'to' | 'from', na
       </div>
     ),
   );
-  return { location, fields: [placeFields, credentialFields], save };
+  return { location, fields: [placeFields, serverFields, credentialFields], send, typedSecrets };
 }

@@ -29,7 +29,7 @@ interface Closable {
 interface Source {
   readonly repository: Partial<RestoreInput>;
   readonly snapshots: OutputOf<'GET /volume-snapshots'>;
-  /** Whether data that an earlier restore has set aside still exists. */
+  /** Whether data that an earlier restore has set aside is still on the node of the present data. */
   readonly mayUndo?: boolean;
 }
 
@@ -91,7 +91,10 @@ async function savedSource(
   return {
     repository: { from },
     snapshots: requireSnapshots(snapshots, from),
-    mayUndo: volumes.some((it) => data.includes(it.set_aside_from ?? '')),
+    mayUndo: volumes.some(
+      ({ set_aside_from: origin = '', node }) =>
+        data.includes(origin) && !volumes.some((it) => it.name === origin && it.node !== node),
+    ),
   };
 }
 
@@ -100,15 +103,16 @@ function SelectRepository({
   choices,
   onClose,
 }: Closable & { readonly name: string; readonly choices: BackupChoices }) {
-  const { location: from, fields, save } = useRepository(choices, 'from', id);
+  const { location: from, fields, send } = useRepository(choices, 'from', id);
   const source = useSignal<Source | null>(null);
-  const list = async () => {
-    const repository = { from, ...(await save()) };
-    const snapshots = await (id === ''
-      ? request('GET /volume-snapshots', repository)
-      : request('GET /volumes/:id/snapshots', { id, ...repository }));
-    source.value = { repository, snapshots: requireSnapshots(snapshots, from) };
-  };
+  const list = () =>
+    send(async (options) => {
+      const repository = { from, ...options };
+      const snapshots = await (id === ''
+        ? request('GET /volume-snapshots', repository)
+        : request('GET /volumes/:id/snapshots', { id, ...repository }));
+      source.value = { repository, snapshots: requireSnapshots(snapshots, from) };
+    });
   if (source.value) return <SelectDate {...source.value} onClose={onClose} />;
   return (
     <Form action="Find backups" cancel="Cancel" onCancel={onClose} onSubmit={list}>

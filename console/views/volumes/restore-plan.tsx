@@ -1,6 +1,6 @@
 /** The plan of a restore, with the button that starts it. */
 import { useSignal } from '@preact/signals';
-import { overwrittenBy } from '../../../src/apps/volumes/model/restore-text.ts';
+import { effectsOf, overwrittenBy } from '../../../src/apps/volumes/model/restore-text.ts';
 import type { OutputOf } from '../../../src/client/client.ts';
 import { request } from '../../api/api.ts';
 import { Form, TextField } from '../../components/form.tsx';
@@ -53,12 +53,7 @@ export function ConfirmPlan({
             </li>
           ))}
         </ul>
-        <p>
-          The services that use this data restart with their {plan.deploys ? 'earlier' : 'present'}{' '}
-          settings.
-          {plan.paths.some(({ action }) => action === 'replace') &&
-            ' Replaced files are set aside, not deleted.'}
-        </p>
+        <p>{effectsOf(plan)}</p>
         {plan.disks
           .filter((it) => it.needed_bytes > 0)
           .map((it) => (
