@@ -171,6 +171,7 @@ export class MountStage {
     // lead bindfs out of it.
     using lower = cloneMount(directoryFd);
     setMountAttributes(lower, { isReadOnly, followsNoLinks: true });
+    // It stays attached as long as the stage, because a detached mount loses the mounts inside it.
     const source = this.#attach(lower.fd);
     const target = this.newEntry(true);
     const options = [
@@ -178,8 +179,6 @@ export class MountStage {
       ...(isUncached ? await directIoOptions() : []),
     ];
     const failure = await run([...command, ...options, source, target]);
-    // bindfs keeps the source as its working directory.
-    detachMount(source);
     if (failure === undefined) return target;
     throw new MusterError('UNSATISFIABLE', 'cannot translate file owners for a shared directory', {
       details: `its file system has no ID-mapped mounts, so the node needs bindfs (apt install bindfs): ${failure}`,

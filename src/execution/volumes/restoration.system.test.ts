@@ -104,6 +104,21 @@ test('a private directory in a mergerfs pool is saved and restored', async (t) =
   assert.equal(shell('cat db/table; stat -c %u:%g db/table', source), 'then\n999:70\n');
 });
 
+test('a backup includes a FUSE file system that is mounted inside its part', async (t) => {
+  const [{ run }, source, disk] = [newNode(t), newDisk(t), newDisk(t)];
+  shell(`mkdir media ${disk}/a; bindfs ${disk}/a media; echo cat >media/photo`, source);
+  const paths = [{ name: 'p', source, project: 'shop', identity: adminOf(source) }];
+  await run({ action: 'prepare', repository });
+  await run({
+    ...backup,
+    at: Date.now(),
+    repository,
+    data: { id: 'c', names: [], paths, live: ['p'] },
+  });
+  const files = await run({ action: 'list-files', repository, snapshot: 'latest', path: 'p' });
+  assert.match(String(files), /media\/photo/);
+});
+
 for (const [kind, mount] of Object.entries({
   'a mergerfs pool': 'mergerfs -o allow_other,minfreespace=1M "$PWD/a" shop',
   'a directory around a disk': 'mkdir shop/photos; mount -t tmpfs inner shop/photos',
