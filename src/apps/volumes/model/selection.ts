@@ -28,12 +28,15 @@ function resolve(directory: string, word: string): string {
   return `${directory}/${word.replace(/^\.(\/|$)/, '')}`;
 }
 
+/** Each beginning of a word is compared with every part, so this bounds the cost of a hostile word. */
+const partDepthMax = 32;
+
 /** Splits a word after the longest beginning that names a part. */
 function split(word: string, { select, directories }: PartNames): readonly Located[] {
   const absolute = /^\.\.?(\/|$)/.test(word) ? directories.map((it) => resolve(it, word)) : [];
   for (const spelling of [...absolute, word]) {
     const names = spelling.replace(/\/+$/, '').split('/');
-    for (let count = names.length; count > 0; count--) {
+    for (let count = Math.min(names.length, partDepthMax); count > 0; count--) {
       const [head, subpath] = [names.slice(0, count).join('/'), names.slice(count).join('/')];
       const sources = head === '*' && subpath ? [] : select(head);
       if (sources.length > 0) return sources.map((source) => ({ source, subpath }));
