@@ -51,9 +51,6 @@ interface Run {
 
 /** The directory of managed repositories, next to the volumes. No volume can have this name. */
 const repositoriesDirectory = '.backups';
-/** restic 0.14 does not replace the links and pipes that an interrupted fetch has left in its target. */
-const omittedOrPresent = new RegExp(`${omittedFile.source}|: file exists$`, 'i');
-
 const isLocal = ({ kind }: Repository) => kind === 'directory' || kind === 'managed';
 const isWriting = (job: ResticJob) =>
   job.action === 'serve' ? job.is_writable : ['prepare', 'backup', 'forget'].includes(job.action);
@@ -198,16 +195,14 @@ export class ResticJobs {
     const filters = job.patterns.map((pattern) => `--${job.filter}=${inData(pattern)}`);
     if (process.getuid?.() !== 0)
       streams.warn?.('the node does not run as root, so its user owns all files');
-    const [name, lines] = job.target
-      ? ['fetch-directly', omittedOrPresent]
-      : ['fetch', omittedFile];
+    const name = job.target ? 'fetch-directly' : 'fetch';
     return this.#deps.copies.fill(job, place, streams.signal, (mounts, signal) =>
       step([name, job.snapshot, ...filters], withStatus({ ...streams, signal }), {
         mounts: [...mounts, '--dir', '/dev', '--symlink', '/tmp/null', '/dev/null'],
         confinedTo: undefined,
         setsOwners: true,
         endsBeforeInput: true,
-        tolerated: { status: 1, lines },
+        tolerated: { status: 1, lines: omittedFile },
       }),
     );
   }

@@ -119,13 +119,12 @@ test('a backup includes a FUSE file system that is mounted inside its part', asy
   assert.match(String(files), /media\/photo/);
 });
 
-for (const [kind, mount] of Object.entries({
-  'a mergerfs pool': 'mergerfs -o allow_other,minfreespace=1M "$PWD/a" shop',
-  'a directory around a disk': 'mkdir shop/photos; mount -t tmpfs inner shop/photos',
-}))
-  test(`${kind} is restored in place without room on the system disk`, async (t) => {
-    await checkDirectRestore(t, mount);
-  });
+test('a library that spans the disks of a pool is restored without room on the system disk', (t) =>
+  checkDirectRestore(
+    t,
+    `for name in a b; do mkdir -p $name; mount -t tmpfs -o size=5m disk $name; mkdir $name/photos; done
+    mergerfs -o allow_other,minfreespace=1M "$PWD/a:$PWD/b" shop`,
+  ));
 
 type Scope = Pick<PathTarget, 'subpaths' | 'kept' | 'in_place' | 'from'>;
 const present = 'added:now db/table:now db/é.tmp:now logs/a[1].tmp:now';

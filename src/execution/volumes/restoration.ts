@@ -24,12 +24,7 @@ import {
   writePath,
 } from './activation.ts';
 import { copyStep } from './copy-directory.ts';
-import {
-  assertClearable,
-  clearDirectory,
-  flushAllDisks,
-  withDirectAccess,
-} from './direct-restore.ts';
+import { assertClearable, clearDirectory, fillDirectory } from './direct-restore.ts';
 import { runSandboxed } from './job-sandbox.ts';
 import { type PathTarget, snapshotPaths, type VolumeJob, type VolumeTarget } from './model/jobs.ts';
 import { workspacePrefix } from './model/patterns.ts';
@@ -69,10 +64,9 @@ export async function fetchDirectly(
   const { workspaces, streams } = context;
   await once(workspaces, `fetching ${target.part}`, async () => {
     const parent = ['--bind', await workspaces.home.emptied('incoming'), fetchDirectory];
-    await withDirectAccess(target, join(fetchDirectory, target.part), context, (mounts) =>
+    await fillDirectory(target, join(fetchDirectory, target.part), context, (mounts) =>
       write([...parent, ...mounts], streams.signal),
     );
-    await flushAllDisks(context);
   });
 }
 
@@ -116,6 +110,26 @@ export async function restore(
 async function hasFiles(volume: string, { volumes }: Context): Promise<boolean> {
   using elsewhere = await volumes.findElsewhere(volume);
   return elsewhere !== undefined || volumes.exists(volume);
+}
+
+/** A repository has many paths on a pool, but no snapshot contains the file that stores it. */
+async function assertRepositorySurvives(target: PathTarget, context: Context): Promise<void> {
+  const { source, snapshot, kept = [], subpaths } = target;
+  if (target.in_place !== 'delete' || snapshot === undefined || !statOf(source)) return;
+  const file = `snapshots/${snapshot}`;
+  await withMounted(target, '/source', context, (mounts) =>
+    forEachMatch(
+      { mounts, patterns: [...kept, `**/${file}`] },
+      context.streams.signal,
+      async (path) => {
+        const isReplaced = subpaths?.some((it) => path.startsWith(`${rawPath(it)}/`)) ?? true;
+        if (isReplaced && path.endsWith(file))
+          throw new MusterError('CONFLICT', 'a restore in place would delete its own repository', {
+            details: `move ${join(source, path, '../..')} out of ${source}`,
+          });
+      },
+    ),
+  );
 }
 
 /** Gives the new files the owners and modes that `writePath` would. False if a share needs a copy. */
@@ -165,7 +179,9 @@ class PartRestore {
   async check(): Promise<void> {
     const target = this.#target;
     if (!target.in_place) await this.#incoming();
-    if ('name' in target || target.is_direct) return;
+    if ('name' in target) return;
+    await assertRepositorySurvives(target, this.#context);
+    if (target.is_direct) return;
     // The files of an undo must stay as they are until the commit.
     const isFetched = !target.in_place && !target.from;
     if ((await this.#canRename(target)) && (!isFetched || (await this.#setOwners(target))))

@@ -54,15 +54,16 @@ export function newNode(t: TestContext, size?: string) {
 
 /**
  * Saves a project's directory that is larger than the system disk, and restores it in place.
- * @param mount A script that mounts a file system at or below `shop`. It may use the empty directory `a`.
+ * @param mount A script that mounts a file system at `shop`.
  */
 export async function checkDirectRestore(t: TestContext, mount: string): Promise<void> {
   const [{ run, volumes }, disk] = [newNode(t, '4m'), newDisk(t)];
   const [source, stored] = [join(disk, 'shop'), join(volumes.path, '.backups')];
-  shell(`mkdir -p a shop stored ${stored}; mount --bind stored ${stored}; ${mount}`, disk);
+  shell(`mkdir -p shop stored ${stored}; mount --bind stored ${stored}; ${mount}`, disk);
   shell(
     `mkdir -pm 700 db photos; echo then >db/table; ln -s table db/link; mkfifo db/pipe
-      head -c 6M /dev/urandom >photos/a; chown -hR 999:70 db`,
+      mkdir db/empty; for name in $(seq 60); do head -c 100k /dev/urandom >photos/$name; done
+      chown -hR 999:70 db`,
     source,
   );
   const path = { source, project: 'shop', identity: adminOf(source) };
@@ -71,9 +72,13 @@ export async function checkDirectRestore(t: TestContext, mount: string): Promise
   await run({ ...backup, at: Date.now(), repository, data });
   shell('touch db/a.tmp', source);
   const listing = () =>
-    shell("find . -printf '%p %y %U:%G %m\\n' | sort; cksum db/table photos/a", source);
+    shell("find . -printf '%p %y %U:%G %m\\n' | sort; cksum db/table photos/*", source);
   const expected = listing();
-  shell('echo now | tee db/table db/log photos/a', source);
+  shell(
+    `echo now | tee db/table db/log photos/1; mkdir -p db/new/inner copy/snapshots
+    touch copy/snapshots/1a; rm db/link; mkdir db/link`,
+    source,
+  );
 
   const place = { part: 'p', aside: 'old', is_file: false, is_direct: true, ...path };
   const target = { ...place, kept: ['**/*.tmp'], in_place: 'delete' } as const;
@@ -82,12 +87,17 @@ export async function checkDirectRestore(t: TestContext, mount: string): Promise
     run({ ...restore, phase: 'prepare', targets: [{ ...target, in_place: 'wait' }] }),
     { details: /no longer empty/ },
   );
+  await assert.rejects(
+    run({ ...restore, phase: 'check', targets: [{ ...target, snapshot: '1a' }] }),
+    /its own repository/,
+  );
   for (const phase of ['locate', 'check', 'prepare', 'clear'] as const)
     await run({ ...restore, phase });
   const parts = { parts: ['p'], filter: 'include', patterns: ['p'] } as const;
   const fetch = { action: 'fetch', repository, snapshot: 'latest', ...parts, target } as const;
-  // The second fetch finds the files of the first, as after an interruption.
-  for (const into of ['interrupted', 'r']) await run({ ...fetch, into });
+  // The directory db/link fails the first fetch of restic 0.14. The second finds the files of the first.
+  await run({ ...fetch, into: 'interrupted' }).catch(() => undefined);
+  await run({ ...fetch, into: 'r' });
   for (const phase of ['clear', 'apply'] as const) await run({ ...restore, phase });
   assert.equal(listing(), expected);
   const confined = { ...target, identity: { ...path.identity, kind: 'writer' } } as const;

@@ -10,7 +10,7 @@ interface Search {
 /** @param expression Shell code, in which `$matches` is the regular expression of the patterns. */
 function find({ mounts, patterns }: Search, expression: string, path = ''): SandboxedCommand {
   const script = `matches=/source$(printf %b "$2")
-    exec find "$1" -regextype posix-extended -ignore_readdir_race ${expression}`;
+    find "$1" -regextype posix-extended -ignore_readdir_race ${expression}`;
   return {
     command: ['sh', '-c', script, 'sh', path ? `/source/${path}` : '/source', regexOf(patterns)],
     program: 'find',
@@ -74,12 +74,17 @@ export function forEachMatch(
   return runSandboxed(find(search, expression), { output, signal });
 }
 
-/** Deletes everything at a path but the matches, mount points, and the directories that lead to them. */
-export function deleteOthers(search: Search, signal: AbortSignal, path = ''): Promise<void> {
-  const expression = String.raw`! -path /source ! -regex "$matches(/.*)?" \( ! -type d -o -empty \) -delete`;
-  const tolerated = { status: 1, lines: /(No such file or directory|resource busy)$/i };
-  return runSandboxed(
-    { ...find(search, expression, path), tolerated, setsOwners: true },
-    { signal },
-  );
+/** Applies an expression of find(1) to all at a path that is not in a match, to a directory last. */
+export function changeOthers(
+  search: Search,
+  action: string,
+  signal: AbortSignal,
+  path = '',
+): Promise<void> {
+  const expression = `-depth ! -path /source ! -regex "$matches(/.*)?" ${action}`;
+  return runSandboxed({ ...find(search, expression, path), setsOwners: true }, { signal });
 }
+
+/** Deletes everything but the matches and the directories that lead to them. */
+export const deleteOthers = (search: Search, signal: AbortSignal): Promise<void> =>
+  changeOthers(search, String.raw`\( ! -type d -o -empty \) -delete`, signal);

@@ -74,9 +74,18 @@ function parentFor({ source, identity }: HostPath, mount: string): string {
   return found;
 }
 
-/** Only the containers of such a project could already create any file that a snapshot may contain. */
-export const allowsDirectRestore = ({ project, identity }: HostPath): boolean =>
-  project !== undefined && identity !== undefined && !isConfined(identity);
+const hasInnerMounts = (source: string) =>
+  readMounts().some(({ mountPoint }) => mountPoint.startsWith(`${source}/`));
+
+/**
+ * Only the containers of an approved project could already create any file that a snapshot may contain. A
+ * disk inside the path has its own free space, and may not be in the snapshot at all.
+ */
+export const allowsDirectRestore = ({ source, project, identity }: HostPath): boolean =>
+  project !== undefined &&
+  identity !== undefined &&
+  !isConfined(identity) &&
+  !hasInnerMounts(source);
 
 /** Finds the place of the workspace for a host path, or else for a volume. */
 export async function placeFor(
@@ -98,34 +107,13 @@ export async function placeFor(
   const isLocal = localFileSystems.test(around(own)?.type ?? '');
   const isAtHome = renameScopeOf(own) === renameScopeOf(home);
   const workspace = isLocal && !isAtHome ? parentFor(path, renameScopeOf(own)) : '';
-  const inner = mounts.filter(({ mountPoint }) => mountPoint.startsWith(`${source}/`));
-  const direct =
-    allowsDirectRestore(path) &&
-    directSpaceOf([nearestDirectory(source), ...inner.map((it) => it.mountPoint)], spaceOf);
-  const place = { workspace, ...(direct && { direct }) };
+  const isDirect = allowsDirectRestore(path) && isWritable(own);
+  const place = { workspace, ...(isDirect && { direct: spaceOf(own) }) };
   if (!workspace && !isAtHome) return { ...spaceOf(home), ...place, method: 'copy between disks' };
   // A rename would override the permissions of a confined identity, and take inner mounts along.
   const canRename =
-    isLocal && identity !== undefined && !isConfined(identity) && inner.length === 0;
+    isLocal && identity !== undefined && !isConfined(identity) && !hasInnerMounts(source);
   return { ...spaceOf(own), ...place, method: canRename ? 'rename' : 'copy' };
-}
-
-/** The roomiest of these mounts, if all are writable. A sum would count a ZFS pool once for each dataset. */
-function directSpaceOf(
-  paths: readonly string[],
-  spaceOf: (directory: Directory) => DiskSpace,
-): DiskSpace | undefined {
-  try {
-    const spaces = paths.flatMap((path) => {
-      using directory = openHostDirectory(path);
-      return isWritable(directory) ? spaceOf(directory) : [];
-    });
-    if (spaces.length < paths.length) return undefined;
-    return spaces.reduce((a, b) => (b.free_bytes > a.free_bytes ? b : a));
-  } catch {
-    // An inner mount can be a file, or belong to another user.
-    return undefined;
-  }
 }
 
 /** The key of the mount stage for the workspaces of a job. */

@@ -499,7 +499,6 @@ export class RestorePlans {
       );
     });
     const inPlace = space.flatMap((it) => it.inPlace);
-    assertRepositorySurvives(draft, inPlace);
     return { disks, parts: parts.map((it) => ({ ...it, isInPlace: inPlace.includes(it) })) };
   }
 
@@ -673,30 +672,6 @@ export class RestorePlans {
         `the volume ${name} is in use; remove the work that mounts it`,
       );
   }
-}
-
-/** A backup rejects such a repository, but a user can copy one there before a restore. */
-function assertRepositorySurvives(
-  { backup, nodeId }: Draft,
-  inPlace: readonly RestoredPart[],
-): void {
-  const repository = backup?.place.repository;
-  const around = inPlace
-    .flatMap(({ receiver, subpaths }) => subpaths.map((path) => below(sourceOf(receiver), path)))
-    .find(
-      (path) =>
-        repository?.nodeId === nodeId &&
-        path.startsWith('/') &&
-        isInside(repository.location, path),
-    );
-  if (around)
-    throw new MusterError(
-      'CONFLICT',
-      `a restore in place would delete the repository in ${around}`,
-      {
-        suggestion: 'move the repository out of that directory',
-      },
-    );
 }
 
 /** Only the tools of each file system could measure what its snapshots keep. */

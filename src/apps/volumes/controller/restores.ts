@@ -274,6 +274,7 @@ export class Restores {
           ...targetOf(part),
           ...plans.rightsOf(plan, receiver),
           is_file: receiver.isFile,
+          ...(part.isInPlace && plan.backup && { snapshot: plan.backup.set.data }),
           ...(part.isDirect && { is_direct: true }),
           keeps_owners: applications.hasContainerOwners(specs, {
             nodeId,

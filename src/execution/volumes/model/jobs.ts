@@ -139,6 +139,8 @@ const PathTarget = Type.Object(
       fingerprint: Name,
       /** With `in_place`, restic writes to the path itself; see direct-restore.ts. */
       is_direct: Type.Boolean(),
+      /** With `in_place`, the id of the snapshot that will be fetched. */
+      snapshot: Name,
     }),
   },
   closed,
