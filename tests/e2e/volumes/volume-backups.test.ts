@@ -435,6 +435,33 @@ describe('a disk that is 80% full', { skip }, () => {
     assert.match(await node.expect('df', '--verbose'), /repository .* album-/);
   });
 
+  test('a library on FUSE that the system disk cannot hold is restored in place', async (t) => {
+    if (spawnSync('bindfs', ['--version']).error) return t.skip('needs bindfs');
+    const disk = await node.machine.addDisk('pool', '512M');
+    const cwd = join(disk, 'films');
+    shell('mkdir -p films/data real; head -c 30M /dev/zero >real/film; chown -R 1234 .', disk);
+    await node.machine.expect('bindfs', join(disk, 'real'), join(cwd, 'data'));
+    const services = { web: { command: ['sleep', '1000'], volumes: ['./data:/data'] } };
+    await writeFile(join(cwd, 'compose.yaml'), JSON.stringify({ services }));
+    await node.expect('deploy', '--yes', '-f', join(cwd, 'compose.yaml'));
+    await node.expect('backup', 'films', '--to', usb);
+
+    const [{ bavail, bsize }, ballast] = [await statfs(node.home), join(node.home, '../ballast')];
+    await node.machine.expect(
+      'fallocate',
+      '-l',
+      String(bavail * bsize - ((256 + 20) << 20)),
+      ballast,
+    );
+    t.after(() => node.machine.expect('rm', ballast));
+    shell('mv real/film real/renamed', disk);
+    assert.match((await node.muster(['restore', 'films', '--yes'])).stderr, /--in-place/);
+    await node.expect('restore', 'films', '--yes', '--in-place');
+    assert.equal(shell("stat -c '%n %u %s' real/*", disk), `real/film 1234 ${30 << 20}\n`);
+    await node.expect('projects', 'remove', 'films', '--yes');
+    await node.machine.expect('umount', '--lazy', join(cwd, 'data'));
+  });
+
   test('a staged and a stopped backup have a second write to a mapped page', async () => {
     const program = `import mmap, os, time
 file = os.open('/v/map', os.O_CREAT | os.O_RDWR)
