@@ -11,7 +11,7 @@ import { externalAttemptsDirectory } from './task-paths.ts';
  * when stored data changes without a migration. The number is in the name, so that root opens no file that
  * the daemon controls.
  */
-export const formatFileName = 'format-7';
+export const formatFileName = 'format-8';
 
 /**
  * Rejects with INVALID_CONFIG if the directory holds a node of another format. Call it before the first

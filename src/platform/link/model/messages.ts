@@ -7,7 +7,7 @@ import { Id, type MessageDefinition, text } from './define-messages.ts';
  * The version of the link protocol. Increment it when a message or field is renamed or removed. Both ends
  * exchange it during registration and close the link on a mismatch.
  */
-export const linkVersion = 7;
+export const linkVersion = 8;
 
 /** The fields that every message has besides `message_type` and `data`. */
 export const envelopeFields = {
