@@ -261,7 +261,7 @@ export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndp
     const own = recent.filter((it) => it.volumes.includes(volume.name));
     const covering = backedUp
       .filter(({ data }) => data.includes(volume.name))
-      .toSorted((a, b) => (b.succeeded_at ?? '').localeCompare(a.succeeded_at ?? ''));
+      .toSorted((a, b) => compareNames(b.succeeded_at ?? '', a.succeeded_at ?? ''));
     const node = nodeOf(volume);
     return {
       name: volume.name,
