@@ -1,13 +1,14 @@
 /** The fields that select a backup repository and take its credentials, which are stored as secrets. */
 import { useSignal } from '@preact/signals';
 import { useMemo } from 'preact/hooks';
-import type { RepositoryOptions } from '../../../src/apps/volumes/api.ts';
 import { invalidField } from '../../../src/lib/errors.ts';
 import { type BackupChoices, TypedSecrets } from '../../api/backups.ts';
 import { type FieldValue, SelectField, TextField } from '../../components/form.tsx';
 import { labels } from '../../model/advice.ts';
 import { secretChoices } from '../../model/backup-form.ts';
 import { sanitise } from '../../model/format.ts';
+
+type RepositoryOptions = NonNullable<BackupChoices['backups'][number]['options']>;
 
 /** The repositories that need an address, by its prefix. No node has such a name. */
 const kinds = [
