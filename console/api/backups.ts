@@ -2,6 +2,7 @@
 import type { OutputOf, VolumeView } from '../../src/client/client.ts';
 import { secretChoices } from '../model/backup-form.ts';
 import { request, toApiError } from './api.ts';
+import { mayManage } from './identity.ts';
 
 export type Backup = NonNullable<VolumeView['backup']>;
 export type BackupChoices = Awaited<ReturnType<typeof loadBackupChoices>>;
@@ -23,17 +24,19 @@ export async function loadBackupChoices(signal: AbortSignal) {
     nodes: nodes.items.filter(
       (it) => it.state === 'online' && it.trusted && !it.ephemeral && it.roles.includes('worker'),
     ),
-    /** Everything that can be backed up, with the node of its data. */
+    /** Everything that the account may back up, with the node of its data. */
     applications: [
-      ...projects.items.map(({ name, node }) => ({ name, node, kind: 'project' })),
+      ...projects.items
+        .filter(mayManage)
+        .map(({ name, node }) => ({ name, node, kind: 'project' })),
       ...services.items
-        .filter(({ project }) => project === null)
+        .filter((it) => it.project === null && mayManage(it))
         .map(({ name }) => ({
           name,
           node: data.find((it) => it.used_by.includes(name))?.node,
           kind: 'service',
         })),
-      ...data.map(({ name, node }) => ({ name, node, kind: 'volume' })),
+      ...data.filter(mayManage).map(({ name, node }) => ({ name, node, kind: 'volume' })),
     ].filter((it, at, all) => all.findIndex(({ name }) => name === it.name) === at),
   };
 }
