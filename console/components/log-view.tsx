@@ -100,7 +100,7 @@ export function LogView({
           isFollowing.value = scrollHeight - scrollTop - clientHeight < endPx;
         }}
       >
-        {lines.length === 0 ? <p class="muted">No output yet.</p> : null}
+        {lines.length === 0 ? <p class="muted">No output has arrived.</p> : null}
         {blocks(lines, search, cache.current)}
       </div>
     </>
