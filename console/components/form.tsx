@@ -91,7 +91,13 @@ function useSubmit(onSubmit: () => Promise<unknown>) {
   const formRef = useRef<HTMLFormElement>(null);
   const fieldError = useSignal<FieldError | null>(null);
   const { isBusy, error, run } = useAction();
-  useEffect(() => controlsOf(formRef.current)[0]?.focus({ preventScroll: true }), []);
+  useEffect(() => {
+    // A code editor loads later, and a field below it must not get the focus in its place.
+    const first = formRef.current?.querySelector<HTMLElement>(
+      'input, select, textarea, .code-editor',
+    );
+    first?.focus({ preventScroll: true });
+  }, []);
   // The buttons of a long form can be on the screen while its end is not.
   useEffect(() => {
     formRef.current?.querySelector(':scope > [role="alert"]')?.scrollIntoView({ block: 'center' });
