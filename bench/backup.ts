@@ -12,7 +12,8 @@ import { startNode } from './support/node.ts';
 import { record } from './support/results.ts';
 
 const execute = promisify(execFile);
-const [albums, photosPerAlbum] = [500, 200];
+const albums = 500;
+const photosPerAlbum = 200;
 const rounds = 3;
 const password = 'the password of the benchmark';
 const ownerId = 1500;

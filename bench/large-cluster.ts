@@ -119,7 +119,8 @@ async function enrol(home: string, count: number): Promise<LightweightWorkers> {
   const nodes = [];
   const writes = [];
   for (let index = 0; index < count; index++) {
-    const [id, name] = [crypto.randomUUID().replaceAll('-', ''), `w${index}`];
+    const id = crypto.randomUUID().replaceAll('-', '');
+    const name = `w${index}`;
     const { pem, serial } = await opened.signing.issue(request.pem, {
       nodeId: id,
       name,

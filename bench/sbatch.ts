@@ -37,7 +37,8 @@ export async function run(): Promise<void> {
       network.run('env', ...args),
     );
     for (const [at, { name, min }] of forms.entries()) {
-      const [seconds = NaN, peerSeconds = NaN] = [times[at], peerTimes[at]];
+      const seconds = times[at] ?? NaN;
+      const peerSeconds = peerTimes[at] ?? NaN;
       console.log(
         `${name}, ${jobs} jobs in ${cpus} slots: ${seconds.toFixed(1)} s; Slurm: ${peerSeconds.toFixed(1)} s`,
       );

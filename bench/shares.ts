@@ -43,7 +43,8 @@ export async function run(): Promise<void> {
   const share = await openShare(cleanup, server.pid);
   const proxies = await openProxies(cleanup, directory);
   cleanup.defer(() => void [share.socket.destroy(), proxies.socket.destroy()]);
-  const [ratios, costs]: [number[], number[]] = [[], []];
+  const ratios: number[] = [];
+  const costs: number[] = [];
   for (let round = 0; round < rounds; round++) {
     const peer = await measure('haproxy', proxies);
     const own = await measure('muster', share);
@@ -74,7 +75,9 @@ async function measure(name: string, { socket, pids }: Path) {
 function readFor(socket: Socket, durationMs: number): Promise<number> {
   const request = 'GET /block HTTP/1.1\r\nhost: nas\r\n\r\n';
   const endMs = performance.now() + durationMs;
-  let [requests, receivedBytes, responseBytes] = [readsInFlight, 0, 0];
+  let requests = readsInFlight;
+  let receivedBytes = 0;
+  let responseBytes = 0;
   socket.removeAllListeners('data').write(request.repeat(requests));
   return new Promise((resolve, reject) => {
     socket.once('close', () => reject(new Error('the connection has closed')));

@@ -26,7 +26,8 @@ export type LightweightWorkersStatus = Readonly<typeof status>;
 const clock = createSystemClock();
 const random = createSystemRandom();
 const log = { debug() {}, info() {}, warn() {}, error() {} };
-const [cpus, memoryBytes] = [8, 2 ** 35];
+const cpus = 8;
+const memoryBytes = 2 ** 35;
 const metrics = { cpu_usage: 3, memory_usage: 20, disk_usage: 40, uptime_s: 1000 };
 
 function startWorker(
@@ -55,7 +56,10 @@ function startWorker(
     targets: () => [{ nodeId: null, host, port: 7947 }],
     isOutbound: () => true,
     envelope: new LinkEnvelope({ senderId: id, boot: 'bench' }),
-    ...{ clock, random, log, heartbeatMs: 5000 },
+    clock,
+    random,
+    log,
+    heartbeatMs: 5000,
     handlers: {
       register: () => ({
         ...registration({

@@ -16,7 +16,10 @@ const bars = [
   ['A new 1 GiB input on one machine / rsync', /^A new 1 GiB input:/],
   ['Remote memory reads with TLS / Redis', /^Remote memory.* 50 × 1 requests in flight, TLS/],
 ] as const;
-const [left, top, rowHeight, unitWidth] = [310, 44, 26, 130];
+const left = 310;
+const top = 44;
+const rowHeight = 26;
+const unitWidth = 130;
 /** Longer bars are cut off, so that the others remain readable. */
 const ratioMax = 3;
 
@@ -29,7 +32,8 @@ export function overviewChart(
   const bottom = top + rows.length * rowHeight;
   const parity = left + unitWidth;
   const shapes = rows.map(({ label, value }, at) => {
-    const [y, width] = [top + at * rowHeight, Math.round(Math.min(value, ratioMax) * unitWidth)];
+    const y = top + at * rowHeight;
+    const width = Math.round(Math.min(value, ratioMax) * unitWidth);
     return `<text x="${left - 8}" y="${y + 14}" text-anchor="end">${label}</text>
 <rect x="${left}" y="${y}" width="${width}" height="18" fill="${value < 1 ? '#e69f00' : '#0072b2'}"/>
 <text x="${Math.max(left + width, parity) + 6}" y="${y + 14}">${value > ratioMax ? '» ' : ''}${value.toPrecision(2)}×</text>`;

@@ -32,7 +32,8 @@ export function svgPlot({ title, xLabel, yLabel, xScale, series }: Plot): string
   );
   const yMax = niceMax(Math.max(...series.flatMap(({ points }) => points.map(([, y]) => y))));
   const scale = xScale === 'log' ? Math.log : (x: number) => x;
-  const [first = 0, last = 1] = [xs[0], xs.at(-1)];
+  const first = xs[0] ?? 0;
+  const last = xs.at(-1) ?? 1;
   const x = (value: number) =>
     margin.left +
     ((scale(value) - scale(first)) / (scale(last) - scale(first))) *

@@ -19,7 +19,9 @@ export async function loadBackupChoices(signal: AbortSignal) {
   ]);
   const data = volumes.filter((it) => !it.is_cache && !it.set_aside_from);
   return {
-    ...{ actor, secrets, backups },
+    actor,
+    secrets,
+    backups,
     /** The nodes that can store data now. */
     nodes: nodes.items.filter(
       (it) => it.state === 'online' && it.trusted && !it.ephemeral && it.roles.includes('worker'),

@@ -63,7 +63,10 @@ export async function storedForm(id: string): Promise<Partial<ProjectForm>> {
     ...texts
   } = stored.files;
   return {
-    ...{ stored, compose, variables, texts },
+    stored,
+    compose,
+    variables,
+    texts,
     environment: stored.environment ?? {},
     directory: stored.directory ?? '',
     nodeDirectory: stored.node_directory ?? '',
@@ -77,7 +80,8 @@ export async function storedForm(id: string): Promise<Partial<ProjectForm>> {
 }
 
 async function sourceOf(form: ProjectForm, gateway: GatewayForm) {
-  const [directory, node] = [form.directory.trim(), form.node.trim()];
+  const directory = form.directory.trim();
+  const node = form.node.trim();
   const profiles = form.profiles.split(/[\s,]+/).filter(Boolean);
   const texts = new Map(Object.entries(form.texts));
   for (const file of form.files) {

@@ -134,7 +134,7 @@ export function ConfirmButton({
   ...confirmProps
 }: DialogButtonProps & ConfirmProps) {
   return (
-    <DialogButton {...{ label, class: className, ...(onClosed && { onClosed }) }}>
+    <DialogButton label={label} class={className} {...(onClosed && { onClosed })}>
       {(onClose) => <Confirm {...confirmProps} onClose={onClose} />}
     </DialogButton>
   );

@@ -38,7 +38,8 @@ export function ListBar<Row>({
       <FilterBox
         text={view.filter}
         onInput={(text) => view.setFilter(text)}
-        {...{ example, problem }}
+        example={example}
+        problem={problem}
       />
       {children}
       <ViewsMenu key={name} list={name} view={view} />

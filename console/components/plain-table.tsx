@@ -53,7 +53,7 @@ export function PlainTable<Row>({
           {rows.slice(0, rowsMax).map((row) => (
             <tr key={keyOf(row)}>
               {columns.map((column) => (
-                <Cell key={column.title} {...{ column, row }} />
+                <Cell key={column.title} column={column} row={row} />
               ))}
               {actions === undefined ? null : <td class="actions">{actions(row)}</td>}
             </tr>

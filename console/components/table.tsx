@@ -74,7 +74,10 @@ export function Table<Row>(props: TableProps<Row>) {
             return (
               <Row
                 key={props.keyOf(row)}
-                {...{ row, isFirst, shown, props }}
+                row={row}
+                isFirst={isFirst}
+                shown={shown}
+                props={props}
                 index={from + position + 2}
               />
             );
@@ -211,7 +214,8 @@ function Row<Row>({
       {shown.map((column, position) => (
         <Cell
           key={column.key}
-          {...{ row, column }}
+          row={row}
+          column={column}
           isRepeated={column.isGroupLevel === true && !isFirst}
           href={position === 0 ? hrefOf(row) : undefined}
         >

@@ -130,7 +130,8 @@ function reword({ 0: text, groups = {} }: RegExpExecArray): string {
  */
 export function advice(original: string, { keepsFlags = false } = {}): string {
   const message = phrases.reduce((text, [old, next]) => text.replace(old, next), original);
-  let [text, end] = ['', 0];
+  let text = '';
+  let end = 0;
   for (const match of message.matchAll(mention)) {
     if (keepsFlags && match.groups?.['name']) continue;
     text += message.slice(end, match.index) + reword(match);

@@ -5,8 +5,14 @@ import { backupFormOf, backupSettingsOf, secretChoices, undoInputOf } from './ba
 
 test('saved settings survive the form, and only an edited retention is sent', () => {
   const kept = {
-    ...{ schedule: '@daily', pre_command: 'dump', service: 'db', stop: true },
-    ...{ exclude: ['a', 'b,c'], include: [], live: ['./photos'], max_pause_ms: 1500 },
+    schedule: '@daily',
+    pre_command: 'dump',
+    service: 'db',
+    stop: true,
+    exclude: ['a', 'b,c'],
+    include: [],
+    live: ['./photos'],
+    max_pause_ms: 1500,
   };
   const saved = { ...kept, keep_last: 365 };
   const form = { ...backupFormOf(saved), keep_daily: '0' };

@@ -97,7 +97,8 @@ export function secretChoices(base: string, secrets: readonly Secret[], actor: s
 export function undoInputOf(id: string, command: string): RestoreInput {
   const words = splitWords(command) ?? [];
   const valueOf = (flag: string) => words.find((_, at) => words[at - 1] === flag);
-  const [snapshot, from] = [valueOf('--snapshot'), valueOf('--from')];
+  const snapshot = valueOf('--snapshot');
+  const from = valueOf('--from');
   if (snapshot === undefined) return { id, undo: true };
   const include = words.filter((_, at) => words[at - 1] === '--include');
   return { id, snapshot, include, skip_live: words.includes('--skip-live'), ...(from && { from }) };

@@ -31,9 +31,11 @@ export function containerFormOf(options: ContainerOptions = {}): [ContainerForm,
 
 /** Returns undefined if no setting is set. The controller validates the values. */
 export function containerOptionsOf(form: ContainerForm, rest: ContainerOptions = {}) {
-  const [user, hostname] = [form.user.trim(), form.hostname.trim()];
+  const user = form.user.trim();
+  const hostname = form.hostname.trim();
   const words = (text: string) => text.split(/[\s,]+/).filter(Boolean);
-  const [added, dropped] = [words(form.capAdd), words(form.capDrop)];
+  const added = words(form.capAdd);
+  const dropped = words(form.capDrop);
   const options: ContainerOptions = {
     ...rest,
     ...(user !== '' && { user }),

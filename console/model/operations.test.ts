@@ -7,8 +7,17 @@ const at = new Date(0).toISOString();
 const update: Parameters<typeof problemAfter>[0] = {
   kind: 'update',
   state: 'succeeded',
-  ...{ id: '1', name: 'shop', owner: 'user:ann', services: [], volumes: [], warnings: [] },
-  ...{ is_committed: true, progress: null, error: null, started_at: at, ended_at: at },
+  id: '1',
+  name: 'shop',
+  owner: 'user:ann',
+  services: [],
+  volumes: [],
+  warnings: [],
+  is_committed: true,
+  progress: null,
+  error: null,
+  started_at: at,
+  ended_at: at,
   undo: 'muster restore shop --snapshot 1',
 };
 

@@ -65,7 +65,7 @@ export function Memory() {
         ))}
       </ul>
       <Pages total={total} />
-      {used === 0 ? null : <Allocations {...{ memories, selected }} />}
+      {used === 0 ? null : <Allocations memories={memories} selected={selected} />}
     </main>
   );
 }

@@ -24,7 +24,8 @@ test('under sudo, a login belongs to the invoking user, whose links gain nothing
   chownSync(home, 1234, 1234);
   const env = { HOME: '/nonexistent', SUDO_UID: '1234', SUDO_GID: '1234', SUDO_HOME: home };
   const login = { key: 'key', cluster: { id: 'id', name: 'home' }, controllers: [] };
-  const [config, ofRoot] = [join(home, '.config'), join(home, 'of-root')];
+  const config = join(home, '.config');
+  const ofRoot = join(home, 'of-root');
   mkdirSync(ofRoot);
   symlinkSync(ofRoot, config);
   assert.throws(() => saveLogin(env, login), { code: 'EACCES' });

@@ -36,7 +36,8 @@ export interface Logins {
 
 /** The user who ran sudo, or null if this process does not run as root on another user's behalf. */
 function invokingUser(env: Environment): { readonly uid: number; readonly gid: number } | null {
-  const [uid, gid] = [Number(env['SUDO_UID']), Number(env['SUDO_GID'])];
+  const uid = Number(env['SUDO_UID']);
+  const gid = Number(env['SUDO_GID']);
   // oxlint-disable-next-line eslint/no-restricted-properties -- only root acts for another user
   return uid > 0 && gid >= 0 && process.getuid?.() === 0 ? { uid, gid } : null;
 }
@@ -71,7 +72,8 @@ function asInvokingUser<Result>(env: Environment, work: () => Result): Result {
   if (user === null) return work();
   // oxlint-disable-next-line eslint/no-restricted-properties -- these ids belong to the whole process
   const { getegid, getgroups, setegid, seteuid, setgroups } = process;
-  const [gid = 0, groups = []] = [getegid?.(), getgroups?.()];
+  const gid = getegid?.() ?? 0;
+  const groups = getgroups?.() ?? [];
   try {
     setgroups?.([user.gid]);
     setegid?.(user.gid);
@@ -86,7 +88,8 @@ function asInvokingUser<Result>(env: Environment, work: () => Result): Result {
 
 /** Returns the path of the logins file. Throws INVALID_CONFIG if HOME is not set. */
 export function loginsPath(env: Environment): string {
-  const [config, home] = [env['XDG_CONFIG_HOME'], homeOf(env)];
+  const config = env['XDG_CONFIG_HOME'];
+  const home = homeOf(env);
   if (isWindows && env['APPDATA']) return `${env['APPDATA']}\\muster\\clusters.json`;
   if (config?.startsWith('/')) return `${config}/muster/clusters.json`;
   if (home) return `${home}/.config/muster/clusters.json`;

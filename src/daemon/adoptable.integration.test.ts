@@ -54,7 +54,8 @@ test('only its owner’s node is adopted, and only the files of workloads keep l
 test('a secret file that becomes a link during or after the adoption is not followed', async (t) => {
   const cwd = await homeWith(t, `echo own >secret; chown ${uid} secret`);
   const script = `echo 'otlp.headers_file = "${cwd}/secret"' >muster.toml`;
-  const [early, late] = [await homeWith(t, script), await homeWith(t, script)];
+  const early = await homeWith(t, script);
+  const late = await homeWith(t, script);
   await copySecretFiles(early, early, uid);
   execSync('ln -sf /etc/passwd secret', { cwd });
   const config = loadConfig({ flags: {}, env: {}, file: await readConfigFile(early, null) });

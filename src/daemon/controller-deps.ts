@@ -85,7 +85,10 @@ export async function openControllerDeps(
   const traces = isLocal
     ? null
     : await withClusterTraces(context.telemetry, {
-        ...{ config, env, clock, log },
+        config,
+        env,
+        clock,
+        log,
         sender: () => ({ node: membership().node.name, cluster: membership().cluster.name }),
         readHeadersFile: () => readSecretSetting('otlp.headers_file'),
       }).catch((error: unknown) => {

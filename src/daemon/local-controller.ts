@@ -313,7 +313,9 @@ export class LocalController {
     await importController();
     const { SlowDiskGuard } = await import('../core/high-availability/slow-disk.ts');
     const diskGuard = (this.#diskGuard ??= new SlowDiskGuard({
-      ...{ home, clock: context.clock, log: context.log },
+      home,
+      clock: context.clock,
+      log: context.log,
       isConfigured: config['controllers.write_cache_max'].text !== null,
       limitWriteCache: this.#deps.host.limitWriteCache,
     }));
@@ -424,7 +426,9 @@ export class LocalController {
   async #openController(epoch: number): Promise<void> {
     const { home, context, host, report, later } = this.#deps;
     const { node, server, options } = later();
-    const [role, store, startMs] = [this.#role, this.#store, context.clock.now()];
+    const role = this.#role;
+    const store = this.#store;
+    const startMs = context.clock.now();
     if (!role || !store) throw notController();
     const { gossip, useKeys } = node.modules.gossip;
     const { openControllerDeps, openController, serveController } = await importController();
@@ -477,7 +481,9 @@ export class LocalController {
   }
 
   async #closeController(): Promise<void> {
-    const [app, controller, controllerDeps] = [this.#app, this.#controller, this.#controllerDeps];
+    const app = this.#app;
+    const controller = this.#controller;
+    const controllerDeps = this.#controllerDeps;
     this.#app = null;
     this.#controller = null;
     this.#controllerDeps = null;

@@ -3,7 +3,8 @@ import { closeSync } from 'node:fs';
 import { openCLibrary } from '../lib/system/libc.ts';
 
 /** AF_UNIX and SOCK_DGRAM on Linux. The runtime has no Unix datagram sockets. */
-const [unixFamily, datagramType] = [1, 2];
+const unixFamily = 1;
+const datagramType = 2;
 
 /**
  * Sends the message from this process, and returns whether that succeeded. `systemd-notify` would need

@@ -17,7 +17,9 @@ export function raceStaggered<Result>(
 ): Promise<Result> {
   const { promise, resolve, reject } = Promise.withResolvers<Result>();
   const errors: unknown[] = [];
-  let [started, failed, isWon] = [0, 0, false];
+  let started = 0;
+  let failed = 0;
+  let isWon = false;
   let cancelTimer = () => {};
   function startNext(): void {
     cancelTimer();

@@ -3,7 +3,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { parseTraceContext, traceHeaders } from './request-context.ts';
 
-const [traceId, spanId] = ['ab'.repeat(16), 'cd'.repeat(8)];
+const traceId = 'ab'.repeat(16);
+const spanId = 'cd'.repeat(8);
 const traceparent = `00-${traceId}-${spanId}-01`;
 
 test('a valid trace context is passed on unchanged', () => {

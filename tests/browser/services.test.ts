@@ -115,16 +115,18 @@ test('shows that a service would not survive its machine, and why it cannot be r
 
 test('the promotion of a copy states what is lost', async () => {
   const replication = {
-    ...{
-      name: 'shop',
-      from: 'main',
-      to: 'nas',
-      is_source_online: false,
-      failover: 'manual',
-      state: 'ok',
-    },
+    name: 'shop',
+    from: 'main',
+    to: 'nas',
+    is_source_online: false,
+    failover: 'manual',
+    state: 'ok',
     losses: [],
-    ...{ volumes: ['shop_data'], paths: [], every_ms: 300_000, age_ms: 120_000, error: null },
+    volumes: ['shop_data'],
+    paths: [],
+    every_ms: 300_000,
+    age_ms: 120_000,
+    error: null,
   };
   await page.route('**/volume-replications', (route) =>
     route.fulfill({ json: { status: 'success', data: [replication] } }),

@@ -827,12 +827,10 @@ test('a prune deletes an image that Muster pulled, unless it is needed or the ow
       await promisify(execFile)('podman', ['pull', '--tls-verify=false', name], { env });
     return { name, id: await driver.pullImage({ name, isolationLevel: 'container' }, silent) };
   };
-  const [unused, needed, tagged, owners] = [
-    await pull('a'),
-    await pull('b'),
-    await pull('c'),
-    await pull('d', true),
-  ];
+  const unused = await pull('a');
+  const needed = await pull('b');
+  const tagged = await pull('c');
+  const owners = await pull('d', true);
   podman('tag', tagged.id, 'localhost/mine');
   await driver.images?.prune({ ids: [], names: [needed.name] });
   const left = podman('images', '--quiet', '--no-trunc');

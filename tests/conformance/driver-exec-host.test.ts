@@ -136,7 +136,8 @@ test('a hidden directory stays hidden inside a visible system directory', {
   const shown = await makeDirectory(t, '/opt');
   await chmod(shown, 0o755);
   await writeFile(join(shown, 'open'), 'text');
-  const [home, unlisted] = [await makeDirectory(t, shown), await makeDirectory(t, '/opt')];
+  const home = await makeDirectory(t, shown);
+  const unlisted = await makeDirectory(t, '/opt');
   const options = { hiddenDirectories: [home], optDirectories: [shown] };
   const world = await startedWorld(t, join(home, 'attempts'), options);
   const { stdout } = await world.run(['find', join(shown, 'open'), home, unlisted], {
@@ -184,7 +185,8 @@ test('accounts share no uid and no network namespace', { skip: needsRoot }, asyn
     const { stdout, directory } = await world.run(['sh', '-c', script], launch);
     return { network: stdout, uid: statSync(join(directory, 'work', 'file')).uid };
   };
-  const [ada, ben] = [await seen('ada'), await seen('ben')];
+  const ada = await seen('ada');
+  const ben = await seen('ben');
   assert.notEqual(ben.network, ada.network);
   assert.ok(Math.abs(ben.uid - ada.uid) >= 4096, `${ada.uid} and ${ben.uid}`);
   assert.deepEqual(await seen('ada'), ada);

@@ -324,7 +324,8 @@ export function adoptionTests(subject: DriverSubject): void {
 
   test(title('an exit after truncated stdin is not a result, also on a busy node'), async (t) => {
     const { daemon, successor } = await makeDaemonAndSuccessor(t, subject);
-    const [other, ref] = [await successor.makeDirectory(), await successor.makeDirectory()];
+    const other = await successor.makeDirectory();
+    const ref = await successor.makeDirectory();
     daemon.send({ launch: launchOf(other, 'true', {}) });
     daemon.send({ launch: launchOf(ref, 'cat', { ...launchAt('sandbox'), stdin: true }) });
     await daemon.waitForEvent('started', ref.key.taskId);

@@ -109,7 +109,8 @@ export function sharingTests(subject: DriverSubject): void {
     const source = join(parent, 'data');
     await mkdir(join(source, 'old'), { recursive: true });
     const list = () => run('ls /data; ! touch /data/x', { mounts: { '/data': source } });
-    const [first, second] = [await list(), await list()];
+    const first = await list();
+    const second = await list();
     assert.deepEqual(
       [second.stdout, second.exit.exitCode, second.exit.isSandboxShared],
       ['old\n', 0, true],
@@ -181,11 +182,9 @@ export function sharingTests(subject: DriverSubject): void {
 
   sharing('an item sees only its own devices', async (run) => {
     const list = (device: string) => run('ls /dev/kmsg /dev/fuse', { devices: [device] });
-    const [first, second, other] = [
-      await list('/dev/kmsg'),
-      await list('/dev/kmsg'),
-      await list('/dev/fuse'),
-    ];
+    const first = await list('/dev/kmsg');
+    const second = await list('/dev/kmsg');
+    const other = await list('/dev/fuse');
     assert.deepEqual([second.stdout, other.stdout], ['/dev/kmsg\n', '/dev/fuse\n']);
     assert.ok(second.exit.isSandboxShared);
     assert.equal(await sandboxOf(second), await sandboxOf(first));

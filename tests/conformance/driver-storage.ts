@@ -74,7 +74,8 @@ export async function checkWritableShare(
   if (isFuse && (!isRoot || spawnSync('bindfs', ['--version']).error))
     return t.skip('needs root and bindfs');
   const root = await mkdtemp(join(tmpdir(), 'muster-share-'));
-  const [disk, mounted] = [join(root, 'disk'), join(root, 'mounted')];
+  const disk = join(root, 'disk');
+  const mounted = join(root, 'mounted');
   t.after(() => {
     spawnSync('umount', ['--lazy', mounted]);
     execFileSync('rm', ['-rf', root]);

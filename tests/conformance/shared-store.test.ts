@@ -87,7 +87,8 @@ sharedTest(
 sharedTest(
   'only the leader writes, and a release hands over its commits at once',
   async ({ open }) => {
-    const [a, b] = [await open(), await open()];
+    const a = await open();
+    const b = await open();
     await assert.rejects(a.commit([put('settings', 'early', 1)]), unavailable);
     const first = await untilAcquired(a, 'a');
     await a.commit([insert(finishedTask(1))]);
@@ -111,7 +112,8 @@ sharedTest(
 sharedTest(
   'an expired lease can be neither renewed nor used, but can be acquired again',
   async ({ open }) => {
-    const [a, b] = [await open(), await open()];
+    const a = await open();
+    const b = await open();
     const isFree = async () => (await b.lease.holder()) === null;
     const first = await untilAcquired(a, 'a', shortMs);
     await until('the lease has expired', isFree);
@@ -126,7 +128,8 @@ sharedTest(
 );
 
 sharedTest('renewals keep the lease beyond its duration', async ({ open }) => {
-  const [a, b] = [await open(), await open()];
+  const a = await open();
+  const b = await open();
   // A busy machine may miss a renewal, so try again with a new lease.
   await until('a lease has lasted for twice its duration', async () => {
     const epoch = await untilAcquired(a, 'a', shortMs);
@@ -139,7 +142,8 @@ sharedTest('renewals keep the lease beyond its duration', async ({ open }) => {
 sharedTest(
   'a deposed leader changes nothing, even if its successor has the same node id',
   async ({ open }) => {
-    const [a, b] = [await open(), await open()];
+    const a = await open();
+    const b = await open();
     const first = await untilAcquired(a, 'a', shortMs);
     const second = await untilAcquired(b, 'a');
     assert.ok(second > first);

@@ -53,7 +53,8 @@ function expected(filter: TaskFilter, page: Page) {
 }
 
 storeTest('tasks are found by the hash of an output file', async (store) => {
-  const [wanted, other] = ['a'.repeat(64), 'b'.repeat(64)];
+  const wanted = 'a'.repeat(64);
+  const other = 'b'.repeat(64);
   const withOutput = (n: number, sha256: string, path = 'out') =>
     newTask(n, {
       state: 'completed',

@@ -60,7 +60,8 @@ export class UnitNode {
 /** Installs the node, and tests its limits, a pause, a restart and a crash. */
 export function restartTests(node: UnitNode): void {
   const { bin, home } = units[node.scope];
-  let [taskId, taskGroup] = ['', ''];
+  let taskId = '';
+  let taskGroup = '';
 
   test('the unit starts', async () => {
     await node.run(`install -D /mnt/current ${bin}/muster; muster daemon install`);

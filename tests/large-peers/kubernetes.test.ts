@@ -25,7 +25,9 @@ const words = (text: string) => text.split(/\s+/);
 test('Kubernetes and Muster start', async () => {
   const cluster = { server: 'https://127.0.0.1:6443', 'insecure-skip-tls-verify': true };
   const kubeconfig = {
-    ...{ apiVersion: 'v1', kind: 'Config', 'current-context': 'test' },
+    apiVersion: 'v1',
+    kind: 'Config',
+    'current-context': 'test',
     clusters: [{ name: 'test', cluster }],
     users: [{ name: 'test', user: { token: 'test-token' } }],
     contexts: [{ name: 'test', context: { cluster: 'test', user: 'test' } }],
@@ -111,7 +113,9 @@ async function createVolume(name: string): Promise<void> {
   const path = join(directory, `volume-${name}`);
   await run('install', '-d', '-o', '1000', path);
   const spec = {
-    ...{ capacity: { storage: '10Gi' }, accessModes: ['ReadWriteOnce'], hostPath: { path } },
+    capacity: { storage: '10Gi' },
+    accessModes: ['ReadWriteOnce'],
+    hostPath: { path },
     claimRef: { namespace: 'default', name: `data-${name}` },
   };
   const volume = { apiVersion: 'v1', kind: 'PersistentVolume', metadata: { name }, spec };

@@ -10,7 +10,8 @@ import { type MusterHome, startMuster } from '../browser/muster-home.ts';
 import { condaPrefix } from '../setup/system-packages.js';
 import { until } from '../support/until.ts';
 
-const [host, port] = ['127.64.0.3', '24318'];
+const host = '127.64.0.3';
+const port = '24318';
 const url = `http://${host}:${port}`;
 
 const directory = await mkdtemp(join(tmpdir(), 'mlflow-'));

@@ -38,7 +38,8 @@ describe('Slurm’s commands', () => {
 
   for (const name of names) {
     test(`behave like Slurm: ${name.replace('_', ' ')}`, { timeout: 300_000 }, async () => {
-      const [theirs, ours] = [join(network.directory, name), join(shared, name)];
+      const theirs = join(network.directory, name);
+      const ours = join(shared, name);
       for (const directory of [theirs, ours]) await mkdir(directory);
       await chown(ours, owner, owner);
       const command = ['USER=root', 'sh', '-c', `exec bash "$0" ${name} </dev/null`, scenarios];

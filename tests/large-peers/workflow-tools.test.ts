@@ -36,7 +36,8 @@ describe('workflow tools', () => {
     await mkdir(home);
     await chown(home, 4800, 4800);
     [login] = await bed.cluster(['login', 'first', 'second'], start, openFuse);
-    const [bin, conda] = [join(bed.directory, 'bin'), await realpath(condaPrefix)];
+    const bin = join(bed.directory, 'bin');
+    const conda = await realpath(condaPrefix);
     await login.expect('nodes', 'drain', 'login');
     await login.expect('slurm', 'install', bin);
     for (const node of bed.nodes)
@@ -45,7 +46,11 @@ describe('workflow tools', () => {
     for (const node of bed.nodes) await node.expect('shares', 'create', conda, '--as', 'tools');
     const address = (await login.machine.expect('hostname', '-I')).split(' ')[0] ?? '';
     env = {
-      ...{ HOME: home, USER: 'lab', CONDA_PREFIX: conda, LOGIN_ADDRESS: address, PYTHONPATH: '.' },
+      HOME: home,
+      USER: 'lab',
+      CONDA_PREFIX: conda,
+      LOGIN_ADDRESS: address,
+      PYTHONPATH: '.',
       PATH: `${bin}:${conda}/bin:/usr/bin:/bin`,
       MUSTER_SERVER: address,
       MUSTER_SLURM_NODE_TIMEOUT: '45',

@@ -322,10 +322,8 @@ describe('the single executable', () => {
     const publicDirectory = mkdtempSync(join(tmpdir(), 'muster-upgrade-'));
     chmodSync(publicDirectory, 0o755);
     const [leader, follower, newest] = ['a-leader', 'b-follower', 'c-newest'].map((name, at) => {
-      const [path, home] = [
-        join(publicDirectory, name, 'muster'),
-        join(publicDirectory, name, 'home'),
-      ];
+      const path = join(publicDirectory, name, 'muster');
+      const home = join(publicDirectory, name, 'home');
       mkdirSync(dirname(path));
       copyFileSync(program, path);
       // The long lease keeps a busy machine from changing the leader.

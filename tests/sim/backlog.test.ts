@@ -31,8 +31,12 @@ function startCluster(cpus: number) {
   const run = (seconds: number) => world.runUntil(world.nowMs + seconds * 1000);
   run(5);
   const spec: TaskSpec = {
-    ...{ name: 'db', lifetime: 'service', command: forever, resources: { cpus } },
-    ...{ ports: { http: {} }, volumes: { s1: '/data' } },
+    name: 'db',
+    lifetime: 'service',
+    command: forever,
+    resources: { cpus },
+    ports: { http: {} },
+    volumes: { s1: '/data' },
   };
   controller.saveService(serviceRecord({ id: 's1', name: 'db', replicas: 1, spec }));
   run(10);
@@ -42,7 +46,11 @@ function startCluster(cpus: number) {
       .map(({ assignment }) => assignment.taskId)
       .filter((id) => store.tasks.get(id)?.spec.name === name);
   return {
-    ...{ controller, store, run, service, running },
+    controller,
+    store,
+    run,
+    service,
+    running,
     addNode(id: string) {
       controller.admit({ id, name: id, draining: false });
       const added = new Machine({ world, oracle, controller, timing, faults }, id, shape);

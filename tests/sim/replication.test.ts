@@ -31,7 +31,8 @@ interface Machine {
   copy: Tree | undefined;
 }
 
-const [tickMs, leaseMs] = [10_000, 30_000];
+const tickMs = 10_000;
+const leaseMs = 30_000;
 const newMachine = (): Machine => ({
   state: 'up',
   lastSeenAt: 0,
@@ -60,9 +61,20 @@ class Pair {
   #now = 0;
   #startedAt = 0;
   #record: ReplicationRecord = {
-    ...{ id: 'r', owner: 'ann', ownerId: 'ann/0', owners: [], createdAt: 0, startedAt: 0 },
-    ...{ fromId: 'home', toId: 'nas', everyMs: 60_000, pauseMsMax: 1, isFenced: true },
-    ...{ copy: null, error: null, promotion: null },
+    id: 'r',
+    owner: 'ann',
+    ownerId: 'ann/0',
+    owners: [],
+    createdAt: 0,
+    startedAt: 0,
+    fromId: 'home',
+    toId: 'nas',
+    everyMs: 60_000,
+    pauseMsMax: 1,
+    isFenced: true,
+    copy: null,
+    error: null,
+    promotion: null,
     anchor: { kind: 'project', name: 'shop' },
     failover: 'auto',
   };
@@ -147,7 +159,8 @@ class Pair {
 
   #losingNothing(action: () => unknown): void {
     const inUse = () => [this.#source, this.#standby].flatMap(({ files, copy }) => [files, copy]);
-    const [before, count] = [inUse(), this.#setAside.length];
+    const before = inUse();
+    const count = this.#setAside.length;
     action();
     const after = new Set(
       [...inUse(), ...this.#setAside.slice(count)].flatMap((it) => it?.writes ?? []),
@@ -159,11 +172,17 @@ class Pair {
   }
 
   #automate(handsOver = false): void {
-    const [source, standby, wallMs] = [this.#source, this.#standby, this.#now];
+    const source = this.#source;
+    const standby = this.#standby;
+    const wallMs = this.#now;
     const hasRegistered = source.lastSeenAt >= this.#startedAt;
     if (source.state === 'up') this.#change({ wasLate: isLate(this.#record, wallMs) });
     const { type } = this.#planner(this.#record, {
-      ...{ wallMs, startedAt: this.#startedAt, isCovered: true, mayCopy: true, mayPromote: true },
+      wallMs,
+      startedAt: this.#startedAt,
+      isCovered: true,
+      mayCopy: true,
+      mayPromote: true,
       source: {
         isOnline: source.state === 'up',
         isLeaving: handsOver || source.isDrained,
@@ -187,7 +206,8 @@ class Pair {
 
   /** Returns whether the copy is now complete. */
   #round(acceptsSource = false): boolean {
-    const [{ files }, { copy }] = [this.#source, this.#standby];
+    const { files } = this.#source;
+    const { copy } = this.#standby;
     if (!files) return false;
     const plan = planRound({
       copied: copy ? [versionOf(copy)] : [],
@@ -226,7 +246,8 @@ class Pair {
   }
 
   #promote(isComplete: boolean): void {
-    const [from, to] = [this.#source, this.#standby];
+    const from = this.#source;
+    const to = this.#standby;
     if (!to.copy) return;
     if (to.files) this.#setAside.push(to.files);
     if (isComplete) from.files = undefined;

@@ -18,11 +18,9 @@ for (const runtime of ['dockerd', 'podman']) {
 
     test('a drain loses nothing, and a power cut keeps the last copy', async (t) => {
       const archive = await applicationImage(t, { hostPrograms: ['/usr/bin/sqlite3'] });
-      const [one, two, three] = [
-        await bed.node('one'),
-        await bed.node('two'),
-        await bed.node('three'),
-      ];
+      const one = await bed.node('one');
+      const two = await bed.node('two');
+      const three = await bed.node('three');
       for (const node of [one, two, three]) {
         const env = {
           ...(await runtimes[runtime]?.(node.machine)),

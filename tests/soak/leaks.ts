@@ -78,7 +78,8 @@ export async function assertNoLeaks(
       // Print the whole series, because a leak and a one-time step have the same end points.
       const line = `${name}, ${metric} per minute: ${series.map(Math.round).join(' ')}`;
       t.diagnostic(line);
-      const [before = 0, after = Infinity] = [series[baselineMinutes - 1], series.at(-1)];
+      const before = series[baselineMinutes - 1] ?? 0;
+      const after = series.at(-1) ?? Infinity;
       // An unreadable value is NaN, which fails this comparison.
       const isBounded = after <= before * growthMax[metric];
       if (!isBounded) grown.push(line);

@@ -80,7 +80,8 @@ describe('automatic failover', () => {
   for (const victim of ['source', 'source and leader']) {
     test(`a disconnected ${victim} stops writing before the other node starts`, async (t) => {
       const acknowledged = await prepare(victim === 'source' ? third : source);
-      const [old, next] = [watch(source, 'max_wal_size'), watch(standby, 'max_wal_size')];
+      const old = watch(source, 'max_wal_size');
+      const next = watch(standby, 'max_wal_size');
       assert.ok(old());
       const cutMs = performance.now();
       await bed.lan.separate([source.machine]);

@@ -33,7 +33,9 @@ export async function startGarage(machine?: {
   const host = machine?.host ?? `127.99.${(process.pid >> 8) % 256}.${process.pid % 256}`;
   const directory = await mkdtemp(join(tmpdir(), 'muster-garage-'));
   const hex = (bytes: number) => randomBytes(bytes).toString('hex');
-  const [region, accessKeyId, secretAccessKey] = ['garage', `GK${hex(12)}`, hex(32)];
+  const region = 'garage';
+  const accessKeyId = `GK${hex(12)}`;
+  const secretAccessKey = hex(32);
   const config = [
     ...[`metadata_dir = "${directory}/meta"`, `data_dir = "${directory}/data"`],
     ...['db_engine = "sqlite"', 'replication_factor = 1'],

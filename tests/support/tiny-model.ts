@@ -5,7 +5,9 @@
 const valueType = { u32: 4, i32: 5, f32: 6, string: 8, array: 9 } as const;
 const tokenType = { normal: 1, unknown: 2, control: 3, byte: 6 } as const;
 const alignmentBytes = 32;
-const [width, feedForwardWidth, layerCount] = [64, 128, 4];
+const width = 64;
+const feedForwardWidth = 128;
+const layerCount = 4;
 
 const u32 = (value: number) => Buffer.from(Uint32Array.of(value).buffer);
 const u64 = (value: number) => Buffer.from(BigUint64Array.of(BigInt(value)).buffer);

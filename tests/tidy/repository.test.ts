@@ -15,6 +15,7 @@ import { importCycles } from './import-cycles.ts';
 import { featureDependencies, importRules, programStarts } from './import-rules.ts';
 import { lateAwaits } from './late-awaits.ts';
 import { lockFile } from './lock-file.ts';
+import { packedLiterals } from './packed-literals.ts';
 import { privilegedPaths } from './privileged-paths.ts';
 import { promisedTests } from './promised-tests.ts';
 import { retiredTerms } from './retired-terms.ts';
@@ -45,6 +46,7 @@ const rules: Readonly<Record<string, Rule>> = {
   'promises that may reject are not discarded': droppedPromises,
   'no promise is left unhandled while another is awaited': lateAwaits,
   'every cast has a comment': casts,
+  'no literal is built only to be spread or destructured': packedLiterals,
   'exports of the model and ports layers are documented': docComments,
   'no file uses a retired term': retiredTerms,
   'every source file starts with a comment': fileHeaders,

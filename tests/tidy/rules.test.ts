@@ -14,6 +14,7 @@ import { importCycles } from './import-cycles.ts';
 import { featureDependencies, importRules, programStarts } from './import-rules.ts';
 import { lateAwaits } from './late-awaits.ts';
 import { lockFile } from './lock-file.ts';
+import { packedLiterals } from './packed-literals.ts';
 import { privilegedPaths } from './privileged-paths.ts';
 import { rootEntries } from './root-entries.ts';
 import { example, type Finding, root } from './source.ts';
@@ -447,5 +448,21 @@ test('only the types of node:child_process may be imported', () => {
   assert.deepEqual(locations(programStarts(files)), [
     'src/execution/x.ts:2',
     'src/execution/x.ts:3',
+  ]);
+});
+
+test('a literal that is spread or destructured at once is reported', () => {
+  const code = [
+    'const one = { ...{ a, b }, c };',
+    'const [d, e] = [1, 2];',
+    'const view = <Row {...{ a, b }} />;',
+    'const two = { ...(a && { a }) };',
+    'const [first] = [...set];',
+    '[a, b] = [b, a];',
+  ];
+  assert.deepEqual(locations(packedLiterals([example('x.tsx', code.join('\n'))])), [
+    'x.tsx:1',
+    'x.tsx:2',
+    'x.tsx:3',
   ]);
 });

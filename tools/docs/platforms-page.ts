@@ -13,7 +13,8 @@ export function platformsPage(): string {
     new URL('../../docs/getting-started/platforms.md', import.meta.url),
     'utf8',
   );
-  const [start, end] = [page.indexOf(startMarker), page.indexOf(endMarker)];
+  const start = page.indexOf(startMarker);
+  const end = page.indexOf(endMarker);
   if (start < 0 || end < start)
     throw new Error(`platforms.md must contain ${startMarker} and then ${endMarker}`);
   const blocks = [startMarker, ...matrixBlocks(Object.values(matrix)), page.slice(end)];

@@ -71,7 +71,7 @@ function AlertList({
         {alerts.map((alert) => (
           <li key={alert.id}>
             <Alert alert={alert} />
-            {alert.state === 'firing' ? <AlertActions {...{ alert, onChanged }} /> : null}
+            {alert.state === 'firing' ? <AlertActions alert={alert} onChanged={onChanged} /> : null}
           </li>
         ))}
       </ol>
@@ -156,7 +156,7 @@ function AlertActions({
     <div class="buttons">
       {alert.acknowledged_by === null ? (
         <DialogButton label="Acknowledge…" onClosed={onChanged}>
-          {(onClose) => <Acknowledge {...{ alert, onClose }} />}
+          {(onClose) => <Acknowledge alert={alert} onClose={onClose} />}
         </DialogButton>
       ) : null}
       {alert.is_silenced ? null : (

@@ -58,7 +58,9 @@ export function CompareNodes() {
           return lines.length === 0 ? null : (
             <Chart
               key={title}
-              {...{ title, lines, unit }}
+              title={title}
+              lines={lines}
+              unit={unit}
               times={{ ...times, fromMs: times.toMs - spanMs }}
             />
           );

@@ -51,7 +51,9 @@ export function Hardware({ nodeId }: { readonly nodeId: string | undefined }) {
           name="hardware"
           columns={columns}
           example="vram>8g state:online model:4090"
-          {...{ view, rows, problem }}
+          view={view}
+          rows={rows}
+          problem={problem}
         >
           <AddNodeButton />
         </ListBar>
@@ -75,7 +77,10 @@ export function Hardware({ nodeId }: { readonly nodeId: string | undefined }) {
             rows={rows}
             classOf={({ node }) => `edge-${node.state}`}
             selected={selected === undefined ? undefined : keyOf(selected)}
-            {...{ view, keyOf, groupOf, hrefOf }}
+            view={view}
+            keyOf={keyOf}
+            groupOf={groupOf}
+            hrefOf={hrefOf}
           />
         )}
         <Pages total={totals.total_items} />

@@ -35,7 +35,9 @@ export function Members() {
         name="members"
         columns={memberColumns}
         example="status:alive kind:agent rtt>5"
-        {...{ view, rows, problem }}
+        view={view}
+        rows={rows}
+        problem={problem}
       />
       {rows.length === 0 ? (
         <Empty title="No members match the filter" />

@@ -135,7 +135,9 @@ function HistoryCharts({
     <div class="charts">
       {charts.map(({ title, unit, lines: patterns }) => {
         const lines = linesOf(history, patterns);
-        return lines.length === 0 ? null : <Chart key={title} {...{ title, times, lines, unit }} />;
+        return lines.length === 0 ? null : (
+          <Chart key={title} title={title} times={times} lines={lines} unit={unit} />
+        );
       })}
     </div>
   );

@@ -66,7 +66,7 @@ export function NodeLending({
         <div class="buttons">
           {rules.is_on ? (
             <DialogButton label="Stop lending…" onClosed={onChanged}>
-              {(onClose) => <StopLendingDialog {...{ node, onClose }} />}
+              {(onClose) => <StopLendingDialog node={node} onClose={onClose} />}
             </DialogButton>
           ) : (
             <ConfirmButton
@@ -80,10 +80,10 @@ export function NodeLending({
             </ConfirmButton>
           )}
           <DialogButton label="Share directory…" onClosed={onChanged}>
-            {(onClose) => <ShareDialog {...{ node, onClose }} />}
+            {(onClose) => <ShareDialog node={node} onClose={onClose} />}
           </DialogButton>
           <DialogButton label="Edit rules…" onClosed={onChanged}>
-            {(onClose) => <LendingRulesDialog {...{ node, lending, onClose }} />}
+            {(onClose) => <LendingRulesDialog node={node} lending={lending} onClose={onClose} />}
           </DialogButton>
         </div>
       ) : (
@@ -233,7 +233,9 @@ function LendingRulesDialog({ node, lending: { rules }, onClose }: LendingProps 
             class={key === 'hours' ? 'full' : ''}
             required={false}
             value={bindField(form, key)}
-            {...{ name, label, placeholder }}
+            name={name}
+            label={label}
+            placeholder={placeholder}
           />
         ))}
       </div>

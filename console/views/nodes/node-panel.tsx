@@ -302,13 +302,13 @@ function NodeActions({
         {!draining && onlyHere('Only this node has:')}
       </ConfirmButton>
       <DialogButton label={node.trusted ? 'Untrust…' : 'Trust…'} onClosed={onChanged}>
-        {(onClose) => <ChangeTrust {...{ node, onClose }} />}
+        {(onClose) => <ChangeTrust node={node} onClose={onClose} />}
       </DialogButton>
       {node.mode === 'managed' && !node.ephemeral && !node.roles.includes('controller') && (
-        <GatewayButton {...{ node, onChanged }} />
+        <GatewayButton node={node} onChanged={onChanged} />
       )}
       <DialogButton label="Rename…" onClosed={onChanged}>
-        {(onClose) => <Rename {...{ node, onClose }} />}
+        {(onClose) => <Rename node={node} onClose={onClose} />}
       </DialogButton>
       <ConfirmButton
         label="Remove…"

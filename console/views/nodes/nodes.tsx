@@ -43,7 +43,8 @@ export function Nodes({ nodeId }: { readonly nodeId: string | undefined }) {
           columns={nodeColumns}
           example="state:online vram>8g os:debian -rack:2"
           rows={nodes}
-          {...{ view, problem }}
+          view={view}
+          problem={problem}
         >
           {totals.nodes < 2 ? null : (
             <DialogButton label="Upgrade…">
@@ -66,7 +67,8 @@ export function Nodes({ nodeId }: { readonly nodeId: string | undefined }) {
             keyOf={({ id }) => id}
             hrefOf={({ id }) => `/nodes/${id}${search()}`}
             classOf={({ state }) => `edge-${state}`}
-            {...{ view, selected }}
+            view={view}
+            selected={selected}
           />
         )}
         <Pages total={totals.total_items} />

@@ -119,7 +119,9 @@ export function ProjectEditor({ name }: { readonly name: string | null }) {
 function DeployForm() {
   const checked = useSignal<Checked | null>(null);
   const dropsLosses = useSignal(false);
-  const [form, gateway, last] = [draft.value, gatewayDraft.value, checked.value];
+  const form = draft.value;
+  const gateway = gatewayDraft.value;
+  const last = checked.value;
   const isCurrent = last?.form === form && last.gateway === gateway;
   const isDeployable = isCurrent && last.plan.verdict === 'deployable';
   const submit = async () => {
@@ -332,7 +334,9 @@ function AdvancedOptions({ form }: { readonly form: ProjectForm }) {
           key={name}
           value={bindField(draft, name)}
           required={false}
-          {...{ name, label, hint }}
+          name={name}
+          label={label}
+          hint={hint}
         />
       ))}
       {switches.map(([key, label]) => (

@@ -44,7 +44,13 @@ export function ProjectLog({ project }: { readonly project: ProjectView }) {
     <section class="log" aria-label="Log">
       <LogView lines={lines} dropped={0}>
         {shown.map((source) => (
-          <Follower key={source.taskId} {...{ source, log, redraw, failures }} />
+          <Follower
+            key={source.taskId}
+            source={source}
+            log={log}
+            redraw={redraw}
+            failures={failures}
+          />
         ))}
         {sources.length > sourcesMax && (
           <Verdict level="warning">Only the first {sourcesMax} replicas are shown</Verdict>

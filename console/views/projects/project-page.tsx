@@ -130,7 +130,7 @@ function Content({ project }: ProjectProps) {
       {tab === 'edit' && <ProjectEditor name={name} />}
       {tab === 'backups' &&
         (backups ? (
-          <ProjectBackups {...{ project, backups }} onChanged={refresh} />
+          <ProjectBackups project={project} backups={backups} onChanged={refresh} />
         ) : (
           <LoadingOrError error={error.value} />
         ))}

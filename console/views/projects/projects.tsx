@@ -116,7 +116,9 @@ function ProjectList() {
       <ListBar
         name="projects"
         example="state:failing services:db"
-        {...{ columns, view, ...shown }}
+        columns={columns}
+        view={view}
+        {...shown}
       />
       {shown.rows.length === 0 ? (
         <Empty title="No projects match the filter" />
@@ -127,7 +129,8 @@ function ProjectList() {
           keyOf={(project) => project.name}
           hrefOf={(project) => `/projects/${project.name}`}
           selected={undefined}
-          {...{ columns, view }}
+          columns={columns}
+          view={view}
         />
       )}
     </>

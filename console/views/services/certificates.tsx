@@ -60,10 +60,8 @@ function NewCertificate({ onClose }: { readonly onClose: () => void }) {
       cancel="Cancel"
       onClose={onClose}
       onConfirm={async () => {
-        const [certificatePem = '', keyPem = ''] = [
-          await certificate.value?.text(),
-          await key.value?.text(),
-        ];
+        const certificatePem = (await certificate.value?.text()) ?? '';
+        const keyPem = (await key.value?.text()) ?? '';
         const input = { name: name.value, certificate_pem: certificatePem, key_pem: keyPem };
         await request('POST /certificates', input);
       }}

@@ -39,7 +39,7 @@ export function ServiceCharts({ service }: { readonly service: ServiceView }) {
           .filter(({ values }) => values.some((value) => value !== null));
         // The controller thins out older samples, so a long interval is not an outage.
         return series.length === 0 ? null : (
-          <Chart key={title} {...{ title, unit }} {...alignSeries(series, Infinity)} />
+          <Chart key={title} title={title} unit={unit} {...alignSeries(series, Infinity)} />
         );
       })}
     </div>

@@ -73,7 +73,9 @@ export function ServiceEditor({
           value={bindField(draft, name)}
           required={false}
           rows={Math.min(12, Math.max(2, draft.value[name].split('\n').length))}
-          {...{ name, label, hint }}
+          name={name}
+          label={label}
+          hint={hint}
         />
       ))}
       {(spec.volumes ?? spec.mounts) && (

@@ -70,7 +70,10 @@ function OptionalFields({ fields, rows }: { readonly fields: Fields; readonly ro
           key={key}
           value={field(key)}
           required={false}
-          {...{ name, label, hint, ...(rows && { rows }) }}
+          name={name}
+          label={label}
+          hint={hint}
+          {...(rows && { rows })}
         />
       ))}
     </>

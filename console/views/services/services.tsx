@@ -139,7 +139,13 @@ function ServiceList({ name }: { readonly name: string | undefined }) {
   const shown = shownRows(data.value, columns, view, { defaultSort: 'name' });
   return (
     <>
-      <ListBar name="services" example="state:failing name:web" {...{ columns, view, ...shown }} />
+      <ListBar
+        name="services"
+        example="state:failing name:web"
+        columns={columns}
+        view={view}
+        {...shown}
+      />
       {shown.rows.length === 0 ? (
         <Empty title="No services match the filter" />
       ) : (
@@ -149,7 +155,8 @@ function ServiceList({ name }: { readonly name: string | undefined }) {
           keyOf={(service) => service.name}
           hrefOf={(service) => `/services/${service.name}`}
           selected={name}
-          {...{ columns, view }}
+          columns={columns}
+          view={view}
         />
       )}
     </>

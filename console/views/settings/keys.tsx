@@ -55,7 +55,9 @@ export function Keys() {
         actions={({ id, name, requests_per_minute: perMinute }) => (
           <>
             <DialogButton label="Rate limit…" onClosed={refresh}>
-              {(onClose) => <SetRateLimit {...{ id, name, perMinute, onClose }} />}
+              {(onClose) => (
+                <SetRateLimit id={id} name={name} perMinute={perMinute} onClose={onClose} />
+              )}
             </DialogButton>
             <ConfirmButton
               label="Revoke…"

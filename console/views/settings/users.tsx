@@ -161,7 +161,7 @@ function UserActions({
         </DialogButton>
       ) : (
         <DialogButton label="Set password…" onClosed={onClosed}>
-          {(onClose) => <SetPassword {...{ name, isOwn, onClose }} />}
+          {(onClose) => <SetPassword name={name} isOwn={isOwn} onClose={onClose} />}
         </DialogButton>
       )}
       {isOwn ? null : (

@@ -284,7 +284,9 @@ function Fields({
           value={field(key)}
           required={false}
           list={key === 'node' ? 'node-names' : undefined}
-          {...{ name, label, placeholder }}
+          name={name}
+          label={label}
+          placeholder={placeholder}
         />
       ))}
       {children}

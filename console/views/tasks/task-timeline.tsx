@@ -108,7 +108,7 @@ function UsageCharts({ taskId }: { readonly taskId: string }) {
       {usageCharts
         .filter(([, field]) => samples.some((sample) => sample[field] !== null))
         .map(([title, field, unit]) => (
-          <Chart key={title} {...{ title, times, unit }} lines={linesOf(field)} />
+          <Chart key={title} title={title} times={times} unit={unit} lines={linesOf(field)} />
         ))}
     </div>
   );

@@ -94,7 +94,8 @@ export function Tasks({ taskId }: { readonly taskId: string | undefined }) {
           columns={taskColumns}
           example="state:running node:nas owner:user:anna name:train"
           problem={parsed.ok ? null : parsed.problem}
-          {...{ view, rows }}
+          view={view}
+          rows={rows}
         />
         <QuickFilters
           list="tasks"
@@ -115,7 +116,10 @@ export function Tasks({ taskId }: { readonly taskId: string | undefined }) {
         <TaskList
           rows={rows}
           pagination={data?.pagination}
-          {...{ error, view, taskId, checkedKeys }}
+          error={error}
+          view={view}
+          taskId={taskId}
+          checkedKeys={checkedKeys}
         />
         {data === null ? null : <Pages total={data.pagination.total_items} />}
       </main>
@@ -165,7 +169,9 @@ function TaskList({
       hrefOf={({ id }) => `/tasks/${id}${search({ tab: null })}`}
       selected={rows.find(({ id }) => taskId !== undefined && id.startsWith(taskId))?.id}
       isOrdered
-      {...{ rows, view, checkedKeys }}
+      rows={rows}
+      view={view}
+      checkedKeys={checkedKeys}
     />
   );
 }

@@ -69,7 +69,7 @@ export function BackupDialog({ name, to, onClose }: Props & { readonly to?: stri
     <Dialog title={title} isWide onClose={onClose}>
       <Loaded key={selected.value} load={load} onCancel={onClose}>
         {(data) => (
-          <Settings {...{ ...data, onClose }} isNew={!to}>
+          <Settings {...data} onClose={onClose} isNew={!to}>
             {name === '' && (
               <SelectField
                 label="Application"
@@ -125,7 +125,10 @@ function Settings({
   const loss = useLossConsent([to, ...retentionRules.map((rule) => form.value[rule])].join());
   const start = async () => {
     const settings = {
-      ...{ id, to, create_only: isNew, ...backupSettingsOf(form.value, initial) },
+      id,
+      to,
+      create_only: isNew,
+      ...backupSettingsOf(form.value, initial),
       default_time_zone: Intl.DateTimeFormat().resolvedOptions().timeZone,
     };
     if (added.value !== null) await withdrawBackup(id, added.value);
@@ -142,7 +145,8 @@ function Settings({
       action={isNew ? 'Back up' : 'Save and back up'}
       isLocked={id === ''}
       onFailed={() => void typedSecrets.discard()}
-      {...{ start, onClose }}
+      start={start}
+      onClose={onClose}
     >
       {children}
       {fields}
@@ -242,7 +246,9 @@ function AdvancedOptions({ form }: { readonly form: Signal<BackupForm> }) {
             key={name}
             value={bindField(form, name)}
             required={false}
-            {...{ name, label, hint }}
+            name={name}
+            label={label}
+            hint={hint}
           />
         ),
       )}

@@ -16,7 +16,7 @@ export function MoveDialog({ name, onClose }: Props) {
   return (
     <Dialog title={`Move ${name}`} isWide onClose={onClose}>
       <Loaded load={loadBackupChoices} onCancel={onClose}>
-        {(choices) => <Move {...{ name, choices, onClose }} />}
+        {(choices) => <Move name={name} choices={choices} onClose={onClose} />}
       </Loaded>
     </Dialog>
   );
@@ -30,7 +30,7 @@ function Move({ name: id, choices, onClose }: Props & { readonly choices: Backup
   const node = useSignal(others.find((it) => !hasBackup(it)) ?? others[0] ?? '');
   const start = () => request('POST /volumes/:id/move', { id, node: node.value, stop: true });
   return (
-    <OperationForm action="Move" isLocked={others.length === 0} {...{ start, onClose }}>
+    <OperationForm action="Move" isLocked={others.length === 0} start={start} onClose={onClose}>
       {others.length === 0 ? (
         <p>
           No other trusted worker is online. <a href="/nodes">Add a node</a> first.

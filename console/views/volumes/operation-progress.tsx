@@ -54,7 +54,14 @@ export function OperationForm({
   const started = useSignal<Operation | null>(null);
   const onBack = () => (started.value = null);
   if (started.value)
-    return <OperationProgress started={started.value} {...{ onBack, onFailed, onClose }} />;
+    return (
+      <OperationProgress
+        started={started.value}
+        onBack={onBack}
+        onFailed={onFailed}
+        onClose={onClose}
+      />
+    );
   const submit = async () => (started.value = await start());
   return <Form {...form} cancel="Cancel" onCancel={onClose} onSubmit={submit} />;
 }

@@ -94,8 +94,10 @@ export function useRepository(
   const known = knownOptions(choices, name, location);
   const bindOption = (field: keyof RepositoryOptions, initial?: string) =>
     bind(`${field} ${known ? location : choice.value}`, known ? known[field] : initial);
-  const [region, hostKey] = [bindOption('s3_region'), bindOption('host_key')];
-  const [isS3, isSftp] = [location.startsWith('s3:'), location.startsWith('sftp:')];
+  const region = bindOption('s3_region');
+  const hostKey = bindOption('host_key');
+  const isS3 = location.startsWith('s3:');
+  const isSftp = location.startsWith('sftp:');
   const needed = credentials
     .filter(({ prefix }) => location.startsWith(prefix))
     .map((it) => {

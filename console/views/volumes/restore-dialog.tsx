@@ -47,7 +47,7 @@ export function RestoreDialog({
         </Loaded>
       ) : (
         <Loaded load={loadBackupChoices} onCancel={onClose}>
-          {(choices) => <SelectRepository {...{ name, choices, onClose }} />}
+          {(choices) => <SelectRepository name={name} choices={choices} onClose={onClose} />}
         </Loaded>
       )}
     </Dialog>
@@ -57,7 +57,7 @@ export function RestoreDialog({
 export function UndoDialog({ operation, onClose }: Closable & { readonly operation: Operation }) {
   return (
     <Dialog title={`Undo the ${operation.kind} of ${operation.name}`} isWide onClose={onClose}>
-      <Undo {...{ operation, onClose }} />
+      <Undo operation={operation} onClose={onClose} />
     </Dialog>
   );
 }
@@ -256,7 +256,14 @@ function Restore({
           Undo…
         </button>
       );
-    return <OperationProgress started={started.value} {...{ actions, onBack, onClose }} />;
+    return (
+      <OperationProgress
+        started={started.value}
+        actions={actions}
+        onBack={onBack}
+        onClose={onClose}
+      />
+    );
   }
   if (planned.value)
     return (
@@ -272,7 +279,9 @@ function Restore({
             key={name}
             value={bindField(texts, name)}
             required={false}
-            {...{ name, label, hint }}
+            name={name}
+            label={label}
+            hint={hint}
           />
         ))}
         {switches.map(([name, label]) => (

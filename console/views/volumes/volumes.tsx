@@ -122,14 +122,18 @@ function DataButtons({
     <>
       <DialogButton label={backup ? 'Back up now' : 'Back up…'} onClosed={onClosed}>
         {(onClose) =>
-          backup ? <BackUpNow {...{ backup, onClose }} /> : <BackupDialog {...{ name, onClose }} />
+          backup ? (
+            <BackUpNow backup={backup} onClose={onClose} />
+          ) : (
+            <BackupDialog name={name} onClose={onClose} />
+          )
         }
       </DialogButton>
       <DialogButton label="Restore…" onClosed={onClosed}>
-        {(onClose) => <RestoreDialog {...{ name, backup, onClose }} />}
+        {(onClose) => <RestoreDialog name={name} backup={backup} onClose={onClose} />}
       </DialogButton>
       <DialogButton label="Move…" onClosed={onClosed}>
-        {(onClose) => <MoveDialog {...{ name, onClose }} />}
+        {(onClose) => <MoveDialog name={name} onClose={onClose} />}
       </DialogButton>
     </>
   );

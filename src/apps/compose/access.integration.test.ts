@@ -16,11 +16,9 @@ const { cluster, client } = await startCluster({
     return null;
   },
 });
-const [admin, colleague, submitter] = [
-  await cluster.key('admin'),
-  await cluster.key('admin'),
-  await cluster.key('submitter'),
-];
+const admin = await cluster.key('admin');
+const colleague = await cluster.key('admin');
+const submitter = await cluster.key('submitter');
 const nas = await cluster.join('nas');
 const worker = new TestWorker(cluster, nas, { ...forServices, isolation_levels: [0, 1, 2, 3] });
 after(worker.stayOnline());

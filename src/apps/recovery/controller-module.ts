@@ -142,8 +142,10 @@ export function recoveryModule(
   async function adopt(offered: SealedState): Promise<void> {
     const newer = open(offered);
     if (!newer || !baseline) return;
-    const [before, now] = [baseline.digests, digestsOf(state)];
-    const [restored, current] = [baseline.outline, outlineOf(state)];
+    const before = baseline.digests;
+    const now = digestsOf(state);
+    const restored = baseline.outline;
+    const current = outlineOf(state);
     const merged =
       'outline' in newer
         ? mergeOutline(state, newer.outline, (key) => restored?.[key] !== current[key])
@@ -187,7 +189,8 @@ export function recoveryModule(
       bytes += text.length;
       return secretBox.seal(nameOf(version), gzipSync(text).toString('base64'));
     };
-    const [all, replicas] = [[...state.documents], [...state.replicas]];
+    const all = [...state.documents];
+    const replicas = [...state.replicas];
     const withoutSecrets = all.filter(([key]) => !key.startsWith('secrets/'));
     // Without automatic backups, no secret is stored on workers, but a manual backup can still be restored.
     let sealed = seal(backupSettings.isEnabled ? all : withoutSecrets, replicas);

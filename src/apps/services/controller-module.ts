@@ -137,7 +137,10 @@ export function servicesModule(
   }
 
   const imageUpdates = new ImageUpdates({
-    ...{ store, clock, services, imageByDigest },
+    store,
+    clock,
+    services,
+    imageByDigest,
     openSecret: (name) => later().secrets.open(name),
     mayManage: (caller, service) => later().access.may(caller, 'service.manage', service),
     onError: (error) =>

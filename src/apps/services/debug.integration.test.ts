@@ -10,7 +10,8 @@ const post = (key: string, path: string, json: object) =>
   client.call('POST', `/api/v1/${path}`, { key, json });
 
 test("the copy of a service runs as the service's owner, not as the admin who debugs it", async () => {
-  const [bob, admin] = [await cluster.key('submitter'), await cluster.key('admin')];
+  const bob = await cluster.key('submitter');
+  const admin = await cluster.key('admin');
   const service = await post(bob, 'services', {
     name: 'app',
     replicas: 0,

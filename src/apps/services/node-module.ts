@@ -22,7 +22,11 @@ export function serviceImagesModule(
     const { name, account, role, login, service, renewal, archive, build, permit } = data;
     const isShared = config['worker.private_images'].text === 'everyone';
     return {
-      ...{ name, account, login, service, abort },
+      name,
+      account,
+      login,
+      service,
+      abort,
       isolationLevel: data.isolation,
       prefersLocal: data.prefers_local,
       prefetch: { renewal },

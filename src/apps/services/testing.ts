@@ -11,8 +11,16 @@ export function serviceRecord(
 ): ServiceRecord {
   const { name = 'web', spec = { command: ['web'], lifetime: 'service' } } = overrides;
   return {
-    ...{ id: name, name, owner: 'local', ownerId: 'local/0', createdAt: 0, replicas: 1 },
-    ...{ generation: 1, lastGeneration: 1, earlier: [], failure: null },
+    id: name,
+    name,
+    owner: 'local',
+    ownerId: 'local/0',
+    createdAt: 0,
+    replicas: 1,
+    generation: 1,
+    lastGeneration: 1,
+    earlier: [],
+    failure: null,
     isStopped: false,
     isProven: true,
     ...overrides,

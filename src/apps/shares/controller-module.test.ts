@@ -56,10 +56,8 @@ const writing = (source: string) => ({ mounts: [{ ...mount, source, writable: tr
 const nested = { mounts: [...writer.mounts, { source: 'lab/b', target: '/lab/b' }] };
 
 test('writers take turns only if their locks would not exclude each other', () => {
-  const [remote, microVm] = [
-    { ...writer, ...onRig },
-    { ...writer, isolation: 'microvm' as const },
-  ];
+  const remote = { ...writer, ...onRig };
+  const microVm = { ...writer, isolation: 'microvm' as const };
   for (const [one, other, state] of [
     [nested, remote, 'queued'],
     [nested, writer, 'queued'],
@@ -86,7 +84,8 @@ test('writers take turns only if their locks would not exclude each other', () =
 
 test('a writer without NFS keeps its turn through a restart of the controller', () => {
   const { cluster } = clusterWith();
-  const [first, second] = [cluster.add(nested), cluster.add(writer)];
+  const first = cluster.add(nested);
+  const second = cluster.add(writer);
   cluster.start(first);
   cluster.restart();
   cluster.register('nas', {

@@ -40,7 +40,8 @@ export function sharesModule({ nodeDirectory, links, store, tasks, granted }: Sh
   const deleted = new Set<string>();
 
   async function authorise(request: DataOf<'share_mount_request'>, nodeId: string) {
-    const [task, node] = [tasks().task(request.task_id), tasks().node(nodeId)];
+    const task = tasks().task(request.task_id);
+    const node = tasks().node(nodeId);
     if (!task || !node || task.nodeId !== nodeId || !isCurrent(task, request.attempt))
       throw new MusterError('CONFLICT', 'the attempt is not assigned to this node');
     const mount = hostMountsOf(task.spec).find(
@@ -97,7 +98,8 @@ export function sharesModule({ nodeDirectory, links, store, tasks, granted }: Sh
     const ended: Record<'settled' | 'abandoned', string[]> = { settled: [], abandoned: [] };
     for (const attempt of attempts) {
       const [taskId = '', digits] = attempt.split('/');
-      const [active, number] = [tasks().task(taskId), Number(digits)];
+      const active = tasks().task(taskId);
+      const number = Number(digits);
       if (active && isCurrent(active, number)) continue;
       const task = await store.task(taskId);
       if (task && isCurrent(task, number)) continue;

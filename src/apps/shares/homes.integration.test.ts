@@ -9,10 +9,8 @@ import { forServices, TestWorker } from '../../daemon/testing/worker.ts';
 import { unrestrictedLending } from '../../domain/nodes/lending-rules.ts';
 
 const { cluster, client } = await startCluster();
-const [anna, olga] = [
-  await cluster.login('anna', 'admin'),
-  await cluster.login('olga', 'submitter'),
-];
+const anna = await cluster.login('anna', 'admin');
+const olga = await cluster.login('olga', 'submitter');
 const post = (key: string, path: string, json: object = {}) =>
   client.call('POST', `/api/v1/${path}`, { key, json });
 const get = (path: string) => client.call('GET', `/api/v1/${path}`, { key: anna });

@@ -6,8 +6,12 @@ import { openCLibrary } from '../../lib/system/libc.ts';
 import { runProgram } from '../../lib/system/programs.ts';
 
 /** Linux constants for x64 and arm64, which are both little-endian. */
-const [AF_UNIX, SOCK_STREAM, SOCK_NONBLOCK, SOCK_CLOEXEC] = [1, 1, 0o4000, 0o200_0000];
-const [SOL_SOCKET, SO_PEERCRED] = [1, 17];
+const AF_UNIX = 1;
+const SOCK_STREAM = 1;
+const SOCK_NONBLOCK = 0o4000;
+const SOCK_CLOEXEC = 0o200_0000;
+const SOL_SOCKET = 1;
+const SO_PEERCRED = 17;
 
 const libc = openCLibrary({
   socket: { args: ['int', 'int', 'int'], returns: 'int' },

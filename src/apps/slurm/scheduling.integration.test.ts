@@ -71,7 +71,9 @@ test('a hold stops the elements of a job array that have not started', async () 
 
 test('with `aftercorr`, each element follows the one with its index', async () => {
   const source = await submit({ array: '1-3' });
-  const [one, two, three] = [await worker.run(), await worker.run(), await worker.run()];
+  const one = await worker.run();
+  const two = await worker.run();
+  const three = await worker.run();
   const id = await submit({ array: '1-4', dependency: `aftercorr:${source}` });
   worker.end(one, { exit_code: 1 }, 'failed');
   worker.end(three, { execution_ms: 60_000 });

@@ -9,7 +9,8 @@ import { commitWith } from '../../platform/store/controller/collection.ts';
 import { tokenMessage } from './model/job.ts';
 
 const { cluster, client } = await startCluster();
-const [node, other] = [await cluster.join('nas'), await cluster.join('other')];
+const node = await cluster.join('nas');
+const other = await cluster.join('other');
 const worker = new TestWorker(cluster, node, { ...forServices, heartbeat_ms: 600_000 });
 after(() => worker.http.close());
 
@@ -17,7 +18,8 @@ async function newAdmin(name: string): Promise<string> {
   const request = { name, role: 'admin', expiresInMs: null } as const;
   return (await cluster.modules.accounts.keys.create(request, commitWith())).key;
 }
-const [ann, bob] = [await newAdmin('ann'), await newAdmin('bob')];
+const ann = await newAdmin('ann');
+const bob = await newAdmin('bob');
 const statusOf = async (key: string, path: string) =>
   (await client.call('GET', `/api/v1/${path}`, { key })).status;
 

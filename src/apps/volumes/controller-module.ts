@@ -97,7 +97,11 @@ export function volumeTransfersModule(context: ControllerContext, given: Transfe
   const staleCopies = new StaleCopies({ ...given, jobs, stopping: stopped.signal });
   const copier = new Copier({ ...given, jobs, staleCopies, clock });
   const operations = new DataOperations({
-    ...{ ...given, store, clock, log, stopping: stopped.signal },
+    ...given,
+    store,
+    clock,
+    log,
+    stopping: stopped.signal,
     asides: () => given.volumes.all.flatMap((it) => (it.setAsideFrom ? it.name : [])),
     canUndoRestore: (name): boolean => restores.canUndo(name),
   });

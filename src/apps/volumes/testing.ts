@@ -53,8 +53,16 @@ export async function storageNode(
     if (job.action === 'snapshot') return { pausing: [], taken: { files: [], at: 0, pause_ms: 0 } };
     if (job.action === 'survey')
       return partNamesOf(job).map((part) => ({
-        ...{ name: part, bytes: 1024, linked_bytes: 0, is_file: false, is_empty: false },
-        ...{ workspace: '', disk: '', can_snapshot: false, free_bytes: 2 ** 30, method: 'rename' },
+        name: part,
+        bytes: 1024,
+        linked_bytes: 0,
+        is_file: false,
+        is_empty: false,
+        workspace: '',
+        disk: '',
+        can_snapshot: false,
+        free_bytes: 2 ** 30,
+        method: 'rename',
         ...node.facts.get(job.paths.find((it) => it.name === part)?.source ?? part),
       }));
     if (job.action === 'restore' && job.phase === 'apply')

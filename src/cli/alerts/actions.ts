@@ -235,7 +235,13 @@ export async function addChannel(
   const lines = kind === 'ntfy' || kind === 'webhook' ? (await read('URL')).split(/\r?\n/) : [];
   if (signed && canPrompt(cli)) lines[1] = await read('Signing secret');
   const channel = await client.request('POST /alerts/channels', {
-    ...{ kind, name, to, from, server, user, test },
+    kind,
+    name,
+    to,
+    from,
+    server,
+    user,
+    test,
     url: lines[0]?.trim(),
     ...(signed && { secret: lines[1] ?? '' }),
     ...(kind === 'email' && user !== undefined && { password: await read('SMTP password') }),

@@ -41,7 +41,8 @@ async function newCluster() {
   };
 }
 
-const [old, fresh] = [await newCluster(), await newCluster()];
+const old = await newCluster();
+const fresh = await newCluster();
 const at = (path: string) => join(old.cluster.home, path);
 const read = (path: string) => readFileSync(at(path), 'utf8');
 function write(path: string, text: string): void {

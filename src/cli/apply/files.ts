@@ -76,7 +76,8 @@ export function readBeside(document: string, path: string): string | undefined {
 /** The variables in the file NAME.env beside a document. */
 export function variablesBeside(document: string) {
   const file = `${stemOf(document)}.env`;
-  const [values, diagnostics] = [new Map<string, string>(), new Diagnostics()];
+  const values = new Map<string, string>();
+  const diagnostics = new Diagnostics();
   readEnvFile(
     { file, text: readBeside(document, file) ?? '', isRaw: true },
     values,

@@ -115,7 +115,9 @@ export const service: Kind<Documents['service']> = {
       // The API keeps the settings that a request omits, but a document is complete.
       ...defaultGatewaySettings,
       auth: definition.models?.length ? {} : null,
-      ...{ replicas: 1, each_node: false, per_replica_volumes: false },
+      replicas: 1,
+      each_node: false,
+      per_replica_volumes: false,
       ...definition,
       spec: await completed(document, stored?.spec, context),
       pull: false,

@@ -69,8 +69,14 @@ export async function runMultiNode(
 ): Promise<number> {
   const { array, each, every, maxRunning, keepOrder, failFast, stdin, tty } = options;
   const flags = {
-    ...{ '--array': array, '--each': each, '--every': every, '--max-running': maxRunning },
-    ...{ '--keep-order': keepOrder, '--fail-fast': failFast, '--stdin': stdin, '--tty': tty },
+    '--array': array,
+    '--each': each,
+    '--every': every,
+    '--max-running': maxRunning,
+    '--keep-order': keepOrder,
+    '--fail-fast': failFast,
+    '--stdin': stdin,
+    '--tty': tty,
   };
   const given = Object.entries(flags).flatMap(([flag, value]) =>
     (value ?? false) === false ? [] : flag,

@@ -9,7 +9,8 @@ import { type LocalUse, localAccessOf } from './local-access.ts';
 test('paths count as outside by their targets, and variables unless they select the project', (t) => {
   const home = realpathSync(mkdtempSync(join(tmpdir(), 'compose-access-')));
   t.after(() => rmSync(home, { recursive: true }));
-  const [key, project] = [join(home, 'key'), join(home, 'shop')];
+  const key = join(home, 'key');
+  const project = join(home, 'shop');
   const inside = (path: string) => join(project, path);
   for (const name of ['conf', 'plain', 'binary']) mkdirSync(inside(name), { recursive: true });
   for (const path of [key, inside('compose.yaml')]) writeFileSync(path, '');

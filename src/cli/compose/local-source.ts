@@ -75,7 +75,8 @@ export class LocalSource implements ProjectSource {
 
 /** Whether this user can copy the whole directory within the limits. */
 function isSmall(directory: string): boolean {
-  let [entries, bytes] = [0, 0];
+  let entries = 0;
+  let bytes = 0;
   const pending = [directory];
   try {
     for (let next = pending.pop(); next !== undefined; next = pending.pop()) {

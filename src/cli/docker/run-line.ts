@@ -177,7 +177,10 @@ function longMount(text: string): Mount {
   if (unknown !== undefined) throw invalid(`the option ${unknown} of --mount is not supported`);
   const source = given && type === 'bind' ? resolve(given) : given;
   const item = {
-    ...{ type, source, target, read_only: isOn('readonly', readonly) },
+    type,
+    source,
+    target,
+    read_only: isOn('readonly', readonly),
     ...(propagation && { bind: { propagation, create_host_path: false } }),
     ...(subpath && { volume: { subpath } }),
     ...(size && { tmpfs: { size } }),

@@ -9,7 +9,8 @@ import { shadowWarning } from './setup-program.ts';
 test('setup warns about a copy in ~/.local/bin, but not about a link to the installed one', async (t) => {
   const home = await mkdtemp(join(tmpdir(), 'muster-setup-'));
   t.after(() => rm(home, { recursive: true }));
-  const [own, installed] = [join(home, '.local/bin/muster'), join(home, 'installed')];
+  const own = join(home, '.local/bin/muster');
+  const installed = join(home, 'installed');
   await mkdir(dirname(own), { recursive: true });
   await writeFile(installed, '');
   assert.equal(await shadowWarning(home, installed), undefined);

@@ -88,13 +88,15 @@ async function stopNode(home: string): Promise<void> {
 /** Leaves a durable copy that root can trust at `preparedPath`. */
 async function prepareCopy(cli: Cli, user: User, origin: Origin): Promise<void> {
   const commands = await cli.daemonCode.commands();
-  const [staging, prepared] = [stagingPath(cli.home), preparedPath(cli.home)];
+  const staging = stagingPath(cli.home);
+  const prepared = preparedPath(cli.home);
   await removeTree(staging);
   // Rename an outdated copy first, so that a partly deleted one never counts as prepared.
   if (existsSync(prepared)) await rename(prepared, staging).then(() => removeTree(staging));
   await mkdir(staging, { recursive: true, mode: 0o700 });
   // The name is unique, because the `cp` of a killed setup may still be running.
-  const [original, copy] = [join(staging, randomUUID()), join(staging, 'data')];
+  const original = join(staging, randomUUID());
+  const copy = join(staging, 'data');
   try {
     await runProgram('cp', ['-a', `${origin.from}/.`, original], slow);
     // The user's programs could change the files after the first check.

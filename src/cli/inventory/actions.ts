@@ -70,7 +70,8 @@ function metricRows({ recent, downsampled }: NodeMetricsView): readonly MetricRo
     const samples = measured(points);
     if (samples.length === 0) return [];
     const mean = samples.reduce((sum, value) => sum + value, 0) / samples.length;
-    const [least, most] = [Math.min(...samples), Math.max(...measured(maxima.get(name)))];
+    const least = Math.min(...samples);
+    const most = Math.max(...measured(maxima.get(name)));
     return [{ name, now: latest.get(name) ?? null, least, mean, most }];
   });
 }

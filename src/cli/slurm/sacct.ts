@@ -134,7 +134,8 @@ function table<Item>(
     if (isParsable)
       return `${columns.map(valueOf).join(delimiter)}${'parsable2' in options ? '' : delimiter}\n`;
     const cells = columns.map((field) => {
-      const [value, width] = [valueOf(field), Math.abs(field[1])];
+      const value = valueOf(field);
+      const width = Math.abs(field[1]);
       const text =
         value.length > width ? value.slice(0, width - ellipsis.length) + ellipsis : value;
       return field[1] < 0 ? text.padEnd(width) : text.padStart(width);

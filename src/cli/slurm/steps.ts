@@ -59,7 +59,10 @@ async function loadJob({ env }: Cli) {
       ),
     );
   return {
-    ...{ library, privateKey, key, variables },
+    library,
+    privateKey,
+    key,
+    variables,
     addresses: addresses.split(','),
     port: Number(env['MUSTER_SLURM_PORT']),
     rank: Number(env['MUSTER_SLURM_RANK']),
@@ -198,10 +201,8 @@ function serve(job: Job): Promise<void> {
 }
 
 async function serveStep(job: Job, connection: Connection): Promise<void> {
-  const [control, opened] = [
-    Promise.withResolvers<ServerChannel>(),
-    Promise.withResolvers<ServerChannel>(),
-  ];
+  const control = Promise.withResolvers<ServerChannel>();
+  const opened = Promise.withResolvers<ServerChannel>();
   connection.on('session', (acceptSession) =>
     acceptSession().on('exec', (accept, _refuse, { command }) =>
       (command === 'control' ? control : opened).resolve(accept().on('error', () => {})),

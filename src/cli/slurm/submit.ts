@@ -57,7 +57,8 @@ export async function submit(cli: Cli, program: 'sbatch' | 'srun', options: Opti
   const directory = resolve(options['chdir'] ?? '.');
   const exported = exportedVariables(options['export'] ?? 'ALL', cli.env);
   rejectBinary({ options, args: job.args, directory, exported });
-  const [user, host] = [loginName(cli), hostname()];
+  const user = loginName(cli);
+  const host = hostname();
   const env = definedVariables({
     USER: user,
     LOGNAME: user,
@@ -102,7 +103,12 @@ export async function submit(cli: Cli, program: 'sbatch' | 'srun', options: Opti
       ...jobPaths('read', [...(input ?? []), ...environmentsOf(exported)]),
       ...jobPaths('optional', [exported['HOME'], process.cwd(), python]),
     ],
-    ...{ user, host, array, dependency, partition, constraint },
+    user,
+    host,
+    array,
+    dependency,
+    partition,
+    constraint,
     exclude: exclude && expandHosts(exclude).join(),
     hold: 'hold' in options,
     exclusive: isExclusive(options),

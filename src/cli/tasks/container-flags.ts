@@ -42,7 +42,8 @@ function tmpfsOf(text: string) {
   const [path = '', list = ''] = parts('--tmpfs', text, pattern, '/run:size=64m,mode=755,exec');
   const options = list.split(',');
   const value = (name: string) => options.findLast((it) => it.startsWith(name))?.slice(name.length);
-  const [size, mode] = [value('size='), value('mode=')];
+  const size = value('size=');
+  const mode = value('mode=');
   const mount = {
     ...(size !== undefined && { size_bytes: parseSize(size) }),
     ...(mode !== undefined && { mode: Number.parseInt(mode, 8) }),

@@ -297,7 +297,8 @@ interface StdinTransfer {
  */
 export function isStdinShared(): boolean {
   try {
-    const [own, parent] = [fstatSync(0), statSync(`/proc/${process.ppid}/fd/0`)];
+    const own = fstatSync(0);
+    const parent = statSync(`/proc/${process.ppid}/fd/0`);
     return own.dev === parent.dev && own.ino === parent.ino;
   } catch {
     return true;

@@ -129,7 +129,8 @@ function tooLargeToList(
   bytesMax: number,
 ): readonly Source[] {
   const sizeOf = ({ directory }: Source) => 1 + (directory?.entries.length ?? 0);
-  let [count, bytes] = [0, 0];
+  let count = 0;
+  let bytes = 0;
   return sources
     .toSorted((a, b) => sizeOf(a) - sizeOf(b))
     .filter((source) => {

@@ -5,8 +5,18 @@ import { sendData, startTestNode } from '../../client/testing.ts';
 import { runCliToCompletion } from '../testing.ts';
 
 const task = (id: string, name: string, node: string, isReplica: boolean) => ({
-  ...{ id, name, node, node_id: node, is_replica: isReplica, state: 'running', attempt: 2 },
-  ...{ array: null, index: null, reason: null, exit_code: null, execution_ms: 5 },
+  id,
+  name,
+  node,
+  node_id: node,
+  is_replica: isReplica,
+  state: 'running',
+  attempt: 2,
+  array: null,
+  index: null,
+  reason: null,
+  exit_code: null,
+  execution_ms: 5,
   ...(isReplica ? { image: 'nginx:1@sha256:ab', command: [] } : { command: ['make'] }),
 });
 const load = (id: string, attempt: number) => ({

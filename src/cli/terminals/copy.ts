@@ -80,7 +80,8 @@ export async function copy(cli: Cli, paths: readonly string[]): Promise<void> {
 }
 
 async function copyOne(cli: Cli, source: string, destination: string): Promise<void> {
-  const [from, to] = [parseRemote(source), parseRemote(destination)];
+  const from = parseRemote(source);
+  const to = parseRemote(destination);
   if ([source, destination].some((path) => path === '-' || path === '')) {
     throw new MusterError('INVALID_ARGUMENT', 'the source and the destination must be paths', {
       suggestion: 'for a stream, use: muster exec NAME -- tar -cf - PATH',

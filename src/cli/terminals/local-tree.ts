@@ -104,7 +104,8 @@ export function mergeInto(source: string, destination: string): Promise<void> {
 }
 
 async function merge(source: string, destination: string): Promise<void> {
-  const [from, to] = [bytesOf(source), bytesOf(destination)];
+  const from = bytesOf(source);
+  const to = bytesOf(destination);
   const [stats, existing] = await Promise.all([lstat(from), lstat(to).catch(() => undefined)]);
   const isDirectory = stats.isDirectory();
   const fits = isDirectory

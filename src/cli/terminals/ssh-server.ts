@@ -142,7 +142,10 @@ function serveSession(
     const stdin = inputOf(channel);
     if (size === undefined) {
       return await client.terminals.exec({
-        ...{ target, command, stdin, signal: closed.signal },
+        target,
+        command,
+        stdin,
+        signal: closed.signal,
         output: ({ stream, bytes }) => write(stream === 'stdout' ? channel : channel.stderr, bytes),
       });
     }

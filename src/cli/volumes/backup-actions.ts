@@ -79,7 +79,9 @@ export async function backUpVolume(
   const { schedule, preCommand, service, stop, live, exclude, include, off } = flags;
   const to = withAbsolutePath(flags.to);
   const settings = definedFields({
-    ...{ service, stop, ...repositoryFields(flags) },
+    service,
+    stop,
+    ...repositoryFields(flags),
     schedule: schedule === false ? null : schedule,
     time_zone: flags.timeZone,
     default_time_zone: schedule ? Intl.DateTimeFormat().resolvedOptions().timeZone : undefined,
@@ -259,7 +261,13 @@ export async function restoreVolume(
     });
   const options = definedFields({
     from: withAbsolutePath(from),
-    ...{ snapshot, into, paths, include, undo, node, allow },
+    snapshot,
+    into,
+    paths,
+    include,
+    undo,
+    node,
+    allow,
     skip_live: flags.skipLive,
     node_directory: flags.nodeDirectory,
     confirm_losses: yes,

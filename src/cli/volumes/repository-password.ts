@@ -16,7 +16,8 @@ export async function withPassword<Result>(
   { to, from, passwordSecret }: PasswordFlags,
   use: () => Promise<Result>,
 ): Promise<Result> {
-  const [repository, name] = [to ?? from, passwordSecret ?? defaultPasswordSecret];
+  const repository = to ?? from;
+  const name = passwordSecret ?? defaultPasswordSecret;
   // A remote caller must not read the daemon's files or environment.
   if (repository === undefined || cli.remoteCaller !== null) return await use();
   if (passwordSecret === undefined && (await isSaved(cli, id, repository))) return await use();

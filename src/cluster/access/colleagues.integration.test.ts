@@ -11,7 +11,8 @@ import { commitWith } from '../../platform/store/controller/collection.ts';
 import { Authoriser } from './controller.ts';
 
 const { cluster, client } = await startCluster();
-const [anna, ben] = [await cluster.login('anna', 'admin'), await cluster.login('ben', 'submitter')];
+const anna = await cluster.login('anna', 'admin');
+const ben = await cluster.login('ben', 'submitter');
 const program = await cluster.key('submitter');
 const get = (key: string, path: string) => client.call('GET', `/api/v1/${path}`, { key });
 const post = (key: string, path: string, json: object) =>

@@ -305,7 +305,9 @@ const property = fc.asyncProperty(
     await fill(`${++run}a`, run % 2 ? anna : ci);
     await fill(`${run}b`, bob);
     for (const { route, kind, use, ...drawn } of sequence) {
-      const [by, other, slot] = [callers[drawn.by], callers[drawn.other], run + drawn.slot];
+      const by = callers[drawn.by];
+      const other = callers[drawn.other];
+      const slot = run + drawn.slot;
       const step = { by, other, kind, slot, spec: specOf(by, use(run + drawn.usedSlot)) };
       if (route === 'recover') {
         await perform('POST /volumes/{id}/backup', step);

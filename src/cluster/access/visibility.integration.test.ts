@@ -51,7 +51,10 @@ const files = {
 await create(owner, 'projects', { name: 'shop', files });
 await create(owner, 'slurm/jobs', {
   spec: { ...waiting, env: { MUSTER_SLURM_COMMENT: canary } },
-  ...{ user: 'ann', host: 'h', paths: [], idempotency_key: 'a' },
+  user: 'ann',
+  host: 'h',
+  paths: [],
+  idempotency_key: 'a',
 });
 // The operations that query a node would wait for this one to respond.
 worker.disconnect();

@@ -79,7 +79,8 @@ export function createOidcProvider(options: OidcOptions): OidcProvider {
     roles: options.roles,
     async begin(redirectUri) {
       const { client, configuration } = await connect();
-      const [state, nonce] = [client.randomState(), client.randomNonce()];
+      const state = client.randomState();
+      const nonce = client.randomNonce();
       const verifier = client.randomPKCECodeVerifier();
       const url = client.buildAuthorizationUrl(configuration, {
         redirect_uri: redirectUri,

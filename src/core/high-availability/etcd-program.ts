@@ -67,7 +67,8 @@ export async function selectEtcd(
   needed?: string,
   bundle = bundledEtcdDirectory,
 ): Promise<string> {
-  const [path, archive] = [unpackedPath(home), join(bundle, `${process.arch}.gz`)];
+  const path = unpackedPath(home);
+  const archive = join(bundle, `${process.arch}.gz`);
   if (existsSync(join(home, etcdDirectory, recordName)))
     return await etcdVersion(etcdEnvironment(home), needed);
   if ((needed ?? bundledMinor) === bundledMinor && existsSync(archive)) {

@@ -12,7 +12,8 @@ const samplesMax = 5;
 /** 30 MB/s, which is below any hard disk or SSD. */
 const slowBytesPerMs = 30_000;
 /** A disk may only have been busy, as during a boot, so a slow one is measured again at growing intervals. */
-const [recheckMs, recheckMsMax] = [600_000, 7 * 86_400_000];
+const recheckMs = 600_000;
+const recheckMsMax = 7 * 86_400_000;
 
 interface Deps {
   readonly home: string;

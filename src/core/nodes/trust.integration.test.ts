@@ -187,7 +187,8 @@ test('an untrusted node gets only work that opts in and has no secrets, volumes 
 });
 
 test('an untrusted node can fetch only the inputs, stdin and image of its own work', async () => {
-  const [own, other] = [await upload('own'), await upload('other')];
+  const own = await upload('own');
+  const other = await upload('other');
   const ownId = await submit({ allow_untrusted: true, inputs: [own] });
   const otherId = await submit({
     inputs: [other],
@@ -274,7 +275,8 @@ test('only a gateway gets custom certificates and serves a service that requires
 
 test('clients reject the certificate of an untrusted node, and it cannot forward credentials', async (t) => {
   const { apiServer, socketPath } = await testForwardingServer(cluster, borrowed.joined);
-  const [careless, local] = [new TestClient(apiServer), new TestClient(socketPath)];
+  const careless = new TestClient(apiServer);
+  const local = new TestClient(socketPath);
   t.after(async () => {
     await Promise.all([careless.close(), local.close()]);
     await apiServer.stop();

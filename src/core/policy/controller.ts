@@ -257,7 +257,11 @@ export class Policies {
       name: record.name,
       format,
       rules: rules.map(({ rule: { name, kind, mode, message, expression }, ...counts }) => ({
-        ...{ name, kind, mode, message, expression },
+        name,
+        kind,
+        mode,
+        message,
+        expression,
         warnings: counts.warningCount,
         last_warned_task_id: counts.lastWarnedTaskId,
       })),

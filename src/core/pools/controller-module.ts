@@ -23,7 +23,11 @@ export function poolsModule(
 ) {
   const { enrolment, queue, nodeDirectory, links } = deps;
   const pools = new Pools({
-    ...{ ...deps, store, clock, random, log },
+    ...deps,
+    store,
+    clock,
+    random,
+    log,
     request: (nodeId, request) => links.request(nodeId, 'pool_call_request', request),
   });
   queue.setElasticCapacity(pools);

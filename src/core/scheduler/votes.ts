@@ -43,7 +43,8 @@ export interface Difference {
 
 /** Lists how the second result differs from the first. */
 export function differences(first: AttemptOutcome, second: AttemptOutcome): readonly Difference[] {
-  const [before, after] = [partsOf(first), partsOf(second)];
+  const before = partsOf(first);
+  const after = partsOf(second);
   return [...new Set([...before.keys(), ...after.keys()])]
     .filter((part) => before.get(part) !== after.get(part))
     .toSorted()

@@ -404,7 +404,8 @@ export class FileAttemptDirectories implements AttemptDirectories {
       ...snapshotLimits,
       clock: this.#clock,
       slots: this.#snapshotSlots,
-      ...{ directory: work, socket },
+      directory: work,
+      socket,
       argument: JSON.stringify({ ...query, isOverlay: hasTrees } satisfies HoldQuery),
     });
   }
@@ -590,10 +591,8 @@ export class FileAttemptDirectories implements AttemptDirectories {
   async #discard(directory: string): Promise<void> {
     this.#moveCount += 1;
     using root = this.#storage.find(this.#root);
-    const [name, target] = [
-      relative(this.#root, directory),
-      `trash/${process.pid}-${this.#moveCount}`,
-    ];
+    const name = relative(this.#root, directory);
+    const target = `trash/${process.pid}-${this.#moveCount}`;
     await root?.rename(name, target).catch(async (error: unknown) => {
       // Moving a directory requires write permission on the directory itself.
       if (!(error instanceof Error && 'code' in error && error.code === 'EACCES')) return;

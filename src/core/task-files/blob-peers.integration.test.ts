@@ -133,10 +133,8 @@ test('a ticket is valid for one node, one download and 30 seconds', async (t) =>
     peers.open({ node_id: a.nodeId, host, port: a.port, ticket });
   const closed = { code: 'UNAVAILABLE' };
   await assert.rejects(open(b, sha256), closed);
-  const [first, second] = [
-    await a.peers.issueTicket(sha256, b.nodeId),
-    await a.peers.issueTicket(sha256, b.nodeId),
-  ];
+  const first = await a.peers.issueTicket(sha256, b.nodeId);
+  const second = await a.peers.issueTicket(sha256, b.nodeId);
   await a.peers.issueTicket(sha256, c.nodeId);
   await assert.rejects(open(b, sha256), closed);
   await assert.rejects(open(c, first), closed);

@@ -108,7 +108,11 @@ export class BlobPeers implements BlobSender {
   async open({ node_id: nodeId, host, port, ticket }: BlobSource): Promise<Readable> {
     const { keyPem: key, certificatePem: cert, caPem: ca } = this.#deps.credentials();
     const socket = connect({
-      ...{ host, port, key, cert, ca },
+      host,
+      port,
+      key,
+      cert,
+      ca,
       rejectUnauthorized: true,
       checkServerIdentity: checkNodeIdentity(nodeId),
       ALPNProtocols: [blobProtocol],

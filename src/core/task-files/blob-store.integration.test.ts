@@ -165,7 +165,8 @@ test('a sweep deletes old blobs that are not kept, and stat refreshes a blob', a
 });
 
 test('a linked blob needs no copy, and outlives its removal from the other store', async () => {
-  const [{ blobs: stored }, { blobs: cache }] = [await setup(), await setup()];
+  const { blobs: stored } = await setup();
+  const { blobs: cache } = await setup();
   const content = Buffer.from('shared');
   const sha256 = hashOf(content);
   assert.equal(await cache.linkFrom(stored, sha256), false);

@@ -131,7 +131,8 @@ test('a crash or a hang of a file process affects only its own account', { skip 
     for (const check of Array.from(checks)) if (checks.delete(check)) check();
   };
   const { files, create, confined } = await setUp(t, { ...real, after });
-  const [victim, neighbour] = [await create('a', 'ann'), await create('b', 'bob')];
+  const victim = await create('a', 'ann');
+  const neighbour = await create('b', 'bob');
   for (const failure of ['exited unexpectedly', 'stopped responding']) {
     await files.collect(victim, ['*']);
     const [pid] = confined('ann');

@@ -30,7 +30,8 @@ export const pathStorage: AttemptStorage = {
 /** Runs the operations of an account's file process in the daemon. */
 export async function startInDaemon(root: string, started: FileProcessFacts): Promise<FileProcess> {
   await loadTarParser();
-  const [requests, responses] = [new PassThrough(), new PassThrough()];
+  const requests = new PassThrough();
+  const responses = new PassThrough();
   const descriptors = new HeldDescriptors();
   const dispatch = workOperations(`${root}/`, descriptors);
   const server = new RpcChannel({

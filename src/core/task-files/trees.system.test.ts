@@ -90,8 +90,16 @@ async function setUp(t: TestContext) {
     if (!isMounted) await files.copyTrees(key, names);
     const exited = new Promise<DriverExit>((resolve) => (onExit = resolve));
     await driver.launch({
-      ...{ key, directory, account, command: spec.command, env: {}, stdin: false, leased: false },
-      ...{ network: 'none', outputBytes: 4096, ...(isMounted && { trees: names }) },
+      key,
+      directory,
+      account,
+      command: spec.command,
+      env: {},
+      stdin: false,
+      leased: false,
+      network: 'none',
+      outputBytes: 4096,
+      ...(isMounted && { trees: names }),
       isolationLevel: isolationLevels.includes('sandbox') ? 'sandbox' : 'none',
     });
     const { exitCode, reason } = await exited;

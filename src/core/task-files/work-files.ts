@@ -399,7 +399,8 @@ export class ProcessWorkFiles implements WorkFiles {
     const describe = (kind: 'problem' | 'omission') =>
       omissionsOf(selected.flatMap((file) => (file[kind] ? `${file.path} (${file[kind]})` : [])))
         .omitted;
-    const [unreadable, omitted] = [describe('problem'), describe('omission')];
+    const unreadable = describe('problem');
+    const omitted = describe('omission');
     if (files.some(({ directory }) => !directory))
       return { work, files, ...(unreadable && { unreadable }), ...(omitted && { omitted }) };
     const [hint] = await this.missing(work, [path], []);

@@ -28,7 +28,10 @@ export function syncNode(subnet: number) {
     return result;
   }
   return {
-    ...{ home, cacheHome, muster, succeed },
+    home,
+    cacheHome,
+    muster,
+    succeed,
     async succeedWithStdin(cwd: string, stdin: string, ...args: readonly string[]) {
       const { code, stderr } = await runCli(args, { home, cwd, env, stdin });
       assert.equal(code, 0, stderr);

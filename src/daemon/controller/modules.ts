@@ -300,7 +300,12 @@ export function createControllerModules(
   });
   const ownerRights = ownerRightsModule({ ...taskCreators, queue, granted, identities });
   const admission: Admission = createAdmission({
-    ...{ ...resources, access, identities, granted, queue, notifications },
+    ...resources,
+    access,
+    identities,
+    granted,
+    queue,
+    notifications,
     checkpoints: { find: (id) => tasks.checkpoints.find(id) },
   });
   const tasks = tasksModule(context, {
@@ -340,11 +345,18 @@ export function createControllerModules(
     ownNodeId: () => context.node().id,
   }));
   const volumeTransfers = volumeTransfersModule(context, {
-    ...{ ...taskCreators, ...scheduling(), audit, nodeDirectory, links },
+    ...taskCreators,
+    ...scheduling(),
+    audit,
+    nodeDirectory,
+    links,
     volumes: volumes.volumes,
     logs: tasks.logs,
     secrets: secrets.secrets,
-    ...{ events, accountOf, controllerStates, identities },
+    events,
+    accountOf,
+    controllerStates,
+    identities,
     accounts,
     definitions: compose.definitions,
     images: () => services.operations().images,
@@ -486,7 +498,11 @@ export function createControllerModules(
   const runsProvider = (id: string) => pools.pools.all.some(({ nodeId }) => nodeId === id);
   const slurm = slurmModule(context, {
     ...scheduling(),
-    ...{ nodeDirectory, links, enrolment, identities, notifications },
+    nodeDirectory,
+    links,
+    enrolment,
+    identities,
+    notifications,
     gates: slurmGates,
     grants: accounts.grants,
     arrays: arrays.arrays,
@@ -560,7 +576,10 @@ export function createControllerModules(
     ownerRights,
     grants: grantsModule({
       links,
-      ...{ ...taskCreators, ...scheduling(), nodeDirectory, identities },
+      ...taskCreators,
+      ...scheduling(),
+      nodeDirectory,
+      identities,
       grants: accounts.grants,
     }),
     shares,

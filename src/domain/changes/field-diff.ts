@@ -19,7 +19,8 @@ function flatten(value: unknown, path: string, fields: Map<string, string>): Map
 
 /** Nested fields get dotted names. A list is one value. */
 export function diffFields(before: object | undefined, after: object | undefined): FieldChange[] {
-  const [old, next] = [flatten(before, '', new Map()), flatten(after, '', new Map())];
+  const old = flatten(before, '', new Map());
+  const next = flatten(after, '', new Map());
   return [...new Set([...old.keys(), ...next.keys()])]
     .filter((field) => old.get(field) !== next.get(field))
     .toSorted()

@@ -70,7 +70,8 @@ test('one mistyped character is reported as a typing mistake', () => {
 test('two swapped characters are reported as a typing mistake', () => {
   const compact = exampleText.replaceAll('-', '');
   for (let i = 'muster1'.length; i + 1 < compact.length; i++) {
-    const [a = '', b = ''] = [compact[i], compact[i + 1]];
+    const a = compact[i] ?? '';
+    const b = compact[i + 1] ?? '';
     if (a === b) continue;
     const decoded = decodeJoinCode(compact.slice(0, i) + b + a + compact.slice(i + 2));
     assert.match(decoded.ok ? '' : decoded.problem, /typing mistake/);

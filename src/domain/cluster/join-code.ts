@@ -72,7 +72,8 @@ export function encodeJoinCode(code: JoinCode): string {
 export function decodeJoinCode(text: string): Parsed<JoinCode> {
   if (text.length > textLengthMax) return parseFailure('the join code is too long');
   const [, publicCode = text, hex] = /^([^.]+)\.[0-9a-f]{10}([0-9a-f]{24})$/.exec(text) ?? [];
-  const [code, secret] = [decodeText(publicCode), hex && fromHex(hex)];
+  const code = decodeText(publicCode);
+  const secret = hex && fromHex(hex);
   return code.ok && secret ? { ok: true, value: { ...code.value, secret } } : code;
 }
 

@@ -59,7 +59,8 @@ export function userRefusal(shares: Shares, path: string, account: string): stri
 
 /** Returns why the node with these shares denies a mount from another node, or null. */
 export function exportRefusal(shares: Shares, mount: MountRequest, account: string): string | null {
-  const [serving, path] = [servingOf(shares, mount.source), hostPathOf(shares, mount.source)];
+  const serving = servingOf(shares, mount.source);
+  const path = hostPathOf(shares, mount.source);
   const name = shareNameOf(mount.source) ?? mount.source;
   if (serving === undefined || path === undefined) return `the share ${name} is not served`;
   const { obstacle } = serving;

@@ -49,7 +49,8 @@ export function setupViewOf(spec: TaskSpec, replacing: readonly string[]): TaskS
   const paths = wordsOf(texts.join(' ').replace(/[:,]|(?<=\s)-\w(?=\/)/g, ' '));
   const isNamed = ({ target }: { readonly target: string }) =>
     paths.some((path) => isInside(absolute(path), absolute(target)));
-  const [mounts, volumes] = [hostMountsOf(spec).filter(isNamed), volumesOf(spec).filter(isNamed)];
+  const mounts = hostMountsOf(spec).filter(isNamed);
+  const volumes = volumesOf(spec).filter(isNamed);
   const {
     mounts: _mounts,
     volumes: _volumes,
@@ -150,18 +151,16 @@ export function setupIdentity(view: TaskSpec, facts: SetupFacts): string {
     ...facts,
     // The version of `dependencies.json`.
     format: 3,
-    ...{
-      setup,
-      workdir,
-      secrets,
-      mounts,
-      volumes,
-      files,
-      role_max,
-      env,
-      inputs,
-      input_directories,
-    },
+    setup,
+    workdir,
+    secrets,
+    mounts,
+    volumes,
+    files,
+    role_max,
+    env,
+    inputs,
+    input_directories,
     regions: view.memory_inputs,
     user: view.container?.user,
     hasNetwork: hasSetupNetwork(view),

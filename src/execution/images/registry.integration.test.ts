@@ -98,7 +98,8 @@ test('after a redirect, the named registry can issue the token, without the logi
 for (const status of [400, 401, 403])
   test(`a token that the registry rejects with ${status} is replaced once`, async (t) => {
     const digest = `sha256:${'a'.repeat(64)}`;
-    let [issued, oldestValid] = [0, 1];
+    let issued = 0;
+    let oldestValid = 1;
     const registry: string = await listen(t, ({ url, headers: { authorization } }, response) => {
       const challenge = (realm: string) => ({
         'www-authenticate': `Bearer realm="http://${registry}/${realm}"`,

@@ -143,7 +143,8 @@ export function existingNetwork(
   { nsenter = 'nsenter', unshare = 'unshare' }: Programs,
   pid: number,
 ): EmptyNetwork {
-  const [uid, gid] = [process.getuid?.(), process.getgid?.()];
+  const uid = process.getuid?.();
+  const gid = process.getgid?.();
   const asUser = [
     ...['--preserve-credentials', `--user=/proc/${pid}/ns/user`, '--'],
     ...[unshare, `--map-user=${uid}`, `--map-group=${gid}`],

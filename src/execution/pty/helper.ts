@@ -54,7 +54,9 @@ const handlers = {
       // Import dynamically, so that a failure to load native code is reported to the daemon.
       const libc = await import('./libc.ts');
       if (command.hasPipes) {
-        const [stdin, stdout, stderr] = [libc.createPipe(), libc.createPipe(), libc.createPipe()];
+        const stdin = libc.createPipe();
+        const stdout = libc.createPipe();
+        const stderr = libc.createPipe();
         const session = await start(command, mark, [stdin.readFd, stdout.writeFd, stderr.writeFd]);
         copyInput(stdin.writeFd);
         const copies = [copyOutput('stdout', stdout.readFd), copyOutput('stderr', stderr.readFd)];

@@ -160,7 +160,8 @@ export async function preservePath(
     const both = [...mounts, '--ro-bind', parent.pathOf(entry), '/incoming'];
     await runSandboxed(copyStep('compare', [suffixOf(target)], both), { output, signal });
     if (fingerprint === '' || fingerprint === target.fingerprint) return;
-    const [preserved, mark] = [preservedEntry(target), `${target.aside}-${fingerprint}`];
+    const preserved = preservedEntry(target);
+    const mark = `${target.aside}-${fingerprint}`;
     if (copy.entries.stat(mark) && copy.entries.stat(preserved)) return;
     await copy.duplicate(mounts, preserved, signal, paths);
     await copy.entries.writeFile(mark, '', 0o600);
@@ -250,7 +251,8 @@ async function assertSetAside(
   context: Context,
   subpaths: readonly string[] | undefined,
 ): Promise<void> {
-  const [{ home }, work] = [context.workspaces, `listed-${target.aside}`];
+  const { home } = context.workspaces;
+  const work = `listed-${target.aside}`;
   // A single file is written in place, so an interrupted try would look like another program's.
   if (target.is_file) return;
   await home.entries.makeDirectory(work, 0o700);

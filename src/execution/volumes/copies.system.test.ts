@@ -35,12 +35,14 @@ const activation = {
 const unified = locateCgroup(fs.readFileSync('/proc/self/mounts', 'utf8'), '', '')?.mountPoint;
 
 async function setUp(t: TestContext) {
-  const [from, to] = [newNode(t), newNode(t)];
+  const from = newNode(t);
+  const to = newNode(t);
   await from.volumes.open(names, 'w.1', undefined);
   from.volumes.adopt(names, 'w.1', [from.volumes.filesOf('a')]);
   const times: number[] = [];
   const transfer = async (isLast: boolean) => {
-    const [forward, back] = [new PassThrough(), new PassThrough()];
+    const forward = new PassThrough();
+    const back = new PassThrough();
     await Promise.all([
       to.run({ action: 'receive', id: 'c', is_last: isLast, versions: [] }, forward, back),
       from.run(
@@ -171,7 +173,8 @@ test('the files of a container keep their owners in a share, but get no privileg
   shell('touch tool; chown -R 999:999 .; chmod 6755 tool; chmod 700 .', files);
   await round();
   shell('install -do 7 share; install -do 999 -m 700 share/db; touch share/db/old', to.root);
-  const [share, source] = [join(to.root, 'share'), join(to.root, 'share/db')];
+  const share = join(to.root, 'share');
+  const source = join(to.root, 'share/db');
   const target = {
     part: 'a',
     source,
@@ -252,7 +255,8 @@ for (const kind of ['signal', 'cgroup']) {
     const name = newGroupName('w.1');
     const group = kind === 'cgroup' ? join(unified ?? '', name) : undefined;
     const pid = await startWriter(t, 'import time; print(); time.sleep(999)', '/', group);
-    const [writers, listFile] = [[{ name, pids: [pid] }], join(newNode(t).root, 'frozen')];
+    const writers = [{ name, pids: [pid] }];
+    const listFile = join(newNode(t).root, 'frozen');
     const isFrozen = () =>
       group
         ? shell('cat cgroup.events', group).includes('frozen 1')

@@ -121,7 +121,8 @@ export class VolumeCopies {
     const inodes = new Map<string, string>();
     for (const path of inner) {
       const part = partOf(path);
-      const [root = '', inside] = [sources.roots.get(part), path.slice(part.length + 1)];
+      const root = sources.roots.get(part) ?? '';
+      const inside = path.slice(part.length + 1);
       using source = Directory.open(root);
       if (!source.stat(inside)) {
         warn?.(`the live path ${inside} does not exist in ${part}`);
@@ -129,7 +130,8 @@ export class VolumeCopies {
       }
       using opened = descriptor(source.openPath(inside));
       const stats = fstatSync(opened.fd, { bigint: true });
-      const [{ entries }, point] = [await workspaces.of(part), join('stage', path)];
+      const { entries } = await workspaces.of(part);
+      const point = join('stage', path);
       await entries.makeDirectory(stats.isFile() ? dirname(point) : point, 0o755);
       if (stats.isFile()) await entries.writeFile(point, '', 0o600);
       const staged =
@@ -151,7 +153,8 @@ export class VolumeCopies {
     const { mounts: byPart, files } = await this.#mountSources(present, place, '/source');
     const parts: PartFacts[] = [];
     for (const name of partNamesOf(job)) {
-      const [mounts, path] = [byPart.get(name), job.paths.find((it) => it.name === name)];
+      const mounts = byPart.get(name);
+      const path = job.paths.find((it) => it.name === name);
       const isFile = files.includes(name);
       const open = () =>
         path ? openHostDirectory(path.source) : Directory.open(volumes.filesOf(name));

@@ -4,7 +4,8 @@ import { test } from 'node:test';
 import { MountFlusher } from './flush-mounts.ts';
 
 test('tasks that end during a flush share the next one, and its failure', async () => {
-  const [started, finished] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  const started = Promise.withResolvers<void>();
+  const finished = Promise.withResolvers<void>();
   let count = 0;
   const flusher = new MountFlusher(async () => {
     if (++count > 1) throw new Error('EIO');

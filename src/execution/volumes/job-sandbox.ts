@@ -82,7 +82,9 @@ const networkPaths = [
   'pki/tls/certs',
   'pki/ca-trust',
 ];
-const [optionsFd, seccompFd, statusFd] = [3, 4, 5];
+const optionsFd = 3;
+const seccompFd = 4;
+const statusFd = 5;
 const errorLengthMax = 600;
 const notFoundStatus = 127;
 

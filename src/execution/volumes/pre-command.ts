@@ -10,7 +10,8 @@ import type { VolumeJob } from './model/jobs.ts';
 
 const killMsMax = 30_000;
 /** A cancellation can arrive while the command is still starting. */
-const [killsMax, killRetryMs] = [10, 1000];
+const killsMax = 10;
+const killRetryMs = 1000;
 
 /** The command is killed from inside the attempt, because it would outlive the client of an engine. */
 export async function runPreCommand(
@@ -18,7 +19,8 @@ export async function runPreCommand(
   { task_id: taskId, attempt, command }: Extract<VolumeJob, { action: 'exec' }>,
   signal: AbortSignal,
 ): Promise<void> {
-  const [key, id] = [{ taskId, attempt }, randomUUID()];
+  const key = { taskId, attempt };
+  const id = randomUUID();
   const named = ['sh', '-c', 'sh -c "$1"; exit', `pre-backup-${id}`, command];
   // A check never rejects.
   const ended = driver.check(key, named, driverLimits.preBackupCommandMsMax);

@@ -257,7 +257,9 @@ export class ResticJobs {
           program: 'restic',
           // The lock of a peer has the name of the repository's node, which can therefore remove it.
           hostName: kind === 'peer' ? location : this.#hostName(location),
-          ...{ env, hasNetwork, user: local?.user },
+          env,
+          hasNetwork,
+          user: local?.user,
           // restic needs capabilities only for the data that it saves or restores.
           confinedTo: identity && isConfined(identity) ? identity : undefined,
           ...options,

@@ -15,7 +15,9 @@ const contentOf = (directory: string) =>
   ).trim();
 
 test('a peer stores only what has changed, and returns it to the disk of the data', async (t) => {
-  const [home, nas, disk] = [newNode(t, '4m'), newNode(t), newDisk(t)];
+  const home = newNode(t, '4m');
+  const nas = newNode(t);
+  const disk = newDisk(t);
   const source = join(disk, 'shop');
   shell(
     `mkdir -p shop/photos shop/db shop/cache; cd shop; head -c 6M /dev/urandom >photos/a
@@ -27,7 +29,8 @@ test('a peer stores only what has changed, and returns it to the disk of the dat
   const location = String(await nas.run({ action: 'prepare', repository }));
   const peer = { ...repository, kind: 'peer', location } as const;
   async function sentBy(job: VolumeJob): Promise<number> {
-    const [forward, back] = [new PassThrough(), new PassThrough()];
+    const forward = new PassThrough();
+    const back = new PassThrough();
     const serve = { action: 'serve', repository, is_writable: job.action === 'backup' } as const;
     const [sent] = await Promise.all([home.run(job, back, forward), nas.run(serve, forward, back)]);
     return sent.length;
@@ -86,7 +89,8 @@ test('a full repository is pruned, and a missing pack fails its check', async (t
 });
 
 test('a private directory in a mergerfs pool is saved and restored', async (t) => {
-  const [{ run }, disk] = [newNode(t), newDisk(t)];
+  const { run } = newNode(t);
+  const disk = newDisk(t);
   shell('mkdir a pool; mergerfs -o allow_other,minfreespace=1M "$PWD/a" pool', disk);
   const source = join(disk, 'pool');
   shell('mkdir -m 700 db; echo then >db/table; chown -R 999:70 db', source);
@@ -105,7 +109,9 @@ test('a private directory in a mergerfs pool is saved and restored', async (t) =
 });
 
 test('a backup includes a FUSE file system that is mounted inside its part', async (t) => {
-  const [{ run }, source, disk] = [newNode(t), newDisk(t), newDisk(t)];
+  const { run } = newNode(t);
+  const source = newDisk(t);
+  const disk = newDisk(t);
   shell(`mkdir media ${disk}/a; bindfs ${disk}/a media; echo cat >media/photo`, source);
   const paths = [{ name: 'p', source, project: 'shop', identity: adminOf(source) }];
   await run({ action: 'prepare', repository });

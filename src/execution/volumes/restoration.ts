@@ -193,7 +193,8 @@ class PartRestore {
   }
 
   async prepare(): Promise<void> {
-    const [target, context] = [this.#target, this.#context];
+    const target = this.#target;
+    const context = this.#context;
     if ('name' in target) context.volumes.assertIdle(target.name);
     else if (target.is_direct) await assertClearable(target, context);
     else if (this.#isDone('choosing renames')) assertReplaceable(target, context);
@@ -225,7 +226,8 @@ class PartRestore {
   }
 
   async apply(): Promise<void> {
-    const [target, context] = [this.#target, this.#context];
+    const target = this.#target;
+    const context = this.#context;
     if ('source' in target && target.is_direct)
       return await this.#once('setting owners', async () => {
         using restored = await this.#open();
@@ -271,7 +273,8 @@ class PartRestore {
 
   /** Rejects with NOT_FOUND unless the new files exist. */
   async #incoming(): Promise<Incoming> {
-    const [target, { workspaces }] = [this.#target, this.#context];
+    const target = this.#target;
+    const { workspaces } = this.#context;
     const { part, from, subpaths = [] } = target;
     const missing = (what: string) =>
       new MusterError('NOT_FOUND', `${what} is missing on its node`);
@@ -288,7 +291,8 @@ class PartRestore {
   }
 
   async #open(): Promise<Directory> {
-    const [target, { volumes }] = [this.#target, this.#context];
+    const target = this.#target;
+    const { volumes } = this.#context;
     if ('source' in target) return openHostDirectory(target.source);
     volumes.assertExist([target.name]);
     using volume = await volumes.openIdle(target.name);
@@ -325,7 +329,8 @@ class PartRestore {
 
   /** A host path keeps its top directory, which may be a mount point, or be mounted by other work. */
   #setAside(): Promise<void> {
-    const [target, context] = [this.#target, this.#context];
+    const target = this.#target;
+    const context = this.#context;
     const { volumes, workspaces } = context;
     return this.#once('setting aside', async () => {
       if ('name' in target && !target.subpaths) {
@@ -354,7 +359,8 @@ class PartRestore {
   }
 
   async #moveIn(): Promise<void> {
-    const [target, { volumes }] = [this.#target, this.#context];
+    const target = this.#target;
+    const { volumes } = this.#context;
     const isWholeVolume = 'name' in target && !target.subpaths;
     if (isWholeVolume && volumes.exists(target.name)) return;
     const { parent, entry } = await this.#incoming();

@@ -28,7 +28,8 @@ export function newDisk(t: TestContext, size = '320m'): string {
 }
 
 export function newNode(t: TestContext, size?: string) {
-  const [root, clock] = [newDisk(t, size), createSystemClock()];
+  const root = newDisk(t, size);
+  const clock = createSystemClock();
   const volumes = new VolumeDirectories(root);
   const pids: number[] = [];
   const driver = { check: async () => null, pidsOf: async () => pids };
@@ -57,8 +58,10 @@ export function newNode(t: TestContext, size?: string) {
  * @param mount A script that mounts a file system at `shop`.
  */
 export async function checkDirectRestore(t: TestContext, mount: string): Promise<void> {
-  const [{ run, volumes }, disk] = [newNode(t, '4m'), newDisk(t)];
-  const [source, stored] = [join(disk, 'shop'), join(volumes.path, '.backups')];
+  const { run, volumes } = newNode(t, '4m');
+  const disk = newDisk(t);
+  const source = join(disk, 'shop');
+  const stored = join(volumes.path, '.backups');
   shell(`mkdir -p shop stored ${stored}; mount --bind stored ${stored}; ${mount}`, disk);
   shell(
     `mkdir -pm 700 db photos; echo then >db/table; ln -s table db/link; mkfifo db/pipe

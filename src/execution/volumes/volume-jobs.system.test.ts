@@ -100,7 +100,8 @@ test('a volume is backed up to S3 and restored', {
     kind: 's3',
     location: `${garage.endpoint}/files/restic`,
     password: 'pw',
-    ...{ access_key_id: garage.accessKeyId, secret_access_key: garage.secretAccessKey },
+    access_key_id: garage.accessKeyId,
+    secret_access_key: garage.secretAccessKey,
     region: garage.region,
   });
   await assert.rejects(listWith({ password: 'other' }), { details: /wrong password/ });
@@ -204,14 +205,16 @@ test('disappearing files and the lock of an interrupted run prevent neither a ba
 test('in a bucket, only the node of an interrupted backup removes its lock', {
   skip: noRestic || garageSkipReason,
 }, async (t) => {
-  const [node, other] = [await setUp(t), await setUp(t)];
+  const node = await setUp(t);
+  const other = await setUp(t);
   const garage = await startGarage();
   t.after(() => garage.stop());
   const repository = {
     kind: 's3',
     location: `${garage.endpoint}/files/restic`,
     password: 'pw',
-    ...{ access_key_id: garage.accessKeyId, secret_access_key: garage.secretAccessKey },
+    access_key_id: garage.accessKeyId,
+    secret_access_key: garage.secretAccessKey,
     region: garage.region,
   } as const;
   await node.run({ action: 'prepare', repository });

@@ -225,7 +225,8 @@ for (const [listener, host] of Object.entries(hosts)) {
           const isAccepted = String(await once(socket, 'data')).endsWith('node:nas');
           return { socket, isAccepted, session: sessions[0] };
         };
-        const [first, second] = [await nodeOfNewCa(), await nodeOfNewCa()];
+        const first = await nodeOfNewCa();
+        const second = await nodeOfNewCa();
         server.useCredentials(first);
         const member = await authenticate(first);
         const outsider = await authenticate(second);

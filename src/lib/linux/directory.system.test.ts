@@ -54,7 +54,8 @@ for (const [name, resolver, skip] of resolvers) {
   /** Creates `inside/`, which is the handle's directory, next to `outside/secret`. */
   const setUp = (t: TestContext) => {
     const root = fs.mkdtempSync(join(tmpdir(), 'muster-directory-'));
-    const [inside, outside] = [join(root, 'inside'), join(root, 'outside')];
+    const inside = join(root, 'inside');
+    const outside = join(root, 'outside');
     for (const path of [inside, outside]) fs.mkdirSync(path);
     const secret = join(outside, 'secret');
     fs.writeFileSync(secret, 'secret', { mode: 0o600 });

@@ -4,7 +4,10 @@ import { constants } from 'node:os';
 import { openCLibrary } from '../system/libc.ts';
 
 /** From fcntl.h. The values are the same on x64 and arm64. */
-const [setSignal, setLease, readLease, noLease] = [10, 1024, 0, 2];
+const setSignal = 10;
+const setLease = 1024;
+const readLease = 0;
+const noLease = 2;
 
 /**
  * Returns a test for a read-only descriptor. The kernel refuses a read lease while the file has a writer;

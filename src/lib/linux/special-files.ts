@@ -39,7 +39,8 @@ export function getXattr(path: Buffer, name: string): string | undefined {
 
 /** The real path behind /proc/self/fd/N, if the file has a `trusted.*` attribute. Needs CAP_SYS_ADMIN. */
 export function pathIfTrustedXattr(procPath: string): string | undefined {
-  const [{ listxattr }, path] = [loadSpecialFileCalls(), Buffer.from(`${procPath}\0`)];
+  const { listxattr } = loadSpecialFileCalls();
+  const path = Buffer.from(`${procPath}\0`);
   const names = Buffer.alloc(2 + listxattr(path, Buffer.of(0), 0));
   if (names.length > 2) listxattr(path, names, names.length);
   return `\0${String(names)}`.includes('\0trusted.') ? readlinkSync(procPath) : undefined;

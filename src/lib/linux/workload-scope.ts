@@ -51,12 +51,14 @@ export async function holdWorkloadScope(): Promise<AsyncDisposable | undefined> 
   if (scope === undefined || !isWritable(dirname(scope))) return undefined;
   const manager = /\/user@\d+\.service\//.test(scope) ? '--user' : '--system';
   const { NOTIFY_SOCKET: _, ...env } = userEnvironment();
-  const [leaf, slice] = [join(scope, helpersLeaf), basename(dirname(scope))];
+  const leaf = join(scope, helpersLeaf);
+  const slice = basename(dirname(scope));
   const holder = startProgram('/bin/sh', ['-c', holderScript], {
     cwd: '/',
     env: { ...env, leaf, manager, slice, enter: enterScript },
   });
-  const [exited, errors] = [once(holder, 'exit'), text(holder.stderr)];
+  const exited = once(holder, 'exit');
+  const errors = text(holder.stderr);
   if (await Promise.race([once(holder.stdout, 'data'), exited.then(() => false)])) {
     return {
       async [Symbol.asyncDispose]() {

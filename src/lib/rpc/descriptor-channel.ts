@@ -105,7 +105,8 @@ export async function connectWithDescriptors<Remote extends Operations, Started>
     if (!sockets) throw tooManyFiles();
     return [ours.adopt(sockets[0], closeSync), theirs.adopt(sockets[1], closeSync)] as const;
   };
-  const [[files, theirFiles], [calls, theirCalls]] = [pair(), pair()];
+  const [files, theirFiles] = pair();
+  const [calls, theirCalls] = pair();
   if (!sendMessage(files, { byte: 0, fd: theirCalls })) throw tooManyFiles();
   const started = await start(theirFiles);
   ours.move();

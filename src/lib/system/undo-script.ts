@@ -17,7 +17,8 @@ export class UndoScript {
 
   /** Call this before the change, so that an interruption leaves nothing unrecorded. */
   async record(command: Command): Promise<void> {
-    const [line, lines] = [shellWords(command), await this.lines()];
+    const line = shellWords(command);
+    const lines = await this.lines();
     if (!lines.includes(line)) await this.#save([line, ...lines]);
   }
 

@@ -151,7 +151,8 @@ test('a server that keeps crashing is restarted with backoff', options, async (t
 });
 
 test('links that a service user plants do not redirect root', options, async (t) => {
-  const [home, outside] = [await testHome(t), await testHome(t)];
+  const home = await testHome(t);
+  const outside = await testHome(t);
   const server = createServer().listen(join(outside, 'socket'));
   t.after(() => server.close());
   await writeFile(join(outside, 'file'), '');

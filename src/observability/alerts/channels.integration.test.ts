@@ -38,7 +38,8 @@ test('a channel is added only if its test succeeds, and its credentials are neve
 });
 
 test('a task notifies the channel that it names, whose removal drops its backlog', async (t) => {
-  const [ann, bob] = [await testWebhook(t), await testWebhook(t)];
+  const ann = await testWebhook(t);
+  const bob = await testWebhook(t);
   await add(201, { name: 'ann', url: ann.url, test: false });
   await add(201, { name: 'bob', url: bob.url, test: false });
   bob.respondWith(500);

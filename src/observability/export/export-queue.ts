@@ -130,7 +130,8 @@ export class ExportQueue<Item> {
   }
 
   #takeBatch(): readonly Entry<Item>[] {
-    let [count, bytes] = [0, 0];
+    let count = 0;
+    let bytes = 0;
     for (const entry of this.#entries) {
       if (count > 0 && bytes + entry.bytes > batchBytesMax) break;
       count += 1;

@@ -18,8 +18,11 @@ import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import type { RequestEntryView } from '../requests/api.ts';
 import { startOtlpReceiver } from './testing.ts';
 
-const [controllerHost, workerHost, gatewayPort] = ['127.64.0.1', '127.64.0.2', 24_443];
-const [traceId, clientSpanId] = ['ab'.repeat(16), 'cd'.repeat(8)];
+const controllerHost = '127.64.0.1';
+const workerHost = '127.64.0.2';
+const gatewayPort = 24_443;
+const traceId = 'ab'.repeat(16);
+const clientSpanId = 'cd'.repeat(8);
 const traceparent = `00-${traceId}-${clientSpanId}-01`;
 
 let receiver: Awaited<ReturnType<typeof startOtlpReceiver>>;

@@ -108,7 +108,8 @@ export function failurePlanModule({
   }
 
   function survival(): readonly SurvivalView[] {
-    const [replicated, states] = [replications.list(), controllerStates()];
+    const replicated = replications.list();
+    const states = controllerStates();
     const nodes = [...dispatcher.nodes()].filter(({ removed }) => !removed);
     const trusted = nodes.filter(({ online, isUntrusted }) => online && !isUntrusted);
     const missing = Math.max(1, 3 - states.controllers.length);
@@ -160,7 +161,9 @@ export function failurePlanModule({
           ).flatMap(({ reason }) => reason ?? []);
         });
         const facts = {
-          ...{ ...cluster, name, replication },
+          ...cluster,
+          name,
+          replication,
           keepsController: [...byNode.keys(), fromId ?? ''].every((id) => outlasts(states, id)),
           backup: application && backups.newestElsewhere(name, application, fromId ?? ''),
           obstacle: ofData ?? stuck[0] ?? null,

@@ -49,7 +49,8 @@ test('only admins receive audit entries, and a node that is offline is reported'
   };
   const audited = ({ entries }: RequestRecordsView) =>
     entries.filter(({ source }) => source === 'audit').map(({ message }) => message);
-  const [all, some] = [await search(admin), await search(scoped)];
+  const all = await search(admin);
+  const some = await search(scoped);
   assert.deepEqual([audited(all), audited(some)], [['key.create'], []]);
   assert.match(all.warnings.join('\n'), /the log of node offline was not searched/);
   assert.match(some.warnings.join('\n'), /the audit log was not searched/);

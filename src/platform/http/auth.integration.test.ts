@@ -366,10 +366,8 @@ async function callerKinds(): Promise<readonly CallerKind[]> {
   });
   const as = ({ credentials }: JoinedNode) =>
     autoClose(new TestClient(cluster.apiServer, credentials));
-  const [worker, standby] = [
-    as(await cluster.join('forwarder')),
-    as(await cluster.joinStandby('standby')),
-  ];
+  const worker = as(await cluster.join('forwarder'));
+  const standby = as(await cluster.joinStandby('standby'));
   const ofRoles = apiRoles.map(async (role) => ({
     name: `key of a ${role}`,
     counts: role,

@@ -78,7 +78,8 @@ test('an API key works on a standby controller', async () => {
 
 test('a worker gives its root no role, and leads clients on the network to a controller', async (t) => {
   const node = await testForwardingServer(cluster, await cluster.join('worker'));
-  const [root, remote] = [new TestClient(node.socketPath), new TestClient(node.apiServer)];
+  const root = new TestClient(node.socketPath);
+  const remote = new TestClient(node.apiServer);
   t.after(() => Promise.all([root.close(), remote.close(), node.apiServer.stop()]));
   assert.match((await root.call('GET', '/api/v1/tasks')).text, /not signed in.*muster login/);
   assert.equal((await root.call('GET', '/api/v1/node/lending')).status, 200);

@@ -46,7 +46,8 @@ test('requests time out when the controller accepts the connection and then stal
 
 test('transfers with a replaced leader are repeated on the new one at once', async (t) => {
   const authority = await createThrowawayAuthority();
-  const [upload, download] = [Buffer.from('output'), Buffer.from('input')];
+  const upload = Buffer.from('output');
+  const download = Buffer.from('input');
   async function serve(respond: RequestListener) {
     const { nodeId, credentials } = await authority.certify('controller');
     const server = createHttpsServer(

@@ -358,7 +358,10 @@ test('a change of trust on a replaced link cannot undo a newer one', async () =>
   client.renew();
   await clock.advance(1000);
   const line = encodeLine({
-    ...{ sender_id: 'c', target_id: 'n', message_id: 'm', timestamp: '' },
+    sender_id: 'c',
+    target_id: 'n',
+    message_id: 'm',
+    timestamp: '',
     message_type: 'restricted_nodes_changed',
     data: {
       removed_nodes: { added: [], deleted: [] },

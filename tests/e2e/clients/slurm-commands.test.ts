@@ -295,7 +295,8 @@ describe('Slurm’s commands', () => {
   test('the commands of Muster accept job numbers', async () => {
     const submit = async (flags: string) =>
       (await shell(`sbatch -W --parsable ${flags} --wrap true`)).trim();
-    const [single, array] = [await submit('-J single'), await submit('-a 3-4')];
+    const single = await submit('-J single');
+    const array = await submit('-a 3-4');
     assert.match(await desk.expect('show', single), /^NAME +single$/m);
     assert.match(await desk.expect('why', `${array}_4`), /completed/);
     assert.match(await desk.expect('show', array), /^ID +g\d+$/m);

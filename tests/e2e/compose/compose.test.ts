@@ -295,7 +295,8 @@ s.test(s.SimpleHTTPRequestHandler, port=80)`;
       const args = ['-sk', '--max-time', '10', ...output, ...resolve, ...flags, url];
       return (await controller.machine.execute('curl', args)).stdout;
     };
-    const [direct, url] = ['http://127.0.0.1:8080/', 'https://notes.example.org/'];
+    const direct = 'http://127.0.0.1:8080/';
+    const url = 'https://notes.example.org/';
     await deployed('notes', file);
     await until('the port is published', async () => (await status(direct)) === '200');
 

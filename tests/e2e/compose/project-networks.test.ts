@@ -135,7 +135,8 @@ describe('project networks', () => {
       serviceAddress({ project: 'shop', names: [name] }),
       replicaAddress(await replicaOf(name)),
     ];
-    const [db, web] = [await addressesOf('db'), await addressesOf('web')];
+    const db = await addressesOf('db');
+    const web = await addressesOf('web');
     for (const address of db) assert.match(await act('app', `tcp/${address}/7000`), /^db /);
     const attempts = [
       ...db.map((address) => ['web', address] as const),
@@ -240,7 +241,9 @@ describe('project networks', () => {
   test('a fixed address works across nodes, and a published port shows its real clients', async () => {
     const client = bed.lan.addressOf(outsider);
     for (const [index, node] of [server, laptop].entries()) {
-      const [name, address, publish] = [`fixed${index}`, `172.29.142.10${index}`, 9100 + index];
+      const name = `fixed${index}`;
+      const address = `172.29.142.10${index}`;
+      const publish = 9100 + index;
       const ports = {
         tcp: { number: 7001, publish },
         udp: { number: 7001, publish, protocol: 'udp' },

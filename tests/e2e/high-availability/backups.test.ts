@@ -326,7 +326,8 @@ describe('a single controller on PostgreSQL', { skip: postgresSkipReason }, () =
   });
 
   test('its keys and its store survive the loss of its machine', async () => {
-    const [controller, worker] = [await bed.node('controller'), await bed.node('worker')];
+    const controller = await bed.node('controller');
+    const worker = await bed.node('worker');
     const env = {
       MUSTER_STORE: postgres.url(await postgres.createDatabase()),
       MUSTER_STORE_PASSWORD_FILE: postgres.passwordFile,

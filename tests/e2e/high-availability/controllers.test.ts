@@ -36,7 +36,8 @@ async function setSecret(node: MusterNode, value: string): Promise<void> {
 /** Submits a task that prints its input file and its stdin, and that waits for a node named `late`. */
 async function submitWithFiles(node: MusterNode, input: string): Promise<string> {
   const client = await node.client();
-  const [bytes, sha256] = [Buffer.from(input), createHash('sha256').update(input).digest('hex')];
+  const bytes = Buffer.from(input);
+  const sha256 = createHash('sha256').update(input).digest('hex');
   await client.putBlob(sha256, bytes.length, Readable.from([bytes]));
   const [id = ''] = await client.submitTasks([
     {

@@ -272,7 +272,8 @@ except OSError: print(b'')`;
     const spare = await bed.node('spare');
     await near.stop();
     for (const [at, node] of [near, spare].entries()) {
-      const [port, to] = [444 + at, `${bed.lan.addressOf(node.machine)}:7443`];
+      const port = 444 + at;
+      const to = `${bed.lan.addressOf(node.machine)}:7443`;
       await sh(gate, `nft add rule ip router in iifname wan tcp dport ${port} dnat to ${to}`);
       await sh(node.machine, `ip route add default via ${bed.lan.addressOf(gate)}`);
       const args = ['--advertise', `${publicAddress}:${port}`];

@@ -184,7 +184,8 @@ test('a failing pool keeps trying, and shows the output without the join code', 
 });
 
 test('remove --force removes a pool whose provider cannot stop a worker', async () => {
-  const [program, list] = [join(directory, 'stuck'), join(directory, 'stuck.list')];
+  const program = join(directory, 'stuck');
+  const list = join(directory, 'stuck.list');
   const script = `#!/bin/sh
 case $1 in
   start) echo "$2" >>${list} ;;

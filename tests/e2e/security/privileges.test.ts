@@ -399,14 +399,16 @@ while True: client.sendto(b'x', ('192.0.2.1', 9)); time.sleep(0.2)`;
       const directory = join(victim.home, `attempts/active/${taskId}.1`);
       await mkdir(join(directory, 'work'), { recursive: true });
       await channel.call('driver.launch', {
-        ...{ key: keyOf(taskId), directory, command: ['sleep', '601'], env: {}, stdin: false },
-        ...{
-          isolationLevel: 'sandbox',
-          network: 'none',
-          outputBytes: 100,
-          leased: false,
-          ...limits,
-        },
+        key: keyOf(taskId),
+        directory,
+        command: ['sleep', '601'],
+        env: {},
+        stdin: false,
+        isolationLevel: 'sandbox',
+        network: 'none',
+        outputBytes: 100,
+        leased: false,
+        ...limits,
       });
     };
     const sleeper = async (seconds: number) =>

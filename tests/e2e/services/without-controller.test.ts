@@ -100,10 +100,8 @@ describeForControllers('workers without a controller', (controllerCount) => {
   async function reboot(node: MusterNode): Promise<void> {
     await node.powerOff();
     await bed.powerOn(node);
-    const [bootId, proc] = [
-      join(node.machine.directory, 'boot-id'),
-      join(node.machine.directory, 'proc'),
-    ];
+    const bootId = join(node.machine.directory, 'boot-id');
+    const proc = join(node.machine.directory, 'proc');
     await writeFile(bootId, `${randomUUID()}\n`);
     await mkdir(proc, { recursive: true });
     // A sandbox can mount /proc only if some proc file system has nothing mounted over it.
@@ -168,7 +166,8 @@ describeForControllers('workers without a controller', (controllerCount) => {
     await untilServed(laptop, 'api');
     // One follower remains, without a majority.
     for (const node of [...followers.slice(1), controller]) await node.powerOff();
-    const [db, api] = [await get(server, 'db', '/exit'), await get(laptop, 'api', '/sick')];
+    const db = await get(server, 'db', '/exit');
+    const api = await get(laptop, 'api', '/sick');
     assert.ok(db !== '' && api !== '');
     await untilServed(laptop, 'db', '/', db);
     await untilServed(server, 'api', '/', api);

@@ -62,7 +62,8 @@ describe('shared directories', () => {
   });
 
   test('a descriptor that a running task has kept is useless after its share is removed', async () => {
-    const [drafts, meeting] = [await privateDirectory('drafts'), await privateDirectory('meeting')];
+    const drafts = await privateDirectory('drafts');
+    const meeting = await privateDirectory('meeting');
     for (const path of [drafts, meeting]) await first.expect('share', path, '--write');
     await untilRuns(`${meeting}:/m:rw`, 'true');
     const python = (code: string) => [
@@ -139,7 +140,8 @@ while True: s.send_fds(c.accept()[0], [b'x'], fds)`),
   });
 
   test('removing a user removes the shares of that home, also from a node that was offline', async () => {
-    const [client, path] = [await controller.client(), await privateDirectory('home')];
+    const client = await controller.client();
+    const path = await privateDirectory('home');
     await controller.expect('users', 'invite', 'dora');
     for (const node of [first, second]) {
       // The name that `muster slurm install --share-home` chooses.
@@ -314,7 +316,8 @@ while True: s.send_fds(c.accept()[0], [b'x'], fds)`),
     test("a grantee's backup and restore have the same identity", {
       skip: !findProgram('restic'),
     }, async () => {
-      const [data, repository] = [join(lab, 'data'), `first:${lab}/repository`];
+      const data = join(lab, 'data');
+      const repository = `first:${lab}/repository`;
       await shell(markerScript(data, owner));
       await as('grantee', 'deploy', 'notes', `--mount=${data}:/s:rw`, '--', 'sleep', '1000');
       const env = { MUSTER_SERVER: '127.0.0.1', MUSTER_API_KEY: keys.get('grantee') ?? '' };
@@ -345,7 +348,8 @@ print(rows)' "$@"; }
       sql 1 'select count(*) from t' >${file} 2>&1`;
 
     async function shareFuse(name: string, ...flags: string[]) {
-      const [disk, path] = [await privateDirectory(`${name}-disk`), await privateDirectory(name)];
+      const disk = await privateDirectory(`${name}-disk`);
+      const path = await privateDirectory(name);
       await first.machine.expect('bindfs', disk, path);
       const { stderr } = await first.muster(['share', path, '--as', 'fuse', '--write', ...flags]);
       await untilRuns(`${path}:/data:rw`, 'true');
@@ -392,7 +396,8 @@ else: os.wait()`;
     });
 
     test('a file system that is mounted in a share later admits no task and only one service', async (t) => {
-      const [disk, share] = [await privateDirectory('late-disk'), await privateDirectory('late')];
+      const disk = await privateDirectory('late-disk');
+      const share = await privateDirectory('late');
       const below = await privateDirectory('late/nfs');
       await first.expect('share', share, '--write');
       await untilRuns(`${below}:/data:rw`, 'true');

@@ -42,7 +42,8 @@ export const runtimes: Readonly<
     const directory = join(machine.directory, 'podman');
     await mkdir(directory);
     await machine.expect('mount', '-t', 'tmpfs', 'engine', directory);
-    const [settings, storage] = [`${directory}.conf`, `${directory}-storage.conf`];
+    const settings = `${directory}.conf`;
+    const storage = `${directory}-storage.conf`;
     const ulimits = 'default_ulimits = ["nofile=1024:1024", "nproc=1024:1024"]';
     const engine = `cgroup_manager = "cgroupfs"\nevents_logger = "file"\nruntime = "runc"\ntmp_dir = "${directory}/work"`;
     await writeFile(settings, `[containers]\n${ulimits}\n[engine]\n${engine}\n`);

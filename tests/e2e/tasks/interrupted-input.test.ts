@@ -39,8 +39,11 @@ describe('interrupted input', () => {
     // The race is short, so give it many chances.
     const ids = await client.submitTasks(
       Array.from({ length: 16 }, () => ({
-        ...{ command: ['sh', '-c', script], stdin: 'stream' as const, resources },
-        ...{ isolation: 'limits' as const, requirements: { node: 'worker' } },
+        command: ['sh', '-c', script],
+        stdin: 'stream' as const,
+        resources,
+        isolation: 'limits' as const,
+        requirements: { node: 'worker' },
       })),
     );
     for (const id of ids) {

@@ -36,7 +36,8 @@ describe('debugging', { skip }, () => {
     const docker = (await runtimes['dockerd']?.(node.machine)) ?? {};
     await node.up({ env: docker });
     const invite = async () => (await (await node.client()).request('POST /join/codes', {})).code;
-    const [rootless, main] = [await bed.node('rootless'), await bed.node('main')];
+    const rootless = await bed.node('rootless');
+    const main = await bed.node('main');
     await mkdir(rootless.home);
     await chown(rootless.home, nobody, nobody);
     await rootless.up({ join: await invite(), uid: nobody });

@@ -58,14 +58,18 @@ describe('a source that has lost its data', () => {
     await main.up({ args: ['--moved'] });
     await untilOnline(main, 2);
   };
-  const [mountDisk, newDisk] = ['mount -o loop image disk', 'rm -f image; mkfs.ext4 -q image 32M'];
+  const mountDisk = 'mount -o loop image disk';
+  const newDisk = 'rm -f image; mkfs.ext4 -q image 32M';
 
   test('replication continues after a reboot', async () => {
     archive = await makeImage({ after: (clean) => cleaners.push(clean) });
     for (const { machine } of [main, nas]) await serveImage(machine, archive);
     const db = {
-      ...{ image: '127.0.0.1:5000/tool', restart: 'always', stop_signal: 'SIGKILL' },
-      ...{ command: ['sh', '-c', script], volumes: ['./disk/data:/data'] },
+      image: '127.0.0.1:5000/tool',
+      restart: 'always',
+      stop_signal: 'SIGKILL',
+      command: ['sh', '-c', script],
+      volumes: ['./disk/data:/data'],
     };
     await mkdir(join(directory, 'disk'), { recursive: true });
     await writeFile(join(directory, 'compose.yaml'), JSON.stringify({ services: { db } }));
@@ -161,7 +165,9 @@ describe('a source that has lost its data', () => {
   test('a read-only directory that is replaced is set aside, in at most three volumes', async () => {
     directory = join(main.machine.directory, 'papers');
     const app = {
-      ...{ image: '127.0.0.1:5000/tool', restart: 'always', stop_signal: 'SIGKILL' },
+      image: '127.0.0.1:5000/tool',
+      restart: 'always',
+      stop_signal: 'SIGKILL',
       command: ['sh', '-c', script],
       volumes: ['./tables:/data', './inbox:/inbox', './photos:/photos:ro'],
     };

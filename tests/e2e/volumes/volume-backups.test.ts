@@ -394,7 +394,8 @@ describe('a disk that is 80% full', { skip }, () => {
 
   test('a project on a full data disk is restored there: one file, with an undo, and in place', async () => {
     const disk = await node.machine.addDisk('data', '512M');
-    const [cwd, library] = [join(disk, 'album'), join(disk, 'library')];
+    const cwd = join(disk, 'album');
+    const library = join(disk, 'library');
     shell(
       `mkdir -p album/db album/photos/cache library; head -c 30M /dev/urandom >album/photos/film
       echo then | tee album/db/table album/photos/cat library/book; chown -R 1234 album library`,
@@ -446,7 +447,8 @@ describe('a disk that is 80% full', { skip }, () => {
     await node.expect('deploy', '--yes', '-f', join(cwd, 'compose.yaml'));
     await node.expect('backup', 'films', '--to', usb);
 
-    const [{ bavail, bsize }, ballast] = [await statfs(node.home), join(node.home, '../ballast')];
+    const { bavail, bsize } = await statfs(node.home);
+    const ballast = join(node.home, '../ballast');
     await node.machine.expect(
       'fallocate',
       '-l',

@@ -30,7 +30,8 @@ function filesOf(suite: Suite): Promise<string> {
 
 /** Returns a root directory with the kernel and its libraries, and a disk that guests must not write. */
 export async function buildDisk(suite: Suite): Promise<{ kernel: string; disk: string }> {
-  const [kernel, files] = [await filesOf(currentSuite), await filesOf(suite)];
+  const kernel = await filesOf(currentSuite);
+  const files = await filesOf(suite);
   const script = await readFile(join(import.meta.dirname, 'disk.sh'), 'utf8');
   const units = join(import.meta.dirname, '../../machines/guest');
   const inputs = [script, kernel, files, await shell('cat "$units"/test-shell*', { units })];

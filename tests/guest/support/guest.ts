@@ -26,10 +26,8 @@ export class Guest extends Machine {
       const state = join(directory, address);
       await shell('mkdir "$state"; cp --sparse=always "$disk" "$state/disk"', { state, disk });
       const number = Number(address.split('.').at(-1));
-      const [tap, mac] = [
-        `guest${number}`,
-        `52:54:00:00:00:${number.toString(16).padStart(2, '0')}`,
-      ];
+      const tap = `guest${number}`;
+      const mac = `52:54:00:00:00:${number.toString(16).padStart(2, '0')}`;
       const command = [
         // The kernel is a program that needs a newer C library than the host may have.
         ...['bwrap', '--new-session', '--dev', '/dev', '--dev-bind', '/dev/net', '/dev/net'],

@@ -114,7 +114,8 @@ export async function savedDefinition(
     return { definition: { service: definitionOf(service), images: found }, warnings };
   }
   if (kind !== 'project') return { definition: null, warnings: [] };
-  const [project, members] = [services.findProject(name), services.inProject(name)];
+  const project = services.findProject(name);
+  const members = services.inProject(name);
   const source = openSource(deps, project);
   if (source === undefined)
     throw new MusterError(

@@ -301,7 +301,9 @@ export function approvalsOf(
   const known = input.deps.services.findProject(input.project.name);
   const hosts = { ...known?.hosts };
   for (const { id } of nodesOf(input)) {
-    const [host, stored, mounts] = [input.hosts?.get(id), hosts[id], projectMountsOn(input, id)];
+    const host = input.hosts?.get(id);
+    const stored = hosts[id];
+    const mounts = projectMountsOn(input, id);
     if (host === undefined || mounts.length === 0) continue;
     const paths: Record<string, 'read' | 'write'> = {};
     for (const { source, writable } of mounts)

@@ -34,7 +34,8 @@ export function plannedServices(
   const currentNodeId = services.findProject(input.project.name)?.nodeId;
   const planned = input.placement.services.map(({ draft, spec, isColocated }) => {
     const { key, name, replicas } = draft;
-    const [known, next] = [services.find(name), records.find((record) => record.name === name)];
+    const known = services.find(name);
+    const next = records.find((record) => record.name === name);
     const before = known ? gatewaySettingsOf(known) : defaultGatewaySettings;
     const gateway = next ? gatewaySettingsOf(next) : { ...before, ...draft.options };
     const isMoved = isColocated && input.placement.node?.id !== currentNodeId;

@@ -25,7 +25,10 @@ export async function chooseServiceImage(
   const stored = services.find(service);
   const owner = stored?.owner ?? input.caller.principal.actor;
   return await chooseImage(links, {
-    ...{ service, isPlanOnly, fromRegistry, name: spec.image },
+    service,
+    isPlanOnly,
+    fromRegistry,
+    name: spec.image,
     policy: pullPolicy ?? (input.request.pull ? 'always' : 'missing'),
     pulled: services.pulls.pendingFor(owner, service, spec.image),
     known: [stored, ...services.inProject(input.project.name)].find(

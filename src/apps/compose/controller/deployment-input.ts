@@ -65,7 +65,8 @@ export function translateDeployment(
   const directory = resolvePath('/', request.directory ?? unnamedDirectory);
   const byPath = <Entry>(entries: Readonly<Record<string, Entry>> = {}) =>
     new Map(Object.entries(entries).map(([path, entry]) => [resolvePath(directory, path), entry]));
-  const [files, paths] = [byPath(request.files), byPath(request.paths)];
+  const files = byPath(request.files);
+  const paths = byPath(request.paths);
   const variables = new Map(Object.entries(request.environment ?? {}));
   const source = {
     directory,

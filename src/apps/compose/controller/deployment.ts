@@ -351,7 +351,8 @@ export class Deployment {
     if (allows(this.#input.request, 'storage-change')) return superseded;
     for (const { at, error } of conflicts) this.#report(at, error);
     // A project or service that was removed while it was away has no spec left to compare with.
-    const [before, after] = [services.inProject(project).map(locatedSpec), placed.map(locatedSpec)];
+    const before = services.inProject(project).map(locatedSpec);
+    const after = placed.map(locatedSpec);
     const usedPaths = before.flatMap(hostMountsOf).filter(({ writable }) => writable);
     const addedPaths = after
       .flatMap(hostMountsOf)

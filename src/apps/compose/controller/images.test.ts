@@ -16,7 +16,11 @@ function choose(
     image instanceof Error ? Promise.reject(image) : Promise.resolve({ image });
   // `chooseImage` sends only `image_tag_request`.
   return chooseImage({ request } as Pick<Links, 'request'>, {
-    ...{ service: 'shop-db', name: 'db:latest', isPlanOnly: false, known: undefined, node },
+    service: 'shop-db',
+    name: 'db:latest',
+    isPlanOnly: false,
+    known: undefined,
+    node,
     policy: 'missing',
     fromRegistry: async () => 'db@new',
     ...query,

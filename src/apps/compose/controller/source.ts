@@ -109,7 +109,8 @@ export function sourceOf(
 
 /** The source after a deployment that leaves some of the project's services as they are. */
 export function mergedSource(earlier: StoredSource, next: StoredSource): StoredSource {
-  const [a, b] = [earlier.options, next.options];
+  const a = earlier.options;
+  const b = next.options;
   const union = (one: readonly string[] = [], other: readonly string[] = []) => [
     ...new Set([...one, ...other]),
   ];
@@ -174,7 +175,8 @@ export function sourceView(
       withheld: all.filter(([, it]) => !isShown(it)).map(([key]) => key),
     };
   };
-  const [files, variables] = [split(source.files), split(source.variables)];
+  const files = split(source.files);
+  const variables = split(source.variables);
   return {
     name,
     revision: revisionOf(deps, source),

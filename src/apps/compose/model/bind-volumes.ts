@@ -44,7 +44,8 @@ export function bindVolumeChanges(
   const superseded = new Map<string, boolean>();
   const conflicts = services.flatMap(({ draft, spec }) => {
     const known = stored.spec(draft.name);
-    const [before, after] = [known && storageOf(known), storageOf(spec)];
+    const before = known && storageOf(known);
+    const after = storageOf(spec);
     return draft.binds.flatMap(({ at, source: path, target, access }) => {
       const next = after.get(target);
       if (next === undefined || access === 'copied') return [];

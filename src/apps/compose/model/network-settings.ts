@@ -31,7 +31,8 @@ const numberOf = (address: string) =>
 
 function parseRange(range: string) {
   const [, base = '', length] = /^([\d.]+)\/(\d\d?)$/.exec(range) ?? [];
-  const [number, bits] = [numberOf(base), Number(length)];
+  const number = numberOf(base);
+  const bits = Number(length);
   if (number === undefined || bits < 1 || bits > 32) return undefined;
   const size = 2 ** (32 - bits);
   return { first: number - (number % size), size, bits };

@@ -49,7 +49,8 @@ test('an external network connects the projects of one owner, and their own name
 });
 
 test('a project can join the default network of another, in either order', () => {
-  const [proxy, file] = ['services: {a: {image: a}}', wiki.replaceAll('edge', 'proxy_default')];
+  const proxy = 'services: {a: {image: a}}';
+  const file = wiki.replaceAll('edge', 'proxy_default');
   const { services } = deploy('proxy', proxy);
   const joiner = deploy('wiki', file, services);
   assert.deepEqual(joiner.access, ['network-of:proxy']);

@@ -143,7 +143,8 @@ export function servicesToReconnect<Service extends Stored>(
   stored: readonly Service[],
 ) {
   const separate = stored.flatMap((service) => {
-    const [network, name] = [service.spec.project_network, service.project?.name];
+    const network = service.spec.project_network;
+    const name = service.project?.name;
     return network && network.project === name && name !== project.name
       ? { service, network: inSharedRouter(network, owner) }
       : [];

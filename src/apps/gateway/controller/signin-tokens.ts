@@ -55,6 +55,7 @@ function sign({ verifier }: Session, fields: readonly (string | number)[]): stri
 
 /** Compares two strings in constant time. */
 export function isEqual(a: string, b: string): boolean {
-  const [one, other] = [Buffer.from(a), Buffer.from(b)];
+  const one = Buffer.from(a);
+  const other = Buffer.from(b);
   return one.length === other.length && timingSafeEqual(one, other);
 }

@@ -20,7 +20,10 @@ const quote = 0x22;
 const backslash = 0x5c;
 const space = 0x20;
 const colon = 0x3a;
-const [openBrace, closeBrace, openBracket, closeBracket] = [0x7b, 0x7d, 0x5b, 0x5d];
+const openBrace = 0x7b;
+const closeBrace = 0x7d;
+const openBracket = 0x5b;
+const closeBracket = 0x5d;
 const modelKey = new TextEncoder().encode('model');
 
 /** Fits the key, a colon and a model name in which every character is escaped. */

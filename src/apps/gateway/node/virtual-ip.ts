@@ -6,7 +6,8 @@ import type { NodeContext } from '../../../platform/node/context.ts';
 import type { NodeGateway } from '../node.ts';
 import type { OfferVirtualIp } from '../ports.ts';
 
-const [checkMs, retryMs] = [1000, 10_000];
+const checkMs = 1000;
+const retryMs = 10_000;
 
 /** Returns undefined if the node has no virtual IP. Calls `changed` after it has set `gateway.virtualIp`. */
 export function watchVirtualIp(

@@ -26,7 +26,8 @@ type Options = Pick<RequestOptions, 'method' | 'path'> & {
 /** Starts a gateway with the service `web`, and a second one that reaches it through a tunnel. */
 async function serve(context: TestContext, ports: readonly number[], more = {}) {
   const { caPem: ca, gateway: start } = await testGateways(context);
-  const [near, far] = [await start(), await start()];
+  const near = await start();
+  const far = await start();
   const replicas = ports.map((port) => replica(near.nodeId, port, { gateway: near.address }));
   for (const { gateway } of [near, far])
     gateway.setRoutes({ ...openTo(far), services: [{ name: 'web', replicas, ...more }] });

@@ -23,8 +23,10 @@ function connectToEcho(): number {
 
 async function startRelay(t: TestContext, silenceMsMax: number) {
   const directory = await mkdtemp(join(tmpdir(), 'muster-share-'));
-  const [gatewayPath, relayPath] = [join(directory, 'gateway'), join(directory, 'relay')];
-  const [clock, state] = [createSystemClock(), { isRevoked: false }];
+  const gatewayPath = join(directory, 'gateway');
+  const relayPath = join(directory, 'relay');
+  const clock = createSystemClock();
+  const state = { isRevoked: false };
   const proxy = new ShareProxy({
     clock,
     tunnels: { open: () => assert.fail('a local export needs no tunnel') },

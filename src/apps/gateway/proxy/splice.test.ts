@@ -6,7 +6,8 @@ import { until } from '../../../../tests/support/until.ts';
 import { splice } from '../../../lib/net/splice.ts';
 
 test('an exception while handling data closes both ends of the connection', async () => {
-  const [client, replica] = [new Socket(), new Socket()];
+  const client = new Socket();
+  const replica = new Socket();
   splice(client, replica, () => {
     throw new Error('bug');
   });

@@ -18,8 +18,10 @@ async function bound(t: TestContext, reusePort = false): Promise<Socket> {
 
 test('a UDP client receives only the replies of its own replica', async (t) => {
   const { gateway: create } = await testGateways(t);
-  const [near, far] = [await create(), await create()];
-  const [backend, intruder] = [await bound(t), await bound(t)];
+  const near = await create();
+  const far = await create();
+  const backend = await bound(t);
+  const intruder = await bound(t);
   backend.on('message', (bytes, { port }) => {
     intruder.send('forged', port, host, () => {
       if (String(bytes) !== 'ignored') backend.send(bytes, port, host);

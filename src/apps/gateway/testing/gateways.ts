@@ -40,7 +40,8 @@ export async function testCertificates(nodeAddress = '127.0.0.1') {
       return known;
     },
     async node(purpose: KeyPurpose = 'gateway', isClientOnly = false) {
-      const [nodeId, keyPem] = [crypto.randomUUID().replaceAll('-', ''), p256KeyPem()];
+      const nodeId = crypto.randomUUID().replaceAll('-', '');
+      const keyPem = p256KeyPem();
       const request = await createCertificateRequest({
         daemon: keyPem,
         gateway: keyPem,

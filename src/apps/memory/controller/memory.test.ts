@@ -40,7 +40,10 @@ test('an error from one node does not hide the memory of other nodes', async () 
 
 test('a page of the memory list queries only the nodes on that page', async () => {
   const nodes = Array.from({ length: 200 }, (_, index) => ({
-    ...{ id: `n${index}`, name: `node-${index}`, state: 'online', gpus: [] },
+    id: `n${index}`,
+    name: `node-${index}`,
+    state: 'online',
+    gpus: [],
     roles: index === 0 ? ['worker'] : ['memory'],
   }));
   const queried: string[] = [];
@@ -96,8 +99,12 @@ test('an unresponsive node does not cause its regions to be reported as missing'
 test('replicas avoid a sole controller if two other nodes have room', async () => {
   const lentBytes: Record<string, number> = { ctl0: 300, big0: 200, tiny: 100 };
   const nodes = Object.keys(lentBytes).map((id) => ({
-    ...{ id, name: id, state: 'online', address: '10.0.0.1' },
-    ...{ capacity: { memoryBytes: 1 }, metrics: {} },
+    id,
+    name: id,
+    state: 'online',
+    address: '10.0.0.1',
+    capacity: { memoryBytes: 1 },
+    metrics: {},
   }));
   const send = async (id: string) => ({
     lent_bytes: lentBytes[id],

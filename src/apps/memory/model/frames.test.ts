@@ -104,8 +104,16 @@ const frames: Readonly<Record<string, Uint8Array>> = {
   'OK 7 to NODE_LIST: nas': encodeFrame(
     { command: commands.OK, requestId: 7 },
     encodeNodeInfo({
-      ...{ id: '0102', name: 'nas', host: '10.0.0.2', port: 9999, isTrusted: true },
-      ...{ lentBytes: 2048, freeBytes: 1024, cpus: 4, gpus: 1, lastSeenSeconds: 7 },
+      id: '0102',
+      name: 'nas',
+      host: '10.0.0.2',
+      port: 9999,
+      isTrusted: true,
+      lentBytes: 2048,
+      freeBytes: 1024,
+      cpus: 4,
+      gpus: 1,
+      lastSeenSeconds: 7,
     }),
   ),
   'ALLOC 7: 2048 bytes, GPU memory': encodeFrame(

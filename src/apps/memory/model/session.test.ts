@@ -400,7 +400,7 @@ test('responses do not depend on how input and output are split', () => {
       let turn = 0;
       const room = () => outputSizes[turn++ % outputSizes.length] ?? 0;
       const client = new Client(newNode(), 'user:anna', true, room);
-      for (let [at, piece] = [0, 0]; at < requests.length; piece++) {
+      for (let at = 0, piece = 0; at < requests.length; piece++) {
         const wanted =
           1 + (inputSizes[piece % inputSizes.length] ?? 0) + (piece > 100 ? 50_000 : 0);
         const length = Math.min(wanted, requests.length - at);

@@ -61,7 +61,8 @@ export function mergeState(
   const keys = [...new Set([...stored.documents.keys(), ...newer.documents.keys()])];
   const claimed = new Set(keys.flatMap((key) => claimsOf(serviceAt(newer, key))));
   for (const key of keys) {
-    const [old, next] = [serviceAt(stored, key), serviceAt(newer, key)];
+    const old = serviceAt(stored, key);
+    const next = serviceAt(newer, key);
     const isUpdate = old && next?.id === old.id && next.lastGeneration > old.lastGeneration;
     if (isChanged(key) && !isUpdate) continue;
     for (const service of [old, next]) if (service) serviceIds.add(service.id);

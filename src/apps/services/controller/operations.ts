@@ -219,7 +219,8 @@ export class ServiceOperations {
       ...this.views.firewallWarnings(spec),
     };
     if (request.dry_run) return { ...this.views.view(service), ...warnings };
-    const [stored, updates] = [services.find(name), this.#deps.updates()];
+    const stored = services.find(name);
+    const updates = this.#deps.updates();
     const updated = {
       kind: stored?.project ? 'project' : 'service',
       name: stored?.project?.name ?? name,

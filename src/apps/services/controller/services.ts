@@ -320,7 +320,8 @@ export class Services implements Reconciler {
     const deletions: Step[] = [];
     for (const service of [...removed, ...saved]) {
       const { name, project } = service;
-      const [key, ownKey] = [historyKeyOf(service), historyKeyOf({ name })];
+      const key = historyKeyOf(service);
+      const ownKey = historyKeyOf({ name });
       const isRemoved = removed.includes(service);
       if ((isRemoved || project) && this.#history.get(ownKey))
         deletions.push(this.#history.delete(ownKey));

@@ -31,7 +31,11 @@ export function serviceSummary(service: ServiceView): ServiceView {
   const tasks = service.tasks?.map((task) => ({ ...pick(task, replicaFields), reason: null }));
   return {
     ...pick(service, summaryFields),
-    ...{ reason: null, image: null, command: [], private_ports: [], failure: null },
+    reason: null,
+    image: null,
+    command: [],
+    private_ports: [],
+    failure: null,
     // A direct port leads to the same route as `url`. The published ports stay private.
     ...(service.address?.startsWith('http://') && { address: service.address }),
     ...(tasks && { tasks }),

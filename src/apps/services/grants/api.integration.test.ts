@@ -38,8 +38,11 @@ const newUser = (name: string) =>
   asAdmin(201, 'POST users', { name, role: 'submitter', password: 'a long password' });
 
 await newUser('bob');
-const [annKey, bobKey] = [await newKey('ann'), await cluster.login('bob')];
-const [ann, bob, eve] = [callerOf(annKey), callerOf(bobKey), callerOf(await newKey('eve'))];
+const annKey = await newKey('ann');
+const bobKey = await cluster.login('bob');
+const ann = callerOf(annKey);
+const bob = callerOf(bobKey);
+const eve = callerOf(await newKey('eve'));
 const base = { command: ['true'], queue_if_unsatisfiable: true };
 const withSecret = (name: string) => ({ ...base, secrets: { [name]: name } });
 const withVolume = (name: string, mount = {}) => ({

@@ -31,7 +31,9 @@ const bob = await newUser('bob', 'submitter');
 
 async function newWorker(name: string) {
   const rules = {
-    ...{ ...unrestrictedLending, directories: ['/srv/a'], writable_directories: ['/srv/a'] },
+    ...unrestrictedLending,
+    directories: ['/srv/a'],
+    writable_directories: ['/srv/a'],
     named_directories: { [`of-${name}`]: '/srv/a' },
   };
   const state = {
@@ -51,7 +53,8 @@ async function newWorker(name: string) {
   await until('the node has registered', () => cluster.nodeDirectory.find(name).lending);
   return { worker, nodeId: joined.nodeId };
 }
-const [main, nas] = [await newWorker('main'), await newWorker('nas')];
+const main = await newWorker('main');
+const nas = await newWorker('nas');
 const share = { source: '/srv/a', target: '/x', writable: true };
 
 /** Creates a volume of bob, and returns the request for a service that has it and no replicas. */
@@ -73,15 +76,20 @@ async function errorOfRound(name: string): Promise<string> {
   const { volumes } = cluster.modules.volumes;
   const { ownerId = '' } = cluster.modules.services.services.find(name) ?? {};
   const step = volumes.replications.put(name, {
-    ...{
-      id: name,
-      owner: 'user:bob',
-      ownerId,
-      owners: ['user:bob', ownerId],
-      createdAt: Date.now(),
-    },
-    ...{ fromId: main.nodeId, toId: nas.nodeId, everyMs: 60_000, pauseMsMax: 1000, startedAt: 0 },
-    ...{ copy: null, error: null, isFenced: false, promotion: null },
+    id: name,
+    owner: 'user:bob',
+    ownerId,
+    owners: ['user:bob', ownerId],
+    createdAt: Date.now(),
+    fromId: main.nodeId,
+    toId: nas.nodeId,
+    everyMs: 60_000,
+    pauseMsMax: 1000,
+    startedAt: 0,
+    copy: null,
+    error: null,
+    isFenced: false,
+    promotion: null,
     anchor: { kind: 'volume', name },
     failover: 'manual',
   });

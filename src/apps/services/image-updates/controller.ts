@@ -196,7 +196,11 @@ function imageView(
   const reason = obstacles.find((text) => text !== false) ?? null;
   const state = lookup?.latest === digest ? 'current' : 'outdated';
   return {
-    ...{ service: service.name, project: service.project?.name ?? null, image, digest, reason },
+    service: service.name,
+    project: service.project?.name ?? null,
+    image,
+    digest,
+    reason,
     state: reason === null ? state : 'unknown',
     latest_digest: lookup?.latest ?? null,
     checked_at: isoTimeOrNull(lookup?.at ?? null),

@@ -24,9 +24,22 @@ const updated = (service: ServiceRecord) =>
 /** By default, a ready replica of the first version on node `a`. */
 function replica(taskId: string, overrides: Partial<Replica> = {}): Replica {
   return {
-    ...{ taskId, generation: 1, state: 'running', spec: web.spec, nodeId: 'a', slot: 'a' },
-    ...{ isReady: true, isStopping: false, mustMove: false, wasLost: false, hasOwnNetwork: false },
-    ...{ failures: 0, reason: null, ageMs: 60_000, readyInMs: 0, refusedVolumePaths: [] },
+    taskId,
+    generation: 1,
+    state: 'running',
+    spec: web.spec,
+    nodeId: 'a',
+    slot: 'a',
+    isReady: true,
+    isStopping: false,
+    mustMove: false,
+    wasLost: false,
+    hasOwnNetwork: false,
+    failures: 0,
+    reason: null,
+    ageMs: 60_000,
+    readyInMs: 0,
+    refusedVolumePaths: [],
     ...overrides,
   };
 }
@@ -45,7 +58,11 @@ function plan(
   more: Partial<PlannerInput> = {},
 ): ServicePlan {
   return planService({
-    ...{ service, replicas, at: { nowMs, wallMs: 7 }, ended: [], memory: emptyMemory },
+    service,
+    replicas,
+    at: { nowMs, wallMs: 7 },
+    ended: [],
+    memory: emptyMemory,
     awaitsReportsUntilMs: null,
     project: null,
     nodes: {

@@ -74,7 +74,8 @@ function parse(text: string): (Port & { publish: number; target: number | undefi
 /** Returns the ports of `PORT` or `FIRST-LAST`, or an empty list if the text is invalid. */
 function rangeOf(text: string): number[] {
   const [, firstText, lastText = firstText] = /^(\d{1,5})(?:-(\d{1,5}))?$/.exec(text) ?? [];
-  const [first, last] = [Number(firstText), Number(lastText)];
+  const first = Number(firstText);
+  const last = Number(lastText);
   const length = last - first + 1;
   const isValid = first >= 1 && last <= 65_535 && length <= taskLimits.portsPerTaskMax;
   return isValid ? Array.from({ length }, (_, index) => first + index) : [];

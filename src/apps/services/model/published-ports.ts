@@ -98,7 +98,8 @@ export function checkPublishAddresses(spec: TaskSpec, nodeAddresses: readonly st
 /** Whether the named port leads to the same socket as the service's gateway route. */
 export function isRoutedPort(spec: TaskSpec, name: string): boolean {
   const [routedName] = publicPortNames(spec);
-  const [port, routed] = [spec.ports?.[name], spec.ports?.[routedName ?? '']];
+  const port = spec.ports?.[name];
+  const routed = spec.ports?.[routedName ?? ''];
   const isSameNumber = port?.number !== undefined && port.number === routed?.number;
   return name === routedName || (isSameNumber && port.protocol !== 'udp');
 }

@@ -255,8 +255,16 @@ function rowOf(
     ([key, name]) => [key, env[name]?.slice(0, 1024)] as const,
   );
   return {
-    ...{ id: job.id, array: null, task_id: task.id || null, name: job.name, user: job.user },
-    ...{ state, reason, exit_code, signal, ended_at },
+    id: job.id,
+    array: null,
+    task_id: task.id || null,
+    name: job.name,
+    user: job.user,
+    state,
+    reason,
+    exit_code,
+    signal,
+    ended_at,
     node: isPending ? null : node,
     nodes,
     cpus: (resources.cpus ?? 1) * nodes,

@@ -407,10 +407,8 @@ function withGrantedWrites(
 
 /** Selects the host network, unless that leaves the caller fewer nodes. */
 function withNetwork(deps: SlurmDeps, caller: AuthenticatedCaller, spec: TaskSpec): TaskSpec {
-  const [host, isolated] = [
-    { ...spec, host_network: true },
-    { ...spec, network: true },
-  ];
+  const host = { ...spec, host_network: true };
+  const isolated = { ...spec, network: true };
   return spec.nodes || isAffordable(deps, caller, host, isolated) ? host : isolated;
 }
 
@@ -484,7 +482,8 @@ async function dependenciesOf(
     return task.id;
   };
   const after: Record<string, DependencyCondition> = {};
-  const [unstarted, corresponding] = [new Set<string>(), new Set<string>()];
+  const unstarted = new Set<string>();
+  const corresponding = new Set<string>();
   for (const [text, kind] of parseDependency([...new Set(dependency.split(','))].join())) {
     for (const id of text === 'singleton' ? namesakes() : [await workIdOf(text)]) {
       const hasElements = indexes !== undefined && isArrayId(id) && !arrays.find(id)?.spec.nodes;

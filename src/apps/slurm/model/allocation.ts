@@ -57,7 +57,8 @@ const countOf = (options: Options, name: string) =>
 
 /** A range of nodes gets the fewest that have room for the tasks. */
 function nodeCountOf(options: Options): number {
-  const [tasks, perNode] = [countOf(options, 'ntasks'), countOf(options, 'ntasks-per-node')];
+  const tasks = countOf(options, 'ntasks');
+  const perNode = countOf(options, 'ntasks-per-node');
   const range = options['nodes']?.split('-').map((text) => parseCount('nodes', text));
   const least = range?.[0] ?? expandHosts(options['nodelist'] ?? '').length;
   const needed = tasks && perNode ? Math.ceil(tasks / perNode) : 1;
@@ -81,7 +82,8 @@ function layoutOf(options: Options) {
   const { gpus, model } = gpusOf(options, nodes, Math.ceil((given ?? nodes) / nodes));
   const requested = given ?? (sharers && sharers * gpus * nodes);
   const tasks = requested ?? nodes;
-  const [even, more] = [Math.floor(tasks / nodes), tasks % nodes];
+  const even = Math.floor(tasks / nodes);
+  const more = tasks % nodes;
   const most = 'overcommit' in options ? 1 : Math.ceil(tasks / nodes);
   const cpus = Math.max(most * (perTask ?? 1), gpus * (perGpu ?? 0), least);
   const variables = {

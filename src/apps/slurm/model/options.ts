@@ -84,7 +84,8 @@ export function parseOptions(table: OptionTable, args: readonly string[], endsAt
       if (!exact && matches.length > 1) throw invalid(`option '--${name}' is ambiguous`);
       set(exact ?? matches[0] ?? unrecognised(`--${name}`), value);
     } else if (/^-./.test(word)) {
-      const [letter, tail] = [word.charAt(1), word.slice(2)];
+      const letter = word.charAt(1);
+      const tail = word.slice(2);
       const option = declared.find(({ short }) => short === letter) ?? unrecognised(`-${letter}`);
       if (tail && !option.kind) rest.unshift(`-${tail}`);
       set(option, option.kind && tail ? tail : undefined);

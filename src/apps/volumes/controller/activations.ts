@@ -17,7 +17,8 @@ interface Deps extends ApplicationDeps {
   readonly repositories: Repositories;
 }
 
-const [retryMs, unusedRetryMs] = [5000, 3_600_000];
+const retryMs = 5000;
+const unusedRetryMs = 3_600_000;
 /** After a start of the controller, a node may need this long to reconnect. */
 const reconnectMsMax = 120_000;
 const pollMs = 100;
@@ -52,7 +53,8 @@ export class Activations {
   /** Why services are waiting for their data, for alerts. */
   get problems(): readonly { readonly name: string; readonly text: string }[] {
     return this.#deps.volumes.activations.all().flatMap(([, activation]) => {
-      const [{ name }, error] = [activation, this.#errors.get(activation)];
+      const { name } = activation;
+      const error = this.#errors.get(activation);
       return error ? { name, text: `${name} is stopped until its data is in place: ${error}` } : [];
     });
   }

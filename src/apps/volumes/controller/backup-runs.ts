@@ -296,12 +296,14 @@ export class BackupRuns {
     const { copier, volumes } = this.#deps;
     const all = [...content.names.map((name) => ({ name, source: name })), ...content.paths].map(
       ({ name, source }) => ({
-        ...{ name, source },
+        name,
+        source,
         live: [...selection.liveIn(source)],
         excluded: selection.excludedIn(source),
       }),
     );
-    const [excluded, live] = [pathsOf(all, 'excluded'), pathsOf(all, 'live')];
+    const excluded = pathsOf(all, 'excluded');
+    const live = pathsOf(all, 'live');
     const survey = (measured: readonly string[], omitted: readonly string[]) =>
       copier.survey(content, { measured, omitted }, signal, warnings);
     begin('measuring the data');

@@ -403,7 +403,8 @@ test('neither a forged snapshot nor one that fails its check displaces another',
   await deploy('safe');
   await muster(`backup safe --to /safe --keep-last 2 ${noPeriods}`);
   assert.equal(lastJob('check').subset, '1/12');
-  const [[first = ''], real = []] = [snapshotsIn('/safe'), node.repositories.get('/safe')];
+  const [first = ''] = snapshotsIn('/safe');
+  const real = node.repositories.get('/safe') ?? [];
   const forged = ['a', 'b'].flatMap((digit) =>
     real.map((it, at) => ({
       ...it,

@@ -343,7 +343,8 @@ export class VolumeBackups {
       known.schedule?.zone,
     );
     const lost = expiredSets([...sets, next], record.retention, record.schedule?.zone);
-    const [first, last] = [lost.at(0), lost.at(-1)];
+    const first = lost.at(0);
+    const last = lost.at(-1);
     if (isConfirmed || !first || !last || lost.every(({ id }) => due.some((it) => it.id === id)))
       return { ...record, recorded: sets.flatMap(snapshotsOf) };
     throw unconfirmedLoss(
@@ -427,7 +428,11 @@ export class VolumeBackups {
       to: this.#repositoryOf(record),
       ...(schedule && { schedule: schedule.cron, time_zone: schedule.zone }),
       ...retention,
-      ...{ stop: stops, live, exclude, include, max_pause_ms: pauseMsMax },
+      stop: stops,
+      live,
+      exclude,
+      include,
+      max_pause_ms: pauseMsMax,
       ...optionsOf(repository),
       ...(preCommand && { pre_command: preCommand.command, service: preCommand.service }),
     };
@@ -527,18 +532,16 @@ export class VolumeBackups {
     }: Partial<BackupRecord> = known ?? {};
     return {
       ...earlier,
-      ...{
-        name,
-        kind,
-        owner,
-        ownerId,
-        createdAt,
-        configuredAt,
-        retention: retentionOf(request),
-        stops,
-        ...words,
-        repository,
-      },
+      name,
+      kind,
+      owner,
+      ownerId,
+      createdAt,
+      configuredAt,
+      retention: retentionOf(request),
+      stops,
+      ...words,
+      repository,
       owners: [...new Set([ownerId, ...applications.recordsOf(affected).map(ownerKey)])],
       pauseMsMax: request.max_pause_ms ?? serviceLimits.copyPauseMsDefault,
       ...(cron && { schedule: { cron, zone } }),

@@ -147,7 +147,8 @@ export class NodeJobs {
   ): Promise<readonly string[]> {
     const failed = new AbortController();
     const either = AbortSignal.any([signal, failed.signal]);
-    const [forward, back] = [channel(either), hasInput(from.job) ? channel(either) : undefined];
+    const forward = channel(either);
+    const back = hasInput(from.job) ? channel(either) : undefined;
     const run = async (job: PlacedJob, reads: typeof back, writes: typeof back) => {
       const streams = {
         ...(job === from && { report }),

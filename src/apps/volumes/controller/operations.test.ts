@@ -43,7 +43,8 @@ function startRestore(operations: DataOperations, name: string): Promise<Operati
 
 test('an operation is either cancelled or committed, and only a committed one survives a restart', async () => {
   const first = newController();
-  const [early, late] = [await startRestore(first, 'early'), await startRestore(first, 'late')];
+  const early = await startRestore(first, 'early');
+  const late = await startRestore(first, 'late');
   first.cancel(caller, 'early');
   assert.throws(() => early.stepToCommit(), /cancelled by user:ann/);
   await commitWith().commit(store, [], [late.stepToCommit({ activationId: 'copy' })]);

@@ -321,7 +321,11 @@ export class DataOperations {
 
   #add({ kind, undoes, name, by, covers }: Subject, work: Work): Operation {
     const record: OperationRecord = {
-      ...{ id: randomUUID().slice(-12), kind, name, owner: by.owner, ownerId: by.ownerId },
+      id: randomUUID().slice(-12),
+      kind,
+      name,
+      owner: by.owner,
+      ownerId: by.ownerId,
       ...(undoes && { undoes }),
       services: covers.services.map((it) => it.name),
       volumes: covers.volumes,

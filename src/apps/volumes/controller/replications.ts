@@ -85,7 +85,8 @@ interface Activity {
   readonly ended: Promise<unknown>;
 }
 
-const [checkMs, unusedCheckMs] = [1000, 3_600_000];
+const checkMs = 1000;
+const unusedCheckMs = 3_600_000;
 const everyMsDefault = 300_000;
 const roundRetryMs = 30_000;
 const promotionRetryMs = 5000;
@@ -353,23 +354,26 @@ export class VolumeReplications {
     const anchor = known?.anchor ?? this.#lasting(named);
     const application = this.#applicationOf({ anchor });
     const parts = this.#deps.applications.recordsOf(application);
-    const [[first], [homeId]] = [parts, this.#deps.applications.nodesOf(application)];
+    const [first] = parts;
+    const [homeId] = this.#deps.applications.nodesOf(application);
     if (!first || !homeId)
       throw new MusterError('CONFLICT', `${name} has no volume or bind mount with data`);
     const toId = to === undefined ? known?.toId : transfers.storageNode(to);
     if (toId === undefined)
       throw new MusterError('INVALID_ARGUMENT', 'name the node for the copies with --to');
     const record: ReplicationRecord = {
-      ...{
-        id: randomUUID(),
-        anchor,
-        owner: first.owner,
-        ownerId: first.ownerId,
-        fromId: homeId,
-        toId,
-      },
-      ...{ createdAt: clock.wallNow(), startedAt: clock.wallNow(), isFenced: false },
-      ...{ copy: null, error: null, promotion: null },
+      id: randomUUID(),
+      anchor,
+      owner: first.owner,
+      ownerId: first.ownerId,
+      fromId: homeId,
+      toId,
+      createdAt: clock.wallNow(),
+      startedAt: clock.wallNow(),
+      isFenced: false,
+      copy: null,
+      error: null,
+      promotion: null,
       ...known,
       owners: [...new Set(parts.map(ownerKey))],
       ...(settings.live && { live: settings.live }),
@@ -646,7 +650,9 @@ export class VolumeReplications {
   #factsOf(record: ReplicationRecord): ReplicationFacts {
     const { clock, applications, moves, daemonStartedAt } = this.#deps;
     const { id, anchor, fromId, toId } = record;
-    const [from, delays, nowMs] = [this.#node(fromId), this.#delaysOf(id), clock.now()];
+    const from = this.#node(fromId);
+    const delays = this.#delaysOf(id);
+    const nowMs = clock.now();
     const isHeld = applications.isHeld(this.#applicationOf(record));
     const rounds = [...this.#activities.values()].filter(
       ({ nodeIds }) => nodeIds.includes(fromId) || nodeIds.includes(toId),
@@ -951,7 +957,8 @@ export class VolumeReplications {
   /** Resolves with whether the destination has all images. */
   async #prepareImages(id: string): Promise<boolean> {
     const { clock } = this.#deps;
-    const [record, delays] = [this.#get(id), this.#delaysOf(id)];
+    const record = this.#get(id);
+    const delays = this.#delaysOf(id);
     const { services } = this.#applicationOf(record);
     const versions = services.map((it) => `${it.id}.${it.generation}`).join();
     if (delays.versions === versions && clock.now() < delays.images) return true;
@@ -1008,10 +1015,8 @@ export class VolumeReplications {
     else if (record.copy === null)
       throw new MusterError('CONFLICT', `there is no complete copy of ${anchor.name} yet`);
     const from = this.#node(fromId);
-    const [mayBeOnline, contactMs] = [
-      mode !== 'automatic' && from?.online,
-      from?.contact.lastContactWallMs,
-    ];
+    const mayBeOnline = mode !== 'automatic' && from?.online;
+    const contactMs = from?.contact.lastContactWallMs;
     const obstacles = obstaclesTo(this.#applicationOf(record), record, queue.dispatcher);
     const confirm = (copy: Copy) => {
       if (!mayBeOnline && (from?.online || from?.contact.lastContactWallMs !== contactMs))

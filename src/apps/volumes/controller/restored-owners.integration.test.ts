@@ -8,7 +8,8 @@ import { storageNode, untilEnded } from '../testing.ts';
 const { cluster, client } = await startCluster();
 const node = await storageNode(cluster, 'nas');
 const { volumes } = cluster.modules.volumes;
-const [anna, bob] = [await cluster.login('anna', 'admin'), await cluster.login('bob')];
+const anna = await cluster.login('anna', 'admin');
+const bob = await cluster.login('bob');
 const post = (key: string, path: string, json: object = {}) =>
   client.call('POST', `/api/v1/${path}`, { key, json });
 

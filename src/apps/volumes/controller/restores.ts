@@ -179,7 +179,8 @@ export class Restores {
   ) {
     const { repositories } = this.#deps;
     if (backup === undefined) return undefined;
-    const [place, snapshot] = [{ ...backup.place, nodeId }, backup.set.data];
+    const place = { ...backup.place, nodeId };
+    const snapshot = backup.set.data;
     const deferred = parts.filter(({ isInPlace }) => isInPlace);
     for (const fetch of fetchesOf(
       snapshot,

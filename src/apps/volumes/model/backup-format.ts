@@ -220,7 +220,8 @@ export const setIdOf = (snapshot: ResticSnapshots[number]): string | undefined =
 export function setsOf(snapshots: ResticSnapshots): readonly BackupSet[] {
   const sets = [...Map.groupBy(snapshots, setIdOf)].flatMap(([id, members]): BackupSet[] => {
     const find = (path: string) => members.find(({ paths }) => paths.includes(path));
-    const [manifest, data] = [find(snapshotPaths.manifest), find(snapshotPaths.directory)];
+    const manifest = find(snapshotPaths.manifest);
+    const data = find(snapshotPaths.directory);
     if (!id || !manifest || !data) return [];
     return [
       {

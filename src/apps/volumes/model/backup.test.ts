@@ -29,17 +29,19 @@ test('a destination is a directory, a node or a server without credentials', () 
 test('a scheduled backup becomes stale when it is overdue, and stays failed until it succeeds', () => {
   const hourMs = 3_600_000;
   const record: BackupRecord = {
-    ...{
-      name: 'data',
-      owner: 'ann',
-      ownerId: 'ann/0',
-      createdAt: 0,
-      configuredAt: 0,
-      retention: retentionOf({}),
-      stops: false,
-    },
+    name: 'data',
+    owner: 'ann',
+    ownerId: 'ann/0',
+    createdAt: 0,
+    configuredAt: 0,
+    retention: retentionOf({}),
+    stops: false,
     kind: 'volume',
-    ...{ owners: [], exclude: [], include: [], live: [], pauseMsMax: 5000 },
+    owners: [],
+    exclude: [],
+    include: [],
+    live: [],
+    pauseMsMax: 5000,
     repository: {
       kind: 'managed',
       location: 'data',

@@ -25,17 +25,18 @@ function service(name: string, storage: Partial<TaskSpec>, project?: string): Se
   // Admission is not under test.
   const version = { generation: 1, spec: { command: ['x'], ...storage } as AdmittedSpec };
   return {
-    ...{
-      ...version,
-      id: name,
-      name,
-      owner: 'local',
-      ownerId: 'local/0',
-      createdAt: 0,
-      replicas: 1,
-      earlier: [version],
-    },
-    ...{ isStopped: false, isProven: true, lastGeneration: 1, failure: null },
+    ...version,
+    id: name,
+    name,
+    owner: 'local',
+    ownerId: 'local/0',
+    createdAt: 0,
+    replicas: 1,
+    earlier: [version],
+    isStopped: false,
+    isProven: true,
+    lastGeneration: 1,
+    failure: null,
     ...(project && { project: { name: project } }),
   };
 }
@@ -125,9 +126,20 @@ const copy = {
   paths: [],
 };
 const record: ReplicationRecord = {
-  ...{ id: 'r', owner: 'local', ownerId: 'local/0', owners: [], createdAt: 0, startedAt: 0 },
-  ...{ fromId: 'a', toId: 'b', everyMs: 60_000, pauseMsMax: 1, isFenced: true },
-  ...{ error: null, promotion: null, copy },
+  id: 'r',
+  owner: 'local',
+  ownerId: 'local/0',
+  owners: [],
+  createdAt: 0,
+  startedAt: 0,
+  fromId: 'a',
+  toId: 'b',
+  everyMs: 60_000,
+  pauseMsMax: 1,
+  isFenced: true,
+  error: null,
+  promotion: null,
+  copy,
   anchor: { kind: 'volume', name: 'data' },
   failover: 'auto',
 };
@@ -140,7 +152,11 @@ function planAt(
   const plan = planReplication(
     { ...record, ...change },
     {
-      ...{ wallMs, startedAt: 2000, isCovered: true, mayCopy: true, mayPromote: true },
+      wallMs,
+      startedAt: 2000,
+      isCovered: true,
+      mayCopy: true,
+      mayPromote: true,
       source: {
         isOnline: false,
         isLeaving: false,

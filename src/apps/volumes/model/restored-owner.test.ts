@@ -4,7 +4,8 @@ import { test } from 'node:test';
 import { type Account, chooseOwner, type OwnerFacts } from './restored-owner.ts';
 
 const account = (name: string, role: Account['role'], id = name): Account => ({ name, id, role });
-const [anna, ada] = [account('anna', 'admin'), account('ada', 'admin')];
+const anna = account('anna', 'admin');
+const ada = account('ada', 'admin');
 const bob = account('bob', 'submitter');
 
 const cases: readonly (readonly [title: string, Partial<OwnerFacts>, result: string])[] = [

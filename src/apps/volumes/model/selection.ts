@@ -37,7 +37,8 @@ function split(word: string, { select, directories }: PartNames): readonly Locat
   for (const spelling of [...absolute, word]) {
     const names = spelling.replace(/\/+$/, '').split('/');
     for (let count = Math.min(names.length, partDepthMax); count > 0; count--) {
-      const [head, subpath] = [names.slice(0, count).join('/'), names.slice(count).join('/')];
+      const head = names.slice(0, count).join('/');
+      const subpath = names.slice(count).join('/');
       const sources = head === '*' && subpath ? [] : select(head);
       if (sources.length > 0) return sources.map((source) => ({ source, subpath }));
     }
@@ -119,7 +120,8 @@ export function selectionOf(
 ) {
   const located = (list: readonly string[]) =>
     list.flatMap((word) => locate(word, namesOf(application, directories)));
-  const [excluded, live] = [located(words.exclude), located(words.live)];
+  const excluded = located(words.exclude);
+  const live = located(words.live);
   const named = located([...words.include, ...words.live.filter((word) => word !== '*')]);
   const isSaved = (source: string) => !subpathsIn(source, excluded).includes('');
   const paths = application.paths.filter(({ source }) => isSaved(source));

@@ -60,7 +60,8 @@ async function identityOf(caller: Caller): Promise<string> {
 }
 
 test("all of a user's logins own the same work, which outlives them", async () => {
-  const [laptop, desktop] = [await loginOf('anna'), await loginOf('anna')];
+  const laptop = await loginOf('anna');
+  const desktop = await loginOf('anna');
   const { id, owner }: { id: string; owner: string } = await laptop(201, 'POST tasks', task);
   assert.equal(owner, 'user:anna');
   await laptop(200, 'POST secrets', { name: 'TOKEN', value: 'x' });

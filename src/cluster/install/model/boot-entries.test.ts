@@ -12,7 +12,8 @@ const entry: BootEntry = {
 };
 
 test('a node that starts at boot runs as its owner, and paths are escaped', () => {
-  const [job, task] = [renderLaunchdJob(entry), renderScheduledTask(entry)];
+  const job = renderLaunchdJob(entry);
+  const task = renderScheduledTask(entry);
   assert.match(job, /<key>UserName<\/key><string>ann</);
   assert.match(task, /<BootTrigger\/>.*<UserId>ann<.*S4U.*LeastPrivilege/s);
   for (const text of [job, task])

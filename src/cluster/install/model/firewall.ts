@@ -15,7 +15,8 @@ const privateRanges = [
 /** Returns the subnet of an address such as `10.0.0.2/24`, if it is a private network of other machines. */
 export function localNetwork(interfaceName: string, cidr: string): string | undefined {
   const [address = '', length] = cidr.split('/');
-  const [bytes, bits] = [ipToBytes(address), Number(length)];
+  const bytes = ipToBytes(address);
+  const bits = Number(length);
   const isPrivate = privateRanges.some(
     ([range, bitsMin]) => range.test(address) && bits >= bitsMin,
   );

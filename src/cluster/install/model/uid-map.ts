@@ -1,7 +1,8 @@
 /** Recognises a container that has too few user ids for a node that is started as root. */
 
 /** The ids of containers and attempts; see `id-ranges.ts` and `uid-range.ts` in src/execution. */
-const [firstId, lastId] = [0x7000_0000, 2 ** 31 - 1];
+const firstId = 0x7000_0000;
+const lastId = 2 ** 31 - 1;
 
 export const tooFewUids = {
   message: 'tasks cannot run on a node that root starts here: this container has too few user ids',

@@ -58,7 +58,8 @@ export async function publishNodeFile(home: string, membership: JoinAnswer): Pro
     ca_pem: membership.ca_pem,
     controllers: [...new Set(addresses)].map((address) => `https://${address}`),
   };
-  const [path, text] = [nodeFilePath(home), `${JSON.stringify(content, null, 1)}\n`];
+  const path = nodeFilePath(home);
+  const text = `${JSON.stringify(content, null, 1)}\n`;
   if (text !== (await readFile(path, 'utf8').catch(() => ''))) await writePublicFile(path, text);
 }
 

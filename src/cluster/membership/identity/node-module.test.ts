@@ -51,7 +51,8 @@ test('a node with a full disk still rejects removed and untrusted nodes', async 
 
 test('settings that arrive with the lists do not overwrite later settings', async () => {
   const { linkHandlers, membership } = setUp(async () => {});
-  const [older, newer] = [btoa('a'.repeat(32)), btoa('b'.repeat(32))];
+  const older = btoa('a'.repeat(32));
+  const newer = btoa('b'.repeat(32));
   linkHandlers.cluster_info?.({ controllers: [], gossip_key: older, removed_nodes: ['a'] });
   linkHandlers.cluster_info?.({ controllers: [], gossip_key: newer });
   await nextTick();

@@ -148,7 +148,8 @@ export class NodeCertificate {
   /** Renews as soon as the certificate becomes due or invalid, as after a suspend or a step of the clock. */
   #checkPeriod(): void {
     const { membership, clock } = this.#context;
-    const [validity, before] = [validityOf(membership().certificate_pem), this.#period];
+    const validity = validityOf(membership().certificate_pem);
+    const before = this.#period;
     if (!isValidAt(validity, clock.wallNow())) this.#period = 'invalid';
     else this.#period = renewalDue(validity, clock.wallNow()) ? 'due' : 'fresh';
     if (before !== null && before !== this.#period) this.#checkAfter(0);

@@ -49,7 +49,8 @@ export function createArchiver({ home, store, clock, filesBytesMax }: ArchiverDe
     async create({ name, recoveryKey, blobs, signal }) {
       await assertFreeSpace(home, store.path ? (await stat(store.path)).size : 0);
       const staging = await openStaging(home);
-      const [storeCopy, target] = [join(staging.path, storeFileName), join(staging.path, name)];
+      const storeCopy = join(staging.path, storeFileName);
+      const target = join(staging.path, name);
       try {
         const createdAt = clock.wallNow();
         await store.backup(storeCopy);

@@ -33,7 +33,8 @@ const cluster = { id: 'ab'.repeat(16), name: 'home', domain: 'x', createdAt: 0, 
 /** Starts the backups of a controller with two input files, of which only the smaller one fits. */
 async function setUp(context: TestContext) {
   const root = temporaryDirectory(context);
-  const [home, path] = [join(root, 'home'), join(root, 'backups')];
+  const home = join(root, 'home');
+  const path = join(root, 'backups');
   for (const directory of [home, path]) await mkdir(directory);
   await writeFile(join(home, 'muster.toml'), 'name = "old"\n');
   const blobs: string[] = [];
@@ -52,7 +53,8 @@ async function setUp(context: TestContext) {
     onCommit: (listener) => store.onCommit(listener),
     async create({ name, recoveryKey }) {
       const staging = await openStaging(home);
-      const [storeCopy, target] = [join(staging.path, 'copy'), join(staging.path, name)];
+      const storeCopy = join(staging.path, 'copy');
+      const target = join(staging.path, name);
       await store.backup(storeCopy);
       const job = { home, storeCopy, target, recoveryKey, blobs, createdAt: clock.wallNow() };
       const written = await writeArchive({ ...job, filesBytesMax: 400_000 });
@@ -173,7 +175,8 @@ test('a restore recovers the inputs that fitted in the backup, and does not appl
 test('a wrong key, a damaged archive and a forged entry restore nothing', async (context) => {
   const { after, backups, path, root } = await setUp(context);
   const archive = join(path, (await after(minuteMs)) ?? '');
-  const [key, content] = [await backups.recoveryKey(), await readFile(archive)];
+  const key = await backups.recoveryKey();
+  const content = await readFile(archive);
   const home = join(root, 'new');
   const rotated = await backups.rotateKey(commitWith());
   await assert.rejects(restoreArchive(archive, rotated, home), { code: 'UNAUTHENTICATED' });

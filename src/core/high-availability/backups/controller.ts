@@ -266,7 +266,8 @@ export class Backups {
 
   async #makeAttempt(isForced: boolean): Promise<void> {
     const { clock, log, backupSettings } = this.#deps;
-    const [attempt, startMs] = [new AbortController(), clock.now()];
+    const attempt = new AbortController();
+    const startMs = clock.now();
     this.#attempt = attempt;
     this.#dueMs = startMs + backupSettings.intervalMs;
     const cancel = clock.after(attemptMsMax, () =>

@@ -141,7 +141,8 @@ export class Repair {
 
   async #runSurvey(): Promise<void> {
     const { nodeId, local, peerFiles, clock, otherIds, isOnline } = this.#deps;
-    const [scope, onlineIds] = [this.#scope(), otherIds().filter(isOnline)];
+    const scope = this.#scope();
+    const onlineIds = otherIds().filter(isOnline);
     const stored = new Map<string, readonly string[]>();
     this.#storedMeanwhile = stored;
     const listings = await peerFiles.list(onlineIds);

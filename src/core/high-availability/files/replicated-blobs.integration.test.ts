@@ -45,7 +45,8 @@ async function controllers(
 
   const connect = async (id: string) => {
     if (down.has(id)) throw new MusterError('UNAVAILABLE', 'the other controller is unreachable');
-    const [there, back] = [new PassThrough(), new PassThrough()];
+    const there = new PassThrough();
+    const back = new PassThrough();
     const dispatch = dispatchTo(
       fileOperations,
       fileHandlers(disk(id), () => true),
@@ -86,7 +87,8 @@ async function controllers(
 
 test('a file has two copies when it is acknowledged, and any new leader serves it at once', async (context) => {
   const cluster = await controllers(context, ['a', 'b', 'c']);
-  const [file, empty] = [newFile(3 << 20), newFile(0)];
+  const file = newFile(3 << 20);
+  const empty = newFile(0);
   const first = await cluster.lead('a', false);
   for (const each of [file, empty]) await each.putIn(first);
   assert.deepEqual(cluster.holdersOf(file.sha256), ['a', 'b']);
@@ -102,7 +104,8 @@ test('a file has two copies when it is acknowledged, and any new leader serves i
 
 test('a file that is named after its upload also needs two copies', async (context) => {
   const cluster = await controllers(context, ['a', 'b', 'c']);
-  const [leader, file] = [await cluster.lead('a', false), newFile()];
+  const leader = await cluster.lead('a', false);
+  const file = newFile();
   assert.equal((await file.addTo(leader)).sha256, file.sha256);
   assert.deepEqual(cluster.holdersOf(file.sha256), ['a', 'b']);
   for (const id of ['b', 'c']) cluster.powerOff(id);
@@ -111,7 +114,8 @@ test('a file that is named after its upload also needs two copies', async (conte
 
 test('without a second controller, neither an upload nor a check acknowledges a file', async (context) => {
   const cluster = await controllers(context, ['a', 'b', 'c']);
-  const [leader, file] = [await cluster.lead('a', false), newFile()];
+  const leader = await cluster.lead('a', false);
+  const file = newFile();
   for (const id of ['b', 'c']) cluster.powerOff(id);
   const rejection = { code: 'UNAVAILABLE', message: /second controller/ };
   await assert.rejects(file.putIn(leader), rejection);
@@ -123,11 +127,9 @@ test('without a second controller, neither an upload nor a check acknowledges a 
 
 test('an upload continues with another controller when the first one fails or is full', async (context) => {
   const cluster = await controllers(context, ['a', 'b', 'c', 'd']);
-  const [leader, file, content] = [
-    await cluster.lead('a', false),
-    newFile(1 << 20),
-    new PassThrough(),
-  ];
+  const leader = await cluster.lead('a', false);
+  const file = newFile(1 << 20);
+  const content = new PassThrough();
   Object.defineProperty(cluster.disk('c'), 'usage', {
     value: { ...cluster.disk('c').usage, freeBytes: 0 },
   });
@@ -141,7 +143,8 @@ test('an upload continues with another controller when the first one fails or is
 
 test('a file that the leader rejects is stored nowhere', async (context) => {
   const cluster = await controllers(context, ['a', 'b', 'c']);
-  const [leader, { sha256, bytes }] = [await cluster.lead('a', false), newFile()];
+  const leader = await cluster.lead('a', false);
+  const { sha256, bytes } = newFile();
   await assert.rejects(leader.put(sha256, Readable.from([bytes]), 999), {
     code: 'PAYLOAD_TOO_LARGE',
   });
@@ -157,7 +160,8 @@ for (const [engine, holders] of [
 ] as const) {
   test(`two controllers on ${engine} accept files while one is down, and copy them later`, async (context) => {
     const cluster = await controllers(context, ['a', 'b'], engine === 'PostgreSQL');
-    const [early, late] = [newFile(), newFile()];
+    const early = newFile();
+    const late = newFile();
     await early.putIn(await cluster.lead('a', false));
     assert.deepEqual(cluster.holdersOf(early.sha256), holders);
     cluster.powerOff('b');
@@ -172,7 +176,8 @@ for (const [engine, holders] of [
 
 test('a new leader keeps files that it has not seen, and learns when they were last used', async (context) => {
   const cluster = await controllers(context, ['a', 'b', 'c']);
-  const [unseen, used] = [newFile(), newFile()];
+  const unseen = newFile();
+  const used = newFile();
   await unseen.putIn(cluster.disk('b'));
   for (const id of ['b', 'c']) await used.putIn(cluster.disk(id));
   await cluster.disk('c').markUsed(used.sha256, 1000);
@@ -188,7 +193,8 @@ test('a new leader keeps files that it has not seen, and learns when they were l
 
 test('a deletion reaches a controller that was down, unless the file was stored again', async (context) => {
   const cluster = await controllers(context, ['a', 'b', 'c']);
-  const [deleted, revived] = [newFile(), newFile()];
+  const deleted = newFile();
+  const revived = newFile();
   for (const id of ['a', 'b', 'c'])
     for (const file of [deleted, revived]) await file.putIn(cluster.disk(id));
   cluster.powerOff('c');

@@ -21,7 +21,8 @@ export function announcedLeader(
   set: Pick<ControllerSet, 'controllers'>,
 ): { readonly nodeId: string; readonly tag: string } | null {
   const announced = members.flatMap(({ status, tags }) => {
-    const [nodeId = '', tag] = [tags.get('id'), tags.get('leader')];
+    const nodeId = tags.get('id') ?? '';
+    const tag = tags.get('leader');
     return status === 'alive' && tag && includesNode(set, nodeId) ? [{ nodeId, tag }] : [];
   });
   return announced.toSorted((a, b) => (a.tag < b.tag ? 1 : -1))[0] ?? null;

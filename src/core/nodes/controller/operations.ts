@@ -104,13 +104,11 @@ export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endp
         signedState,
       } = nodeDirectory.live(node.id)?.observations ?? {};
       return {
-        ...{
-          ...viewFor(caller)(node),
-          machine,
-          metrics: node.metrics,
-          gpus: gpuViews(node),
-          loads,
-        },
+        ...viewFor(caller)(node),
+        machine,
+        metrics: node.metrics,
+        gpus: gpuViews(node),
+        loads,
         addresses: nodeDirectory.live(node.id)?.registration?.addresses ?? [],
         observed: {
           latency_ms: link?.latencyMs ?? null,

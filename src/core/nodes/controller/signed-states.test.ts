@@ -6,7 +6,8 @@ import { preAuthEncoding } from '../../../lib/dsse.ts';
 import { statePayloadType } from '../../scheduler/signed-state.ts';
 import { isSignedBy } from './signed-states.ts';
 
-const [own, other] = [generateKeyPairSync('ed25519'), generateKeyPairSync('ed25519')];
+const own = generateKeyPairSync('ed25519');
+const other = generateKeyPairSync('ed25519');
 const rawKey = Buffer.from(own.publicKey.export({ format: 'jwk' }).x ?? '', 'base64url');
 const node = { id: 'a', identityPublicKey: rawKey.toString('base64') };
 

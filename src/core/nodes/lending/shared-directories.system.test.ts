@@ -176,7 +176,9 @@ test('an unresponsive file system times out without blocking other file I/O', as
 });
 
 test('no link leads out of the path of a project, and a lent machine has no such paths', async () => {
-  const [data, link, home] = [at('project-data'), at('project-link'), at('home')];
+  const data = at('project-data');
+  const link = at('project-link');
+  const home = at('home');
   await mkdir(data);
   await symlink(data, link);
   const mount = (source: string, writable = false, host = directories) =>
@@ -211,7 +213,9 @@ test('a project does not get a directory that contains the socket of an engine',
 });
 
 test('a grantee gets no directory that another account has put in the place of a share', async () => {
-  const [parent, share, other] = [at('team'), at('team/results'), at('team/private')];
+  const parent = at('team');
+  const share = at('team/results');
+  const other = at('team/private');
   for (const path of [share, other]) {
     await mkdir(path, { recursive: true });
     await chown(path, 1234, 1234);

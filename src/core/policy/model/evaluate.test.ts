@@ -71,7 +71,8 @@ test('the dispatcher never assigns a task that violates an admit rule, however i
 test('a new policy holds waiting tasks and retries, and leaves running attempts alone', () => {
   const cluster = new Cluster({ a: {} });
   const spec = { resources: { cpus: 4 } };
-  const [first, second] = [cluster.add(spec), cluster.add(spec)];
+  const first = cluster.add(spec);
+  const second = cluster.add(spec);
   cluster.apply(rule('admit', 'task.cpus <= 1'));
   assert.equal(cluster.task(first).state, 'assigned');
   cluster.register('a');

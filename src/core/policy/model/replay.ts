@@ -41,7 +41,8 @@ export function effectOf(
     return { effect: isFinal ? 'rejected' : 'held', movedTo: null, reason };
   }
   if (ranOn && best) {
-    const [before, after] = [policy.preference(ranOn), policy.preference(best)];
+    const before = policy.preference(ranOn);
+    const after = policy.preference(best);
     const shown = Number.isFinite(before) ? before : 'none';
     const reason = refusal ?? (after > before ? `the score is ${after} instead of ${shown}` : null);
     if (reason !== null) return { effect: 'moved', movedTo: best.name, reason };

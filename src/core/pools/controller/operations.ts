@@ -113,8 +113,14 @@ export function poolOperations(
         throw needsLinux('running the provider of a pool');
       const offer = await links.request(nodeId, 'pool_offer_request', { pool: name });
       const added: PoolRecord = {
-        ...{ name, nodeId, offer, isUntrusted, state: 'active', createdAt: clock.wallNow() },
-        ...{ failures: 0, lastFailure: null },
+        name,
+        nodeId,
+        offer,
+        isUntrusted,
+        state: 'active',
+        createdAt: clock.wallNow(),
+        failures: 0,
+        lastFailure: null,
       };
       checkAdd(added);
       const { state, output } = await pools.call(added, { operation: 'list' });

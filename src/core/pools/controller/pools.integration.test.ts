@@ -87,8 +87,14 @@ async function setUp(t: TestContext, ownerMax: number) {
   const add = (pools: Pools, nodeId = joined.nodeId) =>
     pools.save(
       {
-        ...{ name: 'p', nodeId, offer: testOffer, isUntrusted: false },
-        ...{ state: 'active', createdAt: 0, failures: 0, lastFailure: null },
+        name: 'p',
+        nodeId,
+        offer: testOffer,
+        isUntrusted: false,
+        state: 'active',
+        createdAt: 0,
+        failures: 0,
+        lastFailure: null,
       },
       commitWith(),
     );

@@ -18,13 +18,23 @@ const room = (size: number, offer: Partial<PoolOffer> = {}, isUntrusted = false)
   room: size,
 });
 const worker = (id: string, facts: Partial<WorkerFacts> = {}): WorkerFacts => ({
-  ...{ id, state: 'starting', ageMs: 0, node: 'none', hasHadTask: false, isListed: true },
+  id,
+  state: 'starting',
+  ageMs: 0,
+  node: 'none',
+  hasHadTask: false,
+  isListed: true,
   ...facts,
 });
 const decide = (facts: Partial<PoolFacts>) =>
   scale({
-    ...{ offer: testOffer, state: 'active', failures: 0, sinceFailureMs: 0, wanted: 0 },
-    ...{ workers: [], ...facts },
+    offer: testOffer,
+    state: 'active',
+    failures: 0,
+    sinceFailureMs: 0,
+    wanted: 0,
+    workers: [],
+    ...facts,
   });
 
 test('tasks are packed onto workers, and overflow to the next pool', () => {
@@ -104,7 +114,11 @@ test('a worker that ignores its idle timeout or its wall time is stopped', () =>
   const facts = { id: 'a', ageMs: 0, hasHadTask: true, isListed: true };
   const stops = (joinedForMs: number, idleForMs: number) =>
     scale({
-      ...{ offer, state: 'active', failures: 0, sinceFailureMs: 0, wanted: 0 },
+      offer,
+      state: 'active',
+      failures: 0,
+      sinceFailureMs: 0,
+      wanted: 0,
       workers: [{ ...facts, state: 'running', node: 'connected', joinedForMs, idleForMs }],
     }).stop.length;
   assert.deepEqual(

@@ -56,7 +56,8 @@ test('waiting writers run in turn, and together once the restriction is lifted',
 test('a writer on a silent node keeps its path, also after a restart of the controller', () => {
   const cluster = new TestCluster();
   cluster.join('a', sharing('/mnt/a', true));
-  const [first, second] = [cluster.add(mounting('nfs')), cluster.add(mounting('nfs'))];
+  const first = cluster.add(mounting('nfs'));
+  const second = cluster.add(mounting('nfs'));
   cluster.start(first);
   cluster.join('b', sharing('/mnt/b', true));
   cluster.restart();

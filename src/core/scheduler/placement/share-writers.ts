@@ -73,7 +73,8 @@ export class ShareWriters {
     for (const [taskId, writer] of this.#writers) {
       if (writer.nodeId !== node.id) continue;
       for (const mount of writer.mounts) {
-        const [before, now] = [mount.lockTable, lockTableOf(node, writer.demand, mount)];
+        const before = mount.lockTable;
+        const now = lockTableOf(node, writer.demand, mount);
         // A task that started before its share was served keeps its local mount.
         mount.lockTable = writer.knowsShares ? (before ?? (now === 'nfs' ? 'host' : now)) : now;
         hasChanged ||= mount.lockTable !== before;

@@ -131,7 +131,8 @@ test('an outbound-only node is woken only by a permanent node at its own site', 
       nodes,
       ({ id }) => sources[machines.indexOf(id)],
     ).map(({ id }) => id);
-  const [site, otherSite] = ['203.0.113.1', '198.51.100.1'];
+  const site = '203.0.113.1';
+  const otherSite = '198.51.100.1';
   assert.deepEqual(sendersWith(site, site, otherSite, site), ['neighbour']);
   assert.deepEqual(sendersWith('192.168.1.1', '192.168.1.2', otherSite, '192.168.1.4'), [
     'neighbour',

@@ -184,7 +184,8 @@ export class SetupWatch {
         .map(({ path }) => path),
     );
     const directories: Entry[] = [];
-    let [entries, files] = [0, 0];
+    let entries = 0;
+    let files = 0;
     await walk(work, ({ path, stats }) => {
       const before = this.#baseline.get(path);
       const isSynced = deleted.delete(path);

@@ -43,7 +43,8 @@ test('damaged archives and archives with too many entries are rejected', async (
 });
 
 test('an archive from GNU tar is extracted with its modes, hard links and trailing zeros', async () => {
-  const [source, root] = [newRoot(), newRoot()];
+  const source = newRoot();
+  const root = newRoot();
   const text = `#!${'\0'.repeat(20_000)}`;
   writeTree(source, { 'bin/a': text });
   execFileSync('ln', ['bin/a', 'b'], { cwd: source });

@@ -153,7 +153,8 @@ export async function copyTree(
     );
     if (covers.some((cover) => cover && !(cover.isDirectory() && stats.isDirectory())))
       return false;
-    const [from, to] = [bytePath(source, path), bytePath(target, path)];
+    const from = bytePath(source, path);
+    const to = bytePath(target, path);
     const existing = fs.lstatSync(to, { throwIfNoEntry: false });
     if (!stats.isFile() && modifiedAt === undefined) times.set(to, (existing ?? stats).mtimeMs);
     if (existing) return existing.isDirectory();

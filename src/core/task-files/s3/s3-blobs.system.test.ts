@@ -95,7 +95,8 @@ describe('task files in S3', { skip: garageSkipReason }, () => {
   });
 
   test('content is verified when it is written and when it is read', async (context) => {
-    const [bucket, file] = [newBucket(), newFile()];
+    const bucket = newBucket();
+    const file = newFile();
     const { blobs, directory } = await lead(context, bucket);
     await assert.rejects(blobs.put(file.sha256, Readable.from([Buffer.from('x')]), 9), {
       code: 'INVALID_ARGUMENT',
@@ -107,7 +108,8 @@ describe('task files in S3', { skip: garageSkipReason }, () => {
   });
 
   test('local files stay readable, even while S3 is down, and are moved', async (context) => {
-    const [bucket, file] = [newBucket(), newFile()];
+    const bucket = newBucket();
+    const file = newFile();
     const cutOff = await lead(context, newBucket({ endpoint: 'http://127.0.0.1:1' }), {
       localFiles: [file],
     });
@@ -118,7 +120,9 @@ describe('task files in S3', { skip: garageSkipReason }, () => {
   });
 
   test('only the leader deletes files, and a use is recorded for the next leader', async (context) => {
-    const [bucket, old, used] = [newBucket(), newFile(), newFile()];
+    const bucket = newBucket();
+    const old = newFile();
+    const used = newFile();
     let aheadMs = 0;
     const { blobs } = await lead(context, bucket, {
       clock: { ...clock, wallNow: () => Date.now() + aheadMs },
@@ -144,7 +148,8 @@ describe('task files in S3', { skip: garageSkipReason }, () => {
   ];
   for (const [mistake, message] of mistakes) {
     test(`a wrong ${Object.keys(mistake).join()} gives a clear error`, async (context) => {
-      const [{ blobs }, file] = [await lead(context, newBucket(mistake)), newFile()];
+      const { blobs } = await lead(context, newBucket(mistake));
+      const file = newFile();
       const rejection = { code: 'UNAVAILABLE', message, suggestion: /files\.s3/ };
       await assert.rejects(file.putIn(blobs), rejection);
       await assert.rejects(blobs.stat(file.sha256), rejection);

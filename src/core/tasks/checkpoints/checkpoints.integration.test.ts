@@ -63,7 +63,8 @@ async function setup(t: TestContext) {
     accountBytesMax: 1 << 20,
     neededFiles: () => new Set(),
   });
-  const [released, sent]: [string[], string[]] = [[], []];
+  const released: string[] = [];
+  const sent: string[] = [];
   const deps = { store, clock, uploads, dispatcher: cluster.dispatcher.view };
   const checkpoints = new Checkpoints({
     ...deps,

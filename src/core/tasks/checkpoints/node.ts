@@ -296,7 +296,8 @@ export class CheckpointSaver {
     const problem = contentProblem(contentWith([]));
     if (problem !== undefined) throw new MusterError('INVALID_ARGUMENT', problem);
     // Hard links are detected before anything is read, and copies as soon as their hash is known.
-    const [countLink, countCopy] = [repetitionCounter(), repetitionCounter()];
+    const countLink = repetitionCounter();
+    const countCopy = repetitionCounter();
     for (const { version, sizeBytes } of saved) countLink(version, sizeBytes);
     const storedHashes = new Set(stored.files.map(({ sha256 }) => sha256));
     const hashes: string[] = [];

@@ -70,7 +70,8 @@ export class BlobSources {
   /** Excludes nodes that other nodes may be unable to reach, and those whose owner limits their traffic. */
   #takesPart(nodeId: string): boolean {
     const { nodeDirectory, links } = this.#deps;
-    const [record, live] = [nodeDirectory.record(nodeId), nodeDirectory.live(nodeId)];
+    const record = nodeDirectory.record(nodeId);
+    const live = nodeDirectory.live(nodeId);
     if (!record || !live || !links.get(nodeId)) return false;
     if (record.isUntrusted || record.isEphemeral || record.outbound) return false;
     return !live.policy.transfer_bytes_per_second;

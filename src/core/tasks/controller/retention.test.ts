@@ -202,7 +202,13 @@ async function clusterWithFiles() {
       isDiskLow: { value: isDiskLow, configurable: true },
     });
     const retention = new Retention({
-      ...{ checkpoints, store, blobs, uploads, clock, log, nodeId },
+      checkpoints,
+      store,
+      blobs,
+      uploads,
+      clock,
+      log,
+      nodeId,
       fileRetention: { bytesMax: null, accountBytesMax: null, ageMsMax: 30 * dayMs, ...settings },
       controllerIds: () => ids,
       neededFiles: () => new Set(),

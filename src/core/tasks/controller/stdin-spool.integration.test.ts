@@ -11,7 +11,8 @@ import type { Sender } from './uploads.ts';
 test('stdin is reported as already sent only once it would survive a failover', async (t) => {
   const directory = await mkdtemp(join(tmpdir(), 'stdin-spool-'));
   t.after(() => rm(directory, { recursive: true }));
-  const [copying, copied] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  const copying = Promise.withResolvers<void>();
+  const copied = Promise.withResolvers<void>();
   const put = async (_: string, content: Readable) => {
     await content.toArray();
     copying.resolve();

@@ -87,8 +87,13 @@ const summaryFields = [
 export function taskSummary(task: TaskView): TaskView {
   return {
     ...pick(task, summaryFields),
-    ...{ reason: null, command: [], outputs: [], outputs_missing: false },
-    ...{ stdout_bytes: 0, stderr_bytes: 0, is_summary: true },
+    reason: null,
+    command: [],
+    outputs: [],
+    outputs_missing: false,
+    stdout_bytes: 0,
+    stderr_bytes: 0,
+    is_summary: true,
   };
 }
 

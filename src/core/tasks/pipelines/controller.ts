@@ -44,7 +44,8 @@ export class Pipelines {
   /** Handles a `task_inputs_request`. Rejects with CONFLICT if the task can never get its files. */
   async fetch({ task_id: id, attempt, offset }: DataOf<'task_inputs_request'>, nodeId: string) {
     const { dispatcher, uploads } = this.#deps;
-    const [task, node] = [dispatcher.task(id), dispatcher.node(nodeId)];
+    const task = dispatcher.task(id);
+    const node = dispatcher.node(nodeId);
     if (
       task?.attempt !== attempt ||
       !node?.allocation.tasks.has(id) ||

@@ -11,7 +11,8 @@ test('a later daemon finds the image ids of running attempts, and deletes the ot
   t.after(() => rmSync(root, { recursive: true }));
   const places: Record<string, string> = { a: '/active/a.1', b: '/ended/b.1', d: '/active/d.1' };
   const open = () => imageIdsIn(root, { locate: async ({ taskId }) => places[taskId] });
-  const [first, later] = [open(), open()];
+  const first = open();
+  const later = open();
   for (const name of ['a', 'b', 'c']) await first.save(`/active/${name}.1`, `image of ${name}`);
   await later.save('/active/d.1', 'image of d');
   assert.equal(await later.find('/active/a.1'), 'image of a');

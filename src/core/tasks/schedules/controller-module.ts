@@ -149,7 +149,11 @@ export function scheduleOperations(
     definitions: (_input, { caller }) =>
       [...replaceable(caller)].map(
         ([name, { id, cron, zone, overlap, missed, isPaused, spec }]) => ({
-          ...{ id, cron, zone, overlap, missed },
+          id,
+          cron,
+          zone,
+          overlap,
+          missed,
           ...(isPaused && { paused: true }),
           spec: { ...spec, name },
         }),

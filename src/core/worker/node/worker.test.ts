@@ -129,7 +129,11 @@ async function startWorker(
     await settle();
   };
   return {
-    ...{ worker, warnings, logged, launches, retired },
+    worker,
+    warnings,
+    logged,
+    launches,
+    retired,
     /** Returns the calls since the last time. */
     calls: () => calls.splice(0),
     assign: (spec: Partial<TaskSpec> = {}) =>

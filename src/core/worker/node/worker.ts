@@ -592,7 +592,9 @@ export class Worker {
     const launch = async (spec: TaskSpec, fetched: Prepared) => {
       throwIfAborted(abort);
       const settings = await launchSpecOf(this.#deps, {
-        ...{ directory, isolationLevel, fetched },
+        directory,
+        isolationLevel,
+        fetched,
         assignment: { ...assignment, spec },
         recentMounts: this.#recentMounts,
         network: this.#networkOf(spec, isolationLevel),
@@ -745,7 +747,9 @@ export class Worker {
     if (isInit || earlier === 'main' || directory === null) return;
     this.#hooks.started({
       ...this.#viewOf(attempt, directory),
-      ...{ startedAt, ageMs, finished: attempt.finished.signal },
+      startedAt,
+      ageMs,
+      finished: attempt.finished.signal,
       reportReadiness: (readiness) => {
         attempt.readiness = readiness;
         this.#setServing(attempt, readiness.is_ready);
@@ -786,7 +790,8 @@ export class Worker {
 
   /** Resolves when the next daemon would also apply the timeout. Rejects with CONFLICT. */
   async extendTimeout(key: AttemptKey, extendedTimeoutMs: number): Promise<void> {
-    const [attempt, directory] = [this.#find(key), this.directoryOf(key)];
+    const attempt = this.#find(key);
+    const directory = this.directoryOf(key);
     if (
       !attempt ||
       directory === undefined ||

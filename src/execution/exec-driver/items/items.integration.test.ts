@@ -11,7 +11,8 @@ import { listSmallTree, readSmallTree, writeSmallTree } from './small-trees.ts';
 
 test('results survive a torn line and a reboot, without new files', async (t) => {
   const root = temporaryDirectory(t);
-  const [file, active] = [join(root, 'items'), join(root, 'active')];
+  const file = join(root, 'items');
+  const active = join(root, 'active');
   fs.mkdirSync(active);
   const ledger = new ItemLedger(root);
   t.after(() => ledger.close());
@@ -54,7 +55,8 @@ test('only a few small, ordinary files are copied', (t) => {
 });
 
 test('a link that appears later is never followed', (t) => {
-  const [path, outside] = [temporaryDirectory(t), temporaryDirectory(t)];
+  const path = temporaryDirectory(t);
+  const outside = temporaryDirectory(t);
   using work = Directory.open(path);
   const file = { path: 'd/a', mode: 0o644, modifiedAt: 1000, base64: btoa('a') };
   writeSmallTree(work, [file]);

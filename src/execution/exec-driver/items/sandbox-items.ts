@@ -201,12 +201,11 @@ function readResult(
     parseEntry(spare.readJournal(record.journalOffsetBytes), directoryName(host, directory)) ?? {};
   if (!report?.isSandboxIdle || report.leaseEnded || report.status >= shellStatusMin)
     return undefined;
-  const [used, metered] = [group?.usage(), readMeter({ host }, attempt)];
+  const used = group?.usage();
+  const metered = readMeter({ host }, attempt);
   if (used?.oomKills || used?.forksRefused || metered?.oomKills) return undefined;
-  const [work, temporary] = [
-    listSmallTree(spare.work, 'work'),
-    listSmallTree(spare.temporary, 'tmp'),
-  ];
+  const work = listSmallTree(spare.work, 'work');
+  const temporary = listSmallTree(spare.temporary, 'tmp');
   if (!work || !temporary) return undefined;
   const [stdout, stderr] = spare.takeOutput(
     Math.min(taskLimits.outputTailBytesMax, record.outputBytes),

@@ -188,7 +188,10 @@ export class OutputPipes {
 
   #add(pipes: string, writer: PipeWriter, state: Capture['state']): Capture {
     const capture: Capture = {
-      ...{ pipes, ...writer, state, readers: [] },
+      pipes,
+      ...writer,
+      state,
+      readers: [],
       ready: Promise.withResolvers(),
       finished: Promise.withResolvers(),
     };

@@ -200,7 +200,8 @@ export class Runner {
 
   /** If an attempt is running, its end cleans up instead, after reading the cgroup's counters. */
   #sandboxEnded(): void {
-    const [idle, leaving] = [this.#listener ? undefined : this.#sandbox, this.#leaving];
+    const idle = this.#listener ? undefined : this.#sandbox;
+    const leaving = this.#leaving;
     // The next daemon removes anything that remains.
     if (idle) this.#released = Promise.allSettled([idle.release(), idle.group?.remove()]);
     void this.#released.then(() => leaving?.resolve());

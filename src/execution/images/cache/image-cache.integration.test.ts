@@ -100,8 +100,11 @@ function startNode(t: TestContext, plainHttpRegistries: string[] = []) {
 }
 
 test('images share the download of a layer for as long as the node has one of them', async (t) => {
-  const [registry, node] = [await startRegistry(t), startNode(t)];
-  const [base, first, second] = [layerWith('base'), layerWith('first'), layerWith('second')];
+  const registry = await startRegistry(t);
+  const node = startNode(t);
+  const base = layerWith('base');
+  const first = layerWith('first');
+  const second = layerWith('second');
   const [removed] = await Promise.all([
     node.pull(registry.push('1', base, first)),
     node.pull(registry.push('2', base, second)),
@@ -114,7 +117,8 @@ test('images share the download of a layer for as long as the node has one of th
 });
 
 test('a pull deletes the images that have long been unused, except those of a rollback', async (t) => {
-  const [registry, node] = [await startRegistry(t), startNode(t)];
+  const registry = await startRegistry(t);
+  const node = startNode(t);
   const previous = registry.push('1', layerWith('previous'));
   const old = [
     await node.pull(previous),
@@ -170,7 +174,9 @@ test('damaged files in the cache are downloaded again', async (t) => {
 });
 
 test('a manifest does not unlock a layer that was downloaded with the login of the node', async (t) => {
-  const [own, hostile, node] = [await startRegistry(t), await startRegistry(t), startNode(t)];
+  const own = await startRegistry(t);
+  const hostile = await startRegistry(t);
+  const node = startNode(t);
   const secret = layerWith('secret');
   await node.pull(own.push('1', secret));
   const name = hostile.push('1', secret);

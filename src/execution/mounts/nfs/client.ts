@@ -105,7 +105,8 @@ export async function mountExport(
   await stages.chmod('', 0o711);
   await stages.makeDirectory(basename(mountsDirectory(runDirectory)), 0o700);
   const place = join(mountsDirectory(runDirectory), `${id}.${randomBytes(4).toString('hex')}`);
-  const [mode, target] = [isReadOnly ? 'ro' : 'rw', `${nodeId} ${gateway}`];
+  const mode = isReadOnly ? 'ro' : 'rw';
+  const target = `${nodeId} ${gateway}`;
   const relay = await startScript(
     `cannot mount ${title}`,
     ['unshare', '--net', '--uts', 'sh', '-c', clientScript, 'muster-nfs', ...helperCommand()],
@@ -135,7 +136,8 @@ export async function bindSubpath(mount: NfsMount, subpath: string, entry: strin
   const source = join(pathOf(mount), subpath);
   await runProgram('mount', ['-ni', '--no-canonicalize', '--bind', source, entry], bounded);
   // The server or a task may have replaced a part of the path with a link, which mount(2) follows.
-  const [whole, bound] = [mountAt(pathOf(mount)), mountAt(entry)];
+  const whole = mountAt(pathOf(mount));
+  const bound = mountAt(entry);
   if (!bound || bound.device !== whole?.device || bound.source !== server + subpath)
     throw new MusterError('UNAVAILABLE', `/${subpath} changed in its share while it was mounted`);
 }

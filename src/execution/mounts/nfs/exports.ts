@@ -147,7 +147,8 @@ export class ExportTable {
     const terms = termsOf(opened, identity);
 
     using _ = await lock.take();
-    const [table, bootId] = [readTable(runDirectory), await readBootId()];
+    const table = readTable(runDirectory);
+    const bootId = await readBootId();
     if (writable) claims.add(claimant, { writable: [...writtenPaths(table), path], resolved: [] });
     const wanted = { ...access, terms };
     const existing = table.find(
@@ -193,7 +194,8 @@ export class ExportTable {
     { directory, terms, isWritable }: Pick<StoredExport, 'directory' | 'terms' | 'isWritable'>,
   ) {
     const { runDirectory } = this.#deps;
-    const [table, bootId] = [readTable(runDirectory), await readBootId()];
+    const table = readTable(runDirectory);
+    const bootId = await readBootId();
     const sibling = table.find(
       (it) =>
         it.directory === directory &&

@@ -6,7 +6,8 @@
 const lastFragment = 0x8000_0000;
 /** The record mark and the transaction id. Linux sends each call as one fragment. */
 const headBytes = 8;
-const [REPLY, SYSTEM_ERR] = [1, 5];
+const REPLY = 1;
+const SYSTEM_ERR = 5;
 
 function refusalOf(xid: number): Buffer {
   // The zeros are MSG_ACCEPTED and an empty verifier.

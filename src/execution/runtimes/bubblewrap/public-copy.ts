@@ -60,7 +60,8 @@ function isPublic(stats: fs.Stats): boolean {
 
 /** Returns false if the entry is not public. */
 function copyEntry(source: string, target: string, path: string, rules: CopyRules): boolean {
-  const [found, old] = [fs.lstatSync(source), statOf(target)];
+  const found = fs.lstatSync(source);
+  const old = statOf(target);
   if (found.isSymbolicLink()) {
     const link = fs.readlinkSync(source);
     if (!old?.isSymbolicLink() || fs.readlinkSync(target) !== link)

@@ -15,7 +15,8 @@ import { findPackageDirectories, findSystemView, visibleInOpt } from './system-v
 function hostWith(t: TestContext, setup: string) {
   const directory = mkdtempSync(join(tmpdir(), 'muster-view-'));
   t.after(() => rmSync(directory, { recursive: true }));
-  const [source, copy] = [join(directory, 'etc'), join(directory, 'copy')];
+  const source = join(directory, 'etc');
+  const copy = join(directory, 'copy');
   const sh = (script: string) =>
     execFileSync('sh', ['-ec', `umask 022; ${script}`], { cwd: source, encoding: 'utf8' }).trim();
   const list = () => sh('cd ../copy; find . ! -type d | cut -c3-').split('\n');
@@ -57,7 +58,8 @@ test("a sandbox's /etc has no socket, no private file, and nothing of Muster or 
   sh('chmod 777 socket');
   assert.equal(shown({ hiddenDirectories: [join(source, 'data')] }), 'app/open soft');
   sh('cd ../copy; test ! -e soft; test ! -u app/open; test -x app/open; grep ^muster: passwd');
-  const [app, data] = [join(source, 'app'), join(source, 'data')];
+  const app = join(source, 'app');
+  const data = join(source, 'data');
   assert.deepEqual(findPackageDirectories([source, app, data, join(source, 'absent')]), [data]);
 });
 

@@ -101,7 +101,8 @@ export function visibleInOpt(
 
 /** UCX, which MPI libraries use, finds the interfaces only through the symbolic links in /sys/class/net. */
 async function interfaceDirectories(): Promise<string[]> {
-  const [links, virtual] = ['/sys/class/net', '/sys/devices/virtual/net'];
+  const links = '/sys/class/net';
+  const virtual = '/sys/devices/virtual/net';
   const names = await readdir(links).catch(() => []);
   const targets = await Promise.all(
     names.map((name) => realpath(join(links, name)).catch(() => '')),

@@ -46,7 +46,8 @@ export async function continueContainer(
   name: string,
   image: string,
 ): Promise<string> {
-  const [last, tag] = [await readRecord(layer), tagOf(layer)];
+  const last = await readRecord(layer);
+  const tag = tagOf(layer);
   if (last?.image !== image) await freeContainer(engine, layer);
   else if (await engine.inspect('container', last.name)) {
     await killContainers(engine, last.name);
@@ -65,7 +66,8 @@ async function saveContainer(
   image: string,
 ): Promise<void> {
   const tag = tagOf(layer);
-  const [base, saved] = [await engine.inspect('image', image), await engine.inspect('image', tag)];
+  const base = await engine.inspect('image', image);
+  const saved = await engine.inspect('image', tag);
   const depthOf = (it: typeof base) => it?.RootFS.Layers.length ?? 0;
   if (depthOf(saved ?? base) < Math.min(depthOf(base) + commitsMax, depthMax))
     await engine.request(['commit', name, tag]);

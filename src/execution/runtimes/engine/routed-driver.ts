@@ -48,7 +48,8 @@ export function routedDriver(exec: Driver, container: ContainerDriver): Driver {
       /** The latest capabilities of each driver. */
       const latest = new Map<Driver, DriverCapabilities>();
       const merged = (): DriverCapabilities | undefined => {
-        const [ofExec, ofContainer] = [latest.get(exec), latest.get(container)];
+        const ofExec = latest.get(exec);
+        const ofContainer = latest.get(container);
         if (!ofExec || !ofContainer) return undefined;
         return {
           ...(ofContainer.fault && { fault: ofContainer.fault }),

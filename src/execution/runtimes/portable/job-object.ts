@@ -104,7 +104,8 @@ export class JobObject implements ProcessTree {
   }
 
   measure(): TreeUsage {
-    let [processes, memoryBytes] = [0, 0];
+    let processes = 0;
+    let memoryBytes = 0;
     this.#forEach((handle) => {
       // PROCESS_MEMORY_COUNTERS, with WorkingSetSize at offset 16.
       const counters = Buffer.alloc(72);

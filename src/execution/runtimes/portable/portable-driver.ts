@@ -298,7 +298,8 @@ class Connection {
 }
 
 function defaultVariables(directory: string): Readonly<Record<string, string>> {
-  const [home, temporary] = [resolve(directory, 'work'), resolve(directory, 'tmp')];
+  const home = resolve(directory, 'work');
+  const temporary = resolve(directory, 'tmp');
   if (isWindows) return { HOME: home, TEMP: temporary, TMP: temporary };
   const { username } = userInfo();
   return { HOME: home, TMPDIR: temporary, USER: username, LOGNAME: username };

@@ -25,7 +25,8 @@ export async function fillVolume(
 ): Promise<void> {
   using image = Directory.open(imageRoot);
   using volume = Directory.open(dirname(staging));
-  const [path, name] = [target.slice(1), basename(staging)];
+  const path = target.slice(1);
+  const name = basename(staging);
   const source = image.stat(path);
   if (!source?.isDirectory()) return await volume.remove(name);
   if ((await image.list(path)).length > 0) {

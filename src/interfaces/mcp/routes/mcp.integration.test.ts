@@ -400,7 +400,8 @@ test('an assistant runs a job array and reads its results', async () => {
 });
 
 test('an assistant manages its own schedules and services, and no others', async () => {
-  const [owner, other] = [await connectAs('submitter'), await connectAs('submitter')];
+  const owner = await connectAs('submitter');
+  const other = await connectAs('submitter');
   const schedule = { cron: '0 0 1 1 *' };
   const created = await call(owner, 'create_schedule', { command: ['true'], schedule });
   const pause = { schedule: JSON.parse(created.text).id, action: 'pause' };

@@ -5,13 +5,13 @@ import { type SurvivalFacts, survivalOf } from './survival.ts';
 
 test('each answer has the command for the next step', () => {
   let facts: SurvivalFacts = {
-    ...{
-      name: 'shop',
-      hasOtherWorker: false,
-      keepsController: false,
-      hasRedundantControllers: false,
-    },
-    ...{ spareNodes: ['nas', 'pi'], obstacle: null, data: { node: 'main', standby: 'nas' } },
+    name: 'shop',
+    hasOtherWorker: false,
+    keepsController: false,
+    hasRedundantControllers: false,
+    spareNodes: ['nas', 'pi'],
+    obstacle: null,
+    data: { node: 'main', standby: 'nas' },
   };
   assert.equal(
     survivalOf({ ...facts, hasOtherWorker: true, backup: { to: 'nas', ageMs: 60_000 } }).reason,

@@ -20,7 +20,8 @@ export function portTable(config: Config): readonly PortUse[] {
   };
   const tcp = (ports: number[]) => ports.map((port) => `${port}/tcp`);
   const udp = (ports: number[]) => ports.map((port) => `${port}/udp`);
-  const [gossip, gateway] = [configured('gossip'), configured('gateway', 443, 8443)];
+  const gossip = configured('gossip');
+  const gateway = configured('gateway', 443, 8443);
   const rows = [
     [tcp(configured('https')), 'Console and REST API', 'Users and nodes'],
     [tcp(configured('link')), 'Control links (controller only)', 'Nodes'],

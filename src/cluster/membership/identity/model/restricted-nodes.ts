@@ -28,7 +28,8 @@ export function changeBetween(
   after: RestrictedNodes,
 ): RestrictedNodesChange | null {
   const changeOf = (list: keyof RestrictedNodes): ListChange => {
-    const [old, current] = [new Set(before[list]), new Set(after[list])];
+    const old = new Set(before[list]);
+    const current = new Set(after[list]);
     return {
       added: [...current].filter((id) => !old.has(id)),
       deleted: [...old].filter((id) => !current.has(id)),

@@ -98,7 +98,8 @@ export class NodeHistory {
   /** Returns the 5-minute summaries from `sinceMs` on, oldest first. The last may be incomplete. */
   summaries(sinceMs: number): readonly Summary[] {
     const columns = (ring: MetricRing) => this.#names.map((_, at) => ring.series(at, sinceMs));
-    const [means, maxima] = [columns(this.#means), columns(this.#maxima)];
+    const means = columns(this.#means);
+    const maxima = columns(this.#maxima);
     const complete = this.#means.times(sinceMs).map((atMs, point) => ({
       at_ms: atMs,
       mean: this.#byName(means.map((values) => values[point] ?? Number.NaN)),
@@ -121,7 +122,8 @@ export class NodeHistory {
   }
 
   #summary(bucket: Bucket): Summary {
-    const [mean, max] = [this.#byName(bucket.means()), this.#byName(bucket.maxima)];
+    const mean = this.#byName(bucket.means());
+    const max = this.#byName(bucket.maxima);
     return { at_ms: bucket.startMs, mean, max };
   }
 

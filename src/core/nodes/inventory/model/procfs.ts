@@ -101,7 +101,8 @@ export function parseMeminfo(text: string): MemoryState | undefined {
 export function parseKfdAddress(properties: string): string | undefined {
   const value = (name: string) =>
     amountOf(new RegExp(`^${name} (\\d{1,10})$`, 'm').exec(properties)?.[1]);
-  const [location, domain = 0] = [value('location_id'), value('domain')];
+  const location = value('location_id');
+  const domain = value('domain') ?? 0;
   if (location === undefined || location === 0 || location > 0xffff) return undefined;
   const hex = (number: number, digits: number) => number.toString(16).padStart(digits, '0');
   const device = (location >> 3) & 0x1f;

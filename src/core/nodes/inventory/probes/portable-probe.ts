@@ -93,7 +93,8 @@ export class PortableProbe implements Probe {
 }
 
 function readCpuTimes(): CpuTimes {
-  let [busy, total] = [0, 0];
+  let busy = 0;
+  let total = 0;
   for (const { times } of cpus()) {
     busy += times.user + times.nice + times.sys;
     total += times.user + times.nice + times.sys + times.idle;

@@ -142,7 +142,8 @@ export function indexOf({ first, step, indexes }: ArrayTemplate, position: numbe
 /** Returns the position of the first element whose index is at least `index`. */
 export function positionOfIndex({ first, step, indexes }: ArrayRecord, index: number): number {
   if (indexes === undefined) return Math.max(0, Math.ceil((index - first) / step));
-  let [low, high] = [0, indexes.length];
+  let low = 0;
+  let high = indexes.length;
   while (low < high) {
     const middle = (low + high) >> 1;
     if ((indexes[middle] ?? index) < index) low = middle + 1;

@@ -101,10 +101,23 @@ function publicFields(spec: TaskSpec) {
     nodes,
   } = spec;
   return {
-    ...{ command, entrypoint, image, workdir, outputs, resources, stdin, caches },
+    command,
+    entrypoint,
+    image,
+    workdir,
+    outputs,
+    resources,
+    stdin,
+    caches,
     // Include `checkpoint`, because a restored checkpoint can replace the inputs that the receipt
     // lists.
-    ...{ network, host_network, mounts, links, setup, checkpoint, nodes },
+    network,
+    host_network,
+    mounts,
+    links,
+    setup,
+    checkpoint,
+    nodes,
     env_names: Object.keys(env).toSorted(),
     secret_names: Object.keys(secrets).toSorted(),
     volume_names: Array.isArray(volumes)

@@ -59,7 +59,8 @@ export function taskAddress(taskId: string, taken: Taken): string {
 
 /** Skips addresses that are taken. Avoids 0 and 255 in the last byte, which some programs reject. */
 function hashedAddress({ first, count }: Block, text: string, taken?: Taken): string {
-  const [hash, size] = [hashOf(text), count * 254];
+  const hash = hashOf(text);
+  const size = count * 254;
   for (let step = 0; ; step++) {
     const index = (hash + step) % size;
     const address = `${prefix}.${first + Math.floor(index / 254)}.${1 + (index % 254)}`;

@@ -43,7 +43,8 @@ export function capabilitiesOf(
   isInProject = false,
 ) {
   if (privileged) return allCapabilities;
-  const [added, dropped] = [cap_add.map(capabilityName), cap_drop.map(capabilityName)];
+  const added = cap_add.map(capabilityName);
+  const dropped = cap_drop.map(capabilityName);
   if (added.includes('ALL')) return allCapabilities.filter((name) => !dropped.includes(name));
   const isKept = (name: string) =>
     (defaultCapabilities.includes(name) || (isInProject && name === 'NET_RAW')) &&

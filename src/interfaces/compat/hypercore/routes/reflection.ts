@@ -10,7 +10,8 @@ const streamBytesMax = 64 << 10;
 const fileName = 'cluster.proto';
 
 const { root } = protobuf.parse(text, { keepCase: true });
-const [requestType, responseType] = [root.lookupType('Request'), root.lookupType('Response')];
+const requestType = root.lookupType('Request');
+const responseType = root.lookupType('Response');
 const [file] = clusterRoot.toDescriptor('proto3').file;
 file?.messageType?.forEach(renameMapEntries);
 const fileDescriptor = descriptor.FileDescriptorProto.encode({ ...file, name: fileName }).finish();

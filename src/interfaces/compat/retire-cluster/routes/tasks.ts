@@ -157,7 +157,8 @@ async function resultOf(context: CompatContext, logs: LogOperations, id: string)
     if (task[`${stream}_bytes`] === 0) return '';
     return (await logs.readTail(context.caller, query, context.signal)).bytes.toString();
   };
-  const [stdout, stderr] = [await read('stdout'), await read('stderr')];
+  const stdout = await read('stdout');
+  const stderr = await read('stderr');
   const { command, exit_code: exitCode, usage } = task;
   const isCompleted = task.state === 'completed';
   return {
