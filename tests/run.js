@@ -2,13 +2,14 @@
  * The entry point of all test tiers. It installs dependencies, runs the stages and prints a report.
  * This file is plain JavaScript for Node 18 or later; the stages run on the same Bun as Muster.
  */
-import { existsSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
 import { ensureInstalled, SetupError } from '../tools/launch/install.js';
 import { findRuntime } from '../tools/launch/runtime.js';
+import { buildExecutable, buildSite, needsExecutable } from './setup/builds.js';
 import { summariseCoverage, toLcov } from './setup/coverage.js';
 import {
   createScratchDirectory,
@@ -19,13 +20,14 @@ import {
 import { filesOf } from './setup/jobs.js';
 import { ensurePackages, unmetNeeds } from './setup/prepare.js';
 import { flakyMax, report } from './setup/report.js';
-import { run, stopAll } from './setup/run.js';
+import { stopAll } from './setup/run.js';
 import { runStages } from './setup/run-stages.js';
 import { selectStages, UsageError } from './setup/select.js';
 import { hasSpareCpu } from './setup/spare-cpu.js';
 import { tiers } from './setup/tiers.js';
 
 const usage = `Usage: npm test -- [OPTION...] [PATTERN...]
+       npm run check -- [OPTION...]
        npm run test:TIER -- [OPTION...] [PATTERN...]
 
 TIER is system, full, machines, peers or soak. A PATTERN is a test file, a feature such as "gateway",
@@ -34,6 +36,7 @@ or any part of a path.
   -t, --name TEXT        run only the tests whose name contains this text
   --only STAGE[,STAGE]   run only these stages
   --list                 list the selected stages and files instead of running them
+  --all-seeds            in npm test, run the simulations and fuzzers at full length, as CI does
   --coverage             report line coverage, and write coverage/lcov.info
   --no-install           do not install missing system packages
 
@@ -86,12 +89,14 @@ async function main() {
       'The tests need Bun, which npm installs on Linux, macOS and Android. Run: npm ci --include=optional',
     );
   }
-  if (tier !== tiers.portable && !options['no-install']) await installPackagesOf(chosen);
+  const installsPackages = tier !== tiers.portable && tier !== tiers.check;
+  if (installsPackages && !options['no-install']) await installPackagesOf(chosen);
   forgetUserSettings();
   const scratch = createScratchDirectory();
   const portableEnv = redirectHome(scratch);
   if (process.getuid?.() === 0) process.once('exit', trackSharedDirectories(scratch));
   const reasons = unmetNeeds(chosen);
+  const runnable = chosen.filter(({ name }) => !reasons.has(name));
   const coverage = options.coverage ? new Map() : undefined;
   const { outcomes, flaky } = await runStages(chosen, {
     root,
@@ -100,10 +105,8 @@ async function main() {
     portableEnv,
     coverage,
     testName: options.name,
-    // Build in the background; the static checks that run first do not need the executable.
-    ...(chosen.some(({ name, startsMuster }) => startsMuster && !reasons.has(name))
-      ? { program: buildTestExecutable(runtime, join(scratch, 'muster'), portableEnv) }
-      : {}),
+    isShort: tier === tiers.portable && !options['all-seeds'],
+    ...startBuilds(runnable, runtime, scratch, portableEnv),
     jobsAtOnce: coreCount,
     extraJobs: { max: Math.ceil(extraJobsPerCore * coreCount), mayStart: hasSpareCpu },
   });
@@ -118,30 +121,22 @@ async function main() {
 }
 
 /**
- * Builds the single executable from the current sources, as it would be distributed to nodes.
+ * Starts the builds that the stages need. Jobs that need neither run in the meantime.
  *
+ * @param {readonly import('./setup/stages.js').Stage[]} stages
  * @param {string} runtime
- * @param {string} program the path to create
+ * @param {string} directory receives the executable
  * @param {NodeJS.ProcessEnv} env additional environment variables
- * @returns {Promise<string | undefined>} its path; undefined if the build fails, in which case
- *   tests run Muster from source
  */
-async function buildTestExecutable(runtime, program, env) {
+function startBuilds(stages, runtime, directory, env) {
   const options = { cwd: root, env: { ...process.env, ...env }, minutesMax: 5 };
-  const platform = `${process.platform}-${process.arch}`;
-  const consoleBuild = await run(runtime, [join('tools', 'console.ts')], options);
-  // tools/site/site.integration.test.ts reports a failure of this build.
-  await run(runtime, [join('tools', 'site.ts'), '--if-changed'], options);
-  const executableBuild = await run(
-    runtime,
-    [join('src', 'main.ts'), '__program', platform, program],
-    options,
-  );
-  if (executableBuild.exitCode === 0 && existsSync(program)) return program;
-  console.log(
-    `could not build the Muster executable:\n${consoleBuild.output}${executableBuild.output}`,
-  );
-  return undefined;
+  const site = stages.some(({ readsSite }) => readsSite)
+    ? buildSite(runtime, options)
+    : Promise.resolve();
+  if (!stages.some((stage) => needsExecutable(stage, filesOf(stage, root), root))) return { site };
+  // The executable embeds the site.
+  const program = site.then(() => buildExecutable(runtime, join(directory, 'muster'), options));
+  return { site, program };
 }
 
 function parseCommandLine() {
@@ -153,6 +148,7 @@ function parseCommandLine() {
         only: { type: 'string', multiple: true },
         name: { type: 'string', short: 't' },
         list: { type: 'boolean' },
+        'all-seeds': { type: 'boolean' },
         coverage: { type: 'boolean' },
         'no-install': { type: 'boolean' },
         help: { type: 'boolean', short: 'h' },

@@ -1,4 +1,4 @@
-# Runs the first two test tiers on every pull request and every push to main.
+# Runs the static checks and two test tiers on every pull request and every push to main.
 name: Tests
 on:
   pull_request:
@@ -21,7 +21,8 @@ jobs:
       - uses: actions/setup-node@a0853c24544627f65ddf259abe73b1d18a591444 # v5.0.0
         with:
           node-version: 24
-      - run: npm test
+      - run: npm run check
+      - run: npm test -- --all-seeds
   system:
     runs-on: ubuntu-24.04
     timeout-minutes: 45

@@ -12,6 +12,7 @@ import { HeadBuffer } from '../../src/apps/gateway/model/head-buffer.ts';
 import { HeadError, readRequest } from '../../src/apps/gateway/model/http1.ts';
 import { upstreamRequestHead } from '../../src/apps/gateway/model/upstream-request.ts';
 import * as fc from '../support/properties.ts';
+import { committedFraction } from '../support/soak.ts';
 
 interface Parsed {
   readonly method: string;
@@ -169,6 +170,6 @@ test('node:http reads the same requests and bodies from everything that the gate
     const framing = ({ method, body }: Parsed) => [method, body];
     assert.deepEqual(original.map(framing), requests.slice(0, original.length).map(framing));
   });
-  await fc.assert(property, { numRuns: 3000 });
-  assert.ok(accepted > 500, `only ${accepted} inputs were accepted`);
+  await fc.assert(property, { numRuns: 3000 * committedFraction });
+  assert.ok(accepted > 500 * committedFraction, `only ${accepted} inputs were accepted`);
 });

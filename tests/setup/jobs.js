@@ -4,6 +4,7 @@ import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node
 import { tmpdir } from 'node:os';
 import { delimiter, dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { needsExecutable } from './builds.js';
 import { addReport } from './coverage.js';
 import { run } from './run.js';
 import { systemPath } from './system-packages.js';
@@ -40,6 +41,8 @@ const soakSeed = String(randomInt(2 ** 31));
  * @property {string} root
  * @property {string} runtime path of the Bun executable
  * @property {Promise<string | undefined>} [program] the Muster executable, for stages that start it
+ * @property {Promise<void>} [site] resolves when the build of the documentation site has ended
+ * @property {boolean} [isShort] selects the short run of the stages that have one
  * @property {string | undefined} [testName] only the tests whose name contains this text run
  * @property {NodeJS.ProcessEnv} [portableEnv] additional environment variables for portable stages
  * @property {import('./coverage.js').Coverage | undefined} [coverage] receives the coverage of each job
@@ -90,7 +93,10 @@ export function jobsOf(stage, root) {
  */
 export async function runJob(job, context) {
   const { stage } = job;
-  const program = stage.startsMuster ? await context.program : undefined;
+  if (stage.readsSite) await context.site;
+  const program = needsExecutable(stage, job.files, context.root)
+    ? await context.program
+    : undefined;
   const options = runOptions(stage, context, program);
   const startedAt = Date.now();
   const seconds = () => (Date.now() - startedAt) / 1000;
@@ -224,12 +230,13 @@ function readText(path) {
  * @param {JobContext} context
  * @param {string | undefined} program
  */
-function runOptions(stage, { root, runtime, portableEnv }, program) {
+function runOptions(stage, { root, runtime, portableEnv, isShort }, program) {
   const { minutesMax = minutesMaxDefault, soak } = stage;
   const directories = [dirname(runtime), join(root, 'node_modules', '.bin'), systemPath()];
   /** @type {NodeJS.ProcessEnv} */
   const env = {
     ...(soak ? { MUSTER_TEST_SOAK: 'yes', MUSTER_TEST_SEED: soakSeed } : {}),
+    ...(isShort && stage.hasShortRun ? { MUSTER_TEST_SHORT: 'yes' } : {}),
     ...stage.env,
     ...process.env,
     ...(stage.isPortable ? portableEnv : {}),

@@ -5,6 +5,7 @@ import { basename, join } from 'node:path';
 import { test } from 'node:test';
 import { featureOrder } from '../tidy/feature-order.ts';
 import { root } from '../tidy/source.ts';
+import { needsExecutable } from './builds.js';
 import { filesOf } from './jobs.js';
 import { selectStages } from './select.js';
 import { condaPackages } from './system-packages.js';
@@ -22,9 +23,12 @@ test('every test file belongs to a tier', () => {
   assert.deepEqual(without(all, tiered), []);
 });
 
-test('the full tier includes the two tiers that CI runs, and the files that they omit', () => {
+test('the full tier includes the tiers that CI runs, and the files that they omit', () => {
   assert.deepEqual(
-    without([...select('portable'), ...select('system'), ...leftToFullTier], select('full')),
+    without(
+      [...select('check'), ...select('portable'), ...select('system'), ...leftToFullTier],
+      select('full'),
+    ),
     [],
   );
 });
@@ -92,8 +96,8 @@ test('a selection that matches nothing is an error that names the right tier', (
 test('a path outside the stages of --only is an error', () => {
   const patterns = ['src/lib/size.test.ts'];
   assert.throws(
-    () => selectStages(tiers.portable, { root, only: ['lint'], patterns }),
-    /No test file of npm test -- --only lint matches "src\/lib\/size\.test\.ts"\.$/,
+    () => selectStages(tiers.portable, { root, only: ['sim'], patterns }),
+    /No test file of npm test -- --only sim matches "src\/lib\/size\.test\.ts"\.$/,
   );
 });
 
@@ -104,4 +108,15 @@ test('a test name without a pattern selects the files that contain it', (context
     [['tests/setup/select.test.ts']],
   );
   assert.throws(() => named(context.name.toUpperCase()), /also give the test file/);
+});
+
+test('npm test builds the executable only for files that use it, and never the site', () => {
+  const buildsFor = (file: string) =>
+    selectStages(tiers.portable, { root, patterns: [file] }).some((stage) =>
+      needsExecutable(stage, [file], root),
+    );
+  assert.equal(buildsFor('tests/cluster/quick-start.test.ts'), true);
+  assert.equal(buildsFor('src/cli/cli.integration.test.ts'), true);
+  assert.equal(buildsFor('src/platform/http/local-path.integration.test.ts'), false);
+  assert.ok(selectStages(tiers.portable, { root }).every(({ readsSite }) => !readsSite));
 });

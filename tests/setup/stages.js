@@ -10,8 +10,8 @@
  * @property {readonly (readonly string[])[]} [moreCommands] run after `command`, until one fails
  * @property {readonly string[]} [tests] directories of *.test.ts files, or single files, for `bun test`
  * @property {(file: string) => boolean} [filter] selects among the files in `tests`; default: all
- * @property {boolean} [isPortable] part of `npm test`: the stage needs neither root, user namespaces nor
- *   optional programs, a skipped test is a failure, and a failed file is not rerun
+ * @property {boolean} [isPortable] part of `npm run check` or `npm test`: the stage needs neither root, user
+ *   namespaces nor optional programs, a skipped test is a failure, and a failed file is not rerun
  * @property {readonly string[]} [soak] adds the randomised test files in these directories, with many more
  *   iterations; see tests/support/soak.ts
  * @property {string} [alone] files in this directory run last and one at a time, because they measure
@@ -24,6 +24,8 @@
  *   longer than most tests; the files must not leave state in modules
  * @property {Readonly<Record<string, string>>} [env] environment variables for the runners
  * @property {boolean} [startsMuster] the tests start nodes or the CLI, from an executable built once per run
+ * @property {boolean} [readsSite] the tests need a current build of the documentation site
+ * @property {boolean} [hasShortRun] `npm test` runs only a part of the seeds; see tests/support/soak.ts
  * @property {readonly PackageName[]} [wants] packages that some of the tests use
  * @property {readonly PackageName[]} [needs] no file of the stage runs without them
  * @property {boolean} [isSequence] a file's tests depend on each other, so the rest are skipped after a
@@ -115,6 +117,13 @@ export const stages = [
     about: 'unused files, exports and dependencies (knip)',
     command: ['knip'],
     isPortable: true,
+  },
+  {
+    name: 'site',
+    about: 'the documentation site builds, and its links resolve',
+    tests: ['tests/site.test.ts'],
+    isPortable: true,
+    readsSite: true,
   },
   {
     name: 'scripts',
@@ -242,6 +251,7 @@ export const stages = [
     name: 'browser',
     about: 'the console in a real browser, on a real node',
     tests: ['tests/browser'],
+    readsSite: true,
     startsMuster: true,
     isSequence: true,
     needs: ['bubblewrap', 'chromium', 'libnss3-tools', 'util-linux'],
@@ -331,6 +341,7 @@ export const stages = [
     name: 'large-peers',
     about: 'tests against programs that are large downloads or slow to start',
     tests: ['tests/large-peers'],
+    readsSite: true,
     minutesMax: 40,
     startsMuster: true,
     wants: [
@@ -406,6 +417,7 @@ export const stages = [
     name: 'package',
     about: 'the npm package and the single executable, installed and started',
     tests: ['tests/package'],
+    readsSite: true,
     startsMuster: true,
     wants: [
       'bubblewrap',
@@ -422,12 +434,14 @@ export const stages = [
     name: 'sim',
     about: 'the production state machines with a virtual clock and a faulty network',
     tests: ['tests/sim'],
+    hasShortRun: true,
     isPortable: true,
   },
   {
     name: 'fuzz',
     about: 'fuzz tests for every parser',
     tests: ['tests/fuzz'],
+    hasShortRun: true,
     isPortable: true,
   },
   {
@@ -465,6 +479,7 @@ export const stages = [
     name: 'machines',
     about: 'one acceptance scenario on every supported kind of machine',
     tests: ['tests/machines'],
+    readsSite: true,
     startsMuster: true,
     root: true,
     needs: ['busybox', 'curl', 'iproute2', 'mmdebstrap', 'systemd-container', 'util-linux'],

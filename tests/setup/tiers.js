@@ -38,7 +38,7 @@ export const endToEndPaths = {
   'memory-server': ['e2e/memory/memory'],
   nodes: ['e2e/nodes/lending'],
   observability: ['e2e/observability/alerts'],
-  platform: ['e2e/high-availability/machine-loss-postgres'],
+  platform: ['e2e/high-availability/machine-loss-etcd'],
   policy: ['e2e/tasks/policy'],
   pools: ['e2e/nodes/pools'],
   privileged: ['e2e/security/privileges'],
@@ -52,7 +52,12 @@ export const endToEndPaths = {
   'task-files': ['e2e/tasks/checkpoints'],
   tasks: ['e2e/tasks/arrays', 'e2e/tasks/checkpoints'],
   terminals: ['e2e/terminals/terminal', 'e2e/terminals/debugging'],
-  volumes: ['e2e/volumes/volumes', 'e2e/volumes/volume-replication', 'e2e/volumes/replaced-disk'],
+  volumes: [
+    'e2e/volumes/volumes',
+    'e2e/volumes/volume-backups',
+    'e2e/volumes/volume-replication',
+    'e2e/volumes/replaced-disk',
+  ],
   web: ['browser/console', 'browser/services'],
   worker: ['e2e/tasks/checkpoints'],
 };
@@ -81,7 +86,10 @@ const isInSystemTier = (file) => !leftToFullTier.includes(file);
 
 const isOlderSystemd = only(['guest/systemd-252', 'guest/systemd-257']);
 
-const portableStages = stages.filter(({ isPortable }) => isPortable).map(({ name }) => name);
+const checkStages = ['format', 'lint', 'types', 'console-types', 'tidy', 'knip', 'site'];
+const portableStages = stages
+  .filter(({ name, isPortable }) => isPortable && !checkStages.includes(name))
+  .map(({ name }) => name);
 const systemStages = [
   'scripts',
   'guest',
@@ -96,6 +104,7 @@ const systemStages = [
 
 /** @satisfies {Readonly<Record<string, Tier>>} */
 export const tiers = {
+  check: { command: 'npm run check', stages: checkStages },
   portable: { command: 'npm test', stages: portableStages },
   system: {
     command: 'npm run test:system',
@@ -126,7 +135,7 @@ export const tiers = {
   },
   full: {
     command: 'npm run test:full',
-    stages: [...portableStages, ...systemStages, 'peers', 'machines'],
+    stages: [...checkStages, ...portableStages, ...systemStages, 'peers', 'machines'],
     subsets: {
       guest: (file) => !isOlderSystemd(file),
       machines: only([
