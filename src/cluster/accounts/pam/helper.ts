@@ -11,6 +11,8 @@ const promptHidden = 1;
 const promptShown = 2;
 const itemUser = 2;
 const itemRemoteHost = 4;
+/** PAM_DISALLOW_NULL_AUTHTOK. Under `nullok`, an account without a password would accept any password. */
+const disallowEmptyPassword = 1;
 /** PAM's own limit on the messages in one conversation call (PAM_MAX_NUM_MSG). */
 const messagesMax = 32;
 /** Size of a `pam_response`: a pointer and an int, aligned. */
@@ -115,7 +117,7 @@ function errorText({ pam }: Libraries, handle: Pointer | null, code: number): st
 }
 
 function signIn({ pam }: Libraries, handle: Pointer, name: string): Pick<Checked, 'step' | 'code'> {
-  const code = pam.pam_authenticate(handle, 0);
+  const code = pam.pam_authenticate(handle, disallowEmptyPassword);
   if (code !== pamCodes.success) return { step: 'authenticate', code };
   // A PAM module may map the name to a different account. Treat that as an unknown user.
   const slot = new BigUint64Array(1);
@@ -124,7 +126,7 @@ function signIn({ pam }: Libraries, handle: Pointer, name: string): Pick<Checked
   if (user === null || String(new CString(user)) !== name) {
     return { step: 'authenticate', code: pamCodes.userUnknown };
   }
-  return { step: 'account', code: pam.pam_acct_mgmt(handle, 0) };
+  return { step: 'account', code: pam.pam_acct_mgmt(handle, disallowEmptyPassword) };
 }
 
 /**

@@ -92,6 +92,25 @@ for (const [outcome, reason] of [
   });
 }
 
+test('an account with an empty password cannot sign in, even under nullok', () => {
+  accountsBy(['auth required pam_unix.so nullok nodelay', permit]);
+  const program = `import { PamAccounts } from './pam-accounts.ts';
+    import { createSystemClock } from '../../../lib/system/clock.ts';
+    const settings = { service: 'test', serviceDirectory: '${directory}' };
+    const accounts = new PamAccounts(settings, createSystemClock(), { info() {}, warn() {} });
+    console.log((await accounts.verify('root', 'guess', '192.0.2.7')).kind);`;
+  /** Checks the password in a mount namespace in which root has this password hash. */
+  const verdictWith = (hash: string) => {
+    writeFileSync(join(directory, 'shadow'), `root:${hash}:20000::::::\n`);
+    const line = `mount --bind ${directory}/shadow /etc/shadow && exec "$0" -e "$1"`;
+    const args = ['--mount', 'sh', '-c', line, process.execPath, program];
+    return execFileSync('unshare', args, { cwd: import.meta.dirname, encoding: 'utf8' }).trim();
+  };
+  const hash = execFileSync('openssl', ['passwd', '-6', 'guess'], { encoding: 'utf8' }).trim();
+  assert.equal(verdictWith(hash), 'good');
+  assert.equal(verdictWith(''), 'wrong');
+});
+
 test('a second password prompt is not answered', async () => {
   const accounts = accountsBy([
     script('[ "$(cat)" = right ]'),
