@@ -269,7 +269,7 @@ function LinkAccount({
         name="unix_account"
         value={account}
         required={false}
-        hint="With PAM enabled, its password also signs this user in. Leave it empty to remove the link."
+        hint="With PAM enabled, its password also signs this user in. Leave it empty to remove the link. The user’s logins and API keys stay valid until you revoke them."
       />
     </Confirm>
   );

@@ -179,21 +179,20 @@ export async function setRole(cli: Cli, [name = '', role = '']: Arguments): Prom
 }
 
 export async function linkUser(cli: Cli, [name = '', account = name]: Arguments): Promise<void> {
-  const input = { name, unix_account: account };
-  await cli.showChange(
-    userView,
-    await cli.request('POST /users/:name/unix-account', input),
-    `linked ${name} to the Unix account ${account}`,
-  );
+  await setUnixAccount(cli, name, account, `linked ${name} to the Unix account ${account}`);
 }
 
 export async function unlinkUser(cli: Cli, [name = '']: Arguments): Promise<void> {
-  const input = { name, unix_account: null };
-  await cli.showChange(
-    userView,
-    await cli.request('POST /users/:name/unix-account', input),
-    `${name} is no longer linked to a Unix account`,
-  );
+  await setUnixAccount(cli, name, null, `${name} is no longer linked to a Unix account`);
+}
+
+async function setUnixAccount(cli: Cli, name: string, account: string | null, summary: string) {
+  const user = await cli.request('POST /users/:name/unix-account', { name, unix_account: account });
+  await cli.showChange(userView, user, summary);
+  if (user.remaining_keys.length > 0)
+    await cli.note(
+      `these logins and API keys may have been created with the former Unix password, and stay valid: ${printable(user.remaining_keys.join(', '))}; revoke each with: muster keys remove NAME`,
+    );
 }
 
 export const setDisabled =

@@ -53,6 +53,14 @@ export const User = namedObject('User', {
 });
 export type UserView = Wire<typeof User>;
 
+const LinkedUser = namedObject('LinkedUser', {
+  ...User.properties,
+  remaining_keys: Type.Array(Type.String(), {
+    description:
+      'the logins and API keys that stay valid, although the password of the former Unix account may have created them',
+  }),
+});
+
 const name = Type.String({ maxLength: 64 });
 /**
  * A password. `maxLength` only bounds the work per request; the controller enforces the real length
@@ -129,7 +137,7 @@ export const users = defineEndpoints('users', {
         Type.String({ pattern: '^\\w[\\w.@-]{0,63}$', description: 'null removes the link' }),
       ),
     },
-    output: refTo(User),
+    output: refTo(LinkedUser),
     audit: ({ name: subject, unix_account: account }) =>
       account === null
         ? { action: 'user.unlink', subject }

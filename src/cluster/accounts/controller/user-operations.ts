@@ -128,7 +128,10 @@ export function userOperations({
       const { unixAccount: former = account } = users.get(name);
       const revocations = () => (former === account ? [] : revokeOtherSessions(name, caller));
       const fields = { unixAccount: account ?? undefined };
-      return viewOf(await users.change(name, fields, commit.with(revocations)));
+      const user = await users.change(name, fields, commit.with(revocations));
+      const remaining =
+        former === account ? [] : identities.keysCreatedBy({ kind: 'user', id: name });
+      return { ...viewOf(user), remaining_keys: remaining.map((key) => key.name) };
     },
     /**
      * Disabling keeps the account, revokes its sessions and sign-in links, and suspends its keys

@@ -137,6 +137,12 @@ test('a login with the name of a Unix account belongs to its linked user', async
   assert.match(login.text, /"user":"lena"/);
 });
 
+test('unlinking names the logins that stay valid', async () => {
+  const json = { unix_account: null };
+  const unlinked = await local.call('POST', '/api/v1/users/lena/unix-account', { json });
+  assert.match(unlinked.text, /"remaining_keys":\["lena[^,]*"\]/);
+});
+
 test('failed sign-ins of host accounts are throttled too', async () => {
   for (let i = 0; i < 6; i++) await signIn('a wrong password');
   const throttled = await signIn('the host password');
