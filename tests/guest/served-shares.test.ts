@@ -117,6 +117,34 @@ if sys.argv[1:]: os.mkdir("held"); time.sleep(9999)`);
         muster shares grant marked key:grantee --write; muster shares grant home key:ben --write`),
     );
 
+    test('a grantee writes only while setuid programs in the share have no effect', async () => {
+      const mount = '--mount marked:/lab:rw';
+      const grant = () => lab.nas.expect('muster shares grant marked key:grantee --write');
+      const advice = /`sudo (mount [^`]+)`.*fstab: `([^`]+)`/;
+      const [, command = '', fstabLine = ''] =
+        advice.exec(await grant()) ?? assert.fail('no advice');
+      assert.doesNotMatch(await lab.nas.expect('muster shares grant home key:ben --write'), advice);
+      await lab.nas.expect('install -o user -m 4755 /usr/bin/id /srv/marked/planted');
+      const gainedUser = () => lab.nas.expect('/srv/marked/planted -un');
+      for (const node of ['rig', 'nas'] as const)
+        assert.match(await runAs('grantee', node, 'touch early', mount), advice);
+      await lab.nas.expect('! test -e /srv/marked/early');
+      assert.equal(await gainedUser(), 'user');
+
+      await lab.nas.expect(command);
+      assert.doesNotMatch(await grant(), advice);
+      assert.equal(await gainedUser(), 'root');
+      const writer = runAs('grantee', 'rig', 'while touch busy; do sleep 1; done', mount);
+      await untilIn(lab.nas, '[ -e /srv/marked/busy ]');
+      await lab.nas.expect('umount --lazy /srv/marked');
+      // The running writer loses its mount, and its next attempt is refused.
+      assert.match(await writer, advice);
+
+      await lab.nas.expect(`echo '${fstabLine}' >>/etc/fstab; mount /srv/marked`);
+      assert.equal(await gainedUser(), 'root');
+      assert.equal(await runAs('grantee', 'rig', 'rm busy planted; echo done', mount), 'done');
+    });
+
     for (const [name, share, readable, writable] of [
       ['reader', 'marked', 'others', undefined],
       ['grantee', 'marked', 'others owner group', 'owner group'],

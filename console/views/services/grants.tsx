@@ -13,7 +13,7 @@ import { Dialog, DialogButton } from '../../components/dialog.tsx';
 import { ErrorMessage } from '../../components/feedback.tsx';
 import { Form, SelectField, TextField } from '../../components/form.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
-import { sanitise } from '../../model/format.ts';
+import { escapeInvisible, sanitise } from '../../model/format.ts';
 
 interface Props {
   readonly kind: GrantKind;
@@ -35,6 +35,7 @@ function Grants({ kind, name, onClose }: Props & { readonly onClose: () => void 
   const grantee = useSignal('');
   const access = useSignal<Access>('read');
   const ofRoot = useSignal<readonly string[]>([]);
+  const warnings = useSignal<readonly string[]>([]);
   const chown = useSignal('');
   const needsOwner = ofRoot.value.length > 0 && access.value === 'write';
   const options = accessLevels.flatMap((level) => {
@@ -59,6 +60,7 @@ function Grants({ kind, name, onClose }: Props & { readonly onClose: () => void 
       access: access.value,
       ...(owner && { chown: owner }),
     });
+    warnings.value = change.warnings ?? [];
     ofRoot.value = change.root_directories ?? [];
     if (ofRoot.value.length === 0) grantee.value = '';
     refresh();
@@ -88,6 +90,11 @@ function Grants({ kind, name, onClose }: Props & { readonly onClose: () => void 
         empty={<p class="muted">No grants.</p>}
       />
       <ErrorMessage error={action.error ?? error.value} />
+      {warnings.value.map((warning) => (
+        <p key={warning} class="notice warning-edge">
+          Warning: {escapeInvisible(warning)}
+        </p>
+      ))}
       <p class="muted">Revoking a grant stops the grantee’s work that relies on it.</p>
       <Form action="Grant" cancel="Close" onCancel={onClose} onSubmit={grant}>
         <TextField label="Grantee" name="grantee" value={grantee} hint="user:NAME or key:NAME" />

@@ -25,6 +25,7 @@ const grantView = viewOf<GrantView>('grantee', fields);
 const changeView = viewOf<GrantChangeView>('grantee', {
   ...fields,
   root_directories: [],
+  warnings: [],
   stopped: { value: (it) => it.stopped.join(', ') || null },
 });
 
@@ -34,10 +35,12 @@ interface GrantFlags {
   readonly chown?: string;
 }
 
-async function offerChown(
+/** Prints why the grantee cannot write yet, and offers to change the owner of root's directories. */
+async function reportWriteObstacles(
   cli: Cli,
-  { kind, name, grantee, root_directories: directories }: GrantChangeView,
+  { kind, name, grantee, warnings = [], root_directories: directories }: GrantChangeView,
 ): Promise<void> {
+  for (const warning of warnings) await cli.note(`warning: ${printable(warning)}`);
   if (directories === undefined) return;
   await cli.note(
     `warning: ${grantee} cannot write to ${printable(directories.join(', '))} yet, because grantees act as the owner of a share, but never as root`,
@@ -48,7 +51,7 @@ async function offerChown(
     const command = shellWords(['muster', 'shares', 'grant', name, grantee]);
     return await cli.note(`to change the owner, run: ${command} --write --chown ACCOUNT`);
   }
-  await offerChown(
+  await reportWriteObstacles(
     cli,
     await cli.request('POST /grants', { kind, name, grantee, access: 'write', chown }),
   );
@@ -79,7 +82,7 @@ export function grantActions(kind: GrantKind) {
         : `granted ${grantee} ${change.access} access`;
       const stopped = change.stopped.length > 0 ? `, and stopped ${change.stopped.join(', ')}` : '';
       await cli.showChange(changeView, change, `${effect} to the ${kind} ${name}${stopped}`);
-      await offerChown(cli, change);
+      await reportWriteObstacles(cli, change);
       if (change.state === 'pending')
         await cli.note(`${grantee} must now run: muster ${kind}s accept ${name}`);
       if (revoke && kind === 'secret')

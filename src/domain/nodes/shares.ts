@@ -48,6 +48,8 @@ export interface PathFacts {
   readonly needs_bindfs: boolean;
   /** Whether root owns the directory, and the work of non-admins could not write to it. */
   readonly needs_owner?: boolean;
+  /** How to mount the directory with `nosuid`, if it lacks that option. */
+  readonly nosuid_remedy?: string;
   /** Distinguishes a directory from any other that later has its path. */
   readonly inode?: string;
   /** What would restrict `--serve`. Absent unless it is a directory. */

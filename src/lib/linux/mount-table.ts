@@ -8,6 +8,8 @@ export interface Mount {
   /** The directory of the file system that is mounted. */
   readonly root: string;
   readonly mountPoint: string;
+  /** Whether the kernel ignores the setuid and setgid bits of its programs. */
+  readonly isNosuid: boolean;
   readonly type: string;
   /** For NFS, the server and the path of the mounted file on it. */
   readonly source: string;
@@ -18,9 +20,10 @@ export function readMounts(): readonly Mount[] {
   const decode = (_: string, code: string) => String.fromCharCode(parseInt(code, 8));
   return lines.map((line) => {
     const fields = line.split(' ').map((field) => field.replace(/\\([0-7]{3})/g, decode));
-    const [, , device = '', root = '', mountPoint = ''] = fields;
+    const [, , device = '', root = '', mountPoint = '', options = ''] = fields;
     const [type = '', source = ''] = fields.slice(fields.indexOf('-') + 1);
-    return { device, root, mountPoint, type, source };
+    const isNosuid = options.split(',').includes('nosuid');
+    return { device, root, mountPoint, isNosuid, type, source };
   });
 }
 

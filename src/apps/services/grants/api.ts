@@ -46,6 +46,11 @@ const GrantChange = namedObject('GrantChange', {
     description:
       'the grantee’s services, schedules, job arrays and tasks that lost access; at most 10',
   }),
+  warnings: Type.Optional(
+    Type.Array(Type.String(), {
+      description: 'what a node needs before the grantee can write to a served share',
+    }),
+  ),
   root_directories: Type.Optional(
     Type.Array(Type.String(), {
       description:

@@ -12,6 +12,7 @@ import {
 } from '../../../cluster/accounts/model/grants.ts';
 import type { NodeDirectory } from '../../../core/nodes/controller/directory.ts';
 import { shareRequestOf } from '../../../domain/nodes/lending-change.ts';
+import { remoteAccessOf } from '../../../domain/nodes/served-shares.ts';
 import { hostPathOf } from '../../../domain/nodes/shares.ts';
 import { compareNames } from '../../../lib/compare-names.ts';
 import { MusterError } from '../../../lib/errors.ts';
@@ -85,16 +86,13 @@ function grantOperations(deps: GrantsDeps): Operations<typeof endpoints, Call> {
   }
 
   /**
-   * Returns the directories of a share in which only root can write, as `NODE:PATH`. A grantee never acts as
-   * root. On a node that is lent or offline, the launch reports the problem instead.
-   * @param chown First gives them to this Unix account.
+   * Returns what keeps a grantee from writing to a share: directories that belong to root, and served
+   * ones without `nosuid`. On a node that is lent or offline, the launch reports the problem instead.
+   * @param chown First gives the directories to this Unix account.
    */
-  async function rootDirectoriesOf(
-    name: string,
-    chown: string | undefined,
-    caller: Call['caller'],
-  ) {
-    const found: string[] = [];
+  async function writeObstaclesOf(name: string, chown: string | undefined, caller: Call['caller']) {
+    const ofRoot: string[] = [];
+    const warnings: string[] = [];
     for (const { id, name: node, state, isLent, lending } of deps.nodeDirectory.list()) {
       const path = hostPathOf(lending?.rules ?? {}, name) ?? '';
       if (isLent || !lending?.rules.writable_directories?.includes(path)) continue;
@@ -107,9 +105,19 @@ function grantOperations(deps: GrantsDeps): Operations<typeof endpoints, Call> {
       const [facts] = await deps.links
         .request(id, 'path_request', { paths: [path] })
         .catch(() => []);
-      if (facts?.needs_owner) found.push(`${node}:${path}`);
+      if (facts?.needs_owner) ofRoot.push(`${node}:${path}`);
+      const isOwnHome =
+        facts?.is_home && lending.rules.served_directories?.[path]?.users?.length === 1;
+      const isServed = remoteAccessOf(lending.rules, path) !== 'no' && !facts?.needs_owner;
+      if (isServed && !isOwnHome && facts?.nosuid_remedy !== undefined)
+        warnings.push(
+          `grantees cannot write to ${path} until it is mounted nosuid, because a setuid program would give them its owner's account: on ${node}, ${facts.nosuid_remedy}`,
+        );
     }
-    return found;
+    return {
+      ...(ofRoot.length > 0 && { root_directories: ofRoot }),
+      ...(warnings.length > 0 && { warnings }),
+    };
   }
 
   function stateOf(record: GrantRecord): GrantView['state'] {
@@ -176,9 +184,9 @@ function grantOperations(deps: GrantsDeps): Operations<typeof endpoints, Call> {
         });
       }
       const isAccepted = deps.access.may(caller, 'grant.skipAcceptance');
-      const ofRoot = writesToShare ? await rootDirectoriesOf(name, chown, caller) : [];
+      const obstacles = writesToShare && (await writeObstaclesOf(name, chown, caller));
       const change = await save(isAccepted ? { ...record, accepted: access } : record, commit);
-      return { ...change, ...(ofRoot.length > 0 && { root_directories: ofRoot }) };
+      return { ...change, ...obstacles };
     },
     async accept({ kind, name }, { caller, commit }) {
       const resource = find(kind, name);

@@ -19,7 +19,7 @@ import {
   writersOf,
 } from '../../../domain/nodes/shares.ts';
 import { syntaxProblem } from '../../../domain/tasks/mount-points.ts';
-import { servingFacts } from '../../../execution/mounts/nfs/support.ts';
+import { nosuidRemedy, servingFacts } from '../../../execution/mounts/nfs/support.ts';
 import {
   adminOf,
   identityIn,
@@ -78,6 +78,7 @@ export class HostDirectories implements SharedDirectories {
     const real = join(found.real, found.missing);
     const accounts = await readFile('/etc/passwd', 'utf8').catch(() => '');
     const isOrdinary = found.type !== 'other' && !isSystemPath(real, true);
+    const remedy = found.type === 'directory' ? nosuidRemedy(real) : undefined;
     return {
       real,
       exists: found.type !== 'missing',
@@ -86,6 +87,7 @@ export class HostDirectories implements SharedDirectories {
       needs_bindfs: isOrdinary && (await needsBindfs(found.real)),
       ...(found.type === 'directory' && {
         serving: servingFacts(real),
+        ...(remedy !== undefined && { nosuid_remedy: remedy }),
         ...(isOrdinary && process.getuid?.() === 0 && { inode: inodeAt(real) }),
         needs_owner: process.getuid?.() === 0 && isWritableOnlyByRoot(await stat(real)),
       }),

@@ -45,7 +45,7 @@ import {
   startServer,
   termsOf,
 } from './server.ts';
-import { servingObstacle } from './support.ts';
+import { nosuidRemedy, servingObstacle } from './support.ts';
 
 const tableName = 'share-exports.json';
 const S_ISGID = 0o2000;
@@ -56,6 +56,8 @@ const lock = new Slots(1);
 interface StoredExport extends ShareExport {
   /** The source address of its connections, in the server's namespace. */
   readonly address: string;
+  /** Whether a grantee writes through it; see `nosuidRemedy`. */
+  readonly needsNosuid: boolean;
   readonly terms: ServerTerms;
   readonly server: ProcessIdentity;
 }
@@ -113,7 +115,8 @@ export class ExportTable {
     using _ = await lock.take();
     const bootId = await readBootId();
     for (const before of readTable(runDirectory)) {
-      const reviewed = reviewExport(before, ended, shares, clock.wallNow());
+      const isUnsafe = before.needsNosuid && nosuidRemedy(before.directory) !== undefined;
+      const reviewed = isUnsafe ? null : reviewExport(before, ended, shares, clock.wallNow());
       const isRunning = isAlive(before.server, bootId);
       const after = reviewed && !isRunning ? await this.#resume(reviewed) : reviewed;
       if (after === null) await this.#revoke(before, isRunning);
@@ -141,6 +144,8 @@ export class ExportTable {
     if (!isInside(path, directory) || !isPermitted(shares, { ...access, uses: [use] }))
       throw new MusterError('PERMISSION_DENIED', `${path} is not served with this access`);
     assertServable(request);
+    const needsNosuid = writable && identity.kind === 'writer';
+    if (needsNosuid) assertNosuid(directory);
     using source = await openSharedPath(path, { create, writable, identity });
     using opened = openWithoutLinks(directory);
     assertSameShare(identity, opened.fd);
@@ -150,7 +155,7 @@ export class ExportTable {
     const table = readTable(runDirectory);
     const bootId = await readBootId();
     if (writable) claims.add(claimant, { writable: [...writtenPaths(table), path], resolved: [] });
-    const wanted = { ...access, terms };
+    const wanted = { ...access, needsNosuid, terms };
     const existing = table.find(
       (it) => isDeepStrictEqual(it, { ...it, ...wanted }) && isAlive(it.server, bootId),
     );
@@ -254,6 +259,16 @@ function unusedAddress(table: readonly StoredExport[]): string {
 function openWithoutLinks(directory: string): Directory {
   using root = Directory.open('/');
   return root.openDirectory(directory.slice(1));
+}
+
+function assertNosuid(directory: string): void {
+  const remedy = nosuidRemedy(directory);
+  if (remedy === undefined) return;
+  throw new MusterError(
+    'PERMISSION_DENIED',
+    `grantees can write to the served share ${directory} only while it is mounted nosuid`,
+    { details: `on the node that serves it, ${remedy}` },
+  );
 }
 
 /** The directory may have changed since it was shared. */

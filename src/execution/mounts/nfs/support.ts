@@ -2,6 +2,7 @@
 import { existsSync, readFileSync, statSync } from 'node:fs';
 import { release } from 'node:os';
 import type { Serving, ServingObstacle } from '../../../domain/nodes/shares.ts';
+import { shellWords } from '../../../lib/command-text.ts';
 import { hasAllIds } from '../../../lib/linux/credentials.ts';
 import { type Mount, mountOf, readMounts } from '../../../lib/linux/mount-table.ts';
 import { findProgram } from '../../../lib/system/programs.ts';
@@ -54,6 +55,28 @@ export function servingFacts(directory: string): Pick<Serving, 'obstacle' | 'inn
   if (obstacle?.writes_only === false) return { obstacle };
   const inner = readMounts().find(({ mountPoint }) => mountPoint.startsWith(`${directory}/`));
   return { ...(obstacle && { obstacle }), ...(inner && { inner_mount: inner.mountPoint }) };
+}
+
+/**
+ * Returns the steps that mount a directory with `nosuid`, or undefined if it has that option. The NFS server
+ * treats every caller as the directory's owner, so no filter on a client can prevent a setuid program.
+ */
+export function nosuidRemedy(directory: string, mounts = readMounts()): string | undefined {
+  const mount = mountOf(mounts, directory);
+  if (mount?.isNosuid) return undefined;
+  const path = shellWords([directory]);
+  if (mount?.mountPoint === directory) {
+    if (mount.type === 'zfs')
+      return `run \`sudo zfs set setuid=off ${shellWords([mount.source])}\``;
+    return `run \`sudo mount -o remount,nosuid ${path}\`, and add nosuid to the options of that mount in /etc/fstab`;
+  }
+  // A plain bind mount would hide the file systems below the directory.
+  const bind = mounts.some((it) => it.mountPoint.startsWith(`${directory}/`)) ? 'rbind' : 'bind';
+  const field = directory.replace(
+    /[ \t\n\\]/g,
+    (character) => `\\${character.charCodeAt(0).toString(8).padStart(3, '0')}`,
+  );
+  return `run \`sudo mount --${bind} -o nosuid ${path} ${path}\`, and add this line to /etc/fstab: \`${field} ${field} none ${bind},nosuid,nofail 0 0\``;
 }
 
 function fileSystemProblem(directory: string): string | null {

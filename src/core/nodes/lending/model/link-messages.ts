@@ -38,6 +38,7 @@ export const lendingMessages = defineMessages({
         is_node_data: Type.Boolean(),
         is_home: Type.Boolean(),
         needs_bindfs: Type.Boolean(),
+        nosuid_remedy: Type.Optional(Type.String()),
         needs_owner: Type.Optional(Type.Boolean()),
       }),
       { maxItems: 4096 },
