@@ -141,7 +141,6 @@ function measurement(id: string, gpuCount: number): DataOf<'metrics'> {
       muster: {
         cpu_percent: 0.3,
         memory_bytes: 9e7,
-        network_bytes_per_s: Math.round(1e4 * Math.random()),
       },
     },
     gpus: gpusOf(id, gpuCount),

@@ -37,7 +37,7 @@ const nas = {
   nic_mbps: null,
   nic_max_mbps: null,
   clock_drift_s: null,
-  muster_network_bytes_per_s: null,
+  network_bytes_per_s: null,
   tasks_running: 2,
   tags: [],
   drivers: ['exec'],

@@ -178,11 +178,11 @@ const definitions: readonly ServerColumn<HardwareRow, typeof nodeListColumns.har
   },
   {
     key: 'io',
-    title: 'I/O kbit/s',
-    tooltip: 'Estimated network traffic of Muster itself on this node.',
+    title: 'Net kbit/s',
+    tooltip: 'Traffic of the whole machine: bytes received and sent on its network adapters.',
     isNumber: true,
     isGroupLevel: true,
-    cell: ({ node }) => kilobits(node.muster_network_bytes_per_s),
+    cell: ({ node }) => kilobits(node.network_bytes_per_s),
   },
   {
     key: 'uptime',

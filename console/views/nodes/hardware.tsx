@@ -41,9 +41,9 @@ export function Hardware({ nodeId }: { readonly nodeId: string | undefined }) {
           )}
           <span
             class="muted"
-            title="Network traffic of Muster itself, summed over all online nodes"
+            title="Received and sent by all online machines. Traffic between two of them counts at both ends."
           >
-            Muster traffic: {kilobits(totals.network_bytes_per_s)} kbit/s
+            Machines’ network traffic: {kilobits(totals.network_bytes_per_s)} kbit/s
           </span>
         </div>
         <SectionTabs />

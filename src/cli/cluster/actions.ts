@@ -336,11 +336,10 @@ const statusView: View<StatusView> = {
     },
     {
       key: 'footprint',
-      title: 'Muster overhead',
+      title: 'daemon usage',
       value: ({ footprint }) => footprint.memory_bytes,
-      text: ({ footprint: { cpu_percent, memory_bytes, network_bytes_per_s } }) =>
-        `${cpu_percent} % of a core, ${formatSize(memory_bytes)}, ` +
-        `about ${formatSize(network_bytes_per_s)}/s of network traffic`,
+      text: ({ footprint: { cpu_percent, memory_bytes } }) =>
+        `${cpu_percent} % of a core, ${formatSize(memory_bytes)} of memory`,
     },
     {
       key: 'store',

@@ -27,7 +27,7 @@ const busy: GpuView = {
   nic_mbps: 2500,
   nic_max_mbps: 10_000,
   clock_drift_s: -0.02,
-  muster_network_bytes_per_s: null,
+  network_bytes_per_s: null,
 };
 const lost: GpuView = {
   id: 1,
@@ -41,7 +41,7 @@ const lost: GpuView = {
   nic_mbps: null,
   nic_max_mbps: null,
   clock_drift_s: null,
-  muster_network_bytes_per_s: null,
+  network_bytes_per_s: null,
 };
 const measured: NodeMetricsView = {
   node: 'rig',

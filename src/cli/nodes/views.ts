@@ -146,7 +146,7 @@ const nodeFields: Fields<NodeView> = {
   nic_mbps: [],
   nic_max_mbps: [],
   clock_drift_s: [],
-  muster_network_bytes_per_s: [],
+  network_bytes_per_s: [],
   uptime_s: [],
 };
 export const nodeView = viewOf<NodeView>('name', nodeFields);
@@ -310,7 +310,7 @@ const liveColumns = columnsOf<Metrics>({
   battery: [{ key: 'power', value: powerText }],
   uptime: { as: (seconds) => formatDuration(seconds * 1000) },
   clock_drift_s: { title: 'clock drift', as: (seconds) => `${seconds} s` },
-  muster: { title: 'Muster overhead', value: overheadText },
+  muster: { title: 'daemon usage', value: overheadText },
 });
 
 /** Detailed view of a node: its record, hardware profile and current metrics. */
@@ -346,10 +346,7 @@ function powerText({ battery, mains }: Metrics): string | null {
 
 function overheadText({ muster }: Metrics): string | null {
   if (!muster) return null;
-  const traffic = muster.network_bytes_per_s;
-  const network =
-    traffic === undefined ? '' : `, about ${formatSize(traffic)}/s of network traffic`;
-  return `${muster.cpu_percent} % of a core, ${formatSize(muster.memory_bytes)}${network}`;
+  return `${muster.cpu_percent} % of a core, ${formatSize(muster.memory_bytes)} of memory`;
 }
 
 function gpuText(gpu: GpuView): string {

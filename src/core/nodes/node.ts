@@ -7,6 +7,7 @@ import {
   readDescriptor,
 } from '../../cluster/membership/discovery/model/descriptor.ts';
 import type { MemberView } from '../../cluster/membership/gossip/api.ts';
+import { networkRateOf } from '../../domain/nodes/inventory.ts';
 import type { NodeState } from '../../domain/nodes/liveness.ts';
 import { compareNames } from '../../lib/compare-names.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -134,7 +135,7 @@ export class KnownNodes {
       disk_usage: metrics.disk_usage ?? null,
       temperature: metrics.temperature ?? null,
       clock_drift_s: metrics.clock_drift_s ?? null,
-      muster_network_bytes_per_s: metrics.muster?.network_bytes_per_s ?? null,
+      network_bytes_per_s: networkRateOf(metrics),
       uptime_s: metrics.uptime ?? null,
       last_seen_at: isoTime(this.#deps.clock.wallNow()),
     };
@@ -174,7 +175,7 @@ const unknown: InventoryNodeView = {
   nic_mbps: null,
   nic_max_mbps: null,
   clock_drift_s: null,
-  muster_network_bytes_per_s: null,
+  network_bytes_per_s: null,
   tasks_running: 0,
   tags: [],
   drivers: [],

@@ -119,13 +119,11 @@ export type Gpu = Static<typeof Gpu>;
 
 export const Gpus = Type.Array(Gpu, { maxItems: clusterLimits.devicesPerNodeMax });
 
-/** Resource usage of Muster itself on the node. */
+/** Resource usage of the node's daemon, without the gateway and Muster's other processes. */
 export const OwnFootprint = Type.Object({
   /** Percent of one core. */
   cpu_percent: Amount,
   memory_bytes: Count,
-  /** Network traffic, estimated as all of the process's I/O except disk I/O. */
-  network_bytes_per_s: Type.Optional(Amount),
   disk_read_bytes_per_s: Type.Optional(Amount),
   disk_write_bytes_per_s: Type.Optional(Amount),
 });
@@ -175,6 +173,12 @@ export const SystemMetrics = Type.Object({
   ),
 });
 export type SystemMetrics = Static<typeof SystemMetrics>;
+
+/** The bytes per second that the machine's network adapters receive and send, or null if unknown. */
+export function networkRateOf(metrics: SystemMetrics): number | null {
+  const { network_in_bytes_per_s: received, network_out_bytes_per_s: sent } = metrics;
+  return received === undefined || sent === undefined ? null : received + sent;
+}
 
 /** Current resource usage of one running attempt. */
 export const AttemptLoad = Type.Object({

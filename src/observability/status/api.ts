@@ -50,11 +50,10 @@ export const Status = namedObject('Status', {
     gpus_total: Count,
     gpus_reserved: Count,
   }),
-  /** Resources that Muster itself uses, summed over all online nodes. */
+  /** Resources that the daemons of all online nodes use, without Muster's other processes. */
   footprint: Type.Object({
     cpu_percent: Type.Number({ description: 'percent of one core, summed over all nodes' }),
     memory_bytes: Count,
-    network_bytes_per_s: Count,
   }),
   /** `open` counts the firing alerts that are neither acknowledged nor silenced. */
   alerts: Type.Object({ firing: Count, open: Count }),

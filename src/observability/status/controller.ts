@@ -154,7 +154,6 @@ function footprintOf(online: readonly NodeStatus[]): StatusView['footprint'] {
   return {
     cpu_percent: Math.round(10 * sumOf(footprints.map((it) => it?.cpu_percent ?? 0))) / 10,
     memory_bytes: sumOf(footprints.map((it) => it?.memory_bytes ?? 0)),
-    network_bytes_per_s: Math.round(sumOf(footprints.map((it) => it?.network_bytes_per_s ?? 0))),
   };
 }
 

@@ -106,8 +106,8 @@ export const Node = namedObject('Node', {
   nic_mbps: nullable(Type.Integer({ description: 'negotiated link speed' })),
   nic_max_mbps: nullable(Type.Integer({ description: 'maximum supported link speed' })),
   clock_drift_s: nullable(Type.Number({ description: 'node clock minus NTP time' })),
-  muster_network_bytes_per_s: nullable(
-    Type.Number({ description: 'estimated network traffic of Muster itself' }),
+  network_bytes_per_s: nullable(
+    Type.Number({ description: 'received and sent by the network adapters of the whole machine' }),
   ),
   tasks_running: Count,
   tags: Texts,
@@ -153,7 +153,7 @@ export const NodeGpu = namedObject('Gpu', {
   nic_mbps: nullable(Type.Integer({ description: 'negotiated link speed of the node' })),
   nic_max_mbps: nullable(Type.Integer()),
   clock_drift_s: Measured,
-  muster_network_bytes_per_s: Measured,
+  network_bytes_per_s: Measured,
 });
 export type GpuView = Wire<typeof NodeGpu>;
 

@@ -9,6 +9,7 @@ import {
   withGatewayRole,
 } from '../../../cluster/membership/identity/model/trust.ts';
 import { clusterLimits } from '../../../domain/cluster/limits.ts';
+import { networkRateOf } from '../../../domain/nodes/inventory.ts';
 import { lentMachineError } from '../../../domain/nodes/lending-change.ts';
 import { cleanNodeName } from '../../../domain/nodes/node-id.ts';
 import type { NodeRecord } from '../../../domain/nodes/node-record.ts';
@@ -286,7 +287,7 @@ function historyView(part: HistoryPart = { at: [], series: {} }): HistoryView {
 }
 
 function gpuViews(node: NodeStatus): GpuView[] {
-  const { nic_mbps, nic_max_mbps, clock_drift_s, muster_network_bytes_per_s } = nodeView(node);
+  const { nic_mbps, nic_max_mbps, clock_drift_s, network_bytes_per_s } = nodeView(node);
   return node.gpus.map((gpu) => ({
     ...gpu,
     node: node.name,
@@ -298,7 +299,7 @@ function gpuViews(node: NodeStatus): GpuView[] {
     nic_mbps,
     nic_max_mbps,
     clock_drift_s,
-    muster_network_bytes_per_s,
+    network_bytes_per_s,
   }));
 }
 
@@ -338,7 +339,7 @@ export function nodeView(node: NodeStatus): NodeView {
     nic_mbps: nic?.speed_mbps ?? null,
     nic_max_mbps: nic?.speed_max_mbps ?? null,
     clock_drift_s: node.metrics.clock_drift_s ?? null,
-    muster_network_bytes_per_s: node.metrics.muster?.network_bytes_per_s ?? null,
+    network_bytes_per_s: networkRateOf(node.metrics),
     tasks_running: node.attemptCount,
     tags: node.profile?.tags ?? [],
     drivers: node.profile?.drivers ?? [],

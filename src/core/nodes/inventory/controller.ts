@@ -218,7 +218,7 @@ export function inventoryNodeView(
     disk_usage: roundToStep(view.disk_usage, 1),
     temperature: roundToStep(view.temperature, 1),
     clock_drift_s: view.clock_drift_s === null ? null : Math.round(view.clock_drift_s * 10) / 10,
-    muster_network_bytes_per_s: twoDigits(view.muster_network_bytes_per_s),
+    network_bytes_per_s: twoDigits(view.network_bytes_per_s),
     uptime_s: roundToStep(view.uptime_s, 60),
     last_seen_at: isoTimeOrNull(
       node.lastSeenAt && Math.floor(node.lastSeenAt / lastSeenStepMs) * lastSeenStepMs,

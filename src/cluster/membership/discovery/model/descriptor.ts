@@ -4,7 +4,12 @@
  */
 
 import { clusterLimits } from '../../../../domain/cluster/limits.ts';
-import type { Gpu, MachineProfile, SystemMetrics } from '../../../../domain/nodes/inventory.ts';
+import {
+  type Gpu,
+  type MachineProfile,
+  networkRateOf,
+  type SystemMetrics,
+} from '../../../../domain/nodes/inventory.ts';
 import { toHex } from '../../../../lib/bytes.ts';
 import {
   canonicalJson,
@@ -176,7 +181,7 @@ export function machineFacts(measured: MeasuredMachine | null): MachineFacts {
   if (measured === null) return unmeasured;
   const { machine, gpus, metrics } = measured;
   const card = machine.interfaces.find((one) => one.is_default) ?? machine.interfaces[0];
-  const bytesPerSecond = metrics.muster?.network_bytes_per_s ?? 0;
+  const bytesPerSecond = networkRateOf(metrics) ?? 0;
   return {
     gpus: gpus.map(({ id, model, pcie }) => ({ id, model, limit: pcie?.bottleneck ?? '0.0 x 0' })),
     net_kbps: Math.round(bytesPerSecond * 8) / 1000,

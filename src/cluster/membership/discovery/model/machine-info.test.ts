@@ -35,7 +35,8 @@ const measured: MeasuredMachine = {
     { id: 1, model: 'Arc' },
   ],
   metrics: {
-    muster: { cpu_percent: 1, memory_bytes: 1, network_bytes_per_s: 1234 },
+    network_in_bytes_per_s: 1000,
+    network_out_bytes_per_s: 234,
     clock_drift_s: -0.5,
   },
 };

@@ -119,9 +119,9 @@ test('added, removed or reset devices do not distort the traffic rate', () => {
   assert.equal(trafficPerSecond(counters({}), now, 'inBytes', 1000), undefined);
 });
 
-test('splits process I/O into disk and other I/O', () => {
+test('parses the disk I/O of a process', () => {
   const io = 'rchar: 1000\nwchar: 500\nsyscr: 1\nread_bytes: 400\nwrite_bytes: 600\n';
-  const expected = { diskReadBytes: 400, diskWrittenBytes: 600, otherBytes: 600 };
+  const expected = { diskReadBytes: 400, diskWrittenBytes: 600 };
   assert.deepEqual(parseProcessIo(io), expected);
   assert.equal(parseProcessIo('rchar: 1\n'), undefined);
 });

@@ -19,10 +19,7 @@ export type ListedNode = Facts<'id' | 'name' | 'state' | 'cause', string> &
   Facts<'cpus' | 'cpus_reserved' | 'memory_bytes' | 'memory_reserved_bytes', number> &
   Facts<'gpu_count' | 'tasks_running', number> &
   Facts<'cpu_usage' | 'memory_usage' | 'disk_usage' | 'temperature' | 'uptime_s', number | null> &
-  Facts<
-    'nic_mbps' | 'nic_max_mbps' | 'clock_drift_s' | 'muster_network_bytes_per_s',
-    number | null
-  > &
+  Facts<'nic_mbps' | 'nic_max_mbps' | 'clock_drift_s' | 'network_bytes_per_s', number | null> &
   Facts<'roles' | 'tags', readonly string[]> & {
     readonly draining: boolean;
     readonly lending: { readonly is_open: boolean } | null;
@@ -94,7 +91,7 @@ export const nodeListColumns = {
     bottleneck: ({ gpu }) => gpu?.bottleneck ?? null,
     nic: ({ node }) => node.nic_mbps,
     drift: ({ node }) => node.clock_drift_s,
-    io: ({ node }) => node.muster_network_bytes_per_s,
+    io: ({ node }) => node.network_bytes_per_s,
     uptime: ({ node }) => uptimeMsOf(node),
     power: ({ gpu }) => gpu?.power_watts ?? null,
     uuid: ({ gpu }) => gpu?.uuid ?? null,

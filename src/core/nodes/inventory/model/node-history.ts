@@ -312,7 +312,6 @@ const series = {
   pressure_io: ({ system_metrics: it }) => it.pressure?.io,
   muster_cpu_percent: ({ system_metrics: it }) => it.muster?.cpu_percent,
   muster_memory_bytes: ({ system_metrics: it }) => it.muster?.memory_bytes,
-  muster_network_bytes_per_s: ({ system_metrics: it }) => it.muster?.network_bytes_per_s,
   /** Mean of all GPUs, in percent. */
   gpu_utilization: ({ gpus = [] }) => meanOf(gpus.map(({ utilization }) => utilization)),
   /** Percent of the combined memory of all GPUs. */

@@ -82,7 +82,7 @@ export const noTotals = {
   /** Summed over the GPUs that report both amounts. */
   vram_bytes: 0,
   vram_used_bytes: 0,
-  /** Muster's own traffic, summed over the online nodes. */
+  /** The machines' traffic, summed over the online nodes. */
   network_bytes_per_s: 0,
   /** Problems of nodes and of GPUs. */
   problems: 0,
@@ -100,7 +100,7 @@ export function nodeTotals(nodes: readonly ListedNodeWithGpus[]): NodeTotals {
       totals.cpus_used += (node.cpus * (node.cpu_usage ?? 0)) / 100;
       totals.memory_used_bytes += (node.memory_bytes * (node.memory_usage ?? 0)) / 100;
       totals.disk_usage_max = Math.max(totals.disk_usage_max, node.disk_usage ?? 0);
-      totals.network_bytes_per_s += node.muster_network_bytes_per_s ?? 0;
+      totals.network_bytes_per_s += node.network_bytes_per_s ?? 0;
     }
     totals.nodes_available += Number(free.cpus > 0);
     totals.cpus_free += free.cpus;

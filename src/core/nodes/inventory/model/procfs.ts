@@ -192,24 +192,15 @@ export function trafficPerSecond(
 export interface ProcessTraffic {
   readonly diskReadBytes: number;
   readonly diskWrittenBytes: number;
-  /**
-   * Bytes read and written other than disk I/O, as an estimate of network traffic. Includes page
-   * cache reads and pipes.
-   */
-  readonly otherBytes: number;
 }
 
 export function parseProcessIo(text: string): ProcessTraffic | undefined {
   const value = (name: string) =>
     amountOf(new RegExp(`^${name}: (\\d+)$`, 'm').exec(text)?.[1] ?? '');
-  const read = value('rchar');
-  const written = value('wchar');
   const diskReadBytes = value('read_bytes');
   const diskWrittenBytes = value('write_bytes');
-  if (read === undefined || written === undefined) return undefined;
   if (diskReadBytes === undefined || diskWrittenBytes === undefined) return undefined;
-  const otherBytes = Math.max(0, read - diskReadBytes) + Math.max(0, written - diskWrittenBytes);
-  return { diskReadBytes, diskWrittenBytes, otherBytes };
+  return { diskReadBytes, diskWrittenBytes };
 }
 
 /** Returns a counter's change per second. Undefined before the second sample or after a reset. */

@@ -200,14 +200,12 @@ class DaemonUsage {
     const elapsedMs = before ? atMs - before.atMs : 0;
     const rate = (kind: keyof ProcessTraffic) =>
       ratePerSecond(before?.traffic?.[kind], traffic?.[kind], elapsedMs);
-    const network = rate('otherBytes');
     const diskRead = rate('diskReadBytes');
     const diskWritten = rate('diskWrittenBytes');
     const cpuUs = before ? counters.cpuUs - before.cpuUs : 0;
     return {
       cpu_percent: elapsedMs > 0 ? Math.round(cpuUs / elapsedMs) / 10 : 0,
       memory_bytes: process.memoryUsage.rss(),
-      ...(network === undefined ? {} : { network_bytes_per_s: network }),
       ...(diskRead === undefined ? {} : { disk_read_bytes_per_s: diskRead }),
       ...(diskWritten === undefined ? {} : { disk_write_bytes_per_s: diskWritten }),
     };

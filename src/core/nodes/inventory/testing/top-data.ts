@@ -50,7 +50,7 @@ export function testNode(name: string, usage: number): NodeView {
     nic_mbps: null,
     nic_max_mbps: null,
     clock_drift_s: null,
-    muster_network_bytes_per_s: null,
+    network_bytes_per_s: null,
   };
 }
 
@@ -69,7 +69,7 @@ function testGpu(node: string, usage: number): GpuView {
     nic_mbps: null,
     nic_max_mbps: null,
     clock_drift_s: null,
-    muster_network_bytes_per_s: null,
+    network_bytes_per_s: null,
   };
 }
 
@@ -131,7 +131,7 @@ const status: StatusView = {
     gpus_total: 3,
     gpus_reserved: 0,
   },
-  footprint: { cpu_percent: 0, memory_bytes: 0, network_bytes_per_s: 0 },
+  footprint: { cpu_percent: 0, memory_bytes: 0 },
   alerts: { firing: 2, open: 2 },
   backup: { state: 'off', summary: 'automatic backups are turned off' },
   files: { count: 0, bytes: 0, bytes_max: 0, account_bytes_max: 2 ** 30, is_disk_low: false },
