@@ -58,7 +58,7 @@ export async function holdWorkloadScope(): Promise<AsyncDisposable | undefined> 
     env: { ...env, leaf, manager, slice, enter: enterScript },
   });
   const exited = once(holder, 'exit');
-  const errors = text(holder.stderr);
+  const errors = text(holder.stderr).catch(() => '');
   if (await Promise.race([once(holder.stdout, 'data'), exited.then(() => false)])) {
     return {
       async [Symbol.asyncDispose]() {
