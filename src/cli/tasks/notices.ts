@@ -19,12 +19,12 @@ export function printStatus(cli: Cli, text: string): void {
   cli.err.write(`${printable(text)}\n`).catch(() => {});
 }
 
-/** Prints the `warn` rules that a submission violates. */
+/** Prints the warnings about a submission, such as the `warn` rules that it violates. */
 export async function printPolicyWarnings(
   cli: Cli,
   { policy_warnings: warnings = [] }: { readonly policy_warnings?: readonly string[] },
 ): Promise<void> {
-  for (const warning of warnings) await cli.note(`muster: policy warning: ${printable(warning)}`);
+  for (const warning of warnings) await cli.note(`muster: warning: ${printable(warning)}`);
 }
 
 /** Returns a callback that reports only the first of several consecutive disconnections. */

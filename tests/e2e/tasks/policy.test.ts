@@ -49,7 +49,7 @@ describe('policies', () => {
     assert.match(rejected.stderr, /rejected by policy[\s\S]*message of small/);
     const warned = await controller.muster(['run', '--cpus', '0.5', '--', 'true']);
     assert.deepEqual(
-      [warned.exitCode, /policy warning: message of limited/.test(warned.stderr)],
+      [warned.exitCode, /warning: message of limited/.test(warned.stderr)],
       [0, true],
     );
     const plan = await controller.expect('plan', '--cpus', '0.5');
