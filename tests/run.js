@@ -82,7 +82,7 @@ async function main() {
   const chosen = selectStages(tier, { root, only, patterns, testName: options.name });
   if (options.list) return printAndSucceed(chosen.map(describeStage).join('\n'));
 
-  ensureInstalled(root, { dev: true });
+  await ensureInstalled(root, { dev: true });
   const runtime = findRuntime(root);
   if (runtime === undefined) {
     throw new SetupError(

@@ -1,8 +1,8 @@
 /** Rebuilds the web console of a clone on demand. */
-import { spawnSync } from 'node:child_process';
 import { existsSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { findRuntime } from './runtime.js';
+import { runSlowStep } from './slow-step.js';
 
 /** Build timeout. A build takes about a second, or longer on a slow single-board computer. */
 const buildMsMax = 120_000;
@@ -13,19 +13,16 @@ const buildMsMax = 120_000;
  *
  * @param {string} root directory that contains package.json
  */
-export function ensureConsole(root) {
+export async function ensureConsole(root) {
   const builder = join(root, 'tools', 'console.ts');
   const runtime = findRuntime(root);
   if (runtime === undefined || !existsSync(builder) || isBuilt(root)) return;
   // The bundler is missing if development dependencies were not installed.
   if (!existsSync(join(root, 'node_modules', 'vite'))) return;
   console.error('muster: building the console (once; a few seconds)');
-  const { status } = spawnSync(runtime, [builder], {
-    cwd: root,
-    stdio: 'ignore',
-    timeout: buildMsMax,
-  });
-  if (status !== 0) {
+  const options = { cwd: root, timeout: buildMsMax };
+  const { error } = await runSlowStep('building the console', [runtime, builder], options);
+  if (error !== null) {
     console.error(
       'muster: the console build failed; the node will run without it. Run npm run build for details.',
     );

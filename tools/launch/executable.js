@@ -10,8 +10,9 @@ export const cachedExecutable = (root) => join(cacheDirectory(root), 'muster');
  * Starts a build if the sources have changed. Without the executable, commands only start more slowly.
  *
  * @param {string} root
+ * @param {{ isAttached: boolean }} options see `startBuild`
  */
-export function startExecutableBuild(root) {
+export function startExecutableBuild(root, { isAttached }) {
   if (process.platform !== 'linux' || !existsSync(join(root, 'tools', 'executable.ts'))) return;
   try {
     if (existsSync(cachedExecutable(root))) {
@@ -19,7 +20,7 @@ export function startExecutableBuild(root) {
       for (const path of [cachedExecutable(root), buildStamp(root, 'executable')])
         rmSync(path, { force: true });
     }
-    startBuild(root, 'executable', () => {});
+    startBuild(root, 'executable', { isAttached, onError() {} });
   } catch {
     // The clone belongs to another user.
   }

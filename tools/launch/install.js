@@ -1,5 +1,5 @@
 /** Installs the npm dependencies of a clone on demand. */
-import { spawnSync } from 'node:child_process';
+
 import {
   copyFileSync,
   existsSync,
@@ -13,7 +13,9 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
 import { findRuntime } from './runtime.js';
+import { reminderSeconds, runSlowStep } from './slow-step.js';
 
 /** A setup failure. Its message includes the next step and is printed without a stack trace. */
 export class SetupError extends Error {
@@ -63,13 +65,13 @@ const waitMsMax = 10 * 60_000;
  * @param {{ dev: boolean }} options dev: include all development dependencies
  * @throws {SetupError}
  */
-export function ensureInstalled(root, { dev }) {
+export async function ensureInstalled(root, { dev }) {
   if (isInstalled(root, dev)) return;
   try {
-    const unlock = lock(root);
+    const unlock = await lock(root);
     try {
       // Another process may have installed while this one waited.
-      if (!isInstalled(root, dev)) install(root, dev ? 'all' : scopeOf(readInstalled(root)));
+      if (!isInstalled(root, dev)) await install(root, dev ? 'all' : scopeOf(readInstalled(root)));
     } finally {
       unlock();
     }
@@ -138,7 +140,7 @@ function readPackages(path) {
  * @param {string} root
  * @param {Scope} scope
  */
-function install(root, scope) {
+async function install(root, scope) {
   console.error(
     'muster: installing dependencies with npm ci (once; a minute, or several on a slow machine)',
   );
@@ -161,7 +163,7 @@ function install(root, scope) {
     writeFileSync(join(staging, 'package.json'), JSON.stringify({ ...manifest, devDependencies }));
     const omit = scope === 'none' ? '--omit=dev' : '--include=dev';
     // No package needs its install script, and some would compile optional add-ons.
-    npm(staging, ['ci', '--include=optional', '--ignore-scripts', omit]);
+    await npm(staging, ['ci', '--include=optional', '--ignore-scripts', omit]);
     if (existsSync(current)) renameSync(current, join(staging, 'old'));
     renameSync(fresh, current);
   } finally {
@@ -186,7 +188,7 @@ function withoutEngines(lockFile) {
  * @param {string} directory
  * @param {readonly string[]} args
  */
-function npm(directory, args) {
+async function npm(directory, args) {
   // Remove the variables that `npm start` passes to its children, which refer to the outer package.
   const env = Object.fromEntries(
     Object.entries(process.env).filter(
@@ -194,26 +196,22 @@ function npm(directory, args) {
         !/^(npm_(package|lifecycle|config_local_prefix|config_prefix)|INIT_CWD)/.test(name),
     ),
   );
-  const result = spawnSync('npm', [...args, '--no-audit', '--no-fund'], {
-    cwd: directory,
-    env,
-    encoding: 'utf8',
-    stdio: ['ignore', 'pipe', 'pipe'],
-    maxBuffer: 16 << 20,
-  });
-  if (result.error !== undefined) {
+  const { error, output } = await runSlowStep(
+    'installing',
+    ['npm', ...args, '--no-audit', '--no-fund'],
+    { cwd: directory, env },
+  );
+  if (error === null) return;
+  if (typeof error.code === 'string') {
     throw new SetupError(
-      'code' in result.error && result.error.code === 'ENOENT'
+      error.code === 'ENOENT'
         ? 'npm is not installed, and the dependencies are missing: install npm (on Debian: apt install npm)'
-        : `cannot run npm: ${result.error.message}`,
+        : `cannot run npm: ${error.message}`,
     );
   }
-  if (result.status !== 0) {
-    throw new SetupError(
-      `npm ci failed (${result.signal ?? `exit code ${result.status}`}); check the network connection. Output:\n` +
-        `${result.stdout}${result.stderr}`.trimEnd(),
-    );
-  }
+  throw new SetupError(
+    `npm ci failed (${error.signal ?? `exit code ${error.code}`}); check the network connection. Output:\n${output.trimEnd()}`,
+  );
 }
 
 /**
@@ -222,9 +220,9 @@ function npm(directory, args) {
  * staging directory and the last rename wins.
  *
  * @param {string} root
- * @returns {() => void} releases the lock
+ * @returns {Promise<() => void>} releases the lock
  */
-function lock(root) {
+async function lock(root) {
   const path = join(root, 'install-lock.tmp');
   const deadline = Date.now() + waitMsMax;
   for (let tries = 0; ; tries += 1) {
@@ -243,8 +241,9 @@ function lock(root) {
     if (Date.now() > deadline) {
       throw new SetupError(`process ${holder} is still installing; if it is stuck, remove ${path}`);
     }
-    if (tries === 0) console.error(`muster: waiting for process ${holder} to finish installing`);
-    sleep(100);
+    if (tries % (10 * reminderSeconds) === 0)
+      console.error(`muster: waiting for process ${holder} to finish installing`);
+    await delay(100);
   }
 }
 
@@ -287,11 +286,6 @@ function isAlive(pid) {
     // EPERM means that the process exists but belongs to another user.
     return error instanceof Error && 'code' in error && error.code === 'EPERM';
   }
-}
-
-/** @param {number} ms */
-function sleep(ms) {
-  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
 }
 
 /** @param {unknown} error */

@@ -25,6 +25,7 @@ import {
 import { tmpdir } from 'node:os';
 import { delimiter, join } from 'node:path';
 import { afterEach, beforeEach, test } from 'node:test';
+import { buildStamp } from './background-build.js';
 import { cachedExecutable } from './executable.js';
 import { rememberRuntime } from './runtime.js';
 
@@ -263,7 +264,11 @@ test('starts one background build of the documentation site, and does not wait f
   );
   copyFileSync(join(clone, 'package-lock.json'), join(clone, 'node_modules', '.package-lock.json'));
   assert.equal(muster(['status']).stderr, '');
-  assert.match(muster(['up']).stderr, /building the documentation site in the background/);
+  const building = /building the documentation site in the background/;
+  // A build ends with a node in the foreground, and the next start repeats it.
+  assert.match(muster(['up']).stderr, building);
+  await until(() => !existsSync(buildStamp(clone, 'site')));
+  assert.match(muster(['up', '--detach']).stderr, building);
   assert.equal(muster(['up']).stderr, '');
   writeFileSync(join(clone, 'resume'), '');
   await until(() => existsSync(join(clone, 'built')));
@@ -335,7 +340,7 @@ renameSync('built', ${JSON.stringify(executable)});`;
       encoding: 'utf8',
     }).stdout.trim();
   };
-  run('up');
+  run('up', '--detach');
   await until(() => existsSync(executable));
   assert.equal(run('run', '--', 'setup'), 'compiled');
   assert.equal(run('system', 'uninstall'), 'system uninstall');

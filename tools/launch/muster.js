@@ -22,20 +22,23 @@ const startsNode = ['up', 'join', 'lab', 'daemon', 'setup'];
 /** `daemon` is omitted, because a build would count towards the limits of its systemd unit. */
 const startsBuilds = ['up', 'join', 'lab', 'restart'];
 const [command = ''] = process.argv.slice(process.argv[2] === 'system' ? 3 : 2);
+/** Whether the command runs until Ctrl-C, which must then stop the background builds too. */
+const isAttached =
+  command !== 'restart' && !process.argv.some((word) => ['-d', '--detach'].includes(word));
 
 try {
   if (isClone) {
     const { ensureInstalled } = await import('./install.js');
-    ensureInstalled(root, { dev: false });
+    await ensureInstalled(root, { dev: false });
     if (startsNode.includes(command)) {
       const { ensureConsole } = await import('./console.js');
-      ensureConsole(root);
+      await ensureConsole(root);
     }
     if (startsBuilds.includes(command)) {
       const { startSiteBuild } = await import('./site.js');
       const { startExecutableBuild } = await import('./executable.js');
-      startSiteBuild(root);
-      startExecutableBuild(root);
+      startSiteBuild(root, { isAttached });
+      startExecutableBuild(root, { isAttached });
     }
   }
   if (process.versions['bun'] !== undefined) {

@@ -8,7 +8,7 @@ import { findRuntime } from './runtime.js';
 import { waitFor } from './wait-for.js';
 
 const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
-ensureInstalled(root, { dev: true });
+await ensureInstalled(root, { dev: true });
 const runtime = findRuntime(root);
 if (runtime === undefined) {
   console.error('Bun is not installed for this platform: run npm ci --include=optional');

@@ -21,14 +21,15 @@ const temporary = /^\.temp$|\.timestamp-/;
  * build or a notice.
  *
  * @param {string} root directory that contains package.json
+ * @param {{ isAttached: boolean }} options see `startBuild`
  */
-export function startSiteBuild(root) {
+export function startSiteBuild(root, { isAttached }) {
   const builder = join(root, 'tools', 'site.ts');
   // VitePress is missing if development dependencies were not installed.
   const needed = [builder, join(root, 'docs'), join(root, 'node_modules', 'vitepress')];
   if (!needed.every((path) => existsSync(path))) return;
   try {
-    if (isSiteBuilt(root) || !startBuild(root, 'site', report)) return;
+    if (isSiteBuilt(root) || !startBuild(root, 'site', { isAttached, onError: report })) return;
     console.error('muster: building the documentation site in the background');
   } catch (error) {
     report(error);

@@ -51,7 +51,7 @@ export class Household {
       await addImage('amd64', root);
       const options = [`--machine=${name}`];
       if (hasClone) {
-        ensureConsole(repository);
+        await ensureConsole(repository);
         const clone = `/home/${owner}/muster`;
         const node = await unpackedPackages('node', kind.distribution, ['nodejs', 'npm']);
         await shell(cloneScript, { root, clone, node, repository });
