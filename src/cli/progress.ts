@@ -1,5 +1,6 @@
 /** Progress bars on stderr. */
 import { formatDuration } from '../lib/duration.ts';
+import { withReminders } from '../lib/reminders.ts';
 import { formatSize } from '../lib/size.ts';
 import type { Cli } from './cli.ts';
 import { truncateText } from './render/text-width.ts';
@@ -93,4 +94,13 @@ export function showStatus(cli: Cli) {
       if (isRedrawn) await err.write(clearLine);
     },
   };
+}
+
+/** Waits for a slow step, and notes every few seconds that it continues. */
+export function whileNoting<Result>(
+  cli: Cli,
+  text: string,
+  work: Promise<Result>,
+): Promise<Result> {
+  return withReminders(work, text, (line) => void cli.note(line).catch(() => {}));
 }

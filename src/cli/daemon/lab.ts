@@ -12,6 +12,7 @@ import { shellWords } from '../../lib/command-text.ts';
 import { errorText, reworded, toMusterError } from '../../lib/errors.ts';
 import { type Cli, commandName } from '../cli.ts';
 import { nodeListView } from '../nodes/views.ts';
+import { whileNoting } from '../progress.ts';
 import { assertDemoCanRun, runDemo } from './lab-demo.ts';
 import { startInBackground } from './launch.ts';
 
@@ -69,7 +70,8 @@ export async function lab(cli: Cli, _: readonly string[], options: LabOptions): 
   let demo: Promise<boolean> | undefined;
   const run = async () => {
     await starting;
-    await withClient(controllerHome, (client) => untilOnline(client, count));
+    const online = withClient(controllerHome, (client) => untilOnline(client, count));
+    await whileNoting(cli, 'still waiting for the nodes', online);
     signal.throwIfAborted();
     if (options.demo) {
       demo = showDemo(cli, controllerHome, { nodes, signal });
@@ -86,7 +88,7 @@ export async function lab(cli: Cli, _: readonly string[], options: LabOptions): 
     stopping.abort();
     // The nodes must stop even if the output is closed.
     await Promise.allSettled([cli.note('stopping …'), demo]);
-    await Promise.all(nodes.map(stop));
+    await whileNoting(cli, 'still stopping', Promise.all(nodes.map(stop)));
     // Another node may still have been starting. Ignore its error and stop it too.
     await starting.catch(() => {});
     await Promise.all(nodes.map(stop));
@@ -155,7 +157,7 @@ async function startOne(
     readonly onSpawn: (child: ChildProcess) => void;
   },
 ): Promise<void> {
-  await startInBackground(cli, {
+  const starting = startInBackground(cli, {
     home,
     args: ['--bind', `127.0.0.${number}`, '--name', `lab-${number}`, ...labPorts],
     // Override inherited settings: the first node must create a cluster even if MUSTER_JOIN is set.
@@ -166,6 +168,7 @@ async function startOne(
     onReport: () => {},
     onSpawn: started.onSpawn,
   });
+  await whileNoting(cli, `still starting lab-${number}`, starting);
 }
 
 /**

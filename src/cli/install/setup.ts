@@ -12,6 +12,7 @@ import { ensureOwnerLogin } from '../accounts/login.ts';
 import { type Cli, commandName } from '../cli.ts';
 import { runDoctorCommand } from '../cluster/doctor.ts';
 import { down, unsavedSettings } from '../daemon/up-down.ts';
+import { whileNoting } from '../progress.ts';
 import { requireConfirmation } from '../prompt.ts';
 import { interruptedAdoption, preparedPath } from './adoption-record.ts';
 import {
@@ -107,7 +108,7 @@ export async function setup(
   const failures: string[] = [];
   for (const change of changes) {
     await cli.note(`→ ${printable(change.description)}`);
-    await change.apply().catch((error: unknown) => {
+    await whileNoting(cli, '  still working', change.apply()).catch((error: unknown) => {
       // A node is still useful without a package or a firewall rule.
       if (!machine.includes(change)) throw error;
       failures.push(errorText(toMusterError(error)));

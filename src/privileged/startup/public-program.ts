@@ -99,6 +99,9 @@ function fingerprintOf(files: readonly SourceFile[]): string {
 
 async function createCopy(path: string): Promise<void> {
   const temporary = `${path}.${process.pid}`;
+  process.stderr.write(
+    `muster: only root can read this installation, so the node runs from a copy; creating ${path}\n`,
+  );
   try {
     await removeUnusedCopies(startingMsMax);
     await mkdir(dirname(path), { recursive: true });
