@@ -1,4 +1,5 @@
 /** The tour of `muster lab --demo`. It runs every command that it prints, and checks the results. */
+import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { text } from 'node:stream/consumers';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -8,11 +9,12 @@ import { MusterError } from '../../lib/errors.ts';
 import { programArguments } from '../../lib/subprocess.ts';
 import { findProgram, startProgram, userEnvironment } from '../../lib/system/programs.ts';
 import { type Cli, commandName } from '../cli.ts';
+import { whileNoting } from '../progress.ts';
 
 const stepMsMax = 120_000;
 const pollMs = 250;
-const webServer =
-  'echo Hello from $MUSTER_NODE >index.html; exec python3 -m http.server -b 127.0.0.1 $PORT';
+/** A service's port derives from its name, so a common name would collide with a real node's service. */
+const serviceName = 'lab-demo';
 const regionText = 'still here';
 
 interface DemoLab {
@@ -36,7 +38,10 @@ export function assertDemoCanRun(): void {
 export async function runDemo(cli: Cli, lab: DemoLab): Promise<void> {
   const { client } = lab;
   const tour = new Tour(cli, lab);
-  const service = () => client.request('GET /services/:id', { id: 'web' });
+  // No other cluster on this machine responds with this text.
+  const mark = `in run ${randomBytes(3).toString('hex')}`;
+  const webServer = `echo Hello from $MUSTER_NODE ${mark} >index.html; exec python3 -m http.server -b 127.0.0.1 $PORT`;
+  const service = () => client.request('GET /services/:id', { id: serviceName });
   const replicaNodes = async () =>
     ((await service()).tasks ?? []).filter((it) => it.is_ready).map(({ node }) => node);
 
@@ -44,9 +49,11 @@ export async function runDemo(cli: Cli, lab: DemoLab): Promise<void> {
   await tour.run('muster nodes list');
 
   await tour.heading('A service with two replicas, behind the gateway');
-  await tour.run(`muster deploy web --replicas 2 --port http -- sh -c \\\n    '${webServer}'`);
+  await tour.run(
+    `muster deploy ${serviceName} --replicas 2 --port http -- sh -c \\\n    '${webServer}'`,
+  );
   const fetchPage = fetchCommand((await service()).address ?? '');
-  await tour.capture(fetchPage, 'Hello from');
+  await tour.capture(fetchPage, mark);
   const hosts = await replicaNodes();
   const victim = lab.workers.findLast(({ name }) => hosts.includes(name));
   if (victim === undefined) throw new Error('no worker runs a replica');
@@ -76,7 +83,7 @@ export async function runDemo(cli: Cli, lab: DemoLab): Promise<void> {
     await tour.run('muster nodes list');
 
     await tour.heading('The service still responds');
-    await tour.capture(fetchPage, 'Hello from');
+    await tour.capture(fetchPage, mark);
     await tour.waitUntil('the lost replica is replaced', async () => {
       return (await replicaNodes()).filter((node) => node !== name).length === 2;
     });
@@ -133,6 +140,10 @@ class Tour {
 
   async waitUntil(event: string, hasHappened: () => Promise<boolean>): Promise<void> {
     await this.#cli.note(`waiting until ${event} …`);
+    await whileNoting(this.#cli, 'still waiting', this.#poll(event, hasHappened));
+  }
+
+  async #poll(event: string, hasHappened: () => Promise<boolean>): Promise<void> {
     const deadline = performance.now() + stepMsMax;
     while (!(await hasHappened())) {
       if (performance.now() > deadline) throw new Error(`timed out waiting until ${event}`);
@@ -161,7 +172,7 @@ class Tour {
     });
     const signal = AbortSignal.any([this.#lab.signal, AbortSignal.timeout(stepMsMax)]);
     const output = shell.stdout ? text(shell.stdout) : '';
-    await once(shell, 'exit', { signal }).catch(() => {
+    await whileNoting(this.#cli, 'still running', once(shell, 'exit', { signal })).catch(() => {
       if (shell.pid !== undefined) process.kill(-shell.pid, 'SIGKILL');
     });
     if (shell.exitCode === 0) return await output;
