@@ -191,8 +191,8 @@ export { readConsent, writeConsent } from '../cluster/install/firewall-consent.t
 export { readProvider, saveProvider } from '../core/pools/provider-files.ts';
 export { restrictsSandboxes } from '../lib/system/apparmor.ts';
 export { findPrivateDirectory } from '../lib/system/private-directory.ts';
-export { externalAttemptsDirectory } from '../lib/system/task-paths.ts';
 export { UndoScript } from '../lib/system/undo-script.ts';
+export { lastListenerArguments } from '../platform/config/last-listeners.ts';
 export { readSavedProxy, saveProxy } from '../platform/config/saved-proxy.ts';
 export { programFingerprint, writeOwnExecutable } from '../privileged/startup/public-program.ts';
 export { adoptionObstacle, copySecretFiles, discarded, restrictModes } from './adoptable.ts';

@@ -19,13 +19,14 @@ import { type Host, openHost } from './host.ts';
 import type { DaemonReport } from './model/start-report.ts';
 import { notifyReady } from './notify-ready.ts';
 import { startNode } from './start.ts';
+import { endTrialOnSignals } from './trial.ts';
 import { restartInPlace } from './upgrade/upgrader.ts';
 
 /**
  * Runs a node until a signal or a request on its local socket stops it. Resolves with the exit
  * code.
  *
- * Accepts the flags of `settings`, and --config FILE, --moved, --new-identity, --accept-loss and
+ * Accepts the flags of `settings`, and --config FILE, --moved, --new-identity, --accept-loss, --trial and
  * --join. The join target is passed in MUSTER_JOIN, because all users of the machine can see
  * arguments.
  */
@@ -61,7 +62,7 @@ async function run(
   const notifySocket = process.env['NOTIFY_SOCKET'];
   // Other programs, such as Podman, would act on the variable too.
   delete process.env['NOTIFY_SOCKET'];
-  const node = await startNode({
+  const starting = startNode({
     ...args,
     home,
     config,
@@ -71,11 +72,15 @@ async function run(
     report,
     join: joinTarget(args.isJoining),
   });
+  if (args.isTrial) endTrialOnSignals(starting, createSystemClock());
+  const node = await starting.catch(async (error: unknown) => {
+    throw await (await import('./port-conflict.ts')).explainPortConflict(error, config);
+  });
   if (isEphemeral(config)) {
     // The signal can arrive twice: from `muster join`, and from Slurm or a terminal.
     for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
       process.on(signal, () => node.end(`the worker received ${signal}`));
-  } else stopOnSignals(() => void node.stop());
+  } else if (!args.isTrial) stopOnSignals(() => void node.stop());
   if (notifySocket && !notifyReady(notifySocket)) log.error('cannot report readiness to systemd');
   let exitCode = 0;
   void host.lost.then(() => {

@@ -31,6 +31,7 @@ import { WebSocketAcceptor } from '../platform/link/websocket-channel.ts';
 import type { NodeModule } from '../platform/node/module.ts';
 import type { Controller } from './controller/controller.ts';
 import { LocalController, type LocalControllerDeps } from './local-controller.ts';
+import type { ShutdownOptions } from './node/host.ts';
 import type { ControllerHandle } from './node/modules.ts';
 import { Node } from './node/node.ts';
 import { runShutdownSteps } from './node/shutdown.ts';
@@ -139,6 +140,11 @@ export class RunningNode {
       await this.stop();
       throw error;
     }
+  }
+
+  /** Begins to stop the node, as `muster down` does. */
+  async shutdown(options: ShutdownOptions): Promise<void> {
+    await this.#node.shutdown(options);
   }
 
   /** Releases all resources. Attempts keep running. Idempotent, and never rejects. */

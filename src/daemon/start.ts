@@ -30,6 +30,7 @@ import { lockDataDirectory } from '../lib/system/directory-lock.ts';
 import { openTelemetry } from '../observability/export/telemetry.ts';
 import { observabilityLimits } from '../observability/limits.ts';
 import { createRateLimitedLog, createTappedLog, LocalLog } from '../observability/logs/node-log.ts';
+import { saveListeners } from '../platform/config/last-listeners.ts';
 import {
   type Config,
   configuredReach,
@@ -135,6 +136,7 @@ export async function startNode(options: StartOptions): Promise<RunningNode> {
       unlock,
     });
     await node.start();
+    await saveListeners(home, config);
     void node.stopped.then(keepStartupBallast(home, machine.clock));
     const notice = !stored && outbound && outbound !== 'setting' && outboundNotice(outbound);
     const warning = [node.exposure, notice].filter(Boolean).join('; ');

@@ -3,8 +3,9 @@
  */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { chmod, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { chmod, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { get } from 'node:https';
+import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
@@ -105,4 +106,38 @@ test('a memory region on another node is written and read', async () => {
   await muster('first', ['mem', 'write', handle], 'hello');
   assert.equal(await muster('first', ['mem', 'read', handle, '--length=5']), 'hello');
   await muster('first', ['mem', 'free', handle]);
+});
+
+test('a node that cannot listen names the node that holds its port', async () => {
+  const flags = [`--bind=${addressOf('first')}`, `--http-port=${ports.http}`];
+  const { stderr } = await runCli(['up', '--detach', ...flags], { home: join(directory, 'third') });
+  assert.match(stderr, /port 17443 is already in use by the Muster node first of cluster/);
+});
+
+test('down reports the workloads that have outlived their daemon, and its flags stop them', async () => {
+  const marker = `sleeper-${process.pid}`;
+  const isRunning = async () => {
+    const read = (pid: string) => readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => '');
+    const lines = await Promise.all((await readdir('/proc')).map(read));
+    return lines.some((line) => line.includes(marker));
+  };
+  const command = ['sh', '-c', 'cd /; sleep 9999; true', marker];
+  await muster('first', ['deploy', 'sleeper', '--on=first', '--', ...command]);
+  for (const flag of ['--stop-tasks', '--kill-tasks']) {
+    await start('first', 'up');
+    await until('the service runs', isRunning);
+    await muster('first', ['down']);
+    assert.match((await run('first', ['down'])).stderr, /workloads still run.* down --stop-tasks/);
+    assert.ok(await isRunning());
+
+    await muster('first', ['down', flag]);
+    assert.equal(await isRunning(), false);
+    await assert.rejects(once(connect(ports.gateway, addressOf('first')), 'connect'));
+    // The daemon that stopped them has used the node's own address.
+    const { controllers } = JSON.parse(await readFile(join(directory, 'first/node.json'), 'utf8'));
+    assert.deepEqual(controllers, [`https://${addressOf('first')}:${ports.http}`]);
+    await until('down finds nothing', async () =>
+      (await run('first', ['down'])).stderr.includes('there is nothing to stop'),
+    );
+  }
 });

@@ -41,7 +41,10 @@ export function define(program: MusterCommand, run: Run): void {
     ]),
   )
     .option('--accept-loss', 'start with the recoverable data of a corrupt store')
-    .option('--welcome', 'print a new sign-in link and join code')
+    .option(
+      '--welcome',
+      'print a new sign-in link and join code; Ctrl-C then stops the workloads too',
+    )
     .action(run(async () => (await import('./up-down.ts')).up));
 
   addDaemonOptions(

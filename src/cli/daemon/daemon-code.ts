@@ -76,7 +76,8 @@ interface CommandsModule {
   readonly discarded: readonly string[];
   restrictModes(home: string): Promise<void>;
   copySecretFiles(copy: string, home: string, uid: number): Promise<void>;
-  externalAttemptsDirectory(home: string): string;
+  /** Returns the flags for the addresses and ports of the node's last start. */
+  lastListenerArguments(home: string): Promise<readonly string[]>;
   localBuildPublicKey(home: string): Promise<string | null>;
   /** Verifies an executable without running it. Rejects with INVALID_ARGUMENT. */
   verifyExecutable(path: string, expected: ExpectedSignature): Promise<SignedFields>;
@@ -110,6 +111,7 @@ interface CommandsModule {
 interface ConfigModule {
   useStandardUmask(this: void): void;
   isLentMachine(home: string): boolean;
+  externalAttemptsDirectory(this: void, home: string): string;
   markLent(home: string): Promise<void>;
   /** @param given `configPath` overrides the configuration file in the data directory. */
   readConfig(home: string, given: { readonly configPath: string | null }): Promise<Config>;

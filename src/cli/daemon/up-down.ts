@@ -21,9 +21,11 @@ import { runtimeFlags } from '../../lib/subprocess.ts';
 import { type Cli, commandName } from '../cli.ts';
 import { isInProject } from '../compose/compose-directory.ts';
 import { digitsText } from '../nodes/views.ts';
+import { whileNoting } from '../progress.ts';
 import { confirm } from '../prompt.ts';
 import { fromNow } from '../render/column.ts';
 import { daemonArguments, startInBackground } from './launch.ts';
+import { findSurvivors, type Survivor, survivorsText } from './survivors.ts';
 
 type Arguments = readonly string[];
 type StartOptions = Readonly<Record<string, unknown>> & {
@@ -33,6 +35,7 @@ type StartOptions = Readonly<Record<string, unknown>> & {
 
 const upTimeoutMs = 120_000;
 const downTimeoutMs = 30_000;
+const survivorExitMsMax = 5000;
 const pollMs = 50;
 /** Lock file that identifies the daemon using the data directory; see `lockDataDirectory`. */
 const lockName = 'muster.pid';
@@ -48,7 +51,8 @@ export async function up(cli: Cli, _: Arguments, options: StartOptions): Promise
     });
   rejectSecondNode(cli);
   await (await cli.daemonCode.config()).assertDataFormat(cli.home);
-  const plan = { args: daemonArguments(options), timeoutMs: upTimeoutMs };
+  const trial = options.welcome && !options.detach ? ['--trial'] : [];
+  const plan = { args: [...daemonArguments(options), ...trial], timeoutMs: upTimeoutMs };
   if (options.detach && (await startAsService(cli, options))) return 0;
   const started = startNode(cli, options, plan);
   if (!options.detach) return started;
@@ -182,10 +186,15 @@ export async function startNode(
     }
   };
 
+  // A node that joins may wait for approval, which it reports itself.
+  const isWatched = plan.join === undefined && (cli.err.isTty || options.welcome === true);
+  const whileStarting = <Result>(step: Promise<Result>) =>
+    isWatched ? whileNoting(cli, 'still starting the node', step) : step;
+
   if (options.detach) {
     const { home } = cli;
     const background = { args, timeoutMs, secrets, home, detached: true, onReport };
-    const { child, logPath } = await startInBackground(cli, background);
+    const { child, logPath } = await whileStarting(startInBackground(cli, background));
     child.unref();
     await welcome(downCommand(cli));
     await cli.note(`log: ${logPath}`);
@@ -196,14 +205,20 @@ export async function startNode(
     // `dropPrivileges` runs this command again as an unprivileged user. Pass on the command's name,
     // so that the hints printed by that run use the same name.
     process.env['MUSTER_COMMAND_NAME'] = commandName();
-    await (await cli.daemonCode.root()).dropPrivileges(args, process.argv.slice(2));
+    await whileStarting((await cli.daemonCode.root()).dropPrivileges(args, process.argv.slice(2)));
   }
-  const daemon = await cli.daemonCode.daemon();
-  return daemon.main(args, (report) => {
-    onReport(report);
-    // The node keeps running even if the welcome message fails.
-    if ('ready' in report) welcome('Ctrl-C').catch((error: unknown) => printFailure(cli, error));
-  });
+  const stop = options.welcome ? 'Ctrl-C' : 'Ctrl-C  (tasks and services keep running)';
+  const welcomed = Promise.withResolvers<void>();
+  const running = cli.daemonCode.daemon().then((daemon) =>
+    daemon.main(args, (report) => {
+      onReport(report);
+      // The node keeps running even if the welcome message fails.
+      if ('ready' in report)
+        welcomed.resolve(welcome(stop).catch((error: unknown) => printFailure(cli, error)));
+    }),
+  );
+  await whileStarting(Promise.race([running, welcomed.promise]));
+  return await running;
 }
 
 /**
@@ -246,21 +261,71 @@ interface DownOptions {
 }
 
 export async function down(cli: Cli, _: Arguments, options: DownOptions): Promise<void> {
+  const summary = await stopDaemon(cli, options).catch((error: unknown) => {
+    if (toMusterError(error).code !== 'UNAVAILABLE') throw error;
+    return stopSurvivors(cli, options, error);
+  });
+  await cli.note(['the node is down', ...summary].join('; '));
+}
+
+/** Returns clauses about what still runs afterwards. Rejects with UNAVAILABLE if no daemon responds. */
+async function stopDaemon(cli: Cli, options: DownOptions): Promise<readonly string[]> {
   const client = await cli.localClient();
-  const killTasks = options.killTasks === true;
   const lockPath = joinPath(cli.home, lockName);
   const daemon = await daemonOf(lockPath);
   resume(daemon);
-  const running = await client
-    .request('POST /node/shutdown', {
-      kill_tasks: killTasks,
-      ...(options.stopTasks && { stop_tasks: true }),
-    })
-    .catch(nothingToStop);
-  const defaultMs = downTimeoutMs + (options.stopTasks ? stopAllMsMax : 0);
-  await waitForExit(lockPath, daemon, options.timeout ?? defaultMs);
-  await cli.note(['the node is down', ...leftRunning(running)].join('; '));
+  const running = await client.request('POST /node/shutdown', {
+    kill_tasks: options.killTasks === true,
+    ...(options.stopTasks && { stop_tasks: true }),
+  });
+  const timeoutMs = options.timeout ?? downTimeoutMs + (options.stopTasks ? stopAllMsMax : 0);
+  await whileNoting(cli, 'still stopping', waitForExit(lockPath, daemon, timeoutMs));
+  if (running.tasks_left_running > 0 && !options.killTasks)
+    return [...leftRunning(running), stopHint(cli)];
+  // Idle runners, and servers that were ended, exit shortly after the daemon.
+  const isExiting = ({ kind }: Survivor) => kind === 'workloads' || options.killTasks;
+  const deadline = performance.now() + survivorExitMsMax;
+  let survivors = await findSurvivors(cli);
+  while (survivors.some(isExiting) && performance.now() < deadline) {
+    await delay(pollMs);
+    survivors = await findSurvivors(cli);
+  }
+  return survivors.length === 0 ? [] : [survivorsText(survivors), stopHint(cli)];
 }
+
+/**
+ * Handles `down` for a node without a daemon. Only a daemon can stop containers in order and release their
+ * mounts, so either flag starts one for that purpose.
+ * @param error Why the daemon could not be reached.
+ */
+async function stopSurvivors(
+  cli: Cli,
+  options: DownOptions,
+  error: unknown,
+): Promise<readonly string[]> {
+  if ((await daemonOf(joinPath(cli.home, lockName))) !== undefined)
+    throw reworded(error, { suggestion: 'the node is starting or stopping; try again shortly' });
+  const survivors = await findSurvivors(cli);
+  if (survivors.length === 0) {
+    const suggestion = 'there is nothing to stop; if a node should be running, check MUSTER_HOME';
+    throw reworded(error, { suggestion });
+  }
+  // Without its membership, a daemon would create a new cluster.
+  if (!existsSync(membershipPath(cli.home))) {
+    const suggestion = `${survivorsText(survivors)}, but its data directory cannot be read; use sudo, or run: kill ${survivors.map(({ pid }) => pid).join(' ')}`;
+    throw reworded(error, { suggestion });
+  }
+  if (!options.stopTasks && !options.killTasks) return [survivorsText(survivors), stopHint(cli)];
+  await cli.note(`the daemon has exited, but ${survivorsText(survivors)}; stopping everything …`);
+  const { home } = cli;
+  const args = await (await cli.daemonCode.commands()).lastListenerArguments(home);
+  const plan = { home, args, timeoutMs: upTimeoutMs, detached: true, onReport() {} };
+  const { child } = await whileNoting(cli, 'still stopping', startInBackground(cli, plan));
+  child.unref();
+  return await stopDaemon(cli, { ...options, killTasks: true });
+}
+
+const stopHint = (cli: Cli) => `stop everything with: ${downCommand(cli)} --stop-tasks`;
 
 export async function restart(
   cli: Cli,
@@ -312,12 +377,6 @@ export async function leave(
     );
   }
   return 0;
-}
-
-function nothingToStop(error: unknown): never {
-  if (toMusterError(error).code !== 'UNAVAILABLE') throw error;
-  const suggestion = 'there is nothing to stop; if a node should be running, check MUSTER_HOME';
-  throw reworded(error, { suggestion });
 }
 
 interface DaemonProcess {

@@ -69,7 +69,7 @@ test('uninstall does not leave the tasks of a stopped node running', async () =>
   await expect('second', 'down');
   const { stderr } = await on('second', 'uninstall --force --yes');
   await expect('second', `up --detach --bind ${address(2)}`);
-  assert.match(stderr, /its workloads or its gateway still run/);
+  assert.match(stderr, /its workloads still run/);
   await expect('second', 'status');
 });
 

@@ -20,6 +20,7 @@ import { isSingleExecutable } from '../../lib/subprocess.ts';
 import { forgetLogin } from '../accounts/login.ts';
 import { caTrustRemovals } from '../ca/actions.ts';
 import { type Cli, commandName } from '../cli.ts';
+import { findSurvivors, survivorsText } from '../daemon/survivors.ts';
 import { down, leave, type Membership, readLocalMembership } from '../daemon/up-down.ts';
 import { requireConfirmation } from '../prompt.ts';
 import { adoptionLeftovers } from './adoption-record.ts';
@@ -48,12 +49,12 @@ export async function uninstall(
     });
   }
   const membership = await readLocalMembership(cli);
-  const commands = await cli.daemonCode.commands();
-  const attempts = [join(cli.home, 'attempts'), commands.externalAttemptsDirectory(cli.home)];
+  const { externalAttemptsDirectory } = await cli.daemonCode.config();
+  const attempts = [join(cli.home, 'attempts'), externalAttemptsDirectory(cli.home)];
   const node = await inspectLocalNode(cli, membership, attempts);
   if (!force && membership) assertNotOneOfSeveralControllers(membership);
   if (!force) assertSafeToRemove(node);
-  if (!node.isUp) await assertNothingRuns(cli.home, attempts);
+  if (!node.isUp) await assertNothingRuns(cli);
   const hasData = await succeeds(stat(cli.home));
   const program = await inspectInstallation(await executableOf(cli));
   const service = await serviceRemovals(cli);
@@ -187,30 +188,14 @@ function assertSafeToRemove({ isController, otherNodeNames: others, tasks }: Loc
   }
 }
 
-/** Workloads and the gateway outlive the daemon, and only a daemon can stop them. */
-async function assertNothingRuns(home: string, attempts: readonly string[]): Promise<void> {
-  const real = await realpath(home).catch(() => home);
-  const active = [join(real, 'attempts'), ...attempts].map((it) => `${it}/active/`);
-  const marks = [`\0__gateway\0${home}\0`, ...active.map((it) => `\0${it}`)];
-  const pids: string[] = [];
-  for (const pid of (await readdir('/proc')).filter(Number)) {
-    const command = await readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => '');
-    const directory = await readlink(`/proc/${pid}/cwd`).catch(() => '');
-    if (
-      active.some((it) => directory.startsWith(it)) ||
-      marks.some((mark) => command.includes(mark))
-    )
-      pids.push(pid);
-  }
-  if (pids.length === 0) return;
-  throw new MusterError(
-    'CONFLICT',
-    'the node is down, but its workloads or its gateway still run',
-    {
-      details: `processes ${abbreviate(pids)}`,
-      suggestion: `start the node, so that uninstall can stop them: ${commandName()} up --detach; if it cannot start, reboot`,
-    },
-  );
+/** Throws if workloads or servers have outlived the daemon. */
+async function assertNothingRuns(cli: Cli): Promise<void> {
+  const survivors = await findSurvivors(cli);
+  if (survivors.length === 0) return;
+  throw new MusterError('CONFLICT', `the node is down, but ${survivorsText(survivors)}`, {
+    details: `processes ${abbreviate(survivors.map(({ pid }) => String(pid)))}`,
+    suggestion: `first run: ${commandName()} down --stop-tasks; if that fails, reboot`,
+  });
 }
 
 function abbreviate(all: readonly string[]): string {

@@ -39,12 +39,13 @@ async function keyObstacle(home: string): Promise<string | null> {
  */
 export async function restartInPlace(
   host: Host,
-  { flags, configPath }: DaemonArguments,
+  { flags, configPath, isTrial }: DaemonArguments,
 ): Promise<never> {
   await host.upgrades.prepareRestart();
   // Flags that apply to one start only, such as `--join`, are left out.
   const given = Object.entries({ ...flags, '--config': configPath ?? undefined });
   const args = given.flatMap(([flag, value]) => (value === undefined ? [] : [flag, value]));
+  if (isTrial) args.push('--trial');
   if (process.execve === undefined) throw new Error('the runtime has no execve');
   const command = [installedPath, ...subprocessArguments('__daemon', import.meta.url), ...args];
   // oxlint-disable-next-line eslint/no-restricted-properties -- the new daemon reads its settings there

@@ -10,6 +10,7 @@ import { settings } from './model/settings.ts';
 export { useStandardUmask } from '../../lib/system/current-process.ts';
 export { assertDataFormat } from '../../lib/system/data-format.ts';
 export { isLentMachine, markLent } from '../../lib/system/machine-mode.ts';
+export { externalAttemptsDirectory } from '../../lib/system/task-paths.ts';
 
 /** Returns the absolute path of the data directory (MUSTER_HOME). Throws INVALID_CONFIG. */
 export function ownHome(): string {
@@ -31,12 +32,14 @@ export interface DaemonArguments {
    * Allows starting from a corrupt store, at the cost of the changes that can no longer be read.
    */
   readonly acceptsLoss: boolean;
+  /** A signal stops the workloads and servers too, as the user of `npm start` expects. */
+  readonly isTrial: boolean;
 }
 
 /** Throws INVALID_ARGUMENT. */
 export function readArguments(argv: readonly string[]): DaemonArguments {
   const known = settings.flatMap(({ flag }) => flag ?? []);
-  const switches = ['moved', 'join', 'new-identity', 'accept-loss'];
+  const switches = ['moved', 'join', 'new-identity', 'accept-loss', 'trial'];
   const options: Record<string, { type: 'string' | 'boolean' }> = {};
   for (const flag of ['--config', ...known]) options[flag.slice(2)] = { type: 'string' };
   for (const name of switches) options[name] = { type: 'boolean' };
@@ -50,6 +53,7 @@ export function readArguments(argv: readonly string[]): DaemonArguments {
       isJoining: values['join'] === true,
       isNewIdentity: values['new-identity'] === true,
       acceptsLoss: values['accept-loss'] === true,
+      isTrial: values['trial'] === true,
     };
   } catch (error) {
     const details = error instanceof Error ? error.message : String(error);

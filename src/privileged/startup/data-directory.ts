@@ -30,7 +30,7 @@ const { daemon } = serviceUids;
  * their owner.
  */
 const daemonEntries =
-  /^(identity(\.(old|new)-.*)?|ca|etcd|disk-check|superseded-\d+|secrets|backups|backup-staging|former-settings|controller-watch\.json|blobs|stdin|metrics|cache|image-(cache|ids)|share-mounts\.json|programs|services|replicas|start-reserve|node\.json|members\.snapshot|(muster|files)\.sock)$/;
+  /^(identity(\.(old|new)-.*)?|ca|etcd|disk-check|superseded-\d+|secrets|backups|backup-staging|former-settings|controller-watch\.json|blobs|stdin|metrics|cache|image-(cache|ids)|share-mounts\.json|programs|services|replicas|start-reserve|(node|listeners)\.json|members\.snapshot|(muster|files)\.sock)$/;
 
 /**
  * Root's directories: name, group and mode. They are created before the daemon starts, so that it
