@@ -176,7 +176,7 @@ export async function runDiagnostics(queryNode: DoctorTools['queryNode']): Promi
     readMachine: async (isController) => ({
       ...(await readMachineFacts(home, config['worker.microvm_kernel'].text ?? undefined)),
       hasVirtualIp: config['gateway.virtual_ip'].text !== null,
-      hostSignin: isController ? await hostSigninFacts(config, clock) : null,
+      hostSignin: isController ? await hostSigninFacts(home, config, clock) : null,
     }),
     isPortTaken: (port) => isPortTaken(textOf(config, 'bind'), port),
     queryNode,

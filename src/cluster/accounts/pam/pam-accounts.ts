@@ -19,6 +19,7 @@ import {
   runProgram,
   startProgram,
 } from '../../../lib/system/programs.ts';
+import { isDivided } from '../../../lib/system/service-users.ts';
 import { type Config, listOf, textOf } from '../../../platform/config/model/config.ts';
 import type { HostSigninFacts } from '../model/host-signin.ts';
 import { PasswordCheckLimiter } from '../password-check-limiter.ts';
@@ -128,6 +129,7 @@ export class PamAccounts implements HostAccounts {
 
 /** Returns diagnostics for host account sign-in, or null if it is disabled. */
 export async function hostSigninFacts(
+  home: string,
   config: Config,
   clock: Clock,
 ): Promise<HostSigninFacts | null> {
@@ -136,6 +138,7 @@ export async function hostSigninFacts(
   const lists = ['pam.admins', 'pam.submitters', 'pam.viewers', 'pam.guests'] as const;
   return {
     service,
+    isNodeOfRoot: process.getuid?.() === 0 || (await isDivided(home)),
     hasService: await hasPamService(service),
     problem: await pamProblem(clock),
     hasAllowedAccounts: lists.some((key) => listOf(config, key).length > 0),

@@ -300,10 +300,10 @@ test('detects filtered, one-way and partial multicast', () => {
 });
 
 test('explains why host accounts cannot sign in', () => {
-  const pam = (changed: object, isRoot = true) => {
+  const pam = (changed: object, isNodeOfRoot = true) => {
     const good = { service: 'login', hasService: true, problem: null, hasAllowedAccounts: true };
-    const facts = { ...good, ...changed };
-    return verdict(findingFor('pam', { machine: { hostSignin: facts, isRoot } }));
+    const facts = { ...good, isNodeOfRoot, ...changed };
+    return verdict(findingFor('pam', { machine: { hostSignin: facts, isRoot: false } }));
   };
   assert.match(pam({}), /^ok: .* PAM service login/);
   assert.match(

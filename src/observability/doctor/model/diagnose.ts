@@ -238,7 +238,7 @@ function diagnoseLinux({ machine, selfTest, inboundPorts }: MachineInput): reado
   return [
     ...(machine.isDaemonSlow ? [] : diagnoseFeatures(selfTest, machine)),
     ...gpuFindings(machine),
-    ...(machine.hostSignin === null ? [] : [signinFinding(machine.hostSignin, machine.isRoot)]),
+    ...(machine.hostSignin === null ? [] : [signinFinding(machine.hostSignin)]),
     firewallFinding(machine, inboundPorts),
   ];
 }
@@ -297,10 +297,13 @@ function gpuFindings({ gpuDriver, gpuProblems, hasNvidiaCard }: MachineFacts): r
   return [issue('warning', 'gpu', summary, fix, gpuProblems.length === 1 ? [] : gpuProblems)];
 }
 
-function signinFinding(
-  { service, hasService, problem, hasAllowedAccounts }: HostSigninFacts,
-  isRoot: boolean,
-): Finding {
+function signinFinding({
+  service,
+  hasService,
+  problem,
+  hasAllowedAccounts,
+  isNodeOfRoot,
+}: HostSigninFacts): Finding {
   if (problem !== null) {
     const fix = 'install libpam (apt-get install libpam0g)';
     const summary = 'host accounts cannot sign in: PAM cannot be used';
@@ -310,7 +313,7 @@ function signinFinding(
     const fix = 'set pam.service in muster.toml to a file in /etc/pam.d, or create that file';
     return issue('warning', 'pam', `PAM service ${service} does not exist`, fix);
   }
-  if (!isRoot) {
+  if (!isNodeOfRoot) {
     const fix = 'run the daemon as root, or create cluster users: muster users create';
     const summary = 'only root can verify the passwords of all host accounts';
     return issue('warning', 'pam', summary, fix);
