@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { existsSync } from 'node:fs';
-import { chmod, mkdir, readdir, readFile, readlink, stat, writeFile } from 'node:fs/promises';
+import { chmod, mkdir, readFile, readlink, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import type { NodeView } from '../../../src/core/nodes/api/nodes.ts';
@@ -288,6 +288,10 @@ describe('a new user with a fresh clone', () => {
     const env = { MUSTER_HOME: home };
     const ran = await muster(['run', '--on', 'lab-3', '--', 'echo', 'third'], { env });
     assert.deepEqual([ran.exitCode, ran.stdout], [0, 'third\n'], ran.stderr);
+    const server = ['python3', '-m', 'http.server', '$PORT'];
+    await muster(['deploy', 'web', '--port', 'http', '--', ...server], { env });
+    const linked = await muster(['run', '--link', 'web', '--', 'curl', 'http://web'], { env });
+    assert.match(linked.stdout, /Directory listing/, linked.stderr);
     lab.signal('SIGINT');
     assert.equal((await lab.ended).exitCode, 0);
     const localNodes = await muster(['nodes', 'list', '--quiet'], { env: localNodeEnv });
@@ -317,35 +321,11 @@ describe('a new user with a fresh clone', () => {
     for (const { env } of homes) assert.equal((await muster(['down'], { env })).exitCode, 0);
   });
 
-  test('without root or a terminal, the demo survives the loss of a node and cleans up', async () => {
-    const demo = startAsUser('env MUSTER_SERVER=another-cluster ./muster lab --demo');
-    const { exitCode, stdout, stderr } = await demo.ended;
-    assert.equal(exitCode, 0, stdout + stderr);
-    const [, victim, afterwards = ''] = /^# (lab-\d) fails(.*)/ms.exec(stdout) ?? [];
-    assert.match(afterwards, /^Hello from lab-\d$.*^\$ \.\/muster mem read .*^still here$/ms);
-    assert.equal(afterwards.match(new RegExp(`^item \\d ran on (?!${victim})`, 'gm'))?.length, 4);
-    await untilNothingRuns();
-    assert.doesNotMatch((await readdir(userHome)).join(), /muster-lab/);
-  });
-
   test('the demo cleans up and exits with 1 if a step fails', async () => {
     const { exitCode, stderr } = await startAsUser('env MUSTER_MEMORY_LEND=0 ./muster lab --demo')
       .ended;
     assert.match(stderr, /the demo failed: .*mem alloc/);
     assert.equal(exitCode, 1);
-    await untilNothingRuns();
-  });
-
-  test("the commands in the README's table work after `npm start`, without root", async () => {
-    const npm = startAsUser('npm start');
-    await until('the node is up', () => /Demo +\.\/muster lab --demo/.test(npm.stdout));
-    const readme = await readFile(join(clone, 'README.md'), 'utf8');
-    const lines = readme.match(/(?<=\| `)\.\/muster .*(?=` \|$)/gm) ?? [];
-    assert.equal(lines.length, 4);
-    for (const line of [...lines, './muster down --kill-tasks']) {
-      const { exitCode, stderr } = await startAsUser(line).ended;
-      assert.equal(exitCode, 0, `${line}\n${stderr}`);
-    }
     await untilNothingRuns();
   });
 
@@ -359,6 +339,10 @@ describe('a new user with a fresh clone', () => {
     assert.match(npm.stdout, /Console +https:/);
     assert.match(npm.stdout, /muster join muster1-/);
     assert.equal((await muster(['run', '--', 'echo', 'yes'], { env })).stdout, 'yes\n');
+    assert.match(npm.stderr, /the node runs from a copy/);
+    const server = ['python3', '-m', 'http.server', '$PORT'];
+    const deployed = await muster(['deploy', 'site', '--port', 'http', '--', ...server], { env });
+    assert.equal(deployed.exitCode, 0, deployed.stderr);
     npm.signal('SIGINT');
     await npm.ended;
     await untilNothingRuns();

@@ -1,4 +1,7 @@
-/** Follows the tutorials that need only Muster. tests/peers and tests/large-peers follow the others. */
+/**
+ * Follows the tutorials that need only Muster. first-hour.test.ts follows the first one, and tests/peers and
+ * tests/large-peers follow the others.
+ */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { type TestBed, useTestBed } from '../support/test-bed.ts';
@@ -8,10 +11,6 @@ describe('the tutorials', () => {
   let bed: TestBed;
   useTestBed(async (created) => {
     bed = created;
-  });
-
-  test('a user without root creates a first cluster', async () => {
-    await followTutorial(await bed.machine('laptop'), 'first-cluster');
   });
 
   test('a parameter sweep resumes from its checkpoints, and curl runs a task', async () => {

@@ -21,22 +21,28 @@ put --link 2>/dev/null || put --force`;
  * Clones the committed state of this repository into `directory` and runs `./muster --version`
  * there, which installs the dependencies.
  */
-export async function cloneMuster(directory: string): Promise<Ended> {
+export async function cloneMuster(
+  directory: string,
+  { startsBuilds = false } = {},
+): Promise<Ended> {
   const cloned = await execute('git', ['clone', '--quiet', root, directory]);
   if (cloned.exitCode !== 0) throw new Error(cloned.stderr);
   // Copy the built console. The copy is newer than the cloned sources, which avoids a slow rebuild.
   const consoleBuild = ['dist', 'console'] as const;
   const built = join(root, ...consoleBuild);
   if (existsSync(built)) await cp(built, join(directory, ...consoleBuild), { recursive: true });
-  // Mark the documentation site as built, so that the launcher starts no background build.
-  await mkdir(join(directory, 'dist', 'docs'), { recursive: true });
-  await writeFile(join(directory, 'dist', 'docs', 'fingerprint'), siteFingerprint(directory));
-  // Without its builder, the launcher starts no background build of the executable either.
-  await rm(join(directory, 'tools', 'executable.ts'));
+  if (!startsBuilds) await preventBuilds(directory);
   const binDirectory = `${directory}-programs`;
   await mkdir(binDirectory);
   await writeFile(join(binDirectory, 'npm'), npm);
   await chmod(join(binDirectory, 'npm'), 0o755);
   const PATH = [binDirectory, userEnvironment()['PATH']].join(delimiter);
   return await execute('./muster', ['--version'], { cwd: directory, env: { PATH } });
+}
+
+/** Keeps the launcher from building the documentation site and the executable in the background. */
+async function preventBuilds(directory: string): Promise<void> {
+  await mkdir(join(directory, 'dist', 'docs'), { recursive: true });
+  await writeFile(join(directory, 'dist', 'docs', 'fingerprint'), siteFingerprint(directory));
+  await rm(join(directory, 'tools', 'executable.ts'));
 }

@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import { shellWords } from '../../../src/lib/command-text.ts';
 import { musterCommand } from '../../support/muster-program.ts';
 import { until } from '../../support/until.ts';
+import type { Running } from './execute.ts';
 import type { Lan } from './lan.ts';
 import type { Machine } from './machine.ts';
 
@@ -81,7 +82,15 @@ export async function followTutorial(
   if (home === undefined) await machine.expect('chown', '-R', '65534:65534', clone);
   const options = { cwd: clone, env, stdin: '', keepStdinOpen: true, isLongRunning: true };
   const shell = machine.start('setpriv', [...user, 'bash', '-euo', 'pipefail'], options);
+  await followBlocks(shell, await codeBlocks(`docs/tutorials/${name}.md`), runPython);
+}
 
+/** Runs the blocks in a shell that reads its standard input, and then ends that shell. */
+export async function followBlocks(
+  shell: Running,
+  blocks: readonly Block[],
+  runPython?: TutorialOptions['runPython'],
+): Promise<void> {
   async function run(code: string): Promise<string> {
     const start = shell.stdout.length;
     // The redirection stops commands from reading the shell's own input.
@@ -94,14 +103,14 @@ export async function followTutorial(
 
   try {
     let output = '';
-    for (const { language, code } of await codeBlocks(`docs/tutorials/${name}.md`)) {
+    for (const { language, code } of blocks) {
       if (language === 'sh') output = await run(code);
       else if (language === 'text') assert.match(output, expectedLines(code));
       else if (language === 'python' && runPython) await runPython(code);
       else assert.fail(`the test cannot run this ${language} block:\n${code}`);
     }
   } catch (error) {
-    console.log(`--- stdout of ${name}\n${shell.stdout}\n--- stderr\n${shell.stderr}`);
+    console.log(`--- stdout\n${shell.stdout}\n--- stderr\n${shell.stderr}`);
     throw error;
   } finally {
     shell.signal('SIGKILL');
