@@ -28,7 +28,7 @@ interface Closable {
 /** A repository, as the fields of a request, and its snapshots. */
 interface Source {
   readonly repository: Partial<RestoreInput>;
-  readonly snapshots: OutputOf<'GET /volume-snapshots'>;
+  readonly snapshots: OutputOf<'POST /volume-snapshots'>;
   /** Whether data that an earlier restore has set aside is still on the node of the present data. */
   readonly mayUndo?: boolean;
 }
@@ -85,7 +85,7 @@ async function savedSource(
   signal: AbortSignal,
 ): Promise<Source> {
   const [snapshots, volumes] = await Promise.all([
-    request('GET /volumes/:id/snapshots', { id, from }, { signal }),
+    request('POST /volume-snapshots', { id, from }, { signal }),
     request('GET /volumes', {}, { signal }),
   ]);
   return {
@@ -108,9 +108,10 @@ function SelectRepository({
   const list = () =>
     send(async (options) => {
       const repository = { from, ...options };
-      const snapshots = await (id === ''
-        ? request('GET /volume-snapshots', repository)
-        : request('GET /volumes/:id/snapshots', { id, ...repository }));
+      const snapshots = await request('POST /volume-snapshots', {
+        ...repository,
+        ...(id && { id }),
+      });
       source.value = { repository, snapshots: requireSnapshots(snapshots, from) };
     });
   if (source.value) return <SelectDate {...source.value} onClose={onClose} />;

@@ -94,6 +94,13 @@ export const repositoryOptions = optional({
 const RepositoryOptions = Type.Object(repositoryOptions);
 export type RepositoryOptions = Wire<typeof RepositoryOptions>;
 
+/** Describes a repository for the audit log: the names of its secrets, and its address without a password. */
+function auditDetails(address: string | undefined, options: RepositoryOptions): string {
+  const { password_secret, login_secret, s3_key_id_secret, s3_key_secret } = options;
+  const secrets = [password_secret, login_secret, s3_key_id_secret, s3_key_secret];
+  return [...secrets, address?.replace(/\/\/.*@/, '//')].filter(Boolean).join(' ');
+}
+
 const Backup = namedObject('VolumeBackup', {
   name: Type.String(),
   owner: Type.String(),
@@ -431,10 +438,10 @@ export const volumes = defineEndpoints('services', {
     role: 'owner',
     input: BackupRequest.properties,
     output: refTo(VolumeOperation),
-    audit: ({ id, to }) => ({
+    audit: (request) => ({
       action: 'volume.backup',
-      subject: id,
-      details: to?.replace(/\/\/.*@/, '//') ?? '',
+      subject: request.id,
+      details: auditDetails(request.to, request),
     }),
   }),
   backups: endpoint({
@@ -456,7 +463,11 @@ export const volumes = defineEndpoints('services', {
     role: 'owner',
     input: { id: application, ...BackupSettings.properties, confirm_losses: ConfirmLosses },
     output: refTo(Backup),
-    audit: ({ id }) => ({ action: 'volume.backup.configure', subject: id }),
+    audit: (request) => ({
+      action: 'volume.backup.configure',
+      subject: request.id,
+      details: auditDetails(request.to, request),
+    }),
   }),
   forgetBackup: endpoint({
     route: 'DELETE /volumes/:id/backup',
@@ -470,16 +481,24 @@ export const volumes = defineEndpoints('services', {
   snapshots: endpoint({
     route: 'GET /volumes/:id/snapshots',
     summary: 'List the snapshots of a project, service or volume, oldest first',
+    description: 'Reads the repository of its last backup.',
     role: 'owner',
-    input: sourceOptions,
+    input: { id: ApplicationName },
     output: Type.Array(refTo(Snapshot)),
   }),
-  allSnapshots: endpoint({
-    route: 'GET /volume-snapshots',
-    summary: 'List the snapshots of all projects, services and volumes in a repository',
+  snapshotsIn: endpoint({
+    route: 'POST /volume-snapshots',
+    summary: 'List the snapshots in a repository, oldest first',
+    description:
+      'Sends the named secrets to that repository. Without `id`, lists all projects, services and volumes.',
     role: 'submitter',
-    input: { from: repository, ...repositoryOptions },
+    input: { id: Type.Optional(ApplicationName), from: repository, ...repositoryOptions },
     output: Type.Array(refTo(Snapshot)),
+    audit: (request) => ({
+      action: 'volume.snapshots.list',
+      subject: request.id ?? '*',
+      details: auditDetails(request.from, request),
+    }),
   }),
   repositories: endpoint({
     route: 'GET /volume-repositories',
@@ -505,7 +524,11 @@ export const volumes = defineEndpoints('services', {
     role: 'owner',
     input: RestoreRequest.properties,
     output: refTo(RestorePlan),
-    audit: ({ id }) => ({ action: 'volume.restore.plan', subject: id }),
+    audit: (request) => ({
+      action: 'volume.restore.plan',
+      subject: request.id,
+      details: auditDetails(request.from, request),
+    }),
   }),
   restore: endpoint({
     route: 'POST /volumes/:id/restore',
@@ -514,7 +537,11 @@ export const volumes = defineEndpoints('services', {
     role: 'owner',
     input: RestoreRequest.properties,
     output: refTo(VolumeOperation),
-    audit: ({ id, into = id }) => ({ action: 'volume.restore', subject: into }),
+    audit: (request) => ({
+      action: 'volume.restore',
+      subject: request.into ?? request.id,
+      details: auditDetails(request.from, request),
+    }),
   }),
   replications: endpoint({
     route: 'GET /volume-replications',

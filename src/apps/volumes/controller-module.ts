@@ -217,6 +217,7 @@ export function volumeTransfersModule(context: ControllerContext, given: Transfe
 }
 
 interface VolumeDeps extends TaskCreators {
+  readonly store: ControllerContext['store'];
   readonly volumes: Volumes;
   readonly nodeDirectory: NodeDirectory;
   readonly queue: Pick<Queue, 'dispatcher'>;
@@ -307,8 +308,14 @@ export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndp
       await backups.forget(id, to, caller, commit);
       return {};
     },
-    snapshots: (request, { caller }) => plans.snapshots(caller, request),
-    allSnapshots: (request, { caller }) => plans.allSnapshots(caller, request),
+    snapshots: ({ id }, { caller }) => plans.snapshots(caller, { id }),
+    async snapshotsIn({ id, ...source }, { caller, commit }) {
+      // The audit log gets the address before a secret is sent to it, whatever the outcome.
+      await commit.commit(deps.store, []);
+      return await (id === undefined
+        ? plans.allSnapshots(caller, source)
+        : plans.snapshots(caller, { id, ...source }));
+    },
     repositories: (_request, { caller }) => nodeRepositories.list(caller),
     async removeRepository({ id, confirm_losses: isConfirmed }, { caller }) {
       await nodeRepositories.remove(caller, id, isConfirmed);

@@ -198,6 +198,8 @@ export async function listSnapshots(
       'INVALID_ARGUMENT',
       'name a project, service or volume, or a repository with --from',
     );
+  if (!from && Object.keys(source).length > 0)
+    throw new MusterError('INVALID_ARGUMENT', 'the options of a repository require --from');
   const view = viewOf<SnapshotView>('id', {
     id: {},
     name: {},
@@ -205,9 +207,9 @@ export async function listSnapshots(
     before: {},
   });
   const snapshots = await withPassword(cli, id, flags, () =>
-    id
-      ? cli.request('GET /volumes/:id/snapshots', { id, ...source })
-      : cli.request('GET /volume-snapshots', { ...source, from }),
+    from
+      ? cli.request('POST /volume-snapshots', { ...source, from, ...(id && { id }) })
+      : cli.request('GET /volumes/:id/snapshots', { id }),
   );
   await cli.showList(view, snapshots, `the repository has no snapshots${id && ` of ${id}`}`);
 }

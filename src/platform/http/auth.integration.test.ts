@@ -202,7 +202,7 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['GET', '/api/v1/volumes/none/snapshots', 'submitter'],
   ['POST', '/api/v1/volumes/none/restore', 'submitter', { node: 'nothing' }],
   ['POST', '/api/v1/volumes/none/restore/plan', 'submitter', { node: 'nothing' }],
-  ['GET', '/api/v1/volume-snapshots?from=nothing', 'submitter'],
+  ['POST', '/api/v1/volume-snapshots', 'submitter', { from: 'nothing' }],
   ['GET', '/api/v1/volume-repositories', 'submitter'],
   ['DELETE', '/api/v1/volume-repositories/none', 'submitter'],
   ['GET', '/api/v1/volumes/none/archive', 'submitter'],

@@ -443,6 +443,19 @@ test('a new repository or login is saved only if it opens, and adding never repl
   );
 });
 
+test('a listing is audited even if it fails, and a REST login needs a colon', async () => {
+  await post('secrets', { name: 'TOKEN', value: 'hunter2' });
+  const list = 'snapshots --from rest:http://host/x --login-secret';
+  assert.match(await muster(`${list} TOKEN`, 2), /USER:PASSWORD/);
+  assert.doesNotMatch(JSON.stringify(node.jobs), /hunter2/);
+  failAt('snapshots');
+  await muster(`${list} LOGIN`, 1);
+  assert.match(
+    (await client.call('GET', '/api/v1/audit', { key })).text,
+    /LOGIN rest:http:..host.x/,
+  );
+});
+
 test('the plan of a restore announces a restart only if a service uses the data', async () => {
   await deploy('calm');
   await muster('backup calm --to /calm');

@@ -254,6 +254,14 @@ export class Repositories {
       });
     };
     const keys = s3 && { access_key_id: open(s3.keyId), secret_access_key: open(s3.key) };
+    const login = repository.login && open(repository.login);
+    // restic prints the user name in its errors, and the whole secret would become that name.
+    if (kind === 'rest' && login?.includes(':') === false)
+      throw new MusterError(
+        'INVALID_ARGUMENT',
+        `the secret ${repository.login?.name} is not a login`,
+        { details: 'for a REST server, set it to USER:PASSWORD' },
+      );
     const region = s3?.region === undefined ? {} : { region: s3.region };
     return {
       kind,
@@ -261,7 +269,7 @@ export class Repositories {
       password: open(password),
       ...keys,
       ...region,
-      ...(repository.login && { login: open(repository.login) }),
+      ...(login !== undefined && { login }),
       ...(repository.hostKey && { host_key: repository.hostKey }),
       ...(kind === 'directory' && { user: granted.shareUserOf(chosenBy, { command: [] }, mount) }),
       ...(isApproved && { is_approved: true }),

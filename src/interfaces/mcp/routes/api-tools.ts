@@ -1,8 +1,10 @@
 /** The MCP tools that reach the rest of the API, which has too many endpoints for a tool each. */
+
 import { apiResources, type Route } from '../../../client/api.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { Type } from '../../../lib/schema.ts';
 import { type ApiEndpoint, closed } from '../../../platform/http/api/endpoint.ts';
+import { readableRoutes } from './readable-routes.ts';
 import { json, lines, readOnlyTool, type ToolContext, tool } from './tool.ts';
 
 /** An allow list, because an assistant must not create or receive credentials. */
@@ -32,30 +34,29 @@ const resources = [
   ] as const),
   ...(['secrets', 'services', 'taskInsights', 'tasks', 'timeouts', 'usage', 'volumes'] as const),
 ];
-/** These return credentials or source files, give others access, or have a narrower tool. */
+/** These changes return credentials, give others access, or have a narrower tool. */
 const excluded =
-  /\/(source|history)$|\/receipts|^POST \/(memory\/access|grants|arrays)$|^POST \/(services|projects|schedules)(\/:id)?(\/plan|\/update|\/rollback\/plan)?$/;
+  /\/receipts|^POST \/(memory\/access|grants|arrays)$|^POST \/(services|projects|schedules)(\/:id)?(\/plan|\/update|\/rollback\/plan)?$/;
 
-/** The only endpoints for admins that are offered. The others change nodes, rules or trust. */
+/** The only changes for admins that are offered. The others change nodes, rules or trust. */
 const maintenance: ReadonlySet<string> = new Set<Route>([
   'POST /image-updates/schedule',
   'POST /pools/:id/pause',
   'POST /pools/:id/resume',
-  'GET /files/prunable',
   'POST /files/prune',
   'POST /alerts/:id/acknowledge',
   'POST /alerts/silences',
   'DELETE /alerts/silences/:id',
-  'GET /nodes/:id/disk',
   'POST /nodes/:id/prune',
 ]);
 
 const endpoints = resources
   .flatMap((name) => Object.values<ApiEndpoint>(apiResources[name]))
-  .filter(
-    ({ role, route }) =>
-      maintenance.has(route) ||
-      (['viewer', 'submitter', 'owner'].includes(role) && !excluded.test(route)),
+  .filter(({ role, route }) =>
+    route.startsWith('GET ')
+      ? readableRoutes.has(route)
+      : maintenance.has(route) ||
+        (['viewer', 'submitter', 'owner'].includes(role) && !excluded.test(route)),
   );
 
 const routeField = Type.String({
@@ -86,7 +87,7 @@ function find(route: string, among = endpoints): ApiEndpoint {
 async function call(context: ToolContext, isRead: boolean, route: string, input: object = {}) {
   find(
     route,
-    endpoints.filter((endpoint) => endpoint.route.startsWith('GET ') === isRead),
+    endpoints.filter((endpoint) => readableRoutes.has(endpoint.route) === isRead),
   );
   if ('allow' in input)
     throw new MusterError('PERMISSION_DENIED', 'an MCP client cannot approve anything', {

