@@ -1,6 +1,7 @@
 /** Converts between the fields of the backup and restore dialogs and the API's requests. */
+
+import { retentionOf, retentionRules } from '../../src/apps/backups/model/retention.ts';
 import { serviceLimits } from '../../src/apps/services/limits.ts';
-import { retentionOf, retentionRules } from '../../src/apps/volumes/model/retention.ts';
 import type { InputOf, OutputOf } from '../../src/client/client.ts';
 import { splitWords } from '../../src/lib/command-text.ts';
 import { parseDuration } from '../../src/lib/duration.ts';

@@ -3,6 +3,7 @@
  * it.
  */
 
+import { applicationBackups } from '../apps/backups/api.ts';
 import { projects } from '../apps/compose/api.ts';
 import { certificates } from '../apps/gateway/api.ts';
 import { memory } from '../apps/memory/api.ts';
@@ -50,6 +51,7 @@ import type { Input, Output } from '../platform/http/api/endpoint.ts';
 /** The endpoints of every API resource. */
 export const apiResources = {
   alerts,
+  applicationBackups,
   audit,
   backups,
   ca,

@@ -21,6 +21,7 @@ export const endToEndPaths = {
   access: ['e2e/security/hostile-users'],
   accounts: ['e2e/security/hostile-users', 'browser/sign-in'],
   apply: ['e2e/nodes/pools'],
+  backups: ['e2e/volumes/volume-backups'],
   client: ['e2e/clients/clients'],
   compat: ['interop/hypercore'],
   compose: ['e2e/compose/compose', 'e2e/compose/compose-behaviour'],
@@ -52,12 +53,7 @@ export const endToEndPaths = {
   'task-files': ['e2e/tasks/checkpoints'],
   tasks: ['e2e/tasks/arrays', 'e2e/tasks/checkpoints'],
   terminals: ['e2e/terminals/terminal', 'e2e/terminals/debugging'],
-  volumes: [
-    'e2e/volumes/volumes',
-    'e2e/volumes/volume-backups',
-    'e2e/volumes/volume-replication',
-    'e2e/volumes/replaced-disk',
-  ],
+  volumes: ['e2e/volumes/volumes', 'e2e/volumes/volume-replication', 'e2e/volumes/replaced-disk'],
   web: ['browser/console', 'browser/services'],
   worker: ['e2e/tasks/checkpoints'],
 };

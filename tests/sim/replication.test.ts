@@ -26,7 +26,7 @@ interface Machine {
   state: 'up' | 'isolated' | 'dead' | 'shut down';
   lastSeenAt: number;
   isDrained: boolean;
-  /** The owner's directory at home, and its stand-in on the other machine. */
+  /** The owner's directory at home, and its moved path on the other machine. */
   files: Tree | undefined;
   copy: Tree | undefined;
 }
@@ -75,7 +75,7 @@ class Pair {
     copy: null,
     error: null,
     promotion: null,
-    anchor: { kind: 'project', name: 'shop' },
+    ref: { kind: 'project', name: 'shop' },
     failover: 'auto',
   };
 

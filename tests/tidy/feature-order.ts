@@ -26,6 +26,7 @@ export const featureOrder: readonly string[] = [
   'apps/services',
   'apps/secrets',
   'apps/volumes',
+  'apps/backups',
   'apps/shares',
   'apps/compose',
   'apps/recovery',

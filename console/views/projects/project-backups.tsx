@@ -1,7 +1,8 @@
 /** The Backups tab of a project: its backups, its volumes and the recent operations on them. */
+
 import type { ProjectView } from '../../../src/client/client.ts';
+import { type OutputOf } from '../../../src/client/client.ts';
 import { request } from '../../api/api.ts';
-import type { Backup } from '../../api/backups.ts';
 import { mayManage } from '../../api/identity.ts';
 import { useEndpoint } from '../../api/live.ts';
 import { DialogButton, RemoveButton } from '../../components/dialog.tsx';
@@ -15,7 +16,7 @@ import { BackupState, BackupTable } from '../volumes/volume-backups.tsx';
 
 interface Props {
   readonly project: ProjectView;
-  readonly backups: readonly Backup[];
+  readonly backups: OutputOf<'GET /volume-backups'>;
 }
 
 export function ProjectBackups({

@@ -1,7 +1,7 @@
 /** The dialogs that set up, change and start the backup of an application. */
 import { type Signal, useSignal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
-import { retentionRules } from '../../../src/apps/volumes/model/retention.ts';
+import { retentionRules } from '../../../src/apps/backups/model/retention.ts';
 import { request, toApiError } from '../../api/api.ts';
 import {
   type Backup,

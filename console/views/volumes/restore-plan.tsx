@@ -1,6 +1,6 @@
 /** The plan of a restore, with the button that starts it. */
 import { useSignal } from '@preact/signals';
-import { effectsOf, overwrittenBy } from '../../../src/apps/volumes/model/restore-text.ts';
+import { effectsOf, overwrittenBy } from '../../../src/apps/backups/model/restore-text.ts';
 import type { OutputOf } from '../../../src/client/client.ts';
 import { request } from '../../api/api.ts';
 import { Form, TextField } from '../../components/form.tsx';

@@ -1,5 +1,7 @@
 /** The list of application backups. */
+
 import type { JSX } from 'preact';
+import { type OutputOf } from '../../../src/client/client.ts';
 import { formatSize } from '../../../src/lib/size.ts';
 import { request } from '../../api/api.ts';
 import type { Backup } from '../../api/backups.ts';
@@ -43,7 +45,7 @@ export function BackupTable({
   onChanged,
   children,
 }: {
-  readonly backups: readonly Backup[];
+  readonly backups: OutputOf<'GET /volume-backups'>;
   readonly onChanged: () => void;
   readonly children: JSX.Element;
 }) {

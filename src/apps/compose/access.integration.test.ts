@@ -168,7 +168,7 @@ const placeVolume = (name: string, fields: Partial<VolumeRecord>) =>
     ...fields,
   });
 
-const standInOf = (name: string, homeId: string) => ({
+const movedPathOf = (name: string, homeId: string) => ({
   name: `${name}-data`,
   source: `/srv/${name}/data`,
   project: name,
@@ -179,7 +179,7 @@ const standInOf = (name: string, homeId: string) => ({
 
 test('a submitter cannot reach the files of a host path through a volume', async () => {
   await placeVolume('aside', { setAsideFrom: '/srv/vault/data' });
-  await placeVolume('gone-data', { standIn: standInOf('gone', nas.nodeId) });
+  await placeVolume('gone-data', { movedPath: movedPathOf('gone', nas.nodeId) });
   for (const name of ['aside', 'gone-data']) {
     const task = { command: ['ls'], volumes: { [name]: '/a' }, queue_if_unsatisfiable: true };
     const responses = [
@@ -194,8 +194,8 @@ test('a submitter cannot reach the files of a host path through a volume', async
 
 test('a path is not mounted again while a volume on another node has its newest files', async () => {
   assert.equal((await post('projects', project({}, {}, '/srv/wiki'))).status, 200);
-  const standIn = standInOf('wiki', nas.nodeId);
-  await placeVolume(standIn.name, { standIn, nodeId: 'other', project: { name: 'wiki' } });
+  const movedPath = movedPathOf('wiki', nas.nodeId);
+  await placeVolume(movedPath.name, { movedPath, nodeId: 'other', project: { name: 'wiki' } });
   const request = project({ volumes: ['./data:/a'] }, {}, '/srv/wiki');
   assert.match((await post('projects', request)).text, /newest files .* volume wiki-data/);
   assert.equal((await post('projects', { ...request, allow: ['storage-change'] })).status, 200);
@@ -210,16 +210,16 @@ test('a volume of a removed node’s path can return to the machine that replace
   const stored = services.findProject('mail') ?? assert.fail();
   const hosts = { removed: stored.hosts?.[nas.nodeId] ?? assert.fail() };
   await services.saveProject('mail', { ...stored, hosts }, {}, commitWith());
-  const standIn = standInOf('mail', 'removed');
-  await placeVolume(standIn.name, { standIn, project: { name: 'mail' } });
+  const movedPath = movedPathOf('mail', 'removed');
+  await placeVolume(movedPath.name, { movedPath, project: { name: 'mail' } });
   const homeAfter = async (fields: object) => {
     const { status, text } = await post('projects', { ...request, ...fields });
     assert.equal(status, 200, text);
-    return volumes.find(standIn.name)?.standIn?.homeId;
+    return volumes.find(movedPath.name)?.movedPath?.homeId;
   };
   assert.equal(await homeAfter({ withheld: {} }), 'removed');
   assert.equal(await homeAfter({}), nas.nodeId);
   assert.deepEqual(services.findProject('mail')?.hosts?.[nas.nodeId]?.paths, {
-    [standIn.source]: 'write',
+    [movedPath.source]: 'write',
   });
 });

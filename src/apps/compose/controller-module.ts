@@ -1,7 +1,7 @@
 /** Controller module for the endpoints of Compose projects. */
 
 import type { ControllerContext, ControllerModule } from '../../platform/controller.ts';
-import type { Definitions } from '../volumes/controller/definitions.ts';
+import type { Definitions } from '../backups/controller/definitions.ts';
 import { projects } from './api.ts';
 import type { ProjectDeps } from './controller/project-deps.ts';
 import { ProjectOperations } from './controller/projects.ts';
@@ -20,7 +20,7 @@ export function composeModule(
   // Like deployments, they load the YAML parser on first use.
   const load = () => import('./controller/definitions.ts');
   const definitions: Definitions = {
-    of: async (anchor) => await (await load()).savedDefinition(deps(), anchor),
+    of: async (ref) => await (await load()).savedDefinition(deps(), ref),
     needsOf: async (...request) => await (await load()).needsOf(deps(), ...request),
     plan: async (...request) => await (await load()).planDefinition(deps(), ...request),
     changesImages: async (...request) => await (await load()).changesImages(deps(), ...request),

@@ -1,10 +1,6 @@
 /** API schema and endpoints for volumes and caches. */
 
-import { Allow } from '../../domain/changes/allow.ts';
-import { ConfirmLosses } from '../../domain/changes/losses.ts';
 import { driverLimits } from '../../domain/runtimes/limits.ts';
-import { SecretName, VolumeName } from '../../domain/tasks/spec.ts';
-import { SnapshotOccasion } from '../../execution/volumes/model/jobs.ts';
 import { nullable, optional, Time, Type, type Wire } from '../../lib/schema.ts';
 import {
   defineEndpoints,
@@ -13,10 +9,8 @@ import {
   namedObject,
   refTo,
 } from '../../platform/http/api/endpoint.ts';
-import { SkipBackup } from '../services/api.ts';
-import { backupStates } from './model/backup.ts';
+import { backupStates } from './model/backup-states.ts';
 import { replicationStates } from './model/replication-text.ts';
-import { type Retention, retentionOf } from './model/retention.ts';
 
 const operationKind = Type.Enum([
   'export',
@@ -65,105 +59,8 @@ export const VolumeOperation = namedObject('VolumeOperation', {
 });
 export type VolumeOperationView = Wire<typeof VolumeOperation>;
 
-const Snapshot = namedObject('VolumeSnapshot', {
-  id: Type.String(),
-  name: Type.String({ description: 'the project, service or volume' }),
-  created_at: Time,
-  before: Type.Optional(SnapshotOccasion),
-});
-export type SnapshotView = Wire<typeof Snapshot>;
-
-const text = (description: string, maxLength = 4096) =>
+export const textField = (description: string, maxLength = 4096) =>
   Type.String({ minLength: 1, maxLength, pattern: '^[^\\u0000]*$', description });
-
-export const repositoryOptions = optional({
-  password_secret: { ...SecretName, description: 'default: `RESTIC_PASSWORD`' },
-  s3_key_id_secret: { ...SecretName, description: 'default: `AWS_ACCESS_KEY_ID`' },
-  s3_key_secret: { ...SecretName, description: 'default: `AWS_SECRET_ACCESS_KEY`' },
-  s3_region: text('region of the bucket', 64),
-  login_secret: {
-    ...SecretName,
-    description: 'has `USER:PASSWORD` for REST, or the private key for SFTP',
-  },
-  host_key: Type.String({
-    maxLength: 4096,
-    pattern: '^(ssh|ecdsa)-[\\w-]+ [\\w+/=]+( [ -~]*)?$',
-    description: 'the public key of an SFTP server, such as `ssh-ed25519 AAAA…`',
-  }),
-});
-const RepositoryOptions = Type.Object(repositoryOptions);
-export type RepositoryOptions = Wire<typeof RepositoryOptions>;
-
-/** Describes a repository for the audit log: the names of its secrets, and its address without a password. */
-function auditDetails(address: string | undefined, options: RepositoryOptions): string {
-  const { password_secret, login_secret, s3_key_id_secret, s3_key_secret } = options;
-  const secrets = [password_secret, login_secret, s3_key_id_secret, s3_key_secret];
-  return [...secrets, address?.replace(/\/\/.*@/, '//')].filter(Boolean).join(' ');
-}
-
-const Backup = namedObject('VolumeBackup', {
-  name: Type.String(),
-  owner: Type.String(),
-  kind: Type.Enum(['project', 'service', 'volume']),
-  data: Type.Array(Type.String(), { description: 'the volumes and host paths that it covers' }),
-  snapshot: nullable(Type.String({ description: 'the id of the last complete backup' })),
-  to: Type.String({ description: 'the repository' }),
-  options: Type.Optional(
-    Type.Object(repositoryOptions, {
-      description: 'the names of its secrets; only for callers who may reuse the settings',
-    }),
-  ),
-  schedule: nullable(Type.String({ description: 'cron expression' })),
-  state: Type.Enum([...backupStates]),
-  error: nullable(Type.String()),
-  warnings: Type.Array(Type.String(), { description: 'what the last complete backup omitted' }),
-  oversized: Type.Array(Type.String(), {
-    description: 'the data that is too large for a consistent copy, and needs `live` or `stop`',
-  }),
-  size_bytes: nullable(Type.Integer({ description: 'the disk space of the data' })),
-  added_bytes: nullable(
-    Type.Integer({ description: 'what the last backup added to the repository' }),
-  ),
-  repository_bytes: nullable(Type.Integer({ description: 'null for a server' })),
-  checked_at: nullable(Time),
-  data_read_at: nullable(Time),
-  succeeded_at: nullable(Time),
-  next_at: nullable(Time),
-});
-export type DataBackupView = Wire<typeof Backup>;
-
-const NodeRepository = namedObject('VolumeRepository', {
-  id: Type.String({ description: '`NAME@NODE`' }),
-  size_bytes: Type.Integer(),
-  is_used: Type.Boolean({ description: 'whether backup settings refer to it' }),
-});
-export type RepositoryView = Wire<typeof NodeRepository>;
-
-const RestorePlan = namedObject('RestorePlan', {
-  snapshot: nullable(Type.String({ description: 'null for an undo' })),
-  created_at: Time,
-  node: Type.String(),
-  restarts: Type.Boolean({ description: 'whether any service starts or restarts' }),
-  deploys: Type.Boolean({ description: 'whether the services get their earlier settings too' }),
-  paths: Type.Array(
-    Type.Object({
-      path: Type.String({ description: 'a volume or host path, or a path in one' }),
-      action: Type.Enum(['create', 'replace', 'overwrite', 'keep'], {
-        description: '`replace` sets the present files aside, and `overwrite` deletes them',
-      }),
-      reason: nullable(Type.String()),
-    }),
-  ),
-  disks: Type.Array(
-    Type.Object({
-      paths: Type.Array(Type.String()),
-      needed_bytes: Type.Integer(),
-      free_bytes: Type.Integer(),
-    }),
-  ),
-  notes: Type.Array(Type.String()),
-});
-export type RestorePlanView = Wire<typeof RestorePlan>;
 
 const failover = Type.Enum(['manual', 'auto'], {
   description:
@@ -209,6 +106,20 @@ export const Replication = namedObject('VolumeReplication', {
 });
 export type ReplicationView = Wire<typeof Replication>;
 
+/** What a volume shows of a backup that covers it. */
+export const BackupSummary = Type.Object({
+  name: Type.String(),
+  data: Type.Array(Type.String(), { description: 'the volumes and host paths that it covers' }),
+  to: Type.String({ description: 'the repository' }),
+  schedule: nullable(Type.String({ description: 'cron expression' })),
+  state: Type.Enum([...backupStates]),
+  error: nullable(Type.String()),
+  warnings: Type.Array(Type.String(), { description: 'what the last complete backup omitted' }),
+  succeeded_at: nullable(Time),
+  next_at: nullable(Time),
+});
+export type BackupSummary = Wire<typeof BackupSummary>;
+
 export const Volume = namedObject('Volume', {
   name: Type.String({
     description: 'for a cache, includes the account and node: `user:ann/pip@nas`',
@@ -231,7 +142,7 @@ export const Volume = namedObject('Volume', {
     Type.Integer({ description: 'disk space at the last measurement; null for a cache' }),
   ),
   backup: nullable(
-    Type.Object(Backup.properties, {
+    Type.Object(BackupSummary.properties, {
       description: 'of several, one that needs attention, or else the newest',
     }),
   ),
@@ -256,10 +167,7 @@ export const Volume = namedObject('Volume', {
 });
 export type VolumeView = Wire<typeof Volume>;
 
-const repository = text(
-  '`/DIRECTORY` on the volume’s node, `NODE`, `NODE:/DIRECTORY`, `s3:URL`, `rest:URL` or `sftp:USER@HOST:PATH`',
-);
-const stop = Type.Boolean({
+export const StopServices = Type.Boolean({
   description: 'stop the services that use the volume, and start them again afterwards',
 });
 
@@ -278,27 +186,27 @@ export const ApplicationName = Type.String({
   maxLength: 256,
   pattern: '^[A-Za-z0-9][A-Za-z0-9._-]*$',
 });
-const application = text('a volume, a Compose project or a service', 256);
-const parts = (description: string) =>
-  Type.Array(text('a volume, a host path, a mount point, or `*` for all'), {
+export const ApplicationField = textField('a volume, a Compose project or a service', 256);
+export const partsField = (description: string) =>
+  Type.Array(textField('a volume, a host path, a mount point, or `*` for all'), {
     maxItems: 100,
     description,
   });
-const live = parts(
+export const LiveParts = partsField(
   'the data that is read while it changes, which needs neither a pause nor disk space',
 );
 const ReplicateRequest = Type.Object({
-  id: application,
+  id: ApplicationField,
   max_pause_ms: copyOptions.max_pause_ms,
   ...optional({
-    to: text('node that receives the copies; required at first', 256),
+    to: textField('node that receives the copies; required at first', 256),
     every_ms: Type.Integer({
       minimum: 10_000,
       maximum: 7 * 86_400_000,
       description: 'default: five minutes',
     }),
     failover,
-    live,
+    live: LiveParts,
     accept_source: Type.Boolean({
       description: 'if the source is new or older than the copy, set the copy aside and resume',
     }),
@@ -308,99 +216,21 @@ export type ReplicateRequest = Wire<typeof ReplicateRequest>;
 
 const { every_ms, max_pause_ms } = ReplicateRequest.properties;
 export const ReplicationSettings = Type.Object({
-  to: text('node that receives the copies', 256),
+  to: textField('node that receives the copies', 256),
   every_ms,
   max_pause_ms,
-  ...optional({ failover, live }),
+  ...optional({ failover, live: LiveParts }),
 });
 
 export const replaceOptions = optional({
-  node: text('node for the volume; default: its current node, or the only worker', 256),
+  node: textField('node for the volume; default: its current node, or the only worker', 256),
   replace: Type.Boolean({ description: 'overwrite the files of an existing volume' }),
-  stop,
+  stop: StopServices,
 });
 
-const keep = (rule: keyof Retention, what: string, minimum = 0) =>
-  Type.Integer({
-    minimum,
-    maximum: 10_000,
-    description: `the number of ${what} to keep; default ${retentionOf({})[rule]}`,
-  });
-
-export const BackupSettings = Type.Object({
-  to: repository,
-  ...repositoryOptions,
-  max_pause_ms: copyOptions.max_pause_ms,
-  ...optional({
-    live,
-    exclude: parts(
-      'the data that is neither saved nor restored; also subdirectories, and patterns of restic',
-    ),
-    include: parts('the read-only paths outside the project that are saved too'),
-    schedule: text('cron expression', 256),
-    time_zone: text('time zone of the schedule; default: UTC', 64),
-    keep_last: keep('keep_last', 'newest snapshots', 1),
-    keep_hourly: keep('keep_hourly', 'hours whose last snapshot'),
-    keep_daily: keep('keep_daily', 'days whose last snapshot'),
-    keep_weekly: keep('keep_weekly', 'weeks whose last snapshot'),
-    keep_monthly: keep('keep_monthly', 'months whose last snapshot'),
-    keep_yearly: keep('keep_yearly', 'years whose last snapshot'),
-    pre_command: text('shell command to run in the service before each backup'),
-    service: text('service for `pre_command`, if several use the volume', 256),
-    stop,
-  }),
-});
-export type BackupSettings = Wire<typeof BackupSettings>;
-
-const BackupRequest = Type.Object({
-  id: application,
-  ...BackupSettings.properties,
-  ...optional({
-    to: repository,
-    schedule: nullable(text('cron expression; null ends the schedule', 256)),
-    create_only: Type.Boolean({ description: 'fail if the repository already has settings' }),
-    origin_node_id: text('the caller’s machine, which a `/DIRECTORY` could also mean', 256),
-    default_time_zone: text('time zone for a schedule that has none yet', 64),
-    pre_command: nullable(text('shell command to run before each backup; null removes it')),
-  }),
-  confirm_losses: ConfirmLosses,
-});
-export type BackupRequest = Wire<typeof BackupRequest>;
-
-const sourceOptions = {
-  id: ApplicationName,
-  from: Type.Optional(repository),
-  ...repositoryOptions,
-};
-const RestoreRequest = Type.Object({
-  ...sourceOptions,
-  skip_backup: SkipBackup,
-  ...optional({
-    node: text('default: the current node, the node in the backup, or the only worker', 256),
-    node_directory: Type.String({
-      maxLength: 4096,
-      pattern: '^/[^\\u0000]*$',
-      description: 'the directory for relative bind mounts; default: the original one',
-    }),
-    allow: Allow,
-    confirm_losses: Type.Boolean({
-      description: 'accept the losses in the plan of the deployment',
-    }),
-    paths: parts('restore only these parts, or files or directories in them, and no settings'),
-    include: parts('also restore these parts, which the plan would keep'),
-    skip_live: Type.Boolean({ description: 'keep the present data that was saved live' }),
-    in_place: parts(
-      'the paths that the plan would `overwrite`; their present files are lost, and no undo exists',
-    ),
-    undo: Type.Boolean({ description: 'return to the state before the last restore' }),
-    snapshot: text('snapshot id; default: the latest', 64),
-    into: { ...VolumeName, description: 'restore only files, to this volume' },
-  }),
-});
-export type RestoreRequest = Wire<typeof RestoreRequest>;
-
-const asynchronous = 'Returns at once. `GET /volume-operations/{id}/wait` returns the result.';
-const operationId = text('an id, or a name for its running or last operation', 256);
+export const asynchronousNote =
+  'Returns at once. `GET /volume-operations/{id}/wait` returns the result.';
+const operationId = textField('an id, or a name for its running or last operation', 256);
 
 export const volumes = defineEndpoints('services', {
   list: endpoint({
@@ -421,127 +251,15 @@ export const volumes = defineEndpoints('services', {
   move: endpoint({
     route: 'POST /volumes/:id/move',
     summary: 'Move a project, service or volume to another node',
-    description: asynchronous,
+    description: asynchronousNote,
     role: 'owner',
     input: {
-      id: application,
-      node: text('name or id of the new node', 256),
-      stop: Type.Optional(stop),
+      id: ApplicationField,
+      node: textField('name or id of the new node', 256),
+      stop: Type.Optional(StopServices),
     },
     output: refTo(VolumeOperation),
     audit: ({ id, node }) => ({ action: 'volume.move', subject: id, details: node }),
-  }),
-  backUp: endpoint({
-    route: 'POST /volumes/:id/backup',
-    summary: 'Back up a project, service or volume, and save its backup settings',
-    description: `Each repository has its own settings, and omitted ones keep their values. Without \`to\`, uses the repositories that have a schedule, or else all. A server requires permission for the host network. ${asynchronous}`,
-    role: 'owner',
-    input: BackupRequest.properties,
-    output: refTo(VolumeOperation),
-    audit: (request) => ({
-      action: 'volume.backup',
-      subject: request.id,
-      details: auditDetails(request.to, request),
-    }),
-  }),
-  backups: endpoint({
-    route: 'GET /volume-backups',
-    summary: 'List the projects, services and volumes that are backed up, once for each repository',
-    role: 'viewer',
-    output: Type.Array(refTo(Backup)),
-  }),
-  backupSettings: endpoint({
-    route: 'GET /volumes/:id/backup',
-    summary: 'Show the backup settings of a project, service or volume',
-    role: 'owner',
-    input: { id: application },
-    output: Type.Array(BackupSettings),
-  }),
-  configureBackup: endpoint({
-    route: 'POST /volumes/:id/backup-settings',
-    summary: 'Replace the backup settings for one repository, without starting a backup',
-    role: 'owner',
-    input: { id: application, ...BackupSettings.properties, confirm_losses: ConfirmLosses },
-    output: refTo(Backup),
-    audit: (request) => ({
-      action: 'volume.backup.configure',
-      subject: request.id,
-      details: auditDetails(request.to, request),
-    }),
-  }),
-  forgetBackup: endpoint({
-    route: 'DELETE /volumes/:id/backup',
-    summary: 'Delete the backup settings of a project, service or volume',
-    description: 'Without `to`, for all repositories. Their snapshots are kept.',
-    role: 'owner',
-    input: { id: application, to: Type.Optional(repository) },
-    output: Type.Object({}),
-    audit: ({ id }) => ({ action: 'volume.backup.off', subject: id }),
-  }),
-  snapshots: endpoint({
-    route: 'GET /volumes/:id/snapshots',
-    summary: 'List the snapshots of a project, service or volume, oldest first',
-    description: 'Reads the repository of its last backup.',
-    role: 'owner',
-    input: { id: ApplicationName },
-    output: Type.Array(refTo(Snapshot)),
-  }),
-  snapshotsIn: endpoint({
-    route: 'POST /volume-snapshots',
-    summary: 'List the snapshots in a repository, oldest first',
-    description:
-      'Sends the named secrets to that repository. Without `id`, lists all projects, services and volumes.',
-    role: 'submitter',
-    input: { id: Type.Optional(ApplicationName), from: repository, ...repositoryOptions },
-    output: Type.Array(refTo(Snapshot)),
-    audit: (request) => ({
-      action: 'volume.snapshots.list',
-      subject: request.id ?? '*',
-      details: auditDetails(request.from, request),
-    }),
-  }),
-  repositories: endpoint({
-    route: 'GET /volume-repositories',
-    summary: 'List the repositories in the data directories of the online nodes',
-    description: 'Only admins see those of other accounts.',
-    role: 'submitter',
-    output: Type.Array(refTo(NodeRepository)),
-  }),
-  removeRepository: endpoint({
-    route: 'DELETE /volume-repositories/:id',
-    summary: 'Delete such a repository with all its snapshots',
-    description: 'Fails while backup settings refer to it.',
-    role: 'owner',
-    input: { id: text('`NAME@NODE`', 512), confirm_losses: ConfirmLosses },
-    output: Type.Object({}),
-    audit: ({ id }) => ({ action: 'volume.repository.remove', subject: id }),
-  }),
-  planRestore: endpoint({
-    route: 'POST /volumes/:id/restore/plan',
-    summary: 'Show what a restore would replace, and the space that it needs',
-    description:
-      'Changes no data or service, but creates a missing owner, approved grants and missing secrets.',
-    role: 'owner',
-    input: RestoreRequest.properties,
-    output: refTo(RestorePlan),
-    audit: (request) => ({
-      action: 'volume.restore.plan',
-      subject: request.id,
-      details: auditDetails(request.from, request),
-    }),
-  }),
-  restore: endpoint({
-    route: 'POST /volumes/:id/restore',
-    summary: 'Restore a project, service or volume from a snapshot',
-    description: `Stops the services, and sets the present data aside. The backup needs the same approvals as a deployment. ${asynchronous}`,
-    role: 'owner',
-    input: RestoreRequest.properties,
-    output: refTo(VolumeOperation),
-    audit: (request) => ({
-      action: 'volume.restore',
-      subject: request.into ?? request.id,
-      details: auditDetails(request.from, request),
-    }),
   }),
   replications: endpoint({
     route: 'GET /volume-replications',
@@ -553,13 +271,13 @@ export const volumes = defineEndpoints('services', {
     route: 'GET /volumes/:id/replication',
     summary: 'Show the replication that covers a volume, project or service',
     role: 'viewer',
-    input: { id: application },
+    input: { id: ApplicationField },
     output: refTo(Replication),
   }),
   replicate: endpoint({
     route: 'POST /volumes/:id/replication',
     summary: 'Copy the data of an application to another node, now and at an interval',
-    description: `Omitted settings keep their values. ${asynchronous}`,
+    description: `Omitted settings keep their values. ${asynchronousNote}`,
     role: 'owner',
     input: ReplicateRequest.properties,
     output: refTo(VolumeOperation),
@@ -570,7 +288,7 @@ export const volumes = defineEndpoints('services', {
     summary: 'End a replication, and delete its copy',
     description: 'Sets aside the parts that the source may lack. Fails if the copy is held.',
     role: 'owner',
-    input: { id: application },
+    input: { id: ApplicationField },
     output: Type.Object({ warnings: Type.Array(Type.String()) }),
     audit: ({ id }) => ({ action: 'volume.replicate.off', subject: id }),
   }),
@@ -578,17 +296,17 @@ export const volumes = defineEndpoints('services', {
     route: 'POST /volumes/:id/acknowledge',
     summary: 'End the alert about the possible losses of a replication',
     role: 'owner',
-    input: { id: application },
+    input: { id: ApplicationField },
     output: Type.Object({}),
     audit: ({ id }) => ({ action: 'volume.acknowledge', subject: id }),
   }),
   promote: endpoint({
     route: 'POST /volumes/:id/promote',
     summary: 'Move a replicated application to the node that has its copy',
-    description: asynchronous,
+    description: asynchronousNote,
     role: 'owner',
     input: {
-      id: application,
+      id: ApplicationField,
       last_copy: Type.Optional(
         Type.Boolean({
           description:
@@ -627,7 +345,7 @@ export const volumes = defineEndpoints('services', {
   cancelOperation: endpoint({
     route: 'POST /volume-operations/:id/cancel',
     summary: 'Cancel an operation on data, and start the services that it stopped',
-    description: `Fails with 409 once the operation is committed. ${asynchronous}`,
+    description: `Fails with 409 once the operation is committed. ${asynchronousNote}`,
     role: 'owner',
     input: { id: operationId },
     output: refTo(VolumeOperation),

@@ -16,7 +16,6 @@ import type { Call, ControllerContext, ControllerModule } from '../../platform/c
 import type { Operations } from '../../platform/http/api/endpoint.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import { noSuch } from '../../platform/store/controller/collection.ts';
-import type { Secrets } from '../secrets/controller.ts';
 import type { Services } from '../services/controller/services.ts';
 import {
   listedUserIds,
@@ -28,24 +27,17 @@ import type { GrantedAccess } from '../services/grants/controller.ts';
 import { type VolumeView, volumes as volumeEndpoints } from './api.ts';
 import { Activations } from './controller/activations.ts';
 import { Applications } from './controller/applications.ts';
-import { type BackupDeps } from './controller/backup-subjects.ts';
-import { VolumeBackups } from './controller/backups.ts';
+import { type BackupHooks } from './controller/backup-hooks.ts';
 import { Copier } from './controller/copier.ts';
 import { holdingsOf } from './controller/holdings.ts';
 import { Moves } from './controller/moves.ts';
 import { NodeJobs } from './controller/node-jobs.ts';
-import { NodeRepositories } from './controller/node-repositories.ts';
 import { DataOperations } from './controller/operations.ts';
 import { inUse, Removals } from './controller/removals.ts';
 import { type ReplicationDeps, VolumeReplications } from './controller/replications.ts';
-import { Repositories, type RepositoryDeps } from './controller/repositories.ts';
-import { RestorePlans } from './controller/restore-plans.ts';
-import type { RestoredOwnerDeps } from './controller/restored-owners.ts';
-import { Restores } from './controller/restores.ts';
 import { VolumeSizes } from './controller/sizes.ts';
 import { StaleCopies } from './controller/stale-copies.ts';
 import { VolumeTransfers } from './controller/transfers.ts';
-import { Updates } from './controller/updates.ts';
 import { type CacheRecord, type VolumeRecord, Volumes } from './controller.ts';
 import { progressText } from './model/progress.ts';
 import { lossAlertText } from './model/replication-text.ts';
@@ -71,10 +63,8 @@ interface TransfersModuleDeps
     Pick<
       ReplicationDeps,
       'events' | 'accountOf' | 'controllerStates' | 'daemonStartedAt' | 'images'
-    >,
-    Pick<BackupDeps, 'definitions' | 'identities'>,
-    Pick<RestoredOwnerDeps, 'accounts'>,
-    Pick<RepositoryDeps, 'blobs' | 'files'> {
+    > {
+  backups(this: void): BackupHooks;
   readonly services: Services;
   readonly granted: GrantedAccess;
   readonly access: Authoriser;
@@ -85,13 +75,12 @@ interface TransfersModuleDeps
   readonly admission: Admission;
   readonly tasks: TaskOperations;
   readonly logs: Logs;
-  readonly secrets: Secrets;
   readonly audit: Audit;
 }
 
-/** The endpoints of volumes, and their transfers and backups. They need the queue, which needs `Volumes`. */
+/** The endpoints of volumes, and their transfers. They need the queue, which needs `Volumes`. */
 export function volumeTransfersModule(context: ControllerContext, given: TransfersModuleDeps) {
-  const { store, clock, log, cluster } = context;
+  const { store, clock, log } = context;
   const stopped = new AbortController();
   const jobs = new NodeJobs(given.logs, given.nodeDirectory, clock);
   const staleCopies = new StaleCopies({ ...given, jobs, stopping: stopped.signal });
@@ -103,7 +92,7 @@ export function volumeTransfersModule(context: ControllerContext, given: Transfe
     log,
     stopping: stopped.signal,
     asides: () => given.volumes.all.flatMap((it) => (it.setAsideFrom ? it.name : [])),
-    canUndoRestore: (name): boolean => restores.canUndo(name),
+    canUndoRestore: (name) => given.backups().canUndoRestore(name),
   });
   const deps = {
     ...given,
@@ -118,28 +107,14 @@ export function volumeTransfersModule(context: ControllerContext, given: Transfe
   };
   const transfers = new VolumeTransfers(deps);
   const applications = new Applications({ ...deps, transfers });
-  const repositories = new Repositories({ ...deps, transfers });
-  const activations = new Activations({ ...deps, transfers, applications, repositories });
-  const shared = {
-    ...deps,
-    transfers,
-    applications,
-    activations,
-    repositories,
-    clusterId: cluster.id,
-  };
-  const backups = new VolumeBackups(shared);
-  const moves = new Moves({ ...shared, backups });
-  const updates = new Updates({ ...shared, backups });
+  const activations = new Activations({ ...deps, transfers, applications });
+  const shared = { ...deps, transfers, applications, activations };
+  const moves = new Moves(shared);
   const removals = new Removals(shared);
-  const nodeRepositories = new NodeRepositories({ ...shared, backups });
-  const plans = new RestorePlans({ ...shared, backups, nodeRepositories });
-  const restores = new Restores({ ...shared, backups, nodeRepositories, plans, updates });
   const replications = new VolumeReplications({ ...shared, moves });
   const sizes = new VolumeSizes(jobs, clock);
   const module: ControllerModule = {
     async start() {
-      await backups.start();
       await operations.load(async ({ activationId, deletions = [] }, tracker) =>
         activationId
           ? await activations.resume(activationId, tracker)
@@ -153,7 +128,6 @@ export function volumeTransfersModule(context: ControllerContext, given: Transfe
       await staleCopies.stop();
       await activations.stop();
       await replications.stop();
-      backups.stop();
       stopped.abort(new MusterError('UNAVAILABLE', 'the controller is stopping'));
     },
     linkHandlers: {
@@ -170,10 +144,6 @@ export function volumeTransfersModule(context: ControllerContext, given: Transfe
         volumeEndpoints,
         volumeOperations({
           ...deps,
-          backups,
-          nodeRepositories,
-          plans,
-          restores,
           moves,
           replications,
           removals,
@@ -186,16 +156,16 @@ export function volumeTransfersModule(context: ControllerContext, given: Transfe
     ...module,
     transfers,
     operations,
-    updates,
     removals,
-    backups,
+    /** What the backups feature builds on. */
+    shared,
     replications,
     sizes,
     jobs,
     applications,
     activations,
     audit: given.audit,
-    holdingsOf: (nodeId: string) => holdingsOf({ ...shared, backups }, nodeId),
+    holdingsOf: (nodeId: string) => holdingsOf(shared, nodeId),
     holdOn(this: void, service: string): string | undefined {
       if (!given.volumes.isHeld(service)) return undefined;
       const { kind, name, progress } =
@@ -217,7 +187,6 @@ export function volumeTransfersModule(context: ControllerContext, given: Transfe
 }
 
 interface VolumeDeps extends TaskCreators {
-  readonly store: ControllerContext['store'];
   readonly volumes: Volumes;
   readonly nodeDirectory: NodeDirectory;
   readonly queue: Pick<Queue, 'dispatcher'>;
@@ -225,10 +194,7 @@ interface VolumeDeps extends TaskCreators {
   readonly access: Authoriser;
   readonly removals: Removals;
   readonly operations: DataOperations;
-  readonly backups: VolumeBackups;
-  readonly nodeRepositories: NodeRepositories;
-  readonly plans: RestorePlans;
-  readonly restores: Restores;
+  backups(this: void): BackupHooks;
   readonly moves: Moves;
   readonly replications: VolumeReplications;
   readonly staleCopies: StaleCopies;
@@ -239,7 +205,7 @@ interface VolumeDeps extends TaskCreators {
 /** Handlers for the volume endpoints. */
 export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndpoints, Call> {
   const { volumes, nodeDirectory, queue, links, access, removals, backups, sizes } = deps;
-  const { replications, staleCopies, nodeRepositories, plans, restores, moves, operations } = deps;
+  const { replications, staleCopies, moves, operations } = deps;
   const usersOf = (name: string) =>
     listedUserIds(specUsers({ ...deps, tasks: queue.dispatcher }, 'volumes', name));
   const nodeOf = ({ nodeId }: VolumeRecord) => nodeDirectory.list().find(({ id }) => id === nodeId);
@@ -252,7 +218,7 @@ export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndp
           .filter((it) => it.state === 'online' && !it.isUntrusted && it.roles.includes('worker'));
   const listsFor = (caller: Call['caller']) => ({
     replicated: replications.list(),
-    backedUp: backups.list(caller),
+    backedUp: backups().summaries(caller),
     recent: operations.list(caller),
   });
   const view = (
@@ -279,7 +245,7 @@ export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndp
       backup:
         covering.find(({ state }) => state !== 'ok' && state !== 'pending') ?? covering[0] ?? null,
       ...(offering && { offered_by: offering.name }),
-      ...(volume.standIn && { stands_in_for: volume.standIn.source }),
+      ...(volume.movedPath && { stands_in_for: volume.movedPath.source }),
       ...(replication && { replication }),
       ...(volume.setAsideFrom && { set_aside_from: volume.setAsideFrom }),
       operation: own.find(({ state }) => state === 'running') ?? own.at(-1) ?? null,
@@ -299,30 +265,6 @@ export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndp
       return all.toSorted((a, b) => compareNames(a.name, b.name));
     },
     move: ({ id, node, stop }, { caller }) => moves.move(caller, id, node, stop).view,
-    backUp: async (request, { caller, commit }) =>
-      (await backups.backUp(request, caller, commit)).view,
-    backups: (_request, { caller }) => backups.list(caller),
-    backupSettings: ({ id }, { caller }) => backups.settingsOf(caller, id),
-    configureBackup: (request, { caller, commit }) => backups.configure(request, caller, commit),
-    async forgetBackup({ id, to }, { caller, commit }) {
-      await backups.forget(id, to, caller, commit);
-      return {};
-    },
-    snapshots: ({ id }, { caller }) => plans.snapshots(caller, { id }),
-    async snapshotsIn({ id, ...source }, { caller, commit }) {
-      // The audit log gets the address before a secret is sent to it, whatever the outcome.
-      await commit.commit(deps.store, []);
-      return await (id === undefined
-        ? plans.allSnapshots(caller, source)
-        : plans.snapshots(caller, { id, ...source }));
-    },
-    repositories: (_request, { caller }) => nodeRepositories.list(caller),
-    async removeRepository({ id, confirm_losses: isConfirmed }, { caller }) {
-      await nodeRepositories.remove(caller, id, isConfirmed);
-      return {};
-    },
-    planRestore: async (request, { caller }) => plans.viewOf(await plans.plan(caller, request)),
-    restore: async (request, { caller }) => (await restores.restore(caller, request)).view,
     replications: () => replications.list(),
     replication: ({ id }) => replications.show(id),
     replicate: async (request, call) => (await replications.replicate(request, call)).view,

@@ -17,13 +17,11 @@ import {
 } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
 import { serviceLimits } from '../services/limits.ts';
-import type { StandIn } from '../services/model/data-location.ts';
+import type { MovedPath } from '../services/model/data-location.ts';
 import type { ServiceRecord } from '../services/model/service.ts';
 import { type ComposeProject, inProject } from '../services/projects/model/project.ts';
 import { applicationOf, ownerKey } from './model/application.ts';
-import { type BackupPlace } from './model/backup.ts';
 import type { ReplicationRecord } from './model/replication.ts';
-import { type Fetch, type UndoRecord } from './model/restore-plan.ts';
 
 /** A stored volume. */
 export interface VolumeRecord extends Owned {
@@ -48,7 +46,7 @@ export interface VolumeRecord extends Owned {
   /** When an import or a restore last wrote all files, in wall-clock ms. */
   readonly replacedAt?: number;
   /** The host path of another node whose files the volume holds. */
-  readonly standIn?: StandIn | undefined;
+  readonly movedPath?: MovedPath | undefined;
 }
 
 /** A `--cache` directory, shared by one account's tasks on one node. */
@@ -89,14 +87,7 @@ export interface Activation {
   readonly accounts: readonly string[];
   /** The records for the files that the node may set aside. */
   readonly asides: readonly VolumeRecord[];
-  /** Set for a restore. */
-  readonly restore?: {
-    /** Fetched once the present files have been deleted. */
-    readonly inPlace?:
-      | { readonly place: BackupPlace; readonly fetches: readonly Fetch[] }
-      | undefined;
-    readonly undo?: UndoRecord | undefined;
-  };
+  readonly isRestore?: boolean;
 }
 
 /** The set-aside volumes that an undo puts back. */
@@ -150,8 +141,6 @@ export class Volumes {
       .all()
       .flatMap(([, it]) => replacedPathsOf(it));
   });
-  /** By the name that was restored. */
-  readonly undos = new Collection<UndoRecord>('volume_undos');
   /** The names of the services that are stopped for an operation on their data. */
   readonly stopped = new Set<string>();
   /** The node of each volume, for the scheduler. */
@@ -167,7 +156,7 @@ export class Volumes {
   async start(): Promise<void> {
     await Promise.all([this.#volumes.load(this.#store), this.#caches.load(this.#store)]);
     await Promise.all([this.#staleCopies.load(this.#store), this.replications.load(this.#store)]);
-    await Promise.all([this.activations.load(this.#store), this.undos.load(this.#store)]);
+    await this.activations.load(this.#store);
     for (const { name, nodeId, isUnused } of this.all) {
       this.locations.put(name, nodeId);
       if (!isUnused) this.locations.markCreated(name);
@@ -196,12 +185,12 @@ export class Volumes {
     });
   }
 
-  /** Returns steps that store the stand-ins whose paths are now on another node. */
-  stepsToSetHomes(standIns: readonly StandIn[]): readonly Step[] {
+  /** Returns steps that store the moved paths whose home is now another node. */
+  stepsToSetHomes(movedPaths: readonly MovedPath[]): readonly Step[] {
     return this.all.flatMap((volume) => {
-      const standIn = standIns.find(({ name }) => name === volume.name);
-      return standIn && standIn.homeId !== volume.standIn?.homeId
-        ? this.#volumes.put(volume.name, { ...volume, standIn })
+      const movedPath = movedPaths.find(({ name }) => name === volume.name);
+      return movedPath && movedPath.homeId !== volume.movedPath?.homeId
+        ? this.#volumes.put(volume.name, { ...volume, movedPath })
         : [];
     });
   }
@@ -343,7 +332,7 @@ export class Volumes {
       .all()
       .flatMap(([, record]) =>
         record.owners.includes(ownerKey(service)) &&
-        applicationOf(record.anchor, all).services.some(({ id }) => id === service.id)
+        applicationOf(record.ref, all).services.some(({ id }) => id === service.id)
           ? record
           : [],
       );
@@ -394,9 +383,9 @@ export class Volumes {
     return [this.#locate(volume), ...leaving];
   }
 
-  /** Like `stepsToPlace`, for a stand-in that a host path on the node `toId` replaces. */
+  /** Like `stepsToPlace`, for the volume of a moved path that returns to the node `toId`. */
   stepsToRetire(volume: VolumeRecord, toId: string, isComplete: boolean): readonly Step[] {
-    const isUnchanged = volume.standIn?.isWritten === false && volume.standIn.homeId === toId;
+    const isUnchanged = volume.movedPath?.isWritten === false && volume.movedPath.homeId === toId;
     return [
       this.#following(volume.name, this.#volumes.delete(volume.name)),
       ...this.#stepsToLeave(volume, toId, isComplete || isUnchanged),

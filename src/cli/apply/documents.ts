@@ -1,8 +1,9 @@
 /** The schemas of the documents that `muster export` writes and `muster apply` reads. */
 
+import { BackupSettings } from '../../apps/backups/api.ts';
 import { projectOptions } from '../../apps/compose/api.ts';
 import { ServiceDefinition } from '../../apps/services/api.ts';
-import { ApplicationName, BackupSettings, ReplicationSettings } from '../../apps/volumes/api.ts';
+import { ApplicationName, ReplicationSettings } from '../../apps/volumes/api.ts';
 import { policies } from '../../core/policy/api.ts';
 import { pools } from '../../core/pools/api.ts';
 import { scheduleFields } from '../../core/tasks/schedules/api.ts';

@@ -2,9 +2,10 @@
 
 import { hash } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
+import type { BackupSettings } from '../../apps/backups/api.ts';
+import { isShorter, retentionOf } from '../../apps/backups/model/retention.ts';
 import { serviceLimits } from '../../apps/services/limits.ts';
-import type { BackupSettings, ReplicationView } from '../../apps/volumes/api.ts';
-import { isShorter, retentionOf } from '../../apps/volumes/model/retention.ts';
+import type { ReplicationView } from '../../apps/volumes/api.ts';
 import type { PoolView } from '../../core/pools/api.ts';
 import { planChange, stalePlan } from '../../domain/changes/plan.ts';
 import { MusterError, reworded, toMusterError } from '../../lib/errors.ts';

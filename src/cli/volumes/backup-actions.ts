@@ -1,9 +1,9 @@
 /** Handlers for the commands that back up and restore projects, services and volumes. */
 
 import { resolve } from 'node:path';
-import type { RepositoryView, SnapshotView } from '../../apps/volumes/api.ts';
-import { largeDataChoices } from '../../apps/volumes/model/backup.ts';
-import { overwrittenBy, planLines } from '../../apps/volumes/model/restore-text.ts';
+import { type RepositoryView, type SnapshotView } from '../../apps/backups/api.ts';
+import { largeDataChoices } from '../../apps/backups/model/backup.ts';
+import { overwrittenBy, planLines } from '../../apps/backups/model/restore-text.ts';
 import { describeItem, unapproved } from '../../domain/changes/allow.ts';
 import { shellWords } from '../../lib/command-text.ts';
 import { errorText, MusterError, toMusterError } from '../../lib/errors.ts';

@@ -1,5 +1,5 @@
 /** Stores the password of a backup repository as a secret, the first time that a command needs it. */
-import { defaultPasswordSecret, isWrongPassword } from '../../apps/volumes/model/backup.ts';
+import { defaultPasswordSecret, isWrongPassword } from '../../apps/backups/model/backup.ts';
 import type { Cli } from '../cli.ts';
 import { canPrompt, readFileArgument, readNewPassword, readSecret } from '../prompt.ts';
 

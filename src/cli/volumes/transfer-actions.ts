@@ -6,11 +6,8 @@ import { dirname } from 'node:path';
 import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { createGunzip, createGzip } from 'node:zlib';
-import type {
-  DataBackupView,
-  ReplicationView,
-  VolumeOperationView,
-} from '../../apps/volumes/api.ts';
+import { type DataBackupView } from '../../apps/backups/api.ts';
+import type { ReplicationView, VolumeOperationView } from '../../apps/volumes/api.ts';
 import {
   failoverWarning,
   lossText,

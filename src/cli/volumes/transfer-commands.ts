@@ -1,7 +1,7 @@
 /** Command definitions for transferring, backing up and restoring volumes. */
 
 import { Option } from 'commander';
-import { retentionOf } from '../../apps/volumes/model/retention.ts';
+import { retentionOf } from '../../apps/backups/model/retention.ts';
 import { leaf, type MusterCommand, type Run } from '../command.ts';
 
 const stop = [

@@ -9,7 +9,7 @@ import { test } from 'node:test';
 import * as fc from '../../../tests/support/properties.ts';
 import { seed } from '../../../tests/support/soak.ts';
 import { until } from '../../../tests/support/until.ts';
-import { storageNode, untilEnded } from '../../apps/volumes/testing.ts';
+import { storageNode, untilEnded } from '../../apps/backups/testing.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { mountedVolumesOf } from '../../domain/tasks/storage-spec.ts';

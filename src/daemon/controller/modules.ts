@@ -1,5 +1,6 @@
 /** The ordered list of controller modules, and the dependencies between them. See ../README.md. */
 
+import { applicationBackupsModule } from '../../apps/backups/controller-module.ts';
 import { composeModule } from '../../apps/compose/controller-module.ts';
 import { type GatewayAdapters, gatewayModule } from '../../apps/gateway/controller-module.ts';
 import { memoryModule } from '../../apps/memory/controller-module.ts';
@@ -16,6 +17,7 @@ import { rememberedSharesModule } from '../../apps/shares/controller.ts';
 import { sharesModule } from '../../apps/shares/controller-module.ts';
 import { JobGates } from '../../apps/slurm/controller/gates.ts';
 import { slurmModule } from '../../apps/slurm/controller-module.ts';
+import { type BackupHooks } from '../../apps/volumes/controller/backup-hooks.ts';
 import { volumesModule, volumeTransfersModule } from '../../apps/volumes/controller-module.ts';
 import { Authoriser } from '../../cluster/access/controller.ts';
 import type { OwnedWork } from '../../cluster/accounts/controller/user-operations.ts';
@@ -228,7 +230,7 @@ export function createControllerModules(
       imageRelay: tasks.operations.images,
       isVolumeEmpty: (volume): Promise<boolean> => volumeTransfers.sizes.isEmpty(volume),
       holdOn: (service): string | undefined => volumeTransfers.holdOn(service),
-      updates: (): ServiceUpdates => volumeTransfers.updates,
+      updates: (): ServiceUpdates => applicationBackups.updates,
       identities,
       secrets: secrets.secrets,
     }),
@@ -288,7 +290,7 @@ export function createControllerModules(
     taskCreators,
     dispatcher,
     access,
-    backupsUsing: (name): readonly string[] => volumeTransfers.backups.using(name),
+    backupsUsing: (name): readonly string[] => applicationBackups.backups.using(name),
   });
   const resources = { ...taskCreators, secrets: secrets.secrets, volumes: volumes.volumes };
   const granted: GrantedAccess = new GrantedAccess({
@@ -336,7 +338,7 @@ export function createControllerModules(
     ...scheduling(),
     services: services.services,
     operations: services.operations(),
-    updates: volumeTransfers.updates,
+    updates: applicationBackups.updates,
     removals: volumeTransfers.removals,
     volumes: volumes.volumes,
     secrets: secrets.secrets,
@@ -352,17 +354,21 @@ export function createControllerModules(
     links,
     volumes: volumes.volumes,
     logs: tasks.logs,
-    secrets: secrets.secrets,
     events,
     accountOf,
     controllerStates,
+    images: () => services.operations().images,
+    backups: (): BackupHooks => applicationBackups.hooks,
+    daemonStartedAt: () => context.clock.wallNow() - process.uptime() * 1000,
+  });
+  const applicationBackups = applicationBackupsModule(context, {
+    ...volumeTransfers.shared,
+    secrets: secrets.secrets,
     identities,
     accounts,
     definitions: compose.definitions,
-    images: () => services.operations().images,
     blobs: context.blobs,
     files: tasks.operations.files,
-    daemonStartedAt: () => context.clock.wallNow() - process.uptime() * 1000,
   });
   const terminals = terminalsModule(context, {
     keepAwake: ({ group }) => services.services.keepAwake(group?.id),
@@ -447,7 +453,7 @@ export function createControllerModules(
     backup,
     replications: () => volumeTransfers.replications.list(),
     dataProblems: () => volumeTransfers.dataProblems(),
-    volumeBackups: () => volumeTransfers.backups.statuses,
+    volumeBackups: () => applicationBackups.backups.statuses,
     pools: () => pools.pools.failureStates(),
     events,
     nodeDirectory,
@@ -565,7 +571,7 @@ export function createControllerModules(
     sleep: sleepModule(context, { nodeDirectory, links, dispatcher, enrolment, runsProvider }),
     usage: usageModule(context, { queue, enrolment }),
     failurePlan: failurePlanModule({
-      backups: volumeTransfers.backups,
+      backups: applicationBackups.backups,
       replications: volumeTransfers.replications,
       applications: volumeTransfers.applications,
       nodeDirectory,
@@ -585,6 +591,7 @@ export function createControllerModules(
     shares,
     // `rememberedShares` starts before `link`, so that no writer is placed without them.
     rememberedShares,
+    applicationBackups,
     volumeTransfers,
     terminals,
     // `backups` starts before `alerts`, which reads its state.

@@ -1,11 +1,11 @@
 /** Controller module that predicts the effects of a node's failure on tasks and services. */
 
+import type { VolumeBackups } from '../../apps/backups/controller/backups.ts';
 import type { Services } from '../../apps/services/controller/services.ts';
 import type { ServiceRecord } from '../../apps/services/model/service.ts';
 import { isTiedToNode } from '../../apps/services/projects/model/coordination.ts';
 import type { ReplicationView } from '../../apps/volumes/api.ts';
 import type { Applications } from '../../apps/volumes/controller/applications.ts';
-import type { VolumeBackups } from '../../apps/volumes/controller/backups.ts';
 import type { VolumeReplications } from '../../apps/volumes/controller/replications.ts';
 import { obstaclesTo } from '../../apps/volumes/controller/standby.ts';
 import {

@@ -1,12 +1,14 @@
 /** End-to-end tests of exporting, importing, moving, backing up and restoring volumes. */
+
 import assert from 'node:assert/strict';
 import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { chown, mkdir, readFile, rename, rmdir, stat, statfs, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
+import { type DataBackupView, type SnapshotView } from '../../../src/apps/backups/api.ts';
 import type { ServiceView } from '../../../src/apps/services/api.ts';
-import type { DataBackupView, SnapshotView, VolumeView } from '../../../src/apps/volumes/api.ts';
+import type { VolumeView } from '../../../src/apps/volumes/api.ts';
 import { until } from '../../support/until.ts';
 import type { MusterNode } from '../support/muster-node.ts';
 import { type TestBed, useTestBed } from '../support/test-bed.ts';

@@ -16,19 +16,19 @@ import { matches } from '../../../lib/validate.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import { closed } from '../../../platform/http/api/endpoint.ts';
 import { commitWith } from '../../../platform/store/controller/collection.ts';
-import { ServiceDefinition } from '../../services/api.ts';
-import { definitionOf } from '../../services/controller/operations.ts';
-import { changesImage } from '../../services/model/changes.ts';
-import { locatedSpec } from '../../services/model/data-location.ts';
-import { dataNodeOf, type ServiceRecord } from '../../services/model/service.ts';
 import type {
   DefinitionNeeds,
   PlannedDefinition,
   RestoreTerms,
   SavedDefinition,
-} from '../../volumes/controller/definitions.ts';
-import type { Anchor } from '../../volumes/model/application.ts';
-import { damagedBackup, type Manifest } from '../../volumes/model/backup-format.ts';
+} from '../../backups/controller/definitions.ts';
+import { damagedBackup, type Manifest } from '../../backups/model/backup-format.ts';
+import { ServiceDefinition } from '../../services/api.ts';
+import { definitionOf } from '../../services/controller/operations.ts';
+import { changesImage } from '../../services/model/changes.ts';
+import { locatedSpec } from '../../services/model/data-location.ts';
+import { dataNodeOf, type ServiceRecord } from '../../services/model/service.ts';
+import type { ApplicationRef } from '../../volumes/model/application.ts';
 import { SavedProject } from '../api.ts';
 import { type AccessContext, outsideAccessOf } from '../model/access.ts';
 import { Deployment } from './deployment.ts';
@@ -105,7 +105,7 @@ function recordedImage(
 
 export async function savedDefinition(
   deps: ProjectDeps,
-  { kind, name }: Anchor,
+  { kind, name }: ApplicationRef,
 ): Promise<SavedDefinition> {
   const { services } = deps;
   const service = kind === 'service' ? services.find(name) : undefined;

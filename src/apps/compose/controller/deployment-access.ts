@@ -8,7 +8,7 @@ import { syntaxProblem } from '../../../domain/tasks/mount-points.ts';
 import type { HostMount, TaskSpec } from '../../../domain/tasks/spec.ts';
 import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
 import { succeeds } from '../../../lib/errors.ts';
-import { locatedSpec, standInFor } from '../../services/model/data-location.ts';
+import { locatedSpec, movedPathFor } from '../../services/model/data-location.ts';
 import { resourceName } from '../../services/projects/model/names.ts';
 import {
   mayMount,
@@ -325,11 +325,11 @@ export function approvalsOf(
   // A project that was removed while it was away must still be able to return to its paths.
   for (const { spec, location } of input.placement.services) {
     for (const mount of hostMountsOf(spec)) {
-      const standIn = standInFor(mount.source, location?.standIns ?? []);
-      if (!standIn?.project || (mount.writable && !standIn.isWritten)) continue;
-      const stored: ProjectHost = hosts[standIn.homeId] ?? { paths: {}, links: {}, unlocked: [] };
+      const movedPath = movedPathFor(mount.source, location?.movedPaths ?? []);
+      if (!movedPath?.project || (mount.writable && !movedPath.isWritten)) continue;
+      const stored: ProjectHost = hosts[movedPath.homeId] ?? { paths: {}, links: {}, unlocked: [] };
       if (!mayMount(stored, mount))
-        hosts[standIn.homeId] = {
+        hosts[movedPath.homeId] = {
           ...stored,
           paths: { ...stored.paths, [mount.source]: mount.writable ? 'write' : 'read' },
         };

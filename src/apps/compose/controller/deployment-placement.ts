@@ -8,7 +8,7 @@ import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { volumesOf, writesToShare } from '../../../domain/tasks/storage-spec.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { isWebPort } from '../../gateway/model/web-ports.ts';
-import { type StandIn, standInFor } from '../../services/model/data-location.ts';
+import { type MovedPath, movedPathFor } from '../../services/model/data-location.ts';
 import { inheritImageVolumes } from '../../services/model/image-volumes.ts';
 import { anonymousVolumeName } from '../../services/projects/model/names.ts';
 import { type HostPath, nodePathOf } from '../model/host-paths.ts';
@@ -94,21 +94,21 @@ export function placeDeployment(input: DeploymentInput, hosts: Cluster['hosts'])
 function withLiveHome(
   { deps, project, request }: DeploymentInput,
   hosts: Cluster['hosts'],
-  standIn: StandIn,
-): StandIn {
-  const { fingerprint: _ofOldDisk, homeId, ...rest } = standIn;
+  movedPath: MovedPath,
+): MovedPath {
+  const { fingerprint: _ofOldDisk, homeId, ...rest } = movedPath;
   const { origin, withheld } = request;
   const home = deps.queue.dispatcher.node(homeId);
-  if ((home && !home.removed) || !origin || withheld || !standIn.project) return standIn;
+  if ((home && !home.removed) || !origin || withheld || !movedPath.project) return movedPath;
   const directory = deps.services.findProject(project.name)?.hosts?.[homeId]?.directory;
-  const facts = hosts?.get(origin.node_id)?.facts.get(standIn.source);
+  const facts = hosts?.get(origin.node_id)?.facts.get(movedPath.source);
   const isSamePath =
     directory !== undefined &&
     directory === origin.directory &&
-    isInside(standIn.source, directory) &&
-    facts?.real === standIn.source &&
+    isInside(movedPath.source, directory) &&
+    facts?.real === movedPath.source &&
     !facts.is_node_data;
-  return isSamePath ? { ...rest, homeId: origin.node_id } : standIn;
+  return isSamePath ? { ...rest, homeId: origin.node_id } : movedPath;
 }
 
 /** See `Cluster.awayPath`. The volumes decide, because they outlive the removal of their project. */
@@ -117,28 +117,28 @@ function awayPaths(input: DeploymentInput, hosts: Cluster['hosts']) {
   const known = deps.services.findProject(project.name);
   const own = deps.volumes.all.filter(
     (volume) =>
-      volume.standIn &&
+      volume.movedPath &&
       volume.project?.name === project.name &&
       deps.access.may(caller, 'volume.manage', volume) &&
       (restored?.nodeId ?? known?.nodeId ?? volume.nodeId) === volume.nodeId,
   );
-  // A stand-in that was not mounted during a move has stayed behind, and may have a successor.
-  const standIns = own
+  // A moved path that was not mounted during a move has stayed behind, and may have a successor.
+  const movedPaths = own
     .toSorted((a, b) => b.createdAt - a.createdAt)
-    .flatMap(({ standIn }) => (standIn ? withLiveHome(input, hosts, standIn) : []));
+    .flatMap(({ movedPath }) => (movedPath ? withLiveHome(input, hosts, movedPath) : []));
   return (bind: Bind): HostPath | undefined => {
     const path = nodePathOf(bind, scope.source.directory, request.node_directory);
     // The node that has the path may be gone.
     const [source = hosts?.get(request.origin?.node_id ?? '')?.facts.get(path)?.real ?? path] =
       Object.values(known?.hosts ?? {}).flatMap(({ links }) => links[path] ?? []);
-    const standIn = standInFor(source, standIns);
-    if (!standIn || bind.access === 'copied' || (request.copy && !standIn.isWritten))
+    const movedPath = movedPathFor(source, movedPaths);
+    if (!movedPath || bind.access === 'copied' || (request.copy && !movedPath.isWritten))
       return undefined;
     return {
       source,
-      permission: standIn.project ? 'project' : 'share',
-      share: standIn.share,
-      standIn,
+      permission: movedPath.project ? 'project' : 'share',
+      share: movedPath.share,
+      movedPath,
     };
   };
 }

@@ -21,6 +21,7 @@ import {
   checkOwnerQuota,
   type Step,
 } from '../../../platform/store/controller/collection.ts';
+import type { DefinitionNeeds, PlannedDefinition } from '../../backups/controller/definitions.ts';
 import { gatewayLimits } from '../../gateway/limits.ts';
 import type { ProjectBatch } from '../../services/controller/validation.ts';
 import { serviceLimits } from '../../services/limits.ts';
@@ -35,7 +36,6 @@ import {
   volumeNamesOf,
 } from '../../services/projects/controller.ts';
 import type { ProjectService } from '../../services/projects/model/project.ts';
-import type { DefinitionNeeds, PlannedDefinition } from '../../volumes/controller/definitions.ts';
 import { isCopied } from '../../volumes/model/application.ts';
 import type { ProjectPlanView } from '../api.ts';
 import { approvalOf, confirmationOf } from '../model/access.ts';
@@ -270,7 +270,7 @@ export class Deployment {
       ...prepared.flatMap((one) => one.related),
       ...this.#input.deps.volumes.markSuperseded(this.#superseded, this.#input.project),
       ...this.#input.deps.volumes.stepsToSetHomes(
-        saved.flatMap(({ location }) => location?.standIns ?? []),
+        saved.flatMap(({ location }) => location?.movedPaths ?? []),
       ),
     ];
     const changes = {
@@ -359,13 +359,13 @@ export class Deployment {
       .filter((it) => it.writable && !usedPaths.some(({ source }) => source === it.source));
     const mounted = mountedVolumesOf(...after);
     for (const volume of volumes.all) {
-      const { name, standIn } = volume;
-      if (!standIn?.isWritten || volume.project?.name !== project || mounted.includes(name))
+      const { name, movedPath } = volume;
+      if (!movedPath?.isWritten || volume.project?.name !== project || mounted.includes(name))
         continue;
       if (!access.may(this.#input.caller, 'volume.manage', volume)) continue;
-      const isAdded = addedPaths.some(({ source }) => overlaps(source, standIn.source));
+      const isAdded = addedPaths.some(({ source }) => overlaps(source, movedPath.source));
       if (services.findProject(project) && !isAdded) continue;
-      const details = `the newest files of ${standIn.source} are in the volume ${name}, which it would not use`;
+      const details = `the newest files of ${movedPath.source} are in the volume ${name}, which it would not use`;
       this.#report(this.#input.scope.project.root, storageChangeError(project, details, name));
     }
     const isMoved = node !== null && node.id !== services.findProject(project)?.nodeId;

@@ -234,8 +234,8 @@ export class ProjectOperations {
     const unnamed = records.flatMap(({ spec, member }) =>
       volumesOf(spec).map(({ target }) => anonymousVolumeName(name, member?.key ?? '', target)),
     );
-    const standIns = volumes.all.flatMap(({ standIn }) => standIn?.name ?? []);
-    const own = [...new Set([...project.volumes, ...ofImages, ...standIns])].filter(
+    const movedPaths = volumes.all.flatMap(({ movedPath }) => movedPath?.name ?? []);
+    const own = [...new Set([...project.volumes, ...ofImages, ...movedPaths])].filter(
       (volume) => volumes.find(volume)?.project?.name === name,
     );
     const specs = records.map(({ spec }) => spec);

@@ -6,7 +6,7 @@ import {
   type PathFacts,
   type Shares,
 } from '../../../domain/nodes/shares.ts';
-import type { StandIn } from '../../services/model/data-location.ts';
+import type { MovedPath } from '../../services/model/data-location.ts';
 import { mayMount, type ProjectHost } from '../../services/projects/model/project.ts';
 import { directoryOf, pathWithin, resolvePath } from './loader/paths.ts';
 import type { Bind } from './translate/draft.ts';
@@ -38,7 +38,7 @@ export interface HostPath {
   /** See `HostMount`. */
   readonly share?: string | undefined;
   /** Set while the project is away from the node of the path. */
-  readonly standIn?: StandIn;
+  readonly movedPath?: MovedPath;
 }
 
 /** Returns the path that has the same position relative to `to` as `path` has relative to `from`. */

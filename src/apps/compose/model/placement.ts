@@ -13,7 +13,7 @@ import { suggestionFor } from '../../../lib/suggestions.ts';
 import {
   type DataLocation,
   locatedSpec,
-  type StandIn,
+  type MovedPath,
 } from '../../services/model/data-location.ts';
 import { firewallWarnings } from '../../services/model/published-ports.ts';
 import { mayMount } from '../../services/projects/model/project.ts';
@@ -90,8 +90,12 @@ function usesEngineNetworks({ features }: Candidate, scope: Scope, cluster: Clus
 }
 
 /** A spec names the node of its paths, also while the project is away from it. */
-function hostAccessOf(project: string, nodeId: string | undefined, standIns: readonly StandIn[]) {
-  const id = nodeId ?? standIns.find((it) => it.project)?.homeId;
+function hostAccessOf(
+  project: string,
+  nodeId: string | undefined,
+  movedPaths: readonly MovedPath[],
+) {
+  const id = nodeId ?? movedPaths.find((it) => it.project)?.homeId;
   return id === undefined ? {} : { host_access: { project, node_id: id } };
 }
 
@@ -136,14 +140,14 @@ function evaluate(
     const completed = completeSpec(draft, scope, { ...cluster.surroundings, hostPath, realPathOf });
     const { project_network: network } = completed.spec;
     const onEngine = engine && network && { project_network: { ...network, engine } };
-    const standIns = [
-      ...new Set(draft.binds.flatMap((bind) => cluster.awayPath?.(bind)?.standIn ?? [])),
+    const movedPaths = [
+      ...new Set(draft.binds.flatMap((bind) => cluster.awayPath?.(bind)?.movedPath ?? [])),
     ];
-    const location = standIns.length > 0 ? { nodeId: node.id, standIns } : undefined;
+    const location = movedPaths.length > 0 ? { nodeId: node.id, movedPaths } : undefined;
     const hasPaths = hostMountsOf(locatedSpec({ ...completed, location })).some(
       ({ project }) => project,
     );
-    const onNode = hostAccessOf(scope.project.name, hasPaths ? node.id : undefined, standIns);
+    const onNode = hostAccessOf(scope.project.name, hasPaths ? node.id : undefined, movedPaths);
     const adjusted = cluster.adjust({ ...completed.spec, ...onEngine, ...onNode });
     if (node.isLent && usesHost(adjusted)) obstacles.push({ draft, text: lentRule });
     else if (hasPaths && cluster.hosts && !host)

@@ -208,8 +208,8 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
   for (const bind of draft.binds) {
     const { access, source: path, mayCreate, at } = bind;
     const host = around.hostPath(bind);
-    if (host?.standIn) {
-      const { name, isWritten } = host.standIn;
+    if (host?.movedPath) {
+      const { name, isWritten } = host.movedPath;
       reports.push(() =>
         at.note(
           `the volume ${name} stands in for ${shown(path)} until the project returns to the node of that path${isWritten ? '' : '; --copy applies edits now'}`,

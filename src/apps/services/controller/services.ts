@@ -37,7 +37,7 @@ import {
   recordedChange,
 } from '../model/changes.ts';
 import { withCreatedPaths } from '../model/created-paths.ts';
-import { type DataLocation, standInFor } from '../model/data-location.ts';
+import { type DataLocation, movedPathFor } from '../model/data-location.ts';
 import { planEvictions } from '../model/gpu-eviction.ts';
 import { type KeptImage, keptImagesOf } from '../model/kept-images.ts';
 import { PlacedLinks } from '../model/placed-links.ts';
@@ -366,18 +366,20 @@ export class Services implements Reconciler {
   /** Returns the steps that put the services and their projects on another node. No spec changes. */
   stepsToMove(
     services: readonly ServiceRecord[],
-    { nodeId, standIns }: DataLocation,
+    { nodeId, movedPaths }: DataLocation,
   ): readonly Step[] {
     const projects = this.projects.filter(({ name }) =>
       services.some(({ project, member }) => project?.name === name && member?.isColocated),
     );
     const moved = services.map((service): ServiceRecord => {
       const mounts = [service, ...service.earlier].flatMap(({ spec }) => hostMountsOf(spec));
-      const own = standIns.filter((it) => mounts.some(({ source }) => standInFor(source, [it])));
+      const own = movedPaths.filter((it) =>
+        mounts.some(({ source }) => movedPathFor(source, [it])),
+      );
       const dataNode = service.member?.isColocated ? undefined : dataNodeOf(service, nodeId);
       return {
         ...service,
-        ...(mounts.length > 0 && { location: { nodeId, standIns: own } }),
+        ...(mounts.length > 0 && { location: { nodeId, movedPaths: own } }),
         ...(dataNode && { dataNode: { ...dataNode, nodeId } }),
       };
     });

@@ -3,7 +3,7 @@
 import type { Owned } from '../../../lib/principals.ts';
 import type { Call } from '../../../platform/controller.ts';
 import type { Step } from '../../../platform/store/controller/collection.ts';
-import type { StandIn } from '../model/data-location.ts';
+import type { MovedPath } from '../model/data-location.ts';
 import type { ServiceRecord } from '../model/service.ts';
 import type { ComposeProject } from '../projects/model/project.ts';
 
@@ -12,7 +12,7 @@ export interface ServiceVolume extends Owned {
   readonly name: string;
   readonly nodeId: string;
   readonly project?: ComposeProject;
-  readonly standIn?: StandIn | undefined;
+  readonly movedPath?: MovedPath | undefined;
   readonly setAsideFrom?: string;
 }
 

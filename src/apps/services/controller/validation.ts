@@ -36,8 +36,8 @@ import { withoutRevokedVersions } from '../grants/controller.ts';
 import {
   type DataLocation,
   locatedSpec,
-  type StandIn,
-  standInFor,
+  type MovedPath,
+  movedPathFor,
 } from '../model/data-location.ts';
 import { inheritImageVolumes } from '../model/image-volumes.ts';
 import { checkProjectAddress } from '../model/project-routes.ts';
@@ -187,7 +187,7 @@ export class ServiceValidation {
   }
 
   /**
-   * Finds the stand-ins of a service that was removed while it was away from its host paths. Throws CONFLICT
+   * Finds the moved paths of a service that was removed while it was away from their node. Throws CONFLICT
    * if the new service cannot use one, and would write to the outdated directory instead.
    */
   #formerLocation(
@@ -204,9 +204,9 @@ export class ServiceValidation {
     const isSingle = !request.each_node && (request.replicas ?? 1) <= 1;
     let location: DataLocation | undefined;
     for (const volume of volumes.all.toSorted((a, b) => b.createdAt - a.createdAt)) {
-      const { name, nodeId, standIn, project } = volume;
-      const standIns: readonly StandIn[] = location?.standIns ?? [];
-      if (!standIn || project || standInFor(standIn.source, standIns)) continue;
+      const { name, nodeId, movedPath, project } = volume;
+      const movedPaths: readonly MovedPath[] = location?.movedPaths ?? [];
+      if (!movedPath || project || movedPathFor(movedPath.source, movedPaths)) continue;
       if (!nodeDirectory.list().some(({ id, state }) => id === nodeId && state !== 'removed'))
         continue;
       if (
@@ -214,19 +214,19 @@ export class ServiceValidation {
         unrelated.some((it) => usesVolume(it, name))
       )
         continue;
-      const written = mounts.filter((it) => it.writable && overlaps(it.source, standIn.source));
-      const isCovered = ({ source }: HostMount) => standInFor(source, [standIn]) !== undefined;
+      const written = mounts.filter((it) => it.writable && overlaps(it.source, movedPath.source));
+      const isCovered = ({ source }: HostMount) => movedPathFor(source, [movedPath]) !== undefined;
       if (
         isSingle &&
         access.owns(caller, volume) &&
         mounts.some(isCovered) &&
         written.every(isCovered)
       )
-        location = { nodeId, standIns: [...standIns, standIn] };
+        location = { nodeId, movedPaths: [...movedPaths, movedPath] };
       else if (written.length > 0 && !allows(request, 'storage-change'))
         throw storageChangeError(
           request.name,
-          `the newest files of ${standIn.source} are in the volume ${name}, which it would not use`,
+          `the newest files of ${movedPath.source} are in the volume ${name}, which it would not use`,
           name,
         );
     }

@@ -10,7 +10,7 @@ import { unrestrictedLending } from '../../../domain/nodes/lending-rules.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { admitted } from '../../../domain/testing.ts';
 import { commitWith } from '../../../platform/store/controller/collection.ts';
-import { Repositories } from '../../volumes/controller/repositories.ts';
+import { Repositories } from '../../backups/controller/repositories.ts';
 import { GrantedAccess } from './controller.ts';
 
 const { cluster, client } = await startCluster();
@@ -90,7 +90,7 @@ async function errorOfRound(name: string): Promise<string> {
     error: null,
     isFenced: false,
     promotion: null,
-    anchor: { kind: 'volume', name },
+    ref: { kind: 'volume', name },
     failover: 'manual',
   });
   await volumes.commit([step]);

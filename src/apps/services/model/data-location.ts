@@ -1,13 +1,13 @@
 /**
  * Resolves the host paths of a service that has moved with its data. A path means the owner's directory on
- * its home node, and a volume, its stand-in, on any other node. The stored spec never changes.
+ * its home node, and a volume on any other node. The stored spec never changes.
  */
 
 import { isInside } from '../../../domain/nodes/shares.ts';
 import type { HostMount, TaskSpec } from '../../../domain/tasks/spec.ts';
 import { hostMountsOf, volumesOf } from '../../../domain/tasks/storage-spec.ts';
 
-export interface StandIn {
+export interface MovedPath {
   /** The name of the volume. */
   readonly name: string;
   readonly source: string;
@@ -25,11 +25,13 @@ export interface StandIn {
 
 export interface DataLocation {
   readonly nodeId: string;
-  readonly standIns: readonly StandIn[];
+  readonly movedPaths: readonly MovedPath[];
 }
 
-export const standInFor = (source: string, standIns: readonly StandIn[]): StandIn | undefined =>
-  standIns.find((it) => isInside(source, it.source));
+export const movedPathFor = (
+  source: string,
+  movedPaths: readonly MovedPath[],
+): MovedPath | undefined => movedPaths.find((it) => isInside(source, it.source));
 
 /** The spec with which a replica runs at the location. */
 export function locatedSpec({
@@ -45,14 +47,14 @@ export function locatedSpec({
   const volumes = volumesOf(spec);
   for (const mount of hostMountsOf(spec)) {
     const { source, target, writable } = mount;
-    const standIn = standInFor(source, location.standIns);
-    if (standIn === undefined) {
+    const movedPath = movedPathFor(source, location.movedPaths);
+    if (movedPath === undefined) {
       mounts.push(mount);
       continue;
     }
-    const subpath = standIn.isFile ? 'file' : source.slice(standIn.source.length + 1);
+    const subpath = movedPath.isFile ? 'file' : source.slice(movedPath.source.length + 1);
     volumes.push({
-      name: standIn.name,
+      name: movedPath.name,
       target,
       no_copy: true,
       ...(!writable && { read_only: true }),

@@ -9,12 +9,12 @@ import { type Repeater, repeat } from '../../../lib/repeat.ts';
 import { type Step } from '../../../platform/store/controller/collection.ts';
 import { type Activation, consumedBy, type VolumeRecord } from '../controller.ts';
 import type { ApplicationDeps, Applications } from './applications.ts';
+import { type BackupHooks } from './backup-hooks.ts';
 import { type Tracker, untracked, type Warnings } from './operations.ts';
-import { type Repositories } from './repositories.ts';
 
 interface Deps extends ApplicationDeps {
   readonly applications: Applications;
-  readonly repositories: Repositories;
+  backups(this: void): BackupHooks;
 }
 
 const retryMs = 5000;
@@ -66,13 +66,13 @@ export class Activations {
 
   /** Runs a phase of the job `activate` or `restore`, returns its output, and appends to `warnings`. */
   run(
-    { id, nodeId, volumes, targets, accounts, restore }: Activation,
+    { id, nodeId, volumes, targets, accounts, isRestore }: Activation,
     phase: 'locate' | 'check' | 'prepare' | 'clear' | 'apply',
     signal: AbortSignal,
     warnings?: string[],
   ): Promise<string> {
     const kind =
-      restore || phase === 'locate' || phase === 'clear'
+      isRestore || phase === 'locate' || phase === 'clear'
         ? ({ action: 'restore', phase } as const)
         : ({ action: 'activate', phase } as const);
     return this.#deps.jobs.read(
@@ -89,7 +89,7 @@ export class Activations {
     } catch (error) {
       this.#loop?.wake();
       // A restore in place can take hours, during which its node may restart.
-      if (activation.restore && toMusterError(error).code === 'UNAVAILABLE')
+      if (activation.isRestore && toMusterError(error).code === 'UNAVAILABLE')
         return await this.resume(activation.id, tracker);
       throw stillStopped(activation, error);
     }
@@ -124,11 +124,11 @@ export class Activations {
   }
 
   async #apply(activation: Activation, tracker: Tracker): Promise<Warnings> {
-    const { volumes, services, nodeDirectory, repositories, applications, stopping } = this.#deps;
+    const { volumes, services, nodeDirectory, backups, applications, stopping } = this.#deps;
     const isMember = nodeDirectory
       .list()
       .some((it) => it.id === activation.nodeId && it.state !== 'removed');
-    const { id, nodeId, restore } = activation;
+    const { nodeId, isRestore } = activation;
     // Host paths belong to others too, so only a service that may still mount them writes to them.
     const users = activation.services.flatMap((name) => services.find(name) ?? []);
     const paths = activation.targets.map(({ source }) => ({ source, target: source }));
@@ -139,27 +139,18 @@ export class Activations {
     }
     for (const { refusal } of isMember ? mounts : []) if (refusal) throw refusal;
     const warnings: string[] = [];
-    if (isMember && restore?.inPlace) {
-      tracker.begin('deleting the present data');
-      await this.run(activation, 'clear', stopping);
-      for (const fetch of restore.inPlace.fetches) {
-        const target = activation.targets.find(
-          (it) => it.is_direct && fetch.parts.includes(it.part),
-        );
-        const job = { ...fetch, ...(target && { target }) };
-        warnings.push(...(await repositories.fetch(restore.inPlace.place, job, id, tracker)));
-      }
-    }
+    if (isMember && isRestore)
+      warnings.push(...(await backups().fetchInPlace(activation, tracker)));
     tracker.begin('putting the data in place');
     const names = isMember
-      ? (await this.run(activation, 'apply', stopping, restore && warnings)).split('\n')
+      ? (await this.run(activation, 'apply', stopping, isRestore ? warnings : [])).split('\n')
       : [];
     const kept = activation.asides.filter(({ name }) => names.includes(name));
     await this.#end([
       volumes.activations.delete(activation.id),
       ...kept.flatMap((volume) => volumes.stepsToPlace(volume, false)),
       ...consumedBy(activation).flatMap((name) => volumes.stepsToDiscard({ name, nodeId })),
-      ...this.#stepsToAllowUndo(activation, names),
+      ...(isRestore ? backups().stepsToEndRestore(activation, names) : []),
     ]);
     return [...warnings, ...kept.map(asideText)];
   }
@@ -177,6 +168,7 @@ export class Activations {
     const { volumes } = this.#deps;
     return [
       volumes.activations.delete(stuck.id),
+      ...(stuck.isRestore ? this.#deps.backups().stepsToEndRestore(stuck, []) : []),
       // The node may already have set the earlier files aside, and will never report that.
       ...stuck.asides.flatMap((volume) => volumes.stepsToPlace(volume, false)),
       ...volumes.staleCopies.flatMap(({ name, nodeId, moved }) =>
@@ -184,21 +176,6 @@ export class Activations {
           ? volumes.stepsToSetAside({ name, nodeId, owner: moved.owner, ownerId: moved.ownerId })
           : [],
       ),
-    ];
-  }
-
-  /** Also drops the records whose volumes have all been removed. */
-  #stepsToAllowUndo({ name, restore }: Activation, asides: readonly string[]): readonly Step[] {
-    const { volumes } = this.#deps;
-    if (restore === undefined) return [];
-    const { undo } = restore;
-    const parts = undo?.parts.filter(({ aside }) => asides.includes(aside)) ?? [];
-    const ended = volumes.undos
-      .all()
-      .filter(([key, it]) => key === name || !it.parts.some(({ aside }) => volumes.find(aside)));
-    return [
-      ...ended.map(([key]) => volumes.undos.delete(key)),
-      ...(undo && parts.length > 0 ? [volumes.undos.put(name, { ...undo, parts })] : []),
     ];
   }
 }

@@ -17,8 +17,8 @@ import { locatedSpec } from '../../services/model/data-location.ts';
 import { type ServiceRecord, usesVolume } from '../../services/model/service.ts';
 import type { Activation } from '../controller.ts';
 import {
-  type Anchor,
   type Application,
+  type ApplicationRef,
   applicationOf,
   isCopied,
   ownDataOf,
@@ -45,24 +45,25 @@ export class Applications {
   }
 
   /** Returns the widest meaning of a name. Throws CONFLICT if another meaning has other data. */
-  find(name: string): Anchor | undefined {
+  find(name: string): ApplicationRef | undefined {
     const { volumes, services } = this.#deps;
     const found = {
       project: services.findProject(name),
       service: services.find(name),
       volume: volumes.find(name),
     };
-    const anchors = (['project', 'service', 'volume'] as const).flatMap((kind) =>
+    const refs = (['project', 'service', 'volume'] as const).flatMap((kind) =>
       found[kind] ? { kind, name } : [],
     );
-    const dataOf = (anchor: Anchor) => new Set(selectParts(ownDataOf(anchor, services.all), ['*']));
-    const widest = anchors.find((one) =>
-      anchors.every((other) => dataOf(one).isSupersetOf(dataOf(other))),
+    const dataOf = (ref: ApplicationRef) =>
+      new Set(selectParts(ownDataOf(ref, services.all), ['*']));
+    const widest = refs.find((one) =>
+      refs.every((other) => dataOf(one).isSupersetOf(dataOf(other))),
     );
-    if (widest || anchors.length === 0) return widest;
+    if (widest || refs.length === 0) return widest;
     throw new MusterError(
       'CONFLICT',
-      `${name} is both a ${anchors.at(-1)?.kind} and a ${anchors[0]?.kind} with other data`,
+      `${name} is both a ${refs.at(-1)?.kind} and a ${refs[0]?.kind} with other data`,
       {
         suggestion: 'name another volume or service of the application that you mean',
       },
@@ -70,10 +71,10 @@ export class Applications {
   }
 
   /** Like `find`, but throws NOT_FOUND. */
-  require(name: string): Anchor {
+  require(name: string): ApplicationRef {
     const { volumes, services } = this.#deps;
-    const anchor = this.find(name);
-    if (anchor) return anchor;
+    const ref = this.find(name);
+    if (ref) return ref;
     const names = [...services.projects, ...services.all, ...volumes.all].map((it) => it.name);
     throw new MusterError('NOT_FOUND', `there is no project, service or volume named ${name}`, {
       suggestion: name.includes('/')
@@ -200,7 +201,7 @@ export class Applications {
   /** The replications that have a service or a volume of the application. */
   replicationsOf({ services, volumes }: Application): readonly ReplicationRecord[] {
     return this.#deps.volumes.replications.all().flatMap(([, record]) => {
-      const other = applicationOf(record.anchor, this.#deps.services.all);
+      const other = applicationOf(record.ref, this.#deps.services.all);
       const hasPart =
         services.some(({ name }) => other.services.some((it) => it.name === name)) ||
         volumes.some((name) => other.volumes.includes(name));
@@ -223,14 +224,14 @@ export class Applications {
    * @param live See `selectParts`.
    */
   contentOf(
-    anchor: Anchor,
+    ref: ApplicationRef,
     application: Application,
     fromId: string,
     live?: readonly string[],
   ): Content {
     const { volumes, queue } = this.#deps;
     const refusal = (details: string) =>
-      new MusterError('CONFLICT', `${anchor.name} cannot be copied at one instant`, { details });
+      new MusterError('CONFLICT', `${ref.name} cannot be copied at one instant`, { details });
     const away = this.nodesOf(application).find((nodeId) => nodeId !== fromId);
     if (away)
       throw refusal(
@@ -241,7 +242,7 @@ export class Applications {
     for (const mount of this.mountsOf(application, fromId)) if (mount.refusal) throw mount.refusal;
     const names = application.volumes.filter((name) => volumes.findUsed(name));
     const paths = application.paths.map((mount) => ({
-      name: partNameOf(mount, anchor),
+      name: partNameOf(mount, ref),
       source: mount.source,
       user: this.userOf(application, { nodeId: fromId, source: mount.source }),
       ...(mount.project && { project: mount.project }),

@@ -1,10 +1,11 @@
 /** Lists what the cluster would lose with a node. */
-import { type Anchor, hasLocalData, ownDataOf } from '../model/application.ts';
-import type { VolumeBackups } from './backups.ts';
+
+import { type ApplicationRef, hasLocalData, ownDataOf } from '../model/application.ts';
+import { type BackupHooks } from './backup-hooks.ts';
 import type { MoveDeps } from './moves.ts';
 
 interface Deps extends MoveDeps {
-  readonly backups: VolumeBackups;
+  backups(this: void): BackupHooks;
 }
 
 /** Describes the data that exists only on the node, each with the command that would preserve it. */
@@ -17,21 +18,21 @@ export function holdingsOf(deps: Deps, nodeId: string): readonly string[] {
         ? it.name
         : [],
     );
-  const anchors = [
+  const refs = [
     ...services.all
       .filter(({ spec }) => hasLocalData(spec))
       .map(
-        ({ name, project }): Anchor =>
+        ({ name, project }): ApplicationRef =>
           project ? { kind: 'project', name: project.name } : { kind: 'service', name },
       ),
     ...volumes.all
       .filter((it) => it.nodeId === nodeId)
-      .map(({ name }): Anchor => ({ kind: 'volume', name })),
+      .map(({ name }): ApplicationRef => ({ kind: 'volume', name })),
   ];
   // Each deployment uploads these again.
   const listed = new Set(services.projects.flatMap(({ copies }) => copies));
-  const data = anchors.flatMap((anchor) => {
-    const application = ownDataOf(anchor, services.all);
+  const data = refs.flatMap((ref) => {
+    const application = ownDataOf(ref, services.all);
     const hasPaths = applications.nodesOf({ ...application, volumes: [] }).includes(nodeId);
     const here = [
       ...application.volumes.filter((name) => volumes.findUsed(name)?.nodeId === nodeId),
@@ -39,7 +40,7 @@ export function holdingsOf(deps: Deps, nodeId: string): readonly string[] {
     ].filter((it) => !listed.has(it));
     if (here.length === 0) return [];
     for (const source of here) listed.add(source);
-    const { name, kind } = anchor;
+    const { name, kind } = ref;
     const [replication] = applications.replicationsOf(application);
     if (replication)
       return `${replication.copy ? `the writes to ${name} since its last copy` : `all files of ${name}, which has no copy yet`}; a drain moves them, as does \`muster volumes promote ${name}\``;
@@ -49,14 +50,14 @@ export function holdingsOf(deps: Deps, nodeId: string): readonly string[] {
   });
   const copies = volumes.replications
     .all()
-    .flatMap(([, { anchor, fromId, toId, copy, hold }]) =>
+    .flatMap(([, { ref, fromId, toId, copy, hold }]) =>
       toId === nodeId && (hold || (copy && !nodeDirectory.live(fromId)?.online))
-        ? `the copy of ${anchor.name}, whose source may be lost`
+        ? `the copy of ${ref.name}, whose source may be lost`
         : [],
     );
-  const repositories = backups.all.flatMap(({ name, repository }) =>
-    repository.nodeId === nodeId ? `the backups of ${name}` : [],
-  );
+  const repositories = backups()
+    .repositories()
+    .flatMap((it) => (it.nodeId === nodeId ? `the backups of ${it.name}` : []));
   const shares = Object.keys(nodeDirectory.live(nodeId)?.shares.served_directories ?? {}).map(
     (path) => `the served share ${path}`,
   );

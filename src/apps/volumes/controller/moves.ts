@@ -12,12 +12,12 @@ import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import type { Step } from '../../../platform/store/controller/collection.ts';
 import { specUsers } from '../../services/controller/spec-references.ts';
 import { type Activation, asideName, type VolumeRecord } from '../controller.ts';
-import { type Anchor, type Application, applicationOf } from '../model/application.ts';
-import type { BackupRecord } from '../model/backup.ts';
+import { type Application, type ApplicationRef, applicationOf } from '../model/application.ts';
 import { planDataMove } from '../model/relocation.ts';
 import type { Copy } from '../model/replication.ts';
 import type { Activations } from './activations.ts';
 import type { ApplicationDeps, Applications } from './applications.ts';
+import { type BackupHooks } from './backup-hooks.ts';
 import type { Operation, OperationContext, Warnings } from './operations.ts';
 import { obstaclesTo, roomOn } from './standby.ts';
 
@@ -26,12 +26,12 @@ export interface MoveDeps extends ApplicationDeps {
   readonly activations: Activations;
 }
 
-type Deps = MoveDeps & { readonly backups: { readonly active: readonly BackupRecord[] } };
+type Deps = MoveDeps & { backups(): BackupHooks };
 
 interface Relocation {
   /** The id of the copy. */
   readonly id: string;
-  readonly anchor: Anchor;
+  readonly ref: ApplicationRef;
   readonly fromId: string;
   readonly toId: string;
   /** Null if only the final copy will exist. */
@@ -52,13 +52,13 @@ export class Moves {
     this.#deps = deps;
   }
 
-  #applicationOf(anchor: Anchor): Application {
-    return applicationOf(anchor, this.#deps.services.all);
+  #applicationOf(ref: ApplicationRef): Application {
+    return applicationOf(ref, this.#deps.services.all);
   }
 
   /** The volumes and paths of the application that a copy lacks. */
-  uncopied({ anchor, copy }: Pick<Relocation, 'anchor' | 'copy'>): readonly string[] {
-    const { volumes, paths } = this.#applicationOf(anchor);
+  uncopied({ ref, copy }: Pick<Relocation, 'ref' | 'copy'>): readonly string[] {
+    const { volumes, paths } = this.#applicationOf(ref);
     return [
       ...volumes.filter(
         (name) => this.#deps.volumes.findUsed(name) && !copy?.volumes.includes(name),
@@ -69,14 +69,14 @@ export class Moves {
     ];
   }
 
-  assertMovable(route: Pick<Relocation, 'anchor' | 'fromId' | 'toId'>): void {
+  assertMovable(route: Pick<Relocation, 'ref' | 'fromId' | 'toId'>): void {
     const obstacles = obstaclesTo(
-      this.#applicationOf(route.anchor),
+      this.#applicationOf(route.ref),
       route,
       this.#deps.queue.dispatcher,
     );
     if (obstacles.length === 0) return;
-    throw new MusterError('CONFLICT', `${route.anchor.name} is tied to its node`, {
+    throw new MusterError('CONFLICT', `${route.ref.name} is tied to its node`, {
       details: obstacles.join('; '),
       suggestion: 'change that and deploy again, or protect the data with muster backup',
     });
@@ -85,8 +85,8 @@ export class Moves {
   /** Starts to move an application that is not replicated. */
   move(caller: AuthenticatedCaller, name: string, node: string, mayStop = false): Operation {
     const { applications, transfers, operations, copier } = this.#deps;
-    const anchor = applications.require(name);
-    const application = this.#applicationOf(anchor);
+    const ref = applications.require(name);
+    const application = this.#applicationOf(ref);
     applications.authorise(caller, application);
     if (applications.replicationsOf(application).length > 0)
       throw new MusterError('CONFLICT', `${name} is replicated`, {
@@ -103,7 +103,7 @@ export class Moves {
       covers: application,
     } as const;
     if (!applications.isMember(fromId))
-      return operations.start(subject, (context) => this.#adopt(anchor, fromId, toId, context));
+      return operations.start(subject, (context) => this.#adopt(ref, fromId, toId, context));
     const running = application.services.filter(
       (it) => applications.replicasOf({ services: [it] }).length > 0,
     );
@@ -114,26 +114,26 @@ export class Moves {
       });
     for (const id of [fromId, toId]) copier.assertAble(id);
     // A stopped service may be deployed again with other placement rules.
-    if (running.length > 0) this.assertMovable({ anchor, fromId, toId });
+    if (running.length > 0) this.assertMovable({ ref, fromId, toId });
     return operations.start(subject, (context) =>
-      this.#move(caller, { anchor, fromId, toId }, running.length > 0, context),
+      this.#move(caller, { ref, fromId, toId }, running.length > 0, context),
     );
   }
 
   /** Copies data in use twice, so that its services are stopped only for the changes in between. */
   async #move(
     caller: AuthenticatedCaller,
-    route: Pick<Relocation, 'anchor' | 'fromId' | 'toId'>,
+    route: Pick<Relocation, 'ref' | 'fromId' | 'toId'>,
     isInUse: boolean,
     context: OperationContext,
   ): Promise<Warnings> {
     const { applications, copier, staleCopies } = this.#deps;
-    const { anchor, fromId, toId } = route;
-    using _ = this.#deps.services.reserveRoom(this.#applicationOf(anchor).services, toId);
+    const { ref, fromId, toId } = route;
+    using _ = this.#deps.services.reserveRoom(this.#applicationOf(ref).services, toId);
     await this.#untilRoom(route, context);
-    const left = this.#applicationOf(anchor).volumes;
+    const left = this.#applicationOf(ref).volumes;
     await copier.requireSpace(
-      applications.contentOf(anchor, this.#applicationOf(anchor), fromId),
+      applications.contentOf(ref, this.#applicationOf(ref), fromId),
       toId,
       context,
     );
@@ -141,11 +141,11 @@ export class Moves {
     const { id } = temporary;
     const warnings: string[] = [];
     const round = async (previous: Copy | null, isFinal: boolean) => {
-      const application = this.#applicationOf(anchor);
+      const application = this.#applicationOf(ref);
       applications.authorise(caller, application);
       // A single round needs no stage, and so no space on the source.
       const content = applications.contentOf(
-        anchor,
+        ref,
         application,
         fromId,
         isFinal && !previous ? ['*'] : [],
@@ -168,42 +168,45 @@ export class Moves {
     // A request that fails is retried.
     for (const name of left)
       await staleCopies.clear({ name, nodeId: fromId }).catch(() => undefined);
-    const backups = this.#deps.backups.active.filter(({ name }) => name === anchor.name);
-    if (backups.length > 0 && backups.every(({ repository }) => repository.nodeId === toId))
+    const backups = this.#deps
+      .backups()
+      .repositories()
+      .filter(({ name }) => name === ref.name);
+    if (backups.length > 0 && backups.every(({ nodeId }) => nodeId === toId))
       warnings.push(
-        `${anchor.name} and all its backups are now on one node; add a destination elsewhere with muster backup`,
+        `${ref.name} and all its backups are now on one node; add a destination elsewhere with muster backup`,
       );
     return [...new Set([...warnings, ...notes])];
   }
 
   /** Waits until the services could start on their destination. They keep running meanwhile. */
   async #untilRoom(
-    { anchor, toId }: Pick<Relocation, 'anchor' | 'toId'>,
+    { ref, toId }: Pick<Relocation, 'ref' | 'toId'>,
     { begin, signal }: OperationContext,
   ): Promise<void> {
     const { queue, clock } = this.#deps;
     const node = queue.dispatcher.node(toId)?.name ?? toId;
-    const room = () => roomOn(toId, this.#applicationOf(anchor), queue.dispatcher);
+    const room = () => roomOn(toId, this.#applicationOf(ref), queue.dispatcher);
     if (room() === 'later') begin(`waiting for jobs on ${node} to end`);
     while (room() === 'later') {
       await new Promise<void>((resolve) => clock.after(roomCheckMs, resolve));
       signal.throwIfAborted();
     }
     if (room() === 'never')
-      throw new MusterError('UNSATISFIABLE', `${node} has no room for ${anchor.name}`, {
+      throw new MusterError('UNSATISFIABLE', `${node} has no room for ${ref.name}`, {
         suggestion: 'stop a service there, or reserve less; `muster nodes` shows what is free',
       });
   }
 
   /** Takes over the volumes of a removed node from the node as which its machine has joined again. */
   async #adopt(
-    anchor: Anchor,
+    ref: ApplicationRef,
     fromId: string,
     nodeId: string,
     context: OperationContext,
   ): Promise<Warnings> {
     const { applications, volumes, services, jobs, staleCopies } = this.#deps;
-    const application = this.#applicationOf(anchor);
+    const application = this.#applicationOf(ref);
     const lost = application.volumes
       .flatMap((name) => volumes.find(name) ?? [])
       .filter((it) => it.nodeId === fromId);
@@ -222,12 +225,12 @@ export class Moves {
           details: 'join that machine again, or use muster restore',
         },
       );
-    await applications.whileStopped(application, `the move of ${anchor.name}`, context, () => {
-      const current = this.#applicationOf(anchor).services;
-      const standIns = lost.flatMap(({ standIn }) => standIn ?? []);
+    await applications.whileStopped(application, `the move of ${ref.name}`, context, () => {
+      const current = this.#applicationOf(ref).services;
+      const movedPaths = lost.flatMap(({ movedPath }) => movedPath ?? []);
       return volumes.commit([
         ...lost.flatMap((it) => volumes.stepsToPlace({ ...it, nodeId }, true)),
-        ...services.stepsToMove(current, { nodeId, standIns }),
+        ...services.stepsToMove(current, { nodeId, movedPaths }),
         context.stepToCommit(),
       ]);
     });
@@ -240,7 +243,7 @@ export class Moves {
   async relocate(relocation: Relocation, context: OperationContext): Promise<Warnings> {
     const { signal } = context;
     const { applications, activations, volumes, copier, staleCopies, transfers } = this.#deps;
-    const { id, anchor, fromId, toId, finalCopy } = relocation;
+    const { id, ref, fromId, toId, finalCopy } = relocation;
     const token = randomUUID();
     // A final copy will add the parts that are missing.
     if (relocation.copy && !(finalCopy && this.uncopied(relocation).length > 0))
@@ -249,11 +252,11 @@ export class Moves {
         'check',
         signal,
       );
-    const application = this.#applicationOf(anchor);
-    const standIns = application.services.flatMap(({ location }) => location?.standIns ?? []);
+    const application = this.#applicationOf(ref);
+    const movedPaths = application.services.flatMap(({ location }) => location?.movedPaths ?? []);
     using _ = applications.lockPaths(
       application,
-      standIns.flatMap(({ homeId, source, isWritten }) =>
+      movedPaths.flatMap(({ homeId, source, isWritten }) =>
         homeId === toId && isWritten ? { nodeId: toId, source } : [],
       ),
       application.paths.flatMap(({ source, writable }) =>
@@ -262,10 +265,10 @@ export class Moves {
     );
     return await applications.whileStopped(
       application,
-      `the move of ${anchor.name}`,
+      `the move of ${ref.name}`,
       context,
       async () => {
-        const content = applications.contentOf(anchor, application, fromId);
+        const content = applications.contentOf(ref, application, fromId);
         const written = content.paths.filter(({ source }) =>
           application.paths.some((it) => it.source === source && it.writable),
         );
@@ -275,7 +278,7 @@ export class Moves {
           : undefined;
         const copy = finalCopy ? await finalCopy() : relocation.copy;
         if (copy === null)
-          throw new MusterError('CONFLICT', `there is no complete copy of ${anchor.name} yet`);
+          throw new MusterError('CONFLICT', `there is no complete copy of ${ref.name} yet`);
         const prepared = this.#plan(relocation, copy, token, fingerprints).activation;
         for (const { name } of prepared.volumes) await staleCopies.clear({ name, nodeId: toId });
         context.begin('setting the earlier data aside');
@@ -285,12 +288,9 @@ export class Moves {
         const { activation, steps, notes } = this.#plan(relocation, copy, token, fingerprints);
         if (
           !isDeepStrictEqual({ ...activation, asides: [] }, { ...prepared, asides: [] }) ||
-          applications.tasksOf(this.#applicationOf(anchor)).length > 0
+          applications.tasksOf(this.#applicationOf(ref)).length > 0
         )
-          throw new MusterError(
-            'CONFLICT',
-            `${anchor.name} was changed during its move; try again`,
-          );
+          throw new MusterError('CONFLICT', `${ref.name} was changed during its move; try again`);
         await volumes.commit([
           ...steps,
           ...relocation.confirm(copy),
@@ -306,22 +306,22 @@ export class Moves {
 
   /** Returns the changes that a move makes. Throws if the copy cannot be put into use. */
   #plan(
-    { id, anchor, fromId, toId: nodeId, finalCopy }: Relocation,
+    { id, ref, fromId, toId: nodeId, finalCopy }: Relocation,
     copy: Copy,
     token: string,
     fingerprints: ReadonlyMap<string, string> = new Map(),
   ) {
     const { applications, volumes, services, queue, clock } = this.#deps;
-    const uncopied = this.uncopied({ anchor, copy });
+    const uncopied = this.uncopied({ ref, copy });
     if (uncopied.length > 0)
       throw new MusterError(
         'CONFLICT',
-        `${anchor.name} has storage that was added after the last copy`,
+        `${ref.name} has storage that was added after the last copy`,
         {
           details: `remove the services that use it, or wait for their node: ${uncopied.join(', ')}`,
         },
       );
-    const application = this.#applicationOf(anchor);
+    const application = this.#applicationOf(ref);
     const isTaken = (name: string) =>
       volumes.find(name) !== undefined ||
       specUsers({ ...this.#deps, tasks: queue.dispatcher }, 'volumes', name).some(() => true);
@@ -336,35 +336,35 @@ export class Moves {
 
     const createdAt = clock.wallNow();
     const kept = plan.volumes.flatMap((name) => volumes.find(name) ?? []);
-    const retired = returning.flatMap((standIn) => {
-      const volume = volumes.find(standIn.name);
-      return volume ? { ...volume, standIn } : [];
+    const retired = returning.flatMap((movedPath) => {
+      const volume = volumes.find(movedPath.name);
+      return volume ? { ...volume, movedPath } : [];
     });
-    const created = leaving.map(({ standIn }): VolumeRecord => {
+    const created = leaving.map(({ movedPath }): VolumeRecord => {
       const user = application.services.find(({ spec }) =>
-        hostMountsOf(spec).some(({ source }) => source === standIn.source),
+        hostMountsOf(spec).some(({ source }) => source === movedPath.source),
       );
       const { owner, ownerId } = user ?? ownedByCluster;
       return {
-        name: standIn.name,
+        name: movedPath.name,
         nodeId,
         owner,
         ownerId,
         createdAt,
-        standIn,
+        movedPath,
         ...(user?.project && { project: user.project }),
       };
     });
     const specs = application.services.map(({ spec }) => spec);
     const activation: Activation = {
       id,
-      name: anchor.name,
+      name: ref.name,
       nodeId,
       services: application.services.map(({ name }) => name),
       accounts: applications.accountsOf(application),
       volumes: [
         ...kept.flatMap(({ name, isUnused }) => (isUnused ? [] : { part: name, name })),
-        ...leaving.map(({ part, standIn: { name } }) => ({ part, name })),
+        ...leaving.map(({ part, movedPath: { name } }) => ({ part, name })),
       ].map((it) => ({ ...it, aside: asideName(it.name, token) })),
       targets: returning.map(({ name, source, isFile, isWritten, project, fingerprint }) => ({
         part: name,
@@ -378,13 +378,13 @@ export class Moves {
         ...(project && { project }),
         ...(fingerprint && { fingerprint }),
       })),
-      asides: [...kept, ...created, ...retired].map(({ name, owner, ownerId, standIn }) => ({
+      asides: [...kept, ...created, ...retired].map(({ name, owner, ownerId, movedPath }) => ({
         name: asideName(name, token),
         nodeId,
         owner,
         ownerId,
         createdAt,
-        setAsideFrom: standIn?.source ?? name,
+        setAsideFrom: movedPath?.source ?? name,
       })),
     };
     const isComplete = finalCopy !== null;
@@ -392,7 +392,7 @@ export class Moves {
       ...[...kept, ...created].flatMap((it) =>
         volumes.stepsToPlace({ ...it, nodeId }, isComplete && !it.isUnused),
       ),
-      // A stand-in that returns only in part may have files of a mount that has since been dropped.
+      // A moved path that returns only in part may have files of a mount that has since been dropped.
       ...retired.flatMap((it) =>
         volumes.stepsToRetire(it, nodeId, isComplete && !subpaths.has(it.name)),
       ),
@@ -401,12 +401,14 @@ export class Moves {
     ];
     const from = queue.dispatcher.node(fromId)?.name ?? 'its node';
     const notes = leaving.map(
-      ({ standIn: { name, source } }) =>
-        `until ${anchor.name} returns to ${from}, the volume ${name} stands in for ${source}`,
+      ({ movedPath: { name, source } }) =>
+        `until ${ref.name} returns to ${from}, the volume ${name} stands in for ${source}`,
     );
-    if (location.standIns.some(({ project, homeId }) => project && !applications.isMember(homeId)))
+    if (
+      location.movedPaths.some(({ project, homeId }) => project && !applications.isMember(homeId))
+    )
       notes.push(
-        `the node with the directory of ${anchor.name} was removed; to return its files, run muster deploy in the same directory on the new machine, and then move ${anchor.name} there from another node`,
+        `the node with the directory of ${ref.name} was removed; to return its files, run muster deploy in the same directory on the new machine, and then move ${ref.name} there from another node`,
       );
     return { activation, steps, notes };
   }

@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { VolumeReplications } from './replications.ts';
 
 test('the replication of a removed project names the command that ends it', async () => {
-  const record = { id: 'r', anchor: { kind: 'project', name: 'shop' }, owners: [], copy: {} };
+  const record = { id: 'r', ref: { kind: 'project', name: 'shop' }, owners: [], copy: {} };
   const ignore = () => undefined;
   // The promotion fails before it uses any other dependency.
   const replications = new VolumeReplications({

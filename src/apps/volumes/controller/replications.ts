@@ -33,8 +33,8 @@ import { replicaSpec } from '../../services/model/service.ts';
 import type { ReplicateRequest, ReplicationView } from '../api.ts';
 import { asideName } from '../controller.ts';
 import {
-  type Anchor,
   type Application,
+  type ApplicationRef,
   applicationOf,
   checkSelection,
   ownerKey,
@@ -178,15 +178,15 @@ export class VolumeReplications {
     return this.#deps.queue.dispatcher.node(id);
   }
 
-  #applicationOf({ anchor }: { readonly anchor: Anchor }): Application {
-    return applicationOf(anchor, this.#deps.services.all);
+  #applicationOf({ ref }: { readonly ref: ApplicationRef }): Application {
+    return applicationOf(ref, this.#deps.services.all);
   }
 
   #find(name: string): ReplicationRecord | undefined {
     return (
-      this.#all.find(({ anchor }) => anchor.name === name) ??
+      this.#all.find(({ ref }) => ref.name === name) ??
       this.#deps.applications.replicationsOf(
-        this.#applicationOf({ anchor: this.#deps.applications.require(name) }),
+        this.#applicationOf({ ref: this.#deps.applications.require(name) }),
       )[0]
     );
   }
@@ -260,11 +260,11 @@ export class VolumeReplications {
   }
 
   #view(record: ReplicationRecord): ReplicationView {
-    const { anchor, fromId, toId, copy, failover, error, hold } = record;
+    const { ref, fromId, toId, copy, failover, error, hold } = record;
     const { services, volumes, paths } = this.#applicationOf(record);
     const wallMs = this.#deps.clock.wallNow();
     return {
-      name: anchor.name,
+      name: ref.name,
       from: this.#node(fromId)?.name ?? null,
       owner: record.owner,
       is_source_online: this.#node(fromId)?.online ?? false,
@@ -279,9 +279,9 @@ export class VolumeReplications {
       max_pause_ms: record.pauseMsMax,
       losses: Object.values(record.losses ?? {}),
       is_away: services.some(({ location }) =>
-        location?.standIns.some(({ homeId }) => homeId === toId),
+        location?.movedPaths.some(({ homeId }) => homeId === toId),
       ),
-      error: hold ? holdText(anchor.name, hold) : error,
+      error: hold ? holdText(ref.name, hold) : error,
       copied_at: copy && isoTime(copy.at),
       age_ms: copy && Math.max(0, Math.round(wallMs - copy.at)),
       age_ms_max: copyAgeMsMax(record),
@@ -320,24 +320,24 @@ export class VolumeReplications {
    * PERMISSION_DENIED if a service may not use one of its host paths.
    */
   #contentOf(record: ReplicationRecord): Content {
-    const { id, anchor, owners, fromId } = record;
+    const { id, ref, owners, fromId } = record;
     const application = this.#applicationOf(record);
     const refusal = (details: string) =>
-      new MusterError('CONFLICT', `${anchor.name} cannot be replicated`, { details });
+      new MusterError('CONFLICT', `${ref.name} cannot be replicated`, { details });
     const foreign = this.#deps.applications
       .recordsOf(application)
       .find((part) => !owners.includes(ownerKey(part)));
     if (foreign)
       throw refusal(
-        `${foreign.name} has another owner; an admin must run muster volumes replicate ${anchor.name}`,
+        `${foreign.name} has another owner; an admin must run muster volumes replicate ${ref.name}`,
       );
     const other = this.#deps.applications.replicationsOf(application).find((one) => one.id !== id);
     if (other)
-      throw refusal(`the replication of ${other.anchor.name} covers it too; turn off one of them`);
-    const content = this.#deps.applications.contentOf(anchor, application, fromId, record.live);
+      throw refusal(`the replication of ${other.ref.name} covers it too; turn off one of them`);
+    const content = this.#deps.applications.contentOf(ref, application, fromId, record.live);
     if (partNamesOf(content).length === 0)
       throw refusal(
-        `it has no volume or bind mount with data${record.copy ? `; if it was removed, run \`muster volumes replicate ${anchor.name} --off\`, which sets the copy aside` : ''}`,
+        `it has no volume or bind mount with data${record.copy ? `; if it was removed, run \`muster volumes replicate ${ref.name} --off\`, which sets the copy aside` : ''}`,
       );
     return content;
   }
@@ -351,8 +351,8 @@ export class VolumeReplications {
     const known = this.#find(name);
     // Reject an ambiguous name even if it has a replication, which may be that of another user.
     const named = this.#deps.applications.require(name);
-    const anchor = known?.anchor ?? this.#lasting(named);
-    const application = this.#applicationOf({ anchor });
+    const ref = known?.ref ?? this.#lasting(named);
+    const application = this.#applicationOf({ ref });
     const parts = this.#deps.applications.recordsOf(application);
     const [first] = parts;
     const [homeId] = this.#deps.applications.nodesOf(application);
@@ -363,7 +363,7 @@ export class VolumeReplications {
       throw new MusterError('INVALID_ARGUMENT', 'name the node for the copies with --to');
     const record: ReplicationRecord = {
       id: randomUUID(),
-      anchor,
+      ref,
       owner: first.owner,
       ownerId: first.ownerId,
       fromId: homeId,
@@ -410,7 +410,7 @@ export class VolumeReplications {
     this.#contentOf(record);
     for (const nodeId of [fromId, toId]) copier.assertAble(nodeId, record.failover);
     if (!known) await this.#requireSpace(record);
-    for (const one of [anchor.name, ...application.volumes])
+    for (const one of [ref.name, ...application.volumes])
       this.#deps.operations.assertNotBusy(one, application, record);
     this.#assertNotPromoting(record);
     this.#deps.moves.assertMovable(record);
@@ -418,7 +418,7 @@ export class VolumeReplications {
     this.#delays.delete(id);
     const subject = {
       kind: 'replication',
-      name: anchor.name,
+      name: ref.name,
       by: record,
       covers: application,
     } as const;
@@ -447,28 +447,27 @@ export class VolumeReplications {
     return operation;
   }
 
-  /** A stand-in disappears when its files return, so its replication is named after its user. */
-  #lasting(anchor: Anchor): Anchor {
-    const [user] = this.#applicationOf({ anchor }).services;
-    if (anchor.kind !== 'volume' || !user || !this.#deps.volumes.find(anchor.name)?.standIn)
-      return anchor;
+  /** The volume of a moved path disappears on its return, so its replication is named after its user. */
+  #lasting(ref: ApplicationRef): ApplicationRef {
+    const [user] = this.#applicationOf({ ref }).services;
+    if (ref.kind !== 'volume' || !user || !this.#deps.volumes.find(ref.name)?.movedPath) return ref;
     return user.project
       ? { kind: 'project', name: user.project.name }
       : { kind: 'service', name: user.name };
   }
 
-  #assertNotPromoting({ id, anchor }: ReplicationRecord): void {
+  #assertNotPromoting({ id, ref }: ReplicationRecord): void {
     if (this.#deps.volumes.activations.get(id) || this.#activities.get(id)?.isRound === false)
-      throw new MusterError('CONFLICT', `the promotion of ${anchor.name} is still running`);
+      throw new MusterError('CONFLICT', `the promotion of ${ref.name} is still running`);
   }
 
   /** Rejects if the node was lost after a promotion to it, and before its first copy. */
-  #assertNotStranded({ anchor, fromId, copy, promotion }: ReplicationRecord): void {
+  #assertNotStranded({ ref, fromId, copy, promotion }: ReplicationRecord): void {
     const from = this.#node(fromId);
     if (copy !== null || promotion === null || from?.online !== false) return;
     throw new MusterError(
       'CONFLICT',
-      `${anchor.name} has moved to ${from.name}, which went offline before its first copy`,
+      `${ref.name} has moved to ${from.name}, which went offline before its first copy`,
       {
         suggestion: `start that node; if it is lost, run muster nodes remove ${from.name} --accept-loss, and muster volumes lists the earlier files as set aside`,
       },
@@ -478,9 +477,9 @@ export class VolumeReplications {
   /** Sets aside each part of the copy that its source does not continue. Rejects if the copy is held. */
   async #releaseCopy(record: ReplicationRecord): Promise<Warnings> {
     const { copier, stopping } = this.#deps;
-    const { id, anchor, fromId, toId, copy } = record;
+    const { id, ref, fromId, toId, copy } = record;
     const refusal = (details: string, suggestion?: string) =>
-      new MusterError('CONFLICT', `the copy of ${anchor.name} may be the only one that is left`, {
+      new MusterError('CONFLICT', `the copy of ${ref.name} may be the only one that is left`, {
         details,
         suggestion,
       });
@@ -494,7 +493,7 @@ export class VolumeReplications {
       .catch((error: unknown) => {
         throw refusal(
           errorText(error),
-          `repair its node, or first run: muster volumes promote ${anchor.name} --last-copy`,
+          `repair its node, or first run: muster volumes promote ${ref.name} --last-copy`,
         );
       });
     const readOnly = await copier
@@ -506,7 +505,7 @@ export class VolumeReplications {
       restored: this.#restoredOf(record),
       acceptsSource: false,
     });
-    if (plan.type === 'hold') throw refusal(holdText(anchor.name, { ...plan, isMissing: false }));
+    if (plan.type === 'hold') throw refusal(holdText(ref.name, { ...plan, isMissing: false }));
     const kept = onePerPart([...plan.setAside, ...plan.rotated]);
     if (kept.length === 0) return [];
     if (!this.#node(toId)?.online)
@@ -603,7 +602,7 @@ export class VolumeReplications {
 
   /** Starts the activity that is due, if there is one. */
   #advance(record: ReplicationRecord): Promise<unknown> | undefined {
-    const { id, anchor, fromId, toId } = record;
+    const { id, ref, fromId, toId } = record;
     const activity = this.#activities.get(id);
     const lost = activity?.nodeIds.find((nodeId) => !this.#node(nodeId)?.online);
     if (lost)
@@ -617,7 +616,7 @@ export class VolumeReplications {
         return undefined;
       case 'refuse':
         return this.#update(id, {
-          error: `no automatic failover, because ${plan.reason}; to continue from the copy, run \`muster volumes promote ${anchor.name}\``,
+          error: `no automatic failover, because ${plan.reason}; to continue from the copy, run \`muster volumes promote ${ref.name}\``,
         });
       case 'fail-over':
         this.#deps.queue.leaseExpired(fromId, this.#leaseEndMs(record));
@@ -649,7 +648,7 @@ export class VolumeReplications {
 
   #factsOf(record: ReplicationRecord): ReplicationFacts {
     const { clock, applications, moves, daemonStartedAt } = this.#deps;
-    const { id, anchor, fromId, toId } = record;
+    const { id, ref, fromId, toId } = record;
     const from = this.#node(fromId);
     const delays = this.#delaysOf(id);
     const nowMs = clock.now();
@@ -679,7 +678,7 @@ export class VolumeReplications {
       mayPromote:
         !isHeld &&
         nowMs >= delays.promotion &&
-        !this.#deps.operations.isBusy(anchor.name, this.#applicationOf(record), record),
+        !this.#deps.operations.isBusy(ref.name, this.#applicationOf(record), record),
     };
   }
 
@@ -701,7 +700,7 @@ export class VolumeReplications {
       } catch (thrown) {
         stopping.throwIfAborted();
         const cause = toMusterError(abort.signal.aborted ? abort.signal.reason : thrown);
-        const { everyMs, anchor, fromId, overruns } = this.#get(id);
+        const { everyMs, ref, fromId, overruns } = this.#get(id);
         const isSlow = isRound && cause.code === 'TIMEOUT';
         const delays = this.#delaysOf(id);
         if (isRound) delays.round = clock.now() + Math.min(everyMs, roundRetryMs);
@@ -714,7 +713,7 @@ export class VolumeReplications {
           (isSlow
             ? '; rounds are now less frequent: raise --max-pause, or copy large media with --live'
             : '');
-        log.warn('replication failed', { name: anchor.name, problem: error });
+        log.warn('replication failed', { name: ref.name, problem: error });
         await this.#update(id, {
           error,
           ...(isSlow && { overruns: { count: (overruns?.count ?? 0) + 1, at: clock.wallNow() } }),
@@ -756,7 +755,7 @@ export class VolumeReplications {
       cancel();
     }
     if (applications.replicationsOf(this.#applicationOf(record)).length > 0)
-      throw new MusterError('CONFLICT', `${record.anchor.name} is already replicated; try again`);
+      throw new MusterError('CONFLICT', `${record.ref.name} is already replicated; try again`);
   }
 
   /** Runs one round. Rejects with CONFLICT if the copy is held. */
@@ -768,7 +767,7 @@ export class VolumeReplications {
     const { copier, transfers, applications } = this.#deps;
     const record = this.#get(id);
     if (!isFinal && applications.isHeld(this.#applicationOf(record)))
-      throw new MusterError('CONFLICT', `another operation has stopped ${record.anchor.name}`);
+      throw new MusterError('CONFLICT', `another operation has stopped ${record.ref.name}`);
     const content = this.#contentOf(record);
     for (const nodeId of [record.fromId, record.toId])
       copier.assertAble(transfers.storageNode(nodeId));
@@ -808,11 +807,11 @@ export class VolumeReplications {
     signal: AbortSignal,
   ) {
     const { copier } = this.#deps;
-    const { id, anchor, fromId, toId } = record;
+    const { id, ref, fromId, toId } = record;
     const held = async (reason: string, isMissing: boolean) => {
       const hold = { reason: printable(reason), isMissing };
       await this.#update(id, { hold });
-      return new MusterError('CONFLICT', holdText(anchor.name, hold));
+      return new MusterError('CONFLICT', holdText(ref.name, hold));
     };
     const sources = this.#versionedOf(record, parts);
     const copied = await copier.copiedVersions(id, toId, signal);
@@ -876,7 +875,7 @@ export class VolumeReplications {
     );
     for (const volume of surplusOf(rotated, ({ name }) => sizes.get(name) ?? 0)) {
       const { name } = volume;
-      const application = this.#applicationOf({ anchor: { kind: 'volume', name } });
+      const application = this.#applicationOf({ ref: { kind: 'volume', name } });
       const users = [
         ...volumes.locations.usersOf(name),
         ...application.services,
@@ -950,7 +949,7 @@ export class VolumeReplications {
           paths: copy.paths.filter((one) => one.name !== part),
         },
       });
-    log.warn('a copy was set aside', { name: record.anchor.name, volume: name });
+    log.warn('a copy was set aside', { name: record.ref.name, volume: name });
     return `the earlier copy of ${source} is kept as the volume ${name}`;
   }
 
@@ -970,8 +969,8 @@ export class VolumeReplications {
   }
 
   #startPromotion(record: ReplicationRecord, mode: PromotionMode): Operation {
-    const { id, anchor, fromId, toId } = record;
-    const subject = { name: anchor.name, by: record, covers: this.#applicationOf(record) };
+    const { id, ref, fromId, toId } = record;
+    const subject = { name: ref.name, by: record, covers: this.#applicationOf(record) };
     return this.#deps.operations.start({ kind: 'promotion', ...subject }, (context) => {
       if (mode !== 'complete')
         this.#activities.get(id)?.abort.abort(new MusterError('CONFLICT', 'a promotion has begun'));
@@ -1005,7 +1004,7 @@ export class VolumeReplications {
   async #promote(id: string, mode: PromotionMode, context: OperationContext): Promise<Warnings> {
     const { volumes, transfers, copier, moves, queue, events, clock, log } = this.#deps;
     const record = this.#get(id);
-    const { anchor, fromId, toId } = record;
+    const { ref, fromId, toId } = record;
     const isComplete = mode === 'complete';
     this.#contentOf(record);
     copier.assertAble(transfers.storageNode(toId));
@@ -1013,7 +1012,7 @@ export class VolumeReplications {
     if (mode !== 'last-copy') moves.assertMovable(record);
     if (isComplete) await this.#prepareHandOver(id, context);
     else if (record.copy === null)
-      throw new MusterError('CONFLICT', `there is no complete copy of ${anchor.name} yet`);
+      throw new MusterError('CONFLICT', `there is no complete copy of ${ref.name} yet`);
     const from = this.#node(fromId);
     const mayBeOnline = mode !== 'automatic' && from?.online;
     const contactMs = from?.contact.lastContactWallMs;
@@ -1058,7 +1057,7 @@ export class VolumeReplications {
     const [from = 'a removed node', to = record.toId] = [record.fromId, record.toId].map(
       (id) => this.#node(id)?.name,
     );
-    const moved = `${record.anchor.name} moved from ${from} to ${to}`;
+    const moved = `${record.ref.name} moved from ${from} to ${to}`;
     if (outdated === null) return afterPromotion(record, at, `${moved}; no writes were lost`, null);
     const promotion = `${moved}; the writes after ${isoTime(outdated.at)} were lost (at most ${roundedDuration(at - outdated.at)})`;
     const places = [

@@ -230,7 +230,7 @@ export class VolumeTransfers {
     const { volumes, services } = this.#deps;
     const covers = volumes.replications
       .all()
-      .some(([, { anchor }]) => applicationOf(anchor, services.all).volumes.includes(name));
+      .some(([, { ref }]) => applicationOf(ref, services.all).volumes.includes(name));
     if (!covers) return;
     throw new MusterError('CONFLICT', `the volume ${name} is replicated`, {
       suggestion: `move it with muster volumes promote ${name}, or first run: muster volumes replicate ${name} --off`,

@@ -18,7 +18,7 @@ import { storageOf } from '../../services/model/storage.ts';
 import { pathVolumeName, resourceName } from '../../services/projects/model/names.ts';
 
 /** What the user has named. The rest of the application follows from it. */
-export interface Anchor {
+export interface ApplicationRef {
   readonly kind: 'volume' | 'project' | 'service';
   readonly name: string;
 }
@@ -40,8 +40,11 @@ export const isCopied = ({ source, writable, project }: HostMount) =>
 export const hasLocalData = (spec: TaskSpec): boolean =>
   mountedVolumesOf(spec).length > 0 || hostMountsOf(spec).some(isCopied);
 
-/** The anchor's own services and data, which a backup covers. */
-export function ownDataOf({ kind, name }: Anchor, all: readonly ServiceRecord[]): Application {
+/** The application's own services and data, which a backup covers. */
+export function ownDataOf(
+  { kind, name }: ApplicationRef,
+  all: readonly ServiceRecord[],
+): Application {
   if (kind === 'volume') return { services: [], volumes: [name], paths: [] };
   const services = all.filter((it) => (kind === 'project' ? it.project?.name : it.name) === name);
   return withPaths(
@@ -50,8 +53,11 @@ export function ownDataOf({ kind, name }: Anchor, all: readonly ServiceRecord[])
   );
 }
 
-/** What can only move together. It follows common volumes and Compose projects from the anchor. */
-export function applicationOf({ kind, name }: Anchor, all: readonly ServiceRecord[]): Application {
+/** What can only move together. It follows common volumes and Compose projects from `ref`. */
+export function applicationOf(
+  { kind, name }: ApplicationRef,
+  all: readonly ServiceRecord[],
+): Application {
   const volumes = new Set(kind === 'volume' ? [name] : []);
   const projects = new Set(kind === 'project' ? [name] : []);
   const belongs = (service: ServiceRecord) =>
@@ -133,8 +139,8 @@ export function withoutLocalData({ volumes: _volumes, mounts, ...spec }: TaskSpe
 }
 
 /** The name of a host path in copies and backups. */
-export const partNameOf = ({ source, project }: HostMount, anchor: Anchor): string =>
-  pathVolumeName(project && project !== noProject ? project : anchor.name, source);
+export const partNameOf = ({ source, project }: HostMount, ref: ApplicationRef): string =>
+  pathVolumeName(project && project !== noProject ? project : ref.name, source);
 
 /** Where the services mount a volume or host path. */
 export function mountPointsOf(services: readonly ServiceRecord[], source: string) {
@@ -163,9 +169,9 @@ export function selectParts(
   words: readonly string[] = [],
 ): readonly string[] {
   const projects = services.flatMap(({ project }) => project?.name ?? []);
-  const standIns = services.flatMap(({ location }) => location?.standIns ?? []);
+  const movedPaths = services.flatMap(({ location }) => location?.movedPaths ?? []);
   const matches = (source: string, word: string) => {
-    const path = standIns.find(({ name }) => name === source)?.source ?? source;
+    const path = movedPaths.find(({ name }) => name === source)?.source ?? source;
     return (
       ['*', source, path].includes(word) ||
       (word.startsWith('./') && path.endsWith(word.slice(1))) ||

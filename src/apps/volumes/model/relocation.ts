@@ -1,6 +1,10 @@
 /** Decides what becomes of each part of a copy when its application moves to the node of that copy. */
 import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
-import { type DataLocation, type StandIn, standInFor } from '../../services/model/data-location.ts';
+import {
+  type DataLocation,
+  type MovedPath,
+  movedPathFor,
+} from '../../services/model/data-location.ts';
 import { pathVolumeName } from '../../services/projects/model/names.ts';
 import type { Application } from './application.ts';
 import type { Copy } from './replication.ts';
@@ -20,10 +24,10 @@ export interface RelocationPlan {
   /** The volumes that keep their names. */
   readonly volumes: readonly string[];
   /** The host paths that leave their home, with their parts in the copy. */
-  readonly leaving: readonly { readonly part: string; readonly standIn: StandIn }[];
-  /** The stand-ins whose files return to their paths. */
-  readonly returning: readonly StandIn[];
-  /** By stand-in, the writable mounts inside a read-only one. Only they may change the owner's directory. */
+  readonly leaving: readonly { readonly part: string; readonly movedPath: MovedPath }[];
+  /** The moved paths whose files return to their paths. */
+  readonly returning: readonly MovedPath[];
+  /** By volume, the writable mounts inside a read-only one. Only they may change the owner's directory. */
   readonly subpaths: ReadonlyMap<string, readonly string[]>;
   readonly location: DataLocation;
 }
@@ -37,24 +41,25 @@ export function planDataMove({
   isTaken,
 }: RelocationFacts): RelocationPlan {
   const { services, volumes, paths } = application;
-  const known = services.flatMap(({ location }) => location?.standIns ?? []);
+  const known = services.flatMap(({ location }) => location?.movedPaths ?? []);
   const writes = services.flatMap(({ spec }) =>
     hostMountsOf(spec).filter(({ writable }) => writable),
   );
   const present = volumes
     .flatMap((name) => known.find((it) => it.name === name) ?? [])
-    .map((standIn) => ({
-      ...standIn,
+    .map((movedPath) => ({
+      ...movedPath,
       // A deployment may have made the mount writable since the path left its home.
-      isWritten: standIn.isWritten || writes.some(({ source }) => standInFor(source, [standIn])),
+      isWritten:
+        movedPath.isWritten || writes.some(({ source }) => movedPathFor(source, [movedPath])),
     }));
   const returning = present.filter(({ homeId }) => homeId === toId);
   const subpaths = new Map<string, readonly string[]>();
-  for (const standIn of returning) {
+  for (const movedPath of returning) {
     const inside = writes.flatMap(({ source }) =>
-      standInFor(source, [standIn]) ? source.slice(standIn.source.length + 1) : [],
+      movedPathFor(source, [movedPath]) ? source.slice(movedPath.source.length + 1) : [],
     );
-    if (inside.length > 0 && !inside.includes('')) subpaths.set(standIn.name, inside);
+    if (inside.length > 0 && !inside.includes('')) subpaths.set(movedPath.name, inside);
   }
   const leaving = paths.flatMap(({ source, project, share, writable = false }) => {
     const copied = copy.paths.find((it) => it.source === source);
@@ -65,7 +70,7 @@ export function planDataMove({
     const fingerprint = fingerprints.get(part);
     return {
       part,
-      standIn: {
+      movedPath: {
         name,
         source,
         homeId: fromId,
@@ -84,9 +89,9 @@ export function planDataMove({
     subpaths,
     location: {
       nodeId: toId,
-      standIns: [
+      movedPaths: [
         ...present.filter((it) => !returning.includes(it)),
-        ...leaving.map((it) => it.standIn),
+        ...leaving.map((it) => it.movedPath),
       ],
     },
   };

@@ -65,15 +65,15 @@ test('an application follows volumes and projects, and omits read-only shares', 
   );
 });
 
-test('nested bind mounts use one stand-in away from home, and their paths after the return', () => {
-  const anchor = { kind: 'project', name: 'shop' } as const;
+test('nested bind mounts use one volume away from home, and their paths after the return', () => {
+  const ref = { kind: 'project', name: 'shop' } as const;
   const facts = {
     copy: { volumes: [], paths: [{ name: 'v', source: '/srv/app', isFile: false }] },
     fingerprints: new Map([['v', 'f']]),
     isTaken: () => false,
   };
   const move = (from: ServiceRecord, fromId: string, toId: string) =>
-    planDataMove({ ...facts, application: applicationOf(anchor, [from]), fromId, toId });
+    planDataMove({ ...facts, application: applicationOf(ref, [from]), fromId, toId });
   const away = { ...app, location: move(app, 'a', 'b').location };
   assert.deepEqual(locatedSpec(away), {
     command: ['x'],
@@ -140,7 +140,7 @@ const record: ReplicationRecord = {
   error: null,
   promotion: null,
   copy,
-  anchor: { kind: 'volume', name: 'data' },
+  ref: { kind: 'volume', name: 'data' },
   failover: 'auto',
 };
 

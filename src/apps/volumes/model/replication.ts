@@ -7,7 +7,7 @@
 
 import type { DataVersion } from '../../../execution/volumes/model/data-versions.ts';
 import type { Owned } from '../../../lib/principals.ts';
-import type { Anchor } from './application.ts';
+import type { ApplicationRef } from './application.ts';
 import { type ReplicationState, roundedDuration } from './replication-text.ts';
 
 /** A copy that is complete and on the disk of its destination. */
@@ -33,7 +33,7 @@ export interface Copy {
 
 export interface ReplicationRecord extends Owned {
   readonly id: string;
-  readonly anchor: Anchor;
+  readonly ref: ApplicationRef;
   /** The ids of the owners whose data and services the caller was allowed to manage. */
   readonly owners: readonly string[];
   readonly fromId: string;

@@ -11,6 +11,7 @@ import { json, lines, readOnlyTool, type ToolContext, tool } from './tool.ts';
 const resources = [
   ...([
     'alerts',
+    'applicationBackups',
     'arrays',
     'certificates',
     'cluster',

@@ -1,4 +1,5 @@
 /** Takes one backup: runs its command, stages and saves the data, checks the repository and prunes it. */
+
 import { hash } from 'node:crypto';
 import { partNamesOf } from '../../../execution/volumes/model/jobs.ts';
 import { literalPattern } from '../../../execution/volumes/model/patterns.ts';
@@ -7,7 +8,10 @@ import { errorText, MusterError, succeeds, toMusterError } from '../../../lib/er
 import { printable } from '../../../lib/printable.ts';
 import { formatSize } from '../../../lib/size.ts';
 import { serviceLimits } from '../../services/limits.ts';
-import { type Application, uncopiedStorageOf } from '../model/application.ts';
+import type { Content } from '../../volumes/controller/copier.ts';
+import type { Tracker, Warnings } from '../../volumes/controller/operations.ts';
+import { type Application, uncopiedStorageOf } from '../../volumes/model/application.ts';
+import { sum } from '../../volumes/model/sum.ts';
 import {
   type BackupPlace,
   type BackupRecord,
@@ -29,11 +33,9 @@ import {
 import { below } from '../model/restore-plan.ts';
 import { expiredSets } from '../model/retention.ts';
 import type { Selection } from '../model/selection.ts';
-import { oversizedParts, sum } from '../model/space.ts';
+import { oversizedParts } from '../model/space.ts';
 import { requireCurrentRights } from './backup-rights.ts';
 import type { BackupDeps, BackupSubjects } from './backup-subjects.ts';
-import type { Content } from './copier.ts';
-import type { Tracker, Warnings } from './operations.ts';
 
 const replicaPollMs = 250;
 /** A larger stage gets a warning, because every backup copies and reads all of it. */
@@ -310,14 +312,14 @@ export class BackupRuns {
     const factsOf = await survey(partNamesOf(content), [...excluded, ...live.map(literalPattern)]);
     const liveFactsOf = live.length > 0 ? await survey(live, excluded) : undefined;
     const parts = all.map((part): SavedPart => {
-      const { standIn } = volumes.find(part.source) ?? {};
+      const { movedPath } = volumes.find(part.source) ?? {};
       const { bytes, is_file } = factsOf(part.name);
-      const isFile = standIn?.isFile ?? is_file;
+      const isFile = movedPath?.isFile ?? is_file;
       return {
         ...part,
         // A single file is saved under another name, which no pattern should match.
         ...(isFile && { excluded: [] }),
-        source: standIn?.source ?? part.source,
+        source: movedPath?.source ?? part.source,
         is_file: isFile,
         bytes: bytes + (liveFactsOf?.(part.name).bytes ?? 0),
         consistent_bytes: bytes,

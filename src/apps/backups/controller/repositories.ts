@@ -16,8 +16,11 @@ import { matches } from '../../../lib/validate.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import type { Secrets } from '../../secrets/controller.ts';
 import { serviceLimits } from '../../services/limits.ts';
-import type { RepositoryOptions } from '../api.ts';
-import type { VolumeRecord } from '../controller.ts';
+import type { ApplicationDeps } from '../../volumes/controller/applications.ts';
+import type { Content } from '../../volumes/controller/copier.ts';
+import type { Tracker, Warnings } from '../../volumes/controller/operations.ts';
+import type { VolumeRecord } from '../../volumes/controller.ts';
+import { type RepositoryOptions } from '../api.ts';
 import {
   type BackupPlace,
   type Destination,
@@ -36,10 +39,7 @@ import {
   readManifest,
 } from '../model/backup-format.ts';
 import { type Fetch } from '../model/restore-plan.ts';
-import type { ApplicationDeps } from './applications.ts';
 import { requireCurrentRights } from './backup-rights.ts';
-import type { Content } from './copier.ts';
-import type { Tracker, Warnings } from './operations.ts';
 
 export interface RepositoryDeps extends ApplicationDeps {
   readonly secrets: Pick<Secrets, 'find' | 'open'>;

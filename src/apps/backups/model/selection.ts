@@ -2,7 +2,7 @@
 import { isInside } from '../../../domain/nodes/shares.ts';
 import { isPattern, isPlainPath } from '../../../execution/volumes/model/patterns.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import { type Application, selectParts } from './application.ts';
+import { type Application, selectParts } from '../../volumes/model/application.ts';
 
 /** How the user names the parts of an application or a backup. */
 export interface PartNames {

@@ -1,29 +1,32 @@
 /** Finds what a backup covers: the data, the services and the definition of an application. */
+
 import type { Identities } from '../../../cluster/accounts/controller/identities.ts';
 import { blobsOf } from '../../../domain/tasks/storage-spec.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Owned } from '../../../lib/principals.ts';
 import type { Store } from '../../../platform/store/ports.ts';
 import type { Secrets } from '../../secrets/controller.ts';
+import type { MoveDeps } from '../../volumes/controller/moves.ts';
 import {
-  type Anchor,
   type Application,
+  type ApplicationRef,
   mountPointsOf,
   ownDataOf,
   ownerKey,
-} from '../model/application.ts';
+} from '../../volumes/model/application.ts';
 import type { BackupPlace, BackupRecord } from '../model/backup.ts';
 import type { Manifest, SavedPart } from '../model/backup-format.ts';
 import { type Selection, type SelectionWords, selectionOf } from '../model/selection.ts';
 import { requireCurrentRights } from './backup-rights.ts';
 import type { Definitions } from './definitions.ts';
-import type { MoveDeps } from './moves.ts';
 import type { Repositories } from './repositories.ts';
+import type { RestoreRecords } from './restore-records.ts';
 
 export interface BackupDeps extends MoveDeps {
   readonly store: Store;
   readonly clusterId: string;
   readonly repositories: Repositories;
+  readonly restoreRecords: RestoreRecords;
   readonly definitions: Definitions;
   readonly identities: Pick<Identities, 'lastingRoleOf'>;
   readonly secrets: Pick<Secrets, 'find' | 'open' | 'holds' | 'box'>;
@@ -36,16 +39,16 @@ export class BackupSubjects {
     this.#deps = deps;
   }
 
-  ownerOf({ kind, name }: Anchor) {
+  ownerOf({ kind, name }: ApplicationRef) {
     const { volumes, services } = this.#deps;
     if (kind === 'volume') return volumes.find(name);
     return kind === 'project' ? services.findProject(name) : services.find(name);
   }
 
-  /** The directories of the anchor's project. */
-  directoriesOf(anchor: Anchor): readonly string[] {
+  /** The directories of the application's project. */
+  directoriesOf(ref: ApplicationRef): readonly string[] {
     const { services } = this.#deps;
-    const [service] = ownDataOf(anchor, services.all).services;
+    const [service] = ownDataOf(ref, services.all).services;
     const { hosts = {}, deployedFrom } = services.findProject(service?.project?.name ?? '') ?? {};
     const bases = Object.values(hosts).flatMap(({ base }) => base ?? []);
     // A project from the API has the directory `/`.
@@ -54,7 +57,7 @@ export class BackupSubjects {
     );
   }
 
-  selectionOf(settings: Anchor & SelectionWords): Selection {
+  selectionOf(settings: ApplicationRef & SelectionWords): Selection {
     return selectionOf(
       ownDataOf(settings, this.#deps.services.all),
       this.directoriesOf(settings),
@@ -62,7 +65,7 @@ export class BackupSubjects {
     );
   }
 
-  dataOf(settings: Anchor & SelectionWords): Application {
+  dataOf(settings: ApplicationRef & SelectionWords): Application {
     return this.selectionOf(settings).data;
   }
 
@@ -94,40 +97,40 @@ export class BackupSubjects {
   }
 
   /** The project and services whose specs a backup contains. */
-  definedBy(anchor: Anchor) {
-    const project = anchor.kind === 'project' ? this.ownerOf(anchor) : undefined;
-    return [...(project ? [project] : []), ...ownDataOf(anchor, this.#deps.services.all).services];
+  definedBy(ref: ApplicationRef) {
+    const project = ref.kind === 'project' ? this.ownerOf(ref) : undefined;
+    return [...(project ? [project] : []), ...ownDataOf(ref, this.#deps.services.all).services];
   }
 
-  mountsOf(anchor: Anchor, source: string, isFile: boolean): SavedPart['mounts'] {
-    const mounts = mountPointsOf(ownDataOf(anchor, this.#deps.services.all).services, source);
+  mountsOf(ref: ApplicationRef, source: string, isFile: boolean): SavedPart['mounts'] {
+    const mounts = mountPointsOf(ownDataOf(ref, this.#deps.services.all).services, source);
     return mounts.map((it) => (isFile ? { ...it, subpath: 'file' } : it));
   }
 
   /** Describes the present state, without its parts, and with only the secrets that `reader` may read. */
-  async manifestOf(anchor: Anchor, nodeId: string, reader: Owned, hasDefinition = true) {
+  async manifestOf(ref: ApplicationRef, nodeId: string, reader: Owned, hasDefinition = true) {
     const { access, identities, secrets, definitions } = this.#deps;
     const { definition, warnings } = hasDefinition
-      ? await definitions.of(anchor)
+      ? await definitions.of(ref)
       : { definition: null, warnings: [] };
     const actor = access.ownerOf(reader, identities.lastingRoleOf(reader));
     // A secret is at least as confidential as the variables in a spec. A grant allows only its use.
     const mayRead = (owned: Owned | undefined) =>
       owned !== undefined && access.may(actor, 'service.readSpec', owned);
-    const services = definition === null ? [] : ownDataOf(anchor, this.#deps.services.all).services;
+    const services = definition === null ? [] : ownDataOf(ref, this.#deps.services.all).services;
     const specs = services.map(({ spec }) => spec);
     const names = [...new Set(specs.flatMap((spec) => Object.keys(spec.secrets ?? {})))];
     const readable = names.filter((it) => mayRead(secrets.find(it)));
     const blobs = new Map(
       specs.flatMap(blobsOf).map(({ sha256, size_bytes }) => [sha256, { sha256, size_bytes }]),
     );
-    const work = this.ownerOf(anchor) ?? reader;
+    const work = this.ownerOf(ref) ?? reader;
     const manifest: Omit<Manifest, 'parts'> = {
       format: 1,
       owner: { name: work.owner, id: work.ownerId, role: identities.lastingRoleOf(work) },
-      kind: anchor.kind,
+      kind: ref.kind,
       node: this.#deps.nodeDirectory.live(nodeId)?.name ?? '',
-      directories: [...this.directoriesOf(anchor)],
+      directories: [...this.directoriesOf(ref)],
       definition,
       blobs: [...blobs.values()],
       secrets: readable.map((it) => ({ name: it, value: secrets.open(it) })),

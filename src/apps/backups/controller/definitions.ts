@@ -5,7 +5,7 @@ import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import type { AuditedCommit } from '../../../platform/store/controller/collection.ts';
 import type { ComposeProject } from '../../services/projects/model/project.ts';
-import type { Anchor } from '../model/application.ts';
+import type { ApplicationRef } from '../../volumes/model/application.ts';
 import type { Manifest } from '../model/backup-format.ts';
 
 export interface RestoreTerms {
@@ -50,7 +50,7 @@ export interface SavedDefinition {
 
 export interface Definitions {
   /** Returns what a deployment needs, including passwords. The caller must have checked the access. */
-  of(anchor: Anchor): Promise<SavedDefinition>;
+  of(ref: ApplicationRef): Promise<SavedDefinition>;
   needsOf(
     caller: AuthenticatedCaller,
     manifest: Manifest,

@@ -1,11 +1,12 @@
 /** Lists and removes the repositories that nodes keep in their data directories. */
+
 import { unconfirmedLoss } from '../../../domain/changes/losses.ts';
 import { copiesFeature } from '../../../execution/volumes/model/jobs.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { ownedByCluster } from '../../../lib/principals.ts';
 import { formatSize } from '../../../lib/size.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
-import type { RepositoryView } from '../api.ts';
+import { type RepositoryView } from '../api.ts';
 import type { RepositoryRef } from '../model/backup.ts';
 import type { BackupDeps } from './backup-subjects.ts';
 import type { VolumeBackups } from './backups.ts';
@@ -71,7 +72,7 @@ export class NodeRepositories {
   }
 
   async remove(caller: AuthenticatedCaller, id: string, isConfirmed = false): Promise<void> {
-    const { transfers, jobs, volumes, operations, stopping } = this.#deps;
+    const { transfers, jobs, restoreRecords, operations, stopping } = this.#deps;
     const all = await this.list(caller);
     const found = all.find((it) => it.id === id);
     if (found === undefined)
@@ -83,7 +84,7 @@ export class NodeRepositories {
     const name = nameIn(location);
     if (
       operations.running.some((it) => it.kind === 'restore' && it.name === name) ||
-      volumes.activations.all().some(([, it]) => it.restore?.inPlace?.place.name === name)
+      restoreRecords.pending.all().some(([, it]) => it.inPlace?.place.name === name)
     )
       throw new MusterError(
         'CONFLICT',

@@ -7,9 +7,9 @@ import { runCliToCompletion } from '../../../cli/testing.ts';
 import { startCluster } from '../../../daemon/testing/setup.ts';
 import { encodeFrame, type VolumeJob } from '../../../execution/volumes/model/jobs.ts';
 import { MusterError } from '../../../lib/errors.ts';
+import { untracked } from '../../volumes/controller/operations.ts';
 import { setsOf } from '../model/backup-format.ts';
 import { storageNode } from '../testing.ts';
-import { untracked } from './operations.ts';
 
 /** The image to which every tag points. */
 let digest = 'a';
@@ -17,7 +17,8 @@ const { cluster, client } = await startCluster({
   imageByDigest: async (name) => (name ? `${name}@sha256:${digest.repeat(64)}` : null),
 });
 const node = await storageNode(cluster, 'nas');
-const { backups, operations } = cluster.modules.volumeTransfers;
+const { backups } = cluster.modules.applicationBackups;
+const { operations } = cluster.modules.volumeTransfers;
 const key = await cluster.key('admin');
 afterEach(() => {
   node.intercept = () => undefined;

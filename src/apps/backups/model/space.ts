@@ -1,7 +1,7 @@
 /** Decides what fits on the disks of a node. */
-import type { DiskSpace, PartFacts } from '../../../execution/volumes/model/jobs.ts';
 
-export const sum = (numbers: readonly number[]): number => numbers.reduce((a, b) => a + b, 0);
+import type { DiskSpace, PartFacts } from '../../../execution/volumes/model/jobs.ts';
+import { sum } from '../../volumes/model/sum.ts';
 
 /** The parts that get no stage. Stages, smallest first, leave half of the free space to the applications. */
 export function oversizedParts<Part extends Pick<PartFacts, 'bytes' | 'disk' | 'free_bytes'>>(

@@ -6,8 +6,9 @@ import { backoffMs } from '../../../lib/backoff.ts';
 import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
 import type { Owned } from '../../../lib/principals.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
-import type { Anchor } from './application.ts';
-import { withoutDetails } from './progress.ts';
+import type { ApplicationRef } from '../../volumes/model/application.ts';
+import type { backupStates } from '../../volumes/model/backup-states.ts';
+import { withoutDetails } from '../../volumes/model/progress.ts';
 import type { Retention } from './retention.ts';
 import { type SelectionWords } from './selection.ts';
 
@@ -103,8 +104,8 @@ export function optionsOf({ password, s3, login, hostKey }: RepositoryRef) {
  * The backups of one application to one repository. All records of a name have the same kind and owner.
  * They outlive the application, so that a lost one can be restored.
  */
-export interface BackupRecord extends Owned, Anchor, SelectionWords {
-  /** See `ReplicationRecord.owners`. The record itself has the owner of its anchor. */
+export interface BackupRecord extends Owned, ApplicationRef, SelectionWords {
+  /** See `ReplicationRecord.owners`. The record itself has the owner of its application. */
   readonly owners: readonly string[];
   readonly repository: RepositoryRef;
   readonly retention: Retention;
@@ -187,8 +188,6 @@ export function dueSubset(
 
 /** A backup is stale if it has not succeeded this long after it was due. */
 const staleAfterMs = 6 * 3_600_000;
-
-export const backupStates = ['pending', 'ok', 'failed', 'stale', 'unreachable'] as const;
 
 const retryBackoff = { firstMs: 30_000, maxMs: 3_600_000 };
 /** Retry less often if each try interrupts the services. */

@@ -25,14 +25,17 @@ import {
   commitWith,
 } from '../../../platform/store/controller/collection.ts';
 import { serviceLimits } from '../../services/limits.ts';
-import type { BackupRequest, BackupSettings, DataBackupView } from '../api.ts';
+import type { Operation, Tracker } from '../../volumes/controller/operations.ts';
 import {
-  type Anchor,
   type Application,
+  type ApplicationRef,
   ownDataOf,
   ownerKey,
   selectParts,
-} from '../model/application.ts';
+} from '../../volumes/model/application.ts';
+import { summarised } from '../../volumes/model/progress.ts';
+import type { BackupSettings } from '../api.ts';
+import { type BackupRequest, type DataBackupView } from '../api.ts';
 import {
   type BackupPlace,
   type BackupRecord,
@@ -48,12 +51,10 @@ import {
   secretsOf,
 } from '../model/backup.ts';
 import { recordedSets, setsOf, snapshotsOf } from '../model/backup-format.ts';
-import { summarised } from '../model/progress.ts';
 import { expiredSets, isShorter, retentionOf, retentionRules } from '../model/retention.ts';
 import { checkWords } from '../model/selection.ts';
 import { BackupRuns } from './backup-runs.ts';
 import { type BackupDeps, BackupSubjects } from './backup-subjects.ts';
-import type { Operation, Tracker } from './operations.ts';
 
 const checkMs = 15_000;
 /** After a start of the controller, scheduled backups wait this long for the nodes to reconnect. */
@@ -220,13 +221,13 @@ export class VolumeBackups {
   }
 
   /** Saved settings keep their meaning if another project, service or volume later takes the name. */
-  #anchorOf(caller: AuthenticatedCaller, name: string): Anchor {
+  #refOf(caller: AuthenticatedCaller, name: string): ApplicationRef {
     const { access, applications } = this.#deps;
     const saved = this.active.find((it) => it.name === name);
     if (saved && access.owns(caller, saved)) return { kind: saved.kind, name };
     // This rejects an ambiguous name, with which another user could divert the backup of a project.
-    const anchor = applications.require(name);
-    return saved ? { kind: saved.kind, name } : anchor;
+    const ref = applications.require(name);
+    return saved ? { kind: saved.kind, name } : ref;
   }
 
   /** Saves the settings in the request, if it has any, and starts a backup. */
@@ -240,10 +241,10 @@ export class VolumeBackups {
       default_time_zone: zone = 'UTC',
       ...changes
     } = request;
-    const anchor = this.#anchorOf(caller, name);
-    const owned = this.subjects.ownerOf(anchor);
+    const ref = this.#refOf(caller, name);
+    const owned = this.subjects.ownerOf(ref);
     if (owned) access.require(caller, 'volume.manage', owned);
-    operations.assertNotBusy(name, this.#coveredBy(anchor), owned);
+    operations.assertNotBusy(name, this.#coveredBy(ref), owned);
     const own = this.active.filter((it) => it.name === name);
     if (changes.to === undefined && own.length === 0) throw noSettings(name);
     const named = changes.to === undefined ? undefined : this.#knownAt(name, changes.to);
@@ -265,7 +266,7 @@ export class VolumeBackups {
     const settings = { time_zone: zone, ...(known && this.#settingsOf(known)), ...changes, to };
     // The saved service belongs to the saved command.
     if (changes.pre_command === null && changes.service === undefined) delete settings.service;
-    const planned = this.#recordOf(caller, anchor, settings, known);
+    const planned = this.#recordOf(caller, ref, settings, known);
     if (!known && to.startsWith('/')) this.#checkMachine(planned, originId);
     const record = retentionRules.every((rule) => changes[rule] === undefined)
       ? planned
@@ -397,7 +398,7 @@ export class VolumeBackups {
     commit: AuditedCommit,
   ): Promise<DataBackupView> {
     const known = this.#knownAt(name, settings.to);
-    const planned = this.#recordOf(caller, this.#anchorOf(caller, name), settings, known);
+    const planned = this.#recordOf(caller, this.#refOf(caller, name), settings, known);
     const record =
       known && isShorter(planned.retention, known.retention)
         ? await this.#withRetentionChecked(planned, known, isConfirmed)
@@ -478,7 +479,7 @@ export class VolumeBackups {
   /** @param known The earlier settings for the repository, whose results the record keeps. */
   #recordOf(
     caller: AuthenticatedCaller,
-    anchor: Anchor,
+    ref: ApplicationRef,
     request: Omit<BackupRequest, 'id'> & { readonly to: string },
     known: BackupRecord | undefined,
   ): BackupRecord {
@@ -487,17 +488,17 @@ export class VolumeBackups {
     const { schedule: cron, time_zone: zone = 'UTC', pre_command: command } = request;
     const { live = [], exclude = [], include = [], stop: stops = false } = request;
     const words = { live, exclude, include };
-    const { name, kind } = anchor;
-    const { owner, ownerId, createdAt } = this.subjects.ownerOf(anchor) ?? {
+    const { name, kind } = ref;
+    const { owner, ownerId, createdAt } = this.subjects.ownerOf(ref) ?? {
       ...ownedByCluster,
       createdAt: 0,
     };
-    const data = this.subjects.dataOf({ ...anchor, ...words });
+    const data = this.subjects.dataOf({ ...ref, ...words });
     const affected = stops ? applications.withUsers(data) : data;
     applications.authorise(caller, affected);
-    for (const owned of this.subjects.definedBy(anchor))
+    for (const owned of this.subjects.definedBy(ref))
       access.require(caller, 'service.readSpec', owned);
-    checkWords(ownDataOf(anchor, services.all), this.subjects.directoriesOf(anchor), words);
+    checkWords(ownDataOf(ref, services.all), this.subjects.directoriesOf(ref), words);
     const [nodeId = to.startsWith('/') ? repositories.anyWorker(to) : undefined] =
       applications.nodesOf(data);
     const named = repositories.resolve(caller, to, request, { name, owner, nodeId });
@@ -606,20 +607,20 @@ export class VolumeBackups {
     return { service: service.name, ownerId: service.ownerId };
   }
 
-  #coveredBy(anchor: Anchor): Application {
-    return this.#deps.applications.withUsers(ownDataOf(anchor, this.#deps.services.all));
+  #coveredBy(ref: ApplicationRef): Application {
+    return this.#deps.applications.withUsers(ownDataOf(ref, this.#deps.services.all));
   }
 
   /** Backs up to each repository in turn, even if one fails. */
   #start(
-    anchor: Anchor & Owned,
+    ref: ApplicationRef & Owned,
     records: readonly BackupRecord[],
     options: TakeOptions = {},
   ): Operation {
     const { operations } = this.#deps;
-    const covers = this.#coveredBy(anchor);
+    const covers = this.#coveredBy(ref);
     return operations.start(
-      { kind: 'backup', name: anchor.name, by: anchor, covers },
+      { kind: 'backup', name: ref.name, by: ref, covers },
       async (tracker) => {
         const warnings: string[] = [];
         const failures: MusterError[] = [];

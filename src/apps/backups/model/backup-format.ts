@@ -27,7 +27,8 @@ import { type Static, Type } from '../../../lib/schema.ts';
 import { matches } from '../../../lib/validate.ts';
 import { serviceLimits } from '../../services/limits.ts';
 import { specForReplicaNumber } from '../../services/model/service.ts';
-import { isCopied } from './application.ts';
+import { isCopied } from '../../volumes/model/application.ts';
+import { parseJson } from '../../volumes/model/parse-json.ts';
 
 const Text = Type.String({ maxLength: 4096 });
 const Texts = Type.Array(Text, { maxItems: 200 });
@@ -95,15 +96,6 @@ const ResticSnapshots = Type.Array(
   }),
 );
 export type ResticSnapshots = Static<typeof ResticSnapshots>;
-
-/** The error of `JSON.parse` would quote the text, which may contain secrets. */
-export function parseJson(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return undefined;
-  }
-}
 
 /** Parses the output of `restic snapshots --json`. */
 export function parseSnapshots(text: string): ResticSnapshots {
@@ -260,26 +252,26 @@ export function incompleteSnapshots(snapshots: ResticSnapshots): readonly string
 }
 
 /** The volume or host path that receives a part. */
-export type Receiver = { readonly part: string; readonly service: string } & (
+export type RestoreTarget = { readonly part: string; readonly service: string } & (
   | { readonly volume: string }
   | { readonly mount: HostMount; readonly isFile: boolean }
 );
 
-export const sourceOf = (receiver: Receiver): string =>
-  'volume' in receiver ? receiver.volume : receiver.mount.source;
+export const sourceOf = (target: RestoreTarget): string =>
+  'volume' in target ? target.volume : target.mount.source;
 
 /** Finds where the services mount a part. Undefined if none does, or only with another layout. */
-export function receiverOf(
+export function targetOf(
   { name: part, is_file: isFile, mounts }: Pick<SavedPart, 'name' | 'is_file' | 'mounts'>,
   specs: readonly TaskSpec[],
-): Receiver | undefined {
-  for (const { service, replica, target, subpath } of mounts) {
+): RestoreTarget | undefined {
+  for (const { service, replica, target: mountPoint, subpath } of mounts) {
     const declared = specs.find(({ name }) => name === service);
     if (declared === undefined) continue;
     const spec = specForReplicaNumber(declared, replica + 1);
-    const volume = volumesOf(spec).find((it) => it.target === target);
+    const volume = volumesOf(spec).find((it) => it.target === mountPoint);
     if (volume && (volume.subpath ?? '') === subpath) return { part, service, volume: volume.name };
-    const mount = hostMountsOf(spec).find((it) => it.target === target && isCopied(it));
+    const mount = hostMountsOf(spec).find((it) => it.target === mountPoint && isCopied(it));
     if (mount && subpath === (isFile ? 'file' : '')) return { part, service, mount, isFile };
   }
   return undefined;

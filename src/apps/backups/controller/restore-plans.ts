@@ -1,4 +1,5 @@
 /** Plans a restore: its snapshot, its deployment, the paths that it replaces and the space that it needs. */
+
 import { isInside, overlaps } from '../../../domain/nodes/shares.ts';
 import type { HostMount, TaskSpec } from '../../../domain/tasks/spec.ts';
 import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
@@ -12,25 +13,29 @@ import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import { specUsers } from '../../services/controller/spec-references.ts';
 import { locatedSpec } from '../../services/model/data-location.ts';
 import {
+  type Application,
+  type ApplicationRef,
+  ownDataOf,
+} from '../../volumes/model/application.ts';
+import { parseJson } from '../../volumes/model/parse-json.ts';
+import {
   type RepositoryOptions,
   type RestorePlanView,
   type RestoreRequest,
   repositoryOptions,
   type SnapshotView,
 } from '../api.ts';
-import { type Anchor, type Application, ownDataOf } from '../model/application.ts';
 import { type BackupPlace, isWrongPassword, optionsOf, parseDestination } from '../model/backup.ts';
 import {
   type BackupSet,
   damagedBackup,
   Manifest,
-  parseJson,
-  type Receiver,
   type ResticSnapshots,
-  receiverOf,
+  type RestoreTarget,
   type SavedPart,
   setsOf,
   sourceOf,
+  targetOf,
 } from '../model/backup-format.ts';
 import {
   below,
@@ -68,7 +73,7 @@ interface Draft extends Origin {
   readonly caller: AuthenticatedCaller;
   /** Stands for the owner of the restored work. See `restoreOwner`. */
   readonly deployer: AuthenticatedCaller;
-  readonly anchor: Anchor;
+  readonly ref: ApplicationRef;
   readonly nodeId: string;
   /** Null if only data is restored. */
   readonly definition: PlannedDefinition | null;
@@ -80,7 +85,7 @@ export interface Plan extends Draft {
   readonly disks: RestorePlanView['disks'];
 }
 
-type Received = Pick<RestoredPart, 'saved' | 'receiver' | 'from'>;
+type Targeted = Pick<RestoredPart, 'saved' | 'target' | 'from'>;
 
 export class RestorePlans {
   readonly #deps: RestorePlanDeps;
@@ -92,10 +97,10 @@ export class RestorePlans {
   }
 
   /** The node that has the data, unless it was removed. */
-  nodeOf(anchor: Anchor): string | undefined {
+  nodeOf(ref: ApplicationRef): string | undefined {
     const { applications, services } = this.#deps;
-    const project = anchor.kind === 'project' ? services.findProject(anchor.name) : undefined;
-    return [project?.nodeId ?? [], applications.nodesOf(ownDataOf(anchor, services.all))]
+    const project = ref.kind === 'project' ? services.findProject(ref.name) : undefined;
+    return [project?.nodeId ?? [], applications.nodesOf(ownDataOf(ref, services.all))]
       .flat()
       .find((id) => applications.isMember(id));
   }
@@ -108,18 +113,14 @@ export class RestorePlans {
       from === undefined
         ? backups.latest(caller, name)
         : backups.all.find((it) => it.name === name);
-    const anchor = saved ?? applications.find(name);
-    const homeId = anchor && this.nodeOf(anchor);
+    const ref = saved ?? applications.find(name);
+    const homeId = ref && this.nodeOf(ref);
     const nodeId =
       homeId && nodeDirectory.live(homeId)?.online ? homeId : repositories.anyWorker(from);
-    const known = saved ?? (anchor && backups.subjects.ownerOf(anchor));
+    const known = saved ?? (ref && backups.subjects.ownerOf(ref));
     // The backups of a project or service contain its specs and secrets.
     if (known)
-      access.require(
-        caller,
-        anchor?.kind === 'volume' ? 'backup.manage' : 'service.readSpec',
-        known,
-      );
+      access.require(caller, ref?.kind === 'volume' ? 'backup.manage' : 'service.readSpec', known);
     const same = (from === undefined ? saved : backups.find(name, from))?.repository;
     const hasOptions = Object.keys(repositoryOptions).some((option) => option in request);
     if (saved && same && !hasOptions && access.may(caller, 'backup.manage', saved))
@@ -180,23 +181,23 @@ export class RestorePlans {
   }
 
   async #plan(caller: AuthenticatedCaller, request: RestoreRequest): Promise<Plan> {
-    const { repositories, definitions, backups, volumes, access } = this.#deps;
+    const { repositories, definitions, backups, restoreRecords, access } = this.#deps;
     const { id: name, into, paths = [] } = request;
     // A restore replaces the undo of its name, which another user's project may have too.
-    const replaced = into === undefined ? undefined : volumes.undos.get(into);
+    const replaced = into === undefined ? undefined : restoreRecords.undos.get(into);
     if (replaced) access.require(caller, 'backup.manage', replaced);
     const origin = request.undo
       ? this.#lastRestore(caller, request)
       : await this.#backup(caller, request);
     const manifest = paths.length > 0 ? { ...origin.manifest, definition: null } : origin.manifest;
-    const original: Anchor = { kind: manifest.kind, name };
-    const anchor: Anchor = into === undefined ? original : { kind: 'volume', name: into };
+    const original: ApplicationRef = { kind: manifest.kind, name };
+    const ref: ApplicationRef = into === undefined ? original : { kind: 'volume', name: into };
     const nodeId = this.#destinationOf(
       request,
-      this.nodeOf(anchor) ?? this.nodeOf(original) ?? origin.undo?.nodeId,
+      this.nodeOf(ref) ?? this.nodeOf(original) ?? origin.undo?.nodeId,
       manifest,
     );
-    this.authorise({ caller, deployer: caller, anchor, nodeId }, []);
+    this.authorise({ caller, deployer: caller, ref, nodeId }, []);
     const { backup } = origin;
     if (backup) await backups.requirePrivacy({ ...backup.place, nodeId });
     const terms = {
@@ -210,7 +211,7 @@ export class RestorePlans {
     const password = backup?.place.repository.password.name;
     const { deployer, notes } = await restoreOwner(this.#deps, {
       caller,
-      anchor,
+      ref,
       manifest,
       terms,
       password,
@@ -219,7 +220,7 @@ export class RestorePlans {
     if (backup && deployer !== caller && manifest.blobs.length > 0)
       await repositories.loadManifest(deployer, backup.place, backup.set);
     const definition =
-      anchor.kind === 'volume' || manifest.definition === null
+      ref.kind === 'volume' || manifest.definition === null
         ? null
         : await definitions
             .plan(deployer, manifest, terms)
@@ -229,7 +230,7 @@ export class RestorePlans {
       ...origin,
       caller,
       deployer,
-      anchor,
+      ref,
       nodeId,
       definition,
       notes: [...notes, ...origin.notes],
@@ -240,10 +241,10 @@ export class RestorePlans {
 
   viewOf(plan: Plan): RestorePlanView {
     const { backup, atMs, nodeId, definition, parts, left, disks, notes } = plan;
-    const paths = parts.flatMap(({ receiver, saved, subpaths, facts, isInPlace }) => {
+    const paths = parts.flatMap(({ target, saved, subpaths, facts, isInPlace }) => {
       const entry =
         (action: RestorePlanView['paths'][number]['action'], reason: string | null = null) =>
-        (path: string) => ({ path: below(sourceOf(receiver), path), action, reason });
+        (path: string) => ({ path: below(sourceOf(target), path), action, reason });
       if (facts.is_empty) return subpaths.map(entry('create'));
       return [
         ...subpaths.map(entry(isInPlace ? 'overwrite' : 'replace')),
@@ -265,7 +266,7 @@ export class RestorePlans {
   /** Removing the files of an earlier restore is the alternative to a restore in place. */
   #asideNotesOf(nodeId: string, parts: readonly RestoredPart[]): readonly string[] {
     if (!parts.some(({ isInPlace }) => isInPlace)) return [];
-    const sources = parts.map(({ receiver }) => sourceOf(receiver));
+    const sources = parts.map(({ target }) => sourceOf(target));
     const names = this.#deps.volumes.all.flatMap((it) =>
       it.nodeId === nodeId && sources.includes(it.setAsideFrom ?? '') ? it.name : [],
     );
@@ -324,13 +325,13 @@ export class RestorePlans {
     caller: AuthenticatedCaller,
     { id: name, from, snapshot, into, node, paths }: RestoreRequest,
   ): Origin {
-    const { volumes, access, secrets } = this.#deps;
+    const { restoreRecords, access, secrets } = this.#deps;
     if (from ?? snapshot ?? into ?? node ?? paths?.length)
       throw new MusterError(
         'INVALID_ARGUMENT',
         '--undo cannot be combined with --from, --snapshot, --into, --on or --path',
       );
-    const undo = volumes.undos.get(name);
+    const undo = restoreRecords.undos.get(name);
     if (undo === undefined)
       throw new MusterError('NOT_FOUND', `${name} has no restore that can be undone`, {
         suggestion: `see muster volumes list for data that was set aside, and muster volumes snapshots ${name}`,
@@ -344,13 +345,13 @@ export class RestorePlans {
 
   /** Decides which parts are restored, and which paths in them. */
   async #select(draft: Draft, request: RestoreRequest) {
-    const { manifest, undo, anchor, definition } = draft;
+    const { manifest, undo, ref, definition } = draft;
     const specs =
-      definition?.specs ?? ownDataOf(anchor, this.#deps.services.all).services.map(locatedSpec);
+      definition?.specs ?? ownDataOf(ref, this.#deps.services.all).services.map(locatedSpec);
     const names = namesIn(
       manifest,
       request.id,
-      manifest.parts.flatMap((it) => receiverOf(it, specs) ?? []),
+      manifest.parts.flatMap((it) => targetOf(it, specs) ?? []),
     );
     const only = (request.paths ?? []).flatMap((word) => requireLocated(word, names));
     const included = (request.include ?? []).flatMap((word) =>
@@ -359,21 +360,21 @@ export class RestorePlans {
     const wanted = manifest.parts.filter(
       ({ source }) => only.length === 0 || only.some((it) => it.source === source),
     );
-    const { received, left } =
-      anchor.kind === 'volume'
-        ? volumeReceiver(wanted, request)
-        : this.#receiversOf(draft, wanted, specs, request);
-    this.authorise(draft, received);
-    const factsOf = await this.#survey(draft, received);
+    const { targeted, left } =
+      ref.kind === 'volume'
+        ? volumeTarget(wanted, request)
+        : this.#targetsOf(draft, wanted, specs, request);
+    this.authorise(draft, targeted);
+    const factsOf = await this.#survey(draft, targeted);
     const parts: RestoredPart[] = [];
-    for (const part of received) {
-      const { saved, receiver } = part;
+    for (const part of targeted) {
+      const { saved, target } = part;
       const facts = factsOf(part);
       const undone = undo?.parts.find(({ name }) => name === saved.name);
       const isNamed =
         undone ?? request.into ?? [...only, ...included].some((it) => it.source === saved.source);
       const alone = isNamed ? [] : leftAlone(manifest, saved, facts, request.skip_live);
-      left.push(...alone.map((it) => ({ ...it, path: below(sourceOf(receiver), it.path) })));
+      left.push(...alone.map((it) => ({ ...it, path: below(sourceOf(target), it.path) })));
       const skipped = alone.map(({ path }) => path);
       if (skipped.includes('')) continue;
       const subpaths =
@@ -389,16 +390,16 @@ export class RestorePlans {
   /** Rejects if a path is not in the snapshot, or if the rest of its volume would stay behind. */
   async #sizeOf(
     { backup, nodeId }: Draft,
-    { saved, receiver }: Received,
+    { saved, target }: Targeted,
     subpaths: readonly string[],
   ): Promise<number> {
     const { repositories, volumes } = this.#deps;
     if (backup === undefined) return 0;
     if (subpaths.includes('')) return saved.bytes;
-    if ((volumes.find(sourceOf(receiver))?.nodeId ?? nodeId) !== nodeId)
+    if ((volumes.find(sourceOf(target))?.nodeId ?? nodeId) !== nodeId)
       throw new MusterError(
         'CONFLICT',
-        `the other files of ${sourceOf(receiver)} are on another node`,
+        `the other files of ${sourceOf(target)} are on another node`,
         {
           suggestion: 'omit --on, or restore the files to a new volume with --into',
         },
@@ -426,21 +427,20 @@ export class RestorePlans {
   /** Returns a function that has the facts of each target, with the present size of those in `measured`. */
   async #survey(
     draft: Draft,
-    received: readonly Received[],
+    targeted: readonly Targeted[],
     measured: readonly RestoredPart[] = [],
   ) {
     const { copier, stopping } = this.#deps;
-    const nameOf = ({ receiver }: Received) =>
-      'volume' in receiver ? receiver.volume : receiver.part;
-    const receivers = received.map(({ receiver }) => receiver);
+    const nameOf = ({ target }: Targeted) => ('volume' in target ? target.volume : target.part);
+    const targets = targeted.map(({ target }) => target);
     const factsOf = await copier.survey(
       {
         fromId: draft.nodeId,
-        names: receivers.flatMap((it) => ('volume' in it ? it.volume : [])),
-        paths: receivers.flatMap((it) =>
+        names: targets.flatMap((it) => ('volume' in it ? it.volume : [])),
+        paths: targets.flatMap((it) =>
           'mount' in it ? { name: it.part, ...this.rightsOf(draft, it) } : [],
         ),
-        accounts: this.accountsOf(draft, received),
+        accounts: this.accountsOf(draft, targeted),
       },
       {
         mayBeMissing: true,
@@ -451,10 +451,10 @@ export class RestorePlans {
       },
       stopping,
     );
-    return (part: Received) => ({
+    return (part: Targeted) => ({
       ...factsOf(nameOf(part)),
-      is_file: 'mount' in part.receiver && part.receiver.isFile,
-      ...(this.isUnknown(draft, part.receiver) && { is_empty: true }),
+      is_file: 'mount' in part.target && part.target.isFile,
+      ...(this.isUnknown(draft, part.target) && { is_empty: true }),
     });
   }
 
@@ -484,7 +484,7 @@ export class RestorePlans {
     );
     const space = planSpace(parts);
     const disks = space.map(({ parts: own, neededBytes, freeBytes, fits }) => {
-      const paths = own.map(({ receiver }) => sourceOf(receiver));
+      const paths = own.map(({ target }) => sourceOf(target));
       if (fits) return { paths, needed_bytes: neededBytes, free_bytes: freeBytes };
       const where =
         (own[0]?.isDirect ? paths[0] : own[0]?.facts.workspace) || "the node's data directory";
@@ -519,19 +519,19 @@ export class RestorePlans {
     return transfers.destination(node ?? currentId ?? namesake?.id, currentId);
   }
 
-  #receiversOf(
-    { deployer, anchor, nodeId, definition }: Draft,
+  #targetsOf(
+    { deployer, ref, nodeId, definition }: Draft,
     parts: readonly SavedPart[],
     specs: readonly TaskSpec[],
     { allow = [], paths = [], undo }: RestoreRequest,
   ) {
     const { services, applications, access } = this.#deps;
-    const present = ownDataOf(anchor, services.all);
+    const present = ownDataOf(ref, services.all);
     if (definition === null) {
-      if (this.nodeOf(anchor) !== nodeId)
+      if (this.nodeOf(ref) !== nodeId)
         throw new MusterError(
           'CONFLICT',
-          `only data is restored, and ${anchor.name} is not deployed on that node`,
+          `only data is restored, and ${ref.name} is not deployed on that node`,
           {
             suggestion: 'deploy it there first, or restore the files with --path and --into VOLUME',
           },
@@ -542,11 +542,11 @@ export class RestorePlans {
     const mayWrite = (source: string) =>
       definition?.mayWrite(source) ??
       (access.may(deployer, 'workload.usePrivileges') && allow.includes(`write:${source}`));
-    const received: Received[] = [];
+    const targeted: Targeted[] = [];
     const left: LeftPath[] = [];
     for (const part of parts) {
-      const receiver = receiverOf(part, specs);
-      if (receiver === undefined)
+      const target = targetOf(part, specs);
+      if (target === undefined)
         throw new MusterError(
           'CONFLICT',
           `the services in the backup would not mount its part ${part.name} on this node`,
@@ -554,42 +554,42 @@ export class RestorePlans {
             suggestion: `as an admin, pass --node-directory; or recover the files with --path ${part.name} --into VOLUME`,
           },
         );
-      const source = sourceOf(receiver);
+      const source = sourceOf(target);
       if (
-        received.some(({ receiver: it }) => it.part === part.name || overlaps(sourceOf(it), source))
+        targeted.some(({ target: it }) => it.part === part.name || overlaps(sourceOf(it), source))
       )
         throw damagedBackup();
-      if ('volume' in receiver || written.some((it) => it.source === source) || mayWrite(source)) {
-        received.push({ saved: part, receiver });
+      if ('volume' in target || written.some((it) => it.source === source) || mayWrite(source)) {
+        targeted.push({ saved: part, target });
         continue;
       }
       const flag = shellWords(['--allow', `write:${source}`]);
       if (undo || paths.length > 0 || written.some((it) => isInside(it.source, source)))
         throw new MusterError(
           'PERMISSION_DENIED',
-          `the read-only path ${source} contains data of ${anchor.name}`,
+          `the read-only path ${source} contains data of ${ref.name}`,
           { suggestion: `repeat the command with: ${flag}` },
         );
       left.push({ path: source, reason: `it is read-only; to restore it too, pass ${flag}` });
     }
-    return { received, left };
+    return { targeted, left };
   }
 
   /** Returns the present services and data that the restore affects. Throws unless the caller may do so. */
   authorise(
-    { caller, deployer, anchor, nodeId }: Pick<Draft, 'caller' | 'deployer' | 'anchor' | 'nodeId'>,
-    parts: readonly Received[],
+    { caller, deployer, ref, nodeId }: Pick<Draft, 'caller' | 'deployer' | 'ref' | 'nodeId'>,
+    parts: readonly Targeted[],
   ): Application {
     const { applications, services, admission, granted } = this.#deps;
-    const receivers = parts.map(({ receiver }) => receiver);
+    const targets = parts.map(({ target }) => target);
     const consumed = parts.flatMap(({ from }) => from ?? []);
     for (const name of consumed) this.#assertUntouched(name, nodeId);
-    for (const receiver of receivers) {
-      const refusal = 'mount' in receiver && granted.misnamedShare(receiver.mount, nodeId);
+    for (const target of targets) {
+      const refusal = 'mount' in target && granted.misnamedShare(target.mount, nodeId);
       if (refusal) throw refusal;
     }
-    const own = ownDataOf(anchor, services.all);
-    const written = receivers.flatMap((it) => ('volume' in it ? it.volume : []));
+    const own = ownDataOf(ref, services.all);
+    const written = targets.flatMap((it) => ('volume' in it ? it.volume : []));
     for (const name of written)
       admission.check(
         ['access'],
@@ -603,10 +603,10 @@ export class RestorePlans {
     });
     applications.authorise(caller, affected);
     const other = affected.services.find((it) => !own.services.includes(it));
-    if (isMoved && other && anchor.kind !== 'volume')
+    if (isMoved && other && ref.kind !== 'volume')
       throw new MusterError(
         'CONFLICT',
-        `${other.name} also uses a volume of ${anchor.name}, and would stay behind`,
+        `${other.name} also uses a volume of ${ref.name}, and would stay behind`,
         {
           suggestion: 'omit --on, or first remove that service',
         },
@@ -615,42 +615,39 @@ export class RestorePlans {
       .replicationsOf(affected)
       .find(({ fromId }) => fromId !== nodeId);
     if (replication === undefined) return affected;
-    throw new MusterError('CONFLICT', `${anchor.name} is replicated from another node`, {
-      suggestion: `omit --on; if that node is lost, first run: muster volumes promote ${replication.anchor.name}`,
+    throw new MusterError('CONFLICT', `${ref.name} is replicated from another node`, {
+      suggestion: `omit --on; if that node is lost, first run: muster volumes promote ${replication.ref.name}`,
     });
   }
 
-  /** The owner of the data that a receiver has, or will have. */
-  ownerOf({ deployer }: Draft, receiver: Receiver): Ownership {
+  /** The owner of the data that a target has, or will have. */
+  ownerOf({ deployer }: Draft, target: RestoreTarget): Ownership {
     const { volumes, services, queue } = this.#deps;
-    const source = sourceOf(receiver);
+    const source = sourceOf(target);
     // A service that names a volume has reserved it for its owner.
     const [user] = specUsers({ ...this.#deps, tasks: queue.dispatcher }, 'volumes', source);
     const { owner, ownerId } =
-      volumes.find(source) ??
-      services.find(receiver.service) ??
-      user ??
-      ownedBy(deployer.principal);
+      volumes.find(source) ?? services.find(target.service) ?? user ?? ownedBy(deployer.principal);
     return { owner, ownerId };
   }
 
-  /** Whether the receiver is a volume without a record on the node. Its files may be those of any user. */
-  isUnknown({ nodeId }: Draft, receiver: Receiver): boolean {
-    return 'volume' in receiver && this.#deps.volumes.find(receiver.volume)?.nodeId !== nodeId;
+  /** Whether the target is a volume without a record on the node. Its files may be those of any user. */
+  isUnknown({ nodeId }: Draft, target: RestoreTarget): boolean {
+    return 'volume' in target && this.#deps.volumes.find(target.volume)?.nodeId !== nodeId;
   }
 
   /** A host path, with the rights with which a job uses it. */
-  rightsOf(draft: Draft, receiver: Receiver & { readonly mount: HostMount }) {
+  rightsOf(draft: Draft, target: RestoreTarget & { readonly mount: HostMount }) {
     const { granted, clock } = this.#deps;
-    const { source, project } = receiver.mount;
-    const work = { ...this.ownerOf(draft, receiver), createdAt: clock.wallNow() };
-    const user = granted.shareUserOf(work, { command: [] }, receiver.mount, draft.nodeId);
+    const { source, project } = target.mount;
+    const work = { ...this.ownerOf(draft, target), createdAt: clock.wallNow() };
+    const user = granted.shareUserOf(work, { command: [] }, target.mount, draft.nodeId);
     return { source, user, ...(project && { project }) };
   }
 
-  accountsOf(draft: Draft, parts: readonly Received[]): readonly string[] {
-    return parts.flatMap(({ receiver }) =>
-      'mount' in receiver ? this.#deps.accountOf(this.ownerOf(draft, receiver).owner) : [],
+  accountsOf(draft: Draft, parts: readonly Targeted[]): readonly string[] {
+    return parts.flatMap(({ target }) =>
+      'mount' in target ? this.#deps.accountOf(this.ownerOf(draft, target).owner) : [],
     );
   }
 
@@ -676,10 +673,10 @@ export class RestorePlans {
 
 /** Only the tools of each file system could measure what its snapshots keep. */
 function snapshotNoteOf(part: RestoredPart): readonly string[] {
-  const { receiver, facts, isInPlace } = part;
+  const { target, facts, isInPlace } = part;
   if (!isInPlace || facts.is_empty || !diskOf(part).can_snapshot) return [];
   return [
-    `if the file system has snapshots of ${sourceOf(receiver)}, deleting its files frees no space, and the services stay stopped until you remove those snapshots`,
+    `if the file system has snapshots of ${sourceOf(target)}, deleting its files frees no space, and the services stay stopped until you remove those snapshots`,
   ];
 }
 
@@ -710,10 +707,7 @@ const snapshotViews = (snapshots: ResticSnapshots): readonly SnapshotView[] =>
   }));
 
 /** Selects the one part that becomes a volume. */
-function volumeReceiver(
-  parts: readonly SavedPart[],
-  { id, into = id, paths = [] }: RestoreRequest,
-) {
+function volumeTarget(parts: readonly SavedPart[], { id, into = id, paths = [] }: RestoreRequest) {
   const saved = parts.find(({ name }) => parts.length === 1 || (name === id && paths.length === 0));
   if (saved === undefined)
     throw new MusterError(
@@ -723,8 +717,8 @@ function volumeReceiver(
         suggestion: `pass --path with one of: ${parts.map(({ source }) => source).join(', ')}`,
       },
     );
-  const received: readonly Received[] = [
-    { saved, receiver: { part: saved.name, service: '', volume: into } },
+  const targeted: readonly Targeted[] = [
+    { saved, target: { part: saved.name, service: '', volume: into } },
   ];
-  return { received, left: new Array<LeftPath>() };
+  return { targeted, left: new Array<LeftPath>() };
 }

@@ -26,7 +26,7 @@ import { type Reference, referencesOf } from '../../services/controller/spec-ref
 import { firstUnprivilegedPort } from '../../services/controller/validation.ts';
 import type { GrantedAccess } from '../../services/grants/controller.ts';
 import { publishedPortsOf } from '../../services/model/published-ports.ts';
-import type { Anchor } from '../model/application.ts';
+import type { ApplicationRef } from '../../volumes/model/application.ts';
 import type { Manifest } from '../model/backup-format.ts';
 import { type Account, chooseOwner } from '../model/restored-owner.ts';
 import type { BackupDeps } from './backup-subjects.ts';
@@ -45,7 +45,7 @@ export interface RestoredOwnerDeps extends BackupDeps {
 
 interface Restore {
   readonly caller: AuthenticatedCaller;
-  readonly anchor: Anchor;
+  readonly ref: ApplicationRef;
   readonly manifest: Manifest;
   readonly terms: RestoreTerms;
   /** The name of the secret that has opened the repository. Undefined for an undo. */
@@ -62,7 +62,7 @@ export async function restoreOwner(
   deps: RestoredOwnerDeps,
   restore: Restore,
 ): Promise<{ readonly deployer: AuthenticatedCaller; readonly notes: readonly string[] }> {
-  const { caller, anchor, manifest, terms } = restore;
+  const { caller, ref, manifest, terms } = restore;
   if (caller.principal.role !== 'admin') return { deployer: caller, notes: [] };
   const { audit, grants, identities, createUser } = deps.accounts;
   const userName = userNameFor(manifest.owner.name.replace(/^\w+:/, ''));
@@ -71,7 +71,7 @@ export async function restoreOwner(
   if (owner.id === caller.principal.id && !doubt) return { deployer: caller, notes: [] };
 
   const needs: DefinitionNeeds =
-    anchor.kind === 'volume' || manifest.definition === null
+    ref.kind === 'volume' || manifest.definition === null
       ? { services: [], access: [] }
       : await deps.definitions.needsOf(actingAs(caller, owner), manifest, terms);
   const limited = owner.role === 'admin' ? [] : needs.services;
@@ -91,7 +91,7 @@ export async function restoreOwner(
   if (items.length > 0)
     throw new MusterError(
       'PERMISSION_DENIED',
-      `restoring ${anchor.name} for ${owner.name} (${owner.role ?? 'inactive'}) needs approval`,
+      `restoring ${ref.name} for ${owner.name} (${owner.role ?? 'inactive'}) needs approval`,
       {
         reason: needsApproval(items),
         details: items.map(describeItem).join('; '),
@@ -103,7 +103,7 @@ export async function restoreOwner(
     audit.auditedCommit(caller, {
       action,
       subject,
-      details: `by the restore of ${anchor.name} for ${owner.name}`,
+      details: `by the restore of ${ref.name} for ${owner.name}`,
     });
   if (!known)
     await createUser(
@@ -124,7 +124,7 @@ export async function restoreOwner(
     : `, a new user who can sign in after: muster users invite ${userName}`;
   return {
     deployer: actingAs(caller, known ?? { ...owner, id: identities.principalIdOf(owner.name) }),
-    notes: [`${anchor.name} belongs to ${owner.name}${invitation}`],
+    notes: [`${ref.name} belongs to ${owner.name}${invitation}`],
   };
 }
 
@@ -142,7 +142,7 @@ export function blamingOwner({ principal, approver }: AuthenticatedCaller) {
 
 function choose(
   { accounts: { identities, users }, secrets, services, volumes }: RestoredOwnerDeps,
-  { caller, anchor, manifest: { owner: recorded }, password }: Restore,
+  { caller, ref, manifest: { owner: recorded }, password }: Restore,
   userName: string,
 ) {
   const accountOf = (owned: Ownership): Account => ({
@@ -161,10 +161,10 @@ function choose(
     namesake?.id === recorded.id ||
     (namesake?.name === `user:${userName}` && users.find(userName)?.restoredFrom === recorded.id);
   const present = {
-    project: services.findProject(anchor.name),
-    service: services.find(anchor.name),
-    volume: volumes.find(anchor.name),
-  }[anchor.kind];
+    project: services.findProject(ref.name),
+    service: services.find(ref.name),
+    volume: volumes.find(ref.name),
+  }[ref.kind];
   const secret = password === undefined ? ownedBy(caller.principal) : secrets.find(password);
   if (!secret)
     throw new MusterError('CONFLICT', `the secret ${password} was removed during the restore`);

@@ -7,12 +7,12 @@ import { ownedBy } from '../../../lib/principals.ts';
 import type { Call } from '../../../platform/controller.ts';
 import type { ServiceUpdates } from '../../services/controller/storage.ts';
 import type { ServiceRecord } from '../../services/model/service.ts';
-import { type Anchor, ownDataOf } from '../model/application.ts';
+import type { OperationContext, Warnings } from '../../volumes/controller/operations.ts';
+import { type ApplicationRef, ownDataOf } from '../../volumes/model/application.ts';
 import { type BackupRecord, regularOf } from '../model/backup.ts';
 import { consistentLibrariesOf } from '../model/selection.ts';
 import { type BackupDeps } from './backup-subjects.ts';
 import type { VolumeBackups } from './backups.ts';
-import type { OperationContext, Warnings } from './operations.ts';
 
 interface Deps extends Pick<BackupDeps, 'services' | 'operations' | 'repositories'> {
   readonly backups: VolumeBackups;
@@ -33,12 +33,12 @@ export class Updates implements ServiceUpdates {
     this.#deps = deps;
   }
 
-  #recordsOf({ kind, name }: Anchor): readonly BackupRecord[] {
+  #recordsOf({ kind, name }: ApplicationRef): readonly BackupRecord[] {
     return this.#deps.backups.active.filter((it) => it.kind === kind && it.name === name);
   }
 
-  isBackedUp(anchor: Anchor): boolean {
-    return this.#recordsOf(anchor).length > 0;
+  isBackedUp(ref: ApplicationRef): boolean {
+    return this.#recordsOf(ref).length > 0;
   }
 
   /**
@@ -47,19 +47,19 @@ export class Updates implements ServiceUpdates {
    */
   start(
     kind: 'update' | 'rollback',
-    anchor: Anchor,
+    ref: ApplicationRef,
     { caller, commit }: Pick<Call, 'caller' | 'commit'>,
     apply: (commit: Call['commit']) => Promise<unknown>,
   ): string {
     const { operations, services } = this.#deps;
     const subject = {
       kind,
-      name: anchor.name,
+      name: ref.name,
       by: ownedBy(caller.principal),
-      covers: ownDataOf(anchor, services.all),
+      covers: ownDataOf(ref, services.all),
     };
     return operations.startAfterBackup(subject, async (context) => {
-      const warnings = await this.snapshotBefore(kind, anchor, context);
+      const warnings = await this.snapshotBefore(kind, ref, context);
       context.begin('deploying');
       // A node may have deleted an image meanwhile.
       await untilPrepared(
@@ -82,15 +82,14 @@ export class Updates implements ServiceUpdates {
   /** A failure stops an update. A rollback or a restore repairs an application, so it only gets a warning. */
   async snapshotBefore(
     kind: 'update' | 'rollback' | 'restore',
-    anchor: Anchor,
+    ref: ApplicationRef,
     context: OperationContext,
   ): Promise<Warnings> {
     const { backups, services, repositories } = this.#deps;
-    const records = this.#recordsOf(anchor);
+    const records = this.#recordsOf(ref);
     const [record] = regularOf(records).toSorted((a, b) => rankOf(a) - rankOf(b));
     if (record === undefined) return [];
-    const isRepair =
-      kind !== 'update' || ownDataOf(anchor, services.all).services.some(isUnsettled);
+    const isRepair = kind !== 'update' || ownDataOf(ref, services.all).services.some(isUnsettled);
     try {
       const { set, warnings } = await backups.take(record, context, {
         before: isRepair ? 'repair' : 'update',
@@ -99,15 +98,7 @@ export class Updates implements ServiceUpdates {
       const scope = kind === 'restore' ? [] : this.#consistentScopeOf(record);
       context.setUndo({
         snapshot: set,
-        command: shellWords([
-          'muster',
-          'restore',
-          anchor.name,
-          '--snapshot',
-          set,
-          ...from,
-          ...scope,
-        ]),
+        command: shellWords(['muster', 'restore', ref.name, '--snapshot', set, ...from, ...scope]),
       });
       return warnings;
     } catch (error) {

@@ -1,18 +1,20 @@
 /** Decides what a restore does with each part of a backup. */
+
 import type { PartFacts, VolumeJob } from '../../../execution/volumes/model/jobs.ts';
 import { literalPattern } from '../../../execution/volumes/model/patterns.ts';
 import { shellWords } from '../../../lib/command-text.ts';
 import type { Owned } from '../../../lib/principals.ts';
 import { pathVolumeName, resourceName } from '../../services/projects/model/names.ts';
-import { type Anchor } from './application.ts';
-import { type Manifest, type Receiver, type SavedPart, sourceOf } from './backup-format.ts';
+import { type ApplicationRef } from '../../volumes/model/application.ts';
+import { sum } from '../../volumes/model/sum.ts';
+import { type Manifest, type RestoreTarget, type SavedPart, sourceOf } from './backup-format.ts';
 import { isLibrary, type PartNames } from './selection.ts';
-import { type Replacement, sum } from './space.ts';
+import { type Replacement } from './space.ts';
 
 /** A part that is restored. */
 export interface RestoredPart extends Replacement {
   readonly saved: SavedPart;
-  readonly receiver: Receiver;
+  readonly target: RestoreTarget;
   /** `['']` for the whole part. */
   readonly subpaths: readonly string[];
   /** The live paths that stay as they are. */
@@ -30,7 +32,7 @@ export interface LeftPath {
 
 /** What the last restore of a name has replaced. */
 export interface UndoRecord extends Owned {
-  readonly kind: Anchor['kind'];
+  readonly kind: ApplicationRef['kind'];
   readonly nodeId: string;
   /** The encrypted `Manifest` of the earlier state. */
   readonly manifest: string;
@@ -47,14 +49,14 @@ export const undoLabel = (name: string) => `undo of ${name}`;
 export function namesIn(
   { parts, directories }: Manifest,
   application: string,
-  receivers: readonly Receiver[],
+  targets: readonly RestoreTarget[],
 ): PartNames {
   const matches = ({ name, source, mounts }: SavedPart, word: string) =>
     ['*', name, source].includes(word) ||
     (word.startsWith('./') && source.endsWith(word.slice(1))) ||
     [resourceName(application, word), pathVolumeName(application, word)].includes(source) ||
     mounts.some(({ target, subpath }) => target === word && subpath === '') ||
-    receivers.some((it) => it.part === name && sourceOf(it) === word);
+    targets.some((it) => it.part === name && sourceOf(it) === word);
   return {
     directories,
     select: (word) => parts.flatMap((it) => (matches(it, word) ? it.source : [])),

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
-import { incompleteSnapshots, readManifest, receiverOf, recordedSets } from './backup-format.ts';
+import { incompleteSnapshots, readManifest, recordedSets, targetOf } from './backup-format.ts';
 import { expiredSets, retentionOf } from './retention.ts';
 
 const snapshotsOf = (set: number, day: number, paths = ['/data', '/manifest']) =>
@@ -96,7 +96,7 @@ test('a part goes only to storage that an admitted service mounts', () => {
     { source: '/srv/share', target: '/share' },
   ];
   const at = (target: string) =>
-    receiverOf(
+    targetOf(
       {
         name: 'victim',
         is_file: false,

@@ -14,10 +14,12 @@ import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import { commitBy, type Step } from '../../../platform/store/controller/collection.ts';
 import { specUsers } from '../../services/controller/spec-references.ts';
 import { locatedSpec } from '../../services/model/data-location.ts';
-import type { RestoreRequest } from '../api.ts';
-import { type Activation, asideName, replacedPathsOf } from '../controller.ts';
-import { applicationOf, selectParts } from '../model/application.ts';
-import { type Receiver, sourceOf } from '../model/backup-format.ts';
+import type { Operation, OperationContext, Warnings } from '../../volumes/controller/operations.ts';
+import { type Tracker } from '../../volumes/controller/operations.ts';
+import { type Activation, asideName, replacedPathsOf } from '../../volumes/controller.ts';
+import { applicationOf, selectParts } from '../../volumes/model/application.ts';
+import { type RestoreRequest } from '../api.ts';
+import { type RestoreTarget, sourceOf } from '../model/backup-format.ts';
 import {
   below,
   fetchesOf,
@@ -27,7 +29,6 @@ import {
   undoLabel,
 } from '../model/restore-plan.ts';
 import { overwrittenBy } from '../model/restore-text.ts';
-import type { Operation, OperationContext, Warnings } from './operations.ts';
 import type { Plan, RestorePlanDeps, RestorePlans } from './restore-plans.ts';
 import type { Updates } from './updates.ts';
 
@@ -36,8 +37,8 @@ interface Deps extends RestorePlanDeps {
   readonly updates: Updates;
 }
 
-const asideOf = (receiver: Receiver, id: string) =>
-  asideName('volume' in receiver ? receiver.volume : receiver.part, id);
+const asideOf = (target: RestoreTarget, id: string) =>
+  asideName('volume' in target ? target.volume : target.part, id);
 
 export class Restores {
   readonly #deps: Deps;
@@ -48,10 +49,10 @@ export class Restores {
 
   /** Rejects, without stopping any service, if there is no plan, or if its losses are not confirmed. */
   async restore(caller: AuthenticatedCaller, request: RestoreRequest): Promise<Operation> {
-    const { plans, operations, secrets, volumes } = this.#deps;
+    const { plans, operations, secrets, restoreRecords } = this.#deps;
     const plan = await plans.plan(caller, request);
     const {
-      anchor: { name },
+      ref: { name },
       manifest,
       definition,
     } = plan;
@@ -70,7 +71,7 @@ export class Restores {
     const undoes = request.undo ? 'restore' : operations.undoneBy(snapshot ?? 'latest');
     return operations.start({ kind: 'restore', undoes, ...subject }, async (context) => {
       const warnings = await this.#run(plan, request, context);
-      if (volumes.undos.get(name))
+      if (restoreRecords.undos.get(name))
         context.setUndo({ command: shellWords(['muster', 'restore', name, '--undo']) });
       // Comparing any other secret would let a forged backup test guesses of its value.
       const differing = manifest.secrets.filter(
@@ -91,11 +92,28 @@ export class Restores {
 
   /** Whether all that the last restore has set aside is still on the node of the present data. */
   canUndo(name: string): boolean {
-    const { volumes, plans } = this.#deps;
-    const undo = volumes.undos.get(name);
+    const { volumes, plans, restoreRecords } = this.#deps;
+    const undo = restoreRecords.undos.get(name);
     if (undo === undefined) return false;
     const nodeId = plans.nodeOf({ kind: undo.kind, name }) ?? undo.nodeId;
     return undo.parts.every(({ aside }) => volumes.find(aside)?.nodeId === nodeId);
+  }
+
+  /** See `BackupHooks.fetchInPlace`. */
+  async fetchInPlace(activation: Activation, tracker: Tracker): Promise<Warnings> {
+    const { restoreRecords, activations, repositories } = this.#deps;
+    const { id, targets } = activation;
+    const { inPlace } = restoreRecords.pending.get(id) ?? {};
+    if (inPlace === undefined) return [];
+    tracker.begin('deleting the present data');
+    await activations.run(activation, 'clear', tracker.signal);
+    const warnings: string[] = [];
+    for (const fetch of inPlace.fetches) {
+      const target = targets.find((it) => it.is_direct && fetch.parts.includes(it.part));
+      const job = { ...fetch, ...(target && { target }) };
+      warnings.push(...(await repositories.fetch(inPlace.place, job, id, tracker)));
+    }
+    return warnings;
   }
 
   #authorise(plan: Plan) {
@@ -113,8 +131,8 @@ export class Restores {
       updates,
       store,
     } = this.#deps;
-    const { anchor, nodeId, definition, manifest } = plan;
-    const createdAt = () => this.#deps.backups.subjects.ownerOf(anchor)?.createdAt;
+    const { ref, nodeId, definition, manifest } = plan;
+    const createdAt = () => this.#deps.backups.subjects.ownerOf(ref)?.createdAt;
     const original = createdAt();
     context.begin('fetching the images');
     if (definition)
@@ -134,19 +152,19 @@ export class Restores {
       !request.skip_backup &&
       (await definitions.changesImages(manifest, definition))
     )
-      warnings.push(...(await updates.snapshotBefore('restore', anchor, context)));
+      warnings.push(...(await updates.snapshotBefore('restore', ref, context)));
     const undo = inPlace
       ? undefined
       : await this.#undoOf(plan, temporary.id).catch((error: unknown) => {
           warnings.push(`--undo is not available: ${errorText(error)}`);
           return undefined;
         });
-    const activation = { ...this.#activationOf(plan, temporary.id), restore: { inPlace, undo } };
+    const activation = this.#activationOf(plan, temporary.id);
     const affected = this.#authorise(plan);
     using _ = applications.lockPaths(affected, replacedPathsOf(activation));
     return await applications.whileStopped(
       affected,
-      `the restore of ${anchor.name}`,
+      `the restore of ${ref.name}`,
       context,
       async () => {
         const earlier = transfers.setAsideWarnings(affected.volumes);
@@ -155,9 +173,10 @@ export class Restores {
         await activations.run(activation, 'prepare', context.signal);
         const commit = commitBy(plan.caller.principal.actor).with(() => {
           if (original !== undefined && createdAt() !== original)
-            throw new MusterError('CONFLICT', `${anchor.name} was removed during its restore`);
+            throw new MusterError('CONFLICT', `${ref.name} was removed during its restore`);
           return [
             ...this.#stepsOf(plan, activation),
+            this.#deps.restoreRecords.pending.put(activation.id, { inPlace, undo }),
             context.stepToCommit({ activationId: activation.id }),
           ];
         });
@@ -212,45 +231,45 @@ export class Restores {
       secrets,
       clock,
     } = this.#deps;
-    const { anchor, nodeId, definition, deployer } = plan;
-    if ((plans.nodeOf(anchor) ?? nodeId) !== nodeId) return undefined;
+    const { ref, nodeId, definition, deployer } = plan;
+    if ((plans.nodeOf(ref) ?? nodeId) !== nodeId) return undefined;
     const owner = { ...ownedBy(deployer.principal), createdAt: clock.wallNow() };
-    const isRedeployed = definition !== null && subjects.ownerOf(anchor) !== undefined;
-    const { manifest } = await subjects.manifestOf(anchor, nodeId, owner, isRedeployed);
+    const isRedeployed = definition !== null && subjects.ownerOf(ref) !== undefined;
+    const { manifest } = await subjects.manifestOf(ref, nodeId, owner, isRedeployed);
     const replaced = plan.parts.flatMap((part) => {
-      const { saved, receiver, subpaths } = part;
+      const { saved, target, subpaths } = part;
       const mounts = isRedeployed
-        ? subjects.mountsOf(anchor, sourceOf(receiver), saved.is_file)
+        ? subjects.mountsOf(ref, sourceOf(target), saved.is_file)
         : saved.mounts;
-      if (plans.isUnknown(plan, receiver) || (isRedeployed && mounts.length === 0)) return [];
+      if (plans.isUnknown(plan, target) || (isRedeployed && mounts.length === 0)) return [];
       return {
         saved: { ...saved, mounts, excluded: keptIn(part) },
         subpaths,
-        aside: asideOf(receiver, id),
+        aside: asideOf(target, id),
       };
     });
     const text = JSON.stringify({ ...manifest, parts: replaced.map(({ saved }) => saved) });
     return {
       ...owner,
-      kind: anchor.kind,
+      kind: ref.kind,
       nodeId,
-      manifest: secrets.box.seal(undoLabel(anchor.name), text),
+      manifest: secrets.box.seal(undoLabel(ref.name), text),
       parts: replaced.map(({ saved: { name }, subpaths, aside }) => ({ name, subpaths, aside })),
     };
   }
 
   #activationOf(plan: Plan, id: string): Activation {
     const { plans, applications, clock } = this.#deps;
-    const { anchor, nodeId, definition, parts } = plan;
+    const { ref, nodeId, definition, parts } = plan;
     const present = this.#authorise(plan).services;
     const services = [...present, ...(definition?.specs ?? [])];
     const specs = definition?.specs ?? present.map(locatedSpec);
-    const targetOf = (part: RestoredPart) => {
-      const { receiver, subpaths, facts, from, isInPlace = false } = part;
-      const isNewVolume = 'volume' in receiver && facts.is_empty;
+    const scopeOf = (part: RestoredPart) => {
+      const { target, subpaths, facts, from, isInPlace = false } = part;
+      const isNewVolume = 'volume' in target && facts.is_empty;
       return {
-        part: receiver.part,
-        aside: asideOf(receiver, id),
+        part: target.part,
+        aside: asideOf(target, id),
         // No loss was confirmed for a target that was empty.
         ...(isInPlace && { in_place: facts.is_empty ? ('wait' as const) : ('delete' as const) }),
         ...(from && { from }),
@@ -260,35 +279,35 @@ export class Restores {
     };
     return {
       id,
-      name: anchor.name,
+      name: ref.name,
       nodeId,
-      restore: {},
+      isRestore: true,
       services: [...new Set(services.flatMap(({ name }) => name ?? []))],
       accounts: plans.accountsOf(plan, parts),
       volumes: parts.flatMap((it) =>
-        'volume' in it.receiver ? { ...targetOf(it), name: it.receiver.volume } : [],
+        'volume' in it.target ? { ...scopeOf(it), name: it.target.volume } : [],
       ),
       targets: parts.flatMap((part) => {
-        const { receiver } = part;
-        if ('volume' in receiver) return [];
+        const { target } = part;
+        if ('volume' in target) return [];
         return {
-          ...targetOf(part),
-          ...plans.rightsOf(plan, receiver),
-          is_file: receiver.isFile,
+          ...scopeOf(part),
+          ...plans.rightsOf(plan, target),
+          is_file: target.isFile,
           ...(part.isInPlace && plan.backup && { snapshot: plan.backup.set.data }),
           ...(part.isDirect && { is_direct: true }),
           keeps_owners: applications.hasContainerOwners(specs, {
             nodeId,
-            source: sourceOf(receiver),
+            source: sourceOf(target),
           }),
         };
       }),
-      asides: parts.map(({ receiver }) => ({
-        ...(plans.isUnknown(plan, receiver) ? ownedByCluster : plans.ownerOf(plan, receiver)),
-        name: asideOf(receiver, id),
+      asides: parts.map(({ target }) => ({
+        ...(plans.isUnknown(plan, target) ? ownedByCluster : plans.ownerOf(plan, target)),
+        name: asideOf(target, id),
         nodeId,
         createdAt: clock.wallNow(),
-        setAsideFrom: sourceOf(receiver),
+        setAsideFrom: sourceOf(target),
       })),
     };
   }
@@ -296,14 +315,14 @@ export class Restores {
   /** The changes that are stored with the deployment. */
   #stepsOf(plan: Plan, activation: Activation): readonly Step[] {
     const { volumes, services, applications, plans, clock } = this.#deps;
-    const { anchor, nodeId, definition } = plan;
-    const receivers = plan.parts.map(({ receiver }) => receiver);
+    const { ref, nodeId, definition } = plan;
+    const targets = plan.parts.map(({ target }) => target);
     const affected = this.#authorise(plan);
     if (applications.tasksOf(affected).length > 0)
-      throw new MusterError('CONFLICT', `${anchor.name} was changed during its restore; try again`);
+      throw new MusterError('CONFLICT', `${ref.name} was changed during its restore; try again`);
     const replacedAt = clock.wallNow();
-    const sources = receivers.map(sourceOf);
-    const restored = receivers.flatMap((it) => {
+    const sources = targets.map(sourceOf);
+    const restored = targets.flatMap((it) => {
       if (!('volume' in it)) return [];
       const created = {
         ...plans.ownerOf(plan, it),
@@ -317,7 +336,7 @@ export class Restores {
       );
     });
     // Data that the backup lacks starts empty if the project has to leave the node that has it.
-    const leftId = plans.nodeOf(anchor);
+    const leftId = plans.nodeOf(ref);
     const left = affected.volumes
       .flatMap((name) => volumes.find(name) ?? [])
       .filter(
@@ -326,18 +345,18 @@ export class Restores {
           it.nodeId !== nodeId &&
           (it.nodeId === leftId || !applications.isMember(it.nodeId)),
       );
-    const unit = applicationOf(anchor, services.all);
+    const unit = applicationOf(ref, services.all);
     const followers =
       definition === null && leftId !== nodeId && selectParts(unit, ['*']).length === 1
         ? unit.services
         : [];
-    const standIns = sources.flatMap((name) => volumes.find(name)?.standIn ?? []);
+    const movedPaths = sources.flatMap((name) => volumes.find(name)?.movedPath ?? []);
     return [
       ...restored,
       ...[...new Set([...left, ...this.#orphansOf(plan)])].flatMap((it) =>
         volumes.stepsToRetire(it, nodeId, false),
       ),
-      ...services.stepsToMove(followers, { nodeId, standIns }),
+      ...services.stepsToMove(followers, { nodeId, movedPaths }),
       ...applications.replicationsOf(affected).map((record) =>
         volumes.replications.put(record.id, {
           ...record,
@@ -351,13 +370,13 @@ export class Restores {
     ];
   }
 
-  /** The unused stand-ins of the restored paths, which a later deployment would take for the newest data. */
+  /** The unused volumes of moved paths, which a later deployment would take for the newest data. */
   #orphansOf({ caller, nodeId, parts }: Plan) {
     const { volumes, access, queue } = this.#deps;
     return volumes.all.filter(
       (it) =>
-        it.standIn?.homeId === nodeId &&
-        parts.some(({ receiver }) => sourceOf(receiver) === it.standIn?.source) &&
+        it.movedPath?.homeId === nodeId &&
+        parts.some(({ target }) => sourceOf(target) === it.movedPath?.source) &&
         access.may(caller, 'volume.manage', it) &&
         !specUsers({ ...this.#deps, tasks: queue.dispatcher }, 'volumes', it.name).some(() => true),
     );

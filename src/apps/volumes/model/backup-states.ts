@@ -1,0 +1,3 @@
+/** The states of a backup, which the views of volumes show too. */
+
+export const backupStates = ['pending', 'ok', 'failed', 'stale', 'unreachable'] as const;

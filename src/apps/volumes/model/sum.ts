@@ -1,0 +1,3 @@
+/** Adds up sizes. */
+
+export const sum = (numbers: readonly number[]): number => numbers.reduce((a, b) => a + b, 0);
