@@ -15,6 +15,7 @@ import type { ProjectNetwork } from '../domain/runtimes/project-network.ts';
 import type { StorageTest } from '../domain/runtimes/self-test.ts';
 import type { ExecSettings } from '../domain/tasks/exec-settings.ts';
 import type { Usage } from '../domain/tasks/outcome.ts';
+import type { OutputLoss } from '../domain/tasks/output-loss.ts';
 import type { SeedAttributes } from '../domain/tasks/spec.ts';
 import type { HeldImage, SentImage } from '../platform/link/ports.ts';
 import type { GpuBind } from './gpu/model.ts';
@@ -479,6 +480,8 @@ export interface DriverLoad {
   /** CPU time since the attempt started. */
   readonly cpuMs?: number;
   readonly memoryBytes?: number;
+  /** Set for a service from a failed write to its log until the log is writable again. */
+  readonly outputLoss?: OutputLoss;
 }
 
 export interface DriverExit {

@@ -25,11 +25,13 @@ import { VolumeDirectories } from '../../src/execution/volumes/volumes.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { createSystemRandom } from '../../src/lib/system/random.ts';
 import { makeImage, needsBusybox, type TestImage } from '../support/images.ts';
+import { createSmallDisk } from '../support/small-disk.ts';
 import { engineSkipReason, startEngine, type TestEngine } from '../support/test-engine.ts';
 import { startRegistry } from '../support/test-registry.ts';
 import { timeoutMs, until } from '../support/until.ts';
 import { assertKeepsWorkdirFiles, defineContainerTests } from './container-settings.ts';
 import { assertStopIsNotEndOfFile } from './driver-basics.ts';
+import { assertOutlastsFullDisk } from './driver-lost-output.ts';
 import { checkSharedVolumes, checkWritableShare } from './driver-storage.ts';
 import {
   DriverWorld,
@@ -115,12 +117,16 @@ after(async () => {
 });
 
 describe('a container image', { skip: missing ?? false }, () => {
+  let smallDisk: ReturnType<typeof createSmallDisk>;
   before(async () => {
+    // The engine's mount namespace receives no later mounts.
+    smallDisk = createSmallDisk(32);
     engine = await startEngine();
   });
   after(async () => {
     await endSharedWorlds();
     await engine.stop();
+    if (existsSync(smallDisk.directory)) smallDisk.remove();
   });
 
   defineContainerTests('container', async (t) => (await start(t))?.world);
@@ -564,6 +570,11 @@ describe('a container image', { skip: missing ?? false }, () => {
     await untilNoneWith(seconds);
   });
 
+  test('outlasts a full disk as a service, and its log marks the gap', async (t) => {
+    const { at: base } = (await start(t)) ?? {};
+    if (base) await assertOutlastsFullDisk(t, subject.create, base, smallDisk);
+  });
+
   test('never sees end of file because its driver stops', async (t) => {
     const { world, at: base = {} } = (await start(t, defaultImage, makeWorld)) ?? {};
     if (world) await assertStopIsNotEndOfFile(world, base);
@@ -791,6 +802,13 @@ test('Podman runs images when Docker is unavailable', { skip: missing ?? noPodma
   };
   const image = await images.pull(source, () => undefined);
   assert.equal((await world.run([], { ...base, image })).stdout, 'its own\n');
+});
+
+test('a service in Podman outlasts a full disk', { skip: missing ?? noPodman }, async (t) => {
+  const env = await podmanIn(t);
+  const podman = subjectWith(() => env);
+  const { at: base } = (await start(t, defaultImage, makeWorld, podman)) ?? {};
+  if (base) await assertOutlastsFullDisk(t, podman.create, base);
 });
 
 test('Podman gives a container no variable of the node', {

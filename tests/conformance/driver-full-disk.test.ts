@@ -6,18 +6,21 @@ import { ExecDriver } from '../../src/execution/exec-driver/exec-driver.ts';
 import { toMusterError } from '../../src/lib/errors.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { createSmallDisk, smallDiskSkipReason } from '../support/small-disk.ts';
+import { assertOutlastsFullDisk } from './driver-lost-output.ts';
 import { DriverWorld } from './driver-world.ts';
 
 const silent = () => undefined;
 
-/** Creates a driver whose attempts directory is on the given disk. */
-function worldOn(t: TestContext, disk: ReturnType<typeof createSmallDisk>): DriverWorld {
-  const driver = new ExecDriver({
-    attemptsDirectory: disk.directory,
+const driverIn = (attemptsDirectory: string) =>
+  new ExecDriver({
+    attemptsDirectory,
     clock: createSystemClock(),
     log: { debug: silent, info: silent, warn: silent, error: silent },
   });
-  const world = new DriverWorld(disk.directory, driver);
+
+/** Creates a driver whose attempts directory is on the given disk. */
+function worldOn(t: TestContext, disk: ReturnType<typeof createSmallDisk>): DriverWorld {
+  const world = new DriverWorld(disk.directory, driverIn(disk.directory));
   t.after(async () => {
     await world.end();
     disk.remove();
@@ -84,3 +87,9 @@ test("an attempt that exhausts the disk's inodes is killed", {
     /^too many files: the attempt created 1\d{4}, and the disk has \d+ inodes free$/,
   );
 });
+
+test(
+  'a service outlasts a full disk, and its log marks the gap',
+  { skip: smallDiskSkipReason },
+  (t) => assertOutlastsFullDisk(t, driverIn, { isolationLevel: 'sandbox' }),
+);

@@ -97,6 +97,7 @@ const loadListView = viewOf<AttemptLoad>('task_id', {
   attempt: { align: 'right' },
   cpu_percent: { title: 'cpu', as: percent, align: 'right' },
   cpu_ms: [],
+  output_loss: [],
   memory_bytes: { title: 'memory', as: formatSize, align: 'right' },
 });
 

@@ -7,6 +7,7 @@ import { type Static, Type } from '../../lib/schema.ts';
 import { clusterLimits } from '../cluster/limits.ts';
 import { GpuTest } from '../runtimes/gpu-runtimes.ts';
 import { taskLimits } from '../tasks/limits.ts';
+import { outputLosses } from '../tasks/output-loss.ts';
 
 const text = (max: number) => Type.String({ maxLength: max });
 const Count = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
@@ -188,6 +189,12 @@ export const AttemptLoad = Type.Object({
   cpu_percent: Type.Optional(Amount),
   cpu_ms: Type.Optional(Amount),
   memory_bytes: Type.Optional(Count),
+  output_loss: Type.Optional(
+    Type.Enum(outputLosses, {
+      description:
+        'why the node drops the output of this replica; absent once its log is writable again',
+    }),
+  ),
 });
 export type AttemptLoad = Static<typeof AttemptLoad>;
 

@@ -732,7 +732,12 @@ export class ExecDriver implements Driver, RuntimeImages {
     if (reported) return this.#end(attempt, reported);
     if (runnerPid === undefined) return await this.#endOfSupervisor(attempt);
     if (record.pipes !== undefined && !attempt.hasEnded && !this.#isStopped)
-      this.#parts.outputs?.reattach(record.pipes, { directory, uid, runnerPid });
+      this.#parts.outputs?.reattach(record.pipes, {
+        directory,
+        uid,
+        runnerPid,
+        isService: record.isService === true,
+      });
   }
 
   /** Ends an attempt whose every write to stdout or stderr would fail, so that it is restarted. */
@@ -878,7 +883,10 @@ export class ExecDriver implements Driver, RuntimeImages {
 
   async load(key: AttemptKey): Promise<DriverLoad> {
     const attempt = this.#attempts.get(attemptName(key));
-    return attempt ? currentLoad(attempt) : {};
+    if (!attempt) return {};
+    const { isService, pipes } = attempt.facts.record;
+    const outputLoss = isService && pipes ? this.#parts.outputs?.lossOf(pipes) : undefined;
+    return { ...currentLoad(attempt), ...(outputLoss && { outputLoss }) };
   }
 
   /** See `Driver.enter`. Rejects with NOT_FOUND, CONFLICT or UNSATISFIABLE. */

@@ -97,7 +97,7 @@ export async function prepareAttempt(
     // A runtime with its own users mounts the trees itself.
     if (launch.trees && uid !== undefined && !runtime.traits.hasOwnUsers)
       await mountWork(host.attemptsDirectory, launch, uid);
-    output = outputs?.open(directory, runner);
+    output = outputs?.open(directory, runner, { isService: launch.isService === true });
     const secretsOwner = runtime.traits.hasOwnUsers ? undefined : uid;
     if (launch.secrets)
       secretsDirectory = await writeSecrets(launch, runtime.secretFormat, secretsOwner);

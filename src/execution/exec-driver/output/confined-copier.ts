@@ -4,21 +4,21 @@
  * attempt is running.
  */
 
-import { closeSync, readSync, write, writeFileSync } from 'node:fs';
+import { closeSync, readSync, unlinkSync, writeFileSync } from 'node:fs';
 import { clearInterval, setInterval } from 'node:timers';
-import { promisify } from 'node:util';
+import { outputLosses } from '../../../domain/tasks/output-loss.ts';
 import { confine, confinement } from '../../../lib/system/confine.ts';
 import { receiveMessage } from '../../../lib/system/descriptor-passing.ts';
+import { LogWriter } from './log-writer.ts';
 import {
   type CopyRequest,
   copyDescriptors,
+  droppingMarker,
   type FromCopier,
   standbyDescriptors,
   type ToCopier,
   tagOf,
 } from './output-protocol.ts';
-
-const writeSome = promisify(write);
 
 /**
  * Poll interval for an ended attempt whose pipes are still open. That happens if one of its
@@ -49,6 +49,7 @@ interface CopyJob {
 interface CopiedStream {
   readonly pipe: number;
   readonly file: number;
+  readonly log: LogWriter;
   readonly reader: ReadableStreamDefaultReader<Uint8Array>;
   readBytes: number;
   isWriting: boolean;
@@ -99,7 +100,7 @@ function takeDescriptors(id: number): readonly number[] {
 }
 
 /** Never rejects. */
-async function serve({ id, lossMarker, isStandby }: CopyRequest): Promise<void> {
+async function serve({ id, lossMarker, isStandby, isService }: CopyRequest): Promise<void> {
   const fds = takeDescriptors(id);
   if (fds.length < copyDescriptors.length + (isStandby ? standbyDescriptors.length : 0)) {
     for (const fd of fds) closeSync(fd);
@@ -118,8 +119,15 @@ async function serve({ id, lossMarker, isStandby }: CopyRequest): Promise<void> 
   jobs.set(id, job);
   sendToDriver({ kind: 'ready', id });
   if (isStandby) await resumed;
-  job.streams = [startReading(outPipe, stdout), startReading(errPipe, stderr)];
+  const showLoss = isService ? () => markDropping(lossMarker, job.streams) : undefined;
+  job.streams = [startReading(outPipe, stdout, showLoss), startReading(errPipe, stderr, showLoss)];
+  // A copier that was killed may have left a marker.
+  showLoss?.();
   await Promise.all(job.streams.map((stream) => copy(stream, lossMarker)));
+  if (job.streams.some(({ log }) => log.loss)) {
+    markDropping(lossMarker, []);
+    setMarker(lossMarker, true);
+  }
   jobs.delete(id);
   clearInterval(job.endPollTimer);
   for (const fd of [runner, ...writers]) closeSync(fd);
@@ -130,40 +138,50 @@ async function serve({ id, lossMarker, isStandby }: CopyRequest): Promise<void> 
  * Starts reading a pipe. The read waits for the first writer, and ends when the last writer closes
  * the pipe.
  */
-function startReading(pipe: number, file: number): CopiedStream {
+function startReading(pipe: number, file: number, onLossChanged?: () => void): CopiedStream {
   const reader = Bun.file(pipe).stream().getReader();
-  return { pipe, file, reader, readBytes: 0, isWriting: false };
+  const log = new LogWriter(file, onLossChanged);
+  return { pipe, file, log, reader, readBytes: 0, isWriting: false };
 }
 
 /** Copies a pipe to its file until EOF. A closed pipe shows a later daemon that the file is complete. */
 async function copy(stream: CopiedStream, lossMarker: string): Promise<void> {
-  const { pipe, file, reader } = stream;
+  const { pipe, file, log, reader } = stream;
   try {
     for (;;) {
       const { done, value } = await reader.read();
       if (done) return;
       stream.readBytes += value.length;
       stream.isWriting = true;
-      for (let at = 0; at < value.length; ) at += (await writeSome(file, value, at)).bytesWritten;
+      await log.append(value);
       stream.isWriting = false;
     }
   } catch {
-    markLoss(lossMarker);
-    // Stop reading and close the pipe, so that the attempt's further writes fail with SIGPIPE.
+    setMarker(lossMarker, true);
+    // Stop reading and close the pipe, so that the task's further writes fail with SIGPIPE.
     await reader.cancel().catch(() => undefined);
   } finally {
     stream.isWriting = false;
+    log.end();
     closeSync(pipe);
     closeSync(file);
   }
 }
 
-/** The marker is empty, so it can be created even on a full disk. */
-function markLoss(name: string): void {
+function markDropping(lossMarker: string, streams: readonly CopiedStream[]): void {
+  const losses = streams.map(({ log }) => log.loss);
+  for (const cause of outputLosses)
+    setMarker(droppingMarker(lossMarker, cause), losses.includes(cause));
+}
+
+/** A marker is empty, so it can be created even on a full disk. */
+function setMarker(name: string, isSet: boolean): void {
   try {
-    writeFileSync(root + name, '');
+    if (isSet) writeFileSync(root + name, '');
+    else unlinkSync(root + name);
   } catch {
-    // The disk has no free inode either. The attempt still sees its writes fail.
+    // The marker was not set, or the disk has no free inode either. A task still sees its writes fail, and
+    // the log of a service still marks the gap.
   }
 }
 

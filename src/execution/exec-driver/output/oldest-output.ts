@@ -4,6 +4,7 @@
  */
 import { closeSync, constants, readSync } from 'node:fs';
 import { driverLimits } from '../../../domain/runtimes/limits.ts';
+import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { type LogName, logNames } from '../../../domain/tasks/log-times.ts';
 import { Directory } from '../../../lib/linux/directory.ts';
 import { openCLibrary } from '../../../lib/system/libc.ts';
@@ -84,7 +85,8 @@ export function largestLogBytes(directory: string): number {
  * Discards the oldest lines of each log that exceeds `outputBytes`, and keeps about half of that
  * limit. Only disk blocks are freed and offsets do not change, so readers can continue.
  *
- * @returns False if the file system does not support hole punching.
+ * @returns False if the file system does not support hole punching, and a log has also outgrown the default
+ *   limit of tasks.
  */
 export async function discardOldestOutput(
   directory: string,
@@ -103,9 +105,17 @@ export async function discardOldestOutput(
       middle,
     );
     const begin = middle + buffer.subarray(0, bytesRead).indexOf(10) + 1;
+    const record = () =>
+      attempt.replaceFile(startOffsetFile(stream), String(begin), 0o600).then(
+        () => true,
+        () => false,
+      );
     // Record the offset first, so that a concurrent reader skips the hole.
-    await attempt.replaceFile(startOffsetFile(stream), String(begin), 0o600);
-    if (!fallocate(file.fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, begin)) return false;
+    const isRecorded = await record();
+    const isFreed = fallocate(file.fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, begin);
+    // On a full disk, only the hole makes room for the offset.
+    if (!isRecorded) await record();
+    else if (!isFreed && size > taskLimits.outputBytesDefault) return false;
   }
   return true;
 }

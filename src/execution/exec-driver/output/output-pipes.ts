@@ -3,6 +3,7 @@
 import type { ChildProcess } from 'node:child_process';
 import { closeSync, constants, openSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
+import { type OutputLoss, outputLosses } from '../../../domain/tasks/output-loss.ts';
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import { Directory } from '../../../lib/linux/directory.ts';
 import { startSurvivor } from '../../../lib/linux/workload-scope.ts';
@@ -32,6 +33,7 @@ import {
   removePipes,
 } from './output-fifos.ts';
 import {
+  droppingMarker,
   type FromCopier,
   pipePathsOf,
   type ToCopier,
@@ -57,6 +59,7 @@ interface PipeWriter {
   directory: string;
   /** See `CopyRequest`. */
   isStandby?: boolean;
+  readonly isService: boolean;
   readonly uid: number | undefined;
   readonly runnerPid: number;
 }
@@ -138,7 +141,7 @@ export class OutputPipes {
    * @returns The name of the pipes relative to the attempts directory, and `ready`, which resolves when they
    *   can be opened.
    */
-  open(directory: string, runner: Runner, { isStandby = false } = {}) {
+  open(directory: string, runner: Runner, { isStandby = false, isService = false } = {}) {
     const name = this.nameFor(runner);
     const pipes = this.#pathOf(name);
     if (!this.#owned.has(pipes)) {
@@ -150,7 +153,7 @@ export class OutputPipes {
     }
     const capture = this.#add(
       pipes,
-      { directory, isStandby, uid: runner.uid, runnerPid: runner.pid },
+      { directory, isStandby, isService, uid: runner.uid, runnerPid: runner.pid },
       'requested',
     );
     void this.#request(capture);
@@ -243,6 +246,12 @@ export class OutputPipes {
     return false;
   }
 
+  /** Why the copier currently drops the output of a service, if it does. */
+  lossOf(name: string): OutputLoss | undefined {
+    using markers = Directory.find(this.#pathOf(markersDirectory));
+    return outputLosses.find((cause) => markers?.stat(droppingMarker(basename(name), cause)));
+  }
+
   /** Moves the copier's marker to the attempt's directory, where it lasts until the attempt is retired. */
   async #takeLossMarker(marker: string, directory: string): Promise<void> {
     using markers = Directory.open(this.#pathOf(markersDirectory));
@@ -327,8 +336,8 @@ export class OutputPipes {
       sendDescriptors(copier.socket, tagOf(id), capture);
       capture.requestId = id;
       copier.requests.set(id, { capture, arrived: () => slot[Symbol.dispose]() });
-      const { pipes, isStandby = false } = capture;
-      this.#send({ kind: 'copy', id, lossMarker: basename(pipes), isStandby });
+      const { pipes, isService, isStandby = false } = capture;
+      this.#send({ kind: 'copy', id, lossMarker: basename(pipes), isStandby, isService });
       if (capture.state === 'finishing') this.#requestFinish(capture);
     } catch (error) {
       slot[Symbol.dispose]();

@@ -1,5 +1,6 @@
 /** The messages between the driver and the output copier. */
 
+import type { OutputLoss } from '../../../domain/tasks/output-loss.ts';
 /**
  * Requests that the data of two pipes is copied to two files. The descriptors in `copyDescriptors` precede
  * the request on the copier's socket, each with `tagOf(id)`.
@@ -9,6 +10,11 @@ export interface CopyRequest {
   readonly id: number;
   /** The file to create in the copier's directory if some output cannot be written. */
   readonly lossMarker: string;
+  /**
+   * After a failed write, the copier closes a task's pipe, because its output is its result. For a service,
+   * it drops output instead, and keeps a `droppingMarker` until the log is writable again.
+   */
+  readonly isService: boolean;
   /**
    * Hold the pipes open, but read them only after `resume` or `finish`, or when the driver has gone. The two
    * `standbyDescriptors` then follow the others.
@@ -36,6 +42,10 @@ export type FromCopier =
 
 /** A marker in the attempt directory, created if some output could not be written to disk. */
 export const unwrittenFile = 'unwritten';
+
+export function droppingMarker(lossMarker: string, cause: OutputLoss): string {
+  return `${lossMarker}.${cause}`;
+}
 
 /** Returns the paths of the stdout and stderr pipes. */
 export function pipePathsOf(pipes: string): readonly [string, string] {

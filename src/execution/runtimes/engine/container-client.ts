@@ -1,10 +1,10 @@
 /** Runs the detached `docker` or `podman` client process that copies a container's output. */
 
 import type { ChildProcess } from 'node:child_process';
-import { closeSync } from 'node:fs';
+import { closeSync, constants } from 'node:fs';
 import { Directory } from '../../../lib/linux/directory.ts';
 import { type ProcessIdentity, readProcessStat } from '../../../lib/system/process-table.ts';
-import { openLog } from '../../exec-driver/output/oldest-output.ts';
+import { logBytes, openLog } from '../../exec-driver/output/oldest-output.ts';
 import type { Engine } from './engine.ts';
 
 const statusFile = 'client-status';
@@ -38,6 +38,18 @@ export function startClient(
   for (const output of outputs) closeSync(output);
   stdin?.on('error', () => undefined);
   return { identity: { pid, startTicks: readProcessStat(pid)?.startTicks ?? 0, bootId }, stdin };
+}
+
+/** Completes the last line of both logs, and appends a `gapLine` to stderr. */
+export async function markGap(directory: string, line: string): Promise<void> {
+  using attempt = Directory.open(directory);
+  for (const stream of ['stdout', 'stderr'] as const) {
+    await using log = await attempt.openFile(stream, constants.O_RDWR | constants.O_APPEND);
+    const last = Buffer.from('\n');
+    await log.read(last, 0, 1, Math.max(0, logBytes(attempt, stream) - 1));
+    if (String(last) !== '\n') await log.appendFile('\n');
+    if (stream === 'stderr') await log.appendFile(line);
+  }
 }
 
 /**

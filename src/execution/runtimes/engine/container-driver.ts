@@ -5,6 +5,7 @@ import type { Readable, Writable } from 'node:stream';
 import { isAtLeast } from '../../../domain/runtimes/isolation.ts';
 import type { ExecSettings } from '../../../domain/tasks/exec-settings.ts';
 import type { Usage } from '../../../domain/tasks/outcome.ts';
+import { gapLine, type OutputLoss, outputLossOf } from '../../../domain/tasks/output-loss.ts';
 import { toolboxLoader } from '../../../domain/tasks/toolbox.ts';
 import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
 import { freezerOf } from '../../../lib/linux/cgroup-freezer.ts';
@@ -12,7 +13,13 @@ import { usageOfGroupOf } from '../../../lib/linux/cgroups.ts';
 import { Directory } from '../../../lib/linux/directory.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { pause } from '../../../lib/system/clock.ts';
-import { isAlive, readBootId, readProcessStat } from '../../../lib/system/process-table.ts';
+import {
+  isAlive,
+  type ProcessIdentity,
+  readBootId,
+  readProcessStat,
+  sendSignal,
+} from '../../../lib/system/process-table.ts';
 import type { HeldImage } from '../../../platform/link/ports.ts';
 import { readTerminalCommand } from '../../exec-driver/launch/launch-script.ts';
 import { giveWorkTo } from '../../exec-driver/launch/prepare-directory.ts';
@@ -47,7 +54,7 @@ import type { EntryMode, TerminalCommand } from '../../pty/ports.ts';
 import { reopenableTextScript, runCommand } from '../../pty/run-command.ts';
 import { withWrites } from '../../volumes/flush-mounts.ts';
 import type { VolumeDirectories } from '../../volumes/volumes.ts';
-import { readClientStatus, startClient } from './container-client.ts';
+import { markGap, readClientStatus, startClient } from './container-client.ts';
 import {
   type ContainerRecord,
   persistentOptionsOf,
@@ -104,6 +111,8 @@ interface Attempt {
   isKilled?: boolean;
   killReason?: string | undefined;
   interruptReason?: string;
+  /** See `DriverLoad`. The container then has no client, so the engine drops its output. */
+  outputLoss?: OutputLoss | undefined;
 }
 
 /**
@@ -303,7 +312,9 @@ export class ContainerDriver implements Driver, RuntimeImages {
         while (isCopying()) {
           await pause(clock, pollMs);
           if (this.#isReleased(attempt)) return;
-          await this.#enforceOutputLimit(attempt);
+          await this.#enforceOutputLimit(attempt).catch((error: unknown) =>
+            log.error('attempt polling failed', { problem: String(error) }),
+          );
           measure(attempt);
         }
         state = await this.#inspectWithRetry(attempt);
@@ -341,30 +352,43 @@ export class ContainerDriver implements Driver, RuntimeImages {
   }
 
   /**
-   * Starts a new client if the container outlived the previous one, which can happen when the
-   * engine restarts. Output written in between is lost. Returns whether monitoring should continue.
+   * Starts a new client if the container outlived the previous one, which exits when the engine restarts or
+   * a log cannot be written. Output written in between is lost. Returns whether monitoring should continue.
    */
   async #reattach(attempt: Attempt, state: ContainerState | null): Promise<boolean> {
-    const { record, directory } = attempt;
+    const { record } = attempt;
     if (state?.Status !== 'running' && state?.Status !== 'paused') return false;
     if (record.stdin) attempt.interruptReason ??= stdinDisconnected;
     // The output of a batch task is its result, and must not have a gap.
-    if (!record.isService) attempt.interruptReason ??= 'output was lost in a restart of the engine';
+    if (!record.isService)
+      attempt.interruptReason ??=
+        'output was lost, because the engine restarted or the disk was full';
     if (attempt.isKilled || attempt.interruptReason !== undefined) return false;
     // Docker and Podman cannot attach to a paused container.
-    if (state.Status === 'running') {
+    if (state.Status === 'running') await this.#attachIfWritable(attempt);
+    await pause(this.#options.clock, pollMs);
+    return !this.#isReleased(attempt);
+  }
+
+  async #attachIfWritable(attempt: Attempt): Promise<void> {
+    const { record, directory } = attempt;
+    const engine = this.#host.engine ?? noEngine();
+    let client: ProcessIdentity | undefined;
+    try {
+      // Unlike a short line in a log, this needs a new block, and so shows whether the disk has room.
+      await writeRecord(attempt);
+      await markGap(directory, gapLine(attempt.outputLoss ?? 'detached'));
       const place = { directory, name: record.name, bootId: this.#bootId };
       const attach = ['attach', '--no-stdin', '--sig-proxy=false'];
-      const { identity: client } = startClient(
-        this.#host.engine ?? noEngine(),
-        place,
-        attach,
-        false,
-      );
+      client = startClient(engine, place, attach, false).identity;
+      await writeRecord({ directory, record: { ...record, client } });
       attempt.record = { ...record, client };
-      await writeRecord(attempt);
-    } else await pause(this.#options.clock, pollMs);
-    return !this.#isReleased(attempt);
+      attempt.outputLoss = undefined;
+    } catch (error) {
+      // The next daemon would not know this client, and would start a second one.
+      if (client?.pid) sendSignal(-client.pid, 'SIGKILL');
+      attempt.outputLoss = outputLossOf(error);
+    }
   }
 
   /**
@@ -559,11 +583,12 @@ export class ContainerDriver implements Driver, RuntimeImages {
   }
 
   load(key: AttemptKey): Promise<DriverLoad> {
-    const { pid = 0 } = this.#find(key) ?? {};
+    const { pid = 0, outputLoss } = this.#find(key) ?? {};
     const { cpuMs, memoryBytes } = pid === 0 ? {} : usageOfGroupOf(pid);
     return Promise.resolve({
       ...(cpuMs !== undefined && { cpuMs }),
       ...(memoryBytes !== undefined && { memoryBytes }),
+      ...(outputLoss && { outputLoss }),
     });
   }
 
