@@ -143,12 +143,14 @@ export const taskLimits = {
    */
   outputDirectoryBytesMax: 32 << 20,
   /**
-   * Size of the stdout or stderr that a node stores for one attempt. An attempt that writes more is
-   * terminated with that reason.
+   * Size of the stdout or stderr that a node stores for one attempt. A task that writes more is
+   * terminated with that reason, and a service loses its oldest lines.
    */
   outputBytesMax: 16 * 2 ** 30,
   /** Output limit for a task that does not set one. */
   outputBytesDefault: 2 ** 30,
+  /** Output limit for a service that does not set one. At the limit, the older half of the log is deleted. */
+  serviceOutputBytesDefault: 20 << 20,
   /**
    * Size of the tail of stdout, and of stderr, that is included in a task's result and stored with
    * it.

@@ -271,7 +271,11 @@ function limitsOf({ assignment: { spec }, isolationLevel }: LaunchRequest) {
   const fileSizeBytes = spec.limits?.file_size_bytes ?? diskBytes;
   return {
     ...definedFields({ memoryBytes, cpus, pids, fileSizeBytes, diskBytes }),
-    outputBytes: outputBytes ?? taskLimits.outputBytesDefault,
+    outputBytes:
+      outputBytes ??
+      (spec.lifetime === 'service'
+        ? taskLimits.serviceOutputBytesDefault
+        : taskLimits.outputBytesDefault),
   };
 }
 

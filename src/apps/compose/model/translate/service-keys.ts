@@ -1,6 +1,7 @@
 /** The keys of a Compose service: what each one means in Muster, and how it is translated. */
 
 import { taskLimits } from '../../../../domain/tasks/limits.ts';
+import { readLogging } from './logging.ts';
 import { registryTargetOf } from '../../../../domain/tasks/registry-secret.ts';
 import type { Value } from '../loader/value.ts';
 import {
@@ -286,7 +287,10 @@ export const serviceKeys: Readonly<Record<string, ServiceKey>> = {
     },
   ),
   pull_refresh_after: mapped('with pull_policy: refresh, each deployment looks up the tag'),
-  logging: mapped('Muster stores and rotates the output itself; read it with muster projects logs'),
+  logging: mapped(
+    '`max-size` times `max-file` limits the [stored output](../guides/services.md#logs), and the driver `none` keeps none; output is forwarded to no driver',
+    readLogging,
+  ),
   labels: mapped(
     'Traefik’s host and port labels become a [gateway route](../guides/compose.md#traefik-labels); no label is visible through the Docker socket',
     noLabels.read,

@@ -274,3 +274,19 @@ test('naming a service selects its profile and its dependencies only', () => {
   assert.deepEqual(Object.keys(translated(compose).specs), ['a', 'b']);
   assert.deepEqual(Object.keys(translated(compose, { services: ['tool'] }).specs), ['b', 'tool']);
 });
+
+test('the limits of a logging driver bound the stored output', () => {
+  for (const [logging, bytes] of [
+    ['{options: {max-size: 1m, max-file: "2"}}', 2 << 20],
+    ['{driver: json-file, options: {max-size: 200k, tag: a}}', 200 << 10],
+    ['{driver: local, options: {max-size: 1m}}', 5 << 20],
+    ['{driver: local, options: {max-file: 2}}', 40 << 20],
+    ['{options: {max-size: -1}}', 2 ** 34],
+    ['{driver: none}', 0],
+    ['{driver: journald}', undefined],
+  ] as const) {
+    const { specs, problems } = translated(app(`logging: ${logging}`));
+    assert.deepEqual([problems, specs['app']?.limits?.output_bytes], [[], bytes], logging);
+  }
+  assert.match(translated(app('logging: {options: {max-size: big}}')).problems.join(), /a size/);
+});

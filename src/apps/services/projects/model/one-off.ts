@@ -24,6 +24,8 @@ export function oneOffSpec(
     ports: _ports,
     volumes: _volumes,
     project_network: network,
+    // The limit on a service's stored log would kill a task, such as one that prints a database dump.
+    limits: { output_bytes: _outputBytes, ...limits } = {},
     ...spec
   } = locatedSpec(service);
   const name = `${service.name.slice(0, 48)}-run-${suffix}`;
@@ -34,6 +36,7 @@ export function oneOffSpec(
     ...spec,
     name,
     copy_of: service.name,
+    ...(Object.keys(limits).length > 0 && { limits }),
     // A migration must not start again while its first attempt may still be running.
     on_disconnect: 'wait',
     ...(service.image && { image: service.image }),
