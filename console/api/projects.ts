@@ -84,8 +84,11 @@ async function sourceOf(form: ProjectForm, gateway: GatewayForm) {
   const node = form.node.trim();
   const profiles = form.profiles.split(/[\s,]+/).filter(Boolean);
   const texts = new Map(Object.entries(form.texts));
+  // A file may be a secret, and `file.text()` would remove its byte order mark.
+  const decoder = new TextDecoder('utf-8', { ignoreBOM: true });
   for (const file of form.files) {
-    if (file.size <= serviceLimits.composeFileBytesMax) texts.set(file.name, await file.text());
+    if (file.size <= serviceLimits.composeFileBytesMax)
+      texts.set(file.name, decoder.decode(await file.arrayBuffer()));
   }
   const { stored, variables } = form;
   texts.set(composePathOf(form), form.compose);

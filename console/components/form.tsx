@@ -224,6 +224,7 @@ export function TextField({
   readonly minLength?: number;
   readonly maxLength?: number;
   readonly pattern?: string;
+  readonly onPaste?: (event: ClipboardEvent) => void;
 }) {
   const baseProps = {
     required: true,

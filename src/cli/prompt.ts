@@ -3,6 +3,7 @@
 import { createReadStream } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { serviceLimits } from '../apps/services/limits.ts';
+import { decodeSecret, withoutLineEnd } from '../domain/tasks/secret-value.ts';
 import { errorText, MusterError, toMusterError } from '../lib/errors.ts';
 import { printable } from '../lib/printable.ts';
 import type { Cli } from './cli.ts';
@@ -114,29 +115,36 @@ export async function readOwnPassword(cli: Cli): Promise<{ current: string; pass
 }
 
 /**
- * Reads a secret: typed at a terminal, otherwise all of stdin without the final newline.
+ * Reads a secret: typed at a terminal, otherwise all of stdin, as in `secretOf`.
  * @param command The command line to show in the error's suggestion.
  */
 export async function readSecret(cli: Cli, name: string, command: string): Promise<string> {
-  const [text = ''] = canPrompt(cli) ? await promptHidden([`${name}: `]) : [await readAll()];
-  const value = text.replace(/\r?\n$/, '');
+  const [value = ''] = canPrompt(cli)
+    ? await promptHidden([`${name}: `])
+    : [await secretOf(process.stdin)];
   if (value !== '') return value;
   throw new MusterError('INVALID_ARGUMENT', 'no value on stdin', {
     suggestion: `run the command in a terminal, or pass the value on stdin: ${command} < FILE`,
   });
 }
 
-async function readAll(): Promise<string> {
+/**
+ * Reads a stream byte for byte, except that a single line loses its final newline. Rejects with
+ * INVALID_ARGUMENT for binary data, and for more than any secret can hold.
+ */
+export async function secretOf(stream: AsyncIterable<Buffer>): Promise<string> {
   const chunks: Buffer[] = [];
   let bytes = 0;
-  for await (const chunk of process.stdin) {
-    // A stream without an encoding yields buffers.
-    chunks.push(chunk as Buffer);
-    bytes += chunks.at(-1)?.length ?? 0;
-    // Stop reading once the value is clearly too large. The API server will reject it.
-    if (bytes > 2 * serviceLimits.secretBytesMax) break;
+  for await (const chunk of stream) {
+    chunks.push(chunk);
+    bytes += chunk.length;
+    if (bytes > serviceLimits.secretBytesMax + '\r\n'.length)
+      throw new MusterError('INVALID_ARGUMENT', 'the value is too large for a secret', {
+        details: `the limit is ${serviceLimits.secretBytesMax} bytes`,
+        suggestion: 'keep the file in a volume instead',
+      });
   }
-  return Buffer.concat(chunks).toString();
+  return withoutLineEnd(decodeSecret(Buffer.concat(chunks)));
 }
 
 function requireMatch(password: string, again: string): string {
@@ -184,6 +192,11 @@ async function promptHidden(questions: readonly string[]): Promise<readonly stri
 async function readRawLine(stdin: NodeJS.ReadStream): Promise<string> {
   let typed = '';
   for await (const characters of stdin.iterator({ destroyOnReturn: false })) {
+    // Returning the first line of a pasted key would store a part of it.
+    if (/[\r\n][^\r\n]|\uFFFD/.test(String(characters)))
+      throw new MusterError('INVALID_ARGUMENT', 'the prompt accepts only one line of UTF-8 text', {
+        suggestion: 'pass the value on stdin: < FILE',
+      });
     for (const character of String(characters)) {
       if (character === '\r' || character === '\n') return typed;
       if (character === '\u0004') return '';
@@ -191,8 +204,9 @@ async function readRawLine(stdin: NodeJS.ReadStream): Promise<string> {
         stdin.setRawMode(false);
         process.kill(process.pid, 'SIGINT');
       }
-      if (character === '\u007f' || character === '\b') typed = typed.slice(0, -1);
-      else if (typed.length < bytesMax) typed += character;
+      if (character === '\u007f' || character === '\b') typed = typed.replace(/.$/su, '');
+      // The controller rejects a value beyond the limit, so nothing is stored in part.
+      else if (typed.length <= serviceLimits.secretBytesMax) typed += character;
     }
   }
   return '';

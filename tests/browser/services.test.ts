@@ -34,12 +34,15 @@ test('deploys a service with a secret and a volume', async () => {
   await page.goto(`${muster.origin}/secrets`);
   await page.getByRole('button', { name: 'Set secret…' }).click();
   await page.getByRole('dialog').getByLabel('Name').fill('TOKEN');
-  await page.getByLabel('Value').fill('abc');
+  await page.context().grantPermissions(['clipboard-read', 'clipboard-write']);
+  await page.evaluate(String.raw`navigator.clipboard.writeText('a\nb\n')`);
+  await page.getByLabel('Value').press('Control+V');
+  await page.getByText('The pasted value has several lines').waitFor();
   await page.getByRole('dialog').getByRole('button', { name: 'Save' }).click();
   await page.getByRole('row', { name: /TOKEN/ }).waitFor();
   await page.goto(`${muster.origin}/services/_new`);
   await page.getByRole('textbox', { name: /^Name/ }).fill('keeper');
-  const command = 'test $TOKEN = abc && touch /data/x && exec python3 -m http.server $PORT';
+  const command = 'test ${#TOKEN} = 4 && touch /data/x && exec python3 -m http.server $PORT';
   await page.getByRole('textbox', { name: /^Command/ }).fill(command);
   await page.getByRole('textbox', { name: /^Secrets/ }).fill('TOKEN');
   await page.getByRole('textbox', { name: /^Volume/ }).fill('/data');

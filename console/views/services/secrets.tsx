@@ -1,7 +1,8 @@
 /** The Secrets page. */
 
-import { useSignal } from '@preact/signals';
+import { type Signal, useSignal } from '@preact/signals';
 import type { SecretView } from '../../../src/client/client.ts';
+import { withoutLineEnd } from '../../../src/domain/tasks/secret-value.ts';
 import { request } from '../../api/api.ts';
 import { mayManage, maySubmit } from '../../api/identity.ts';
 import { useEndpoint } from '../../api/live.ts';
@@ -82,15 +83,45 @@ function NewSecret({ onClose }: { readonly onClose: () => void }) {
       }
     >
       <TextField label="Name" name="name" value={name} hint="e.g. DB_PASSWORD" />
-      <TextField
-        label="Value"
-        name="value"
-        value={value}
-        type="password"
-        autocomplete="new-password"
-        hint="Running tasks and services keep the old value until they restart."
-      />
+      <ValueField value={value} />
       {loss.checkbox}
     </Confirm>
+  );
+}
+
+const lineBreak = /\r\n?|\n/;
+
+/** A password field would remove the line breaks of a pasted key, so such a value is kept outside it. */
+function ValueField({ value }: { readonly value: Signal<string> }) {
+  if (lineBreak.test(value.value)) {
+    return (
+      <p role="status">
+        The pasted value has several lines, and is stored exactly.{' '}
+        <button
+          type="button"
+          onClick={() => {
+            value.value = '';
+          }}
+        >
+          Clear
+        </button>
+      </p>
+    );
+  }
+  return (
+    <TextField
+      label="Value"
+      name="value"
+      value={value}
+      type="password"
+      autocomplete="new-password"
+      hint="Running tasks and services keep the old value until they restart."
+      onPaste={(event) => {
+        const text = withoutLineEnd(event.clipboardData?.getData('text/plain') ?? '');
+        if (!lineBreak.test(text)) return;
+        event.preventDefault();
+        value.value = text;
+      }}
+    />
   );
 }

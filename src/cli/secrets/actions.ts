@@ -1,11 +1,10 @@
 /** Handlers for `muster secrets`. */
 
-import { isUtf8 } from 'node:buffer';
-import { readFile } from 'node:fs/promises';
+import { createReadStream } from 'node:fs';
 import type { SecretView } from '../../apps/secrets/api.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { type Cli, changing, listing } from '../cli.ts';
-import { confirmingLosses, readSecret } from '../prompt.ts';
+import { confirmingLosses, readSecret, secretOf } from '../prompt.ts';
 import { viewOf } from '../render/column.ts';
 
 type Arguments = readonly string[];
@@ -44,20 +43,16 @@ export async function requireUnusedName(
 export async function createSecret(cli: Cli, [name = '', file = '-']: Arguments): Promise<number> {
   await requireUnusedName(cli, 'secrets', name);
   if (file === '-') return await setSecret(cli, [name], {});
-  const bytes = await readFile(file).catch(() => {
+  const value = await secretOf(createReadStream(file)).catch((error: unknown) => {
+    if (error instanceof MusterError) throw error;
     // The argument may be the secret itself, so the error must not repeat it.
     throw new MusterError('INVALID_ARGUMENT', 'the second argument is not a readable file', {
       suggestion: `to type the value, run: muster secrets create ${name}`,
     });
   });
-  if (!isUtf8(bytes)) {
-    throw new MusterError('INVALID_ARGUMENT', `${file} is not UTF-8 text`, {
-      suggestion: 'encode it, for example with base64',
-    });
-  }
   await cli.showChange(
     secretView,
-    await cli.request('POST /secrets', { name, value: bytes.toString() }),
+    await cli.request('POST /secrets', { name, value }),
     `stored the secret ${name}`,
   );
   return 0;

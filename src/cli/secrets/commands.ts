@@ -14,7 +14,7 @@ export function define(program: MusterCommand, run: Run): void {
 
   leaf(secrets, 'set <name>', 'create a secret or replace its value', [
     ['muster secrets set DB_PASSWORD', 'prompt for the value without echoing it'],
-    ['muster secrets set TLS_KEY < key.pem', 'read from a file; a final newline is removed'],
+    ['muster secrets set TLS_KEY < key.pem', 'only a single line loses its newline'],
     ['muster deploy db --secret DB_PASSWORD -- ./db', 'pass it as an environment variable'],
   ])
     .option('-y, --yes', 'skip the confirmation for a secret that a backup uses')

@@ -1,5 +1,6 @@
 /** Stores the password of a backup repository as a secret, the first time that a command needs it. */
 import { defaultPasswordSecret, isWrongPassword } from '../../apps/backups/model/backup.ts';
+import { decodeSecret } from '../../domain/tasks/secret-value.ts';
 import type { Cli } from '../cli.ts';
 import { canPrompt, readFileArgument, readNewPassword, readSecret } from '../prompt.ts';
 
@@ -54,7 +55,7 @@ async function readIfMissing(cli: Cli, name: string, isNew: boolean) {
     return undefined;
   }
   // restic also prefers the file, and trims it.
-  if (file) return String(await readFileArgument(file)).trim();
+  if (file) return decodeSecret(await readFileArgument(file)).trim();
   if (password || !canPrompt(cli)) return password;
   if (!isNew) return await readSecret(cli, 'Repository password', `muster secrets set ${name}`);
   await cli.note(

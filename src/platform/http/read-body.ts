@@ -1,4 +1,6 @@
 /** Body parsers for Fastify, and the limits on the time and memory that request bodies may take. */
+
+import { isUtf8 } from 'node:buffer';
 import type { IncomingMessage } from 'node:http';
 import type { FastifyRequest } from 'fastify';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
@@ -11,9 +13,10 @@ import type { App } from './app-types.ts';
 export function acceptJson(scope: App): void {
   scope.addContentTypeParser(
     'application/json',
-    { parseAs: 'string' },
+    { parseAs: 'buffer' },
     // Many clients send this content type with every request, also without a body.
-    async (_request: FastifyRequest, text: string) => (text === '' ? undefined : parseJson(text)),
+    async (_request: FastifyRequest, body: Buffer) =>
+      body.length === 0 ? undefined : parseJson(body),
   );
 }
 
@@ -70,7 +73,14 @@ function rejectLoneSurrogates(_name: string, value: unknown): unknown {
 }
 
 /** Throws INVALID_ARGUMENT. */
-function parseJson(text: string): unknown {
+function parseJson(body: Buffer): unknown {
+  // Decoding would replace the invalid bytes, and so alter a value such as a secret.
+  if (!isUtf8(body)) {
+    throw new MusterError('INVALID_ARGUMENT', 'the body is not valid UTF-8', {
+      suggestion: 'convert text to UTF-8, and encode binary data, for example with base64',
+    });
+  }
+  const text = body.toString();
   if (isTooDeep(text)) {
     throw new MusterError('INVALID_ARGUMENT', 'the body is nested too deeply', {
       suggestion: 'see the request schemas at /docs/api/',

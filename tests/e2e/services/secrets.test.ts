@@ -37,8 +37,13 @@ describe('secrets', () => {
       ...['run', '--on', 'other', ...flags, ...command(script)],
     ]);
     const { stdout: sum } = await run('sh', ['-c', `printf %s '${value}' | md5sum`]);
-    assert.ok(stdout.startsWith(`${sum}1\n`), stdout + stderr);
+    assert.ok(stdout.startsWith(`${sum}2\n`), stdout + stderr);
     assert.match(stdout, /^-r-------- .* key$/m);
+  });
+
+  test('binary data on stdin is refused', async () => {
+    const { stderr } = await controller.muster(['secrets', 'set', 'binary'], { stdin: 'a\0b' });
+    assert.match(stderr, /not UTF-8 text/);
   });
 
   test('a secret in use appears in no file, log, API response or command line', async () => {
