@@ -100,7 +100,7 @@ export function gatewayModule(
   const gateway: NodeGateway = new NodeGateway({
     store: gatewayStore,
     consoleRedirect,
-    servingPort: (key, routedPort) => servingPort(worker, key, routedPort),
+    servingPort: (...replica) => servingPort(worker, ...replica),
     clock,
     log,
     version,

@@ -1,7 +1,14 @@
 /** Tests how probe results change the health of an attempt. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { applyProbe, firstProbeMs, type Health, healthSettings, unknownHealth } from './health.ts';
+import {
+  applyProbe,
+  firstProbeMs,
+  type Health,
+  healthSettings,
+  servesWhileStarting,
+  unknownHealth,
+} from './health.ts';
 import type { TaskSpec } from './spec.ts';
 
 /** Applies one probe per second (`+` passes, `-` fails), and returns the state after each. */
@@ -74,4 +81,12 @@ test('an implicit check ends a service, but never a batch task', () => {
   assert.equal(stopReason({}), null);
   assert.match(stopReason({ lifetime: 'service' }) ?? '', /did not pass/);
   assert.match(stopReason({ health: { start_ms: 1000 } }) ?? '', /did not pass/);
+});
+
+test('only a starting attempt with its own network and the schedule of Docker serves early', () => {
+  const docker = healthSettings({ health: { command: ['check'], start_period_ms: 0 } });
+  assert.ok(servesWhileStarting(unknownHealth, docker, true));
+  assert.ok(!servesWhileStarting(unknownHealth, docker, false));
+  assert.ok(!servesWhileStarting({ ...unknownHealth, isUnhealthy: true }, docker, true));
+  assert.ok(!servesWhileStarting(unknownHealth, healthSettings({ lifetime: 'service' }), true));
 });

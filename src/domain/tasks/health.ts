@@ -82,8 +82,8 @@ export function healthSettings(
   };
   // A spec with `start_ms` and without Docker's `start_period_ms` needs no start period.
   if (health.start_ms !== undefined && health.start_period_ms === undefined) return merged;
-  // Unlike in Docker, a container gets no requests before its first check. An image that is checked every
-  // few minutes therefore gets a start period, in which it is checked at the default interval.
+  // A deployment or update waits for the first check. An image that is checked every few minutes therefore
+  // gets a start period, in which it is checked at the default interval.
   const { interval_ms: defaultMs } = dockerCheckDefaults;
   if (periodMs === 0 && health.interval_ms === undefined && merged.interval_ms > defaultMs)
     return { ...merged, start_period_ms: merged.interval_ms, start_interval_ms: defaultMs };
@@ -100,6 +100,18 @@ export function firstProbeMs(settings: Settings): number {
   return periodMs > 0
     ? Math.min(settings.start_interval_ms, settings.interval_ms)
     : settings.interval_ms;
+}
+
+/**
+ * Whether a starting attempt may get requests, as in Docker, whose schedule delays the first probe. On the
+ * host network, only a probe shows that the port belongs to the attempt.
+ */
+export function servesWhileStarting(
+  { isReady, isUnhealthy }: Health,
+  settings: Settings,
+  hasOwnNetwork: boolean,
+): boolean {
+  return !isReady && !isUnhealthy && hasOwnNetwork && firstProbeMs(settings) > 0;
 }
 
 /**

@@ -198,6 +198,8 @@ export const Readiness = Type.Object({
   is_ready: Type.Boolean(),
   /** The health check has failed too often. Absent while the attempt is still starting. */
   is_unhealthy: Type.Optional(Type.Boolean()),
+  /** The attempt is not ready yet, but may get requests if no other replica is. See `servesWhileStarting`. */
+  serves_while_starting: Type.Optional(Type.Boolean()),
   /** The spec selects the health check of the image, but the image has none. */
   lacks_check: Type.Optional(Type.Boolean()),
   /** Whether the attempt was started in its own network namespace. Absent means false. */

@@ -465,4 +465,23 @@ s.test(s.SimpleHTTPRequestHandler, port=80)`;
     flags.push('--copy');
     await assertRefused(/\.\/data would return to the volume album_data-/);
   });
+
+  test('a port answers before the first health check, for which a dependant still waits', async () => {
+    const services = {
+      web: {
+        command: ['python3', '-m', 'http.server', '80'],
+        ports: ['8097:80'],
+        healthcheck: { test: 'true', interval: '10m' },
+      },
+      later: { command: idle(), depends_on: { web: needs('healthy') } },
+    };
+    const client = await controller.client();
+    const files = { 'compose.yaml': JSON.stringify({ services }) };
+    await client.request('POST /projects', { name: 'early', files });
+    const get = () => controller.machine.execute('curl', ['-sf', '-m', '5', '127.0.0.1:8097']);
+    await until('the port answers', async () => (await get()).exitCode === 0);
+    const web = await client.request('GET /services/:id', { id: 'early-web' });
+    const later = await client.request('GET /services/:id', { id: 'early-later' });
+    assert.deepEqual([web.ready, later.tasks], [0, []]);
+  });
 });

@@ -1,7 +1,7 @@
 /** Tests how a node combines routing tables after a restart of the controller. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { mergeRoutes, type ServiceRoutes } from './routes.ts';
+import { mergeRoutes, type ServiceRoutes, withLocalReplicas } from './routes.ts';
 
 const route = (name: string, ...ids: readonly string[]) => ({
   name,
@@ -23,4 +23,15 @@ test('a previous table never makes a service public again', () => {
   assert.deepEqual(mergeRoutes(previous, { services: [], pending: ['web'] }).services, []);
   const untrusted = { services: [], pending: ['web', 'db'], is_tunnel_only: true };
   assert.deepEqual(mergeRoutes(previous, untrusted), untrusted);
+});
+
+test('a replica that its node restarts gets requests while starting only if it has no ready peer', () => {
+  const routed = (...ids: readonly string[]) =>
+    withLocalReplicas(
+      { services: [route('web', ...ids)] },
+      'node',
+      ({ taskId }, port, mayBeStarting) => (taskId === 'ready' || mayBeStarting ? port : undefined),
+    ).services;
+  assert.deepEqual(routed('starting', 'ready'), [route('web', 'ready')]);
+  assert.deepEqual(routed('starting'), [route('web', 'starting')]);
 });

@@ -12,8 +12,8 @@ import { hostLengthMax } from './custom-certificates.ts';
 import { ModelNames } from './model-routing.ts';
 
 /**
- * A replica in the routing table. Only ready replicas are listed. A service without any keeps its
- * route, so that the gateway can return a specific error.
+ * A replica in the routing table. Only those that may get requests are listed. A service without any
+ * keeps its route, so that the gateway can return a specific error.
  */
 export const ServiceReplica = Type.Object({
   /** Task ID and attempt number, which distinguish a replica from its replacement. */
@@ -23,6 +23,8 @@ export const ServiceReplica = Type.Object({
   gateway: Type.Optional(Type.String({ maxLength: 262 })),
   /** The port on the loopback addresses of the replica's node. */
   port: Type.Integer({ minimum: 1, maximum: 65_535 }),
+  /** Listed although it is not ready yet, because no other replica is. */
+  is_starting: Type.Optional(Type.Boolean()),
 });
 export type ServiceReplica = Static<typeof ServiceReplica>;
 
@@ -208,6 +210,7 @@ export function replicaId(taskId: string, attempt: number, port: number): string
 export type ServingPort = (
   key: { readonly taskId: string; readonly attempt: number },
   port: number,
+  mayBeStarting: boolean,
 ) => number | undefined;
 
 /**
@@ -219,15 +222,18 @@ export function withLocalReplicas(
   nodeId: string,
   servingPort: ServingPort,
 ): ServiceRoutes {
-  const correct = <Route extends LinkRoute>(route: Route): Route => ({
-    ...route,
-    replicas: route.replicas.flatMap((replica) => {
+  const serving = ({ replicas }: LinkRoute, lacksReady: boolean) =>
+    replicas.flatMap((replica) => {
       if (replica.node_id !== nodeId) return [replica];
       const [taskId = '', attempt] = replica.id.split('/');
-      const port = servingPort({ taskId, attempt: Number(attempt) }, replica.port);
+      const key = { taskId, attempt: Number(attempt) };
+      const port = servingPort(key, replica.port, lacksReady || replica.is_starting === true);
       return port === undefined ? [] : [{ ...replica, port }];
-    }),
-  });
+    });
+  const correct = <Route extends LinkRoute>(route: Route): Route => {
+    const replicas = serving(route, false);
+    return { ...route, replicas: replicas.length > 0 ? replicas : serving(route, true) };
+  };
   const { services, links } = routes;
   return {
     ...routes,

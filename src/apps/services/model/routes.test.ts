@@ -84,3 +84,21 @@ test('gateways watch a service with an idle timeout only while it is not stopped
   const stopped = routesOf({ ...sleepy, isStopped: true });
   assert.deepEqual([stopped.idle, stopped.services[0]?.is_stopped], [undefined, true]);
 });
+
+test('a starting container gets requests only without a ready replica and without scale to zero', () => {
+  const cluster = startCluster();
+  const readiness = { is_ready: false, serves_while_starting: true, ports: { http: 4001 } };
+  cluster.receiveFrom('a', {
+    message_type: 'task_progress',
+    data: { task_id: 'starting', attempt: 1, readiness },
+  });
+  const portsOf = (service: ServiceRecord) =>
+    routesOf(service, cluster).services[0]?.replicas.map(({ port }) => port);
+  assert.deepEqual(portsOf(web), [4000]);
+  cluster.cancel('ready');
+  assert.deepEqual(portsOf(web), [4001]);
+  assert.deepEqual(
+    portsOf({ ...web, gateway: { ...defaultGatewaySettings, idle_ms: 60_000 } }),
+    [],
+  );
+});

@@ -4,6 +4,7 @@ import type { ActiveTask } from '../../../core/scheduler/active-task.ts';
 import { isTrustedFor } from '../../../core/scheduler/placement/trust.ts';
 import type { DispatcherView } from '../../../core/scheduler/view.ts';
 import { canRestartLocally } from '../../../core/worker/model/local-restart.ts';
+import { type Readiness } from '../../../domain/tasks/outcome.ts';
 import { isPrivatePort, linkedPortName, publicPortNames } from '../../../domain/tasks/port-spec.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { addressText } from '../../../lib/ip-address.ts';
@@ -40,7 +41,7 @@ interface RoutedTask {
     ActiveTask['record'],
     'id' | 'attempt' | 'nodeId' | 'cancelReason' | 'spec'
   >;
-  readonly readiness: { readonly ports: Readonly<Record<string, number>> } | null;
+  readonly readiness: Pick<Readiness, 'ports' | 'serves_while_starting'> | null;
 }
 
 const sleepVersionOf = (service: ServiceRecord) =>
@@ -92,7 +93,7 @@ export function buildRoutes(state: RoutingState): ServiceRoutes {
   const entries = services.map((service) => {
     const sleepers = sleepersOf(state, service);
     if (sleepers.length === 0)
-      return entriesOf(state, service, routableReplicas(state, service.id), budget);
+      return entriesOf(state, service, routableReplicas(state, service), budget);
     const asleep = entriesOf(state, service, sleepers, budget);
     return { routes: asleep.routes.map(asSleeping), links: asleep.links.map(asSleeping) };
   });
@@ -218,13 +219,19 @@ function entriesOf(
 
 /**
  * Returns the replicas that should receive requests. Unreachable replicas are the last resort,
- * because gateways may reach a node that the controller cannot.
+ * because gateways may reach a node that the controller cannot. Without any ready replica, starting
+ * containers get requests, unless the service scales to zero: its clients are held until a replica is ready.
  */
 function routableReplicas(
   { tasks }: RoutingState,
-  serviceId: string,
+  service: ServiceRecord,
 ): readonly Readonly<ActiveTask>[] {
-  const serving = tasks.tasksInGroup(serviceId).filter(({ isServing }) => isServing);
+  const running = tasks.tasksInGroup(service.id).filter(({ record }) => record.state === 'running');
+  const ready = running.filter(({ isServing }) => isServing);
+  const starting = running.filter(({ readiness }) => readiness?.serves_while_starting);
+  const hasReady = ready.some(({ record }) => record.cancelReason === null);
+  const serving =
+    hasReady || gatewaySettingsOf(service).idle_ms !== null ? ready : [...ready, ...starting];
   const reachable = serving.filter(({ isUnreachable }) => !isUnreachable);
   return reachable.length > 0 ? reachable : serving;
 }
@@ -256,7 +263,8 @@ function replicaRoute(
   if (port === undefined || nodeId === null || cancelReason !== null) return [];
   if (!isTrustedFor(state.tasks.node(nodeId) ?? {}, task.record.spec)) return [];
   const gateway = gatewayOf(state, nodeId);
-  return [{ id: replicaId(id, attempt, port), node_id: nodeId, port, ...gateway }];
+  const starting = task.readiness?.serves_while_starting && { is_starting: true };
+  return [{ id: replicaId(id, attempt, port), node_id: nodeId, port, ...gateway, ...starting }];
 }
 
 export function gatewayOf(

@@ -588,8 +588,7 @@ export function reconcile(shape: DesiredState, tasks: readonly ReplicaState[]): 
   // needs. Accept one ready replica fewer than desired, so that an old replica can be stopped.
   const enough = isStuck ? replicas - 1 : replicas;
   const spare = Math.max(0, ready + serving.length - enough);
-  // Stop all old replicas that are not ready. They serve no requests, so availability does not
-  // suffer.
+  // Stop all old replicas that are not ready. They do not count towards availability.
   const idle = old.filter((replica) => !isReady(replica));
   const stop = [...surplus, ...idle, ...serving.slice(0, spare)];
   const counted = current.length + old.length;

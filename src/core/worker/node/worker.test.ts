@@ -284,15 +284,15 @@ test('a hook decides when an attempt serves requests, and can fail it', async (t
   const rig = await startWorker(t, { a: { started: (started) => void (attempt = started) } });
   await rig.assign();
   rig.start();
-  assert.equal(rig.worker.find(key)?.isServing, false);
+  assert.equal(rig.worker.find(key)?.serving, 'no');
   const readiness = { is_ready: true, ports: {} };
   attempt?.reportReadiness(readiness);
-  assert.equal(rig.worker.find(key)?.isServing, true);
+  assert.equal(rig.worker.find(key)?.serving, 'ready');
   assert.deepEqual(rig.worker.attempts()[0]?.readiness, readiness);
   attempt?.fail('no response');
   assert.equal(rig.calls().at(-1), 'SIGTERM');
   await rig.exit();
-  assert.equal(rig.worker.find(key)?.isServing, false);
+  assert.equal(rig.worker.find(key)?.serving, 'no');
   assert.deepEqual(rig.results(), [['failed', 'no response']]);
 });
 
@@ -366,7 +366,7 @@ test('an adopted attempt is not prepared again, and keeps serving requests', asy
     leftBehind,
   ]);
   rig.start(7000);
-  assert.deepEqual([ageMs, rig.worker.find(key)?.isServing], [7000, true]);
+  assert.deepEqual([ageMs, rig.worker.find(key)?.serving], [7000, 'ready']);
   await rig.exit();
   assert.deepEqual(rig.calls(), [
     'a.adopt',
@@ -383,7 +383,7 @@ test('an attempt that a hook cannot adopt is killed and lost', async (t) => {
   const adopt = () => Promise.reject(new MusterError('UNAVAILABLE', 'cannot resume'));
   const rig = await startWorker(t, { a: { adopt } }, [leftBehind]);
   rig.start();
-  assert.equal(rig.worker.find(key)?.isServing, false);
+  assert.equal(rig.worker.find(key)?.serving, 'no');
   await rig.exit();
   assert.deepEqual(rig.calls(), ['adopt', 'SIGKILL']);
   assert.deepEqual(rig.results(), [['lost', 'cannot resume']]);

@@ -61,8 +61,8 @@ interface ActiveAttempt {
   directory: string | null;
   /** The last readiness that a hook has reported. */
   readiness: Readiness | null;
-  /** Whether gateways may send requests to the attempt. */
-  isServing: boolean;
+  /** Whether gateways may send requests to the attempt. For `starting`, see `servesWhileStarting`. */
+  serving: 'no' | 'starting' | 'ready';
   /** Whether the attempt is saved for a restart once it has been launched. */
   isRestartable: boolean;
   readonly timer: TransferTimer;
@@ -309,7 +309,7 @@ export class Worker {
 
   find(
     key: AttemptKey,
-  ): Readonly<Pick<ActiveAttempt, 'assignment' | 'directory' | 'isServing'>> | undefined {
+  ): Readonly<Pick<ActiveAttempt, 'assignment' | 'directory' | 'serving'>> | undefined {
     return this.#find(key);
   }
 
@@ -466,7 +466,7 @@ export class Worker {
       assignment,
       directory: null,
       readiness: null,
-      isServing: false,
+      serving: 'no',
       isRestartable: canRestartLocally(assignment.spec),
       timer: new TransferTimer(this.#deps.clock),
       abort: new AbortController(),
@@ -646,9 +646,9 @@ export class Worker {
     else this.#saved.remove(key);
   }
 
-  #setServing(attempt: ActiveAttempt, isServing: boolean): void {
-    if (attempt.isServing === isServing) return;
-    attempt.isServing = isServing;
+  #setServing(attempt: ActiveAttempt, serving: ActiveAttempt['serving']): void {
+    if (attempt.serving === serving) return;
+    attempt.serving = serving;
     this.#deps.onServingChanged();
   }
 
@@ -751,7 +751,8 @@ export class Worker {
       finished: attempt.finished.signal,
       reportReadiness: (readiness) => {
         attempt.readiness = readiness;
-        this.#setServing(attempt, readiness.is_ready);
+        const isEarly = readiness.serves_while_starting && !this.#idleServices.has(spec.name ?? '');
+        this.#setServing(attempt, readiness.is_ready ? 'ready' : isEarly ? 'starting' : 'no');
         this.#sendProgress(key, { readiness });
       },
       fail: (reason) => this.#handle({ type: 'unhealthy', ...key, reason }),
@@ -814,7 +815,7 @@ export class Worker {
     attempt.directory = directory;
     attempt.pauses = pauses;
     // Keep the routes of an adopted attempt until a hook reports its readiness.
-    attempt.isServing = true;
+    attempt.serving = 'ready';
     const saved = this.#saved.find(assignment);
     this.#handle({
       type: 'adopted',
@@ -826,7 +827,7 @@ export class Worker {
       .adopt(this.#viewOf(attempt, directory), found)
       .then(() => null, toMusterError);
     if (refusal) {
-      attempt.isServing = false;
+      attempt.serving = 'no';
       // As for an init command, the exit of this process is not the task's result.
       attempt.onInitExit = () => this.#launchFailed(assignment, refusal);
     }
@@ -837,7 +838,7 @@ export class Worker {
     } catch (error) {
       reason = `the attempt could not be adopted after a daemon restart: ${toMusterError(error).message}`;
     }
-    this.#setServing(attempt, false);
+    this.#setServing(attempt, 'no');
     attempt.ended.resolve();
     this.#handle({
       type: 'unprepared',
@@ -875,7 +876,7 @@ export class Worker {
     attempt?.resumeHealthChecks?.();
     if (!attempt || attempt.directory === null || this.#isStopped) return;
     const { assignment, directory, timer } = attempt;
-    this.#setServing(attempt, false);
+    this.#setServing(attempt, 'no');
     // With a failure delay, the system may have signalled the process before it signalled the daemon.
     const wasUnsignalled =
       exit.wasUnsignalled === true && (exit.exitCode === 0 || failureDelayMs === 0);

@@ -12,6 +12,7 @@ import {
   type Health,
   healthSettings,
   type Settings,
+  servesWhileStarting,
   unknownHealth,
 } from '../../../../domain/tasks/health.ts';
 import { firstTcpPortName, reportsReadiness } from '../../../../domain/tasks/port-spec.ts';
@@ -97,11 +98,15 @@ class HealthWatch {
 
   #report(): void {
     const { isReady, isUnhealthy, problem } = this.#health;
+    const hasOwnNetwork = this.#hasOwnNetwork();
     this.#attempt.reportReadiness({
       is_ready: isReady,
+      ...(servesWhileStarting(this.#health, this.#settings, hasOwnNetwork) && {
+        serves_while_starting: true,
+      }),
       ...(isUnhealthy && { is_unhealthy: true }),
       ...(this.#lacksCheck && { lacks_check: true }),
-      has_own_network: this.#hasOwnNetwork(),
+      has_own_network: hasOwnNetwork,
       ports: { ...this.#attempt.assignment.ports },
       ...(problem !== null && { reason: problem.slice(0, 1000) }),
     });

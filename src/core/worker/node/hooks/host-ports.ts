@@ -59,8 +59,14 @@ async function choosePorts(
  * Returns the host port to use for a route that names `port`, or undefined if the attempt is not
  * ready for requests. The two differ if the port was taken when the node restarted the attempt.
  */
-export function servingPort(worker: Worker, key: AttemptKey, port: number): number | undefined {
-  const { assignment: { ports = {} } = {}, isServing = false } = worker.find(key) ?? {};
+export function servingPort(
+  worker: Worker,
+  key: AttemptKey,
+  port: number,
+  mayBeStarting: boolean,
+): number | undefined {
+  const { assignment: { ports = {} } = {}, serving } = worker.find(key) ?? {};
+  const isServing = serving === 'ready' || (serving === 'starting' && mayBeStarting);
   const allocations = [...(worker.savedReplicas.find(key)?.earlierPorts ?? []), ports];
   const [name] = allocations.flatMap(Object.entries).findLast(([, used]) => used === port) ?? [];
   return isServing && name !== undefined ? ports[name] : undefined;
