@@ -124,3 +124,29 @@ export function withDefaultPort(text: string, port: number): string {
   if (splitHostPort(text)) return text;
   return addressText({ host: text.replace(/^\[|\]$/g, ''), port });
 }
+
+export interface AddressRange {
+  readonly bytes: Uint8Array;
+  readonly prefixBits: number;
+}
+
+/** Parses an IP address or a CIDR range. Undefined if invalid. */
+export function parseAddressRange(text: string): AddressRange | undefined {
+  const [, address = '', prefix] = /^([^/]+)(?:\/(\d{1,3}))?$/.exec(text.trim()) ?? [];
+  const bytes = ipToBytes(canonicalAddress(address) ?? '');
+  if (!bytes) return undefined;
+  const prefixBits = Number(prefix ?? 8 * bytes.length);
+  return prefixBits <= 8 * bytes.length ? { bytes, prefixBits } : undefined;
+}
+
+/** Whether a canonical address is in the range. */
+export function isInAddressRange(address: string, { bytes, prefixBits }: AddressRange): boolean {
+  const own = ipToBytes(address);
+  return (
+    own?.length === bytes.length &&
+    own.every((byte, index) => {
+      const hostBits = Math.min(8, Math.max(0, 8 * (index + 1) - prefixBits));
+      return (byte ^ (bytes[index] ?? 0)) >> hostBits === 0;
+    })
+  );
+}

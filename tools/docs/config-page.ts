@@ -9,6 +9,7 @@ import { generatedFrom } from './generated-from.ts';
 const kinds: Readonly<Record<Extract<SettingKind, string>, string>> = {
   address: 'IP address',
   ipv4: 'IPv4 address',
+  ranges: 'list of IP addresses or CIDR ranges',
   'node-count': 'number',
   port: 'port, or 0 for any free port',
   hosts: 'list of HOST or HOST:PORT',

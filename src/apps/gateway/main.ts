@@ -313,9 +313,9 @@ async function listenHttps(
   gateway: Gateway,
   { place, takesOver, published, routes }: Listen,
 ): Promise<void> {
-  const { host, port, ownPorts, consolePort = 0 } = place;
+  const { host, port, ownPorts, consolePort = 0, virtualIp, trustedProxies } = place;
   const hasHttp = !routes.is_tunnel_only && (await mayListenHttp(place, takesOver !== null));
-  const otherPorts = { ownPorts, published, consolePort, hasHttp, virtualIp: place.virtualIp };
+  const otherPorts = { ownPorts, published, consolePort, hasHttp, virtualIp, trustedProxies };
   if (takesOver !== null) return await gateway.listen(host, takesOver, otherPorts);
   for (const candidate of port === null ? defaultPorts : [port]) {
     // Test the port first, because listening with SO_REUSEPORT would succeed despite a conflict.

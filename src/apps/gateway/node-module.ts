@@ -7,7 +7,7 @@ import type { ClusterAccess, SetProjectRoutes } from '../../execution/ports.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import type { Endpoint } from '../../lib/ports/network.ts';
 import { version } from '../../lib/version.ts';
-import { type Config, textOf } from '../../platform/config/model/config.ts';
+import { type Config, listOf, textOf } from '../../platform/config/model/config.ts';
 import type { LinkClient } from '../../platform/link/node.ts';
 import type { ControllerTarget } from '../../platform/link/ports.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
@@ -110,6 +110,7 @@ export function gatewayModule(
     listenAddress: {
       host: textOf(config, 'bind'),
       virtualIp: config['gateway.virtual_ip'].text ?? undefined,
+      trustedProxies: listOf(config, 'gateway.trusted_proxies'),
       ownPorts: reservedPorts(config),
       consolePort: Number(textOf(config, 'ports.https')),
       port: port === null ? null : Number(port),

@@ -342,7 +342,12 @@ export class NodeGateway {
     const { version: ownVersion, listenAddress: own } = this.#deps;
     const isSamePlace =
       place?.host === own.host && place.port === own.port && place.virtualIp === own.virtualIp;
-    return version === ownVersion && isSamePlace && place.consolePort === own.consolePort;
+    return (
+      version === ownVersion &&
+      isSamePlace &&
+      place.consolePort === own.consolePort &&
+      isDeepStrictEqual(place.trustedProxies, own.trustedProxies)
+    );
   }
 
   /** Drains the gateway, so that a cluster without services spends no resources on it. */

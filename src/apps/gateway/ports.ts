@@ -34,6 +34,8 @@ export interface GatewayListenAddress {
   /** The port to which requests for the node's own name are redirected. Absent or 0 disables that. */
   readonly consolePort?: number;
   readonly virtualIp?: string | undefined;
+  /** The addresses and CIDR ranges whose forwarding headers the gateway believes. */
+  readonly trustedProxies?: readonly string[];
 }
 
 /**

@@ -16,6 +16,7 @@ import type { Protocol } from '../../../domain/runtimes/network-mode.ts';
 import type { NetworkAccess } from '../../../execution/network/network-namespaces.ts';
 import type { ProjectAccess } from '../../../execution/network/projects/sockets.ts';
 import { toMusterError } from '../../../lib/errors.ts';
+import { type AddressRange, parseAddressRange } from '../../../lib/ip-address.ts';
 import { listenOn } from '../../../lib/net/listen-address.ts';
 import {
   ConnectionLimit,
@@ -33,6 +34,7 @@ import { type CustomCertificates, coversHost } from '../model/custom-certificate
 import { isDirectHost } from '../model/direct-ports.ts';
 import type { RequestHead } from '../model/http1.ts';
 import { type ServiceRoutes, serviceOfHost } from '../model/routes.ts';
+import { clientOf, type RequestClient } from '../model/trusted-proxies.ts';
 import { upstreamRequestHead } from '../model/upstream-request.ts';
 import { isGatewayHost, isWebPort, webPorts } from '../model/web-ports.ts';
 import type { GatewayListener, RelayRoute, ServiceCertificate } from '../ports.ts';
@@ -92,6 +94,7 @@ interface OtherPorts {
   /** See `GatewayListenAddress`. */
   readonly consolePort: number;
   readonly virtualIp: string | undefined;
+  readonly trustedProxies: readonly string[] | undefined;
   /** Whether the gateway should also listen on port 80, if it is permitted to. */
   readonly hasHttp: boolean;
 }
@@ -147,6 +150,7 @@ export class Gateway {
   /** See `gateway_only` in `ServiceRoutes`. */
   #gatewayOnly: readonly string[] | undefined;
   #consolePort = 0;
+  #trustedProxies: readonly AddressRange[] = [];
   #acmeThumbprint: string | undefined;
 
   constructor(deps: GatewayDeps) {
@@ -231,9 +235,11 @@ export class Gateway {
       consolePort = 0,
       hasHttp = false,
       virtualIp,
+      trustedProxies = [],
     }: Partial<OtherPorts> = {},
   ): Promise<void> {
     this.#consolePort = consolePort;
+    this.#trustedProxies = trustedProxies.flatMap((text) => parseAddressRange(text) ?? []);
     this.#udp.virtualIp = virtualIp;
     const server = listenOn(this.#createHttpsServer(), { host, port, reusePort: true });
     await listening(server);
@@ -433,25 +439,33 @@ export class Gateway {
   /**
    * Selects the service of a request and checks the client's access to it. Every request passes through
    * here, whatever its protocol.
-   * @param isSecure False for plain HTTP, which is forwarded only for a direct port.
+   * @param isTls False for plain HTTP, which is forwarded only for a direct port or a trusted proxy.
    * @param plainPort The local port of a plain HTTP connection.
    */
   admit(
     request: RequestHead,
-    address: string,
-    isSecure: boolean,
+    peerAddress: string,
+    isTls: boolean,
     plainPort = 0,
   ): AdmittedRequest | AnsweredRequest {
-    const refusal = this.#internetRefusal(request.host, address);
+    const client = clientOf(
+      request,
+      { address: peerAddress, isSecure: isTls },
+      this.#trustedProxies,
+    );
+    const { address, isSecure } = client;
+    // A proxy may have redirected the ACME server to HTTPS.
+    const challenge = isTls && isSecure ? null : this.#challengeResponse(request.target);
+    const refusal = this.#internetRefusal(request.host, client);
     if (refusal !== null) {
       // The ACME server also validates the names under `gateway.domain`.
-      const response = (isSecure ? null : this.#challengeResponse(request.target)) ?? refusal;
+      const response = challenge ?? refusal;
       return { accessRecord: this.#beginAccessRecord(null, request, address), response };
     }
     const direct = this.#directServices.get(plainPort);
     if (
       direct !== undefined &&
-      this.#localClients.includes(address) &&
+      this.#isLocal(client) &&
       isDirectHost(request.host, (name) => this.#isOwnHost(name))
     ) {
       const record = this.#beginAccessRecord(direct, request, address);
@@ -459,7 +473,7 @@ export class Gateway {
         service: direct,
         request,
         accessRecord: record,
-        client: { address, scheme: 'http' },
+        client: isSecure ? { address } : { address, scheme: 'http' },
       };
     }
     const route = this.replicas.routeOfHost(request.host);
@@ -469,11 +483,8 @@ export class Gateway {
         accessRecord,
         response: this.#consoleRedirect(request) ?? this.#notFoundError(request.host),
       };
-    if (!isSecure)
-      return {
-        accessRecord,
-        response: this.#challengeResponse(request.target) ?? this.#httpsRedirect(request),
-      };
+    if (challenge) return { accessRecord, response: challenge };
+    if (!isSecure) return { accessRecord, response: this.#httpsRedirect(request, client) };
     const { name: service, auth } = route;
     if (route.is_model_endpoint) {
       const key = this.accessControl.checkKey(request, address);
@@ -533,17 +544,25 @@ export class Gateway {
    * Returns null unless the client is on the internet and may not use this host name. The response does
    * not reveal whether a service has that name.
    */
-  #internetRefusal(host: string, address: string): ProxyError | null {
+  #internetRefusal(host: string, client: RequestClient): ProxyError | null {
     const isGateway = this.#gatewayOnly === undefined;
     if (isGateway && this.replicas.serviceAtDomain(host) !== undefined) return null;
-    if (this.#localClients.includes(address)) return null;
+    if (this.#isLocal(client)) return null;
+    const remedy =
+      client.kind === 'unknown'
+        ? 'The request came from an address in gateway.trusted_proxies without a client in X-Forwarded-For, so it does not count as local'
+        : 'To publish a service: muster services update NAME --domain HOST';
     return {
       status: 404,
       message: 'No service is published to the internet under this host name',
       suggestion: isGateway
-        ? 'To publish a service: muster services update NAME --domain HOST'
+        ? remedy
         : 'This node is not a gateway. An admin can run: muster nodes gateway NODE on',
     };
+  }
+
+  #isLocal({ address, kind }: RequestClient): boolean {
+    return kind !== 'unknown' && this.#localClients.includes(address);
   }
 
   /** Returns whether the node's certificate covers the host name. */
@@ -588,9 +607,10 @@ export class Gateway {
     return { status: 200, message: `${token}.${this.#acmeThumbprint}` };
   }
 
-  #httpsRedirect({ host, target }: RequestHead): ProxyError {
+  #httpsRedirect({ host, target }: RequestHead, { kind }: RequestClient): ProxyError {
     const name = host.replace(/:\d+$/, '');
-    const port = this.port === 443 ? '' : `:${this.port}`;
+    // The client of a proxy does not connect to this gateway's port.
+    const port = this.port === 443 || kind !== 'direct' ? '' : `:${this.port}`;
     const location = `https://${name}${port}${target === '*' ? '/' : target}`;
     return { status: 308, message: 'Services require HTTPS', location };
   }

@@ -7,7 +7,12 @@ import { lendable, transferBytesPerSecondMin } from '../../../domain/nodes/lendi
 import { isDomainName, isPrivateDomain } from '../../../lib/domain-name.ts';
 import { parseDuration } from '../../../lib/duration.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import { ipToBytes, isServerAddress, withDefaultPort } from '../../../lib/ip-address.ts';
+import {
+  ipToBytes,
+  isServerAddress,
+  parseAddressRange,
+  withDefaultPort,
+} from '../../../lib/ip-address.ts';
 import type { OutboundCause } from '../../../lib/reach.ts';
 import { formatSize, parseSize } from '../../../lib/size.ts';
 import { suggestionFor } from '../../../lib/suggestions.ts';
@@ -179,6 +184,10 @@ const validators: Readonly<Record<Extract<Setting['kind'], string>, Validator>> 
       ? null
       : 'it must be an IPv4 address, such as 192.168.1.250',
   hosts: (text) => hostsProblem(text),
+  ranges: (text) =>
+    text === '' || text.split(',').every(parseAddressRange)
+      ? null
+      : 'it must list IP addresses or CIDR ranges, such as 127.0.0.1 or 172.16.0.0/12',
   port: (text) =>
     /^\d{1,5}$/.test(text) && Number(text) <= 65_535 ? null : 'it must be a port, 0 to 65535',
   'node-count': (text) =>

@@ -8,6 +8,8 @@ export type SettingKind =
   /** IP address to listen on. */
   | 'address'
   | 'ipv4'
+  /** IP addresses and CIDR ranges; comma-separated in an environment variable. */
+  | 'ranges'
   /** 0 to 65535; 0 selects any free port. */
   | 'port'
   /** Items of the form `HOST` or `HOST:PORT`; comma-separated in an environment variable or flag. */
@@ -490,6 +492,13 @@ const table = [
     kind: 'ipv4',
     description:
       'unused address in the local subnet, which one healthy gateway with this setting holds; needs root and keepalived',
+  },
+  {
+    key: 'gateway.trusted_proxies',
+    kind: 'ranges',
+    default: '',
+    description:
+      'reverse proxies and tunnels from which this node’s gateway accepts `X-Forwarded-For` and `X-Forwarded-Proto`',
   },
   {
     key: 'acme.enabled',
