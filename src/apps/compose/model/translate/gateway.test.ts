@@ -129,6 +129,8 @@ test('a Traefik route is never published without its restrictions', () => {
     { a: labelled('Routers.b.Middlewares[0]=m', 'middlewares.m.basicauth.users=x') },
     { a: labelled('routers.b.rule=Host(`b.example.org`) && ClientIP(`10.0.0.0/8`)') },
     { a: labelled('routers.a.tls.options=mutual') },
+    { a: labelled('services.a.loadbalancer.server.url=http://10.0.0.2:8123') },
+    { a: labelled('services.b.weighted.services[0].name=c') },
     { a: labelled(), b: labelled() },
     { a: labelled(), b: 'command: --entryPoints.web.http.middlewares=sso@file' },
   ]) {
@@ -145,9 +147,15 @@ test('a proxy that needs the Docker API to find services is rejected with a reme
     translated(`services: {a: {image: "traefik:3", ${keys}}}`).problems.join();
   for (const keys of [
     'command: --providers.docker.endpoint=tcp://b:2375',
+    'command: --providers.docker=false --providers.swarm',
     'environment: {TRAEFIK_PROVIDERS_DOCKER: "true"}',
     'volumes: ["/var/run/docker.sock:/var/run/docker.sock:ro"]',
   ])
     assert.match(problemsOf(keys), /would find no services.*Remove this service/, keys);
   assert.equal(problemsOf('command: --providers.docker=false --providers.file.directory=/a'), '');
+  for (const keys of [
+    'command: --providers.docker=false --providers.docker.exposedbydefault=false',
+    'environment: {TRAEFIK_PROVIDERS_DOCKER_WATCH: "true", TRAEFIK_PROVIDERS_DOCKER: "false"}',
+  ])
+    assert.equal(problemsOf(keys), '', keys);
 });

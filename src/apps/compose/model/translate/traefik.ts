@@ -97,6 +97,10 @@ function obstacleOf({ at }: Draft, labels: Labels, context: TraefikContext): str
     /@(?!docker|swarm)/.test(one),
   );
   if (target !== undefined) return `the router leads to ${target}`;
+  // Labels such as `server.url` and `weighted` lead to other servers than the labelled container.
+  const elsewhere = labels.keys().find((name) =>
+    /^http\.services\.[^.]+\.(?!loadbalancer\.)|\.loadbalancer\.servers?[.[](?!(port|scheme|weight)$)/.test(name));
+  if (elsewhere !== undefined) return `the gateway cannot apply the label traefik.${elsewhere}`;
   if (at.get('label_file')) return 'label_file is not read, and could add a middleware';
   const mode = at.get('network_mode')?.data;
   return mode === 'host' || mode === 'none' ? `the service has network_mode: ${mode}` : undefined;
@@ -181,9 +185,11 @@ export function checkDockerDiscovery(
     spec.image ?? '',
   )?.[1];
   const settings = [...spec.command, ...Object.entries(spec.env ?? {}).map((it) => it.join('='))];
-  const hasProvider = settings.some((text) =>
-    /^(--|traefik_)providers[._](docker|swarm)(?!=false)/i.test(text),
-  );
+  const hasSetting = (pattern: string) =>
+    settings.some((text) => new RegExp(`^(--|traefik_)providers[._]${pattern}`, 'i').test(text));
+  const isOff = (provider: string) => hasSetting(`${provider}=(false|f|0)$`);
+  const hasProvider = ['docker', 'swarm'].some((name) => hasSetting(name) && !isOff(name));
+  if (!hasProvider && isOff('docker')) return;
   // The provider may also be enabled in a file.
   const hasSocket = container.host_paths?.some(({ source }) =>
     /(docker|podman)\.sock$/.test(source),
