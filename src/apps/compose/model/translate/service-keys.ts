@@ -1,7 +1,6 @@
 /** The keys of a Compose service: what each one means in Muster, and how it is translated. */
 
 import { taskLimits } from '../../../../domain/tasks/limits.ts';
-import { readLogging } from './logging.ts';
 import { registryTargetOf } from '../../../../domain/tasks/registry-secret.ts';
 import type { Value } from '../loader/value.ts';
 import {
@@ -18,6 +17,7 @@ import {
 } from './deploy.ts';
 import { assign, type ContainerOptions, type KeyReader, textEntries } from './draft.ts';
 import { gatewayKeys, readGatewayKeys } from './gateway.ts';
+import { readLogging } from './logging.ts';
 import { readExpose, readPorts } from './network.ts';
 import {
   hasImage,
@@ -123,11 +123,14 @@ const readExtension: KeyReader = (value, draft) => {
     'gpu_memory',
     'registry_secret',
     'per_replica_volumes',
+    'on_unhealthy',
     ...gatewayKeys,
   );
   assign(draft, 'name', fields.name?.text());
   assign(draft, 'hasPerReplicaVolumes', fields.per_replica_volumes?.boolean());
   readGatewayKeys(fields, draft);
+  const onUnhealthy = fields.on_unhealthy?.choice('restart', 'unready');
+  if (onUnhealthy) draft.spec.health = { ...draft.spec.health, on_unhealthy: onUnhealthy };
   const selector = fields.node?.text();
   if (selector !== undefined) draft.constraints.push(selector);
   const login = fields.registry_secret?.text();
@@ -190,7 +193,7 @@ export const serviceKeys: Readonly<Record<string, ServiceKey>> = {
     readRestart,
   ),
   healthcheck: honoured(
-    'defaults to the check of the image; an unhealthy service gets no requests from the gateway, and is not restarted',
+    'defaults to the check of the image; an unhealthy service gets no requests from the gateway, and is restarted only with `x-muster.on_unhealthy`',
     readHealthcheck,
   ),
   depends_on: honoured('all conditions, `required` and `restart`'),

@@ -290,3 +290,10 @@ test('the limits of a logging driver bound the stored output', () => {
   }
   assert.match(translated(app('logging: {options: {max-size: big}}')).problems.join(), /a size/);
 });
+
+test('x-muster can restart a service that is unhealthy', () => {
+  for (const check of ['', 'healthcheck: {test: check}']) {
+    const { specs } = translated(app(`x-muster: {on_unhealthy: restart}\n${check}`));
+    assert.equal(specs['app']?.health?.on_unhealthy, 'restart');
+  }
+});
