@@ -73,6 +73,11 @@ test('a file gets nothing outside its directory without an approval by name', as
     ['write:/srv/shop/key', { volumes: ['./key:/a'], env_file: 'key' }],
     ['', { secrets: ['s'] }, { secrets: { s: { file: 'key' } } }],
     ['secret:LATER', { secrets: ['s'] }, secret({ name: 'LATER', file: 'key' })],
+    ['domain:a.example.org', { 'x-muster': { port: 80, domains: ['a.example.org'] } }],
+    [
+      'domain:a.example.org',
+      { expose: [80], labels: ['traefik.http.routers.a.rule=Host(`a.example.org`)'] },
+    ],
     ['host-network', { network_mode: 'host' }],
     ['host-network', { build: { context: '.', network: 'host' } }],
     ['volume:photos', { volumes: ['photos:/a'] }, { volumes: { photos: { external: true } } }],

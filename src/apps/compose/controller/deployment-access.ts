@@ -20,7 +20,7 @@ import { outsideAccessOf } from '../model/access.ts';
 import { type Host, nodePathOf } from '../model/host-paths.ts';
 import { pathWithin, resolvePath } from '../model/loader/paths.ts';
 import { missingNoLocks } from '../model/no-locks.ts';
-import { labelledDomainsOf } from '../model/translate/traefik.ts';
+import { fileDomainsOf } from '../model/translate/gateway.ts';
 import { obsoleteServices } from './deployment-diff.ts';
 import type { DeploymentInput, PlacedDeployment } from './deployment-input.ts';
 import { demandFor } from './deployment-placement.ts';
@@ -180,7 +180,7 @@ function commonAccess(input: PlacedDeployment, isBound: boolean): AccessItem[] {
       ),
     ),
     ...[...scope.drafts.values()].flatMap((draft) =>
-      labelledDomainsOf(draft, deps.services.find(draft.name)?.gateway?.domains),
+      fileDomainsOf(draft, deps.services.find(draft.name)?.gateway?.domains),
     ),
     ...input.joinedNetworks,
     ...imagelessAccess(input),

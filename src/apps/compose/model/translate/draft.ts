@@ -76,8 +76,8 @@ export interface Draft {
   isStartFirst: boolean;
   pullPolicy?: PullPolicy;
   networks?: readonly NetworkSettings[];
-  /** The public host names in the service's Traefik labels. */
-  labelledDomains?: readonly string[];
+  /** The public host names that the file requests, as opposed to the options of the deployment. */
+  fileDomains?: { readonly names: readonly string[]; readonly origin: 'labels' | 'x-muster' };
   hasPerReplicaVolumes?: boolean;
 }
 

@@ -1,4 +1,5 @@
 /** Translates the gateway settings of a project: those in `x-muster`, and those of the deployment. */
+import type { AccessItem } from '../../../../domain/changes/allow.ts';
 import { clusterRoles } from '../../../../domain/roles.ts';
 import { publicPortNames } from '../../../../domain/tasks/port-spec.ts';
 import { isDomainName } from '../../../../lib/domain-name.ts';
@@ -32,13 +33,32 @@ export function readGatewayKeys(
     idle,
     sticky,
   }: { readonly [Key in (typeof gatewayKeys)[number]]?: Value },
-  { options }: Draft,
+  draft: Draft,
 ): void {
+  const { options } = draft;
   assign(options, 'auth', auth && readAuth(auth));
   assign(options, 'domains', domains && readDomains(domains));
+  if (options.domains) draft.fileDomains = { names: options.domains, origin: 'x-muster' };
   assign(options, 'models', models && readModels(models));
   assign(options, 'idle_ms', idle && readIdle(idle));
   assign(options, 'sticky', sticky?.boolean());
+}
+
+/**
+ * Describes the new domains that the file requests, in the form of `outsideAccessOf`. They need approval,
+ * because they open the service to the internet under a name that the file's author has chosen.
+ */
+export function fileDomainsOf(
+  { fileDomains, options }: Draft,
+  stored: readonly string[] = [],
+): AccessItem[] {
+  const description =
+    fileDomains?.origin === 'labels'
+      ? 'a public domain, without any restrictions of Traefik’s entry points'
+      : 'a public domain, under which clients on the internet reach the service';
+  return (fileDomains?.names ?? [])
+    .filter((domain) => options.domains?.includes(domain) && !stored.includes(domain))
+    .map((domain) => ({ name: `domain:${domain}`, description }));
 }
 
 function readAuth(value: Value): SignIn | null | undefined {

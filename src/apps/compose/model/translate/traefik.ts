@@ -3,7 +3,6 @@
  * alike, so a service gets a route only if every router for it and for its host names can be honoured.
  */
 
-import type { AccessItem } from '../../../../domain/changes/allow.ts';
 import { isDomainName, isPrivateDomain, isWithin } from '../../../../lib/domain-name.ts';
 import type { LoadedProject } from '../loader/load.ts';
 import type { Value } from '../loader/value.ts';
@@ -98,8 +97,13 @@ function obstacleOf({ at }: Draft, labels: Labels, context: TraefikContext): str
   );
   if (target !== undefined) return `the router leads to ${target}`;
   // Labels such as `server.url` and `weighted` lead to other servers than the labelled container.
-  const elsewhere = labels.keys().find((name) =>
-    /^http\.services\.[^.]+\.(?!loadbalancer\.)|\.loadbalancer\.servers?[.[](?!(port|scheme|weight)$)/.test(name));
+  const elsewhere = labels
+    .keys()
+    .find((name) =>
+      /^http\.services\.[^.]+\.(?!loadbalancer\.)|\.loadbalancer\.servers?[.[](?!(port|scheme|weight)$)/.test(
+        name,
+      ),
+    );
   if (elsewhere !== undefined) return `the gateway cannot apply the label traefik.${elsewhere}`;
   if (at.get('label_file')) return 'label_file is not read, and could add a middleware';
   const mode = at.get('network_mode')?.data;
@@ -149,7 +153,7 @@ export function readTraefikRoute(draft: Draft, context: TraefikContext): number 
   }
   const hosts = hostsOf(labels);
   options.domains = hosts.filter(isPublicName);
-  draft.labelledDomains = options.domains;
+  draft.fileDomains = { names: options.domains, origin: 'labels' };
   for (const host of hosts.filter((one) => !isPublicName(one))) {
     const [label] = host.split('.');
     if (label !== name)
@@ -158,22 +162,6 @@ export function readTraefikRoute(draft: Draft, context: TraefikContext): number 
       );
   }
   return port;
-}
-
-/**
- * Describes the new domains that come from labels, in the form of `outsideAccessOf`. They need confirmation,
- * because a configuration that Muster cannot see may have restricted them.
- */
-export function labelledDomainsOf(
-  { labelledDomains = [], options }: Draft,
-  stored: readonly string[] = [],
-): AccessItem[] {
-  return labelledDomains
-    .filter((domain) => options.domains?.includes(domain) && !stored.includes(domain))
-    .map((domain) => ({
-      name: `domain:${domain}`,
-      description: 'a public domain, without any restrictions of Traefik’s entry points',
-    }));
 }
 
 /** Rejects a reverse proxy that finds its backends through the Docker API, because it would find none. */
