@@ -1,7 +1,7 @@
 /** The list of application backups. */
 
 import type { JSX } from 'preact';
-import { type OutputOf } from '../../../src/client/client.ts';
+import type { OutputOf } from '../../../src/client/client.ts';
 import { formatSize } from '../../../src/lib/size.ts';
 import { request } from '../../api/api.ts';
 import type { Backup } from '../../api/backups.ts';
