@@ -1,7 +1,6 @@
 /** The Backups tab of a project: its backups, its volumes and the recent operations on them. */
 
-import type { ProjectView } from '../../../src/client/client.ts';
-import type { OutputOf } from '../../../src/client/client.ts';
+import type { OutputOf, ProjectView } from '../../../src/client/client.ts';
 import { request } from '../../api/api.ts';
 import { mayManage } from '../../api/identity.ts';
 import { useEndpoint } from '../../api/live.ts';
