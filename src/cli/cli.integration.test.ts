@@ -293,7 +293,7 @@ test('colour is used only on terminals', async (t) => {
 });
 
 test('help and version need no node, and every command has examples', async () => {
-  assert.match((await runCli(['--version'])).stdout, /^muster \d+\.\d+\.\d+\n$/);
+  assert.match((await runCli(['--version'])).stdout, /^muster \d+\.\d+\.\d+\S*\n$/);
   const help = await runCli([]);
   assert.equal(help.code, 0);
   assert.match(help.stdout, /^Usage: muster/);

@@ -122,7 +122,9 @@ async function reportFailure(
   const found =
     failure instanceof CommanderError ? usageError(program, argv, failure) : toMusterError(failure);
   const hint = found.code === 'INVALID_ARGUMENT' && (await dockerHint(argv));
-  const advice = [hint, found.suggestion].filter(Boolean).join('; otherwise, ');
+  const isUnexpected = found.code === 'INTERNAL' && !(failure instanceof MusterError);
+  const skew = isUnexpected && (await (await import('./version-skew.ts')).versionSkewHint(cli));
+  const advice = [hint, skew, found.suggestion].filter(Boolean).join('; otherwise, ');
   const known = advice
     ? reworded(found, { suggestion: isInProject(cli) ? withSystemCommands(advice) : advice })
     : found;

@@ -13,7 +13,7 @@ import { after, before, test } from 'node:test';
 import { promisify } from 'node:util';
 import { verifyExecutable } from '../../src/cluster/install/signed-file.ts';
 import { executableFileName, type Platform, platforms } from '../../src/lib/executable.ts';
-import { version } from '../../src/lib/version.ts';
+import { releaseVersion as version } from '../../src/lib/version.ts';
 import { systemPath } from '../setup/system-packages.js';
 import { until } from '../support/until.ts';
 import { addProcessPrng, copyForWine } from './support/wine.ts';

@@ -14,7 +14,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import manifest from '../../package.json' with { type: 'json' };
-import { version } from '../../src/lib/version.ts';
+import { releaseVersion as version } from '../../src/lib/version.ts';
 import { missingPackages, systemPath } from '../../tests/setup/system-packages.js';
 import { buildPackages } from '../launch/install.js';
 import { artefacts, includedFiles } from './artefacts.ts';

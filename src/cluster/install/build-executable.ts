@@ -7,6 +7,8 @@ import { MusterError, toErrorData, toMusterError } from '../../lib/errors.ts';
 import { executableSuffix, type Platform } from '../../lib/executable.ts';
 import { withoutNativeAddons } from '../../lib/native-addons.ts';
 import { isSingleExecutable, moduleAddress } from '../../lib/subprocess.ts';
+import { commitLabel } from '../../lib/system/source-commit.ts';
+import { releaseVersion } from '../../lib/version.ts';
 import { builtConsoleDirectory, builtSiteDirectory, bundledEtcdDirectory } from './built-files.ts';
 import { type Environment, runtimeFor } from './runtimes.ts';
 import { markUnsigned } from './signed-file.ts';
@@ -127,6 +129,17 @@ const leanCommander: Bun.BundlerPlugin = {
   },
 };
 
+/** Embeds the commit of the sources, because the executable runs without them. */
+const embeddedCommit: Bun.BundlerPlugin = {
+  name: 'embedded-commit',
+  setup(build) {
+    build.onLoad({ filter: /\/source-commit\.ts$/ }, async () => ({
+      contents: `export const commitLabel = () => ${JSON.stringify(commitLabel(releaseVersion))};`,
+      loader: 'js',
+    }));
+  },
+};
+
 /** Bundles the sources into JavaScript chunks that are loaded on demand. */
 async function bundle(directory: string): Promise<void> {
   const sources = dirname(fileURLToPath(moduleAddress('main', import.meta.url)));
@@ -141,7 +154,7 @@ async function bundle(directory: string): Promise<void> {
     // `compile` bundles these chunks again, and does not update the path of a chunk that `require` loads.
     splitRequire: false,
     minify: { whitespace: true, syntax: true, identifiers: true, keepNames: true },
-    plugins: [leanCommander, withoutNativeAddons],
+    plugins: [leanCommander, embeddedCommit, withoutNativeAddons],
   });
 }
 

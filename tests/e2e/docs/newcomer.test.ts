@@ -82,7 +82,8 @@ describe('a new user with a fresh clone', () => {
   test('the first command installs the dependencies and prints the version', async () => {
     const { version } = JSON.parse(await readFile(join(clone, 'package.json'), 'utf8'));
     assert.deepEqual(
-      [firstCommand.exitCode, firstCommand.stdout],
+      // An untagged commit appends its label.
+      [firstCommand.exitCode, firstCommand.stdout.replace(/\+\d{14}\.\w{9}/, '')],
       [0, `muster ${version}\n`],
       firstCommand.stderr,
     );
