@@ -29,7 +29,7 @@ export async function backupDatabase(source: string, path: string): Promise<void
     await copyFiles(source, partial);
     mergeWal(partial);
     renameSync(partial, path);
-    syncPath(dirname(path));
+    syncPathSync(dirname(path));
   } catch (error) {
     remove();
     throw fromSqliteError(error, path);
@@ -57,10 +57,11 @@ function mergeWal(path: string): void {
   } finally {
     copy.close();
   }
-  syncPath(path);
+  syncPathSync(path);
 }
 
-function syncPath(path: string): void {
+/** Flushes a file or a directory to disk. */
+export function syncPathSync(path: string): void {
   const file = openSync(path, constants.O_RDONLY);
   try {
     fsyncSync(file);

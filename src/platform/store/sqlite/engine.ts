@@ -10,16 +10,10 @@ import { evictableRows, takeEvictable } from '../rows.ts';
 import { backupDatabase } from './backup.ts';
 import { Ballast, diskFullAwareCommitter, retryOnDiskFull } from './ballast.ts';
 import { createCommitter, createWriter } from './commit.ts';
-import {
-  checkStructure,
-  fromSqliteError,
-  isDeterministic,
-  openDatabase,
-  transact,
-} from './database.ts';
-import { migrate } from './migrate.ts';
+import { checkStructure, fromSqliteError, isDeterministic, transact } from './database.ts';
 import { createQueries, type Queries } from './queries.ts';
 import type { ThreadOptions } from './thread-client.ts';
+import { openMigrated } from './upgrade.ts';
 import { checkWalIntegrity } from './wal-corruption.ts';
 
 /** The result of a group commit. All calls that are not listed as failed were applied. */
@@ -57,9 +51,8 @@ export function openEngine(options: ThreadOptions): Engine {
 }
 
 function openWith({ path, migrations }: ThreadOptions, reserve: Ballast): Engine {
-  const database = openDatabase(path);
+  const database = openMigrated(path, migrations);
   try {
-    migrate(database, migrations);
     let lastBackup: Promise<void> = Promise.resolve();
     const pruner = createPruner(database);
     const logState = database.prepare('pragma wal_checkpoint(noop)');

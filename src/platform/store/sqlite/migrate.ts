@@ -17,6 +17,12 @@ export function migrate(database: DatabaseSync, available: readonly Migration[])
   });
 }
 
+/** Whether `migrate` would change a database that is not new. Throws like `pendingMigrations`. */
+export function needsMigration(database: DatabaseSync, available: readonly Migration[]): boolean {
+  const applied = appliedMigrations(database);
+  return applied.length > 0 && pendingMigrations(available, applied).length > 0;
+}
+
 /**
  * Throws INVALID_CONFIG if the database cannot be migrated, and INVALID_ARGUMENT if it is not
  * Muster's.
@@ -87,7 +93,8 @@ export function pendingMigrations(
     if (bundled === undefined) {
       throw new MusterError('INVALID_CONFIG', 'the database is from a newer Muster', {
         details: `the database has migration ${step.name}, but the latest in this version is ${available.at(-1)?.name}`,
-        suggestion: 'install the newer Muster again, or restore a backup made with this one',
+        suggestion:
+          'use the newer Muster, or follow “Downgrade” in docs/guides/upgrade.md, which loses all changes since the upgrade, including revocations',
       });
     }
     if (bundled.sha256 !== step.sha256) {
