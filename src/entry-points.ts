@@ -17,6 +17,7 @@ export const entryPoints = {
   __terminal: () => import('./execution/pty/helper.ts'),
   __accounts: () => import('./cluster/accounts/pam/helper.ts'),
   __upgrade: () => import('./daemon/upgrade/main.ts'),
+  __preflight: () => import('./daemon/upgrade/preflight.ts'),
   __program: () => import('./cluster/install/build-executable.ts'),
   __scan: () => import('./daemon/scan/main.ts'),
   __certificates: () => import('./cluster/membership/pki/x509/helper.ts'),

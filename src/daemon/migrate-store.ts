@@ -3,34 +3,21 @@
  * only after the copy has been verified, so an interruption leaves the controller on its old store.
  */
 
-import { once } from 'node:events';
 import { rename, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { text } from 'node:stream/consumers';
 import { readMachineIds } from '../cluster/membership/identity/read-machine-ids.ts';
-import {
-  type CopyJob,
-  copyStore,
-  notAController,
-} from '../core/high-availability/store-migration/copy.ts';
-import type { StoreCopyProtocol } from '../core/high-availability/store-migration/main.ts';
+import { type CopyJob, notAController } from '../core/high-availability/store-migration/copy.ts';
 import { MusterError } from '../lib/errors.ts';
-import { channelTo } from '../lib/rpc/subprocess.ts';
-import { createSystemClock } from '../lib/system/clock.ts';
 import { lockDataDirectory } from '../lib/system/directory-lock.ts';
 import { syncPath } from '../lib/system/private-files.ts';
-import { startProgram } from '../lib/system/programs.ts';
-import { isDivided, serviceUids } from '../lib/system/service-users.ts';
-import { unprivilegedCommand } from '../lib/system/unprivileged-command.ts';
 import { readConfigFile, replaceConfigFile } from '../platform/config/config-file.ts';
 import { loadConfig, textOf } from '../platform/config/model/config.ts';
 import { withSetting } from '../platform/config/model/edit.ts';
 import { readSecretSetting } from '../platform/config/secret-file.ts';
-import type { ContentsSummary } from '../platform/store/contents.ts';
 import { storePath } from '../platform/store/data-directory.ts';
 import { describeAddress, isPostgresUrl, parsePostgresUrl } from '../platform/store/model.ts';
-import { publicProgram } from '../privileged/startup/public-program.ts';
 import type { MigratedStore, StoreMigration } from './model/store-migration.ts';
+import { callStoreProcess } from './store-process.ts';
 
 /** Rejects with INVALID_ARGUMENT, INVALID_CONFIG, CONFLICT or UNAVAILABLE. */
 export async function migrateStore(
@@ -86,9 +73,7 @@ async function migrateLocked(
     sqlitePath: storePath(isToPostgres ? current : target, home),
     address: { ...parsed, password },
   };
-  const { documents, tasks, attempts, auditEntries } = (await isDivided(home))
-    ? await copyAsDaemon(job)
-    : await copyStore(job, createSystemClock());
+  const { documents, tasks, attempts, auditEntries } = await callStoreProcess(home, 'copy', job);
   await replaceConfigFile(file.path, edited);
   return {
     store: target,
@@ -137,36 +122,6 @@ function sameEngine(isPostgres: boolean, origin: string): MusterError {
         : 'if the daemon is started with MUSTER_STORE, set that variable for this command too',
     },
   );
-}
-
-/**
- * Copies the store as the daemon's user. Root must not open files that a compromised daemon could have
- * prepared, and the daemon must own the new files.
- */
-async function copyAsDaemon(job: CopyJob): Promise<ContentsSummary> {
-  const program = [...(await publicProgram()), '__store'];
-  const [command, ...args] = unprivilegedCommand(
-    { uid: serviceUids.daemon, home: job.home },
-    program,
-  );
-  // A detached process has no controlling terminal, into which it could otherwise inject input.
-  const child = startProgram(command, args, { cwd: '/', detached: true });
-  const channel = channelTo<StoreCopyProtocol>(child, 'the process that copies the store');
-  const errors = text(child.stderr).catch(() => '');
-  const exited = once(child, 'close').catch(() => {});
-  try {
-    return await channel.call('copy', job);
-  } catch (error) {
-    if (!channel.isClosed) throw error;
-    throw new MusterError('INTERNAL', 'the process that copies the store exited unexpectedly', {
-      details: (await errors).trim().slice(-500) || String(child.signalCode),
-      suggestion: 'the current store is unchanged; try again',
-    });
-  } finally {
-    channel.close();
-    // The caller renames the store's files next.
-    await exited;
-  }
 }
 
 /** Renames the old store, so that a daemon without the new setting cannot start from outdated state. */

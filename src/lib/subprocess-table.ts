@@ -135,6 +135,13 @@ export const subprocesses = {
     purpose: 'Verifies and installs a remote upgrade',
     lifetime: 'One step',
   },
+  __preflight: {
+    title: 'Upgrade check',
+    entry: 'src/daemon/upgrade/preflight.ts',
+    user: 'root',
+    purpose: "Checks the node's settings and data with a new executable",
+    lifetime: 'One upgrade',
+  },
   __program: {
     title: 'Executable builder',
     entry: 'src/cluster/install/build-executable.ts',
@@ -161,7 +168,7 @@ export const subprocesses = {
     title: 'Store copier',
     entry: 'src/core/high-availability/store-migration/main.ts',
     user: 'daemon',
-    purpose: 'Copies the store for `muster store migrate`',
+    purpose: 'Copies the store for `muster store migrate`, or to try the migrations of an upgrade',
     lifetime: 'One migration',
   },
   __backup: {

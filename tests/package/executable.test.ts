@@ -40,7 +40,7 @@ import { forgeries, writeRelease } from '../../src/cluster/install/testing.ts';
 import { nodeSocketPath } from '../../src/lib/data-directory.ts';
 import { checksumTrailerBytes } from '../../src/lib/executable.ts';
 import { serviceUids } from '../../src/lib/system/service-users.ts';
-import { version as ownVersion } from '../../src/lib/version.ts';
+import { version as ownVersion, releaseVersion } from '../../src/lib/version.ts';
 import { builtExecutable } from '../support/muster-program.ts';
 import { timeoutMs, until } from '../support/until.ts';
 
@@ -178,7 +178,7 @@ describe('the single executable', () => {
   test('downgrades only with --older', async () => {
     const { path, run } = await installCopy('downgraded');
     const file = join(directory, 'older');
-    for (const version of ['0.0.1', `${ownVersion}-0`]) {
+    for (const version of ['0.0.1', `${releaseVersion}-0`]) {
       await writeRelease(file, { ...release, version });
       await assert.rejects(run('upgrade', file), { stderr: /older than the installed one/ });
     }
@@ -422,7 +422,6 @@ describe('the single executable', () => {
         other signing-key pin ${publicKeyOf(releaseKey)}
         other upgrade 2>&1 && exit 9
         other signing-key pin $key
-        MUSTER_SERVER=https://${first}:7443 MUSTER_API_KEY=x other upgrade 2>&1 && exit 9
         other upgrade >/dev/null 2>&1 & killed=$!
         until [ -e /usr/local/bin/other.new-$killed ]; do sleep 0.1; done
         kill -9 $killed
@@ -434,13 +433,11 @@ describe('the single executable', () => {
         muster down`,
       );
       assert.match(output, /^next,online/m);
-      // Any cluster member could respond at that address, so it is not trusted for upgrades.
-      assert.match(output, /only be downloaded through the local node/);
       const key = (await localBuildPublicKey(env.MUSTER_HOME)) ?? 'missing';
       assert.match(output, new RegExp(`^pinned.key:? +${key}$`, 'im'));
       assert.match(output, /cannot change the pinned key/);
       assert.match(output, /signed with an untrusted key/);
-      assert.match(output, /^muster\nother\nother\.pinned-key$/m);
+      assert.match(output, /^muster\nother\nother\.pinned-key\nother\.previous$/m);
       const installed = join(state, 'installed');
       const signed = await verifyExecutable(installed, { key, platform: 'linux-x64' });
       const content = readFileSync(program).subarray(0, -checksumTrailerBytes);

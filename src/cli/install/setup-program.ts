@@ -1,16 +1,6 @@
 /** Plans the change of `muster setup` that installs a root-owned `muster` on the PATH. */
 import { existsSync } from 'node:fs';
-import {
-  chmod,
-  chown,
-  mkdir,
-  readFile,
-  realpath,
-  rename,
-  rm,
-  symlink,
-  writeFile,
-} from 'node:fs/promises';
+import { chmod, chown, mkdir, readFile, realpath, rm, symlink, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { quoteWord } from '../../core/tasks/arrays/model/placeholders.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -19,10 +9,10 @@ import { isSingleExecutable } from '../../lib/subprocess.ts';
 import { findProgram, runProgram } from '../../lib/system/programs.ts';
 import { version } from '../../lib/version.ts';
 import type { Cli } from '../cli.ts';
+import { removeUpgradeTemporaries, replaceExecutable } from './replace-executable.ts';
 import type { Change } from './setup-machine.ts';
 import { type ProgramCommand, runningCommand } from './system-service.ts';
 import { isReplaceableByNonRoot } from './systemd.ts';
-import { removeUpgradeTemporaries } from './upgrade.ts';
 
 const preferredPath = '/usr/local/bin/muster';
 const fallbackPath = '/usr/bin/muster';
@@ -128,8 +118,7 @@ async function installProgram(cli: Cli, path: string): Promise<void> {
     // The build of a clone is unsigned, so it would lose the key that verifies later upgrades.
     const pinned = isTrusted ? await readPinnedKey(path) : null;
     if (pinned && !(await readPinnedKey(built))) await pinKey(path, pinned.key);
-    await runProgram('sync', [built], { timeoutMs: null });
-    await rename(built, path);
+    await replaceExecutable(cli, built, path, { keepsPrevious: isTrusted });
   } finally {
     await rm(directory, { recursive: true, force: true });
   }

@@ -13,7 +13,7 @@ import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import { shellWords } from '../../lib/command-text.ts';
 import { nodeFilePath, rootHome } from '../../lib/data-directory.ts';
 import { MusterError, succeeds, toMusterError } from '../../lib/errors.ts';
-import { buildRecordPath, pinnedKeyPath } from '../../lib/executable.ts';
+import { buildRecordPath, pinnedKeyPath, previousExecutablePath } from '../../lib/executable.ts';
 import { portableSystem } from '../../lib/operating-system.ts';
 import { printable } from '../../lib/printable.ts';
 import { isSingleExecutable } from '../../lib/subprocess.ts';
@@ -24,10 +24,10 @@ import { findSurvivors, survivorsText } from '../daemon/survivors.ts';
 import { down, leave, type Membership, readLocalMembership } from '../daemon/up-down.ts';
 import { requireConfirmation } from '../prompt.ts';
 import { adoptionLeftovers } from './adoption-record.ts';
+import { removeUpgradeTemporaries } from './replace-executable.ts';
 import { setupPath } from './setup-program.ts';
 import { openSetupRecord, runUndo } from './setup-record.ts';
 import { type Removal, serviceRemovals } from './system-service.ts';
-import { removeUpgradeTemporaries } from './upgrade.ts';
 
 interface UninstallOptions {
   readonly data?: boolean;
@@ -348,7 +348,7 @@ function executableRemoval(path: string): Removal {
     description,
     remove: async () => {
       await Promise.all([remove(), removeUpgradeTemporaries(path)]);
-      for (const file of [pinnedKeyPath(path), buildRecordPath(path)])
+      for (const file of [pinnedKeyPath(path), buildRecordPath(path), previousExecutablePath(path)])
         await rm(file, { force: true });
     },
   };

@@ -1,27 +1,24 @@
 /** Handler for `muster upgrade`, which replaces a single-file executable with a signed one. */
 
-import { createReadStream } from 'node:fs';
-import { mkdir, open, readdir, readFile, realpath, rename, rm, stat } from 'node:fs/promises';
+import { createReadStream, existsSync } from 'node:fs';
+import { mkdir, readFile, realpath, rm, stat } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
 import type { Readable } from 'node:stream';
 import { saveOutput, withDiskFullHint } from '../../client/files.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import type { ExecutableView } from '../../cluster/install/api.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { executableBytesMax, executableFileName, type Platform } from '../../lib/executable.ts';
+import { executableBytesMax, type Platform } from '../../lib/executable.ts';
 import { portableSystem } from '../../lib/operating-system.ts';
 import { formatSize } from '../../lib/size.ts';
 import { isSingleExecutable } from '../../lib/subprocess.ts';
-import { describeFailure, runProgram, userEnvironment } from '../../lib/system/programs.ts';
 import { version } from '../../lib/version.ts';
 import { type Cli, commandName } from '../cli.ts';
 import { withInterruptCleanup } from '../environment.ts';
 import { showTransfer } from '../progress.ts';
+import { removeUpgradeTemporaries, replaceExecutable } from './replace-executable.ts';
 import { refreshService, restartService } from './system-service.ts';
 import { upgradeAll } from './upgrade-all.ts';
-
-/** Timeout for `--version`. Even the slowest machines need only a few seconds. */
-const versionMsMax = 60_000;
 
 /** An executable to upgrade to, and a way to read it. It is untrusted until its signature is verified. */
 interface Candidate {
@@ -91,6 +88,7 @@ async function upgradeThisNode(
   await cli.note(`upgraded ${executable} from Muster ${version} to ${installed}`);
   await refreshService(cli, executable);
   if (restart && (await restartService(cli))) return cli.note('restarted the local node');
+  if (!existsSync(cli.socketPath)) return;
   await cli.note(
     `a running node keeps the old version until restarted: ${commandName()} system down && ${commandName()} system up -d`,
   );
@@ -105,7 +103,7 @@ interface Replacement {
 
 /**
  * Replaces the executable atomically and returns the new version. The candidate is first copied to a private
- * directory, so the file that is verified is also the file that is test-run and installed.
+ * directory, so the file that is verified is also the file that checks the node and is installed.
  */
 async function replace(
   cli: Cli,
@@ -122,15 +120,8 @@ async function replace(
   try {
     await saveOutput(() => candidate.read(), file, directory, { onBytes: bar.add, signal });
     const newVersion = await verify(newPath);
-    await assertRuns(newPath);
-    const written = await open(newPath, 'r');
-    try {
-      await written.sync();
-    } finally {
-      await written.close();
-    }
-    signal.throwIfAborted();
-    await rename(newPath, executable);
+    await bar.end();
+    await replaceExecutable(cli, newPath, executable, { signal });
     return newVersion;
   } catch (error) {
     throw withDiskFullHint(dirname(executable), error);
@@ -140,31 +131,9 @@ async function replace(
   }
 }
 
-/**
- * Removes the temporary directories of interrupted upgrades. Each can be as large as the
- * executable.
- */
-export async function removeUpgradeTemporaries(executable: string): Promise<void> {
-  for (const name of await readdir(dirname(executable))) {
-    const [, before, pid] = /^(.*)\.new-(\d{1,7})$/.exec(name) ?? [];
-    if (before !== basename(executable) || isRunning(Number(pid))) continue;
-    await rm(join(dirname(executable), name), { recursive: true, force: true });
-  }
-}
-
-function isRunning(pid: number): boolean {
-  try {
-    return process.kill(pid, 0);
-  } catch (error) {
-    // EPERM means that the process exists but belongs to another user.
-    return error instanceof Error && 'code' in error && error.code === 'EPERM';
-  }
-}
-
 async function candidateFromCluster(cli: Cli): Promise<Candidate> {
-  // Download only through the local node, which authenticates the controller by its key.
-  if (!(await cli.isLocal())) throw remoteSourceError();
-  const client = await cli.localClient();
+  // The source needs no trust, because the pinned key verifies the file.
+  const client = await ((await cli.isLocal()) ? cli.localClient() : cli.client());
   const platform = await localPlatform();
   const { sha256, size_bytes: sizeBytes } = await waitForBuild(cli, client, platform);
   return { sha256, sizeBytes, read: () => client.readExecutable(platform) };
@@ -205,19 +174,6 @@ async function candidateFromFile(cli: Cli, path: string): Promise<Candidate> {
   return { sha256, sizeBytes: found.size, read: async () => createReadStream(path) };
 }
 
-/** Checks that a verified executable starts on this machine, which may lack a library, for example. */
-async function assertRuns(path: string): Promise<void> {
-  try {
-    await runProgram(path, ['--version'], { env: userEnvironment(), timeoutMs: versionMsMax });
-  } catch (error) {
-    throw new MusterError('INVALID_ARGUMENT', 'the new executable does not start on this machine', {
-      details: describeFailure(error),
-      suggestion: `check that this machine meets the requirements of ${executableFileName(await localPlatform())}`,
-      cause: error,
-    });
-  }
-}
-
 function noPinnedKeyError(): MusterError {
   return new MusterError('INVALID_CONFIG', 'no signing key is pinned on this machine', {
     details: 'the installed executable is unsigned, so there is no key to verify an upgrade with',
@@ -238,13 +194,6 @@ function downgradeError(offered: string): MusterError {
   return new MusterError('CONFLICT', 'the new executable is older than the installed one', {
     details: `offered ${offered}, installed ${version}`,
     suggestion: 'upgrade the controller first, or downgrade with: muster upgrade --older',
-  });
-}
-
-function remoteSourceError(): MusterError {
-  return new MusterError('CONFLICT', 'an upgrade can only be downloaded through the local node', {
-    details: 'over a remote connection, any member could supply the code that would run here',
-    suggestion: 'upgrade from a file that you trust: muster upgrade ./muster-linux-x64',
   });
 }
 

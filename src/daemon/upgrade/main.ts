@@ -15,7 +15,7 @@ import { join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { lentUpgradeObstacle } from '../../cluster/install/pinned-key.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
-import { executableBytesMax } from '../../lib/executable.ts';
+import { limitToExecutableSize } from '../../lib/executable.ts';
 import { startProgram, userEnvironment } from '../../lib/system/programs.ts';
 import { prepareRestart } from '../drop-privileges.ts';
 
@@ -41,7 +41,7 @@ async function install(mode: string): Promise<number> {
   await mkdir(directory, { mode: 0o700 });
   try {
     const file = join(directory, 'download');
-    await pipeline(process.stdin, limitSize, createWriteStream(file, { mode: 0o600 }));
+    await pipeline(process.stdin, limitToExecutableSize, createWriteStream(file, { mode: 0o600 }));
     const child = startProgram(executable, ['upgrade', '--no-restart', file], {
       env: userEnvironment(),
       stdio: 'inherit',
@@ -50,15 +50,5 @@ async function install(mode: string): Promise<number> {
     return child.exitCode ?? 1;
   } finally {
     await rm(directory, { recursive: true, force: true });
-  }
-}
-
-async function* limitSize(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
-  let sizeBytes = 0;
-  for await (const chunk of chunks) {
-    sizeBytes += chunk.length;
-    if (sizeBytes > executableBytesMax)
-      throw new MusterError('PAYLOAD_TOO_LARGE', 'the executable is too large');
-    yield chunk;
   }
 }
