@@ -12,7 +12,7 @@ import {
 import { assertDataFormat } from '../lib/system/data-format.ts';
 import { forceExitAfterShutdown, stopOnSignals } from '../lib/system/shutdown.ts';
 import { openLog } from '../observability/logs/pino-log.ts';
-import { isEphemeral, textOf } from '../platform/config/model/config.ts';
+import { isEphemeral, retiredSettingWarnings, textOf } from '../platform/config/model/config.ts';
 import { type DaemonArguments, ownHome, readArguments } from '../platform/config/read-config.ts';
 import { applySavedProxy } from '../platform/config/saved-proxy.ts';
 import { type Host, openHost } from './host.ts';
@@ -59,6 +59,8 @@ async function run(
   const { config } = host;
   const { log, path: logPath } = openLog(home, textOf(config, 'log.level'));
   logUncaughtErrors(log);
+  for (const warning of retiredSettingWarnings({ env: process.env, file: host.facts.configFile }))
+    log.warn(warning, {});
   const notifySocket = process.env['NOTIFY_SOCKET'];
   // Other programs, such as Podman, would act on the variable too.
   delete process.env['NOTIFY_SOCKET'];

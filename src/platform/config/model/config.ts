@@ -18,7 +18,13 @@ import { formatSize, parseSize } from '../../../lib/size.ts';
 import { suggestionFor } from '../../../lib/suggestions.ts';
 import { platformLimits } from '../../limits.ts';
 import { isPostgresUrl, parsePostgresUrl } from '../../store/model.ts';
-import { type Setting, type SettingKey, settings } from './settings.ts';
+import {
+  retiredSettings,
+  type Setting,
+  type SettingKey,
+  settings,
+  variableOf,
+} from './settings.ts';
 
 /** A setting's value and its origin: `--bind`, `MUSTER_BIND`, `muster.toml line 3` or `default`. */
 interface ConfigValue {
@@ -52,6 +58,21 @@ export function loadConfig({ flags, env, file }: ConfigSources): Config {
   });
   // `entries` has one entry for every setting key.
   return Object.fromEntries(entries) as Config;
+}
+
+/** Returns a warning for each retired setting in the sources. Throws like `loadConfig`. */
+export function retiredSettingWarnings({
+  env,
+  file,
+}: Omit<ConfigSources, 'flags'>): readonly string[] {
+  const fromFile = file && readFile(file.path, file.text);
+  return [...retiredSettings].flatMap(([key, advice]) => {
+    const variable = variableOf(key);
+    const origin = env[variable] === undefined ? fromFile?.get(key)?.origin : variable;
+    return origin === undefined
+      ? []
+      : `the retired setting ${key} has no effect (${origin}); ${advice}`;
+  });
 }
 
 /**
@@ -108,7 +129,7 @@ function readFile(path: string, text: string): Map<string, ConfigValue> {
   const values = new Map<string, ConfigValue>();
   for (const [key, value] of flatten(parseToml(path, text), '')) {
     const origin = `${path} line ${lineOf(text, key)}`;
-    if (!settings.some((setting) => setting.key === key)) {
+    if (!retiredSettings.has(key) && !settings.some((setting) => setting.key === key)) {
       const keys = settings.map((setting) => setting.key);
       throw new MusterError('INVALID_CONFIG', `unknown setting ${key}`, {
         details: origin,

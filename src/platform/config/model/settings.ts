@@ -716,11 +716,35 @@ const table = [
 
 export type SettingKey = (typeof table)[number]['key'];
 
+/** Returns the usual environment variable of a setting. */
+export function variableOf(key: string): string {
+  return `MUSTER_${key.toUpperCase().replaceAll('.', '_')}`;
+}
+
 export const settings: readonly (Setting & { readonly key: SettingKey })[] = table.map(
   (setting) => ({
     flag: null,
-    variable: `MUSTER_${setting.key.toUpperCase().replaceAll('.', '_')}`,
+    variable: variableOf(setting.key),
     default: null,
     ...setting,
   }),
 );
+
+const channelsAdvice = 'create a channel with: muster alerts channels create';
+
+/**
+ * The settings that no longer exist, by key, with their replacements. They cause a warning instead of an
+ * error, so that an upgraded node starts. Never remove an entry.
+ */
+export const retiredSettings: ReadonlyMap<string, string> = new Map([
+  ['alerts.command', channelsAdvice],
+  ['alerts.email_from', channelsAdvice],
+  ['alerts.email_to', channelsAdvice],
+  ['alerts.ntfy', channelsAdvice],
+  ['alerts.smtp', channelsAdvice],
+  ['alerts.smtp_password_file', channelsAdvice],
+  ['alerts.webhook', channelsAdvice],
+  ['alerts.webhook_secret_file', channelsAdvice],
+  ['oidc.operators', 'list these users in oidc.admins or oidc.submitters'],
+  ['pam.operators', 'list these accounts in pam.admins or pam.submitters'],
+]);
