@@ -472,15 +472,15 @@ test('a member that exceeds the link limit loses only its oldest link', async ()
   );
 });
 
-test('a node with another link version gets an error that names both versions', async () => {
+test('a node with another link version gets an error with the repair', async () => {
   const socket = await rawPeer(node);
   socket.write(line({ message_type: 'register', data: { ...registration, link_version: 1 } }));
   const [response] = await readResponses(socket, 1);
   assert.deepEqual(response?.data, {
     code: 'VERSION_MISMATCH',
-    message: 'incompatible link protocol versions',
-    detail: `the node uses version 1 and the controller uses version ${linkVersion}`,
-    hint: 'upgrade Muster on the node',
+    message: 'the controller rejects the version of this node',
+    detail: `Muster ${registration.device_info.version} is too old for the controller`,
+    hint: 'run on that node: sudo muster upgrade',
   });
   if (!socket.closed) await once(socket, 'close');
 });

@@ -27,6 +27,9 @@ export async function listNodes(
   if (options.watch) return watchNodes(cli, client, options);
   const nodes = await client.all('GET /nodes', { state, role, where });
   await cli.showList(nodeListView, nodes, 'no matching nodes');
+  if (cli.format !== 'table') return;
+  for (const { name, cause, version_problem: problem } of nodes)
+    if (problem) await cli.note(printable(`${name}: ${cause}`));
 }
 
 /** Reprints the list on every change until interrupted or the output is closed. */

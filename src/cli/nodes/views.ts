@@ -39,6 +39,7 @@ function stateText(node: NodeView): string {
     node.mode === 'lent' && !node.ephemeral && 'lent',
     !node.trusted && 'untrusted',
     node.ephemeral ? 'ephemeral' : node.outbound_only && 'outbound-only',
+    node.version_problem && 'incompatible version',
     node.draining && 'draining',
     isNotLending(node) && 'not lending',
   ];
@@ -114,6 +115,8 @@ const nodeFields: Fields<NodeView> = {
   platform: {},
   architecture: {},
   version: {},
+  // The reason contains it.
+  version_problem: [],
   cpus: {},
   cpus_reserved: {},
   memory_bytes: { title: 'memory', as: formatSize },

@@ -1,7 +1,7 @@
 /** Combines a node's stored record with the scheduler's live state. */
 
 import { effectiveRoles } from '../../cluster/membership/identity/model/trust.ts';
-import type { Liveness } from '../../domain/nodes/liveness.ts';
+import { type Liveness, versionProblemText } from '../../domain/nodes/liveness.ts';
 import type { NodeRecord } from '../../domain/nodes/node-record.ts';
 import { levelOfNumber } from '../../domain/runtimes/isolation.ts';
 import type { NodeStatus } from '../scheduler/node-status.ts';
@@ -34,7 +34,7 @@ export function nodeStatus(
     address,
     ...(live?.online && registration?.virtual_ip && { virtualIp: registration.virtual_ip }),
     gatewayPort: record.isUntrusted ? null : (registration?.gateway_port ?? null),
-    version: registration?.device_info.version ?? null,
+    ...versionOf(live),
     profile: registration && {
       platform: registration.device_info.platform,
       os: live?.os ?? '',
@@ -54,6 +54,12 @@ export function nodeStatus(
     labels: record.labels ?? {},
     price: record.price ?? null,
   };
+}
+
+function versionOf(live: Readonly<SchedulerNode> | undefined) {
+  const rejected = live?.contact.rejected;
+  if (rejected) return { version: rejected.version, versionProblem: rejected.problem };
+  return { version: live?.registration?.device_info.version ?? null };
 }
 
 function usageOf(live: Readonly<SchedulerNode> | undefined) {
@@ -78,6 +84,7 @@ function stateOf(
   if (record.state === 'removed') return { state: 'removed', cause: 'removed from the cluster' };
   if (live === undefined) return { state: 'offline', cause: 'state not known yet' };
   const { state, cause } = live.contact.liveness(nowMs);
+  if (live.versionProblem) return { state, cause: versionProblemText(live.versionProblem) };
   // Keep the cause that was recorded when the state changed. A cause can mention an elapsed time,
   // so a fresh one would differ on every call.
   return {

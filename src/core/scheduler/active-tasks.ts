@@ -8,6 +8,7 @@
  * terminal state.
  */
 
+import { versionProblemText } from '../../domain/nodes/liveness.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import {
   type AttemptOutcome,
@@ -355,10 +356,14 @@ export class ActiveTasks {
 
   /** Records whether the attempt's node is responding, and shows that in the task's status text. */
   setUnreachable(task: ActiveTask, node: Readonly<SchedulerNode>, isUnreachable: boolean): void {
-    if (task.isUnreachable === isUnreachable) return;
+    const absence = node.versionProblem
+      ? `node ${node.name} is not connected: ${versionProblemText(node.versionProblem)}`
+      : `node ${node.name} is not responding`;
+    const isCurrent = !isUnreachable || !node.versionProblem || task.record.reason === absence;
+    if (task.isUnreachable === isUnreachable && isCurrent) return;
     task.isUnreachable = isUnreachable;
     const usual = node.pauseReason ?? task.readiness?.reason ?? null;
-    this.#setReason(task, isUnreachable ? `node ${node.name} is not responding` : usual);
+    this.#setReason(task, isUnreachable ? absence : usual);
     this.#groupChanged(task);
   }
 

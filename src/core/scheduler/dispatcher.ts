@@ -290,6 +290,10 @@ export class Dispatcher {
         return this.#applyEvidence(at, (node) =>
           node.setGossipVerdict(input.verdicts.get(node.id) ?? 'unknown'),
         );
+      case 'rejected':
+        return this.#applyEvidence(at, (node) => {
+          if (node.id === input.nodeId && !node.online) node.contact.rejected = input;
+        });
       case 'asleep':
         return this.#applyEvidence(at, (node) => {
           node.contact.isAsleep ||= node.id === input.nodeId;

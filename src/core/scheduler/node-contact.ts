@@ -7,6 +7,7 @@ import {
   livenessOf,
   type NodeState,
   nextChangeMs,
+  type VersionProblem,
 } from '../../domain/nodes/liveness.ts';
 import type { Timing } from '../../domain/tasks/timing.ts';
 
@@ -50,6 +51,8 @@ export class NodeContact implements LivenessFacts {
   /** Whether the node announced a clean shutdown and is expected to return. */
   stopping = false;
   isAsleep = false;
+  /** Set from a registration with an incompatible version until the next successful one. */
+  rejected: { readonly version: string; readonly problem: VersionProblem } | null = null;
   removed = false;
   readonly expectsLink: boolean;
   isNew: boolean;
@@ -90,6 +93,7 @@ export class NodeContact implements LivenessFacts {
   register(heartbeatMs: number, timing: Timing): void {
     this.stopping = false;
     this.isAsleep = false;
+    this.rejected = null;
     this.wasActiveAtClose = false;
     this.resumedMs = Number.NEGATIVE_INFINITY;
     const scale = Math.max(1, heartbeatMs / timing.heartbeatMs);

@@ -1,6 +1,6 @@
 /** The facts about nodes that the node directory passes to the scheduler. */
 
-import type { GossipVerdict } from '../../domain/nodes/liveness.ts';
+import type { GossipVerdict, VersionProblem } from '../../domain/nodes/liveness.ts';
 import type { Shares } from '../../domain/nodes/shares.ts';
 import type { DataOf, LinkMessage } from '../../platform/link/model/messages.ts';
 import type { EnrolledNode } from './scheduler-node.ts';
@@ -25,6 +25,13 @@ export type NodeInput =
       readonly nodeId: string;
       readonly session: number;
       readonly message: LinkMessage;
+    }
+  /** A node tried to register with an incompatible version of Muster. */
+  | {
+      readonly type: 'rejected';
+      readonly nodeId: string;
+      readonly version: string;
+      readonly problem: VersionProblem;
     }
   | { readonly type: 'disconnect'; readonly nodeId: string; readonly session: number }
   /**

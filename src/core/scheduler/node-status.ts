@@ -7,7 +7,7 @@ import type {
   SystemMetrics,
 } from '../../domain/nodes/inventory.ts';
 import type { LendingState } from '../../domain/nodes/lending-rules.ts';
-import type { NodeState } from '../../domain/nodes/liveness.ts';
+import type { NodeState, VersionProblem } from '../../domain/nodes/liveness.ts';
 import type { Resources } from '../../domain/nodes/resources.ts';
 import type { IsolationLevel } from '../../domain/runtimes/isolation.ts';
 import type { MicrovmMode } from '../../domain/runtimes/microvm.ts';
@@ -41,6 +41,8 @@ export interface NodeStatus {
   readonly virtualIp?: string;
   /** The node's Muster version, or null if it has never connected. */
   readonly version: string | null;
+  /** Set if the controller rejects that version. */
+  readonly versionProblem?: VersionProblem | undefined;
   /** What the node reported at registration, or null if it has never connected. */
   readonly profile: NodeProfile | null;
   /** The CPUs and memory that the node offers to tasks. */

@@ -218,6 +218,9 @@ export class SchedulerNode implements RankedNode {
   get isAsleep() {
     return this.contact.isAsleep;
   }
+  get versionProblem() {
+    return this.contact.rejected?.problem;
+  }
 
   get removed(): boolean {
     return this.contact.removed;

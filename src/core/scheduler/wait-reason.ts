@@ -1,10 +1,12 @@
 /** Explains why a task is waiting, including which tasks hold the resources that it needs. */
 
+import { versionProblemText } from '../../domain/nodes/liveness.ts';
 import { timedSpec } from '../../domain/tasks/assignment.ts';
 import { progressOf } from '../../domain/tasks/states.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import { formatSize } from '../../lib/size.ts';
 import type { ActiveTask } from './active-task.ts';
+import type { Candidate } from './placement/candidate.ts';
 import type { Demand } from './placement/demand.ts';
 import type { Explanation, RuleVerdict } from './placement/explanation.ts';
 import { blockerOf, blockersText, explain, feasibleVerdicts, listed } from './placement/place.ts';
@@ -134,7 +136,7 @@ function describeBlocker(
     case 'gpus':
       return `no GPU of ${names} is available: ${holders(nodes, context, demand, true)}`;
     case 'online':
-      return [...Map.groupBy(nodes, ({ isAsleep }) => (isAsleep ? 'asleep' : 'offline'))]
+      return [...Map.groupBy(nodes, absenceOf)]
         .map(([state, group]) => `${listed(group.map(({ name }) => name))} ${be(group)} ${state}`)
         .join('; ');
     case 'drain':
@@ -230,3 +232,11 @@ function nameOf({ id, record }: ActiveTask): string {
 
 const be = (nodes: readonly SchedulerNode[]) => (nodes.length === 1 ? 'is' : 'are');
 const have = (nodes: readonly SchedulerNode[]) => (nodes.length === 1 ? 'has' : 'have');
+
+function absenceOf({
+  versionProblem,
+  isAsleep,
+}: Pick<Candidate, 'versionProblem' | 'isAsleep'>): string {
+  if (versionProblem) return `not connected: ${versionProblemText(versionProblem)}`;
+  return isAsleep ? 'asleep' : 'offline';
+}

@@ -47,8 +47,12 @@ export class Node implements Host {
   /** The nodes whose beacons arrive on the local networks. */
   network(): NetworkView {
     const view = this.modules.discovery.beacon.view();
-    const otherDaemon = this.worker?.controlLink.link.otherDaemonAt ?? null;
-    return { ...view, duplicate_address: view.duplicate_address ?? otherDaemon };
+    const { otherDaemonAt = null, versionProblem } = this.worker?.controlLink.link ?? {};
+    return {
+      ...view,
+      duplicate_address: view.duplicate_address ?? otherDaemonAt,
+      ...(versionProblem && { version_problem: versionProblem }),
+    };
   }
 
   backup(directory: string): Promise<BackupView> {

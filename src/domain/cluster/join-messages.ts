@@ -31,7 +31,7 @@ const application = {
   link_version: Type.Optional(
     Type.Integer({
       minimum: 1,
-      description: 'version of the control link; must equal that of the controller',
+      description: 'version of the control link; must be one that the controller accepts',
     }),
   ),
   outbound: Type.Optional(Outbound),

@@ -6,6 +6,7 @@
  * never marks a node offline while its control link is active.
  */
 import { formatDuration } from '../../lib/duration.ts';
+import { Type, type Wire } from '../../lib/schema.ts';
 
 /**
  * A node's status according to gossip. The observing node reports `failed` only if it can reach
@@ -41,6 +42,14 @@ export interface LivenessFacts {
 
 /** The cause of the state `left` for a node that has suspended itself. */
 export const asleepCause = 'asleep until work is waiting for it';
+
+/** Why the controller rejects a node's version, and the command that repairs it. */
+export const VersionProblem = Type.Object({ details: Type.String(), suggestion: Type.String() });
+export type VersionProblem = Wire<typeof VersionProblem>;
+
+export function versionProblemText({ details, suggestion }: VersionProblem): string {
+  return `${details}; ${suggestion}`;
+}
 
 export interface Liveness {
   readonly state: NodeState;

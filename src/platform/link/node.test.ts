@@ -7,7 +7,7 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import type { LineHandlers } from '../../lib/ports/network.ts';
 import { createSystemRandom } from '../../lib/system/random.ts';
 import { encodeLine, LinkEnvelope } from './model/line-codec.ts';
-import { type LinkMessage, linkVersion } from './model/messages.ts';
+import { type LinkMessage } from './model/messages.ts';
 import { LinkClient } from './node.ts';
 
 /** A manual clock that lets promises settle after each timer. */
@@ -51,7 +51,7 @@ function setup() {
   const clock = new AsyncManualClock();
   const controller = {
     answers: true,
-    ackResult: { registered: true, link_version: linkVersion } as object,
+    ackResult: { registered: true } as object,
     dials: [] as string[],
     hosts: ['10.0.0.1'],
     /** The controller that accepts connections. The hosts of others are named after their ids. */
@@ -226,17 +226,13 @@ test('a certificate change during a dial causes a second dial', async () => {
   client.stop();
 });
 
-test('a node closes the link to a controller with another link version', async () => {
-  const { clock, controller, client, lost } = setup();
-  controller.ackResult = { registered: true };
+test('a node stays connected to a later controller that accepts it', async () => {
+  const { clock, controller, client } = setup();
+  controller.ackResult = { registered: true, link_version: 999 };
   client.start();
-  await new Promise((resolve) => setImmediate(resolve));
   await clock.advance(100);
-  assert.deepEqual(lost, ['incompatible link protocol versions']);
-  assert.deepEqual(
-    [client.isConnected, controller.registrations, controller.closings],
-    [false, 0, 1],
-  );
+  assert.deepEqual([client.isConnected, controller.registrations], [true, 1]);
+  client.stop();
 });
 
 /** Returns a client that is connected to the first of three controllers. */

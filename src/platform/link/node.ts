@@ -8,6 +8,7 @@
  * Invariants: messages are sent only on the newest connection, and a started client that has no
  * connection is always dialling or has a retry scheduled.
  */
+import type { VersionProblem } from '../../domain/nodes/liveness.ts';
 import { backoffMs, withJitter } from '../../lib/backoff.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -24,7 +25,6 @@ import {
   type LinkResponse,
   linkVersion,
   type OutgoingMessage,
-  versionMismatch,
 } from './model/messages.ts';
 import type { LinkProtocol } from './model/protocol.ts';
 
@@ -127,6 +127,7 @@ export class LinkClient {
   /** Consecutive links that the controller closed before registration. */
   #unregisteredCloses = 0;
   #otherDaemonAt: string | null = null;
+  #versionProblem: VersionProblem | null = null;
   readonly #requests: PendingLinkRequests;
   /** Counts dials, so that events from an abandoned connection can be recognised. */
   #dials = 0;
@@ -154,6 +155,11 @@ export class LinkClient {
    */
   get otherDaemonAt(): string | null {
     return this.#otherDaemonAt;
+  }
+
+  /** Set if the controller last rejected this node because of its version. */
+  get versionProblem(): VersionProblem | null {
+    return this.#versionProblem;
   }
 
   get isConnected(): boolean {
@@ -436,15 +442,6 @@ export class LinkClient {
     connection.close();
   }
 
-  /**
-   * Closes the link because of a protocol version mismatch. The node has to do this itself, because
-   * a version 1 controller accepts every node.
-   */
-  #rejectVersion(controllerVersion: number): void {
-    this.#rejection = versionMismatch(linkVersion, controllerVersion);
-    this.#drop(new MusterError('UNAVAILABLE', this.#rejection.message));
-  }
-
   #closeReplaced(): void {
     for (const replaced of this.#replaced.splice(0)) replaced.close();
   }
@@ -517,18 +514,17 @@ export class LinkClient {
   #handle(message: LinkMessage): void {
     const { handlers } = this.#deps;
     if (message.message_type === 'ack') {
-      const version = registeredVersion(message);
-      if (version !== null && version !== linkVersion) return this.#rejectVersion(version);
       const sentMs = this.#unacked.get(message.data.original_message_id);
       if (sentMs !== undefined) {
         this.#unacked.delete(message.data.original_message_id);
         this.#failures = 0;
         handlers.lease(sentMs);
-        if (version !== null && this.#connection) {
+        if (confirmsRegistration(message) && this.#connection) {
           this.#isRegistered = true;
           this.#spreadMs = reconnectSpreadOf(message);
           this.#unregisteredCloses = 0;
           this.#otherDaemonAt = null;
+          this.#versionProblem = null;
           handlers.connected(this.#connection.peerNodeId);
         }
         return;
@@ -538,7 +534,9 @@ export class LinkClient {
     if (message.message_type === 'error') {
       if (!this.#isRegistered) {
         this.#rejection = message.data;
+        const { code, detail: details = '', hint: suggestion = '' } = message.data;
         this.#otherDaemonAt = message.data.other_address ?? null;
+        this.#versionProblem = code === 'VERSION_MISMATCH' ? { details, suggestion } : null;
       }
       this.#resendWithoutMetrics(message.data.original_message_id);
     }
@@ -559,11 +557,10 @@ export class LinkClient {
   }
 }
 
-/** The controller's link version if this `ack` confirms a registration, otherwise null. */
-function registeredVersion(message: Extract<LinkMessage, { message_type: 'ack' }>): number | null {
-  const { result } = message.data;
-  if (typeof result !== 'object' || result === null || !('registered' in result)) return null;
-  return 'link_version' in result ? Number(result.link_version) : 0;
+function confirmsRegistration({
+  data: { result },
+}: Extract<LinkMessage, { message_type: 'ack' }>): boolean {
+  return typeof result === 'object' && result !== null && 'registered' in result;
 }
 
 /** The period over which the controller requests reconnections to be spread, or 0. */

@@ -1,4 +1,5 @@
 /** API schemas and endpoint for peer discovery on the local network. */
+import { VersionProblem } from '../../../domain/nodes/liveness.ts';
 import type { SelfTest } from '../../../domain/runtimes/self-test.ts';
 import type { MusterError } from '../../../lib/errors.ts';
 import { Count, nullable, Texts, Type, type Wire } from '../../../lib/schema.ts';
@@ -77,6 +78,8 @@ export const Network = namedObject('Network', {
   }),
   /** Address of another machine that uses this node's identity. */
   duplicate_address: nullable(IpAddress),
+  /** Present if the controller rejects the version of this node. */
+  version_problem: Type.Optional(VersionProblem),
   /** Datagram counts by outcome. */
   counters: Type.Record(Type.String(), Type.Integer()),
 });

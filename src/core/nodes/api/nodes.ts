@@ -9,7 +9,7 @@ import {
 } from '../../../domain/nodes/inventory.ts';
 import { LendingChange } from '../../../domain/nodes/lending-change.ts';
 import { LendingRules, LendingState } from '../../../domain/nodes/lending-rules.ts';
-import { nodeStates } from '../../../domain/nodes/liveness.ts';
+import { nodeStates, VersionProblem } from '../../../domain/nodes/liveness.ts';
 import { nodeRoles } from '../../../domain/nodes/node-roles.ts';
 import { microvmModes } from '../../../domain/runtimes/microvm.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
@@ -86,6 +86,10 @@ export const Node = namedObject('Node', {
   ),
   gateway_port: nullable(Type.Integer({ description: 'port of the gateway on this node' })),
   version: nullable(Type.String()),
+  version_problem: Type.Optional({
+    ...VersionProblem,
+    description: 'present if the controller rejects that version',
+  }),
   platform: nullable(Type.String()),
   os: nullable(Type.String({ description: 'e.g. `linux debian Debian GNU/Linux 13`' })),
   architecture: nullable(Type.String()),

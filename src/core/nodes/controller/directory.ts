@@ -12,6 +12,7 @@ import {
 } from '../../../cluster/events/model/event-log.ts';
 import { gossipVerdicts } from '../../../cluster/membership/gossip/model/node-tags.ts';
 import type { Member } from '../../../cluster/membership/gossip/model/serf/serf-types.ts';
+import type { VersionProblem } from '../../../domain/nodes/liveness.ts';
 import type { NodeRecord } from '../../../domain/nodes/node-record.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { LinkSession, Links } from '../../../platform/link/controller/links.ts';
@@ -169,6 +170,12 @@ export class NodeDirectory implements LinkPeers {
     for (const ref of this.#deps.tracker().dispatcher.evictedAttempts(nodeId))
       session.send(cancelDraft(ref, 'SIGKILL', true));
     return true;
+  }
+
+  rejectVersion(nodeId: string, version: string, problem: VersionProblem): void {
+    // The node retries every few seconds.
+    if (this.live(nodeId)?.contact.rejected?.version === version) return;
+    this.#track({ type: 'rejected', nodeId, version, problem });
   }
 
   message(nodeId: string, sessionId: number, message: LinkMessage): void {

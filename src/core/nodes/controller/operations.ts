@@ -322,6 +322,7 @@ export function nodeView(node: NodeStatus): NodeView {
     ...(node.virtualIp && { virtual_ip: node.virtualIp }),
     gateway_port: node.gatewayPort,
     version: node.version,
+    ...(node.versionProblem && { version_problem: node.versionProblem }),
     platform: node.profile?.platform ?? null,
     os: node.profile?.os ?? null,
     architecture: node.profile?.architecture ?? null,

@@ -1,6 +1,7 @@
 /** The view of a node that placement uses, and arithmetic on resources. */
 
 import type { SystemMetrics } from '../../../domain/nodes/inventory.ts';
+import type { VersionProblem } from '../../../domain/nodes/liveness.ts';
 import type { NodePolicy } from '../../../domain/nodes/policy.ts';
 import type { Resources } from '../../../domain/nodes/resources.ts';
 import type { Shares } from '../../../domain/nodes/shares.ts';
@@ -24,6 +25,8 @@ export interface Candidate {
   readonly online: boolean;
   /** Whether the node has suspended itself, and is woken when work is waiting. Default false. */
   readonly isAsleep?: boolean;
+  /** Set if the controller rejects the node's version. */
+  readonly versionProblem?: VersionProblem | undefined;
   readonly draining: boolean;
   /** Whether an admin has marked the node as untrusted. Default false. */
   readonly isUntrusted?: boolean;

@@ -1,5 +1,6 @@
 /** The placement rules: the filters that a node must pass to run a task. */
 
+import { versionProblemText } from '../../../domain/nodes/liveness.ts';
 import type { GpuDemand } from '../../../domain/nodes/resources.ts';
 import { missingShare } from '../../../domain/nodes/shares.ts';
 import { formatLevels, isAtLeast } from '../../../domain/runtimes/isolation.ts';
@@ -392,7 +393,8 @@ export const rules: readonly Rule[] = [
     name: 'online',
     isPermanent: false,
     passes: (node) => node.online,
-    describe: ({ online, isAsleep }) => {
+    describe: ({ online, isAsleep, versionProblem }) => {
+      if (versionProblem) return versionProblemText(versionProblem);
       if (isAsleep) return 'the node is asleep';
       return online ? 'the node is connected' : 'the node is not connected';
     },

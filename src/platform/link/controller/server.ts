@@ -3,6 +3,7 @@
  * nodes.
  */
 
+import type { VersionProblem } from '../../../domain/nodes/liveness.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
@@ -13,9 +14,8 @@ import { type Decoded, decodeLine, type LinkEnvelope } from '../model/line-codec
 import {
   type DataOf,
   type LinkMessage,
-  linkVersion,
   type OutgoingMessage,
-  versionMismatch,
+  versionProblemOf,
 } from '../model/messages.ts';
 import { requiresTrust } from '../model/protocol.ts';
 import type { LinkSession, Links } from './links.ts';
@@ -62,6 +62,8 @@ export interface LinkPeers {
   duplicateDaemonAddress(nodeId: string, boot: string | undefined): string | null;
   /** Returns false if the link is rejected and should be closed. */
   register(nodeId: string, session: LinkSession, data: DataOf<'register'>): boolean;
+  /** Called instead of `register` for a node with an incompatible version. */
+  rejectVersion(nodeId: string, version: string, problem: VersionProblem): void;
   message(nodeId: string, sessionId: number, message: LinkMessage): void;
   disconnect(nodeId: string, sessionId: number): void;
 }
@@ -150,7 +152,7 @@ export class LinkServer {
         if (!isRegistered) return connection.close();
         const ack = {
           original_message_id: message.message_id,
-          result: { registered: true, link_version: linkVersion, ...this.#reconnectSpread() },
+          result: { registered: true, ...this.#reconnectSpread() },
         };
         session.send({ message_type: 'ack', reply_to: message.message_id, data: ack });
         return this.#deps.registered(peerNodeId, message.data).forEach(session.send);
@@ -227,20 +229,20 @@ export class LinkServer {
     return spreadMs < reconnectSpreadMsMin ? {} : { reconnect_spread_ms: spreadMs };
   }
 
-  /** Whether the node uses this link protocol version. If not, sends it the reason. */
-  #isCompatible(
-    connection: LineConnection,
-    { link_version: version = 0 }: DataOf<'register'>,
-  ): boolean {
-    if (version === linkVersion) return true;
-    const data = versionMismatch(version, linkVersion);
+  /** Whether this controller accepts the node's version. If not, records the reason and sends it. */
+  #isCompatible(connection: LineConnection, registration: DataOf<'register'>): boolean {
+    const problem = versionProblemOf(registration);
+    if (problem === null) return true;
     const { peerNodeId: node, address } = connection;
-    this.#deps.log.warn(data.message, {
+    const message = 'the controller rejects the version of this node';
+    this.#deps.log.warn('rejected a node with an incompatible version', {
       node,
       address,
-      details: data.detail,
-      suggestion: data.hint,
+      ...problem,
     });
+    this.#deps.peers.rejectVersion(node, registration.device_info.version, problem);
+    const { details: detail, suggestion: hint } = problem;
+    const data = { code: 'VERSION_MISMATCH', message, detail, hint };
     this.#send(connection, { message_type: 'error', data });
     return false;
   }

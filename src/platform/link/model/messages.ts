@@ -1,13 +1,17 @@
 /** The envelope and version of control link messages, and the types derived from their declarations. */
+import type { VersionProblem } from '../../../domain/nodes/liveness.ts';
+import { printable } from '../../../lib/printable.ts';
 import { type Static, type TSchema, Type } from '../../../lib/schema.ts';
 import type { coreMessages } from './core-messages.ts';
 import { Id, type MessageDefinition, text } from './define-messages.ts';
 
 /**
- * The version of the link protocol. Increment it when a message or field is renamed or removed. Both ends
- * exchange it during registration and close the link on a mismatch.
+ * The version of the link protocol, which a node sends when it registers. New messages and optional fields
+ * need no new version. Only the controller judges it, so that a later controller can accept older nodes.
  */
 export const linkVersion = 8;
+/** The oldest version that a controller accepts. It must include the previous minor release. */
+const linkVersionMin = 8;
 
 /** The fields that every message has besides `message_type` and `data`. */
 export const envelopeFields = {
@@ -75,12 +79,22 @@ export type LinkRequestType = keyof Responses;
 /** The result in the `ack` of a request. */
 export type LinkResponse<Kind extends LinkRequestType> = Responses[Kind];
 
-/** The error that either end reports when the link protocol versions differ. */
-export function versionMismatch(nodeVersion: number, controllerVersion: number): DataOf<'error'> {
+/** Whether this controller accepts a node with this link version. */
+export function acceptsLinkVersion(version = 0): boolean {
+  return version >= linkVersionMin && version <= linkVersion;
+}
+
+/** Returns null if this controller accepts the version with which a node registers. */
+export function versionProblemOf({
+  link_version: nodeLinkVersion = 0,
+  device_info: { version },
+}: DataOf<'register'>): VersionProblem | null {
+  if (acceptsLinkVersion(nodeLinkVersion)) return null;
+  const isOld = nodeLinkVersion < linkVersionMin;
   return {
-    code: 'VERSION_MISMATCH',
-    message: 'incompatible link protocol versions',
-    detail: `the node uses version ${nodeVersion} and the controller uses version ${controllerVersion}`,
-    hint: `upgrade Muster on the ${nodeVersion < controllerVersion ? 'node' : 'controller'}`,
+    details: `Muster ${printable(version)} is too ${isOld ? 'old' : 'new'} for the controller`,
+    suggestion: isOld
+      ? 'run on that node: sudo muster upgrade'
+      : 'run on the controller: sudo muster upgrade FILE',
   };
 }

@@ -30,7 +30,7 @@ import type { Endpoint, LanProbe } from '../../../../lib/ports/network.ts';
 import type { RandomSource } from '../../../../lib/ports/random.ts';
 import { dialBackPlan, type OutboundCause, outboundCauseTexts } from '../../../../lib/reach.ts';
 import type { DataOf } from '../../../../platform/link/model/messages.ts';
-import { linkVersion } from '../../../../platform/link/model/messages.ts';
+import { acceptsLinkVersion } from '../../../../platform/link/model/messages.ts';
 import {
   type AuditedCommit,
   commitWith,
@@ -156,7 +156,7 @@ export class Admission {
    * @param source Source address of the request.
    */
   async check(application: JoinApplication, source: string): Promise<CheckedApplication> {
-    if (application.link_version !== linkVersion) {
+    if (!acceptsLinkVersion(application.link_version)) {
       throw new MusterError(
         'INVALID_ARGUMENT',
         'the node and the cluster run incompatible versions of Muster',
