@@ -32,7 +32,8 @@ import {
   type DoctorTools,
   runDoctorChecks as examineMachine,
 } from '../observability/doctor/node.ts';
-import { textOf } from '../platform/config/model/config.ts';
+import { readConfigFile } from '../platform/config/config-file.ts';
+import { retiredSettingWarnings, textOf } from '../platform/config/model/config.ts';
 import { ownHome, readArguments, readConfig } from '../platform/config/read-config.ts';
 import { removeState as removeData, storePath } from '../platform/store/data-directory.ts';
 import { isPostgresUrl } from '../platform/store/model.ts';
@@ -179,6 +180,8 @@ export async function runDiagnostics(queryNode: DoctorTools['queryNode']): Promi
       hostSignin: isController ? await hostSigninFacts(home, config, clock) : null,
     }),
     isPortTaken: (port) => isPortTaken(textOf(config, 'bind'), port),
+    retiredSettings: async () =>
+      retiredSettingWarnings({ env: process.env, file: await readConfigFile(home, null) }),
     queryNode,
     runSelfTest,
     queryTimeServer: (host) => scanner.call('queryTimeServer', { host }),

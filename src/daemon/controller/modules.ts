@@ -458,6 +458,7 @@ export function createControllerModules(
     events,
     nodeDirectory,
     certificates: gateway.certificateExpiries,
+    ca: () => ca.expiry,
     controllerStates,
   });
   const cluster = clusterModule(context, {

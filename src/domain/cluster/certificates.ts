@@ -3,6 +3,7 @@
  */
 import { MusterError, type Parsed, parseFailure } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
+import { isoTime } from '../../lib/wall-time.ts';
 import { nodeIdOfUri } from '../nodes/node-id.ts';
 import type { KeyPurpose } from './credentials.ts';
 import { clusterLimits } from './limits.ts';
@@ -156,6 +157,15 @@ const dayMs = 24 * hourMs;
 export const nodeCertificateMs = 90 * dayMs;
 /** Lifetime of the cluster CA: ten years. */
 export const caCertificateMs = 3653 * dayMs;
+/** `doctor` and an alert warn this long before the CA expires, so that a rotation reaches every node. */
+export const caWarningMs = 180 * dayMs;
+export const caRenewalAdvice = 'create a new CA before then: muster ca regen';
+
+/** @param endsAt Wall-clock ms. */
+export function caExpiryText(endsAt: number): string {
+  return `the cluster's CA is valid only until ${isoTime(endsAt)}`;
+}
+
 /** Certificates are backdated by this much, for machines whose clock is behind. */
 export const backdateMs = hourMs;
 /** A certificate is renewed when its remaining lifetime falls below this. */

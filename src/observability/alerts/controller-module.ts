@@ -24,6 +24,7 @@ interface AlertsModuleDeps {
   services(this: void): ReadingInputs['services'];
   schedules(this: void): NonNullable<ReadingInputs['schedules']>;
   certificates(this: void): ReadingInputs['certificates'];
+  ca(this: void): NonNullable<ReadingInputs['ca']>;
   backup(this: void): ReadingInputs['backup'];
   controllerStates(): ControllersView;
   replications(this: void): NonNullable<ReadingInputs['replications']>;
@@ -41,6 +42,7 @@ export function alertsModule(
     services,
     schedules,
     certificates,
+    ca,
     backup,
     volumeBackups,
     dataProblems,
@@ -61,6 +63,7 @@ export function alertsModule(
     services,
     schedules,
     certificates,
+    ca,
     backup,
     controllers: controllerStates,
     volumeBackups,

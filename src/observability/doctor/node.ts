@@ -80,6 +80,8 @@ export interface DoctorTools {
   readMachine(
     isController: boolean,
   ): Promise<Omit<MachineFacts, 'isDaemonRunning' | 'identityProblem' | 'takenPorts'>>;
+  /** Returns a warning for each retired setting that is still set. */
+  retiredSettings(): Promise<readonly string[]>;
   runSelfTest(): Promise<SelfTest | null>;
   isPortTaken(port: number): Promise<boolean>;
   queryTimeServer(
@@ -149,6 +151,8 @@ export async function runDoctorChecks(
     clock,
     network,
     outage: live?.outage ?? null,
+    versionProblem: live?.network.version_problem,
+    retiredSettings: await tools.retiredSettings(),
     controllers,
     outbound: outboundOf(machine, joined),
   });
@@ -226,6 +230,7 @@ async function gatherClock(
     responses: answers,
     unresponsiveServers,
     certificate: pem === undefined ? null : validityOf(pem),
+    caEndsAt: ca === undefined ? undefined : validityOf(ca).notAfter,
     forbiddenName: names.find((name) => !caPermitsName(ca ?? '', name)),
   };
 }

@@ -3,6 +3,7 @@
  * endpoints. The rotation state machine is in `src/domain/cluster/ca-rotation.ts`.
  */
 
+import { X509Certificate } from 'node:crypto';
 import {
   type CaState,
   caEndMs,
@@ -18,7 +19,7 @@ import {
   resumeCa,
   settleCa,
 } from '../../../domain/cluster/ca-rotation.ts';
-import { caPermitsName } from '../../../domain/cluster/certificates.ts';
+import { caPermitsName, caWarningMs } from '../../../domain/cluster/certificates.ts';
 import type { ClusterFacts } from '../../../domain/cluster/join-messages.ts';
 import { clusterLimits } from '../../../domain/cluster/limits.ts';
 import type { NodeState } from '../../../domain/nodes/liveness.ts';
@@ -103,6 +104,12 @@ export class ClusterCa implements Authority {
 
   get certificatePem(): string {
     return this.#signing.certificatePem;
+  }
+
+  /** When the CA expires, in wall-clock ms, and whether it is time to rotate it. */
+  get expiry(): { readonly endsAt: number; readonly isExpiringSoon: boolean } {
+    const endsAt = Date.parse(new X509Certificate(this.certificatePem).validTo);
+    return { endsAt, isExpiringSoon: endsAt - this.#deps.clock.wallNow() <= caWarningMs };
   }
 
   get fingerprint(): string {

@@ -76,6 +76,7 @@ class RecordingChannel implements AlertChannel {
 
 interface World {
   readonly certificates: { name: string; until: string; isExpiringSoon: boolean }[];
+  isCaExpiring?: boolean;
   readonly clock: ManualClock;
   readonly store: Store;
   readonly listener: RecordingChannel;
@@ -111,6 +112,7 @@ async function world(t: TestContext): Promise<World> {
         services: () => [],
         controllers: () => ({ survives_failure: false, controllers: [] }),
         certificates: () => it.certificates,
+        ca: () => ({ endsAt: 0, isExpiringSoon: it.isCaExpiring ?? false }),
         publishEvents: (all) => events.push(...all),
         consoleOrigin: () => 'https://192.0.2.1:7443',
       });
@@ -152,6 +154,9 @@ test('an expiring certificate sends a notification', async (t) => {
   it.certificates.splice(0, 1, { name: 'home', until: '2027-01-01', isExpiringSoon: true });
   await advance(it, alerts, 0);
   assert.match(it.listener.messages[0]?.title ?? '', /home expires on 2027-01-01/);
+  it.isCaExpiring = true;
+  await advance(it, alerts, 60_000);
+  assert.match(it.listener.messages[1]?.title ?? '', /CA is valid only until/);
 });
 
 test('an alert sends one notification when it fires and one when it resolves', async (t) => {

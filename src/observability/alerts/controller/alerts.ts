@@ -79,6 +79,7 @@ interface AlertsDeps {
   services(): readonly ServiceCount[];
   schedules?(): NonNullable<ReadingInputs['schedules']>;
   certificates(): ReadingInputs['certificates'];
+  ca?(): NonNullable<ReadingInputs['ca']>;
   backup(): ReadingInputs['backup'];
   controllers(): ReadingInputs['controllers'];
   replications?(): NonNullable<ReadingInputs['replications']>;
@@ -305,6 +306,7 @@ export class Alerts {
         services: this.#deps.services(),
         schedules: this.#deps.schedules?.() ?? [],
         certificates: this.#deps.certificates(),
+        ...(this.#deps.ca && { ca: this.#deps.ca() }),
         backup: this.#deps.backup(),
         replications: this.#deps.replications?.() ?? [],
         volumeBackups: this.#deps.volumeBackups?.() ?? [],

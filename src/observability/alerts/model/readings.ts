@@ -7,6 +7,7 @@ import {
 } from '../../../core/high-availability/backups/model/status.ts';
 import type { NodeStatus } from '../../../core/scheduler/node-status.ts';
 import type { ScheduleHealth } from '../../../core/tasks/schedules/model.ts';
+import { caExpiryText, caRenewalAdvice } from '../../../domain/cluster/certificates.ts';
 import type { Gpu } from '../../../domain/nodes/inventory.ts';
 import { printable } from '../../../lib/printable.ts';
 import type { AlertRuleName } from './rules.ts';
@@ -41,6 +42,8 @@ export interface ReadingInputs {
     readonly until: string;
     readonly isExpiringSoon: boolean;
   }[];
+  /** When the cluster's CA expires, in wall-clock ms, and whether that is within `caWarningMs`. */
+  readonly ca?: { readonly endsAt: number; readonly isExpiringSoon: boolean };
   /** The last duplicate controller detected, or null if there has been none since startup. */
   readonly copy: { readonly at: string; readonly isRecent: boolean } | null;
   readonly backup: { readonly state: BackupState; readonly summary: string };
@@ -127,6 +130,7 @@ export function readingsOf(
     ...inputs.services.flatMap((service) => serviceReadings(service, inputs.isStarting)),
     ...(inputs.schedules ?? []).map(scheduleReading),
     ...inputs.certificates.map(certificateReading),
+    ...(inputs.ca ? [caReading(inputs.ca)] : []),
   ];
 }
 
@@ -281,6 +285,19 @@ function certificateReading({
     nodeId: null,
     value: Number(isExpiringSoon),
     text: `the certificate ${name} expires on ${until}; upload a new one with: muster certificates set ${name}`,
+  };
+}
+
+function caReading({ endsAt, isExpiringSoon }: NonNullable<ReadingInputs['ca']>): Reading {
+  return {
+    rule: 'certificate_ends',
+    subject: 'cluster CA',
+    node: null,
+    nodeId: null,
+    value: Number(isExpiringSoon),
+    text: isExpiringSoon
+      ? `${caExpiryText(endsAt)}; ${caRenewalAdvice}`
+      : 'the cluster has a new CA',
   };
 }
 

@@ -167,7 +167,7 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleDefinition>> = 
     recoveryMs: 0,
   },
   certificate_ends: {
-    about: 'an uploaded or ACME certificate expires within 14 days',
+    about: 'an uploaded or ACME certificate expires within 14 days, or the cluster CA within 180',
     unit: null,
     threshold: 0,
     thresholdMax: 0,

@@ -166,6 +166,16 @@ test('a feature that fails its self-test is reported with the reason and a remed
     assert.match(JSON.stringify(findingFor(check, { selfTest, machine })), expected);
 });
 
+test('a CA that expires within half a year gets a warning', () => {
+  const findingIn = (days: number) => {
+    const caEndsAt = healthyFacts.clock.now + days * 86_400_000;
+    const { findings } = diagnose({ ...healthyFacts, clock: { ...healthyFacts.clock, caEndsAt } });
+    return findings.find(({ check }) => check === 'ca');
+  };
+  assert.equal(findingIn(181), undefined);
+  assert.match(findingIn(179)?.suggestion ?? '', /muster ca regen/);
+});
+
 test('a slow node is reported as running, and not as a second machine with its identity', () => {
   const { healthy, findings } = diagnose({
     ...healthyFacts,

@@ -5,7 +5,13 @@
 
 import type { HostSigninFacts } from '../../../cluster/accounts/model/host-signin.ts';
 import type { PeerFacts } from '../../../cluster/membership/gossip/model/doctor-query.ts';
-import { isValidAt } from '../../../domain/cluster/certificates.ts';
+import {
+  caExpiryText,
+  caRenewalAdvice,
+  caWarningMs,
+  isValidAt,
+} from '../../../domain/cluster/certificates.ts';
+import type { VersionProblem } from '../../../domain/nodes/liveness.ts';
 import { formatDuration } from '../../../lib/duration.ts';
 import { type PortableSystem, portableSystems } from '../../../lib/operating-system.ts';
 import { type OutboundCause, outboundCauseTexts } from '../../../lib/reach.ts';
@@ -32,6 +38,8 @@ export function diagnose({
   outage,
   controllers,
   outbound,
+  versionProblem,
+  retiredSettings = [],
 }: Facts): DoctorReport {
   const isOtherUser = machine.identityProblem?.isForbidden === true;
   // On Windows and macOS, `muster up` fails until the machine has joined a cluster.
@@ -40,6 +48,10 @@ export function diagnose({
     ...diagnoseMachine({ machine, selfTest, inboundPorts }).filter(
       ({ check }) => check !== irrelevant,
     ),
+    ...(versionProblem ? [versionFinding(versionProblem)] : []),
+    ...retiredSettings.map((warning) =>
+      issue('warning', 'settings', warning, 'remove the setting'),
+    ),
     ...diagnoseClock(clock, network.peers),
     // Without the node's own view, its beacons and ports would look like those of another machine.
     ...(machine.isDaemonSlow ? [] : diagnoseReach(outbound, machine, network)),
@@ -47,6 +59,11 @@ export function diagnose({
     ...(outage ? [controllers ? noLeaderFinding(outage) : outageFinding(outage)] : []),
   ].filter(({ check }) => !isOtherUser || !daemonUserChecks.has(check));
   return { healthy: findings.every(({ level }) => level !== 'blocker'), findings };
+}
+
+function versionFinding({ details, suggestion }: VersionProblem): Finding {
+  const summary = 'the controller rejects the version of this node, which therefore gets no work';
+  return issue('blocker', 'version', summary, suggestion, [details]);
 }
 
 function diagnoseReach(
@@ -117,7 +134,12 @@ const driftWarningMs = 1000;
 /** Checks the clock offset and the validity period of the node certificate. */
 function diagnoseClock(facts: ClockFacts, peers: readonly PeerFacts[]): readonly Finding[] {
   const clock = facts.responses.length > 0 ? facts : { ...facts, responses: timeOfPeers(peers) };
-  return [driftFinding(clock), ...certificateFinding(clock)];
+  return [driftFinding(clock), ...caFinding(clock), ...certificateFinding(clock)];
+}
+
+function caFinding({ now, caEndsAt }: ClockFacts): readonly Finding[] {
+  if (caEndsAt === undefined || caEndsAt - now > caWarningMs) return [];
+  return [issue('warning', 'ca', caExpiryText(caEndsAt), caRenewalAdvice)];
 }
 
 /** Stands in for an NTP response if most of the machines, including this one, contradict the local clock. */

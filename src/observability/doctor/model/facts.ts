@@ -4,6 +4,7 @@ import type { HostSigninFacts } from '../../../cluster/accounts/model/host-signi
 import type { FirewallConsent } from '../../../cluster/install/model/firewall.ts';
 import type { PeerFacts } from '../../../cluster/membership/gossip/model/doctor-query.ts';
 import type { Validity } from '../../../domain/cluster/certificates.ts';
+import type { VersionProblem } from '../../../domain/nodes/liveness.ts';
 import type { SelfTest } from '../../../domain/runtimes/self-test.ts';
 import type { PortableSystem } from '../../../lib/operating-system.ts';
 import type { OutboundCause } from '../../../lib/reach.ts';
@@ -18,6 +19,10 @@ export interface Facts {
   readonly network: NetworkFacts;
   /** Details of the outage if the running daemon cannot reach a controller. */
   readonly outage?: readonly string[] | null;
+  /** Present if the controller rejects the version of this node. */
+  readonly versionProblem?: VersionProblem | undefined;
+  /** A warning for each retired setting that is still set. */
+  readonly retiredSettings?: readonly string[];
   /** Present if the node is outbound-only. */
   readonly outbound?: OutboundCause | undefined;
   /** Absent unless the cluster has several controllers. */
@@ -120,6 +125,8 @@ export interface ClockFacts {
    * cluster.
    */
   readonly certificate: Validity | null;
+  /** When the cluster's CA expires, in wall-clock ms. */
+  readonly caEndsAt?: number | undefined;
   /** A DNS name of this node that the CA's name constraints exclude. */
   readonly forbiddenName?: string | undefined;
 }
