@@ -26,9 +26,15 @@ const settleMsMax = 45_000;
 
 export interface UpgradeOutcome {
   readonly name: string;
-  readonly result: 'upgraded' | 'up to date' | 'skipped' | 'failed' | 'not attempted';
+  /** A `skipped` node is reachable, but needs a step on the machine itself. An `off` node is not running. */
+  readonly result: 'upgraded' | 'up to date' | 'off' | 'skipped' | 'failed' | 'not attempted';
   readonly version: string | null;
   readonly reason: string | null;
+}
+
+/** Whether the upgrade has failed, or has left a reachable node with another version. */
+export function isLeftBehind({ result }: UpgradeOutcome): boolean {
+  return result === 'skipped' || result === 'failed';
 }
 
 /**
@@ -73,19 +79,30 @@ function failure(error: unknown): Result {
 
 async function attempt(
   api: Api,
-  { id, name, state, trusted }: NodeView,
+  node: NodeView,
   newest: ControllerStateView,
   onNode: (name: string) => unknown,
 ): Promise<Result> {
-  if (state !== 'online') return { result: 'skipped', reason: `it is ${state}` };
-  if (!trusted)
-    return { result: 'skipped', reason: 'it is untrusted; only its owner can upgrade it' };
+  const { id, name, state, cause, trusted } = node;
+  const skipped = (reason: string | null, version = node.version): Result =>
+    version === newest.version ? { result: 'up to date' } : { result: 'skipped', version, reason };
+  if (node.version_problem) return skipped(cause);
+  if (state === 'offline' || state === 'left')
+    return { result: 'off', reason: 'when it is back, run: muster upgrade --all' };
+  if (!trusted) return skipped('it is untrusted; its owner can run: sudo muster upgrade');
   const untilConnected = () =>
     poll(settleMsMax, 'it is not connected to the leader', () =>
       api.request('GET /nodes/:id/upgrade', { id }),
     );
-  const before = await untilConnected();
-  if (before.state === 'skipped') return { result: 'skipped', reason: before.reason };
+  // Workers are still reconnecting if the controller has only just been upgraded.
+  const before = await untilConnected().catch(() => null);
+  if (before === null) {
+    const latest = await api.request('GET /nodes/:id', { id });
+    if (latest.version_problem || latest.state === 'offline' || latest.state === 'left')
+      return await attempt(api, latest, newest, onNode);
+    return skipped(`it is not connected to the controller; run there: sudo muster doctor`);
+  }
+  if (before.state === 'skipped') return skipped(before.reason, before.version);
   await onNode(name);
 
   // The leader is read again for each node, because it can also change through a failure.
@@ -106,7 +123,8 @@ async function attempt(
     const isSpare = await untilControllers(api, settleMsMax, problem, (view) =>
       mayRestart(view, id),
     ).catch(() => false);
-    if (!isSpare) return { result: isOlder ? 'failed' : 'skipped', reason: problem };
+    if (!isSpare)
+      return isOlder ? { result: 'failed', reason: problem } : skipped(problem, before.version);
   }
   const request = { id, ...(isBeforeLeader && { source: newest.id }) };
   const result = await upgradeNode(api, request, newest.version);
@@ -204,10 +222,18 @@ export async function transferLeadership(api: Api, node: string): Promise<string
   });
 }
 
-/** Orders semantic versions. A pre-release such as 1.0.0-rc.1 comes before its release. */
-function compareVersions(a: string | null, b: string | null): number {
-  const keyOf = (version: string) => (version.includes('-') ? version : `${version}-z`);
-  return keyOf(a ?? '0.0.0').localeCompare(keyOf(b ?? '0.0.0'), 'en', { numeric: true });
+/**
+ * Orders versions. A pre-release such as 1.0.0-rc.1 comes before its release. Builds of untagged commits
+ * are in the order of their commit times, and come before the release with the same number.
+ */
+export function compareVersions(a: string | null, b: string | null): number {
+  const partsOf = (version: string | null) => {
+    const [release = '', commit = 'z'] = (version ?? '0.0.0').split('+');
+    return { release: release.includes('-') ? release : `${release}-z`, commit };
+  };
+  const compare = (part: 'release' | 'commit') =>
+    partsOf(a)[part].localeCompare(partsOf(b)[part], 'en', { numeric: true });
+  return compare('release') || compare('commit');
 }
 
 function delay(ms: number): Promise<void> {

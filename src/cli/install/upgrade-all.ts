@@ -1,18 +1,18 @@
 /** Handler for `muster upgrade --all`, which upgrades all nodes to the newest controller's version. */
 
-import { type UpgradeOutcome, upgradeNodes } from '../../client/rolling-upgrade.ts';
+import { isLeftBehind, type UpgradeOutcome, upgradeNodes } from '../../client/rolling-upgrade.ts';
 import { printable } from '../../lib/printable.ts';
 import type { Cli } from '../cli.ts';
 import { viewOf } from '../render/column.ts';
 
 const outcomeView = viewOf<UpgradeOutcome>('name', {
   name: {},
-  result: { tone: ({ result }) => (result === 'failed' ? 'danger' : 'plain') },
+  result: { tone: (outcome) => (isLeftBehind(outcome) ? 'danger' : 'plain') },
   version: {},
   reason: {},
 });
 
-/** Returns 1 if a node failed. */
+/** Returns 1 if a reachable node still has another version. */
 export async function upgradeAll(cli: Cli): Promise<number> {
   const client = await cli.client();
   const all = await client.all('GET /nodes');
@@ -23,5 +23,5 @@ export async function upgradeAll(cli: Cli): Promise<number> {
     cli.note(`upgrading ${printable(name)} …`),
   );
   await cli.showList(outcomeView, outcomes, 'no nodes');
-  return outcomes.some(({ result }) => result === 'failed') ? 1 : 0;
+  return outcomes.some(isLeftBehind) ? 1 : 0;
 }

@@ -28,12 +28,12 @@ export function remoteUpgradeObstacle(config: Config): string | null {
     !isSingleExecutable(import.meta.url) ||
     installedPath.startsWith(`${executableCopiesDirectory}/`)
   )
-    return 'it runs from a clone, an npm package or a private directory';
+    return 'it runs from a clone, an npm package or a private directory; run there: muster upgrade';
   try {
     accessSync(dirname(installedPath), constants.W_OK);
     return null;
   } catch {
-    return `the user that started it cannot write to ${dirname(installedPath)}`;
+    return `the user that started it cannot write to ${dirname(installedPath)}; run there: sudo muster upgrade`;
   }
 }
 
