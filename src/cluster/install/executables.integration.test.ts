@@ -1,6 +1,8 @@
 /** Tests for building and caching executables on a controller. */
 import assert from 'node:assert/strict';
-import { generateKeyPairSync } from 'node:crypto';
+import { execFileSync } from 'node:child_process';
+import { generateKeyPairSync, type KeyObject } from 'node:crypto';
+import { once } from 'node:events';
 import {
   existsSync,
   mkdirSync,
@@ -11,12 +13,14 @@ import {
   statSync,
   writeFileSync,
 } from 'node:fs';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { after, describe, test } from 'node:test';
 import { createSystemClock } from '../../lib/system/clock.ts';
-import { version } from '../../lib/version.ts';
+import { releaseVersion, version } from '../../lib/version.ts';
 import { ExecutableBuildCache } from './executables.ts';
 import { localBuildKeyPath, localBuildPublicKey, publicKeyOf } from './signing-keys.ts';
 import { writeRelease } from './testing.ts';
@@ -90,7 +94,12 @@ describe('executables built by a controller', () => {
 
   test('are only mirrored, and only from the same release, if the controller runs a signed one', async () => {
     const key = generateKeyPairSync('ed25519').privateKey;
-    const mirror = { ...defaults, home: join(home, 'mirror'), signer: publicKeyOf(key) };
+    const mirror = {
+      ...defaults,
+      home: join(home, 'mirror'),
+      signer: publicKeyOf(key),
+      releaseUrl: null,
+    };
     const files = new ExecutableBuildCache(mirror);
     await files.start();
     assert.equal(await localBuildPublicKey(mirror.home), null);
@@ -112,6 +121,47 @@ describe('executables built by a controller', () => {
     await isRejected(/version 0\.0\.1/);
     await writeRelease(path, release);
     assert.equal(await text((await files.get('linux-arm64')).open()), readFileSync(path, 'utf8'));
+    await files.stop();
+  });
+
+  test('are downloaded from the address of a signed release, and verified', async (t) => {
+    const key = generateKeyPairSync('ed25519').privateKey;
+    const published = join(home, 'published');
+    mkdirSync(published);
+    const name = 'muster-linux-arm64';
+    const archive = join(published, `muster-${releaseVersion}-linux-arm64.tar.gz`);
+    const publish = async (signingKey: KeyObject) => {
+      await writeRelease(join(published, name), {
+        key: signingKey,
+        platform: 'linux-arm64',
+        version,
+      });
+      writeFileSync(join(published, 'LICENSE'), 'text');
+      execFileSync('tar', ['-C', published, '-czf', archive, name, 'LICENSE']);
+    };
+    // GitHub redirects to another host.
+    const server = createServer(({ url = '' }, response) => {
+      const path = join(published, basename(url));
+      if (url.startsWith('/v/')) response.writeHead(302, { location: `/${basename(url)}` }).end();
+      else if (existsSync(path)) response.end(readFileSync(path));
+      else response.writeHead(404).end();
+    });
+    await once(server.listen(0, '127.0.0.1'), 'listening');
+    t.after(() => server.close());
+    // A TCP server's address is an object.
+    const releaseUrl = `http://127.0.0.1:${(server.address() as AddressInfo).port}/v`;
+    const options = { home: join(home, 'downloading'), signer: publicKeyOf(key), releaseUrl };
+    const files = new ExecutableBuildCache({ ...defaults, ...options });
+    await assert.rejects(files.get('linux-arm64'), { details: /status 404/ });
+    await publish(generateKeyPairSync('ed25519').privateKey);
+    await assert.rejects(files.get('linux-arm64'), { details: /untrusted key/ });
+    await publish(key);
+    // The copy that an admin made for an earlier release must not get in the way.
+    mkdirSync(join(options.home, 'releases'));
+    const outdated = { key, platform: 'linux-arm64', version: '0.0.1' } as const;
+    await writeRelease(join(options.home, 'releases', name), outdated);
+    const served = await text((await files.get('linux-arm64')).open());
+    assert.equal(served, readFileSync(join(published, name), 'utf8'));
     await files.stop();
   });
 

@@ -6,7 +6,7 @@
 
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
-import { createReadStream } from 'node:fs';
+import { createReadStream, existsSync } from 'node:fs';
 import { copyFile, mkdir, rm, stat, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Readable } from 'node:stream';
@@ -19,7 +19,7 @@ import type { ExecutableFile, ExecutableFiles } from '../../lib/ports/process.ts
 import { formatSize } from '../../lib/size.ts';
 import { isSingleExecutable, subprocessArguments } from '../../lib/subprocess.ts';
 import { startProgram } from '../../lib/system/programs.ts';
-import { version } from '../../lib/version.ts';
+import { releaseUrl as ownReleaseUrl, version } from '../../lib/version.ts';
 import { currentPlatform, type Environment } from './runtimes.ts';
 import { hashOf, signerOf, signLocalBuild, verifyExecutable } from './signed-file.ts';
 import {
@@ -69,6 +69,8 @@ interface CacheOptions {
   /** The result of `runningSigner`. */
   readonly signer: string | null;
   readonly freeBytesMin?: number;
+  /** Where the running release is published. Default: the address in package.json. */
+  readonly releaseUrl?: string | null;
   /** Uses only this directory inside `programs`. */
   readonly subdirectory?: string;
 }
@@ -104,6 +106,7 @@ export class ExecutableBuildCache implements ExecutableFiles {
   readonly #proxyEnv: readonly (readonly [string, string | undefined])[];
   readonly #cache = new Map<Platform, CacheEntry>();
   readonly #freeBytesMin: number;
+  readonly #releaseUrl: string | null;
   readonly #stopping = new AbortController();
   /**
    * Serialises builds. Any viewer can request every platform at once, and each build uses hundreds
@@ -117,12 +120,14 @@ export class ExecutableBuildCache implements ExecutableFiles {
     env,
     signer,
     freeBytesMin = limits.programFreeBytesMin,
+    releaseUrl = ownReleaseUrl,
     subdirectory = '',
   }: CacheOptions) {
     this.#home = home;
     this.#signer = signer;
     this.#directory = join(home, 'programs', subdirectory);
     this.#freeBytesMin = freeBytesMin;
+    this.#releaseUrl = releaseUrl;
     this.#clock = clock;
     this.#proxyEnv = Object.entries(env).filter(([name]) => proxyVariables.test(name));
   }
@@ -199,23 +204,37 @@ export class ExecutableBuildCache implements ExecutableFiles {
     await signLocalBuild(path, { platform, version }, key);
   }
 
-  /** Copies a file that an admin supplied, and checks that it belongs to the running release. */
+  /**
+   * Obtains another platform's file of the running release, from `releases/` or else from the release's
+   * address. Both sources are untrusted.
+   */
   async #copyRelease(platform: Platform, path: string, key: string): Promise<void> {
     const source = join(this.#home, 'releases', executableFileName(platform));
-    let problem: string;
-    try {
-      await copyFile(source, path);
-      const signed = await verifyExecutable(path, { key, platform });
-      if (signed.version === version) return;
-      problem = `the file has version ${signed.version}`;
-    } catch (error) {
-      problem = error instanceof Error ? error.message : String(error);
+    const url = this.#releaseUrl;
+    const download = async (from: string) => {
+      const { downloadRelease } = await import('./release-download.ts');
+      await downloadRelease(from, platform, path, this.#stopping.signal);
+    };
+    const sources = [
+      ...(url === null || existsSync(source) ? [() => copyFile(source, path)] : []),
+      ...(url === null ? [] : [() => download(url)]),
+    ];
+    const problems: string[] = [];
+    for (const obtain of sources) {
+      try {
+        await obtain();
+        const signed = await verifyExecutable(path, { key, platform });
+        if (signed.version === version) return;
+        problems.push(`the file has version ${signed.version}`);
+      } catch (error) {
+        problems.push(error instanceof Error ? error.message : String(error));
+      }
     }
     throw new MusterError(
       'UNAVAILABLE',
       `the controller has no release of Muster ${version} for ${platform}`,
       {
-        details: `it runs a signed release, so it cannot build one; ${problem}`,
+        details: `it runs a signed release, so it cannot build one; ${problems.join('; ')}`,
         suggestion: `copy ${executableFileName(platform)} of that release to ${source} on the controller, and make it readable`,
       },
     );
