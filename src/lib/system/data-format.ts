@@ -13,13 +13,18 @@ import { externalAttemptsDirectory } from './task-paths.ts';
  */
 export const formatFileName = 'format-8';
 
+/** Whether a data directory or a backup holds a node of another format. False if it is unreadable. */
+export async function hasOtherFormat(directory: string): Promise<boolean> {
+  const names = await readdir(join(directory, 'identity')).catch((): string[] => []);
+  return names.includes('identity.key') && !names.includes(formatFileName);
+}
+
 /**
  * Rejects with INVALID_CONFIG if the directory holds a node of another format. Call it before the first
  * write. A directory that is missing or unreadable passes.
  */
 export async function assertDataFormat(home: string): Promise<void> {
-  const names = await readdir(join(home, 'identity')).catch((): string[] => []);
-  if (!names.includes('identity.key') || names.includes(formatFileName)) return;
+  if (!(await hasOtherFormat(home))) return;
   const external = externalAttemptsDirectory(resolve(home));
   // A new node with the same path would use both directories.
   const moves = [resolve(home), ...(existsSync(external) ? [external] : [])].map((directory) =>

@@ -9,6 +9,7 @@ import { openIdentity } from '../../../cluster/membership/identity/identity-dire
 import { readMachineIds } from '../../../cluster/membership/identity/read-machine-ids.ts';
 import { restoreBackup } from '../../../daemon/commands.ts';
 import { createSystemClock } from '../../../lib/system/clock.ts';
+import { formatFileName } from '../../../lib/system/data-format.ts';
 import { verifyBackup } from '../../../platform/store/sqlite/backup.ts';
 import { insert, newTask } from '../../../platform/store/testing/records.ts';
 import { storeAt, temporaryDirectory } from '../../../platform/store/testing/sqlite-store.ts';
@@ -50,6 +51,20 @@ test('restore recovers all controller state, including the lending rules', async
   assert.deepEqual((await readdir(home)).toSorted(), names);
   assert.equal(verifyBackup(join(home, 'store.sqlite')).tasks, 1);
   await assert.rejects(restoreBackup(backup, home), { code: 'CONFLICT' });
+});
+
+test('a backup of another data format is refused before anything is copied', async (context) => {
+  const { directory, home } = await setUp(context);
+  const old = join(directory, 'old');
+  await rm(join(old, 'identity', formatFileName));
+  const store = storeAt(context, join(directory, 'other.sqlite'));
+  await store.open();
+  await createBackup(old, store, join(directory, 'outdated'), createSystemClock());
+  await assert.rejects(
+    restoreBackup(join(directory, 'outdated'), home),
+    /backup is from an incompatible/,
+  );
+  assert.ok(!existsSync(home));
 });
 
 test('restore reports that the backup is from another machine', async (context) => {

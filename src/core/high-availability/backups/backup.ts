@@ -34,7 +34,7 @@ import { MusterError, succeeds, toMusterError } from '../../../lib/errors.ts';
 import { readMounts } from '../../../lib/linux/mount-table.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { type Static, Type } from '../../../lib/schema.ts';
-import { assertDataFormat } from '../../../lib/system/data-format.ts';
+import { assertDataFormat, hasOtherFormat } from '../../../lib/system/data-format.ts';
 import { lockDataDirectory, lockFileName } from '../../../lib/system/directory-lock.ts';
 import { readPrivateFile, syncPath, writePrivateFile } from '../../../lib/system/private-files.ts';
 import { matches } from '../../../lib/validate.ts';
@@ -231,6 +231,7 @@ export async function restoreBackup(
 ): Promise<RestoredBackup> {
   await assertDataFormat(home);
   const manifest = await checkedManifest(directory);
+  await assertBackupFormat(directory);
   const setting = await readStoreSetting();
   const store = storePath(setting, home);
   const files = manifest.files.map(({ path }) => path);
@@ -255,6 +256,14 @@ export async function restoreBackup(
   } finally {
     await unlock();
   }
+}
+
+async function assertBackupFormat(directory: string): Promise<void> {
+  if (!(await hasOtherFormat(directory))) return;
+  throw new MusterError('INVALID_CONFIG', 'the backup is from an incompatible version of Muster', {
+    details: 'nothing was restored',
+    suggestion: 'restore it with the version that created it',
+  });
 }
 
 /** Rejects with INVALID_CONFIG if a restore into this data directory was interrupted. */
