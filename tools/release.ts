@@ -18,6 +18,7 @@ import { hashOf } from '../src/cluster/install/signed-file.ts';
 import { publicKeyOf, readSigningKey } from '../src/cluster/install/signing-keys.ts';
 import { MusterError } from '../src/lib/errors.ts';
 import { platforms } from '../src/lib/executable.ts';
+import { releaseUrl } from '../src/lib/version.ts';
 import { artefacts, includedFiles } from './release/artefacts.ts';
 import { downloadEtcd } from './release/etcd.ts';
 import { root, run } from './release/run.ts';
@@ -59,6 +60,10 @@ async function release(): Promise<void> {
     );
   }
   const key = keyFile ? await readSigningKey(keyFile) : undefined;
+  if (releaseUrl === null)
+    console.log(
+      'warning: do not publish these files, because they have no repository address; see "Releases" in CONTRIBUTING.md',
+    );
   const included = values.include === undefined ? [] : await includedFiles(values.include);
   const output = resolve(values.output);
   await mkdir(output, { recursive: true });

@@ -16,6 +16,8 @@ Bun itself is MIT-licensed. It links JavaScriptCore and WebKit's WTF (https://gi
 which are under the GNU Lesser General Public License, whose text follows. The Muster executable also contains
 its own program as plain JavaScript. To use modified versions of these libraries, build Bun with them, then
 build Muster from source with that Bun: npm run build.
+
+The notices of Bun's native libraries follow that text, as Debian has collected them for its own packages.
 `;
 
 const etcd = `etcd ${bundledEtcdVersion}, Apache-2.0
@@ -29,7 +31,7 @@ function etcdNotices(): string {
   const text = readFileSync(join(import.meta.dirname, 'etcd-licenses.txt'), 'utf8');
   if (text.includes(`etcd-server=${etcdRevision}\n`)) return text;
   throw new Error(
-    'the pinned etcd has changed; run: node tools/launch/run.js tools/etcd-licenses.ts',
+    'the pinned etcd has changed; run: node tools/launch/run.js tools/debian-licenses.ts',
   );
 }
 
@@ -40,6 +42,7 @@ export function licensesPage(): string {
     'Muster is licensed under Apache-2.0. It includes the following third-party software.\n',
     runtime,
     readFileSync(join(import.meta.dirname, 'lgpl-2.1.txt'), 'utf8'),
+    readFileSync(join(import.meta.dirname, 'runtime-licenses.txt'), 'utf8'),
     `${etcd}\n${etcdNotices()}`,
     ...used.map(
       ({ path, name, version, license }) =>

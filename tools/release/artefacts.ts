@@ -1,11 +1,18 @@
 /** The artefacts of a release, and how each one is built from dist/ and the sources. */
+import { existsSync } from 'node:fs';
 import { copyFile, cp, readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { executableFileName, type Platform, platforms } from '../../src/lib/executable.ts';
-import { version } from '../../src/lib/version.ts';
+import {
+  executableFileName,
+  type Platform,
+  platforms,
+  releaseArchiveName,
+} from '../../src/lib/executable.ts';
+import { releaseVersion as version } from '../../src/lib/version.ts';
 import { buildDebianPackage, debianPlatforms } from './debian-package.ts';
 import { root, run } from './run.ts';
 import { generateSbom } from './sbom.ts';
+import { shippedPackages } from './shipped-packages.ts';
 
 interface Build {
   /** The directory that receives the finished files. */
@@ -45,10 +52,7 @@ export const artefacts: Readonly<Record<string, Artefact>> = {
   },
   // The image build runs programs of the base image, so it supports only this machine's architecture.
   image: { platforms: [process.arch === 'arm64' ? 'linux-arm64' : 'linux-x64'], build: buildImage },
-  // dist/ is already built, so `prepack` is skipped.
-  npm: {
-    build: ({ output }) => run('npm', ['pack', '--ignore-scripts', '--pack-destination', output]),
-  },
+  npm: { build: buildNpmPackage },
   wheel: { build: buildWheel },
   sbom: {
     build: async ({ output }) =>
@@ -83,13 +87,33 @@ async function buildArchives({ platforms: selected, output, scratch }: Build): P
   const time = (await run('git', ['log', '-1', '--format=%ct'])).trim();
   for (const platform of selected) {
     await run('tar', [
-      ...['--create', '--file', join(output, `muster-${version}-${platform}.tar.gz`)],
+      ...['--create', '--file', join(output, releaseArchiveName(version, platform))],
       ...['--use-compress-program', `gzip -n ${gzipLevel}`, `--mtime=@${time}`],
       ...['--owner=0', '--group=0', '--numeric-owner', '--mode=u=rwX,go=rX'],
       ...['-C', join(root, 'dist'), executableFileName(platform)],
       ...['-C', scratch, 'LICENSE', 'THIRD-PARTY-LICENSES'],
     ]);
   }
+}
+
+/**
+ * Bundles the dependencies, so that users get the versions that were tested and that the SBOM lists. npm
+ * still selects the runtime for the user's platform, which a shrinkwrap file would prevent.
+ */
+async function buildNpmPackage({ output, scratch }: Build): Promise<void> {
+  // dist/ is already built, so `prepack` is skipped.
+  const pack = (directory: string, destination: string) =>
+    run('npm', ['pack', '--ignore-scripts', '--pack-destination', destination, directory]);
+  await pack(root, scratch);
+  await run('tar', ['-xzf', join(scratch, `musterd-${version}.tgz`), '-C', scratch]);
+  const unpacked = join(scratch, 'package');
+  for (const { name, path } of shippedPackages())
+    if (!name.startsWith('@oven/') && existsSync(join(root, path)))
+      await cp(join(root, path), join(unpacked, path), { recursive: true });
+  const manifest = JSON.parse(await readFile(join(unpacked, 'package.json'), 'utf8'));
+  const bundled = { ...manifest, bundleDependencies: Object.keys(manifest.dependencies) };
+  await writeFile(join(unpacked, 'package.json'), `${JSON.stringify(bundled, null, 2)}\n`);
+  await pack(unpacked, output);
 }
 
 /** Builds the last stage of deploy/Dockerfile around the signed executable. */

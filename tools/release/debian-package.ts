@@ -27,7 +27,9 @@ export async function buildDebianPackage(
     await chmod(join(tree, path), mode);
   };
   const commit = await run('git', ['log', '-1', '--format=%an <%ae>%n%cD']);
-  const [maintainer, date] = commit.split('\n');
+  const [committer, date] = commit.split('\n');
+  // The release workflow requires an author, so only a local build names the committer.
+  const maintainer = JSON.parse(String(await read('package.json'))).author ?? committer;
   // A tilde sorts a pre-release before its release.
   const debianVersion = version.replaceAll('-', '~');
   const architecture = platform === 'linux-x64' ? 'amd64' : 'arm64';

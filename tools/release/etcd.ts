@@ -7,14 +7,25 @@ import { gzipSync } from 'node:zlib';
 import { bundledEtcdDirectory, bundledEtcdVersion } from '../../src/cluster/install/built-files.ts';
 import { run } from './run.ts';
 
-/** The packages of Debian 12, which need glibc 2.34. */
-export const etcdRevision = `${bundledEtcdVersion}-4+b4`;
+/** The Debian release whose packages are pinned. They need glibc 2.34. */
+export const etcdSuite = 'forky';
+export const etcdRevision = `${bundledEtcdVersion}-2`;
 const packages = [
-  ['x64', 'amd64', '3a9445d4560ad6de1c375756b2a17d97713df44cbd20a658c871fe108af7ef5d'],
-  ['arm64', 'arm64', '821e59be145fa42bd72b3e003d275640947c3d824b4c06b1ed2a01a631d555a1'],
+  {
+    name: 'x64',
+    architecture: 'amd64',
+    sha256: '11a4f7e350c5020b83edff5160a6063d4e56ac9cd014d21ce8916378bf96de79',
+    sha1: '41c3090b75e8d0083098beccecad2e2b18764770',
+  },
+  {
+    name: 'arm64',
+    architecture: 'arm64',
+    sha256: 'c9f0208925c51d44ba026367930c67a1fd2bef12d162e8b99d249f42242f7100',
+    sha1: 'e9f96b4edf05de2c2dc16ae6a701038f89b97623',
+  },
 ] as const;
-/** A mirror drops a package when Debian rebuilds it. Debian's snapshots keep every version. */
-const snapshot = 'https://snapshot.debian.org/archive/debian/20250520T000000Z';
+/** A mirror drops a package when Debian replaces it. This archive keeps every file, under its SHA-1. */
+const snapshots = 'https://snapshot.debian.org/file';
 
 export const etcdComponent = {
   'bom-ref': `etcd@${bundledEtcdVersion}`,
@@ -26,7 +37,7 @@ export const etcdComponent = {
 };
 
 /** The checksums make it safe to use any mirror. */
-async function findMirror(): Promise<string> {
+export async function findMirror(): Promise<string> {
   const query = ['indextargets', '--format', '$(REPO_URI)', 'Label: Debian'];
   const found = process.env['DEBIAN_MIRROR'] || (await run('apt-get', query).catch(() => ''));
   const [mirror] = /^https?:\S*[^/\s]/m.exec(found) ?? [];
@@ -39,11 +50,11 @@ export async function downloadEtcd(): Promise<void> {
   await mkdir(bundledEtcdDirectory, { recursive: true });
   const scratch = await mkdtemp(join(tmpdir(), 'muster-etcd-'));
   try {
-    for (const [name, architecture, sha256] of packages) {
+    for (const { name, architecture, sha256, sha1 } of packages) {
       const path = `pool/main/e/etcd/etcd-server_${etcdRevision}_${architecture}.deb`;
       const file = join(scratch, 'etcd.deb');
       const current = await fetch(`${mirror}/${path}`);
-      const response = current.status === 404 ? await fetch(`${snapshot}/${path}`) : current;
+      const response = current.status === 404 ? await fetch(`${snapshots}/${sha1}`) : current;
       const { url } = response;
       if (!response.ok)
         throw new Error(`${url} returned status ${response.status}; set DEBIAN_MIRROR`);

@@ -13,4 +13,4 @@ export const builtSiteDirectory = join(builtConsoleDirectory, '..', 'docs');
 /** Holds `x64.gz` and `arm64.gz`, the etcd program for Linux. Only `npm run release` creates it. */
 export const bundledEtcdDirectory = join(builtConsoleDirectory, '..', 'etcd');
 /** The version of that program. Clusters that run it can change only by one minor version at a time. */
-export const bundledEtcdVersion = '3.4.23';
+export const bundledEtcdVersion = '3.5.30';

@@ -9,7 +9,7 @@ import { gzipSync } from 'node:zlib';
 import { runProgram } from '../../lib/system/programs.ts';
 import { etcdEnvironment, selectEtcd } from './etcd-program.ts';
 
-async function homeWithBundle(t: TestContext, script = 'echo etcd Version: 3.4.99') {
+async function homeWithBundle(t: TestContext, script = 'echo etcd Version: 3.5.99') {
   const home = await mkdtemp(join(tmpdir(), 'muster-etcd-'));
   t.after(() => rm(home, { recursive: true }));
   await writeFile(join(home, `${process.arch}.gz`), gzipSync(`#!/bin/sh\n${script}`));
@@ -18,8 +18,8 @@ async function homeWithBundle(t: TestContext, script = 'echo etcd Version: 3.4.9
 
 test('a new member runs the bundled etcd, unless the leader has another version', async (t) => {
   const home = await homeWithBundle(t);
-  assert.equal(await selectEtcd(home, undefined, home), '3.4');
-  assert.match(await runProgram('etcd', ['--version'], { env: etcdEnvironment(home) }), /3\.4\.99/);
+  assert.equal(await selectEtcd(home, undefined, home), '3.5');
+  assert.match(await runProgram('etcd', ['--version'], { env: etcdEnvironment(home) }), /3\.5\.99/);
   await assert.rejects(selectEtcd(home, '3.77', home), { message: 'etcd 3.77 is not installed' });
   assert.ok(!existsSync(join(home, 'etcd/bin/etcd')));
 });
