@@ -5,10 +5,13 @@ import { createSystemClock } from '../../../lib/system/clock.ts';
 import type { Engine } from './engine.ts';
 import { EngineImages } from './engine-images.ts';
 
-function imagesWith(fields: object): EngineImages {
+function imagesWith(fields: object | null, inspected: string[] = []): EngineImages {
   const engine = {
     program: 'docker',
-    inspect: () => Promise.resolve({ Id: 'sha256:ab', Size: 1, Config: {}, ...fields }),
+    inspect(_kind: string, name: string) {
+      inspected.push(name);
+      return Promise.resolve(fields && { Id: 'sha256:ab', Size: 1, Config: {}, ...fields });
+    },
     follow: () => Promise.reject(new Error('no registry')),
   };
   // These are the only members that a lookup by name uses.
@@ -26,4 +29,10 @@ test('the files of a kept container are not available as an image', async () => 
     await assert.rejects(pull(imagesWith(fields)), /no registry/);
     assert.equal(await imagesWith(fields).find('ab'), null);
   }
+});
+
+test('an image of a registry with a port is not looked up under localhost/, which Podman rejects', async () => {
+  const inspected: string[] = [];
+  for (const name of ['nas:5000/app:1', 'app:1']) await imagesWith(null, inspected).find(name);
+  assert.deepEqual(inspected, ['nas:5000/app:1', 'docker.io/library/app:1', 'localhost/app:1']);
 });

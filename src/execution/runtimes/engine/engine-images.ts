@@ -196,7 +196,9 @@ export class EngineImages {
     const { digest } = reference;
     const tagged = canonicalImageName({ ...reference, digest: null });
     // Podman prefixes locally built images with `localhost/`.
-    const names = [tagged, `localhost/${tagged.replace(/^docker\.io\/(library\/)?/, '')}`];
+    const local = `localhost/${tagged.replace(/^docker\.io\/(library\/)?/, '')}`;
+    // A port cannot be part of a repository's name, and Podman rejects such a name.
+    const names = reference.registry.includes(':') ? [tagged] : [tagged, local];
     for await (const each of digest === null ? names : this.#pinnedNames(reference, digest)) {
       const image = await inspectUnlessKept(this.#engine, each);
       if (image === null) continue;
