@@ -37,6 +37,7 @@ import {
   DriverWorld,
   endSharedWorlds,
   makeWorld,
+  pidsWith,
   sharedWorld,
   uniqueSeconds,
   untilNoneWith,
@@ -315,6 +316,32 @@ describe('a container image', { skip: missing ?? false }, () => {
     await attempt.started;
     assert.equal(await probe('true'), null);
     assert.match((await probe('echo no luck; exit 3')) ?? '', /status 3: no luck/);
+    assert.match(
+      (await probe('head -c 20000000 /dev/zero; echo; echo end >&2; exit 1')) ?? '',
+      /status 1/,
+    );
+    assert.match((await probe('exec >&- 2>&-; sleep 3; exit 4')) ?? '', /status 4$/);
+    assert.match(
+      (await world.driver.check(attempt.key, ['absent'], timeoutMs)) ?? '',
+      /status 12[67]: .*absent/,
+    );
+    assert.equal(
+      await world.driver.check(attempt.key, ['sleep', '600'], 1500),
+      'the command timed out after 1.5 s',
+    );
+    const seconds = uniqueSeconds();
+    const slow = world.driver.check(attempt.key, ['sleep', seconds], timeoutMs);
+    const [pid = 0, ...clients] = await until('the check runs', async () => {
+      const pids = await pidsWith(`sleep\0${seconds}`);
+      return pids.length > 0 && pids;
+    });
+    assert.deepEqual(
+      [readFileSync(`/proc/${pid}/comm`, 'utf8'), clients],
+      ['sleep\n', []],
+      'no client is started',
+    );
+    process.kill(pid, 'SIGKILL');
+    assert.match((await slow) ?? '', /status 137/);
     // Listen inside the attempt's network, as the gateway does.
     const networks = new AttemptNetworks(world.root);
     const server = createServer((socket) => socket.end('found\n'));

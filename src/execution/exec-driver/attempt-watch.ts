@@ -2,18 +2,18 @@
 
 import type { Usage } from '../../domain/tasks/outcome.ts';
 import { setFrozen } from '../../lib/linux/cgroup-freezer.ts';
+import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import {
-  descendants,
   type ProcessStat,
+  processTree,
   readProcessMemory,
   readProcessTable,
 } from '../../lib/system/process-table.ts';
 import type { DriverLoad } from '../ports.ts';
 import { type Attempt, supervisorPid } from './attempt.ts';
 import type { DiskUsageMonitor } from './disk-usage.ts';
-import { markLogs } from './output/mark-logs.ts';
-import { largestLogBytes } from './output/oldest-output.ts';
+import { copierPidOf } from './output/output-pipes.ts';
 
 /** Poll interval. Attempts that end sooner than this are never polled. */
 const pollMs = 1000;
@@ -25,13 +25,19 @@ const frequentSamplingMs = 10_000;
 const pollsPerSlowSample = 5;
 /** Poll interval for adopted attempts, which have no pipe to report their exit. */
 export const adoptedPollMs = 250;
+/**
+ * A runner without a daemon exits with its attempt, so a poll only tests whether the runner and the output
+ * copier still exist. This rarer, full check covers a reused pid.
+ */
+const pollsPerFullCheck = 40;
 
 interface AttemptWatchDeps {
   readonly clock: Clock;
   readonly bootId: string;
   readonly attempts: ReadonlyMap<string, Attempt>;
   readonly disk: DiskUsageMonitor;
-  wakeHelpers(): void;
+  /** Resumes the helper processes of these attempts, in case they have been suspended. */
+  wakeHelpers(attempts: readonly Attempt[]): void;
   /** Called when an attempt exceeds its output limit. */
   outputExceeded(attempt: Attempt): Promise<void>;
   /** Checks whether an adopted attempt has ended, and finalises it if so. */
@@ -47,6 +53,7 @@ export class AttemptWatch {
   #cancelAdopted: (() => void) | null = null;
   #isStopped = false;
   #polls = 0;
+  #adoptedPolls = 0;
 
   constructor(deps: AttemptWatchDeps) {
     this.#deps = deps;
@@ -79,7 +86,6 @@ export class AttemptWatch {
   async #poll(): Promise<void> {
     const { clock, attempts } = this.#deps;
     this.#polls += 1;
-    this.#deps.wakeHelpers();
     const now = clock.now();
     const mature = [...attempts.values()].filter(({ startedMs }) => now - startedMs >= pollMs);
     const failed = (error: unknown) => this.#deps.failed(error);
@@ -93,16 +99,18 @@ export class AttemptWatch {
         ({ startedMs }) => isSampled || now - startedMs < frequentSamplingMs,
       );
       if (sampled.length > 0) {
-        const table = await readProcessTable();
+        this.#deps.wakeHelpers(sampled);
+        const descendantsOf = processTree(await readProcessTable());
         for (const attempt of sampled) {
           const supervisor = supervisorPid(attempt, this.#deps.bootId);
-          if (supervisor !== undefined) sampleProcesses(attempt, supervisor, table);
+          if (supervisor !== undefined) sampleProcesses(attempt, descendantsOf(supervisor));
         }
       }
-      await Promise.all([...attempts.values()].map(({ facts }) => markLogs(facts.directory)));
-      for (const attempt of mature) {
-        const sizeBytes = largestLogBytes(attempt.facts.directory);
-        if (sizeBytes > attempt.facts.record.outputBytes) await this.#deps.outputExceeded(attempt);
+      for (const attempt of [...attempts.values()]) {
+        const { record } = attempt.facts;
+        const isTooLong = await attempt.logs.poll(record);
+        if (isTooLong && (record.isService || now - attempt.startedMs >= pollMs))
+          await this.#deps.outputExceeded(attempt);
       }
     } catch (error) {
       failed(error);
@@ -114,8 +122,10 @@ export class AttemptWatch {
   /** Never rejects. */
   async #pollAdopted(): Promise<void> {
     const adopted = [...this.#deps.attempts.values()].filter(({ facts }) => !facts.runner);
+    this.#adoptedPolls += 1;
+    const due = this.#adoptedPolls % pollsPerFullCheck === 0 ? adopted : withoutHelpers(adopted);
     try {
-      await Promise.all(adopted.map((attempt) => this.#deps.checkAdopted(attempt)));
+      await Promise.all(due.map((attempt) => this.#deps.checkAdopted(attempt)));
     } catch (error) {
       this.#deps.failed(error);
     }
@@ -124,22 +134,28 @@ export class AttemptWatch {
   }
 }
 
+/** Returns the attempts whose runner or output copier has exited, with one system call per process. */
+function withoutHelpers(attempts: readonly Attempt[]): readonly Attempt[] {
+  const helpersOf = ({ facts: { record } }: Attempt) =>
+    record.pipes === undefined
+      ? [record.runner.pid]
+      : [record.runner.pid, copierPidOf(record.pipes)];
+  const pids = new Set(attempts.flatMap(helpersOf));
+  // Unlike the directory, this link is missing for a zombie.
+  const gone = new Set(pids.values().filter((pid) => !Directory.exists(`/proc/${pid}/exe`)));
+  return attempts.filter((attempt) => helpersOf(attempt).some((pid) => gone.has(pid)));
+}
+
 /**
  * Samples the memory and CPU time of the supervisor's descendants. Peak memory is the largest sum
  * seen, or the kernel's peak for any single process if that is higher. Shared pages count once per
  * process.
  */
-function sampleProcesses(
-  attempt: Attempt,
-  supervisor: number,
-  table: readonly ProcessStat[],
-): void {
-  const members = new Set(descendants(table, supervisor));
+function sampleProcesses(attempt: Attempt, members: readonly ProcessStat[]): void {
   let residentBytes = 0;
   let peakBytes = 0;
   let cpuMs = 0;
-  for (const process of table) {
-    if (!members.has(process.pid)) continue;
+  for (const process of members) {
     cpuMs += process.cpuMs;
     const memory = readProcessMemory(process.pid);
     residentBytes += memory?.residentBytes ?? 0;

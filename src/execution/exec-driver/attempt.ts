@@ -17,6 +17,7 @@ import {
 import type { AttemptKey, DriverEvents } from '../ports.ts';
 import type { ExecHost } from './host/host-types.ts';
 import { type LaunchRecord, readLaunchRecord } from './launch/launch-record.ts';
+import { LogWatch } from './output/log-watch.ts';
 import {
   entryBytesMax,
   type JournalEntry,
@@ -57,6 +58,7 @@ export interface AttemptFacts {
 /** A running attempt and its mutable state. */
 export class Attempt {
   readonly facts: AttemptFacts;
+  readonly logs: LogWatch;
   startedAt: number;
   startedMs: number;
   mainPid: number | undefined;
@@ -81,6 +83,7 @@ export class Attempt {
 
   constructor(facts: AttemptFacts) {
     this.facts = facts;
+    this.logs = new LogWatch(facts.directory);
     this.startedAt = facts.startedAt;
     this.startedMs = facts.startedMs;
   }

@@ -265,7 +265,7 @@ export class ExecDriver implements Driver, RuntimeImages {
         du,
         exceeded: (attempt, reason) => this.#killForLimit(attempt, reason),
       }),
-      wakeHelpers: () => this.#wakeHelpers(),
+      wakeHelpers: (attempts) => this.#wakeHelpers(attempts),
       outputExceeded: (attempt) => this.#enforceOutputLimit(attempt),
       checkAdopted: (attempt) => this.#pollAdopted(attempt),
       failed: (error) => log.error('attempt polling failed', { problem: String(error) }),
@@ -320,9 +320,9 @@ export class ExecDriver implements Driver, RuntimeImages {
    * Sends SIGCONT to the supervisors and the output copier. If one of them had been suspended with
    * SIGSTOP, its attempts would never end.
    */
-  #wakeHelpers(): void {
+  #wakeHelpers(attempts: readonly Attempt[]): void {
     this.#parts.outputs?.wake();
-    for (const attempt of this.#attempts.values()) {
+    for (const attempt of attempts) {
       const supervisor = supervisorPid(attempt, this.#parts.host.bootId);
       if (supervisor !== undefined) sendSignal(supervisor, 'SIGCONT');
     }

@@ -13,7 +13,7 @@ import { parentOfNamespace } from './libc.ts';
 import type { CommandDescriptor, TerminalCommand } from './ports.ts';
 
 /** Number of trailing output characters to keep. */
-const outputLengthMax = 2000;
+export const outputLengthMax = 2000;
 
 /**
  * Returns the command's stdio entries from descriptor 3 onwards. The caller must close the numeric
@@ -75,15 +75,11 @@ export async function runCommand(
   child.stdout?.on('data', onOutput);
   child.stderr?.on('data', onOutput);
   child.on('error', reject).on('exit', (status, signal) => {
-    const [line = ''] = output.trimEnd().split('\n').slice(-1);
-    const outcome = status === null ? `was killed by ${signal}` : `exited with status ${status}`;
-    resolve(
-      status === 0 ? null : `the command ${outcome}${line === '' ? '' : `: ${line.slice(-200)}`}`,
-    );
+    resolve(commandProblem(status ?? String(signal), output));
   });
   writeTextDescriptors(command, child);
   const timeout = setTimeout(() => {
-    resolve(`the command timed out after ${timeoutMs / 1000} s`);
+    resolve(timeoutProblem(timeoutMs));
     if (child.pid !== undefined) sendSignal(-child.pid, 'SIGKILL');
   }, timeoutMs);
   return await promise.finally(() => {
@@ -91,6 +87,22 @@ export async function runCommand(
     child.stdout?.destroy();
     child.stderr?.destroy();
   });
+}
+
+/**
+ * Describes how a command failed, with its last line of output. Null if it succeeded.
+ * @param ending An exit status, or the name of a signal.
+ */
+export function commandProblem(ending: number | string, output: string): string | null {
+  if (ending === 0) return null;
+  const [line = ''] = output.trimEnd().split('\n').slice(-1);
+  const outcome =
+    typeof ending === 'string' ? `was killed by ${ending}` : `exited with status ${ending}`;
+  return `the command ${outcome}${line === '' ? '' : `: ${line.slice(-200)}`}`;
+}
+
+export function timeoutProblem(timeoutMs: number): string {
+  return `the command timed out after ${timeoutMs / 1000} s`;
 }
 
 /**

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import test, { type TestContext } from 'node:test';
 import { createSystemClock } from '../system/clock.ts';
 import { CgroupsV1, findCgroupsV1 } from './cgroup-v1.ts';
-import { countOf, cpuQuotaUs } from './cgroups.ts';
+import { countOf, cpuQuotaUs, readControl, usageReaderOf } from './cgroups.ts';
 
 const clock = createSystemClock();
 
@@ -60,4 +60,15 @@ test('counters are found by exact name, and CPU quotas have a minimum', () => {
   assert.equal(countOf('a 1\noom_kill 5\noom 2\n', 'oom_kill'), 5);
   assert.equal(countOf('oom_killer 5\n', 'oom_kill'), 0);
   assert.deepEqual([0.000001, 0.25, 3].map(cpuQuotaUs), [1000, 25_000, 300_000]);
+});
+
+test("sampling another program's cgroup does not read the mount table again", () => {
+  const readBytes = () => countOf(readControl('/proc/self', 'io') ?? '', 'rchar:');
+  const tableBytes = readControl('/proc/self', 'mounts')?.length ?? 0;
+  const samples = 200;
+  const readUsage = usageReaderOf(process.pid);
+  const before = readBytes();
+  for (let count = 0; count < samples; count++) readUsage();
+  const bytes = (readBytes() - before) / samples;
+  assert.ok(bytes < tableBytes, `${bytes} bytes per sample, and the table has ${tableBytes}`);
 });

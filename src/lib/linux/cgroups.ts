@@ -237,27 +237,37 @@ export function cgroupOf(pid: number | 'self'): string | undefined {
   return path === undefined ? undefined : join(mountPoint, path);
 }
 
-/** Returns the usage of a process's cgroup, for groups that are managed by another program. */
-export function usageOfGroupOf(pid: number): Partial<GroupUsage> {
-  const read = (path: string) => readControl('/', path) ?? '';
-  const mounts = read('proc/self/mounts');
-  const membership = read(`proc/${pid}/cgroup`);
-  const directoryOf = (controller: string): string => {
+/** Reads the counters of one cgroup. They are absent once the group has been removed. */
+export type UsageReader = () => Pick<GroupUsage, 'cpuMs' | 'memoryBytes' | 'memoryPeakBytes'>;
+
+/**
+ * Locates the cgroup of a process, for groups that are managed by another program. Keep the result, because
+ * this reads the mount table, which grows with every container.
+ */
+export function usageReaderOf(pid: number): UsageReader {
+  const mounts = readControl('/proc', 'self/mounts') ?? '';
+  const membership = readControl('/proc', `${pid}/cgroup`) ?? '';
+  const [unified, cpuacct, memory] = ['', 'cpuacct', 'memory'].map((controller) => {
     const { mountPoint = '', path } = locateCgroup(mounts, membership, controller) ?? {};
-    return path === undefined ? '' : join(mountPoint, path);
+    return path === undefined ? undefined : join(mountPoint, path);
+  });
+  const read = (directory: string | undefined, file: string) =>
+    directory === undefined ? undefined : readControl(directory, file);
+  const isUnified = read(unified, 'memory.current') !== undefined;
+  return () => {
+    const cpu = isUnified ? read(unified, 'cpu.stat') : read(cpuacct, 'cpuacct.usage');
+    const current = isUnified
+      ? read(unified, 'memory.current')
+      : read(memory, 'memory.usage_in_bytes');
+    const peak = isUnified
+      ? read(unified, 'memory.peak')
+      : read(memory, 'memory.max_usage_in_bytes');
+    return {
+      ...(cpu !== undefined && {
+        cpuMs: isUnified ? countOf(cpu, 'usage_usec') / 1000 : Number(cpu) / 1e6,
+      }),
+      ...(current !== undefined && { memoryBytes: Number(current) }),
+      ...(peak !== undefined && { memoryPeakBytes: Number(peak) }),
+    };
   };
-  const number = (directory: string, file: string) =>
-    Number(readControl(directory, file) ?? Number.NaN);
-  const unified = directoryOf('');
-  const cpu = readControl(unified, 'cpu.stat');
-  const isUnified = readControl(unified, 'memory.current') !== undefined;
-  const memory = isUnified ? unified : directoryOf('memory');
-  const usage = {
-    cpuMs: isUnified
-      ? countOf(cpu ?? '', 'usage_usec') / 1000
-      : number(directoryOf('cpuacct'), 'cpuacct.usage') / 1e6,
-    memoryBytes: number(memory, isUnified ? 'memory.current' : 'memory.usage_in_bytes'),
-    memoryPeakBytes: number(memory, isUnified ? 'memory.peak' : 'memory.max_usage_in_bytes'),
-  };
-  return Object.fromEntries(Object.entries(usage).filter(([, value]) => !Number.isNaN(value)));
 }

@@ -14,6 +14,8 @@ export interface HttpRequest extends Omit<RequestOptions, 'timeout'> {
   /** Covers the whole exchange, from connecting to the last byte of the response. */
   readonly timeoutMs: number;
   readonly responseBytesMax: number;
+  /** Receives the body of a successful response, which is then neither limited nor kept. */
+  readonly onChunk?: (chunk: Buffer) => void;
 }
 
 export interface HttpResponse {
@@ -33,7 +35,7 @@ export class HttpLimitError extends MusterError {}
  * @throws HttpLimitError. Network and TLS errors are passed on unchanged.
  */
 export async function sendRequest(request: HttpRequest): Promise<HttpResponse> {
-  const { body, timeoutMs, responseBytesMax, ...options } = request;
+  const { body, timeoutMs, responseBytesMax, onChunk, ...options } = request;
   // The privileged process sends only plain requests, and should not hold the TLS code in memory.
   const http = await (options.protocol === 'https:' ? import('node:https') : import('node:http'));
   const call = http.request(options);
@@ -42,7 +44,7 @@ export async function sendRequest(request: HttpRequest): Promise<HttpResponse> {
   const timer = setTimeout(() => {
     reject(new HttpLimitError('TIMEOUT', `no response within ${timeoutMs / 1000} s`));
   }, timeoutMs);
-  receive(call, responseBytesMax, resolve, reject);
+  receive(call, responseBytesMax, onChunk, resolve, reject);
   call.end(body);
   try {
     return await promise;
@@ -57,6 +59,7 @@ export async function sendRequest(request: HttpRequest): Promise<HttpResponse> {
 function receive(
   call: ClientRequest,
   bytesMax: number,
+  onChunk: HttpRequest['onChunk'],
   resolve: (response: HttpResponse) => void,
   reject: (error: Error) => void,
 ): void {
@@ -67,6 +70,7 @@ function receive(
     const chunks: Buffer[] = [];
     let sizeBytes = 0;
     response.on('data', (chunk: Buffer) => {
+      if (onChunk && status < 300) return onChunk(chunk);
       sizeBytes += chunk.length;
       if (sizeBytes <= bytesMax) chunks.push(chunk);
       else

@@ -85,19 +85,21 @@ export async function readProcessTable(pids?: readonly number[]): Promise<Proces
 
 /** Returns the pids of all descendants of `root`, excluding `root` itself. */
 export function descendants(table: readonly ProcessStat[], root: number): number[] {
-  const children = new Map<number, number[]>();
-  for (const { pid, parentPid } of table) {
-    const siblings = children.get(parentPid);
-    if (siblings) siblings.push(pid);
-    else children.set(parentPid, [pid]);
-  }
-  const found: number[] = [];
-  const toVisit = [...(children.get(root) ?? [])];
-  for (let pid = toVisit.pop(); pid !== undefined; pid = toVisit.pop()) {
-    found.push(pid);
-    toVisit.push(...(children.get(pid) ?? []));
-  }
-  return found;
+  return processTree(table)(root).map(({ pid }) => pid);
+}
+
+/** Indexes a table once, and returns a function that finds the descendants of any process in it. */
+export function processTree(table: readonly ProcessStat[]): (root: number) => ProcessStat[] {
+  const children = Map.groupBy(table, ({ parentPid }) => parentPid);
+  return (root) => {
+    const found: ProcessStat[] = [];
+    const toVisit = [...(children.get(root) ?? [])];
+    for (let next = toVisit.pop(); next !== undefined; next = toVisit.pop()) {
+      found.push(next);
+      toVisit.push(...(children.get(next.pid) ?? []));
+    }
+    return found;
+  };
 }
 
 /** Identifies one process in one boot of this machine. A pid alone can be reused. */

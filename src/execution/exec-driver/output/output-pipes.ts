@@ -239,8 +239,7 @@ export class OutputPipes {
   /** Waits for an earlier daemon's copier, which closes the pipes when it has copied everything. */
   async #untilFlushed(pipes: string): Promise<false> {
     const deadlineMs = this.#clock.now() + flushTimeoutMs;
-    const [, pid] = directoryPattern.exec(basename(dirname(pipes))) ?? [];
-    if (isCopierAlive(dirname(pipes))) sendSignal(Number(pid), 'SIGCONT');
+    if (isCopierAlive(dirname(pipes))) sendSignal(copierPidOf(pipes), 'SIGCONT');
     const isRead = () => pipePathsOf(pipes).map(readerOf).includes('some');
     while (isRead() && this.#clock.now() < deadlineMs) await pause(this.#clock, pollMs);
     return false;
@@ -450,6 +449,11 @@ function openRunnerStat(pid: number): number | undefined {
   } catch {
     return undefined;
   }
+}
+
+/** Returns the pid of the copier that created a pair of pipes. */
+export function copierPidOf(pipes: string): number {
+  return Number(directoryPattern.exec(basename(dirname(pipes)))?.[1]);
 }
 
 /**

@@ -26,18 +26,15 @@ export function startClient(
   { directory, name, bootId }: { directory: string; name: string; bootId: string },
   args: readonly string[],
   hasStdin: boolean,
-): { readonly identity: ProcessIdentity; readonly stdin: ChildProcess['stdin'] } {
+): { readonly identity: ProcessIdentity; readonly child: ChildProcess } {
   using attempt = Directory.open(directory);
   const outputs = [openLog(attempt, 'stdout'), openLog(attempt, 'stderr')];
   const stdio = [hasStdin ? 'pipe' : 'ignore', ...outputs] as const;
-  const { pid = 0, stdin } = engine.detachShell(
-    script,
-    [directory, engine.program, ...args, name],
-    stdio,
-  );
+  const child = engine.detachShell(script, [directory, engine.program, ...args, name], stdio);
   for (const output of outputs) closeSync(output);
+  const { pid = 0, stdin } = child;
   stdin?.on('error', () => undefined);
-  return { identity: { pid, startTicks: readProcessStat(pid)?.startTicks ?? 0, bootId }, stdin };
+  return { identity: { pid, startTicks: readProcessStat(pid)?.startTicks ?? 0, bootId }, child };
 }
 
 /** Completes the last line of both logs, and appends a `gapLine` to stderr. */

@@ -9,7 +9,7 @@ import { gapLine, type OutputLoss, outputLossOf } from '../../../domain/tasks/ou
 import { toolboxLoader } from '../../../domain/tasks/toolbox.ts';
 import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
 import { freezerOf } from '../../../lib/linux/cgroup-freezer.ts';
-import { usageOfGroupOf } from '../../../lib/linux/cgroups.ts';
+import { type UsageReader, usageReaderOf } from '../../../lib/linux/cgroups.ts';
 import { Directory } from '../../../lib/linux/directory.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { pause } from '../../../lib/system/clock.ts';
@@ -24,12 +24,8 @@ import type { HeldImage } from '../../../platform/link/ports.ts';
 import { readTerminalCommand } from '../../exec-driver/launch/launch-script.ts';
 import { giveWorkTo } from '../../exec-driver/launch/prepare-directory.ts';
 import { removeSecrets } from '../../exec-driver/launch/secret-files.ts';
-import { markLogs } from '../../exec-driver/output/mark-logs.ts';
-import {
-  discardOldestOutput,
-  largestLogBytes,
-  logBytes,
-} from '../../exec-driver/output/oldest-output.ts';
+import { LogWatch } from '../../exec-driver/output/log-watch.ts';
+import { discardOldestOutput, logBytes } from '../../exec-driver/output/oldest-output.ts';
 import { leaseEnd, writeLease, writeLeasedGroup } from '../../exec-driver/runner/runner.ts';
 import { exitReport, outputReason } from '../../exec-driver/settle-attempt.ts';
 import { signalBelowWrapper } from '../../exec-driver/signal-attempt.ts';
@@ -72,8 +68,10 @@ import { engineTraits } from './model/traits.ts';
 import { bridgesOf, startNetworkContainer } from './network-container.ts';
 import { keepWorkdirChanges } from './workdir-changes.ts';
 
-/** Interval at which running attempts are polled. */
+/** Interval at which running attempts are polled, and at which requests to the engine are retried. */
 const pollMs = 500;
+/** A service needs no exact final usage, so only `load` measures it, and it is polled less often. */
+const servicePollMs = 1000;
 /** The engine rejects a pause while it restarts, or while a volume snapshot has frozen the container. */
 const pauseRetryMs = 20_000;
 const firstStartPollMs = 200;
@@ -101,6 +99,10 @@ interface Attempt {
   readonly launched: PromiseWithResolvers<void>;
   /** Pid of the container's init process, or 0 if not yet known. */
   pid: number;
+  /** Absent until `pid` is known. */
+  readUsage?: UsageReader;
+  /** Ends the wait for the next poll. */
+  wake?: () => void;
   /** The most recent measurement. */
   usage: Usage;
   /** Serialises lease renewals. */
@@ -126,6 +128,8 @@ export class ContainerDriver implements Driver, RuntimeImages {
   readonly #host: EngineHost;
   readonly #creator: ContainerCreator;
   #events: DriverEvents | null = null;
+  /** The next poll, by interval. Attempts share it, so that the process wakes up once for all of them. */
+  readonly #polls = new Map<number, Promise<unknown>>();
   #bootId = '';
   #isStopped = false;
 
@@ -229,9 +233,10 @@ export class ContainerDriver implements Driver, RuntimeImages {
       pid: 0,
       usage: {},
       leaseRenewal: Promise.resolve(),
-      stdin: client.stdin,
+      stdin: client.child.stdin,
       launched: Promise.withResolvers<void>(),
     };
+    client.child.once('exit', () => attempt.wake?.());
     try {
       await writeRecord(attempt);
       if (launch.leased) {
@@ -286,6 +291,7 @@ export class ContainerDriver implements Driver, RuntimeImages {
   async #watch(attempt: Attempt, ageMs: number): Promise<void> {
     const { clock, log } = this.#options;
     const { key } = attempt;
+    const logs = new LogWatch(attempt.directory);
     const isCopying = () => isAlive(attempt.record.client, this.#bootId);
     try {
       let state = await this.#inspectWithRetry(attempt);
@@ -303,6 +309,7 @@ export class ContainerDriver implements Driver, RuntimeImages {
       if (state?.Pid) this.#connect(attempt.record, state.Pid);
       if (state && state.Status !== 'created') this.#events?.started(key, startedAt, ageMs);
       attempt.pid = state?.Pid ?? 0;
+      if (attempt.pid !== 0) attempt.readUsage = usageReaderOf(attempt.pid);
       attempt.launched.resolve();
       await this.#showGroupToGuard(attempt).catch((error: unknown) => {
         attempt.interruptReason ??= `the node could not record it: ${toMusterError(error).message}`;
@@ -310,12 +317,13 @@ export class ContainerDriver implements Driver, RuntimeImages {
       if (attempt.interruptReason !== undefined) await this.signal(key, 'SIGKILL');
       do {
         while (isCopying()) {
-          await pause(clock, pollMs);
+          await this.#nextPoll(attempt);
           if (this.#isReleased(attempt)) return;
-          await this.#enforceOutputLimit(attempt).catch((error: unknown) =>
-            log.error('attempt polling failed', { problem: String(error) }),
-          );
-          measure(attempt);
+          if (await logs.poll(attempt.record))
+            await this.#enforceOutputLimit(attempt).catch((error: unknown) =>
+              log.error('attempt polling failed', { problem: String(error) }),
+            );
+          if (!attempt.record.isService) measure(attempt);
         }
         state = await this.#inspectWithRetry(attempt);
         if (this.#isReleased(attempt)) return;
@@ -331,6 +339,19 @@ export class ContainerDriver implements Driver, RuntimeImages {
         problem: String(error),
       });
     }
+  }
+
+  /** Resolves early if the client that this process has launched exits. */
+  #nextPoll(attempt: Attempt): Promise<void> {
+    const intervalMs = attempt.record.isService ? servicePollMs : pollMs;
+    const poll =
+      this.#polls.get(intervalMs) ??
+      pause(this.#options.clock, intervalMs).then(() => this.#polls.delete(intervalMs));
+    this.#polls.set(intervalMs, poll);
+    const { promise, resolve } = Promise.withResolvers<void>();
+    attempt.wake = resolve;
+    void poll.then(() => resolve());
+    return promise;
   }
 
   /**
@@ -408,9 +429,7 @@ export class ContainerDriver implements Driver, RuntimeImages {
 
   async #enforceOutputLimit(attempt: Attempt): Promise<void> {
     const { outputBytes } = attempt.record;
-    await markLogs(attempt.directory);
-    const isTooLong = largestLogBytes(attempt.directory) > outputBytes;
-    if (!isTooLong || attempt.killReason !== undefined) return;
+    if (attempt.killReason !== undefined) return;
     if (attempt.record.isService && (await discardOldestOutput(attempt.directory, outputBytes)))
       return;
     attempt.killReason = outputReason(outputBytes);
@@ -583,8 +602,9 @@ export class ContainerDriver implements Driver, RuntimeImages {
   }
 
   load(key: AttemptKey): Promise<DriverLoad> {
-    const { pid = 0, outputLoss } = this.#find(key) ?? {};
-    const { cpuMs, memoryBytes } = pid === 0 ? {} : usageOfGroupOf(pid);
+    const attempt = this.#find(key);
+    const outputLoss = attempt?.outputLoss;
+    const { cpuMs, memoryBytes } = attempt ? measure(attempt) : {};
     return Promise.resolve({
       ...(cpuMs !== undefined && { cpuMs }),
       ...(memoryBytes !== undefined && { memoryBytes }),
@@ -600,10 +620,17 @@ export class ContainerDriver implements Driver, RuntimeImages {
 
   async check(...requested: Parameters<Driver['check']>): Promise<string | null> {
     const [key, command, timeoutMs] = requested;
+    const { engine } = this.#host;
     try {
+      const attempt = this.#find(key);
+      if (attempt && engine && (await engine.hasSocket())) {
+        await fillToolboxFor(attempt.directory, command);
+        const args = withSecretsOf(attempt.record, command);
+        return await engine.check(attempt.record.name, args, timeoutMs, this.#options.clock);
+      }
       return await runCommand(await this.enter(key, command, 'check'), timeoutMs);
     } catch (error) {
-      return toMusterError(error).message;
+      return errorText(error);
     }
   }
 
@@ -622,9 +649,7 @@ export class ContainerDriver implements Driver, RuntimeImages {
     const plain = isMainCommand
       ? await commandBesideWithRetry(pid, this.#options.clock)
       : requested;
-    // Loading the secret variables needs the image's shell.
-    const hasSecrets = record.secretsDirectory !== undefined && command[0] !== toolboxLoader;
-    const args = hasSecrets ? withSecretVariables(plain) : plain;
+    const args = withSecretsOf(record, plain);
     const { program } = this.#host.engine ?? noEngine();
     if (user !== undefined && record.hasFixedUser) {
       throw new MusterError(
@@ -706,6 +731,15 @@ export class ContainerDriver implements Driver, RuntimeImages {
   }
 }
 
+/** Loading the secret variables needs the image's shell, so a command of the toolbox runs without them. */
+function withSecretsOf(
+  { secretsDirectory }: ContainerRecord,
+  command: readonly string[],
+): readonly string[] {
+  const hasSecrets = secretsDirectory !== undefined && command[0] !== toolboxLoader;
+  return hasSecrets ? withSecretVariables(command) : command;
+}
+
 /**
  * Retries `readTerminalCommand`, because the engine reports a container as running just before its init
  * process has called exec.
@@ -757,11 +791,12 @@ function withArchitectureHint(exit: DriverExit, { madeFor }: ContainerRecord): D
  * Samples usage. The cgroup disappears when the container exits, so the last sample is the final
  * value.
  */
-function measure(attempt: Attempt): void {
-  if (attempt.pid === 0) return;
-  const { cpuMs, memoryPeakBytes } = usageOfGroupOf(attempt.pid);
+function measure(attempt: Attempt): ReturnType<UsageReader> {
+  const sample = attempt.readUsage?.() ?? {};
+  const { cpuMs, memoryPeakBytes } = sample;
   if (cpuMs !== undefined) attempt.usage = { ...attempt.usage, cpu_ms: Math.round(cpuMs) };
   if (memoryPeakBytes !== undefined) {
     attempt.usage = { ...attempt.usage, memory_peak_bytes: memoryPeakBytes };
   }
+  return sample;
 }

@@ -9,6 +9,8 @@ import type { CheckConfig } from '../../../domain/runtimes/image-check.ts';
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import { startSurvivor } from '../../../lib/linux/workload-scope.ts';
 import { type HttpRequest, sendRequest } from '../../../lib/net/http-request.ts';
+import type { Clock } from '../../../lib/ports/clock.ts';
+import { pause } from '../../../lib/system/clock.ts';
 import {
   describeFailure,
   findProgram,
@@ -16,6 +18,8 @@ import {
   runProgram,
   startProgram,
 } from '../../../lib/system/programs.ts';
+import { commandProblem, outputLengthMax, timeoutProblem } from '../../pty/run-command.ts';
+import { OutputTail } from './model/output-tail.ts';
 
 /** An engine that does not respond within this time is considered unavailable. */
 const responseTimeoutMs = 10_000;
@@ -32,6 +36,7 @@ const socketTimeoutMs = 60_000;
 const testContainerTimeoutMs = 45_000;
 /** Size of Docker's in-memory event history (`eventsLimit` in its source). */
 const eventHistorySize = 256;
+const execPollMs = 100;
 const responseBytesMax = 16 << 20;
 
 /** The fields of an image's configuration that Muster reads. */
@@ -276,6 +281,56 @@ export class Engine {
     }
   }
 
+  /**
+   * Runs a health check in a container without starting the CLI, and resolves as `runCommand` does. Requires
+   * `hasSocket`. Rejects with UNAVAILABLE.
+   */
+  async check(
+    name: string,
+    command: readonly string[],
+    timeoutMs: number,
+    clock: Clock,
+  ): Promise<string | null> {
+    const socketPath = (await this.#socketPath) ?? '';
+    const signal = AbortSignal.timeout(timeoutMs);
+    const send = async (path: string, fields?: object, onChunk?: (chunk: Buffer) => void) => {
+      const { status, body } = await this.#send(socketPath, {
+        path,
+        signal,
+        timeoutMs: timeoutMs + socketTimeoutMs,
+        ...(fields && {
+          method: 'POST',
+          headers: { 'content-type': 'application/json' },
+          body: JSON.stringify(fields),
+        }),
+        ...(onChunk && { onChunk }),
+      });
+      if (status >= 300) throw engineError(this.program, body);
+      return String(body);
+    };
+    try {
+      const settings = { Cmd: command, AttachStdout: true, AttachStderr: true };
+      // The engine's responses are trusted to have these shapes.
+      const { Id } = JSON.parse(
+        await send(`/containers/${encodeURIComponent(name)}/exec`, settings),
+      ) as { Id: string };
+      const output = new OutputTail(outputLengthMax);
+      await send(`/exec/${Id}/start`, {}, (chunk) => output.push(chunk));
+      for (;;) {
+        // The exit code is null until the command has ended.
+        const { ExitCode } = JSON.parse(await send(`/exec/${Id}/json`)) as {
+          ExitCode: number | null;
+        };
+        if (ExitCode !== null) return commandProblem(ExitCode, output.text);
+        // The command has closed its output, and is still running.
+        await pause(clock, execPollMs);
+      }
+    } catch (error) {
+      if (signal.aborted) return timeoutProblem(timeoutMs);
+      throw error;
+    }
+  }
+
   async hasSocket(): Promise<boolean> {
     return (await (this.#socketPath ??= this.#findSocket())) !== undefined;
   }
@@ -319,18 +374,15 @@ export class Engine {
     return status === 200 ? String(body) : '';
   }
 
-  async #send(
-    socketPath: string,
-    request: Pick<HttpRequest, 'method' | 'path' | 'headers' | 'body'>,
-  ) {
+  async #send(socketPath: string, request: Partial<HttpRequest>) {
     const limits = { timeoutMs: socketTimeoutMs, responseBytesMax };
     try {
       return await sendRequest({
         protocol: 'http:',
         socketPath,
         agent: false,
-        ...request,
         ...limits,
+        ...request,
       });
     } catch (error) {
       throw engineError(this.program, error);
