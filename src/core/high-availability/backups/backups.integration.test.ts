@@ -106,8 +106,10 @@ test('a backup is created after startup and after each relevant change, and is o
   assert.equal(await after(0), undefined);
   const first = await after(minuteMs);
   assert.ok(first);
-  await change('sessions');
-  assert.equal(await after(intervalMs), first);
+  for (const bookkeeping of ['image-lookups', 'retention', 'sessions', 'usage']) {
+    await change(bookkeeping);
+    assert.equal(await after(intervalMs), first, `after a change of ${bookkeeping}`);
+  }
   await change('services');
   assert.equal(await after(minuteMs), first);
   const second = await after(intervalMs);

@@ -14,7 +14,17 @@ export type BackupState = Wire<typeof BackupState>;
 export const backupDocument = { collection: 'backups', id: 'newest' } as const;
 
 /** These collections are part of every backup, but a change to them does not justify a new one. */
-const ignoredCollections = [backupDocument.collection, 'alerts', 'service_state', 'sessions'];
+const ignoredCollections = [
+  backupDocument.collection,
+  'alerts',
+  'image-lookups',
+  'notices',
+  'notified-starts',
+  'retention',
+  'service_state',
+  'sessions',
+  'usage',
+];
 /** Without these changes, a promoted worker would reject nodes, lack the CA or lose secrets. */
 const urgentCollections = ['nodes', 'settings', 'secrets'];
 
