@@ -6,13 +6,13 @@ import type { MemoryState } from './procfs.ts';
 
 /** A sysfs temperature reading and the name of its sensor. */
 export interface TemperatureSensor {
-  /** `x86_pkg_temp`, `coretemp`, `k10temp`, `cpu-thermal`, `nvme` … */
+  /** `x86_pkg_temp`, `coretemp`, `k10temp`, `cpu-thermal`, `acpitz` … */
   readonly name: string;
   /** The file contents, in thousandths of a degree Celsius. */
   readonly text: string;
 }
 
-/** Matches CPU sensors. Other sensors (disks, radios, batteries) are used only if none matches. */
+/** Matches CPU sensors. Other sensors (boards, radios, batteries) are used only if none matches. */
 const processorSensor = /cpu|soc|x86_pkg|coretemp|k10temp|zenpower|core|tctl/i;
 /** Plausible range in °C. Disconnected sensors report values outside it. */
 const coldest = -40;

@@ -91,6 +91,16 @@ test('reports the container type and battery charge on a laptop', async () => {
   assert.deepEqual([battery, mains, temperature], [81, false, 61]);
 });
 
+test('the sensors of drives are not read, even on a machine without a CPU sensor', async () => {
+  const sensors = Object.entries({ acpitz: 30_000, drivetemp: 45_000, nvme: 70_000 });
+  const files = sensors.flatMap(([name, value], index) => [
+    [`sys/class/hwmon/hwmon${index}/name`, `${name}\n`],
+    [`sys/class/hwmon/hwmon${index}/temp1_input`, `${value}\n`],
+  ]);
+  const { probe } = await machine(Object.fromEntries(files));
+  assert.equal((await probe.metrics()).temperature, 30);
+});
+
 test('memory is capped by the cgroup limit in a container', async () => {
   const { probe } = await machine({
     'proc/meminfo': 'MemTotal: 24683728 kB\nMemAvailable: 20000000 kB\n',

@@ -12,6 +12,11 @@ import {
 } from '../model/sensors.ts';
 
 const termuxTimeoutMs = 5000;
+/**
+ * Reading such a sensor sends a command to the drive, which can keep it from spinning down or saving
+ * power.
+ */
+const driveSensor = /^(drivetemp|nvme)/;
 
 /** The name and sysfs path of a temperature sensor. */
 interface SensorFile {
@@ -33,7 +38,8 @@ export class SensorFiles {
 
   /** Discovers the available sensors. */
   async start(): Promise<void> {
-    this.#temperatures = [...(await this.#thermalZones()), ...(await this.#hwmons())];
+    const sensors = [...(await this.#thermalZones()), ...(await this.#hwmons())];
+    this.#temperatures = sensors.filter(({ name }) => !driveSensor.test(name));
     this.#supplies = await this.#files.list('sys/class/power_supply');
   }
 
