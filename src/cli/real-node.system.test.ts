@@ -26,6 +26,8 @@ import { musterCommand } from '../../tests/support/muster-program.ts';
 import { smallDiskSkipReason } from '../../tests/support/small-disk.ts';
 import { until } from '../../tests/support/until.ts';
 import type { TaskView } from '../core/tasks/api/tasks.ts';
+import { countOf, readControl } from '../lib/linux/cgroups.ts';
+import { descendants, readProcessTable } from '../lib/system/process-table.ts';
 import { externalAttemptsDirectory } from '../lib/system/task-paths.ts';
 import {
   type CliOptions,
@@ -224,6 +226,40 @@ test('logs -n prints only the last lines of a running task', async () => {
   machineIds.kill();
   assert.equal((await muster(`tasks logs ${id} --stdout -n 1`)).stdout, '300000\n');
   assert.equal((await muster(`tasks cancel ${id}`)).code, 0);
+});
+
+test('logs --tail prints any number of lines of a long log, and reads little more', async (t) => {
+  const count = 200_000;
+  const lineBytes = 200;
+  const script = `seq -f %0${lineBytes - 1}.0f ${count}; exec sleep 600`;
+  const deployed = await runCli(['deploy', 'verbose', '--', 'sh', '-c', script], { home });
+  assert.equal(deployed.code, 0, deployed.stderr);
+  t.after(() => muster('services remove verbose'));
+  const tail = async (name: string, lines: number) =>
+    (await muster(`logs ${name} --tail ${lines}`)).stdout;
+  await until('the log is complete', async () => (await tail('verbose', 1)).endsWith(`${count}\n`));
+  const [replica]: TaskView[] = JSON.parse(
+    (await muster('tasks list --name verbose --format json')).stdout,
+  );
+  const pid = started.at(-1) ?? 0;
+  const pids = [pid, ...descendants(await readProcessTable(), pid)];
+  const readBytes = () =>
+    pids.reduce((sum, it) => sum + countOf(readControl(`/proc/${it}`, 'io') ?? '', 'rchar:'), 0);
+  for (const name of ['verbose', replica?.id ?? '']) {
+    for (const lines of [0, 2, 12_000]) {
+      const beforeBytes = readBytes();
+      const numbers = (await tail(name, lines))
+        .split('\n')
+        .slice(0, -1)
+        .map((it) => Number(it.slice(-6)));
+      const bytes = readBytes() - beforeBytes;
+      assert.deepEqual([numbers.length, numbers[0] ?? count + 1], [lines, count + 1 - lines], name);
+      assert.ok(
+        bytes < (count * lineBytes) / 4,
+        `${bytes} bytes were read for ${lines} lines of ${name}`,
+      );
+    }
+  }
 });
 
 test('an open stdin does not block the command after the task ends', async () => {

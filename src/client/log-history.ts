@@ -1,7 +1,6 @@
 /** Reads the output of many attempts as one sequence of lines, ordered by time. */
 
 import type { OutputStreamName } from '../core/tasks/api/logs.ts';
-import { taskLimits } from '../domain/tasks/limits.ts';
 import type { FollowedEvent } from './follow.ts';
 import type { MusterClient } from './muster-client.ts';
 
@@ -65,23 +64,31 @@ export async function* readLines(
   yield* buffer.flush();
 }
 
+/** The size of the first read from the end of a stream. */
+export const firstTailBytes = 64 << 10;
+
+/**
+ * Estimates how many bytes hold `wanted` lines, after a tail of `tailBytes` held only `found`. The growth is
+ * limited, because earlier lines may be much shorter.
+ */
+export function nextTailBytes(tailBytes: number, found: number, wanted: number): number {
+  const factor = found <= 1 ? 4 : (1.1 * wanted) / found;
+  return Math.ceil(tailBytes * Math.min(32, Math.max(1.5, factor)));
+}
+
 /** Returns the last `count` lines of a stream, one per item. */
 export async function readLastLines(
   client: MusterClient,
   query: StreamQuery,
   count: number,
 ): Promise<TimedLines[]> {
-  for (let tailBytes = 64 << 10; ; tailBytes *= 16) {
-    const isWhole = tailBytes > taskLimits.tailBytesMax;
-    let lines: TimedLines[] = [];
-    let sizeBytes = 0;
-    for await (const part of readLines(client, isWhole ? query : { ...query, tailBytes })) {
-      sizeBytes += part.bytes.length;
-      // One more line than requested shows that the first of them is complete.
-      lines = lines.concat(splitLines(part)).slice(-count - 1);
-    }
-    if (lines.length > count) return lines.slice(1);
-    if (isWhole || sizeBytes < tailBytes) return lines;
+  for (let tailBytes = firstTailBytes; ; ) {
+    const parts = await Array.fromAsync(readLines(client, { ...query, tailBytes }));
+    const lines = parts.flatMap(splitLines);
+    // One more line than requested shows that the first of them is complete.
+    if (lines.length > count) return lines.slice(lines.length - count);
+    if (parts.reduce((sum, { bytes }) => sum + bytes.length, 0) < tailBytes) return lines;
+    tailBytes = nextTailBytes(tailBytes, lines.length, count);
   }
 }
 

@@ -392,7 +392,7 @@ async function accessLog(
   { follow, lines = accessLinesDefault }: { readonly follow: boolean; readonly lines?: number },
 ): Promise<void> {
   const entriesMax = platformLimits.accessLogEntriesMax;
-  if (lines < 1 || lines > entriesMax) {
+  if (lines < 1) {
     throw invalidFlagValue('--lines', String(lines), {
       suggestion: `with --access, use a number from 1 to ${entriesMax}`,
     });

@@ -42,11 +42,7 @@ interface LocalLogQuery {
 }
 
 /** Reads one chunk. `end` is the offset at which the next chunk starts. */
-export async function readLocalChunk(
-  cli: Cli,
-  { id, stream, tailBytes }: LocalLogQuery,
-  offset = 0,
-) {
+async function readLocalChunk(cli: Cli, { id, stream, tailBytes }: LocalLogQuery, offset = 0) {
   const tail = tailBytes !== undefined && { tail_bytes: tailBytes };
   const chunk = await (await cli.localClient()).request('GET /node/replicas/:id/output', {
     id,
@@ -56,6 +52,20 @@ export async function readLocalChunk(
   });
   const bytes = Buffer.from(chunk.base64, 'base64');
   return { bytes, end: chunk.offset + bytes.length };
+}
+
+/** Reads the last `tailBytes` of a stream. `end` is the offset after them. */
+export async function readLocalTail(cli: Cli, query: LocalLogQuery, tailBytes: number) {
+  let chunk = await readLocalChunk(cli, { ...query, tailBytes });
+  const chunks = [chunk.bytes];
+  for (
+    const goal = chunk.end - chunk.bytes.length + tailBytes;
+    chunk.bytes.length > 0 && chunk.end < goal;
+  ) {
+    chunk = await readLocalChunk(cli, query, chunk.end);
+    chunks.push(chunk.bytes);
+  }
+  return { bytes: Buffer.concat(chunks), end: chunk.end };
 }
 
 /** Copies a stream of a local replica to the same stream of this process. */

@@ -21,4 +21,5 @@ test('--since takes durations and the timestamps of Docker', () => {
 test('--tail all removes the limit, or names the limit that a log has', () => {
   assert.deepEqual([linesOf({ tail: 'all' }), linesOf({ tail: 0 })], [undefined, 0]);
   assert.throws(() => boundedLinesOf({ tail: 'all' }, 50), { suggestion: /--lines 50/ });
+  assert.throws(() => boundedLinesOf({ tail: 51 }, 50), { suggestion: /--lines 50/ });
 });

@@ -1,6 +1,5 @@
 /** The flags that all `logs` commands share. */
 import { Option } from 'commander';
-import { taskLimits } from '../../domain/tasks/limits.ts';
 import { parseDuration } from '../../lib/duration.ts';
 import { invalidFlagValue, type MusterCommand, parseNumber, withFlagName } from '../command.ts';
 
@@ -22,7 +21,7 @@ export function withLogFlags(command: MusterCommand, linesDescription: string): 
 }
 
 function linesOption(flags: string, description: string): Option {
-  const range = { min: 0, max: taskLimits.logLinesShownMax };
+  const range = { min: 0, max: Number.MAX_SAFE_INTEGER };
   const parse = (text: string): LineCount => (text === 'all' ? text : parseNumber(text, range));
   return new Option(flags, description).argParser(withFlagName(flags, parse));
 }
@@ -32,13 +31,16 @@ export function linesOf({ tail, lines = tail }: LineOptions): number | undefined
   return lines === 'all' ? undefined : lines;
 }
 
-/** Like `linesOf`, for a log that cannot be read whole. Throws INVALID_ARGUMENT for `all`. */
+/**
+ * Like `linesOf`, for a log that cannot be read whole. Throws INVALID_ARGUMENT for `all` or more than
+ * `max`.
+ */
 export function boundedLinesOf(
   { tail, lines = tail }: LineOptions,
   max: number,
 ): number | undefined {
-  if (lines !== 'all') return lines;
-  throw invalidFlagValue('--lines', lines, {
+  if (lines === undefined || (lines !== 'all' && lines <= max)) return lines;
+  throw invalidFlagValue('--lines', String(lines), {
     suggestion: `this log shows at most ${max} lines; use --lines ${max}`,
   });
 }

@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import type { NodeLogQuery } from '../../client/follow.ts';
 import { findLocalNode } from '../../client/local-node.ts';
+import { firstTailBytes, nextTailBytes } from '../../client/log-history.ts';
 import type { LogQuery } from '../../client/muster-client.ts';
 import type { OutputStreamName } from '../../core/tasks/api/logs.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
@@ -23,13 +24,11 @@ import { type Cli, commandName } from '../cli.ts';
 import type { Paint, Tone } from '../output.ts';
 import { viewOf } from '../render/column.ts';
 import { renderJsonLine } from '../render/json.ts';
-import { copyLocalLog, readLocalChunk, replicasWithoutController } from './local-logs.ts';
+import { copyLocalLog, readLocalTail, replicasWithoutController } from './local-logs.ts';
 import { boundedLinesOf, type LineCount, linesOf } from './log-flags.ts';
 import { type LogOptions, LogPrinter, streamsOf } from './log-history.ts';
 import { disconnectReporter } from './notices.ts';
 
-/** Initial number of bytes read from the end of a stream to find its last lines. */
-const tailBytesMin = 64 << 10;
 const lineFeed = 10;
 
 function singleTaskError(id: string): MusterError {
@@ -109,12 +108,12 @@ export async function showLocalLogs(
   }
   const show = async (query: { readonly id: string; readonly stream: OutputStreamName }) => {
     if (lines === undefined) return await copyLocalLog(cli, query, { follow });
-    const { bytes, end } = await readLocalChunk(cli, {
-      ...query,
-      tailBytes: taskLimits.tailBytesMax,
-    });
-    const offset = end - bytes.length + (startOfLines(bytes, lines) ?? 0);
-    await copyLocalLog(cli, query, { follow, offset });
+    const { bytes, end } = await readTail(
+      (tailBytes) => readLocalTail(cli, query, tailBytes),
+      lines,
+    );
+    await (query.stream === 'stderr' ? cli.err : cli.out).writeTaskOutput(bytes);
+    if (follow) await copyLocalLog(cli, query, { follow, offset: end });
   };
   const queries = replicas.flatMap(({ task_id: id }) =>
     streamsOf(options).map((stream) => ({ id, stream })),
@@ -140,7 +139,13 @@ async function copyTail(
   query: StreamQuery,
   { lines, follow }: { readonly lines: number; readonly follow: boolean },
 ): Promise<void> {
-  const { bytes, isComplete } = await readTail(cli, id, query, lines);
+  const client = await cli.client();
+  const { bytes, isComplete } = await readTail(
+    async (tailBytes) => ({
+      bytes: await buffer(await client.readLog(id, { ...query, tailBytes })),
+    }),
+    lines,
+  );
   if (!follow) return await (query.stream === 'stderr' ? cli.err : cli.out).writeTaskOutput(bytes);
   if (isComplete) return await followLogs(cli, id, query);
   // Request the tail plus the newline before it, and skip to the first newline. If the task has
@@ -148,38 +153,35 @@ async function copyTail(
   await followLogs(cli, id, { ...query, tailBytes: bytes.length + 1 }, { fromLine: true });
 }
 
-/** Reads the last `lines` lines of a stream, up to `taskLimits.tailBytesMax` bytes. */
-async function readTail(
-  cli: Cli,
-  id: string,
-  query: StreamQuery,
+/** Reads ever longer tails until one has `lines` lines, and returns it without the earlier bytes. */
+async function readTail<Tail extends { readonly bytes: Buffer }>(
+  read: (tailBytes: number) => Promise<Tail>,
   lines: number,
-): Promise<{ readonly bytes: Buffer; readonly isComplete: boolean }> {
-  const client = await cli.client();
-  for (
-    let tailBytes = tailBytesMin;
-    ;
-    tailBytes = Math.min(tailBytes * 4, taskLimits.tailBytesMax)
-  ) {
-    const end = await buffer(await client.readLog(id, { ...query, tailBytes }));
-    const start = startOfLines(end, lines);
-    const isAll = end.length < tailBytes;
-    if (start === undefined && !isAll && tailBytes < taskLimits.tailBytesMax) continue;
-    return { bytes: end.subarray(start ?? 0), isComplete: isAll && (start ?? 0) === 0 };
+): Promise<Tail & { readonly isComplete: boolean }> {
+  for (let tailBytes = firstTailBytes; ; ) {
+    const tail = await read(tailBytes);
+    const { start, found } = findLastLines(tail.bytes, lines);
+    if (found === lines)
+      return { ...tail, bytes: tail.bytes.subarray(start), isComplete: tail.bytes.length === 0 };
+    if (tail.bytes.length < tailBytes) return { ...tail, isComplete: true };
+    tailBytes = nextTailBytes(tailBytes, found, lines);
   }
 }
 
-/** Returns the offset of the last `lines` lines, or undefined if there are not that many. */
-function startOfLines(bytes: Buffer, lines: number): number | undefined {
-  // A final newline belongs to the last line.
-  let at = bytes.at(-1) === lineFeed ? bytes.length - 1 : bytes.length;
-  if (lines === 0) return bytes.length;
-  for (let left = lines; left > 0; left--) {
-    if (at <= 0) return undefined;
-    at = bytes.lastIndexOf(lineFeed, at - 1);
-    if (at < 0) return undefined;
+/**
+ * Counts the last lines that follow a newline, up to `lines`, and returns the offset of the first of
+ * them.
+ */
+function findLastLines(bytes: Buffer, lines: number): { start: number; found: number } {
+  let start = bytes.length;
+  let found = 0;
+  for (; found < lines && start >= 2; found++) {
+    // The byte before `start` ends the line that is being counted.
+    const at = bytes.lastIndexOf(lineFeed, start - 2);
+    if (at < 0) break;
+    start = at + 1;
   }
-  return at + 1;
+  return { start, found };
 }
 
 async function copy(cli: Cli, id: string, query: LogQuery): Promise<void> {

@@ -1,7 +1,6 @@
 /** Endpoints for the replicas and the self-test of the responding node. They work without a controller. */
 
 import { SelfTest } from '../../domain/runtimes/self-test.ts';
-import { taskLimits } from '../../domain/tasks/limits.ts';
 import { Count, nullable, Type, type Wire } from '../../lib/schema.ts';
 import { defineEndpoints, endpoint, namedObject, refTo } from '../../platform/http/api/endpoint.ts';
 import { localReplicaStates } from './model/local-restart.ts';
@@ -64,7 +63,7 @@ export const localReplicas = defineEndpoints('node', {
       tail_bytes: Type.Optional(
         Type.Integer({
           minimum: 0,
-          maximum: taskLimits.tailBytesMax,
+          maximum: Number.MAX_SAFE_INTEGER,
           description: 'start at most this many bytes before the end',
         }),
       ),

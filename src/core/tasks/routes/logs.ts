@@ -1,7 +1,6 @@
 /** HTTP routes that read and follow task output. */
 import { isUtf8 } from 'node:buffer';
 import type { FastifyReply, FastifyRequest } from 'fastify';
-import { taskLimits } from '../../../domain/tasks/limits.ts';
 import type { TaskRecord } from '../../../domain/tasks/records.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { type Static, Type } from '../../../lib/schema.ts';
@@ -52,7 +51,7 @@ const LogQuery = Type.Object(
     tail_bytes: Type.Optional(
       Type.Integer({
         minimum: 0,
-        maximum: taskLimits.tailBytesMax,
+        maximum: Number.MAX_SAFE_INTEGER,
         description: 'Return only this many bytes from the end',
       }),
     ),
