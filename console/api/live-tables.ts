@@ -240,7 +240,7 @@ function byPosition(left: { readonly position: number }, right: { readonly posit
 /** The current contents of one page of the task list. */
 interface LiveTaskPage {
   readonly items: readonly LiveTaskView[];
-  readonly pagination: PaginationView;
+  readonly pagination: Required<PaginationView>;
 }
 
 /** Subscribes to one page of the task list. `data` is null until the first snapshot arrives. */

@@ -230,8 +230,7 @@ export class Transport {
       });
       items.push(...result.data);
       total ??= result.pagination?.total_items;
-      const isLast = idOf ? result.data.length < size : !result.pagination?.has_next;
-      if (isLast) break;
+      if (!result.pagination?.has_next) break;
     }
     return { items: items.slice(0, limit), total: total ?? items.length };
   }

@@ -94,7 +94,7 @@ storeTest('an invalid commit does not fail concurrent commits', async (store) =>
   for (const [n, { status }] of results.entries()) {
     assert.equal(status, n % 10 === 0 ? 'rejected' : 'fulfilled', `commit ${n}`);
   }
-  assert.equal((await store.tasks({}, { offset: 0, limit: 0 })).total, 901);
+  assert.equal((await store.tasks({}, { offset: 0, limit: 0, isCounted: true })).total, 901);
   assert.equal((await store.documents('seen')).length, 900);
 });
 

@@ -75,7 +75,7 @@ export class StoreModel {
 
 /** Reads the entire contents of a store, in a form comparable with `contentOfModel`. */
 export async function contentOf(store: Store): Promise<unknown> {
-  const all = { offset: 0, limit: 100_000, order: 'oldest' } as const;
+  const all = { offset: 0, limit: 100_000, order: 'oldest', isCounted: true } as const;
   const { items: tasks, total } = await store.tasks({}, all);
   const attempts = await Promise.all(tasks.map(({ id }) => store.attempts(id)));
   const documents = await Promise.all(collections.map((name) => store.documents(name)));

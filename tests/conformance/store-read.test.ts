@@ -63,7 +63,7 @@ storeTest('tasks are found by the hash of an output file', async (store) => {
   const all = [withOutput(1, wanted), withOutput(2, other, `"sha256":"${wanted}"`), newTask(3)];
   await store.commit(all.map(insert));
   const found = await store.tasks({ outputSha256: wanted }, { offset: 0, limit: 5 });
-  assert.deepEqual(found, { items: all.slice(0, 1), total: 1 });
+  assert.deepEqual(found, { items: all.slice(0, 1) });
 });
 
 storeTest(
@@ -92,11 +92,24 @@ storeTest(
     for (const filter of filters) {
       for (const page of pages) {
         const name = JSON.stringify([filter, page]);
-        assert.deepEqual(await store.tasks(filter, page), expected(filter, page), name);
+        assert.deepEqual(
+          await store.tasks(filter, { ...page, isCounted: true }),
+          expected(filter, page),
+          name,
+        );
       }
     }
   },
 );
+
+storeTest('the runs of a schedule are found by its id', async (store) => {
+  const runs = ['s1', 's10', 's1'].map((id, n) =>
+    newTask(n, { group: { kind: 'schedule', id, generation: n } }),
+  );
+  await store.commit([...runs, newTask(3)].map(insert));
+  const found = await store.tasks({ scheduleId: 's1' }, { offset: 0, limit: 5 });
+  assert.deepEqual(found, { items: [runs[2], runs[0]] });
+});
 
 storeTest('consecutive pages cover the list without gaps or duplicates', async (store) => {
   await store.commit(tasks.map(insert));
@@ -125,12 +138,15 @@ storeTest(
       await store.commit([{ kind: 'task.update', task: { ...first, state: 'completed' } }]);
       const page = { offset: 0, limit: 5, order, after: first.id };
       const next = await store.tasks(failedOnly, page);
-      assert.deepEqual(next, { items: all.slice(4, 9), total: all.length - 1 });
+      assert.deepEqual(next, { items: all.slice(4, 9) });
       const further = await store.tasks(failedOnly, { ...page, offset: 2 });
       assert.deepEqual(further.items, all.slice(6, 11));
       await store.commit([{ kind: 'task.update', task: first }]);
     }
-    const beyond = await store.tasks({}, { offset: 0, limit: 5, after: 'unknown' });
+    const beyond = await store.tasks(
+      {},
+      { offset: 0, limit: 5, after: 'unknown', isCounted: true },
+    );
     assert.deepEqual(beyond, { items: [], total: tasks.length });
   },
 );
@@ -195,7 +211,7 @@ storeTest('active tasks are those that are not terminal, oldest first', async (s
 storeTest('every read succeeds on an empty store', async (store) => {
   assert.equal(await store.task(taskId(1)), undefined);
   assert.deepEqual(await store.tasksByPrefix('0', 10), []);
-  assert.deepEqual(await store.tasks({}, { offset: 0, limit: 10 }), { items: [], total: 0 });
+  assert.deepEqual(await store.tasks({}, { offset: 0, limit: 10 }), { items: [] });
   assert.deepEqual(await store.activeTasks(), []);
   assert.deepEqual(await store.taskCounts(), {});
   assert.deepEqual(await store.attempts(taskId(1)), []);
@@ -325,13 +341,16 @@ storeTest('a history of 100,000 tasks is listed, counted and pruned', async (sto
     await store.commit(batch.map(insert));
   }
   assert.deepEqual(await store.taskCounts(), { completed: count });
-  const page = await store.tasks({ owner: 'ada' }, { offset: 500, limit: 2, order: 'oldest' });
+  const page = await store.tasks(
+    { owner: 'ada' },
+    { offset: 500, limit: 2, order: 'oldest', isCounted: true },
+  );
   assert.equal(page.total, 1000);
   assert.deepEqual(
     page.items.map(({ id }) => id),
     [taskId(50_000), taskId(50_100)],
   );
-  const last = await store.tasks({}, { offset: count - 1, limit: 5 });
+  const last = await store.tasks({}, { offset: count - 1, limit: 5, isCounted: true });
   assert.deepEqual([last.total, last.items[0]?.id], [count, taskId(0)]);
   assert.deepEqual(await store.activeTasks(), []);
   assert.ok((await store.prune({ finishedTasksMax: count - 10, auditMax: 0 })) === 10);

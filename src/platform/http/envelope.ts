@@ -2,6 +2,7 @@
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { isoTime } from '../../lib/wall-time.ts';
+import type { CursorPage } from './api/endpoint.ts';
 import type { ErrorEnvelope, PaginationView, SuccessEnvelope } from './api/envelope.ts';
 
 /** The parts of a request that its response envelope needs. */
@@ -41,15 +42,13 @@ export interface PageSelection {
 export function successPage<Item>(
   request: EnvelopeRequest,
   { page, page_size }: PageSelection,
-  { items, total }: { readonly items: readonly Item[]; readonly total: number },
+  { items, total, hasNext = false }: CursorPage<Item>,
 ): SuccessEnvelope<readonly Item[]> {
-  const pages = Math.ceil(total / page_size);
   const pagination: PaginationView = {
     page,
     page_size,
-    total_items: total,
-    total_pages: pages,
-    has_next: page < pages,
+    ...(total !== undefined && { total_items: total, total_pages: Math.ceil(total / page_size) }),
+    has_next: total === undefined ? hasNext : page * page_size < total,
     has_previous: page > 1,
   };
   return { ...success(request, items), pagination };

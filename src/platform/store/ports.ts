@@ -38,6 +38,8 @@ export interface TaskFilter {
    * Matches the elements of this job array. Null matches only tasks that are not in a job array.
    */
   readonly group?: string | null;
+  /** Matches the runs of this schedule. */
+  readonly scheduleId?: string;
   /** Matches tasks created at or after this time, in wall-clock milliseconds. */
   readonly createdSince?: number;
   /** Matches tasks that have an output file with this SHA-256. No index serves this filter. */
@@ -62,6 +64,14 @@ export interface TaskPage extends Page {
    * The id of the last task seen; `offset` counts from there. An unknown id gives an empty page.
    */
   readonly after?: string;
+  /** Whether to count all matches, which takes time in proportion to the history. Default: false. */
+  readonly isCounted?: boolean;
+}
+
+export interface FoundTasks {
+  readonly items: readonly TaskRecord[];
+  /** With `isCounted`: the total number of matches, regardless of where the page starts. */
+  readonly total?: number;
 }
 
 /** Selects a range of a job array's elements. */
@@ -131,7 +141,7 @@ export interface Store {
   tasksOf(ids: readonly string[]): Promise<readonly TaskRecord[]>;
   /** Tasks whose id starts with the prefix, at most `limit`, newest first. */
   tasksByPrefix(prefix: string, limit: number): Promise<readonly TaskRecord[]>;
-  tasks(filter: TaskFilter, page: TaskPage): Promise<Paged<TaskRecord>>;
+  tasks(filter: TaskFilter, page: TaskPage): Promise<FoundTasks>;
   elements(groupId: string, query: ElementsQuery): Promise<readonly TaskRecord[]>;
   /** Returns all unfinished tasks, oldest first. A controller loads them at startup. */
   activeTasks(): Promise<readonly TaskRecord[]>;

@@ -239,7 +239,7 @@ export const tasks = defineEndpoints('tasks', {
           maxLength: 64,
           description:
             'cursor: the id of the last task received; page 1 continues after it, without gaps or duplicates ' +
-            'when tasks are added or removed',
+            'when tasks are added or removed. The response then has no totals',
         }),
       }),
     },

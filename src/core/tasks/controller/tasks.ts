@@ -283,8 +283,15 @@ export class TaskOperations {
         ...taskFilterOf(query),
         ...(since !== undefined && { createdSince: timeOf(since) }),
       };
-      const cursor = after === undefined ? {} : { after };
-      return await this.read(caller, filter, { ...sliceOf(query), order, ...cursor });
+      const page = { ...sliceOf(query), order };
+      if (after === undefined) return await this.read(caller, filter, page);
+      // The first page had the total. One extra task shows whether another page follows.
+      const { items } = await this.#readPage(caller, filter, {
+        ...page,
+        after,
+        limit: page.limit + 1,
+      });
+      return { items: items.slice(0, page.limit), hasNext: items.length > page.limit };
     },
     show: async ({ id }, { caller }) => await this.#detail(caller, await this.find(id, caller)),
     plan: (request, { caller }) => {
@@ -361,6 +368,11 @@ export class TaskOperations {
   };
 
   async read(caller: Actor, filter: TaskFilter, page: TaskPage): Promise<Paged<TaskView>> {
+    const { items, total = 0 } = await this.#readPage(caller, filter, { ...page, isCounted: true });
+    return { items, total };
+  }
+
+  async #readPage(caller: Actor, filter: TaskFilter, page: TaskPage) {
     const nodeId = filter.nodeId && this.#nodeId(filter.nodeId);
     const { items, total } = await this.#deps.queue.tasks(
       nodeId === undefined ? filter : { ...filter, nodeId },

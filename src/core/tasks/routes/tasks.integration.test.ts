@@ -309,6 +309,19 @@ test('task lists can be filtered, sorted and paginated', async () => {
     has_previous: true,
   });
   assert.deepEqual((await listed(`after=${ids[2]}`)).names, ['list-b', 'list-a']);
+  for (const [size, hasNext] of [
+    [1, true],
+    [2, false],
+  ] as const) {
+    const { names: next, pagination } = await listed(`after=${ids[2]}&page_size=${size}`);
+    assert.equal(next.length, size);
+    assert.deepEqual(pagination, {
+      page: 1,
+      page_size: size,
+      has_next: hasNext,
+      has_previous: false,
+    });
+  }
   assert.deepEqual((await listed('name=list-d')).names, ['list-d']);
   assert.deepEqual((await listed('owner=key:nobody')).names, []);
   assert.deepEqual((await listed('page=99')).names, []);

@@ -129,9 +129,19 @@ export interface Page<Item> {
   readonly total: number;
 }
 
+/** A page of a list that accepts the cursor `after`. After a cursor, the list is not counted again. */
+export interface CursorPage<Item> {
+  readonly items: readonly Item[];
+  readonly total?: number | undefined;
+  /** Replaces `total` in the result of a handler. */
+  readonly hasNext?: boolean;
+}
+
 export type Input<It extends ApiEndpoint> = FieldsOf<It['input']>;
 export type Output<It extends ApiEndpoint> = It extends { readonly isPaged: true }
-  ? Page<Wire<It['output']>>
+  ? 'after' extends keyof It['input']
+    ? CursorPage<Wire<It['output']>>
+    : Page<Wire<It['output']>>
   : Wire<It['output']>;
 
 /** The handlers of a resource. They do not deal with HTTP, roles or the audit log. */

@@ -8,8 +8,9 @@ import { namedObject } from './endpoint.ts';
 export const Pagination = namedObject('Pagination', {
   page: Type.Integer({ minimum: 1 }),
   page_size: Type.Integer({ minimum: 1 }),
-  total_items: Count,
-  total_pages: Count,
+  /** The totals are absent after a cursor. */
+  total_items: Type.Optional(Count),
+  total_pages: Type.Optional(Count),
   has_next: Type.Boolean(),
   has_previous: Type.Boolean(),
 });

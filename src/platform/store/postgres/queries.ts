@@ -113,7 +113,16 @@ const elementsClauses = {
 } as const;
 
 function listQuery(filter: TaskFilter, page: TaskPage): [string, readonly Cell[]] {
-  const { name, group, owner, nodeId, createdSince, outputSha256, states = [] } = filter;
+  const {
+    name,
+    group,
+    scheduleId,
+    owner,
+    nodeId,
+    createdSince,
+    outputSha256,
+    states = [],
+  } = filter;
   const values: Cell[] = [];
   const bind = (value: Cell) => `$${values.push(value)}`;
   const matching = [
@@ -122,6 +131,7 @@ function listQuery(filter: TaskFilter, page: TaskPage): [string, readonly Cell[]
     group != null && `group_id = ${bind(group)} and element is not null`,
     group === null && 'element is null',
     states.length > 0 && `state in (${[...new Set(states)].map(bind).join(', ')})`,
+    scheduleId !== undefined && `group_id = ${bind(scheduleId)}`,
     owner !== undefined && `owner = ${bind(owner)}`,
     nodeId !== undefined && `node_id = ${bind(nodeId)}`,
     createdSince !== undefined && `created_at >= ${bind(Math.ceil(createdSince))}`,
@@ -137,7 +147,7 @@ function listQuery(filter: TaskFilter, page: TaskPage): [string, readonly Cell[]
   // Select the page first, so that the rows that the offset skips are not converted to JSON.
   const seqs = `select seq from muster.tasks where ${matching} ${afterCursor} ${order}
     limit ${bind(page.limit)} offset ${bind(page.offset)}`;
-  const total = `(select count(*) from muster.tasks where ${matching})`;
+  const total = page.isCounted ? `(select count(*) from muster.tasks where ${matching})` : '0';
   return [
     `json_build_array(${taskRows(`where seq = any (array(${seqs})) ${order}`)}, ${total})`,
     values,

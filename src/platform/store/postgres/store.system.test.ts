@@ -286,8 +286,11 @@ describe('the PostgreSQL store', { skip: postgresSkipReason }, () => {
       insert(newTask(1, { spec: { name, command: ['true'] } })),
     ]);
     assert.equal(await store.document(name, name), 1);
-    assert.equal((await store.tasks({ name }, { offset: 0, limit: 1 })).total, 1);
-    assert.equal((await store.tasks({ name: 'a\0' }, { offset: 0, limit: 1 })).total, 0);
+    assert.equal((await store.tasks({ name }, { offset: 0, limit: 1, isCounted: true })).total, 1);
+    assert.equal(
+      (await store.tasks({ name: 'a\0' }, { offset: 0, limit: 1, isCounted: true })).total,
+      0,
+    );
     assert.equal(await store.task('a\0'), undefined);
     assert.equal(await store.document('a\0', 'b\ud800'), undefined);
   });

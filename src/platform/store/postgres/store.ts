@@ -9,6 +9,7 @@ import type {
   AuditPage,
   CommitListener,
   ElementsQuery,
+  FoundTasks,
   LeaderLease,
   Paged,
   Retention,
@@ -118,9 +119,9 @@ class PostgresStore implements SharedStore {
     return (await this.#open().queries.tasksByPrefix(prefix, limit)).map(decodeTask);
   }
 
-  async tasks(filter: TaskFilter, page: TaskPage): Promise<Paged<TaskRecord>> {
+  async tasks(filter: TaskFilter, page: TaskPage): Promise<FoundTasks> {
     const [rows, total] = await this.#open().queries.tasks(filter, page);
-    return { items: rows.map(decodeTask), total };
+    return { items: rows.map(decodeTask), ...(page.isCounted && { total }) };
   }
 
   async elements(groupId: string, query: ElementsQuery): Promise<readonly TaskRecord[]> {

@@ -27,7 +27,11 @@ for (const part of singleFilters) filters.push(...filters.map((one) => ({ ...one
 test('every filter combination selects its page and total from covering indexes', () => {
   using database = new DatabaseSync(':memory:');
   migrate(database, bundledMigrations());
-  for (const filter of filters) {
+  for (const filter of [
+    ...filters,
+    { scheduleId: 's1' },
+    { scheduleId: 's1', states: ['failed'] } as const,
+  ]) {
     for (const cursor of [{}, { after: 't1' }]) {
       const queries = listQueries(filter, { offset: 0, limit: 50, ...cursor });
       for (const { sql, values } of Object.values(queries)) {
@@ -88,13 +92,13 @@ test('every filter combination returns the same tasks as the in-memory store', a
     });
   });
   await Promise.all([store.commit(writes), reference.commit(writes)]);
-  const first = { offset: 0, limit: 3 };
+  const first = { offset: 0, limit: 3, isCounted: true };
   const later = { offset: 1, limit: 3, order: 'oldest', after: taskId(130) } as const;
   for (const filter of filters) {
     for (const page of [first, later]) {
       const found = await store.tasks(filter, page);
       const expected = await reference.tasks(filter, page);
-      assert.ok(expected.total > 0);
+      assert.notEqual(expected.total, 0);
       assert.deepEqual(found, expected, JSON.stringify({ filter, page }));
     }
   }

@@ -21,7 +21,7 @@ export interface Queries {
   task(id: string): Row | undefined;
   tasksOf(ids: readonly string[]): readonly Row[];
   tasksByPrefix(prefix: string, limit: number): readonly Row[];
-  tasks(filter: TaskFilter, page: TaskPage): PagedRows;
+  tasks(filter: TaskFilter, page: TaskPage): Pick<PagedRows, 'rows'> & Partial<PagedRows>;
   elements(groupId: string, query: ElementsQuery): readonly Row[];
   activeTasks(from: number): RowBatch;
   /** Returns rows of state and count. */
@@ -71,7 +71,8 @@ export function createQueries(database: DatabaseSync): Queries {
       const { seqs, total } = listQueries(filter, page);
       // Select the page using only indexes, then read the full rows of that page.
       const rowsSql = `${selectTasks} where seq in (${seqs.sql}) order by seq ${direction(page)}`;
-      return { rows: all(rowsSql, ...seqs.values), total: count(total.sql, ...total.values) };
+      const rows = all(rowsSql, ...seqs.values);
+      return page.isCounted ? { rows, total: count(total.sql, ...total.values) } : { rows };
     },
     elements: (groupId, { by, after, limit }) => all(elementsSql(by), groupId, after, limit),
     activeTasks: (from) => {
@@ -195,7 +196,7 @@ export function listQueries(filter: TaskFilter, page: TaskPage): { seqs: Sql; to
  * name filter always comes first.
  */
 function matching(filter: TaskFilter): { from: string; conditions: readonly Sql[] } {
-  const { name, group, owner, nodeId, createdSince, outputSha256 } = filter;
+  const { name, group, scheduleId, owner, nodeId, createdSince, outputSha256 } = filter;
   const states = [...new Set(filter.states)];
   const placeholders = states.map(() => '?').join(', ');
   const isCommon = Object.values(commonStates).some((state) => states.includes(state));
@@ -213,6 +214,7 @@ function matching(filter: TaskFilter): { from: string; conditions: readonly Sql[
     ...others.map((on) => on(listed)),
     isCommon && condition(`${listed}.state in (${placeholders})`, ...states),
     group === null && condition(`${listed}.element is null`),
+    scheduleId !== undefined && condition(`${listed}.group_id = ?`, scheduleId),
     owner !== undefined && condition(`${listed}.owner = ?`, owner),
     nodeId !== undefined && condition(`${listed}.node_id = ?`, nodeId),
     createdSince !== undefined && condition(`${listed}.created_at >= ?`, createdSince),

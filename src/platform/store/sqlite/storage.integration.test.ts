@@ -69,9 +69,9 @@ test('the size limit prunes only the owner with the large tasks', async (context
   }
   const bounds = { finishedTasksMax: 1000, auditMax: 1000, bytesMax: 10 << 20 };
   while ((await store.prune(bounds)) > 0);
-  const page = { offset: 0, limit: 1 };
+  const page = { offset: 0, limit: 1, isCounted: true };
   assert.equal((await store.tasks({ owner: 'local' }, page)).total, numbers.length);
-  const { total, items } = await store.tasks({ owner: 'key:large' }, page);
+  const { total = 0, items } = await store.tasks({ owner: 'key:large' }, page);
   assert.ok(total > 0 && total <= 100, `${total} are left`);
   assert.equal(items[0]?.id, taskId(1000 + numbers.length - 1), 'the newest tasks are retained');
 });

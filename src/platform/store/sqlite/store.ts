@@ -8,6 +8,7 @@ import type {
   AuditPage,
   CommitListener,
   ElementsQuery,
+  FoundTasks,
   ObservableCommits,
   Page,
   Paged,
@@ -122,9 +123,9 @@ class SqliteStore implements Replica {
     return rows.map(decodeTask);
   }
 
-  async tasks(filter: TaskFilter, page: Page): Promise<Paged<TaskRecord>> {
-    const { rows, total } = await this.#open().thread.call('tasks', filter, page);
-    return { items: rows.map(decodeTask), total };
+  async tasks(filter: TaskFilter, page: Page): Promise<FoundTasks> {
+    const { rows, ...counted } = await this.#open().thread.call('tasks', filter, page);
+    return { items: rows.map(decodeTask), ...counted };
   }
 
   async elements(groupId: string, query: ElementsQuery): Promise<readonly TaskRecord[]> {

@@ -8,6 +8,7 @@ import { platformLimits } from '../../limits.ts';
 import type {
   AuditPage,
   ElementsQuery,
+  FoundTasks,
   Page,
   Paged,
   Retention,
@@ -144,11 +145,14 @@ class InMemoryStore implements MemoryStore {
     return pageOf(rows, { offset: 0, limit }).map(([, row]) => decodeTask(row));
   }
 
-  async tasks(filter: TaskFilter, page: TaskPage): Promise<Paged<TaskRecord>> {
+  async tasks(filter: TaskFilter, page: TaskPage): Promise<FoundTasks> {
     const tables = this.#open();
     const rows = matchingTasks(tables, filter);
     const left = page.after === undefined ? rows : rows.filter(isAfterCursor(tables, page));
-    return { items: pageOf(left, page).map(decodeTask), total: rows.length };
+    return {
+      items: pageOf(left, page).map(decodeTask),
+      ...(page.isCounted && { total: rows.length }),
+    };
   }
 
   async elements(groupId: string, query: ElementsQuery): Promise<readonly TaskRecord[]> {
@@ -286,6 +290,7 @@ function matchingTasks(tables: Tables, filter: TaskFilter): readonly Row[] {
       (filter.owner === undefined || taskCell(row, 'owner') === filter.owner) &&
       (filter.name === undefined || taskCell(row, 'name') === filter.name) &&
       (filter.group === undefined || arrayOf(row) === filter.group) &&
+      (filter.scheduleId === undefined || taskCell(row, 'group_id') === filter.scheduleId) &&
       (filter.outputSha256 === undefined ||
         String(taskCell(row, 'outcome')).includes(outputMarker(filter.outputSha256))) &&
       (filter.createdSince === undefined ||

@@ -236,7 +236,10 @@ test('a schedule runs once to catch up on several missed days', async () => {
   const last = async () => schedules.progressOf(schedule).last?.state === 'completed';
   await until('it has run', last);
   assert.equal(schedules.progressOf(schedule).runs, 1);
-  assert.equal((await store.tasks({ name: 'nightly' }, { offset: 0, limit: 9 })).total, 1);
+  assert.equal(
+    (await store.tasks({ name: 'nightly' }, { offset: 0, limit: 9, isCounted: true })).total,
+    1,
+  );
   // Simulate the correction of a clock that was running ahead.
   clockOffsetMs = 0;
   queue.wake();
