@@ -36,6 +36,7 @@ import { orphanOperations } from './controller/orphans.ts';
 import { Queue, type TaskObserver, type VolumeTracker } from './controller/queue.ts';
 import type { Reconciler } from './controller/reconciler.ts';
 import { type FileRetentionPolicy, Retention } from './controller/retention.ts';
+import { ScheduleHistory } from './controller/schedule-history.ts';
 import { StdinSpool } from './controller/stdin-spool.ts';
 import { TaskOperations, type TaskOperationsDeps } from './controller/tasks.ts';
 import { UntrustedUploads } from './controller/untrusted-uploads.ts';
@@ -162,6 +163,17 @@ export function tasksModule(context: Context, { taskCreators, ...deps }: TasksDe
   });
   const retention = new Retention({
     refreshNeededFiles: () => pipelines.refresh(),
+    scheduleHistory: new ScheduleHistory({
+      store,
+      progress: () =>
+        new Map(
+          taskCreators.schedules.all.map((it) => [it.id, taskCreators.schedules.progressOf(it)]),
+        ),
+      // Unlike `stat`, a listing does not count as a use of the files.
+      storedFiles: async () => new Set((await blobs.list()).map(({ sha256 }) => sha256)),
+      checkpointFiles: (id) => checkpoints.find(id)?.files ?? [],
+      dependencies: () => pipelines.dependencies(),
+    }),
     checkpoints,
     store,
     blobs,

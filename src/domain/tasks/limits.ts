@@ -271,7 +271,7 @@ export const taskLimits = {
   logFollowersMax: 1000,
   /** Longest lifetime of an API key that has an expiry date (ten years). */
   keyLifetimeMsMax: 10 * 365 * 24 * 3600 * 1000,
-  /** Largest tail of an output stream that a client can request. */
+  /** Largest part of an output stream in a JSON response. A streamed response has no limit. */
   tailBytesMax: 1 << 20,
   /**
    * How long the upload of output files waits when the controller's disk is full. After this time,
@@ -301,6 +301,11 @@ export const taskLimits = {
   historyBytesMax: 4 * 2 ** 30,
   /** Finished tasks retained in the history. The oldest are deleted first. */
   finishedTasksMax: 100_000,
+  /**
+   * Runs of one schedule that are retained. Earlier ones are deleted, except the last success, the last
+   * failure, and runs that have stored outputs or waiting dependants.
+   */
+  scheduleRunsMax: 500,
   /** Audit log entries retained. The oldest are deleted first. */
   auditEntriesMax: 100_000,
   /**

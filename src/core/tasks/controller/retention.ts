@@ -17,6 +17,7 @@ import type { Store } from '../../../platform/store/ports.ts';
 import type { BlobInfo, Blobs } from '../../task-files/ports/blobs.ts';
 import type { Checkpoints } from '../checkpoints/controller.ts';
 import { mergeLimits, type RetentionLimits } from '../model/retention-limits.ts';
+import type { ScheduleHistory } from './schedule-history.ts';
 import type { Uploads } from './uploads.ts';
 
 /** Interval between pruning rounds. */
@@ -80,6 +81,7 @@ export interface RetentionDeps {
   /** Called with the hashes of the files that a sweep has deleted. */
   onDeleted?(hashes: readonly string[]): Promise<void>;
   readonly checkpoints: Pick<Checkpoints, 'referencedFiles' | 'prune'>;
+  readonly scheduleHistory?: Pick<ScheduleHistory, 'prune'>;
   readonly clock: Clock;
   readonly log: Log;
   readonly fileRetention: FileRetentionPolicy;
@@ -284,6 +286,8 @@ export class Retention {
     const limits = await this.#updateLimits();
     const bytesMax = Math.min(taskLimits.historyBytesMax, limits.historyBytes.value);
     const bounds = { finishedTasksMax, auditMax, perOwnerMin, bytesMax };
+    // A full disk rejects these commits until files have been deleted.
+    await this.#deps.scheduleHistory?.prune().catch(this.#onError);
     while (!this.#isStopped && (await store.prune(bounds)) > 0);
     if (!this.#isStopped) await this.#deps.checkpoints.prune();
     if (!this.#isStopped) await this.#deps.refreshNeededFiles?.();

@@ -82,6 +82,16 @@ export class Pipelines {
     });
   }
 
+  /** The ids of the tasks and job arrays that unfinished work waits for or reads from. */
+  dependencies(): ReadonlySet<string> {
+    return new Set(
+      this.#readers().flatMap(({ spec }) => [
+        ...Object.keys(spec.after ?? {}),
+        ...(spec.task_inputs ?? []).map(({ task }) => task),
+      ]),
+    );
+  }
+
   /** The hashes of the outputs that unfinished work reads, as of the last `refresh`. */
   neededFiles(): readonly string[] {
     return this.#neededFiles;
