@@ -2,6 +2,7 @@
  * `npm run bench [NAME…]`: lists the benchmarks, or runs the named ones (`all` runs every one). A
  * benchmark is a file bench/NAME.ts that exports a `run` function, which prints its results. The
  * list shows the first sentence of that function's doc comment. `--save` updates bench/RESULTS.md.
+ * With `MUSTER_BENCH_PROGRAM`, the nodes and commands run from that executable instead of these sources.
  */
 import { readdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';

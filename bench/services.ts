@@ -41,7 +41,9 @@ export async function run(): Promise<void> {
     const before = cpuMilliseconds(pid);
     await delay(windowMs);
     const share = (100 * (cpuMilliseconds(pid) - before)) / windowMs;
-    console.log(`idle gateway: ${pssMegabytes(pid)} MB, ${share.toFixed(2)} % of a core`);
+    console.log(
+      `idle gateway: ${pssMegabytes(pid).toFixed(0)} MB, ${share.toFixed(2)} % of a core`,
+    );
     record(`Idle gateway memory with ${count} services`, pssMegabytes(pid), 'MB', { max: 40 });
   } finally {
     const [program, ...entry] = musterCommand;

@@ -1,8 +1,11 @@
 /** Measures the memory of processes. */
-import { readFileSync } from 'node:fs';
+import { readControl } from '../../src/lib/linux/cgroups.ts';
 
-/** The proportional set size, which divides shared pages among the processes that use them. */
+/**
+ * The proportional set size, which divides shared pages among the processes that use them. 0 if the process
+ * has exited.
+ */
 export function pssMegabytes(pid: number): number {
-  const text = readFileSync(`/proc/${pid}/smaps_rollup`, 'latin1');
-  return Math.round((Number(/^Pss:\s+(\d+)/m.exec(text)?.[1]) * 1024) / 1e6);
+  const text = readControl(`/proc/${pid}`, 'smaps_rollup') ?? '';
+  return (Number(/^Pss:\s+(\d+)/m.exec(text)?.[1] ?? 0) * 1024) / 1e6;
 }

@@ -9,6 +9,7 @@ import type { Readable } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
 import { connect, type MusterClient } from '../../src/client/client.ts';
 import { longRunningEnvironment, subprocessArguments } from '../../src/lib/subprocess.ts';
+import { givenExecutable } from './executable.ts';
 
 /** A real daemon on loopback. Stopping it deletes its data directory. */
 export interface BenchNode {
@@ -28,9 +29,11 @@ export async function startNode(
   const home = env['MUSTER_HOME'] ?? mkdtempSync(join(tmpdir(), 'muster-bench-'));
   chmodSync(home, 0o711);
   const child = spawn(
-    process.execPath,
+    givenExecutable ?? process.execPath,
     [
-      ...subprocessArguments('__daemon', import.meta.resolve('../../src/main.ts')),
+      ...(givenExecutable === undefined
+        ? subprocessArguments('__daemon', import.meta.resolve('../../src/main.ts'))
+        : ['__daemon']),
       ...['--bind', bind, ...(env['MUSTER_JOIN'] ? ['--join'] : [])],
     ],
     {
