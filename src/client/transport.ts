@@ -230,7 +230,7 @@ export class Transport {
       });
       items.push(...result.data);
       total ??= result.pagination?.total_items;
-      if (!result.pagination?.has_next) break;
+      if (result.data.length === 0 || !result.pagination?.has_next) break;
     }
     return { items: items.slice(0, limit), total: total ?? items.length };
   }
