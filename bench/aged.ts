@@ -92,7 +92,7 @@ async function measureTails(
   const script = `yes ${'x'.repeat(lineBytes - 1)} | head -n ${logLines}; echo end; exec sleep 86400`;
   await client.request('POST /services', {
     name: 'verbose',
-    spec: { command: ['sh', '-c', script] },
+    spec: { command: ['sh', '-c', script], limits: { output_bytes: 2 ** 30 } },
   });
   try {
     const replica = await until('the log is complete', async () => {
