@@ -65,9 +65,13 @@ export const reasonCodes = [
   'path_missing',
   'preparing',
   'proxy_failed',
+  'repository_damaged',
+  'repository_full',
+  'repository_missing',
   'store_damaged',
   'unconfirmed_loss',
   'untrusted_node',
+  'wrong_repository_password',
 ] as const;
 
 export interface ErrorExtras {
@@ -239,6 +243,9 @@ export function errorText(error: unknown): string {
   const { message, details } = toMusterError(error);
   return details === undefined ? message : `${message}: ${details}`;
 }
+
+export const hasReason = (error: unknown, code: ErrorReason['code']): boolean =>
+  toMusterError(error).reason?.code === code;
 
 /**
  * Returns a copy of an error with the same code and a more specific message, details or suggestion.

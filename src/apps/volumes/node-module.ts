@@ -40,7 +40,7 @@ export function volumeJobsModule(
         .find(mount, shares(), false)
         .catch((thrown: unknown) => {
           const { reason, message, details } = toMusterError(thrown);
-          // The result of a job has only a code, and this is the code of a missing volume.
+          // The result of a job does not carry this reason, so use the code of a missing volume.
           const isMissing = reason?.code === 'path_missing' && 'paths' in job;
           throw isMissing ? new MusterError('NOT_FOUND', message, { details }) : thrown;
         });

@@ -1,6 +1,7 @@
 /** Stores the password of a backup repository as a secret, the first time that a command needs it. */
-import { defaultPasswordSecret, isWrongPassword } from '../../apps/backups/model/backup.ts';
+import { defaultPasswordSecret } from '../../apps/backups/model/backup.ts';
 import { decodeSecret } from '../../domain/tasks/secret-value.ts';
+import { hasReason } from '../../lib/errors.ts';
 import type { Cli } from '../cli.ts';
 import { canPrompt, readFileArgument, readNewPassword, readSecret } from '../prompt.ts';
 
@@ -31,7 +32,7 @@ export async function withPassword<Result>(
   try {
     return await use();
   } catch (error) {
-    if (isWrongPassword(error)) {
+    if (hasReason(error, 'wrong_repository_password')) {
       await cli.request('DELETE /secrets/:id', { id: name });
       await cli.note(`muster: removed the secret ${name}, because the password is wrong`);
     }

@@ -10,12 +10,11 @@ const tarOptions = [
   '--xattrs-include=*',
   '--xattrs-exclude=security.selinux',
 ];
-/** The messages of tar and restic about files that a workload changes while they are read. */
-export const changedFile =
-  /(changed as|removed before) we read it$|File shrank by|socket ignored$|\/data\/.*no such file or directory$|^Warning: /;
-/** Their messages about devices, which no job may create, and about metadata that the node cannot store. */
-export const omittedFile =
-  /^ignoring error for [^:]*: operation not permitted$|Cannot acl_|(mknod|xattr|lchown|acl_).*(not permitted|not supported|invalid argument)$|lost their holes$|^tar: Exiting|^Fatal: There were/i;
+/** The messages of tar about files that a workload changes while they are read. */
+const changedFile = /(changed as|removed before) we read it$|File shrank by|socket ignored$/;
+/** Its messages about devices, which no job may create, and about metadata that the node cannot store. */
+const omittedFile =
+  /Cannot acl_|(mknod|xattr|lchown|acl_).*(not permitted|not supported|invalid argument)$|^tar: Exiting/i;
 /**
  * The two blocks of zeros that end a tar archive. tar itself accepts an archive that is cut off between
  * files.

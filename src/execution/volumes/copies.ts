@@ -295,7 +295,7 @@ export class VolumeCopies {
   async #snapshot(
     job: Job<'snapshot'>,
     workspaces: Workspaces,
-    { output, warn, signal }: JobStreams,
+    { output, warn, meter, signal }: JobStreams,
     place: string,
   ) {
     const { volumes, clock } = this.#deps;
@@ -307,7 +307,7 @@ export class VolumeCopies {
       throw new MusterError('CONFLICT', `attempt ${writer.name} can still write to the data`);
     if (!this.#passes.has(job.id))
       for (const name of job.names)
-        await warnOfTrustedXattrs(volumes.filesOf(name), { warn, signal });
+        await warnOfTrustedXattrs(volumes.filesOf(name), { warn, meter, signal });
     const staged = partsOf(job, 'staged');
     const mounts = partNamesOf(staged).flatMap((name) => byPart.get(name) ?? []);
     if (mounts.length === 0) {

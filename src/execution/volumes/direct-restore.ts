@@ -11,6 +11,7 @@ import { copyStep } from './copy-directory.ts';
 import { runSandboxed } from './job-sandbox.ts';
 import type { PathTarget } from './model/jobs.ts';
 import { workspacePrefix } from './model/patterns.ts';
+import { reports } from './model/restic-output.ts';
 import { entriesOf } from './renames.ts';
 import { changeOthers } from './tree-search.ts';
 import { allowsDirectRestore, openHostDirectory, statOf } from './workspaces.ts';
@@ -89,7 +90,7 @@ export async function fillDirectory(
   await change(target, context, deleteLinksAndPipes);
   await withDirectAccess(target, top, context, write).catch(async (error: unknown) => {
     // A directory has the name of a saved file or link. Without it, the next try succeeds.
-    if (/is a directory|file exists|not empty/.test(errorText(error)))
+    if (reports('blockedByDirectory', errorText(error)))
       await change(target, context, deleteMarked);
     throw error;
   });

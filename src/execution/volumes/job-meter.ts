@@ -2,11 +2,11 @@
 import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { JobProgress } from './model/jobs.ts';
+import type { ResticStatus } from './model/restic-output.ts';
 
 const reportMs = 1000;
-const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB'];
-/** With `--json`, restic would also change its error messages, which decide whether a backup is complete. */
-const resticStatus = /^\[[\d:]+\].* files ([\d.]+) (\w+), total \d+ files ([\d.]+) (\w+),/gm;
+/** The Go runtime of an idle restic reads a few bytes too. */
+const readBytesMin = 16 << 10;
 
 /** Runs `du -sb`. */
 type Estimator = (streams: {
@@ -18,6 +18,8 @@ export class JobMeter implements AsyncDisposable {
   readonly #ended = new AbortController();
   #progress: { bytes?: number; total_bytes?: number } = {};
   #countsOutput = true;
+  #activity = 0;
+  #restic = { files: 0, readBytes: 0 };
   readonly #report: (progress: JobProgress) => void;
   #sample: (() => number) | undefined;
   #estimator: Estimator | undefined;
@@ -32,7 +34,11 @@ export class JobMeter implements AsyncDisposable {
     };
     const tick = () => {
       this.#estimated ??= this.#estimator?.({ signal: this.#ended.signal, output }).catch(() => {});
-      report({ ...this.#progress, ...(this.#sample && { bytes: this.#sample() }) });
+      report({
+        ...this.#progress,
+        ...(this.#sample && { bytes: this.#sample() }),
+        ...(this.#activity > 0 && { activity: this.#activity }),
+      });
       this.#cancel = clock.after(reportMs, tick);
     };
     this.#cancel = clock.after(reportMs, tick);
@@ -40,6 +46,11 @@ export class JobMeter implements AsyncDisposable {
 
   add(bytes: number): void {
     if (this.#countsOutput) this.#progress.bytes = (this.#progress.bytes ?? 0) + bytes;
+  }
+
+  /** Records work that transfers no data, such as a scan. */
+  touch(): void {
+    this.#activity += 1;
   }
 
   /** The estimator runs beside the job, and only if the job lasts until the next report. */
@@ -54,17 +65,14 @@ export class JobMeter implements AsyncDisposable {
     return { [Symbol.dispose]: () => (this.#sample = undefined) };
   }
 
-  /** Reads the status lines of restic.sh. The job's output is then only the traffic to a peer. */
-  readRestic(text: string): void {
-    const bytesOf = (amount = '', unit = '') =>
-      Math.round(Number(amount) * 1024 ** units.indexOf(unit));
-    for (const [, done, doneUnit, total, totalUnit] of text.matchAll(resticStatus))
-      this.#progress = { bytes: bytesOf(done, doneUnit), total_bytes: bytesOf(total, totalUnit) };
-    const [, written] = /^wchar: (\d+)/.exec(text) ?? [];
-    if (written) this.#progress = { bytes: Number(written) };
-    // A repository with compression also has the stored size.
-    const [, added, unit] = /^Added to the repo.*[ (]([\d.]+) (\w*B)/.exec(text) ?? [];
-    if (added) this.#report({ added_bytes: bytesOf(added, unit) });
+  /** Takes the progress from restic. The job's output is then only the traffic to a peer. */
+  readRestic({ added_bytes: added, files, readBytes, ...progress }: ResticStatus): void {
+    const last = this.#restic;
+    this.#restic = { files: files ?? last.files, readBytes: readBytes ?? last.readBytes };
+    if (this.#restic.files > last.files || this.#restic.readBytes - last.readBytes >= readBytesMin)
+      this.touch();
+    if (progress.bytes !== undefined) this.#progress = progress;
+    if (added !== undefined) this.#report({ added_bytes: added });
     this.#countsOutput = false;
   }
 

@@ -252,11 +252,12 @@ function missingProgram(name: string, title = name): MusterError {
 /** The sandbox hides `trusted.*` attributes from its programs, so they cannot report the omission. */
 export async function warnOfTrustedXattrs(
   directory: string,
-  { warn, signal }: JobStreams,
+  { warn, meter, signal }: JobStreams,
 ): Promise<void> {
   using files = warn && process.getuid?.() === 0 ? Directory.open(directory) : null;
   const scan = files?.changeTree('', (_stats, _depth, path) => {
     signal.throwIfAborted();
+    meter?.touch();
     const found = pathIfTrustedXattr(path);
     if (found) warn?.(`./${relative(files.realPath(), found)}: trusted.* attributes omitted`);
     return {};

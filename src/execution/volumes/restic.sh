@@ -98,6 +98,9 @@ check)
   restic $options ${RESTIC_CACHE_DIR:+--cache-dir /cache} --no-lock check "$@" >&2
   [ ! -d /repository ] || du -sk /repository 2>/dev/null || :
   ;;
+clear-cache)
+  rm -rf /cache/*
+  ;;
 verify)
   exec restic $options --no-lock dump "$@" >/dev/null
   ;;
@@ -109,13 +112,15 @@ backup)
   done
   shift
   export RESTIC_PROGRESS_FPS=1
+  # The status lines round their sizes, and do not change during a slow upload.
+  while grep rchar /proc/$$/io >&5; do sleep 1 5>&-; done </dev/null >/dev/null 2>&1 3<&- 4>&- &
   exec restic $options --quiet=false backup "$@" >&5
   ;;
 # Restores below /restore. restic writes sparse files from version 0.15 on, and reports progress from 0.16 on.
 fetch | fetch-directly)
   help=$(restic restore --help)
   case $help in *--sparse*) set -- --sparse "$@" ;; esac
-  restic $options --no-lock restore --target /restore "$@" &
+  restic $options --no-lock restore --target /restore "$@" >/dev/null &
   pid=$!
   while grep wchar /proc/$pid/io >&5; do sleep 1 5>&-; done >/dev/null 2>&1 4>&- &
   status=0

@@ -5,13 +5,12 @@ import { hostname } from 'node:os';
 import { basename, dirname, join } from 'node:path';
 import type { ShareIdentity } from '../../domain/nodes/share-identity.ts';
 import { type HostNetworkRule, hostNetworkRefusal } from '../../domain/runtimes/network-mode.ts';
-import { MusterError, toMusterError } from '../../lib/errors.ts';
+import { hasReason, MusterError, succeeds } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { openSharedPath } from '../mounts/bind-mounts.ts';
 import { MountStage } from '../mounts/mount-stage.ts';
 import { isConfined } from '../mounts/share-identity.ts';
-import { changedFile, omittedFile } from './archives.ts';
 import type { VolumeCopies } from './copies.ts';
 import { watchFreeSpace } from './free-space.ts';
 import { type JobStreams, runSandboxed, type SandboxedCommand } from './job-sandbox.ts';
@@ -23,6 +22,7 @@ import {
   snapshotPaths,
 } from './model/jobs.ts';
 import { workspacePrefix } from './model/patterns.ts';
+import { parseStatus, ResticErrors, reports, tolerated } from './model/restic-output.ts';
 import { parseSftp } from './model/sftp.ts';
 import resticScript from './restic.sh' with { type: 'text' };
 import { cachePrefix, filesDirectory, type VolumeDirectories } from './volumes.ts';
@@ -143,10 +143,7 @@ export class ResticJobs {
           if (isLocal(job.repository)) await step(['reserve'], { signal });
         }
       case 'check':
-        return await step(['check', ...(job.subset ? [`--read-data-subset=${job.subset}`] : [])], {
-          output,
-          signal,
-        });
+        return await check(job, run);
       case 'verify':
         return await step(['verify', job.snapshot, inData(job.path)], { signal });
       case 'snapshots':
@@ -186,7 +183,7 @@ export class ResticJobs {
         mounts,
         confinedTo: undefined,
         endsBeforeInput: true,
-        tolerated: { status: 3, lines: changedFile },
+        tolerated: tolerated.backup,
       },
     );
   }
@@ -202,7 +199,7 @@ export class ResticJobs {
         confinedTo: undefined,
         setsOwners: true,
         endsBeforeInput: true,
-        tolerated: { status: 1, lines: omittedFile },
+        tolerated: tolerated.restore,
       }),
     );
   }
@@ -250,7 +247,7 @@ export class ResticJobs {
       );
       env.RESTIC_CACHE_DIR = '/cache';
     }
-    return (args, streams, options = {}) =>
+    const step: Step = (args, streams, options = {}) =>
       runSandboxed(
         {
           command: ['sh', '-c', resticScript, 'sh', ...args],
@@ -267,6 +264,7 @@ export class ResticJobs {
         },
         streams,
       );
+    return explained(step);
   }
 
   /** Mounts a repository for restic, which runs as the identity, as a file server requires. */
@@ -287,6 +285,7 @@ export class ResticJobs {
         !Directory.exists(join(volumes.path, repositoriesDirectory, location))
       )
         throw new MusterError('NOT_FOUND', `the node has no repository ${location}`, {
+          reason: { code: 'repository_missing' },
           details: 'see muster volumes repositories',
         });
       const path = await volumes.openForRestic(join(repositoriesDirectory, location));
@@ -314,9 +313,28 @@ export class ResticJobs {
 /** The host paths of a backup have the mount stage of `place` itself. */
 export const repositoryPlace = (place: string) => `${place}-repository`;
 
+/** Gives the errors of a step their reason, and deletes a cache that a power cut has left unreadable. */
+function explained(step: Step): Step {
+  return async (args, streams, options) => {
+    const errors = new ResticErrors();
+    const warn = (line: string) => {
+      errors.read(line);
+      if (!reports('brokenCache', line)) streams.warn?.(line);
+    };
+    try {
+      await step(args, { ...streams, warn }, options);
+    } catch (error) {
+      throw errors.explain(error);
+    } finally {
+      if (errors.has('brokenCache'))
+        await succeeds(step(['clear-cache'], { signal: streams.signal }));
+    }
+  };
+}
+
 const withStatus = (streams: JobStreams): JobStreams => ({
   ...streams,
-  status: (line) => streams.meter?.readRestic(line),
+  status: (line) => streams.meter?.readRestic(parseStatus(line)),
 });
 
 function environmentOf(repository: Repository): Readonly<Record<string, string>> {
@@ -362,15 +380,26 @@ async function prepare(repository: Repository, { step, streams: { signal } }: Ru
   // Other machines may use any but a managed repository, so their locks must expire.
   const unlock = ['unlock', ...(repository.kind === 'managed' ? ['--remove-all'] : [])];
   await step(unlock, { signal }, { mounts: ['--as-pid-1'] }).catch(async (error: unknown) => {
-    if (!toMusterError(error).details?.includes('unable to open config file')) throw error;
+    if (!hasReason(error, 'repository_missing')) throw error;
     if (repository.must_exist) throw missingRepository(repository);
     await step(['run', 'init'], { signal });
   });
   if (isLocal(repository)) await step(['reserve'], { signal });
 }
 
+/** An interruption of the connection can look like damage, so only a second failure counts as that. */
+async function check({ subset }: Job<'check'>, { step, streams: { output, signal } }: Run) {
+  const attempt = () =>
+    step(['check', ...(subset ? [`--read-data-subset=${subset}`] : [])], { output, signal });
+  await attempt().catch((error: unknown) => {
+    if (!hasReason(error, 'repository_damaged')) throw error;
+    return attempt();
+  });
+}
+
 const fullRepository = () =>
   new MusterError('CONFLICT', 'the disk of the repository is full', {
+    reason: { code: 'repository_full' },
     details: 'free space there, or shorten the retention with the --keep options',
   });
 
@@ -378,7 +407,7 @@ const fullRepository = () =>
 async function serve(job: Job<'serve'>, { step, streams: { input, output, signal } }: Run) {
   const full = new AbortController();
   const warn = (line: string) => {
-    if (/no space left|disk quota exceeded/.test(line)) full.abort(fullRepository());
+    if (reports('full', line)) full.abort(fullRepository());
   };
   await step(
     ['serve', job.is_writable ? 'write' : 'read'],

@@ -36,7 +36,7 @@ function inRecords(take: (records: readonly string[]) => unknown) {
 export async function measureTree(
   search: Search,
   path: string,
-  { warn, signal }: JobStreams,
+  { warn, meter, signal }: JobStreams,
 ): Promise<{ readonly bytes: number; readonly linkedBytes: number }> {
   const expression = String.raw`\( -name '${workspacePrefix}*' -o -regex "$matches" \) -prune -o \
     -type s -printf './%P\0' -o -type f -links +1 -printf '%k %n %i\0' -o -printf '%k\0'`;
@@ -44,6 +44,7 @@ export async function measureTree(
   const unseen = new Map<string, number>();
   let kibibytes = 0;
   const output = inRecords((records) => {
+    meter?.touch();
     for (const record of records) {
       if (record.startsWith('.')) {
         warn?.(`${path}${record.slice(1)}: socket ignored`);

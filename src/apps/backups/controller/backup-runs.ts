@@ -4,7 +4,7 @@ import { hash } from 'node:crypto';
 import { partNamesOf } from '../../../execution/volumes/model/jobs.ts';
 import { literalPattern } from '../../../execution/volumes/model/patterns.ts';
 import { shellWords } from '../../../lib/command-text.ts';
-import { errorText, MusterError, succeeds, toMusterError } from '../../../lib/errors.ts';
+import { errorText, hasReason, MusterError, succeeds, toMusterError } from '../../../lib/errors.ts';
 import { printable } from '../../../lib/printable.ts';
 import { formatSize } from '../../../lib/size.ts';
 import { serviceLimits } from '../../services/limits.ts';
@@ -16,7 +16,6 @@ import {
   type BackupPlace,
   type BackupRecord,
   dueSubset,
-  isFullRepository,
   LastingFailure,
   largeDataChoices,
 } from '../model/backup.ts';
@@ -109,7 +108,8 @@ export class BackupRuns {
     const { setPlace, manifest, addedBytes, warnings } = await saving.catch(
       async (error: unknown) => {
         // After other failures, the next try reuses the uploaded data. Here, it would keep the disk full.
-        if (isFullRepository(error)) await succeeds(repositories.dropUnused(place, signal));
+        if (hasReason(error, 'repository_full'))
+          await succeeds(repositories.dropUnused(place, signal));
         throw error;
       },
     );
@@ -174,7 +174,7 @@ export class BackupRuns {
     const repositoryBytes = await repositories
       .check(place, subset, tracker.signal)
       .catch((error: unknown) => {
-        if (toMusterError(error).code !== 'CONFLICT') throw error;
+        if (!hasReason(error, 'repository_damaged')) throw error;
         throw new LastingFailure(
           'CONFLICT',
           'the repository failed its check, so its snapshots may not be restorable',

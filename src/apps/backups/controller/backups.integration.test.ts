@@ -6,7 +6,7 @@ import { until } from '../../../../tests/support/until.ts';
 import { runCliToCompletion } from '../../../cli/testing.ts';
 import { startCluster } from '../../../daemon/testing/setup.ts';
 import { encodeFrame, type VolumeJob } from '../../../execution/volumes/model/jobs.ts';
-import { MusterError } from '../../../lib/errors.ts';
+import { type ErrorReason, MusterError } from '../../../lib/errors.ts';
 import { untracked } from '../../volumes/controller/operations.ts';
 import { setsOf } from '../model/backup-format.ts';
 import { storageNode } from '../testing.ts';
@@ -380,9 +380,10 @@ const lastJob = <Action extends VolumeJob['action']>(action: Action) =>
 const lastSave = () =>
   node.jobs.filter((it) => it.action === 'backup').findLast(({ data }) => data) ?? assert.fail();
 
-function failAt(action: VolumeJob['action']): void {
+function failAt(action: VolumeJob['action'], code?: ErrorReason['code']): void {
   node.intercept = (job) => {
-    if (job.action === action) throw new MusterError('CONFLICT', 'a pack is missing');
+    if (job.action === action)
+      throw new MusterError('CONFLICT', 'restic failed', { reason: code && { code } });
   };
 }
 
@@ -414,7 +415,7 @@ test('neither a forged snapshot nor one that fails its check displaces another',
     })),
   );
   node.repositories.set('/safe', [...real, ...forged]);
-  failAt('check');
+  failAt('check', 'repository_damaged');
   assert.match(await muster('backup safe', 1), /failed its check/);
   node.intercept = () => undefined;
   await muster('backup safe');
@@ -597,7 +598,8 @@ test('the advice for a part that is too large keeps the saved live paths', async
 
 test('a backup that fills its repository removes its data again', async () => {
   node.intercept = ({ action }) => {
-    if (action === 'backup') throw new MusterError('CONFLICT', 'no space left on device');
+    if (action === 'backup')
+      throw new MusterError('CONFLICT', 'restic failed', { reason: { code: 'repository_full' } });
   };
   await muster('backup queue1', 1);
   assert.deepEqual(lastJob('forget').snapshots, []);

@@ -9,6 +9,7 @@ import type { SnapshotOccasion } from '../../../execution/volumes/model/jobs.ts'
 import { shellWords } from '../../../lib/command-text.ts';
 import {
   errorText,
+  hasReason,
   invalidField,
   MusterError,
   reworded,
@@ -41,8 +42,6 @@ import {
   type BackupRecord,
   backupStatus,
   dueAt,
-  isMissingRepository,
-  isWrongPassword,
   keyOf,
   LastingFailure,
   optionsOf,
@@ -580,7 +579,7 @@ export class VolumeBackups {
     const all = await repositories
       .list({ repository, name: '', nodeId: repositories.anyWorker() })
       .catch((error: unknown) => {
-        if (isMissingRepository(error)) return [];
+        if (hasReason(error, 'repository_missing')) return [];
         throw error;
       });
     if (all.some(({ tags }) => !tags?.includes(`muster=${name}`)))
@@ -734,7 +733,9 @@ function sharedWithLent(name: string, other: string): MusterError {
 
 /** Whether a program is missing or the password is wrong. */
 function isUnusable(error: unknown): boolean {
-  return toMusterError(error).code === 'UNSATISFIABLE' || isWrongPassword(error);
+  return (
+    toMusterError(error).code === 'UNSATISFIABLE' || hasReason(error, 'wrong_repository_password')
+  );
 }
 
 function noSettings(name: string): MusterError {

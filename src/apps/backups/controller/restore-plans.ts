@@ -4,7 +4,7 @@ import { isInside, overlaps } from '../../../domain/nodes/shares.ts';
 import type { HostMount, TaskSpec } from '../../../domain/tasks/spec.ts';
 import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
 import { shellWords } from '../../../lib/command-text.ts';
-import { MusterError, reworded, toMusterError } from '../../../lib/errors.ts';
+import { hasReason, MusterError, reworded, toMusterError } from '../../../lib/errors.ts';
 import { type Ownership, ownedBy } from '../../../lib/principals.ts';
 import { formatSize } from '../../../lib/size.ts';
 import { matches } from '../../../lib/validate.ts';
@@ -25,7 +25,7 @@ import {
   repositoryOptions,
   type SnapshotView,
 } from '../api.ts';
-import { type BackupPlace, isWrongPassword, optionsOf, parseDestination } from '../model/backup.ts';
+import { type BackupPlace, optionsOf, parseDestination } from '../model/backup.ts';
 import {
   type BackupSet,
   damagedBackup,
@@ -162,7 +162,11 @@ export class RestorePlans {
       try {
         lists.push(await repositories.list({ ...place, repository: { ...repository, location } }));
       } catch (error) {
-        if (!isWrongPassword(error) || (lists.length === 0 && at === all.length - 1)) throw error;
+        if (
+          !hasReason(error, 'wrong_repository_password') ||
+          (lists.length === 0 && at === all.length - 1)
+        )
+          throw error;
       }
     }
     return snapshotViews(lists.flat());

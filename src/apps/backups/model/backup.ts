@@ -3,7 +3,7 @@
 import { nextRun } from '../../../core/tasks/schedules/model.ts';
 import { parseSftp } from '../../../execution/volumes/model/sftp.ts';
 import { backoffMs } from '../../../lib/backoff.ts';
-import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
+import { MusterError } from '../../../lib/errors.ts';
 import type { Owned } from '../../../lib/principals.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
 import type { ApplicationRef } from '../../volumes/model/application.ts';
@@ -36,18 +36,6 @@ export function parseDestination(text: string): Destination {
 }
 
 export const defaultPasswordSecret = 'RESTIC_PASSWORD';
-
-/** restic reports a wrong password only as text. */
-export function isWrongPassword(error: unknown): boolean {
-  return toMusterError(error).details?.includes('wrong password or no key found') ?? false;
-}
-
-/** The result of a job has no reason, and restic reports a missing repository only as text. */
-export const isMissingRepository = (error: unknown): boolean =>
-  /\bno repository\b|unable to open config file/.test(errorText(error));
-
-export const isFullRepository = (error: unknown): boolean =>
-  /repository is full|no space left|disk quota exceeded/.test(errorText(error));
 
 /** A secret, with the creation time that distinguishes it from a later one with the same name. */
 export interface SecretRef {

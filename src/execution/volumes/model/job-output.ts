@@ -2,7 +2,7 @@
 
 import { type ErrorCode, errorMeanings, MusterError } from '../../../lib/errors.ts';
 import { matches } from '../../../lib/validate.ts';
-import { frameBytesMax, frameTypes, headerBytes, JobProgress } from './jobs.ts';
+import { frameBytesMax, frameTypes, headerBytes, JobProgress, jobReasons } from './jobs.ts';
 
 /** Decodes the output of a job. The sending node is not trusted to follow the format. */
 export class JobOutputDecoder {
@@ -54,13 +54,17 @@ function progressOf(text: string): JobProgress {
 }
 
 function errorOf(text: string): MusterError {
-  const [code = '', message = '', details] = text.slice(0, 2000).split('\0');
+  const [code = '', message = '', details, cause] = text.slice(0, 2000).split('\0');
+  const reason = jobReasons.find((it) => it === cause);
   // Do not pass on UNAUTHENTICATED from a node, because the client would take it to mean that its own
   // credentials are invalid.
   const isKnown = (it: string): it is ErrorCode =>
     Object.hasOwn(errorMeanings, it) && it !== 'UNAUTHENTICATED';
   return isKnown(code)
-    ? new MusterError(code, message, { details: details || undefined })
+    ? new MusterError(code, message, {
+        details: details || undefined,
+        reason: reason && { code: reason },
+      })
     : invalidOutput();
 }
 

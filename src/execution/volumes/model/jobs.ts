@@ -42,6 +42,7 @@ export function mayCreateRepository(job: ResticJob): boolean {
 
 export function missingRepository({ location, must_exist }: Repository): MusterError {
   return new MusterError('INVALID_ARGUMENT', `there is no repository in ${location}`, {
+    reason: { code: 'repository_missing' },
     details: must_exist
       ? 'mount its disk; to start a new repository there, run muster backup with --off and --to, and then with only --to'
       : `mount its disk, or name the node that has it: NODE:${location}`,
@@ -401,7 +402,13 @@ export async function withResolvedPaths(
 
 /** An omitted field keeps its value. */
 export const JobProgress = Type.Object(
-  optional({ bytes: ByteCount, total_bytes: ByteCount, added_bytes: ByteCount }),
+  optional({
+    bytes: ByteCount,
+    total_bytes: ByteCount,
+    added_bytes: ByteCount,
+    /** A counter that grows while the job scans or reads files, even if `bytes` does not. */
+    activity: ByteCount,
+  }),
   closed,
 );
 export type JobProgress = Static<typeof JobProgress>;
@@ -425,6 +432,15 @@ export function encodeFrame(
   return frame;
 }
 
-export function encodeFailure({ code, message, details = '' }: MusterError): Buffer {
-  return encodeFrame('failed', [code, message, details].join('\0').slice(0, 2000));
+/** The reason codes that the failure of a job can have. */
+export const jobReasons = [
+  'repository_damaged',
+  'repository_full',
+  'repository_missing',
+  'wrong_repository_password',
+] as const;
+
+export function encodeFailure({ code, reason, message, details = '' }: MusterError): Buffer {
+  const texts = [message, details].map((text) => text.slice(0, 900));
+  return encodeFrame('failed', [code, ...texts, reason?.code ?? ''].join('\0'));
 }
