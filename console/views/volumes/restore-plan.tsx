@@ -1,6 +1,10 @@
 /** The plan of a restore, with the button that starts it. */
 import { useSignal } from '@preact/signals';
-import { effectsOf, overwrittenBy } from '../../../src/apps/backups/model/restore-text.ts';
+import {
+  effectsOf,
+  imageLinesOf,
+  overwrittenBy,
+} from '../../../src/apps/backups/model/restore-text.ts';
 import type { OutputOf } from '../../../src/client/client.ts';
 import { request } from '../../api/api.ts';
 import { Form, TextField } from '../../components/form.tsx';
@@ -54,6 +58,9 @@ export function ConfirmPlan({
           ))}
         </ul>
         <p>{effectsOf(plan)}</p>
+        {imageLinesOf(plan).map((line) => (
+          <p key={line}>{sanitise(line)}</p>
+        ))}
         {plan.disks
           .filter((it) => it.needed_bytes > 0)
           .map((it) => (

@@ -90,6 +90,14 @@ const RestorePlan = namedObject('RestorePlan', {
   node: Type.String(),
   restarts: Type.Boolean({ description: 'whether any service starts or restarts' }),
   deploys: Type.Boolean({ description: 'whether the services get their earlier settings too' }),
+  images: Type.Array(
+    Type.Object({
+      service: Type.String(),
+      from: nullable(Type.String()),
+      to: nullable(Type.String()),
+    }),
+    { description: 'the images that change, with their digests if they are known' },
+  ),
   paths: Type.Array(
     Type.Object({
       path: Type.String({ description: 'a volume or host path, or a path in one' }),

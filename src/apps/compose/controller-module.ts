@@ -23,7 +23,7 @@ export function composeModule(
     of: async (ref) => await (await load()).savedDefinition(deps(), ref),
     needsOf: async (...request) => await (await load()).needsOf(deps(), ...request),
     plan: async (...request) => await (await load()).planDefinition(deps(), ...request),
-    changesImages: async (...request) => await (await load()).changesImages(deps(), ...request),
+    changedImages: async (...request) => await (await load()).changedImages(deps(), ...request),
   };
   return { ...module, definitions };
 }

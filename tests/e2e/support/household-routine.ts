@@ -25,8 +25,6 @@ export const routine: Readonly<Record<string, (house: Household) => Promise<void
   async 'a rollback'(house) {
     await house.whileWriting(() => house.main.expect('services', 'rollback', 'shop-db', '--yes'));
     await house.untilIntact(house.home);
-    // A backup saves the project's files, which still describe the update.
-    await house.deploy('v1');
   },
 
   async 'a backup that stops the database'(house) {

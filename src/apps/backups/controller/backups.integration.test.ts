@@ -225,15 +225,18 @@ test('a stalled backup is visible, and its cancellation starts the services agai
   assert.match(await muster('volumes wait slow', 1), /was cancelled/);
 });
 
-const deployProject = (name: string, tag: number, more = {}) => {
+function projectOf(name: string, tag: number) {
   const project = {
     services: {
       db: { image: `db:${tag}`, volumes: ['data:/data'], healthcheck: { disable: true } },
     },
     volumes: { data: {} },
   };
-  return post('projects', { name, files: { 'compose.yaml': JSON.stringify(project) }, ...more });
-};
+  return { name, files: { 'compose.yaml': JSON.stringify(project) } };
+}
+
+const deployProject = (name: string, tag: number, more = {}) =>
+  post('projects', { ...projectOf(name, tag), ...more });
 
 /** Waits for the operation that a request has started, if any. */
 async function outcomeOf(request: ReturnType<typeof post>) {
@@ -318,6 +321,27 @@ test('a restore saves the version that it replaces, and a second one does not re
   for (const note of [/to undo this restore/, /was not used, because it precedes a repair/]) {
     assert.match(await muster('restore mail --yes'), note);
     assert.deepEqual([service()?.spec.image, snapshotsIn('/mail').length], ['db:1', 2]);
+  }
+});
+
+test('a backup saves the version that runs, and the plan of its restore lists the images', async () => {
+  const service = await backedUpProject('runs');
+  const state = () => [service()?.spec.image, service()?.spec.env, service()?.spec.volumes?.length];
+  const { spec } = service() ?? assert.fail();
+  await muster('backup runs');
+  assert.doesNotMatch(await muster('restore runs --yes'), /changes from/);
+  assert.deepEqual(service()?.spec, spec);
+  for (const change of [
+    'rollback runs-db --yes',
+    'services update runs-db --image db:3 --env LEVEL=1 --volume runs-more:/more --detach',
+  ]) {
+    await outcomeOf(deployProject('runs', 2));
+    await muster(change);
+    const ran = state();
+    await muster('backup runs');
+    await outcomeOf(deployProject('runs', 4, { allow: ['storage-change'] }));
+    assert.match(await muster('restore runs --yes'), /runs-db changes from db:4@\S+ to db:[13]@/);
+    assert.deepEqual(state(), ran, change);
   }
 });
 

@@ -6,6 +6,7 @@ import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import type { AuditedCommit } from '../../../platform/store/controller/collection.ts';
 import type { ComposeProject } from '../../services/projects/model/project.ts';
 import type { ApplicationRef } from '../../volumes/model/application.ts';
+import type { RestorePlanView } from '../api.ts';
 import type { Manifest } from '../model/backup-format.ts';
 
 export interface RestoreTerms {
@@ -48,6 +49,8 @@ export interface SavedDefinition {
   readonly warnings: readonly string[];
 }
 
+export type ImageChange = RestorePlanView['images'][number];
+
 export interface Definitions {
   /** Returns what a deployment needs, including passwords. The caller must have checked the access. */
   of(ref: ApplicationRef): Promise<SavedDefinition>;
@@ -62,6 +65,6 @@ export interface Definitions {
     manifest: Manifest,
     terms: RestoreTerms,
   ): Promise<PlannedDefinition>;
-  /** Whether a service would get another image than it has now. */
-  changesImages(manifest: Manifest, planned: PlannedDefinition): Promise<boolean>;
+  /** The services that would get another image than they have now. */
+  changedImages(manifest: Manifest, planned: PlannedDefinition): Promise<readonly ImageChange[]>;
 }

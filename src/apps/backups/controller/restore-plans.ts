@@ -83,6 +83,7 @@ export interface Plan extends Draft {
   readonly parts: readonly RestoredPart[];
   readonly left: readonly LeftPath[];
   readonly disks: RestorePlanView['disks'];
+  readonly images: RestorePlanView['images'];
 }
 
 type Targeted = Pick<RestoredPart, 'saved' | 'target' | 'from'>;
@@ -240,7 +241,8 @@ export class RestorePlans {
       notes: [...notes, ...origin.notes],
     };
     const { parts, left } = await this.#select(draft, request);
-    return { ...draft, left, ...(await this.#fit(draft, parts)) };
+    const images = definition ? await definitions.changedImages(manifest, definition) : [];
+    return { ...draft, left, images, ...(await this.#fit(draft, parts)) };
   }
 
   viewOf(plan: Plan): RestorePlanView {
@@ -261,6 +263,7 @@ export class RestorePlans {
       node: this.#deps.nodeDirectory.find(nodeId).name,
       restarts: definition !== null || this.authorise(plan, parts).services.length > 0,
       deploys: definition !== null,
+      images: plan.images,
       paths: [...paths, ...left.map((it) => ({ ...it, action: 'keep' as const }))],
       disks,
       notes: [...notes, ...parts.flatMap(snapshotNoteOf), ...this.#asideNotesOf(nodeId, parts)],

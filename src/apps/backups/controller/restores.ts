@@ -150,7 +150,7 @@ export class Restores {
       definition &&
       !inPlace &&
       !request.skip_backup &&
-      (await definitions.changesImages(manifest, definition))
+      (await definitions.changedImages(manifest, definition)).length > 0
     )
       warnings.push(...(await updates.snapshotBefore('restore', ref, context)));
     const undo = inPlace

@@ -8,6 +8,11 @@ interface Plan {
   readonly node: string;
   readonly restarts: boolean;
   readonly deploys: boolean;
+  readonly images: readonly {
+    readonly service: string;
+    readonly from: string | null;
+    readonly to: string | null;
+  }[];
   readonly paths: readonly {
     readonly path: string;
     readonly action: string;
@@ -32,6 +37,16 @@ export function effectsOf({ restarts, deploys, paths }: Plan): string {
   return setsAside ? `${services} Replaced files are set aside.` : services;
 }
 
+const shortImage = (image: string | null) =>
+  image?.replace(/(@sha256:.{12}).*/, '$1') ?? 'no image';
+
+export const imageLinesOf = ({ images }: Plan): string[] =>
+  images.map(({ service, from, to }) =>
+    from === null
+      ? `${service} gets ${shortImage(to)}.`
+      : `${service} changes from ${shortImage(from)} to ${shortImage(to)}.`,
+  );
+
 export function planLines(plan: Plan): readonly string[] {
   const { snapshot, created_at: at, node, paths, disks, notes } = plan;
   const lost = overwrittenBy(plan).join(', ');
@@ -45,6 +60,7 @@ export function planLines(plan: Plan): readonly string[] {
         `Needs ${formatSize(it.needed_bytes)} for ${it.paths.join(', ')}; ${formatSize(it.free_bytes)} are available.`,
     ),
     effectsOf(plan),
+    ...imageLinesOf(plan),
     ...notes.map((note) => `Note: ${note}.`),
     ...(lost
       ? [

@@ -18,6 +18,7 @@ import { closed } from '../../../platform/http/api/endpoint.ts';
 import { commitWith } from '../../../platform/store/controller/collection.ts';
 import type {
   DefinitionNeeds,
+  ImageChange,
   PlannedDefinition,
   RestoreTerms,
   SavedDefinition,
@@ -47,7 +48,19 @@ const images = Type.Array(
     is_pinned: Type.Boolean(),
   }),
 );
-const OfProject = Type.Object({ project: SavedProject, is_name_derived: Type.Boolean(), images });
+const OfProject = Type.Object({
+  project: SavedProject,
+  is_name_derived: Type.Boolean(),
+  /** The services as they ran. See running-version.ts. */
+  running: Type.Array(
+    Type.Object({
+      key: Type.String(),
+      spec: TaskSpec,
+      replicas: ServiceDefinition.properties.replicas,
+    }),
+  ),
+  images,
+});
 const OfService = Type.Object({
   service: Type.Object({ ...ServiceDefinition.properties, spec: TaskSpec }, closed),
   images,
@@ -140,9 +153,21 @@ export async function savedDefinition(
       withheld: { secrets: source.secrets },
     },
     is_name_derived: project?.directory !== undefined,
+    running: members.map(runningVersionOf),
     images: found,
   };
   return { definition, warnings };
+}
+
+/** The volumes of an image are saved as `image_volumes`, because a new service gets other names for them. */
+function runningVersionOf({ name, member, spec, replicas, isEach, imageVolumes }: ServiceRecord) {
+  const { volumes: _all, ...rest } = spec;
+  const volumes = volumesOf(spec).filter((it) => !imageVolumes?.includes(it.name));
+  return {
+    key: member?.key ?? name,
+    spec: { ...rest, ...(volumes.length > 0 && { volumes }) },
+    ...(!isEach && { replicas }),
+  };
 }
 
 export async function needsOf(
@@ -205,16 +230,17 @@ async function deploymentOf(
     nodeId,
     secrets,
     isNameDerived: definition.is_name_derived,
+    running: new Map(definition.running.map((it) => [it.key, it])),
     imageOf: (spec) => recordedImage(definition.images, spec),
   };
   return await Deployment.of(deps, { ...request, confirmed_losses: losses }, caller, restored);
 }
 
-export async function changesImages(
+export async function changedImages(
   deps: ProjectDeps,
   { definition }: Manifest,
   { specs }: PlannedDefinition,
-): Promise<boolean> {
+): Promise<readonly ImageChange[]> {
   if (!matches(OfProject, definition) && !matches(OfService, definition)) throw damagedBackup();
   const present = specs.flatMap(({ name = '' }) => deps.services.find(name) ?? []);
   const { found } = await imagesOf(deps, present);
@@ -222,12 +248,14 @@ export async function changesImages(
     spec,
     image: all.find(({ service }) => service === spec.name)?.digest,
   });
-  return specs.some((spec) => {
+  const textOf = ({ spec, image: digest }: ReturnType<typeof withDigestIn>) =>
+    spec.image === undefined ? null : spec.image + (digest ? `@${digest}` : '');
+  return specs.flatMap((spec) => {
     const known = present.find(({ name }) => name === spec.name);
-    return changesImage(
-      known && withDigestIn(found, known.spec),
-      withDigestIn(definition.images, spec),
-    );
+    const from = known && withDigestIn(found, known.spec);
+    const to = withDigestIn(definition.images, spec);
+    if (!changesImage(from, to)) return [];
+    return { service: spec.name ?? '', from: from ? textOf(from) : null, to: textOf(to) };
   });
 }
 

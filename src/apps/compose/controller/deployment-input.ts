@@ -12,6 +12,7 @@ import type { ComposeProject, ProjectRecord } from '../../services/projects/mode
 import type { projects as endpoints } from '../api.ts';
 import { resolvePath, unnamedDirectory } from '../model/loader/paths.ts';
 import type { Cluster, Placement } from '../model/placement.ts';
+import { asRunning } from '../model/running-version.ts';
 import { shareNetworks } from '../model/shared-networks.ts';
 import type { Draft, Scope, ServiceOptions } from '../model/translate/draft.ts';
 import { applyGatewayOptions, reportGatewayGaps } from '../model/translate/gateway.ts';
@@ -27,6 +28,8 @@ export interface Restored {
   readonly nodeId: string;
   /** The name of the project was derived from its directory. */
   readonly isNameDerived: boolean;
+  /** The services as they ran, by their keys in the file. */
+  readonly running: ReadonlyMap<string, { readonly spec: TaskSpec; readonly replicas?: number }>;
   /** Returns the image of a service with the digest that it had. */
   imageOf(spec: TaskSpec): ImageChoice | undefined;
   readonly secrets: readonly { readonly name: string; readonly value: string }[];
@@ -91,6 +94,10 @@ export function translateDeployment(
     scale: request.scale,
     skipsDependencies: request.no_deps,
   });
+  for (const [key, draft] of scope.drafts) {
+    const running = restored?.running.get(key);
+    if (running) scope.drafts.set(key, asRunning(draft, structuredClone(running.spec)));
+  }
   const { project } = scope;
   const known = deps.services.findProject(project.name);
   const home = restored

@@ -478,7 +478,8 @@ export class Deployment {
     };
     const finishers = await Promise.all(
       this.#input.placement.services.map(({ draft, spec }) => {
-        const { name, replicas, options } = draft;
+        const { key, name, options } = draft;
+        const replicas = this.#input.restored?.running.get(key)?.replicas ?? draft.replicas;
         const count = replicas === 'each' ? { each_node: true } : { replicas, each_node: false };
         const request = {
           ...options,

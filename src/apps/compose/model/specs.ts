@@ -90,6 +90,7 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
       mode,
     };
   });
+  files.push(...(draft.spec.files ?? []));
   const shown = (path: string) => shownPath(source.directory, path);
   const isCopiedDirectory = (bind: Bind) => {
     const local = source.describe(bind.source);
@@ -267,7 +268,9 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
     ...(mounts.length > 0 && { mounts }),
     ...(files.length > 0 && { files }),
     ...(draft.build && {
-      inputs: [{ path: contextInput, ...(around.buildContext(draft.key) ?? pendingBlob) }],
+      inputs: draft.spec.inputs ?? [
+        { path: contextInput, ...(around.buildContext(draft.key) ?? pendingBlob) },
+      ],
     }),
     ...(selector !== '' && { requirements: { ...draft.spec.requirements, node: selector } }),
     ...((privilegedReasons({ ...draft.spec, ...container, ...access }).length > 0 ||
