@@ -21,11 +21,14 @@ export class ApiError extends Error {
   readonly field: readonly string[];
   /** The access that the request lacks, and that its `allow` field can approve. */
   readonly approvals: NonNullable<ErrorEnvelope['approvals']>;
+  /** The alternatives between which the user must choose. */
+  readonly choices: NonNullable<ErrorEnvelope['choices']>;
 
   constructor(error: Omit<ErrorEnvelope, 'status' | 'timestamp' | 'request_id'>) {
     super(error.message);
     this.field = error.field?.split('/') ?? [];
     this.approvals = error.approvals ?? [];
+    this.choices = error.choices ?? [];
     this.code = error.error_code;
     this.reasonCode = error.reason_code;
     this.details = error.details;

@@ -47,6 +47,7 @@ const badges: Readonly<Record<string, readonly [level: Level, icon: LucideIcon]>
   firing: ['danger', TriangleAlert],
   resolved: ['off', CircleCheck],
   ok: ['ok', CircleDot],
+  degraded: ['danger', TriangleAlert],
   stale: ['warning', TriangleAlert],
   late: ['warning', TriangleAlert],
   unreachable: ['warning', TriangleAlert],

@@ -1,7 +1,7 @@
 /** Tests the requests of the backup and restore dialogs. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { backupFormOf, backupSettingsOf, secretChoices, undoInputOf } from './backup-form.ts';
+import { backupFormOf, backupSettingsOf, secretChoices } from './backup-form.ts';
 
 test('saved settings survive the form, and only an edited retention is sent', () => {
   const kept = {
@@ -31,15 +31,4 @@ test('a password is reused only if it is the user’s own and in use, and none i
     freeName: 'P_3',
   });
   assert.equal(secretChoices('P', secrets, 'user:ben').preferred, 'P');
-});
-
-test('an update is undone from its snapshot, and a restore from the data that it set aside', () => {
-  assert.deepEqual(undoInputOf('a', 'muster restore a --undo'), { id: 'a', undo: true });
-  assert.deepEqual(
-    undoInputOf(
-      'a',
-      "muster restore a --snapshot 12 --from 'nas:/my disk' --include /db --skip-live",
-    ),
-    { id: 'a', snapshot: '12', from: 'nas:/my disk', include: ['/db'], skip_live: true },
-  );
 });

@@ -3,7 +3,6 @@
 import { retentionOf, retentionRules } from '../../src/apps/backups/model/retention.ts';
 import { serviceLimits } from '../../src/apps/services/limits.ts';
 import type { InputOf, OutputOf } from '../../src/client/client.ts';
-import { splitWords } from '../../src/lib/command-text.ts';
 import { parseDuration } from '../../src/lib/duration.ts';
 import { pick } from '../../src/lib/pick.ts';
 
@@ -92,15 +91,4 @@ export function secretChoices(base: string, secrets: readonly Secret[], actor: s
     preferred: own.find(({ used_by: users }) => users.length > 0)?.name,
     freeName,
   };
-}
-
-/** Converts the `undo` command of an operation to a request. */
-export function undoInputOf(id: string, command: string): RestoreInput {
-  const words = splitWords(command) ?? [];
-  const valueOf = (flag: string) => words.find((_, at) => words[at - 1] === flag);
-  const snapshot = valueOf('--snapshot');
-  const from = valueOf('--from');
-  if (snapshot === undefined) return { id, undo: true };
-  const include = words.filter((_, at) => words[at - 1] === '--include');
-  return { id, snapshot, include, skip_live: words.includes('--skip-live'), ...(from && { from }) };
 }

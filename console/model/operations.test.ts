@@ -18,7 +18,7 @@ const update: Parameters<typeof problemAfter>[0] = {
   error: null,
   started_at: at,
   ended_at: at,
-  undo: 'muster restore shop --snapshot 1',
+  undo: { id: 'shop', snapshot: '1' },
 };
 
 test('the undo of an update outlasts the backups of a day', () => {

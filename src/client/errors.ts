@@ -185,16 +185,27 @@ function approvalOf(item: unknown) {
   return { name: String(name), description: String(description) };
 }
 
+function choiceOf(item: unknown) {
+  const { description, fields }: Partial<Record<string, unknown>> =
+    typeof item === 'object' ? { ...item } : {};
+  return {
+    description: String(description),
+    fields: typeof fields === 'object' ? { ...fields } : {},
+  };
+}
+
 /** Returns the reason in an error envelope, or undefined if it has none that this release knows. */
 function reasonOf({
   reason_code: text,
   field,
   range,
   approvals,
+  choices,
 }: Partial<Record<string, unknown>>): ErrorReason | undefined {
   const code = reasonCodes.find((known) => known === text);
   if (code === undefined) return undefined;
   if (Array.isArray(approvals)) return { code, approvals: approvals.map(approvalOf) };
+  if (Array.isArray(choices)) return { code, choices: choices.map(choiceOf) };
   const { value, limit }: Partial<Record<string, unknown>> =
     typeof range === 'object' ? { ...range } : {};
   return {

@@ -50,6 +50,8 @@ export interface ErrorReason {
   readonly paths?: readonly string[];
   /** With `needs_approval`: the access that the request's `allow` field must name. */
   readonly approvals?: readonly { readonly name: string; readonly description: string }[];
+  /** With `needs_choice`: the alternatives, each with the fields that the repeated request must have. */
+  readonly choices?: readonly { readonly description: string; readonly fields: object }[];
 }
 
 export const reasonCodes = [
@@ -61,6 +63,7 @@ export const reasonCodes = [
   'invalid_key',
   'invalid_policy',
   'needs_approval',
+  'needs_choice',
   'not_signed_in',
   'path_missing',
   'preparing',

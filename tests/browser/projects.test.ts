@@ -335,18 +335,18 @@ test('a listed repository selects its own secrets, and large data gets a choice'
   const [saved] = JSON.parse(await muster.muster('backup', '--format', 'json'));
   const options = { password_secret: 'FAR', login_secret: 'FAR_LOGIN' };
   const far = { ...saved, name: 'wiki', to: 'rest:https://far/all', options };
-  const large = { ...saved, error: 'too large', oversized: ['shop_data'] };
   const failed = {
     id: 'x',
     kind: 'backup',
     name: 'shop',
     state: 'failed',
     error: 'too large',
+    oversized: { to: saved.to, data: ['shop_data'] },
     warnings: [],
   };
   const respond = (url: string, data: object, times = 100) =>
     page.route(url, (route) => route.fulfill({ json: { status: 'success', data } }), { times });
-  await respond('**/volume-backups', [far, large]);
+  await respond('**/volume-backups', [far, saved]);
   await button('Add a destination…').click();
   await dialog.getByLabel(/^Destination/).selectOption(far.to);
   assert.equal(await dialog.getByLabel(/^Password/).inputValue(), 'FAR');

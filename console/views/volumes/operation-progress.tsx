@@ -138,20 +138,18 @@ export function OperationProgress({
 
 /** Repeats a backup whose data was too large for a consistent copy. Its error explains both choices. */
 function LargeDataChoice({
-  failed: { name: id, error: failure },
+  failed: { name: id, oversized },
   onStarted,
 }: {
   readonly failed: Operation;
   readonly onStarted: (operation: Operation) => void;
 }) {
   const { isBusy, error, run } = useAction();
-  const backups = useEndpoint('GET /volume-backups').data.value;
-  const { to, oversized = [] } =
-    backups?.find((it) => it.name === id && it.error && failure?.includes(it.error)) ?? {};
-  if (to === undefined || oversized.length === 0) return null;
+  if (oversized === undefined) return null;
+  const { to, data } = oversized;
   const choose = async (choice: 'stop' | 'live') => {
     const saved = await request('GET /volumes/:id/backup', { id });
-    const live = [...(saved.find((it) => it.to === to)?.live ?? []), ...oversized];
+    const live = [...(saved.find((it) => it.to === to)?.live ?? []), ...data];
     const change = choice === 'live' ? { live } : { stop: true };
     onStarted(await request('POST /volumes/:id/backup', { id, to, ...change }));
   };

@@ -7,7 +7,7 @@ import type { ComponentChildren } from 'preact';
 import type { OutputOf } from '../../../src/client/client.ts';
 import type { AccessItem } from '../../../src/domain/changes/allow.ts';
 import { MusterError } from '../../../src/lib/errors.ts';
-import { request, toApiError } from '../../api/api.ts';
+import { type ApiError, request, toApiError } from '../../api/api.ts';
 import { type Backup, type BackupChoices, loadBackupChoices } from '../../api/backups.ts';
 import { Approvals } from '../../components/approvals.tsx';
 import { Dialog } from '../../components/dialog.tsx';
@@ -15,8 +15,8 @@ import { bindField, Checkbox, Form, SelectField, TextField } from '../../compone
 import { Loaded } from '../../components/loaded.tsx';
 import { Summary } from '../../components/summary.tsx';
 import { labels } from '../../model/advice.ts';
-import { itemsOf, type RestoreInput, undoInputOf } from '../../model/backup-form.ts';
-import { ago, dateAndTime, sanitise } from '../../model/format.ts';
+import { itemsOf, type RestoreInput } from '../../model/backup-form.ts';
+import { ago, dateAndTime, sanitise, size } from '../../model/format.ts';
 import { type Operation, OperationProgress } from './operation-progress.tsx';
 import { useRepository } from './repository-fields.tsx';
 import { ConfirmPlan, type RestorePlan } from './restore-plan.tsx';
@@ -67,7 +67,7 @@ function Undo({
   onClose,
 }: Closable & { readonly operation: Operation }) {
   return (
-    <Restore origin={undoInputOf(name, undo ?? '')} onClose={onClose}>
+    <Restore origin={undo ?? { id: name, undo: true }} onClose={onClose}>
       <p>
         This returns {name} to its state before the {kind}, including its data.
       </p>
@@ -123,6 +123,10 @@ function SelectRepository({
 }
 
 const occasions = { update: ', before an update', repair: ', before a repair' };
+const doubts = {
+  shrunk: ', much smaller than before',
+  unrecorded: ', not taken by these settings',
+};
 
 function SelectDate({ repository, snapshots, mayUndo, onClose }: Source & Closable) {
   const names = [...new Set(snapshots.map(({ name }) => name))];
@@ -133,7 +137,8 @@ function SelectDate({ repository, snapshots, mayUndo, onClose }: Source & Closab
       names.map((it) => {
         const all = snapshots.filter((snapshot) => snapshot.name === it);
         // A snapshot from before a repair has the state that needed the repair.
-        return [it, (all.findLast(({ before }) => before !== 'repair') ?? all.at(-1))?.id ?? ''];
+        const sound = all.findLast(({ before, doubt }) => before !== 'repair' && !doubt);
+        return [it, (sound ?? all.at(-1))?.id ?? ''];
       }),
     ),
   );
@@ -153,10 +158,10 @@ function SelectDate({ repository, snapshots, mayUndo, onClose }: Source & Closab
         value={date}
         options={[
           ...own.map(
-            ({ id, created_at: at, before }) =>
+            ({ id, created_at: at, size_bytes: bytes, before, doubt }) =>
               [
                 id,
-                `${dateAndTime(at)} (${ago(at, Date.now())}${before ? occasions[before] : ''})`,
+                `${dateAndTime(at)} (${ago(at, Date.now())}${before ? occasions[before] : ''}), ${size(bytes)}${doubt ? doubts[doubt] : ''}`,
               ] as const,
           ),
           ...(mayUndo ? [['undo', 'Just before the last restore'] as const] : []),
@@ -217,10 +222,12 @@ function Restore({
   const planned = useSignal<{ readonly input: RestoreInput; readonly plan: RestorePlan } | null>(
     null,
   );
+  const question = useSignal<ApiError | null>(null);
   const started = useSignal<Operation | null>(null);
   const toUndo = useSignal<Operation | null>(null);
 
-  async function makePlan(): Promise<void> {
+  /** @param chosen The fields of the user's answer to `question`. */
+  async function makePlan(chosen: object = {}): Promise<void> {
     const { paths, include, allow, ...others } = texts.value;
     const input = {
       ...origin,
@@ -231,12 +238,16 @@ function Restore({
         include: [...(origin.include ?? []), ...itemsOf(include)],
         ...Object.fromEntries(Object.entries(others).filter(([, text]) => text !== '')),
       }),
+      ...chosen,
     };
     try {
       planned.value = { input, plan: await request('POST /volumes/:id/restore/plan', input) };
+      question.value = null;
     } catch (thrown) {
-      const { message, approvals } = toApiError(thrown);
+      const { message, approvals, choices } = toApiError(thrown);
+      if (choices.length > 0) return void (question.value = toApiError(thrown));
       if (approvals.length === 0) throw thrown;
+      question.value = null;
       access.value = [
         ...new Map([...access.value, ...approvals].map((it) => [it.name, it])).values(),
       ];
@@ -270,8 +281,16 @@ function Restore({
     return (
       <ConfirmPlan {...planned.value} onBack={onBack} onStarted={(it) => (started.value = it)} />
     );
+  if (question.value)
+    return (
+      <Choice
+        question={question.value}
+        onChosen={makePlan}
+        onBack={() => (question.value = null)}
+      />
+    );
   return (
-    <Form action="Show the plan" cancel="Cancel" onCancel={onClose} onSubmit={makePlan}>
+    <Form action="Show the plan" cancel="Cancel" onCancel={onClose} onSubmit={() => makePlan()}>
       {children}
       <details class="more">
         <Summary>Advanced options</Summary>
@@ -302,3 +321,38 @@ function Restore({
     </Form>
   );
 }
+
+/** A decision without which the controller makes no plan. It has no default. */
+function Choice({
+  question: { message, choices },
+  onChosen,
+  onBack,
+}: {
+  readonly question: ApiError;
+  readonly onChosen: (fields: object) => Promise<void>;
+  readonly onBack: () => void;
+}) {
+  const answer = useSignal('');
+  const chosen = choices.find(({ description }) => description === answer.value);
+  return (
+    <Form
+      action="Show the plan"
+      cancel="Back"
+      isLocked={chosen === undefined}
+      onCancel={onBack}
+      onSubmit={() => onChosen(chosen?.fields ?? {})}
+    >
+      <p>{sentence(message)}.</p>
+      <SelectField
+        label="Choice"
+        value={answer}
+        options={[
+          ['', 'Choose…'],
+          ...choices.map(({ description }) => [description, sentence(description)] as const),
+        ]}
+      />
+    </Form>
+  );
+}
+
+const sentence = (text: string) => sanitise(text.charAt(0).toUpperCase() + text.slice(1));

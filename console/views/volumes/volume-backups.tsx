@@ -1,6 +1,7 @@
 /** The list of application backups. */
 
 import type { JSX } from 'preact';
+import { sharingNotesOf } from '../../../src/apps/backups/model/backup-text.ts';
 import type { OutputOf } from '../../../src/client/client.ts';
 import { formatSize } from '../../../src/lib/size.ts';
 import { request } from '../../api/api.ts';
@@ -63,8 +64,14 @@ export function BackupTable({
         {
           title: 'Destination',
           isLong: true,
-          cell: ({ to, schedule }) =>
-            withNote(sanitise(to), frequencies.get(schedule ?? '') ?? sanitise(schedule ?? '')),
+          cell: (it) =>
+            withNote(
+              sanitise(it.to),
+              [
+                frequencies.get(it.schedule ?? '') ?? sanitise(it.schedule ?? ''),
+                ...sharingNotesOf(it),
+              ].join('; '),
+            ),
         },
         {
           title: 'Last backup',
@@ -90,6 +97,27 @@ export function BackupTable({
             <DialogButton label="Back up now" onClosed={onChanged}>
               {(onClose) => <BackUpNow backup={backup} onClose={onClose} />}
             </DialogButton>
+            {backup.has_loss && (
+              <ConfirmButton
+                label="Accept the loss…"
+                title={`Accept the loss in the backup of ${backup.name}?`}
+                action="Accept and back up"
+                onClosed={onChanged}
+                onConfirm={() =>
+                  request('POST /volumes/:id/backup', {
+                    id: backup.name,
+                    to: backup.to,
+                    accept_loss: true,
+                  })
+                }
+              >
+                <p>
+                  First check that no disk is missing. This backup accepts the present data, creates
+                  the repository if it is gone, and deletes the snapshots that the retention does
+                  not keep.
+                </p>
+              </ConfirmButton>
+            )}
             <DialogButton label="Restore…" onClosed={onChanged}>
               {(onClose) => <RestoreDialog name={backup.name} backup={backup} onClose={onClose} />}
             </DialogButton>

@@ -25,7 +25,14 @@ const Snapshot = namedObject('VolumeSnapshot', {
   id: Type.String(),
   name: Type.String({ description: 'the project, service or volume' }),
   created_at: Time,
+  size_bytes: Type.Integer({ description: 'the disk space of the data' }),
   before: Type.Optional(SnapshotOccasion),
+  doubt: Type.Optional(
+    Type.Enum(['shrunk', 'unrecorded'], {
+      description:
+        'a part has less than half of its earlier size, or the backup settings did not take and check it',
+    }),
+  ),
 });
 export type SnapshotView = Wire<typeof Snapshot>;
 
@@ -64,8 +71,9 @@ const Backup = namedObject('VolumeBackup', {
       description: 'the names of its secrets; only for callers who may reuse the settings',
     }),
   ),
-  oversized: Type.Array(Type.String(), {
-    description: 'the data that is too large for a consistent copy, and needs `live` or `stop`',
+  has_loss: Type.Boolean({ description: 'whether `error` is a loss that `accept_loss` accepts' }),
+  shares: Type.Union([Type.Enum(['disk', 'node']), Type.Null()], {
+    description: 'what the repository has in common with the data',
   }),
   size_bytes: nullable(Type.Integer({ description: 'the disk space of the data' })),
   added_bytes: nullable(
@@ -159,6 +167,10 @@ const BackupRequest = Type.Object({
   ...optional({
     to: repository,
     schedule: nullable(textField('cron expression; null ends the schedule', 256)),
+    accept_loss: Type.Boolean({
+      description:
+        'accept smaller data, a lost snapshot, or the loss of the repository that the last backup has reported',
+    }),
     create_only: Type.Boolean({ description: 'fail if the repository already has settings' }),
     origin_node_id: textField('the caller’s machine, which a `/DIRECTORY` could also mean', 256),
     default_time_zone: textField('time zone for a schedule that has none yet', 64),
@@ -188,7 +200,8 @@ const RestoreRequest = Type.Object({
       description: 'accept the losses in the plan of the deployment',
     }),
     paths: partsField('restore only these parts, or files or directories in them, and no settings'),
-    include: partsField('also restore these parts, which the plan would keep'),
+    include: partsField('the paths outside the project that are restored too'),
+    exclude: partsField('the paths outside the project that keep their present files'),
     skip_live: Type.Boolean({ description: 'keep the present data that was saved live' }),
     in_place: partsField(
       'the paths that the plan would `overwrite`; their present files are lost, and no undo exists',
@@ -303,7 +316,7 @@ export const applicationBackups = defineEndpoints('services', {
   restore: endpoint({
     route: 'POST /volumes/:id/restore',
     summary: 'Restore a project, service or volume from a snapshot',
-    description: `Stops the services, and sets the present data aside. The backup needs the same approvals as a deployment. ${asynchronousNote}`,
+    description: `Stops the services, and sets the present data aside. Fails with the reason \`needs_choice\` if the snapshot or a path outside the project is in doubt. The backup needs the same approvals as a deployment. ${asynchronousNote}`,
     role: 'owner',
     input: RestoreRequest.properties,
     output: refTo(VolumeOperation),

@@ -23,6 +23,8 @@ import type { ResticSnapshots } from './model/backup-format.ts';
 const served = new Map<string, Map<string, ResticSnapshots>>();
 const idOf = (job: VolumeJob) => hash('sha256', JSON.stringify(job));
 
+export const repositoryDisk = '8:16';
+
 /** Joins a node that starts and stops every replica at once, and completes every volume job. */
 export async function storageNode(
   cluster: TestCluster,
@@ -69,6 +71,7 @@ export async function storageNode(
       return [...job.volumes, ...job.targets]
         .flatMap((it) => (it.in_place ? [] : it.aside))
         .join('\n');
+    if (job.action === 'repository-disk') return repositoryDisk;
     if (job.action === 'repositories')
       return [...node.repositories.keys()].map((it) => `1\t/repositories/${it}\n`).join('');
     if (job.action === 'remove-repository') node.repositories.delete(job.location);

@@ -63,6 +63,16 @@ export const serviceLimits = {
   updateSnapshotsMax: 5,
   /** Backups of one account that run at a time. Further ones wait. */
   concurrentBackupsMax: 3,
+  /** Listings of snapshots and plans of restores of one account that run at a time. Further ones wait. */
+  concurrentBackupReadsMax: 2,
+  /** How long a listing of snapshots may take, including that wait. Then it fails. */
+  snapshotListingMsMax: 300_000,
+  /** How long the plan of a restore may take. It measures the present files if they must be copied or deleted. */
+  restorePlanMsMax: 1_800_000,
+  /** How long a backup that has stopped services may make no progress. Then it fails, and starts them. */
+  stoppedBackupStallMsMax: 300_000,
+  /** A smaller volume or bind mount can lose more than half of its size without an alert from its backup. */
+  watchedPartBytesMin: 10 << 20,
   /** How long a pre-backup command waits for a ready replica. Then the backup fails. */
   preBackupWaitMsMax: 120_000,
   /** Removed projects whose directory is remembered. At the limit, one of them needs a new approval. */

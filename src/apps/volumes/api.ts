@@ -52,7 +52,30 @@ export const VolumeOperation = namedObject('VolumeOperation', {
     description: 'the files that a successful operation omitted, or that changed meanwhile',
   }),
   undo: nullable(
-    Type.String({ description: 'the command that undoes it, until a later change prevents that' }),
+    Type.Object(
+      {
+        id: Type.String(),
+        ...optional({
+          snapshot: Type.String(),
+          from: Type.String(),
+          include: Type.Array(Type.String()),
+          skip_live: Type.Boolean(),
+          undo: Type.Boolean(),
+        }),
+      },
+      {
+        description:
+          'the request for the restore that undoes it, until a later change prevents that',
+      },
+    ),
+  ),
+  oversized: Type.Optional(
+    Type.Object(
+      { to: Type.String(), data: Type.Array(Type.String()) },
+      {
+        description: 'the repository and the data for which a failed backup needs `live` or `stop`',
+      },
+    ),
   ),
   started_at: Time,
   ended_at: nullable(Time),

@@ -6,7 +6,7 @@ import { largeDataChoices } from '../../apps/backups/model/backup.ts';
 import { overwrittenBy, planLines } from '../../apps/backups/model/restore-text.ts';
 import { describeItem, unapproved } from '../../domain/changes/allow.ts';
 import { shellWords } from '../../lib/command-text.ts';
-import { errorText, MusterError, toMusterError } from '../../lib/errors.ts';
+import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { definedFields } from '../../lib/pick.ts';
 import { printable } from '../../lib/printable.ts';
 import { formatSize } from '../../lib/size.ts';
@@ -68,6 +68,7 @@ interface BackupFlags extends RepositoryFlags {
   readonly service?: string;
   readonly stop?: boolean;
   readonly off?: boolean;
+  readonly acceptLoss?: boolean;
   readonly yes?: boolean;
 }
 
@@ -76,7 +77,7 @@ export async function backUpVolume(
   [id = '']: Arguments,
   flags: BackupFlags,
 ): Promise<number> {
-  const { schedule, preCommand, service, stop, live, exclude, include, off } = flags;
+  const { schedule, preCommand, service, stop, live, exclude, include, off, acceptLoss } = flags;
   const to = withAbsolutePath(flags.to);
   const settings = definedFields({
     service,
@@ -99,7 +100,7 @@ export async function backUpVolume(
   });
   const hasSettings = Object.keys(settings).length > 0;
   if (!id) {
-    if (off || to || hasSettings)
+    if (off || to || acceptLoss || hasSettings)
       throw new MusterError('INVALID_ARGUMENT', 'name the project, service or volume to back up');
     await cli.showList(
       backupView,
@@ -124,6 +125,7 @@ export async function backUpVolume(
         to,
         origin_node_id: originOf(cli),
         ...settings,
+        ...(acceptLoss && { accept_loss: true }),
         ...consent,
       }),
     );
@@ -131,7 +133,7 @@ export async function backUpVolume(
     try {
       await follow(cli, started, `backed up ${id}${to ? ` to ${to}` : ''}`, stop);
     } catch (error) {
-      const answer = await chooseForLargeData(cli, id, errorText(error));
+      const answer = await chooseForLargeData(cli, started.id);
       if (answer === undefined) throw error;
       return await backUpVolume(cli, [id], answer);
     }
@@ -140,22 +142,18 @@ export async function backUpVolume(
   });
 }
 
-/** Offers the choices for data that is too large to stage, if that has caused the failure. */
-async function chooseForLargeData(
-  cli: Cli,
-  id: string,
-  failure: string,
-): Promise<BackupFlags | undefined> {
-  const backups = canPrompt(cli) ? await cli.request('GET /volume-backups') : [];
-  const { to, oversized = [] } =
-    backups.find(({ name, error }) => name === id && error && failure.includes(error)) ?? {};
-  if (to === undefined || oversized.length === 0) return undefined;
+/** Offers the choices for data that is too large to stage, if that has failed the operation. */
+async function chooseForLargeData(cli: Cli, operationId: string): Promise<BackupFlags | undefined> {
+  if (!canPrompt(cli)) return undefined;
+  const failed = await cli.request('GET /volume-operations/:id', { id: operationId });
+  if (failed.oversized === undefined) return undefined;
+  const { to, data: oversized } = failed.oversized;
   await cli.note(printable(`There is no room for a consistent copy of ${oversized.join(', ')}.`));
   for (const [choice, effect] of Object.entries(largeDataChoices))
     await cli.note(`  ${choice}: ${effect}`);
   const answer = await promptLine('Choose for this and later backups [live/stop/Cancel] ');
   if (answer !== 'live') return answer === 'stop' ? { to, stop: true } : undefined;
-  const saved = await cli.request('GET /volumes/:id/backup', { id });
+  const saved = await cli.request('GET /volumes/:id/backup', { id: failed.name });
   return { to, live: [...(saved.find((it) => it.to === to)?.live ?? []), ...oversized] };
 }
 
@@ -204,7 +202,9 @@ export async function listSnapshots(
     id: {},
     name: {},
     created_at: { title: 'created' },
+    size_bytes: { title: 'size', as: formatSize },
     before: {},
+    doubt: {},
   });
   const snapshots = await withPassword(cli, id, flags, () =>
     from
@@ -220,6 +220,7 @@ interface RestoreFlags extends RepositoryFlags {
   readonly into?: string;
   readonly path?: readonly string[];
   readonly include?: readonly string[];
+  readonly exclude?: readonly string[];
   readonly skipLive?: boolean;
   readonly inPlace?: boolean;
   readonly undo?: boolean;
@@ -250,6 +251,29 @@ async function withApprovals<Result>(
   }
 }
 
+/** On a terminal, offers the choices that a request leaves open, adds one to `request`, and sends it again. */
+async function withChoices<Result>(
+  cli: Cli,
+  { request, yes }: { readonly request: object; readonly yes: boolean | undefined },
+  send: () => Promise<Result>,
+): Promise<Result> {
+  for (;;) {
+    try {
+      return await send();
+    } catch (error) {
+      const { message, reason: { choices } = {} } = toMusterError(error);
+      if (choices === undefined || yes || !canPrompt(cli)) throw error;
+      await cli.note(printable(`muster: ${message}`));
+      for (const [at, { description }] of choices.entries())
+        await cli.note(printable(`  ${at + 1}: ${description}`));
+      const numbers = choices.map((_, at) => at + 1).join('/');
+      const chosen = choices[Number(await promptLine(`Choose [${numbers}/Cancel] `)) - 1];
+      if (chosen === undefined) throw error;
+      Object.assign(request, chosen.fields);
+    }
+  }
+}
+
 export async function restoreVolume(
   cli: Cli,
   [id = '']: Arguments,
@@ -267,6 +291,7 @@ export async function restoreVolume(
     into,
     paths,
     include,
+    exclude: flags.exclude,
     undo,
     node,
     allow,
@@ -278,7 +303,9 @@ export async function restoreVolume(
   });
   const plan = await withPassword(cli, id, flags, () =>
     withApprovals(cli, { allow, yes }, () =>
-      cli.request('POST /volumes/:id/restore/plan', { id, ...options }),
+      withChoices(cli, { request: options, yes }, () =>
+        cli.request('POST /volumes/:id/restore/plan', { id, ...options }),
+      ),
     ),
   );
   for (const line of planLines(plan)) await cli.err.write(`${printable(line)}\n`);

@@ -1,4 +1,6 @@
 /** Lists, follows and cancels operations on data. */
+
+import { restoreCommand } from '../../apps/backups/model/restore-text.ts';
 import type { ServiceView } from '../../apps/services/api.ts';
 import type { VolumeOperationView } from '../../apps/volumes/api.ts';
 import { outcomeText, progressText } from '../../apps/volumes/model/progress.ts';
@@ -24,6 +26,7 @@ const fields: Fields<VolumeOperationView> = {
   error: [],
   warnings: [],
   undo: [],
+  oversized: [],
   ended_at: [],
 };
 
@@ -87,7 +90,9 @@ export async function untilSucceeded(cli: Cli, id: string, suggestion?: string) 
   const { kind, undo } = operation;
   if (undo)
     await cli.note(
-      printable(`muster: to undo this ${kind} together with its data, run \`${undo}\``),
+      printable(
+        `muster: to undo this ${kind} together with its data, run \`${restoreCommand(undo)}\``,
+      ),
     );
   return operation;
 }

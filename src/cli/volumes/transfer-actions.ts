@@ -7,6 +7,7 @@ import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { createGunzip, createGzip } from 'node:zlib';
 import { type DataBackupView } from '../../apps/backups/api.ts';
+import { sharingNotesOf } from '../../apps/backups/model/backup-text.ts';
 import type { ReplicationView, VolumeOperationView } from '../../apps/volumes/api.ts';
 import {
   failoverWarning,
@@ -194,14 +195,15 @@ export const backupView = viewOf<DataBackupView>('name', {
   data: { value: ({ data }) => data.join(', '), mayShrink: true },
   error: {
     title: 'problem',
-    text: (it) => it.error ?? (it.warnings.join('; ') || '-'),
+    text: (it) => it.error ?? ([...it.warnings, ...sharingNotesOf(it)].join('; ') || '-'),
     mayShrink: true,
   },
   owner: [],
   warnings: [],
   next_at: [],
   options: [],
-  oversized: [],
+  has_loss: [],
+  shares: [],
   data_read_at: [],
 });
 

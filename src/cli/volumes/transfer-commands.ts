@@ -160,6 +160,10 @@ export function defineVolumeTransfers(volumes: MusterCommand, run: Run): void {
       .option('--no-exclude', 'omit nothing')
       .repeated('--include <path>', 'also save this read-only path outside the project')
       .option('--no-include', 'save no such path')
+      .option(
+        '--accept-loss',
+        'accept that data has shrunk, or that a snapshot or the repository is gone',
+      )
       .option('--off', 'delete the settings for --to, or for all repositories; the snapshots stay')
       .option('-y, --yes', 'confirm that a shorter retention deletes snapshots'),
   ).remoteAction(run(async () => (await backups()).backUpVolume));
@@ -194,7 +198,8 @@ export function defineVolumeTransfers(volumes: MusterCommand, run: Run): void {
     .option('--snapshot <id>', 'snapshot to restore (default: the latest)')
     .option('--into <name>', 'restore only files, to a volume with this name')
     .repeated('--path <data>', 'restore only this volume, bind mount, directory or file')
-    .repeated('--include <data>', 'also restore this path outside the project, or this live data')
+    .repeated('--include <data>', 'also restore this path outside the project')
+    .repeated('--exclude <data>', 'keep the present files of this path outside the project')
     .option('--skip-live', 'keep the present data that was saved with --live')
     .option('--in-place', 'if both do not fit, delete the present data first; this has no undo')
     .option('--undo', 'put back what the last restore has replaced')

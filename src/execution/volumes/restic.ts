@@ -1,12 +1,13 @@
 /** Runs the jobs on restic repositories, through the steps of restic.sh. See README.md. */
 import { hash } from 'node:crypto';
-import { fstatSync } from 'node:fs';
+import { fstatSync, realpathSync } from 'node:fs';
 import { hostname } from 'node:os';
 import { basename, dirname, join } from 'node:path';
 import type { ShareIdentity } from '../../domain/nodes/share-identity.ts';
 import { type HostNetworkRule, hostNetworkRefusal } from '../../domain/runtimes/network-mode.ts';
 import { hasReason, MusterError, succeeds } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
+import { mountOf, readMounts } from '../../lib/linux/mount-table.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { openSharedPath } from '../mounts/bind-mounts.ts';
 import { MountStage } from '../mounts/mount-stage.ts';
@@ -130,6 +131,12 @@ export class ResticJobs {
       case 'prepare':
         await prepare(job.repository, run);
         return await output?.(Buffer.from(this.#hostName(job.repository.location)));
+      case 'repository-disk': {
+        const { kind, location } = job.repository;
+        const managed = join(this.#deps.volumes.path, repositoriesDirectory);
+        const mount = mountOf(readMounts(), kind === 'managed' ? realpathSync(managed) : location);
+        return await output?.(Buffer.from(mount?.device ?? ''));
+      }
       case 'serve':
         return await serve(job, run);
       case 'backup':

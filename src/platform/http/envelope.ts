@@ -26,6 +26,7 @@ export function failure(clock: Clock, requestId: string, error: MusterError): Er
     ...(error.reason?.field !== undefined && { field: error.reason.field }),
     ...(error.reason?.range && { range: error.reason.range }),
     ...(error.reason?.approvals && { approvals: error.reason.approvals }),
+    ...(error.reason?.choices && { choices: error.reason.choices }),
     message: error.message,
     details: error.details ?? null,
     suggestion: error.suggestion ?? null,

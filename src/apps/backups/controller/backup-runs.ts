@@ -16,25 +16,36 @@ import {
   type BackupPlace,
   type BackupRecord,
   dueSubset,
+  findingOf,
   LastingFailure,
   largeDataChoices,
 } from '../model/backup.ts';
 import {
   type BackupSet,
   incompleteSnapshots,
+  ownerTagOf,
   recordedSets,
   type SavedPart,
   setIdOf,
   setsOf,
+  setsOwnedBy,
   snapshotsOf,
   tagsOf,
 } from '../model/backup-format.ts';
-import { below } from '../model/restore-plan.ts';
+import {
+  type History,
+  hasLoss,
+  lossText,
+  shrunkPartsOf,
+  withListing,
+  withSizes,
+} from '../model/history.ts';
 import { expiredSets } from '../model/retention.ts';
-import type { Selection } from '../model/selection.ts';
+import { below, type Selection, wordsOf } from '../model/selection.ts';
 import { oversizedParts } from '../model/space.ts';
 import { requireCurrentRights } from './backup-rights.ts';
 import type { BackupDeps, BackupSubjects } from './backup-subjects.ts';
+import { whileProgressing } from './deadlines.ts';
 
 const replicaPollMs = 250;
 /** A larger stage gets a warning, because every backup copies and reads all of it. */
@@ -43,6 +54,8 @@ const cheapStageBytesMax = 10 * 2 ** 30;
 interface Run extends Pick<BackupSet, 'id' | 'before'> {
   readonly record: BackupRecord;
   readonly tracker: Tracker;
+  /** The owner has accepted the losses that history.ts would report. */
+  readonly acceptsLoss: boolean;
   /** Called once the repository has been reached, and has accepted the credentials. */
   onOpened(this: void): void;
   /** Stores results that hold even if the backup then fails. */
@@ -66,46 +79,44 @@ export class BackupRuns {
   }
 
   /** The retention never applies to the snapshots of another cluster. */
-  async ownSnapshots(place: BackupPlace, signal?: AbortSignal) {
+  async ownSnapshots(place: BackupPlace, signal: AbortSignal) {
     return (await this.#deps.repositories.list(place, signal)).filter(
       (it) => it.hostname === this.#host,
     );
   }
 
   async run(run: Run): Promise<Warnings> {
-    const { applications, repositories } = this.#deps;
+    const { applications, repositories, clock } = this.#deps;
     const { record, tracker, update } = run;
     const { signal, begin } = tracker;
     const place = this.#subjects.placeOf(record);
     const expired = (sets: readonly BackupSet[]) =>
       expiredSets(sets, record.retention, record.schedule?.zone);
-    begin(`opening ${repositories.describe(place.repository)}`);
-    await run.requirePrivacy(place);
-    const peer = await repositories.prepare(place, signal);
-    const earlier = record.recorded
-      ? recordedSets(await this.ownSnapshots(place, signal), record.recorded)
-      : [];
-    run.onOpened();
+    // A change must not wait for the pruning, or fail because of it.
+    const mayPrune = (history: History) => run.before === null && !hasLoss(history);
+    const { peer, earlier, history: listed } = await this.#open(run, place);
     // A shorter retention makes room in a full repository. One that refuses deletions still gets its backup.
-    await this.#prune(place, expired(earlier).flatMap(snapshotsOf), tracker).catch(() =>
-      signal.throwIfAborted(),
-    );
+    if (mayPrune(listed) && !record.isDamaged)
+      await this.#prune(place, expired(earlier).flatMap(snapshotsOf), tracker).catch(() =>
+        signal.throwIfAborted(),
+      );
     // A repair must not wait for the version that has failed.
     await this.#runPreCommand(
       record,
       run.before === 'repair' ? 0 : serviceLimits.preBackupWaitMsMax,
       tracker,
     );
-    const save = () => this.#saveData(run, place, peer, earlier.at(-1));
+    const save = (watched: Tracker) =>
+      this.#saveData({ ...run, tracker: watched }, place, { peer, last: earlier.at(-1), listed });
     const saving = record.stops
       ? applications.whileStopped(
           this.#subjects.affectedBy(record),
           `the backup of ${record.name}`,
           tracker,
-          save,
+          () => whileProgressing(clock, tracker, save),
         )
-      : save();
-    const { setPlace, manifest, addedBytes, warnings } = await saving.catch(
+      : save(tracker);
+    const { setPlace, manifest, history, disks, addedBytes, warnings } = await saving.catch(
       async (error: unknown) => {
         // After other failures, the next try reuses the uploaded data. Here, it would keep the disk full.
         if (hasReason(error, 'repository_full'))
@@ -126,27 +137,73 @@ export class BackupRuns {
         `the repository has other snapshots for ${run.id} than were saved`,
       );
     const sets = [...recordedSets(snapshots, record.recorded), ...setsOf(added)];
-    const sizes = {
-      data: sum(manifest.parts.map(({ bytes }) => bytes)),
-      added: addedBytes,
-      repository: repositoryBytes,
+    const sharesDisk =
+      place.repository.nodeId === place.nodeId &&
+      disks.includes(await repositories.diskOf(place, signal));
+    const results = {
+      ...checked,
+      sizes: {
+        data: sum(manifest.parts.map(({ bytes }) => bytes)),
+        added: addedBytes,
+        repository: repositoryBytes,
+      },
+      // Snapshots that return with their disk are still recorded.
+      recorded: history.lost
+        ? [...(record.recorded ?? []), ...setsOf(added).flatMap(snapshotsOf)]
+        : sets.flatMap(snapshotsOf),
+      history: { ...history, newest: run.id },
+      repository: { ...record.repository, mustExist: true },
+      sharedDiskNodeId: sharesDisk ? place.nodeId : null,
     };
-    await update({ ...checked, sizes, recorded: sets.flatMap(snapshotsOf) });
-    await this.#prune(
-      place,
-      [...expired(sets).flatMap(snapshotsOf), ...incompleteSnapshots(snapshots)],
-      tracker,
-    ).catch((error: unknown) => {
-      // A server may be append-only on purpose.
-      if (signal.aborted || place.repository.nodeId !== undefined) throw error;
-      warnings.push(errorText(error));
-    });
-    const spared = expired(setsOf(snapshots)).filter(({ id }) => !sets.some((it) => it.id === id));
+    await update(results);
+    if (mayPrune(history))
+      await this.#prune(
+        place,
+        [...expired(sets).flatMap(snapshotsOf), ...incompleteSnapshots(snapshots)],
+        tracker,
+      ).catch((error: unknown) => {
+        // A server may be append-only on purpose.
+        if (signal.aborted || place.repository.nodeId !== undefined) throw error;
+        warnings.push(errorText(error));
+      });
+    const spared = expired(setsOwnedBy(record, snapshots)).filter(
+      ({ id }) => !sets.some((it) => it.id === id),
+    );
     if (spared.length > 0)
       warnings.push(
         `${spared.length} snapshots exceed the retention, but are not from these settings; none is deleted until you repeat the backup with --keep-last`,
       );
-    return [...new Set(warnings)].map((line) => printable(line));
+    const finding = findingOf({ ...record, ...results }, repositories.describe(place.repository));
+    return [...new Set([...warnings, ...(finding ? [finding] : [])])].map((line) =>
+      printable(line),
+    );
+  }
+
+  /** Prepares the repository, and compares its snapshots with the history. */
+  async #open(run: Run, place: BackupPlace) {
+    const { repositories } = this.#deps;
+    const { record, acceptsLoss, update, tracker } = run;
+    const { history: known = {} } = record;
+    const to = repositories.describe(place.repository);
+    tracker.begin(`opening ${to}`);
+    await run.requirePrivacy(place);
+    // The acceptance of another loss must not create a repository on an empty mount point.
+    const mustExist = place.repository.mustExist === true && !(acceptsLoss && known.isMissing);
+    const peer = await repositories
+      .prepare({ ...place, repository: { ...place.repository, mustExist } }, tracker.signal)
+      .catch(async (error: unknown) => {
+        if (!mustExist || !hasReason(error, 'repository_missing')) throw error;
+        const history = { ...known, isMissing: true };
+        await update({ history });
+        throw new MusterError('CONFLICT', lossText(history, record.name, to) ?? errorText(error));
+      });
+    const earlier = record.recorded
+      ? recordedSets(await this.ownSnapshots(place, tracker.signal), record.recorded)
+      : [];
+    run.onOpened();
+    const history = withListing(acceptsLoss ? { sizes: known.sizes } : known, earlier);
+    if (hasLoss(history) || hasLoss(known)) await update({ history });
+    return { peer, earlier, history };
   }
 
   async #prune(
@@ -165,16 +222,18 @@ export class BackupRuns {
     });
   }
 
-  async #check({ record, before, tracker }: Run, place: BackupPlace) {
+  async #check({ record, before, tracker, update }: Run, place: BackupPlace) {
     const { repositories, clock } = this.#deps;
     const at = clock.wallNow();
-    // An update does not wait for the data to be read, unless its success would hide an earlier failure.
-    const subset = before && record.error === undefined ? undefined : dueSubset(record, at);
+    // A change does not wait for the data to be read.
+    const subset = before ? undefined : dueSubset(record, at);
+    const readsAll = !before && record.isDamaged === true;
     tracker.begin('checking the repository');
     const repositoryBytes = await repositories
-      .check(place, subset, tracker.signal)
-      .catch((error: unknown) => {
+      .check(place, readsAll ? 'all' : subset, tracker.signal)
+      .catch(async (error: unknown) => {
         if (!hasReason(error, 'repository_damaged')) throw error;
+        await update({ isDamaged: true });
         throw new LastingFailure(
           'CONFLICT',
           'the repository failed its check, so its snapshots may not be restorable',
@@ -183,26 +242,24 @@ export class BackupRuns {
           },
         );
       });
-    return { repositoryBytes, checkedAt: at, ...(subset && { dataCheck: { at, subset } }) };
+    return {
+      repositoryBytes,
+      checkedAt: at,
+      ...(subset && { dataCheck: { at, subset } }),
+      ...(readsAll && { isDamaged: false }),
+    };
   }
 
   async #saveData(
-    { record, tracker, id, before }: Run,
+    { record, tracker, id, before, acceptsLoss }: Run,
     place: BackupPlace,
-    peer: string,
-    last: BackupSet | undefined,
+    { peer, last, listed }: { peer: string; last: BackupSet | undefined; listed: History },
   ) {
     const { applications, copier, repositories, volumes, clock } = this.#deps;
     const { name, stops, pauseMsMax } = record;
     using temporary = await copier.temporary(place.nodeId);
     const selection = this.#subjects.selectionOf(record);
-    const { data, ambiguous } = selection;
-    if (ambiguous.length > 0)
-      throw new LastingFailure(
-        'CONFLICT',
-        `${ambiguous.join(', ')} in the backup settings does not identify one volume or bind mount any more`,
-        { details: 'save the settings again, with the name of the volume or its host path' },
-      );
+    const { data } = selection;
     const { manifest, omitted } = await this.#subjects.manifestOf(
       record,
       place.nodeId,
@@ -221,7 +278,7 @@ export class BackupRuns {
     const isIdle = !mayChange();
     const content = applications.contentOf(record, data, place.nodeId);
     const warnings = [...omitted, ...omissionsOf(selection)];
-    const { parts, consistent } = await this.#measure(
+    const { parts, consistent, disks } = await this.#measure(
       record,
       selection,
       content,
@@ -235,7 +292,7 @@ export class BackupRuns {
         (it) =>
           `${it.source} has ${formatSize(it.bytes)}, and may use ${formatSize(Math.max(0, it.free_bytes / 2))}`,
       );
-      throw tooLarge(
+      throw this.#tooLarge(
         record,
         `there is no disk space for the copy: ${sizes.join('; ')}`,
         oversized.map(({ source }) => source),
@@ -263,8 +320,8 @@ export class BackupRuns {
       .catch((error: unknown) => {
         const { code } = toMusterError(error);
         if (code === 'TIMEOUT')
-          throw tooLarge(record, `${errorText(error)}; raise --max-pause if you can`);
-        throw code === 'RESOURCE_EXHAUSTED' ? tooLarge(record, errorText(error)) : error;
+          throw this.#tooLarge(record, `${errorText(error)}; raise --max-pause if you can`);
+        throw code === 'RESOURCE_EXHAUSTED' ? this.#tooLarge(record, errorText(error)) : error;
       });
     if (versionsOf(data) !== versionsOf(this.#subjects.dataOf(record)))
       throw new MusterError('CONFLICT', `${name} was deployed during its backup; try again`);
@@ -272,11 +329,20 @@ export class BackupRuns {
     const live = pathsOf(parts, 'live').map((path) => hash('sha256', path).slice(0, 8));
     // A write through a mapping can leave the times of a file as restic saw them while it was live.
     const parent = last?.live.every((it) => live.includes(it)) ? last.data : undefined;
+    const history = withSizes(acceptsLoss ? {} : listed, parts);
     const setPlace = {
       ...place,
       host: this.#host,
       at: clock.wallNow(),
-      tags: tagsOf({ name, id, before, live }),
+      tags: tagsOf({
+        name,
+        id,
+        before,
+        live,
+        owner: ownerTagOf(record.ownerId),
+        bytes: sum(parts.map(({ bytes }) => bytes)),
+        isShrunk: shrunkPartsOf(history).length > 0,
+      }),
     };
     const saved = await repositories.saveData(setPlace, source, { peer, parent }, tracker);
     warnings.push(...copy.omissions, ...saved.warnings);
@@ -284,7 +350,7 @@ export class BackupRuns {
       throw new MusterError('CONFLICT', `${name} was started during its backup; try again`);
     if (parts.length > 0 && consistent.length === 0 && isInUse() && !record.preCommand)
       warnings.push('a workload was using the data, so the copy of a database may be inconsistent');
-    return { ...saved, setPlace, manifest: { ...manifest, parts }, warnings };
+    return { ...saved, setPlace, manifest: { ...manifest, parts }, history, disks, warnings };
   }
 
   /** Returns the parts for the manifest, and the facts of what is not live in them. */
@@ -292,7 +358,7 @@ export class BackupRuns {
     record: BackupRecord,
     selection: Selection,
     content: Content,
-    { signal, begin }: Tracker,
+    { signal, begin, report }: Tracker,
     warnings: string[],
   ) {
     const { copier, volumes } = this.#deps;
@@ -307,7 +373,8 @@ export class BackupRuns {
     const excluded = pathsOf(all, 'excluded');
     const live = pathsOf(all, 'live');
     const survey = (measured: readonly string[], omitted: readonly string[]) =>
-      copier.survey(content, { measured, omitted }, signal, warnings);
+      copier.survey(content, { measured, omitted }, signal, warnings, report);
+    const names = this.#subjects.namesOf(record);
     begin('measuring the data');
     const factsOf = await survey(partNamesOf(content), [...excluded, ...live.map(literalPattern)]);
     const liveFactsOf = live.length > 0 ? await survey(live, excluded) : undefined;
@@ -320,6 +387,7 @@ export class BackupRuns {
         // A single file is saved under another name, which no pattern should match.
         ...(isFile && { excluded: [] }),
         source: movedPath?.source ?? part.source,
+        aliases: [...(names.parts.find((it) => it.source === part.source)?.aliases ?? [])],
         is_file: isFile,
         bytes: bytes + (liveFactsOf?.(part.name).bytes ?? 0),
         consistent_bytes: bytes,
@@ -336,7 +404,27 @@ export class BackupRuns {
     const consistent = parts.flatMap((it) =>
       it.live.includes('') ? [] : { ...factsOf(it.name), source: it.source },
     );
-    return { parts, consistent };
+    const disks = parts.flatMap(({ name }) => {
+      const { method, disk, direct } = factsOf(name);
+      return (method === 'copy between disks' ? direct?.disk : disk) || [];
+    });
+    return { parts, consistent, disks };
+  }
+
+  #tooLarge(record: BackupRecord, problem: string, oversized: readonly string[] = []) {
+    const { live } = wordsOf(record, this.#subjects.namesOf(record));
+    // The flags replace the saved list.
+    const words = [...live, ...(oversized.length > 0 ? oversized : ['DATA'])];
+    const flags = shellWords(words.flatMap((it) => ['--live', it]));
+    const error = new LastingFailure(
+      'RESOURCE_EXHAUSTED',
+      `cannot take a consistent copy of ${record.name}`,
+      {
+        details: `${problem}; add --stop to ${largeDataChoices.stop}; or add ${flags} to ${largeDataChoices.live}`,
+      },
+    );
+    error.oversized = oversized;
+    return error;
   }
 
   /** Waits for a replica in which the pre-backup command can run. */
@@ -406,22 +494,3 @@ const omissionsOf = ({ data, omittedLibraries }: Selection): Warnings => [
       `the read-only path ${it} is not in the backup; name it with --include to save it, or with --exclude to end this warning`,
   ),
 ];
-
-function tooLarge(
-  { name, live }: BackupRecord,
-  problem: string,
-  oversized: readonly string[] = [],
-): LastingFailure {
-  // The flags replace the saved list.
-  const words = [...live, ...(oversized.length > 0 ? oversized : ['DATA'])];
-  const flags = shellWords(words.flatMap((it) => ['--live', it]));
-  const error = new LastingFailure(
-    'RESOURCE_EXHAUSTED',
-    `cannot take a consistent copy of ${name}`,
-    {
-      details: `${problem}; add --stop to ${largeDataChoices.stop}; or add ${flags} to ${largeDataChoices.live}`,
-    },
-  );
-  error.oversized = oversized;
-  return error;
-}

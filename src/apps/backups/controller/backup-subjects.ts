@@ -14,9 +14,10 @@ import {
   ownDataOf,
   ownerKey,
 } from '../../volumes/model/application.ts';
+import type { PartNames } from '../../volumes/model/part-names.ts';
 import type { BackupPlace, BackupRecord } from '../model/backup.ts';
 import type { Manifest, SavedPart } from '../model/backup-format.ts';
-import { type Selection, type SelectionWords, selectionOf } from '../model/selection.ts';
+import { type Selection, type SelectionSettings, selectionOf } from '../model/selection.ts';
 import { requireCurrentRights } from './backup-rights.ts';
 import type { Definitions } from './definitions.ts';
 import type { Repositories } from './repositories.ts';
@@ -45,27 +46,19 @@ export class BackupSubjects {
     return kind === 'project' ? services.findProject(name) : services.find(name);
   }
 
-  /** The directories of the application's project. */
-  directoriesOf(ref: ApplicationRef): readonly string[] {
-    const { services } = this.#deps;
-    const [service] = ownDataOf(ref, services.all).services;
-    const { hosts = {}, deployedFrom } = services.findProject(service?.project?.name ?? '') ?? {};
-    const bases = Object.values(hosts).flatMap(({ base }) => base ?? []);
-    // A project from the API has the directory `/`.
-    return [...new Set(bases.length > 0 ? bases : [deployedFrom ?? '/'])].filter(
-      (it) => it !== '/',
-    );
+  namesOf(ref: ApplicationRef): PartNames {
+    return this.#deps.applications.namesOf(ownDataOf(ref, this.#deps.services.all));
   }
 
-  selectionOf(settings: ApplicationRef & SelectionWords): Selection {
+  selectionOf(settings: ApplicationRef & SelectionSettings): Selection {
     return selectionOf(
       ownDataOf(settings, this.#deps.services.all),
-      this.directoriesOf(settings),
+      this.namesOf(settings),
       settings,
     );
   }
 
-  dataOf(settings: ApplicationRef & SelectionWords): Application {
+  dataOf(settings: ApplicationRef & SelectionSettings): Application {
     return this.selectionOf(settings).data;
   }
 
@@ -130,7 +123,7 @@ export class BackupSubjects {
       owner: { name: work.owner, id: work.ownerId, role: identities.lastingRoleOf(work) },
       kind: ref.kind,
       node: this.#deps.nodeDirectory.live(nodeId)?.name ?? '',
-      directories: [...this.directoriesOf(ref)],
+      directories: [...this.namesOf(ref).directories],
       definition,
       blobs: [...blobs.values()],
       secrets: readable.map((it) => ({ name: it, value: secrets.open(it) })),

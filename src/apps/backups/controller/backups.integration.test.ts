@@ -5,11 +5,17 @@ import { afterEach, test } from 'node:test';
 import { until } from '../../../../tests/support/until.ts';
 import { runCliToCompletion } from '../../../cli/testing.ts';
 import { startCluster } from '../../../daemon/testing/setup.ts';
-import { encodeFrame, type VolumeJob } from '../../../execution/volumes/model/jobs.ts';
+import {
+  encodeFrame,
+  missingRepository,
+  type VolumeJob,
+} from '../../../execution/volumes/model/jobs.ts';
 import { type ErrorReason, MusterError } from '../../../lib/errors.ts';
 import { untracked } from '../../volumes/controller/operations.ts';
+import type { SnapshotView } from '../api.ts';
 import { setsOf } from '../model/backup-format.ts';
-import { storageNode } from '../testing.ts';
+import { type RestoreFields, restoreCommand } from '../model/restore-text.ts';
+import { repositoryDisk, storageNode } from '../testing.ts';
 
 /** The image to which every tag points. */
 let digest = 'a';
@@ -42,6 +48,9 @@ async function deploy(name: string): Promise<void> {
   await until('the volume exists', () => cluster.modules.volumes.volumes.findUsed(`${name}-data`));
 }
 
+const commandOf = (undo: RestoreFields | null | undefined) =>
+  restoreCommand(undo ?? assert.fail('there is no undo')).replace('muster ', '');
+
 const noPeriods = '--keep-daily 0 --keep-weekly 0 --keep-monthly 0';
 const snapshotsIn = (location: string) =>
   setsOf(node.repositories.get(location) ?? []).map(({ id }) => id);
@@ -64,7 +73,7 @@ test('a flag changes only its own setting, however the repository is spelled', a
       it.retention.keep_last,
       it.schedule,
       it.preCommand?.command,
-      it.live,
+      it.live.map(({ word }) => word),
     ]);
   for (const to of ['', ' --to /flags', ' --to nas://flags/']) {
     await muster(`backup flags --schedule @monthly${to}`);
@@ -130,7 +139,7 @@ test('a shorter retention deletes nothing until it is confirmed, also after --of
 
   const foreign = node.repositories.get('/old')?.map((it) => ({ ...it, hostname: 'other' }));
   node.repositories.set('/old', foreign ?? []);
-  await muster('backup old');
+  await muster('backup old --accept-loss');
   assert.equal(snapshotsIn('/old').length, 2, 'the snapshots of another cluster stay');
 });
 
@@ -269,7 +278,7 @@ test('a snapshot precedes every change of an image, and no other change', async 
     action === 'snapshot' && imagesAtSnapshots.push(service()?.image?.slice(0, 13));
   const update = (json: object) => outcomeOf(post('services/shop-db/update', json));
   const first = await outcomeOf(deployProject('shop', 2));
-  assert.equal(first?.undo, `muster restore shop --snapshot ${snapshotsIn('/shop')[0]}`);
+  assert.deepEqual(first?.undo, { id: 'shop', snapshot: snapshotsIn('/shop')[0] });
   await outcomeOf(deployProject('shop', 2, { pull: true, force_recreate: true }));
   digest = 'b';
   await outcomeOf(deployProject('shop', 2, { pull: true }));
@@ -293,7 +302,7 @@ test('a snapshot precedes every change of an image, and no other change', async 
     assert.equal(retry?.error, null);
   }
   for (let night = 0; night < 2; night++) await muster('backup shop');
-  assert.equal(first.undo, `muster restore shop --snapshot ${snapshotsIn('/shop')[0]}`);
+  assert.deepEqual(first.undo, { id: 'shop', snapshot: snapshotsIn('/shop')[0] });
   const kept = Object.groupBy(
     setsOf(node.repositories.get('/shop') ?? []),
     (it) => it.before ?? 'regular',
@@ -350,8 +359,8 @@ test('operations name their undos, and offer only what still exists', async () =
   const { id, undo } = (await outcomeOf(deployProject('memo', 2))) ?? assert.fail();
   await muster('backup memo');
   assert.match(await muster(`volumes wait ${id}`), /update of memo was deployed/);
-  assert.equal(operations.show(id).undo, undo);
-  await muster(undo?.replace('muster ', '') ?? '');
+  assert.deepEqual(operations.show(id).undo, undo);
+  await muster(commandOf(undo));
   const first = operations.show('memo');
   assert.deepEqual([first.undoes, operations.show(id).undo], ['update', null]);
   assert.equal(cluster.services.historyOf(service() ?? assert.fail())[0]?.by, first.owner);
@@ -361,7 +370,7 @@ test('operations name their undos, and offer only what still exists', async () =
   await node.worker.respond('volume_deleted', {});
   assert.doesNotMatch(operations.show(first.id).warnings.join(), /kept as the volume/);
   assert.match(await muster('volumes wait memo'), /undo of the restore of memo succeeded/);
-  assert.equal(operations.show('memo').undo, 'muster restore memo --undo');
+  assert.deepEqual(operations.show('memo').undo, { id: 'memo', undo: true });
   const { volumes } = cluster.modules.volumes;
   const aside = volumes.find(lastJob('restore').volumes[0]?.aside ?? '') ?? assert.fail();
   await volumes.commit(volumes.stepsToPlace({ ...aside, nodeId: 'another' }, false));
@@ -416,7 +425,7 @@ test('a part that outgrows its stage fails until the user chooses, and is read a
   await muster('backup big --to /big');
   node.facts.set('big-data', { bytes: 2 ** 30 });
   assert.match(await muster('backup big', 1), /--stop.*safe for a database.*--live big-data/s);
-  assert.deepEqual(recordsOf('big')[0]?.oversized, ['big-data']);
+  assert.deepEqual(operations.show('big').oversized, { to: 'nas:/big', data: ['big-data'] });
   const hasParent: boolean[] = [];
   for (const flags of [' --live big-data', '', ' --no-live --stop', '']) {
     await muster(`backup big${flags}`);
@@ -435,20 +444,161 @@ test('neither a forged snapshot nor one that fails its check displaces another',
     real.map((it, at) => ({
       ...it,
       id: digit.repeat(63) + at,
-      tags: ['muster=safe', `set=${digit.repeat(8)}`],
+      tags: (it.tags ?? []).map((tag) => tag.replace(/^set=.*/, `set=${digit.repeat(8)}`)),
     })),
   );
   node.repositories.set('/safe', [...real, ...forged]);
   failAt('check', 'repository_damaged');
   assert.match(await muster('backup safe', 1), /failed its check/);
   node.intercept = () => undefined;
+  assert.match(
+    await muster('restore safe --yes', 1),
+    new RegExp(`no record that it has taken.*--yes\\s+--snapshot\\s+${first}.*newest`, 's'),
+  );
   await muster('backup safe');
   assert.ok(snapshotsIn('/safe').includes(first));
-  assert.equal(lastJob('check').subset, undefined);
 
   failBackupsTo('/safe');
   await muster('backup safe --keep-last 1 --yes', 1);
   assert.equal(snapshotsIn('/safe').length, 1, 'a full repository is pruned first');
+});
+
+const statusOf = (name: string) =>
+  backups.statuses.find((it) => it.name.startsWith(`${name} `)) ?? assert.fail(name);
+
+test('data that has shrunk raises the alert and stops the pruning, but no update', async () => {
+  await backedUpProject('film');
+  const backUp = (mebibytes: number, flags = '') => {
+    node.facts.set('film_data', { bytes: mebibytes << 20 });
+    return muster(`backup film${flags}`);
+  };
+  const state = () => [statusOf('film').state, snapshotsIn('/film').length];
+  await backUp(100);
+  const [good] = snapshotsIn('/film');
+  assert.match(await backUp(49), /film_data has shrunk from 100 MiB to 49 MiB/);
+  await backUp(49, ' --exclude *.tmp');
+  assert.deepEqual(state(), ['degraded', 3]);
+  assert.match(statusOf('film').summary, /muster backup film --to nas:.film --accept-loss$/);
+  assert.match(await muster('snapshots film'), /100 MiB.*49 MiB +- +shrunk/s);
+  const { json } = await post('volumes/film/restore/plan');
+  assert.partialDeepStrictEqual(json, {
+    reason_code: 'needs_choice',
+    choices: [{ fields: { snapshot: good } }],
+  });
+  assert.equal((await outcomeOf(deployProject('film', 2)))?.error, null);
+  await backUp(50);
+  assert.deepEqual(state(), ['ok', 2]);
+  await backUp(24);
+  await backUp(24, ' --accept-loss');
+  assert.deepEqual(state(), ['ok', 2]);
+  await backUp(1, ' --exclude /data/cache');
+  assert.deepEqual(state(), ['ok', 2]);
+});
+
+test('only --accept-loss ends the alert for a lost repository or snapshot, unless they return', async () => {
+  await deploy('void');
+  const location = 'http://host/void';
+  await muster(`backup void --to rest:${location} --keep-last 1 ${noPeriods}`);
+  const stored = node.repositories.get(location) ?? [];
+  node.repositories.set(location, []);
+  for (let night = 0; night < 2; night++) await muster('backup void');
+  assert.match(statusOf('void').summary, /degraded: the snapshot \w+ is gone.*--accept-loss/);
+  node.repositories.set(location, [...stored, ...(node.repositories.get(location) ?? [])]);
+  await muster('backup void');
+  assert.deepEqual([statusOf('void').state, snapshotsIn(location).length], ['ok', 1]);
+
+  node.repositories.delete(location);
+  node.intercept = (job) => {
+    if (job.action === 'prepare' && job.repository.must_exist)
+      throw missingRepository(job.repository);
+  };
+  // Nobody has seen this loss yet, so the flag was meant for another one.
+  await muster('backup void --accept-loss', 1);
+  await muster('backup void --keep-last 2', 1);
+  assert.match(statusOf('void').summary, /failed: there is no repository.*--accept-loss/);
+  await muster('backup void --accept-loss');
+  assert.deepEqual(
+    [statusOf('void').state, lastJob('prepare').repository.must_exist],
+    ['ok', undefined],
+  );
+});
+
+test('damage that a restore meets lasts until all data has been read, but a lost connection is none', async () => {
+  await backedUpProject('rot');
+  await muster('backup rot');
+  failAt('check');
+  assert.doesNotMatch(await muster('backup rot', 1), /not be restorable/);
+  assert.equal(recordsOf('rot')[0]?.isLasting, undefined);
+  failAt('fetch');
+  await muster('backup rot --keep-last 1 --yes');
+  await muster('restore rot --yes', 1);
+  assert.equal(statusOf('rot').state, 'ok');
+  failAt('fetch', 'repository_damaged');
+  assert.match(await muster('restore rot --yes', 1), /is damaged.*--path.*plain restic/s);
+  // Neither does an update prune, so that the lock of another restic cannot fail it.
+  failAt('forget');
+  assert.equal((await outcomeOf(deployProject('rot', 2)))?.error, null);
+  assert.match(statusOf('rot').summary, /degraded: nas:.rot is damaged/);
+  node.intercept = () => undefined;
+  await muster('backup rot');
+  assert.deepEqual([statusOf('rot').state, lastJob('check').subset], ['ok', '1/1']);
+});
+
+test('a backup shows that it shares the node or the disk of its data', async () => {
+  await deploy('near');
+  for (const [disk, shared] of [
+    ['8:1', 'node'],
+    [repositoryDisk, 'disk'],
+  ] as const) {
+    node.facts.set('near-data', { disk });
+    await muster('backup near --to /near');
+    assert.equal(JSON.parse(await muster('backup -o json')).at(-1).shares, shared);
+  }
+});
+
+test('the owner of a name gets no snapshot of its earlier owner', async () => {
+  await deploy('heir');
+  await muster('backup heir-data --to /heir');
+  const [earlier] = snapshotsIn('/heir');
+  await muster('services remove heir --yes');
+  const removal = muster('volumes remove heir-data --yes');
+  await node.worker.respond('volume_deleted', {});
+  await removal;
+  const bob = { key: await cluster.key('submitter') };
+  const asBob = (path: string, json: object) =>
+    client.call('POST', `/api/v1/${path}`, { ...bob, json });
+  const resources = { cpus: 0.1 };
+  const created = await asBob('services', {
+    name: 'heir',
+    spec: { command: ['db'], resources, volumes: { 'heir-data': '/data' } },
+  });
+  assert.ok(created.status < 300, created.text);
+  await until('the volume exists', () => cluster.modules.volumes.volumes.findUsed('heir-data'));
+  await muster('backup heir-data --to /heir');
+  const listed: SnapshotView[] = (
+    await client.call('GET', '/api/v1/volumes/heir-data/snapshots', bob)
+  ).json.data;
+  assert.deepEqual(
+    listed.map(({ id }) => id),
+    snapshotsIn('/heir').slice(1),
+  );
+  const statusFor = async (snapshot = '') =>
+    (await asBob('volumes/heir-data/restore/plan', { snapshot })).status;
+  assert.deepEqual([await statusFor(earlier), await statusFor('latest')], [404, 200]);
+  assert.match(await muster('snapshots heir-data -q'), new RegExp(`^${earlier}`));
+});
+
+test('the listings of one account wait for each other, and those of another do not', async () => {
+  const gate = Promise.withResolvers<void>();
+  let stalled = 0;
+  node.intercept = (job) =>
+    job.action === 'snapshots' && job.repository.location === '/fifo' && ++stalled && gate.promise;
+  const listings = Array.from({ length: 4 }, () => post('volume-snapshots', { from: 'nas:/fifo' }));
+  await until('two listings have stalled', () => stalled >= 2);
+  await muster('snapshots near');
+  assert.equal(stalled, 2);
+  gate.resolve();
+  for (const { status } of await Promise.all(listings)) assert.equal(status, 200);
 });
 
 test('a new repository or login is saved only if it opens, and adding never replaces settings', async () => {
@@ -464,7 +614,11 @@ test('a new repository or login is saved only if it opens, and adding never repl
   // An outage of a known repository does not prevent other changes.
   await muster('backup typo --stop', 1);
   assert.deepEqual(
-    recordsOf('typo').map((it) => [it.exclude, it.repository.login, it.stops]),
+    recordsOf('typo').map((it) => [
+      it.exclude.map(({ word }) => word),
+      it.repository.login,
+      it.stops,
+    ]),
     [[['*.tmp'], undefined, true]],
   );
 });
@@ -523,7 +677,7 @@ test('the undo of an update keeps live data, and the undo of that restore return
   await muster('backup pics --live /data/photos --exclude *.tmp');
   const { undo } = (await outcomeOf(deployProject('pics', 2))) ?? {};
   assert.match(
-    await muster(undo?.replace('muster ', '') ?? ''),
+    await muster(commandOf(undo)),
     /keep +pics_data.photos .*stays migrated.*restore pics --undo/s,
   );
   const [{ kept, aside } = assert.fail()] = lastJob('restore').volumes;
@@ -555,6 +709,16 @@ test('the undo of an update keeps live data, and the undo of that restore return
     (await post('volumes/pics/restore', { paths: ['data/missing'] })).text,
     /does not have pics_data.missing/,
   );
+});
+
+test('a restore that would keep all data is refused, and a full disk first suggests an undoable one', async () => {
+  await deploy('kept');
+  await muster('backup kept --to /kept --live /data');
+  assert.match(await muster('restore kept --skip-live --yes', 1), /none of the saved data/);
+  await muster('backup kept --live /data/photos');
+  node.facts.set('kept-data', { bytes: 2048, free_bytes: 1500 });
+  assert.match(await muster('restore kept --yes', 1), /pass --skip-live.*--in-place/s);
+  await muster('restore kept --skip-live --yes');
 });
 
 test('a restore in place is confirmed, verified and committed before it deletes anything', async () => {
@@ -597,8 +761,12 @@ test('a saved mount point does not spread to the data of a new service', async (
   };
   const files = { 'compose.yaml': JSON.stringify(file) };
   await outcomeOf(deployProject('grown', 1, { files, skip_backup: true }));
-  assert.match(await muster('backup grown', 1), /data in the backup settings does not identify/);
-  await muster('backup grown --exclude grown_data');
+  await muster('backup grown --stop');
+  const { json } = await client.call('GET', '/api/v1/volumes/grown/backup', { key });
+  assert.partialDeepStrictEqual(json.data, [{ exclude: ['grown_data'] }]);
+  assert.deepEqual(backups.subjects.dataOf(recordsOf('grown')[0] ?? assert.fail()).volumes, [
+    'grown_rows',
+  ]);
 });
 
 test('the backups of one account wait for each other beyond a limit', async () => {
@@ -759,6 +927,7 @@ test('data on a lent node needs a repository and a password of its own', async (
   assert.match(await muster('backup lent --to nas', 1), refusal);
   assert.match(await muster('backup lent --to nas:/stay --password-secret LENT', 1), refusal);
   assert.match(await muster('restore stay --on laptop', 1), refusal);
+  assert.match(await muster('backup stay --to laptop', 1), /laptop is a lent node.*sftp:/s);
   await muster('backup lent --to nas --password-secret LENT');
   assert.match(await muster('backup stay --to nas --password-secret LENT', 1), refusal);
   const opened = laptop.jobs.flatMap((it) =>

@@ -26,13 +26,13 @@ import {
   commitWith,
 } from '../../../platform/store/controller/collection.ts';
 import { serviceLimits } from '../../services/limits.ts';
-import type { Operation, Tracker } from '../../volumes/controller/operations.ts';
+import type { Operation, OperationContext } from '../../volumes/controller/operations.ts';
 import {
   type Application,
   type ApplicationRef,
   ownDataOf,
   ownerKey,
-  selectParts,
+  partsOf,
 } from '../../volumes/model/application.ts';
 import { summarised } from '../../volumes/model/progress.ts';
 import type { BackupSettings } from '../api.ts';
@@ -42,6 +42,7 @@ import {
   type BackupRecord,
   backupStatus,
   dueAt,
+  findingOf,
   keyOf,
   LastingFailure,
   optionsOf,
@@ -49,11 +50,18 @@ import {
   regularOf,
   secretsOf,
 } from '../model/backup.ts';
-import { recordedSets, setsOf, snapshotsOf } from '../model/backup-format.ts';
+import {
+  type ResticSnapshots,
+  recordedSets,
+  setsOwnedBy,
+  snapshotsOf,
+} from '../model/backup-format.ts';
+import { hasLoss, withListing } from '../model/history.ts';
 import { expiredSets, isShorter, retentionOf, retentionRules } from '../model/retention.ts';
-import { checkWords } from '../model/selection.ts';
+import { resolveWords, wordsOf } from '../model/selection.ts';
 import { BackupRuns } from './backup-runs.ts';
 import { type BackupDeps, BackupSubjects } from './backup-subjects.ts';
+import { withDeadline } from './deadlines.ts';
 
 const checkMs = 15_000;
 /** After a start of the controller, scheduled backups wait this long for the nodes to reconnect. */
@@ -65,6 +73,7 @@ interface TakeOptions {
   readonly undo?: () => Promise<unknown>;
   /** The repository or its credentials are new, so any failure to open it makes the settings unusable. */
   readonly isUntried?: boolean;
+  readonly acceptsLoss?: boolean;
 }
 
 export class VolumeBackups {
@@ -76,6 +85,8 @@ export class VolumeBackups {
   readonly #repositoryTurns = new KeyedSlots(1);
   /** Many schedules are due at the same hour, and one account must not occupy all the jobs of a node. */
   readonly #accountSlots = new KeyedSlots(serviceLimits.concurrentBackupsMax);
+  /** These are separate, so that a restore does not wait for the backups of a night. */
+  readonly #readSlots = new KeyedSlots(serviceLimits.concurrentBackupReadsMax);
   #cancelCheck = () => {};
 
   constructor(deps: BackupDeps) {
@@ -162,10 +173,9 @@ export class VolumeBackups {
   /** The newest backup of an application that the loss of its node would leave. */
   newestElsewhere(name: string, application: Application, nodeId: string) {
     const { applications, clock } = this.#deps;
-    const partsOf = (data: Application) => new Set(selectParts(data, ['*']));
     const covers = (it: BackupRecord) =>
       (it.name === name && it.kind !== 'volume') ||
-      partsOf(this.subjects.dataOf(it)).isSupersetOf(partsOf(application));
+      new Set(partsOf(this.subjects.dataOf(it))).isSupersetOf(new Set(partsOf(application)));
     const remains = ({ nodeId: id }: RepositoryRef) =>
       id === undefined || (id !== nodeId && applications.isMember(id));
     return this.active
@@ -197,18 +207,25 @@ export class VolumeBackups {
   }
 
   #viewOf(record: BackupRecord): DataBackupView {
+    const data = this.subjects.dataOf(record);
+    const to = this.#repositoryOf(record);
+    const { nodeId } = record.repository;
+    const sharesNode =
+      nodeId !== undefined && this.#deps.applications.nodesOf(data).includes(nodeId);
+    const shared = record.sharedDiskNodeId === nodeId ? 'disk' : 'node';
     return {
       name: record.name,
       owner: record.owner,
       kind: record.kind,
-      data: selectParts(this.subjects.dataOf(record), ['*']),
-      to: this.#repositoryOf(record),
+      data: partsOf(data),
+      to,
       schedule: record.schedule?.cron ?? null,
       state: this.#statusOf(record).state,
-      error: record.error ?? null,
+      error: record.error ?? findingOf(record, to) ?? null,
       warnings: record.warnings ?? [],
       snapshot: record.snapshot ?? null,
-      oversized: record.oversized ?? [],
+      has_loss: hasLoss(record.history ?? {}),
+      shares: sharesNode ? shared : null,
       size_bytes: record.sizes?.data ?? null,
       added_bytes: record.sizes?.added ?? null,
       repository_bytes: record.sizes?.repository ?? null,
@@ -236,6 +253,7 @@ export class VolumeBackups {
       id: name,
       confirm_losses: isConfirmed,
       create_only: isNew,
+      accept_loss: acceptsLoss = false,
       origin_node_id: originId,
       default_time_zone: zone = 'UTC',
       ...changes
@@ -257,7 +275,7 @@ export class VolumeBackups {
       const saved = this.#saved(caller, name);
       const records = named ? [named] : regularOf(saved);
       for (const record of records) applications.authorise(caller, this.subjects.dataOf(record));
-      return this.#start(saved[0], records);
+      return this.#start(saved[0], records, { acceptsLoss });
     }
     const to = changes.to ?? this.#onlyRepository(caller, name);
     const known = this.#knownAt(name, to);
@@ -269,7 +287,7 @@ export class VolumeBackups {
     if (!known && to.startsWith('/')) this.#checkMachine(planned, originId);
     const record = retentionRules.every((rule) => changes[rule] === undefined)
       ? planned
-      : await this.#withRetentionChecked(planned, known, isConfirmed);
+      : await this.#withRetentionChecked(caller, planned, known, isConfirmed);
     await this.#store(record, known, commit);
     const key = keyOf(record);
     const undo = () =>
@@ -280,7 +298,7 @@ export class VolumeBackups {
       );
     const isUntried =
       !known || !isDeepStrictEqual(optionsOf(known.repository), optionsOf(record.repository));
-    return this.#start(record, [record], { undo, isUntried });
+    return this.#start(record, [record], { undo, isUntried, acceptsLoss });
   }
 
   /** Throws if a directory without a node could be on the caller's machine, or on that of the data. */
@@ -326,17 +344,24 @@ export class VolumeBackups {
     );
   }
 
-  /** Applies a retention to all of this cluster's snapshots. A further loss needs confirmation. */
+  /** Applies a retention to all snapshots of the owner from this cluster. A further loss needs confirmation. */
   async #withRetentionChecked(
+    caller: AuthenticatedCaller,
     record: BackupRecord,
     known: BackupRecord | undefined,
     isConfirmed = false,
   ): Promise<BackupRecord> {
     // A new repository cannot be listed yet, so any history in it stays unrecorded.
     if (known?.recorded === undefined) return record;
-    const snapshots = await this.#runs.ownSnapshots(this.subjects.placeOf(record));
+    const snapshots = await this.reading(caller, serviceLimits.snapshotListingMsMax, (signal) =>
+      this.#runs.ownSnapshots(this.subjects.placeOf(record), signal),
+    ).catch((error: unknown) => {
+      // The backup reports that loss, or starts a new repository.
+      if (!hasReason(error, 'repository_missing')) throw error;
+    });
+    if (snapshots === undefined) return record;
     const next = { id: '', atMs: this.#deps.clock.wallNow(), before: null };
-    const sets = setsOf(snapshots);
+    const sets = setsOwnedBy(record, snapshots);
     const due = expiredSets(
       [...recordedSets(snapshots, known.recorded), next],
       known.retention,
@@ -400,7 +425,7 @@ export class VolumeBackups {
     const planned = this.#recordOf(caller, this.#refOf(caller, name), settings, known);
     const record =
       known && isShorter(planned.retention, known.retention)
-        ? await this.#withRetentionChecked(planned, known, isConfirmed)
+        ? await this.#withRetentionChecked(caller, planned, known, isConfirmed)
         : planned;
     await this.#store(record, known, commit);
     return this.#viewOf(record);
@@ -413,25 +438,13 @@ export class VolumeBackups {
   }
 
   #settingsOf(record: BackupRecord): BackupSettings {
-    const {
-      repository,
-      schedule,
-      retention,
-      stops,
-      pauseMsMax,
-      preCommand,
-      live,
-      exclude,
-      include,
-    } = record;
+    const { repository, schedule, retention, stops, pauseMsMax, preCommand } = record;
     return {
       to: this.#repositoryOf(record),
       ...(schedule && { schedule: schedule.cron, time_zone: schedule.zone }),
       ...retention,
       stop: stops,
-      live,
-      exclude,
-      include,
+      ...wordsOf(record, this.subjects.namesOf(record)),
       max_pause_ms: pauseMsMax,
       ...optionsOf(repository),
       ...(preCommand && { pre_command: preCommand.command, service: preCommand.service }),
@@ -482,22 +495,21 @@ export class VolumeBackups {
     request: Omit<BackupRequest, 'id'> & { readonly to: string },
     known: BackupRecord | undefined,
   ): BackupRecord {
-    const { clock, applications, repositories, services, access } = this.#deps;
+    const { clock, applications, repositories, access } = this.#deps;
     const to = known ? this.#repositoryOf(known) : request.to;
     const { schedule: cron, time_zone: zone = 'UTC', pre_command: command } = request;
     const { live = [], exclude = [], include = [], stop: stops = false } = request;
-    const words = { live, exclude, include };
     const { name, kind } = ref;
     const { owner, ownerId, createdAt } = this.subjects.ownerOf(ref) ?? {
       ...ownedByCluster,
       createdAt: 0,
     };
-    const data = this.subjects.dataOf({ ...ref, ...words });
-    const affected = stops ? applications.withUsers(data) : data;
-    applications.authorise(caller, affected);
     for (const owned of this.subjects.definedBy(ref))
       access.require(caller, 'service.readSpec', owned);
-    checkWords(ownDataOf(ref, services.all), this.subjects.directoriesOf(ref), words);
+    const selected = resolveWords({ live, exclude, include }, this.subjects.namesOf(ref), known);
+    const data = this.subjects.dataOf({ ...ref, ...selected });
+    const affected = stops ? applications.withUsers(data) : data;
+    applications.authorise(caller, affected);
     const [nodeId = to.startsWith('/') ? repositories.anyWorker(to) : undefined] =
       applications.nodesOf(data);
     const named = repositories.resolve(caller, to, request, { name, owner, nodeId });
@@ -513,6 +525,7 @@ export class VolumeBackups {
           suggestion: `choose another directory, or pass ${shellWords(['--exclude', around.source])}`,
         },
       );
+    this.#refuseLentRepository(name, repository, nodeId);
     for (const other of this.#sharing(name, repository)) {
       const [otherId] = applications.nodesOf(this.subjects.dataOf(other));
       if (
@@ -540,7 +553,7 @@ export class VolumeBackups {
       configuredAt,
       retention: retentionOf(request),
       stops,
-      ...words,
+      ...selected,
       repository,
       owners: [...new Set([ownerId, ...applications.recordsOf(affected).map(ownerKey)])],
       pauseMsMax: request.max_pause_ms ?? serviceLimits.copyPauseMsDefault,
@@ -569,15 +582,30 @@ export class VolumeBackups {
     );
   }
 
+  /** restic runs beside a repository too, so the owner of that node could read and forge its snapshots. */
+  #refuseLentRepository(
+    name: string,
+    { nodeId }: RepositoryRef,
+    dataNodeId: string | undefined,
+  ): void {
+    const node = this.#deps.nodeDirectory.list().find(({ id }) => id === nodeId);
+    if (!node?.isLent || nodeId === dataNodeId) return;
+    throw new MusterError(
+      'CONFLICT',
+      `${node.name} is a lent node, whose owner could read and forge the backups of ${name}`,
+      { details: 'use a managed node, or an sftp: or rest: server, which never gets the password' },
+    );
+  }
+
   /** Rejects if the owner of a lent node would get the password for the backups of another application. */
-  async requirePrivacy(place: BackupPlace): Promise<void> {
+  async requirePrivacy(place: BackupPlace, signal: AbortSignal): Promise<void> {
     const { repositories } = this.#deps;
     const { name, repository, nodeId } = place;
     if (!this.#isOpenedOnLent(repository, nodeId)) return;
     const [known] = this.#sharing(name, repository);
     if (known) throw sharedWithLent(name, known.name);
     const all = await repositories
-      .list({ repository, name: '', nodeId: repositories.anyWorker() })
+      .list({ repository, name: '', nodeId: repositories.anyWorker() }, signal)
       .catch((error: unknown) => {
         if (hasReason(error, 'repository_missing')) return [];
         throw error;
@@ -640,7 +668,8 @@ export class VolumeBackups {
   }
 
   /** Takes one backup, within an operation. One from before a repair does not count as the last backup. */
-  async take(record: BackupRecord, tracker: Tracker, { before, undo, isUntried }: TakeOptions) {
+  async take(record: BackupRecord, tracker: OperationContext, options: TakeOptions) {
+    const { before, undo, isUntried, acceptsLoss = false } = options;
     const key = `${record.repository.nodeId} ${record.repository.location}`;
     const set = randomUUID().slice(0, 8);
     const { signal, begin } = tracker;
@@ -656,9 +685,14 @@ export class VolumeBackups {
         tracker,
         id: set,
         before: before ?? null,
+        acceptsLoss,
         onOpened: () => (repository.isOpen = true),
         update: (changes) => this.#update(record, (current) => ({ ...current, ...changes })),
-        requirePrivacy: (place) => this.requirePrivacy(place),
+        requirePrivacy: async (place) => {
+          const [dataNodeId] = this.#deps.applications.nodesOf(this.subjects.dataOf(record));
+          this.#refuseLentRepository(record.name, place.repository, dataNodeId);
+          await this.requirePrivacy(place, signal);
+        },
       });
       if (before !== 'repair') await this.#recordEnd(record, { snapshot: set, warnings });
       return { set, warnings };
@@ -677,8 +711,10 @@ export class VolumeBackups {
       }
       const failure = {
         error: printable(errorText(error)),
-        ...(error instanceof LastingFailure && { isLasting: true, oversized: error.oversized }),
+        ...(error instanceof LastingFailure && { isLasting: true }),
       };
+      if (error instanceof LastingFailure && error.oversized.length > 0)
+        tracker.annotate({ oversized: { to: this.#repositoryOf(record), data: error.oversized } });
       // A cancelled backup has not failed, and is not repeated until it is due again.
       if (!this.#deps.stopping.aborted && before !== 'repair')
         await this.#recordEnd(record, signal.aborted ? {} : failure);
@@ -686,23 +722,62 @@ export class VolumeBackups {
     }
   }
 
+  /** Runs a listing or a plan in a slot of the caller's account. Rejects with TIMEOUT after the time. */
+  reading<Result>(
+    caller: AuthenticatedCaller,
+    afterMs: number,
+    work: (signal: AbortSignal) => Promise<Result>,
+  ): Promise<Result> {
+    const { clock, stopping, accountOf } = this.#deps;
+    const error = new MusterError(
+      'TIMEOUT',
+      `reading the backups took more than ${afterMs / 60_000} minutes`,
+      { suggestion: 'check the disk or the server of the repository, and try again' },
+    );
+    return withDeadline(clock, { afterMs, error, signal: stopping }, async (signal) => {
+      using _ = await this.#readSlots.take(accountOf(caller.principal.actor), signal);
+      return await work(signal);
+    });
+  }
+
+  /** The settings that have recorded the backups at a place, if any. */
+  at({ name, repository: { nodeId, location } }: BackupPlace): BackupRecord | undefined {
+    return this.all.find(
+      (it) =>
+        it.name === name && it.repository.nodeId === nodeId && it.repository.location === location,
+    );
+  }
+
+  /** Records that the newest snapshot is gone, if so. `record` must be from before the listing. */
+  async compare(record: BackupRecord, snapshots: ResticSnapshots): Promise<void> {
+    const { history: known = {} } = record;
+    const history = withListing(known, recordedSets(snapshots, record.recorded));
+    if (history.lost && !known.lost)
+      await this.#update(record, (it) => (it.history === known ? { ...it, history } : it));
+  }
+
+  /** Rethrows the error of a restore. If it has met damage, records that, and adds the alternatives. */
+  async rethrowDamage(place: BackupPlace, error: unknown): Promise<never> {
+    if (!hasReason(error, 'repository_damaged')) throw error;
+    const record = this.at(place);
+    if (record) await this.#update(record, (it) => ({ ...it, isDamaged: true }));
+    throw reworded(error, {
+      message: `${this.#deps.repositories.describe(place.repository)} is damaged`,
+      suggestion:
+        'restore the other files with --path, use another --snapshot or --from, or recover what remains with plain restic',
+    });
+  }
+
   #recordEnd(
     record: BackupRecord,
-    end: Pick<BackupRecord, 'snapshot' | 'warnings' | 'error' | 'isLasting' | 'oversized'>,
+    end: Pick<BackupRecord, 'snapshot' | 'warnings' | 'error' | 'isLasting'>,
   ): Promise<void> {
     const endedAt = this.#deps.clock.wallNow();
     return this.#update(record, (current) => {
-      const {
-        error: _error,
-        isLasting: _isLasting,
-        oversized: _oversized,
-        failures = 0,
-        ...rest
-      } = current;
+      const { error: _error, isLasting: _isLasting, failures = 0, ...rest } = current;
       if (end.error) return { ...rest, ...end, endedAt, failures: failures + 1 };
       if (!end.snapshot) return { ...current, endedAt };
-      const repository = { ...current.repository, mustExist: true };
-      return { ...rest, ...end, endedAt, succeededAt: endedAt, repository };
+      return { ...rest, ...end, endedAt, succeededAt: endedAt };
     });
   }
 

@@ -273,7 +273,7 @@ export class Repositories {
       ...(repository.hostKey && { host_key: repository.hostKey }),
       ...(kind === 'directory' && { user: granted.shareUserOf(chosenBy, { command: [] }, mount) }),
       ...(isApproved && { is_approved: true }),
-      ...(mustExist && kind === 'directory' && { must_exist: true }),
+      ...(mustExist && { must_exist: true }),
     };
   }
 
@@ -325,7 +325,7 @@ export class Repositories {
   }
 
   /** Lists the snapshots of the name, or all if it is empty. */
-  async list(place: BackupPlace, signal = this.#deps.stopping): Promise<ResticSnapshots> {
+  async list(place: BackupPlace, signal: AbortSignal): Promise<ResticSnapshots> {
     const { name } = place;
     return parseSnapshots(
       await this.#read(place, { action: 'snapshots', ...(name && { name }) }, signal),
@@ -411,13 +411,22 @@ export class Repositories {
     await this.#read(place, { action: 'forget', snapshots: [] }, signal);
   }
 
-  /** Returns the size of the repository in bytes, or null for a server. */
+  /** Identifies the file system of a repository on a node. See `DiskSpace`. */
+  diskOf(place: BackupPlace, signal: AbortSignal): Promise<string> {
+    return this.#read(place, { action: 'repository-disk' }, signal);
+  }
+
+  /**
+   * Returns the size of the repository in bytes, or null for a server.
+   * @param read The part of the data that is read too.
+   */
   async check(
     place: BackupPlace,
-    subset: number | undefined,
+    read: number | 'all' | undefined,
     signal: AbortSignal,
   ): Promise<number | null> {
-    const job = { action: 'check', ...(subset && { subset: `${subset}/${dataSubsets}` }) } as const;
+    const subset = read === 'all' ? '1/1' : `${read}/${dataSubsets}`;
+    const job = { action: 'check', ...(read && { subset }) } as const;
     const [kibibytes] = /^\d{1,12}/.exec(await this.#read(place, job, signal)) ?? [];
     return kibibytes ? Number(kibibytes) * 1024 : null;
   }
@@ -427,11 +436,12 @@ export class Repositories {
     caller: AuthenticatedCaller,
     place: BackupPlace,
     set: BackupSet,
+    signal: AbortSignal,
   ): Promise<Manifest> {
-    const { jobs, files, stopping } = this.#deps;
+    const { jobs, files } = this.#deps;
     return await jobs.consume(
       this.#placed(place, { action: 'dump', snapshot: set.manifest }),
-      stopping,
+      signal,
       (output) =>
         readManifest(output, (sha256, content) =>
           files.storeBlob(caller, sha256, Readable.from(content, { objectMode: false })),
@@ -440,11 +450,15 @@ export class Repositories {
   }
 
   /** Returns the size of the files at a path of a snapshot, or undefined if it has no such path. */
-  sizeOf(place: BackupPlace, snapshot: string, path: string): Promise<number | undefined> {
-    const { jobs, stopping } = this.#deps;
-    return jobs.consume(
+  sizeOf(
+    place: BackupPlace,
+    snapshot: string,
+    path: string,
+    signal: AbortSignal,
+  ): Promise<number | undefined> {
+    return this.#deps.jobs.consume(
       this.#placed(place, { action: 'list-files', snapshot, path }),
-      stopping,
+      signal,
       (output) => listedBytes(output, path),
     );
   }

@@ -11,6 +11,7 @@ import { matches } from '../../../lib/validate.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import { specUsers } from '../../services/controller/spec-references.ts';
+import { serviceLimits } from '../../services/limits.ts';
 import { locatedSpec } from '../../services/model/data-location.ts';
 import {
   type Application,
@@ -34,20 +35,21 @@ import {
   type RestoreTarget,
   type SavedPart,
   setsOf,
+  setsOwnedBy,
   sourceOf,
   targetOf,
 } from '../model/backup-format.ts';
+import { doubtsIn } from '../model/history.ts';
+import { latestSet, namedBy, nothingToRestore, withScopes } from '../model/restore-choices.ts';
 import {
-  below,
   keptIn,
   type LeftPath,
-  leftAlone,
   namesIn,
   type RestoredPart,
   type UndoRecord,
   undoLabel,
 } from '../model/restore-plan.ts';
-import { requireLocated, subpathsIn } from '../model/selection.ts';
+import { below, isLibrary } from '../model/selection.ts';
 import { diskOf, isRenamed, planSpace, withDirectParts } from '../model/space.ts';
 import type { VolumeBackups } from './backups.ts';
 import type { PlannedDefinition } from './definitions.ts';
@@ -77,6 +79,8 @@ interface Draft extends Origin {
   readonly nodeId: string;
   /** Null if only data is restored. */
   readonly definition: PlannedDefinition | null;
+  /** Ends the jobs of the plan at its deadline. */
+  readonly signal: AbortSignal;
 }
 
 export interface Plan extends Draft {
@@ -84,6 +88,8 @@ export interface Plan extends Draft {
   readonly left: readonly LeftPath[];
   readonly disks: RestorePlanView['disks'];
   readonly images: RestorePlanView['images'];
+  /** What the user can do instead of a restore in place, and can undo. */
+  readonly alternatives: string;
 }
 
 type Targeted = Pick<RestoredPart, 'saved' | 'target' | 'from'>;
@@ -135,11 +141,36 @@ export class RestorePlans {
     return { name, nodeId, repository };
   }
 
-  async snapshots(
+  /**
+   * Lists the backups at the place that a request means. Saved settings lend their password to the owner of
+   * the application, who gets only the snapshots of that owner, and none of an earlier user of the name.
+   */
+  async #list(caller: AuthenticatedCaller, request: RestoreRequest, signal: AbortSignal) {
+    const { repositories, backups, access, secrets } = this.#deps;
+    const place = await this.#placeOf(caller, request);
+    const record = backups.at(place);
+    const snapshots = await repositories
+      .list(place, signal)
+      .catch((error: unknown) => backups.rethrowDamage(place, error));
+    if (record) await backups.compare(record, snapshots);
+    const password = secrets.find(place.repository.password.name);
+    const seesAll = password !== undefined && access.may(caller, 'secret.manage', password);
+    const sets = seesAll ? setsOf(snapshots) : setsOwnedBy(record ?? { ownerId: '' }, snapshots);
+    return { place, sets, recorded: record?.recorded };
+  }
+
+  snapshots(
     caller: AuthenticatedCaller,
     request: RestoreRequest,
   ): Promise<readonly SnapshotView[]> {
-    return snapshotViews(await this.#deps.repositories.list(await this.#placeOf(caller, request)));
+    return this.#deps.backups.reading(
+      caller,
+      serviceLimits.snapshotListingMsMax,
+      async (signal) => {
+        const { sets, recorded } = await this.#list(caller, request, signal);
+        return snapshotViews(sets, recorded);
+      },
+    );
   }
 
   /** A node has one repository for each name. Those with another password are omitted. */
@@ -147,7 +178,7 @@ export class RestorePlans {
     caller: AuthenticatedCaller,
     request: RepositoryOptions & { readonly from: string },
   ): Promise<readonly SnapshotView[]> {
-    const { repositories, nodeRepositories, transfers } = this.#deps;
+    const { repositories, nodeRepositories, transfers, backups } = this.#deps;
     const named = parseDestination(request.from);
     const nodeId =
       'node' in named ? transfers.storageNode(named.node) : repositories.anyWorker(request.from);
@@ -159,18 +190,20 @@ export class RestorePlans {
     const all =
       repository.kind === 'managed' ? await nodeRepositories.on(caller, nodeId) : [repository];
     const lists: ResticSnapshots[] = [];
-    for (const [at, { location }] of all.entries()) {
-      try {
-        lists.push(await repositories.list({ ...place, repository: { ...repository, location } }));
-      } catch (error) {
-        if (
-          !hasReason(error, 'wrong_repository_password') ||
-          (lists.length === 0 && at === all.length - 1)
-        )
-          throw error;
+    await backups.reading(caller, serviceLimits.snapshotListingMsMax, async (signal) => {
+      for (const [at, { location }] of all.entries()) {
+        try {
+          lists.push(
+            await repositories.list({ ...place, repository: { ...repository, location } }, signal),
+          );
+        } catch (error) {
+          const isLast = lists.length === 0 && at === all.length - 1;
+          if (isLast || !hasReason(error, 'wrong_repository_password')) throw error;
+        }
       }
-    }
-    return snapshotViews(lists.flat());
+    });
+    const recorded = backups.all.flatMap((it) => it.recorded ?? []);
+    return snapshotViews(setsOf(lists.flat()), recorded);
   }
 
   /**
@@ -181,11 +214,18 @@ export class RestorePlans {
     return this.#preparations.resultOf(
       JSON.stringify([caller.principal, request]),
       'reading the snapshot and measuring the present data',
-      () => this.#plan(caller, request),
+      () =>
+        this.#deps.backups.reading(caller, serviceLimits.restorePlanMsMax, (signal) =>
+          this.#plan(caller, request, signal),
+        ),
     );
   }
 
-  async #plan(caller: AuthenticatedCaller, request: RestoreRequest): Promise<Plan> {
+  async #plan(
+    caller: AuthenticatedCaller,
+    request: RestoreRequest,
+    signal: AbortSignal,
+  ): Promise<Plan> {
     const { repositories, definitions, backups, restoreRecords, access } = this.#deps;
     const { id: name, into, paths = [] } = request;
     // A restore replaces the undo of its name, which another user's project may have too.
@@ -193,7 +233,7 @@ export class RestorePlans {
     if (replaced) access.require(caller, 'backup.manage', replaced);
     const origin = request.undo
       ? this.#lastRestore(caller, request)
-      : await this.#backup(caller, request);
+      : await this.#backup(caller, request, signal);
     const manifest = paths.length > 0 ? { ...origin.manifest, definition: null } : origin.manifest;
     const original: ApplicationRef = { kind: manifest.kind, name };
     const ref: ApplicationRef = into === undefined ? original : { kind: 'volume', name: into };
@@ -204,7 +244,7 @@ export class RestorePlans {
     );
     this.authorise({ caller, deployer: caller, ref, nodeId }, []);
     const { backup } = origin;
-    if (backup) await backups.requirePrivacy({ ...backup.place, nodeId });
+    if (backup) await backups.requirePrivacy({ ...backup.place, nodeId }, signal);
     const terms = {
       name,
       nodeId,
@@ -223,7 +263,7 @@ export class RestorePlans {
     });
     // A submitter may use only the files whose content they have supplied.
     if (backup && deployer !== caller && manifest.blobs.length > 0)
-      await repositories.loadManifest(deployer, backup.place, backup.set);
+      await repositories.loadManifest(deployer, backup.place, backup.set, signal);
     const definition =
       ref.kind === 'volume' || manifest.definition === null
         ? null
@@ -233,6 +273,7 @@ export class RestorePlans {
             .catch(offeringDirectory(manifest, request));
     const draft = {
       ...origin,
+      signal,
       caller,
       deployer,
       ref,
@@ -266,52 +307,50 @@ export class RestorePlans {
       images: plan.images,
       paths: [...paths, ...left.map((it) => ({ ...it, action: 'keep' as const }))],
       disks,
-      notes: [...notes, ...parts.flatMap(snapshotNoteOf), ...this.#asideNotesOf(nodeId, parts)],
+      notes: [...notes, ...parts.flatMap(snapshotNoteOf), ...this.#inPlaceNotesOf(plan)],
     };
   }
 
-  /** Removing the files of an earlier restore is the alternative to a restore in place. */
-  #asideNotesOf(nodeId: string, parts: readonly RestoredPart[]): readonly string[] {
-    if (!parts.some(({ isInPlace }) => isInPlace)) return [];
+  /** The alternatives to a restore in place. */
+  #inPlaceNotesOf({ nodeId, parts, alternatives }: Plan): readonly string[] {
+    if (!parts.some(({ isInPlace, facts }) => isInPlace && !facts.is_empty)) return [];
     const sources = parts.map(({ target }) => sourceOf(target));
     const names = this.#deps.volumes.all.flatMap((it) =>
       it.nodeId === nodeId && sources.includes(it.setAsideFrom ?? '') ? it.name : [],
     );
-    return names.length > 0
-      ? [`removing the set-aside volumes ${names.join(', ')} may make enough room`]
-      : [];
+    const removal = `removing the set-aside volumes ${names.join(', ')} may make enough room`;
+    return [`to keep an undo, ${alternatives}`, ...(names.length > 0 ? [removal] : [])];
   }
 
   /** Without `from`, the id of a snapshot also selects the saved repository that has it. */
-  async #listFor(caller: AuthenticatedCaller, request: RestoreRequest) {
+  async #listFor(caller: AuthenticatedCaller, request: RestoreRequest, signal: AbortSignal) {
     const { repositories, backups } = this.#deps;
     const { id: name, from, snapshot = 'latest' } = request;
-    const listOf = async (source: Pick<RestoreRequest, 'from'>) => {
-      const place = await this.#placeOf(caller, { ...request, ...source });
-      const sets = setsOf(await repositories.list(place));
-      return { place, sets, hasIt: sets.some(({ id }) => id.startsWith(snapshot)) };
-    };
-    const usual = await listOf({});
-    if (usual.hasIt || from !== undefined || snapshot === 'latest') return usual;
+    const hasIt = (sets: readonly BackupSet[]) => sets.some(({ id }) => id.startsWith(snapshot));
+    const usual = await this.#list(caller, request, signal);
+    if (hasIt(usual.sets) || from !== undefined || snapshot === 'latest') return usual;
     for (const record of backups.all) {
       if (record.name !== name || record === backups.latest(caller, name)) continue;
+      const source = { ...request, from: repositories.describe(record.repository) };
       // An unplugged disk must not hide the snapshots of the next repository.
-      const other = await listOf({ from: repositories.describe(record.repository) }).catch(
-        () => usual,
-      );
-      if (other.hasIt) return other;
+      const other = await this.#list(caller, source, signal).catch(() => usual);
+      if (hasIt(other.sets)) return other;
     }
     return usual;
   }
 
-  async #backup(caller: AuthenticatedCaller, request: RestoreRequest): Promise<Origin> {
-    const { repositories } = this.#deps;
+  async #backup(
+    caller: AuthenticatedCaller,
+    request: RestoreRequest,
+    signal: AbortSignal,
+  ): Promise<Origin> {
+    const { repositories, backups } = this.#deps;
     const { id: name, snapshot: wanted = 'latest' } = request;
-    const { place, sets } = await this.#listFor(caller, request);
-    // Otherwise a second restore would bring back what the first one has replaced.
-    const set = sets.findLast(({ id, before }) =>
-      wanted === 'latest' ? before !== 'repair' : id.startsWith(wanted),
-    );
+    const { place, sets, recorded } = await this.#listFor(caller, request, signal);
+    const set =
+      wanted === 'latest'
+        ? latestSet(request, sets, recorded)
+        : sets.findLast(({ id }) => id.startsWith(wanted));
     if (set === undefined)
       throw new MusterError(
         'NOT_FOUND',
@@ -320,12 +359,22 @@ export class RestorePlans {
           suggestion: `name another repository with --from, or see: muster volumes snapshots ${name}`,
         },
       );
-    const manifest = await repositories.loadManifest(caller, place, set);
-    const notes =
-      wanted === 'latest' && set !== sets.at(-1)
-        ? [`the newer snapshot ${sets.at(-1)?.id} was not used, because it precedes a repair`]
-        : [];
+    const manifest = await repositories
+      .loadManifest(caller, place, set, signal)
+      .catch((error: unknown) => backups.rethrowDamage(place, error));
+    const { lost } = backups.at(place)?.history ?? {};
+    const notes = [
+      set !== sets.at(-1) &&
+        `the newer snapshot ${sets.at(-1)?.id} was not used, because it precedes a repair`,
+      lost && `the snapshot ${lost} is gone from the repository`,
+    ].flatMap((note) => (wanted === 'latest' && note) || []);
     return { manifest, atMs: set.atMs, backup: { place, set }, notes };
+  }
+
+  /** See `VolumeBackups.rethrowDamage`. */
+  onDamage({ backup }: Origin) {
+    return (error: unknown): Promise<never> =>
+      backup ? this.#deps.backups.rethrowDamage(backup.place, error) : Promise.reject(error);
   }
 
   #lastRestore(
@@ -360,43 +409,50 @@ export class RestorePlans {
       request.id,
       manifest.parts.flatMap((it) => targetOf(it, specs) ?? []),
     );
-    const only = (request.paths ?? []).flatMap((word) => requireLocated(word, names));
-    const included = (request.include ?? []).flatMap((word) =>
-      requireLocated(word, names, () => false, '; and name all of it'),
-    );
-    const wanted = manifest.parts.filter(
-      ({ source }) => only.length === 0 || only.some((it) => it.source === source),
-    );
+    const named = namedBy(request, manifest, names);
     const { targeted, left } =
       ref.kind === 'volume'
-        ? volumeTarget(wanted, request)
-        : this.#targetsOf(draft, wanted, specs, request);
+        ? volumeTarget(named.wanted, request)
+        : this.#targetsOf(draft, named.wanted, specs, request);
+    const hasData =
+      targeted.length > 0 || left.some(({ path }) => isLibrary(path, manifest.directories));
     this.authorise(draft, targeted);
     const factsOf = await this.#survey(draft, targeted);
+    const written = specs.flatMap(hostMountsOf).filter(({ writable }) => writable);
+    const candidates = targeted.map((part) => ({
+      ...part,
+      facts: factsOf(part),
+      isEmpty: factsOf(part).is_empty,
+      isWritten: written.some(({ source }) => isInside(source, sourceOf(part.target))),
+    }));
+    const undone = (part: Targeted) => undo?.parts.find(({ name }) => name === part.saved.name);
+    const scoped = undo
+      ? candidates.map((it) => ({
+          ...it,
+          subpaths: undone(it)?.subpaths ?? [],
+          skipped: [],
+          left: [],
+        }))
+      : withScopes(request, manifest, named, candidates);
     const parts: RestoredPart[] = [];
-    for (const part of targeted) {
-      const { saved, target } = part;
-      const facts = factsOf(part);
-      const undone = undo?.parts.find(({ name }) => name === saved.name);
-      const isNamed =
-        undone ?? request.into ?? [...only, ...included].some((it) => it.source === saved.source);
-      const alone = isNamed ? [] : leftAlone(manifest, saved, facts, request.skip_live);
-      left.push(...alone.map((it) => ({ ...it, path: below(sourceOf(target), it.path) })));
-      const skipped = alone.map(({ path }) => path);
-      if (skipped.includes('')) continue;
-      const subpaths =
-        undone?.subpaths ?? (only.length > 0 ? subpathsIn(saved.source, only) : ['']);
+    for (const part of scoped) {
+      const { saved, target, facts, subpaths, skipped } = part;
+      left.push(...part.left.map((it) => ({ ...it, path: below(sourceOf(target), it.path) })));
+      if (subpaths.length === 0) continue;
       const bytes =
-        skipped.length > 0 ? saved.consistent_bytes : await this.#sizeOf(draft, part, subpaths);
-      parts.push({ ...part, facts, subpaths, skipped, bytes, from: undone?.aside });
+        skipped.length > 0
+          ? saved.consistent_bytes
+          : await this.#sizeOf(draft, part, subpaths).catch(this.onDamage(draft));
+      parts.push({ saved, target, facts, subpaths, skipped, bytes, from: undone(part)?.aside });
     }
+    if (hasData && parts.length === 0) throw nothingToRestore(ref.name, left);
     this.authorise(draft, parts);
     return { parts, left };
   }
 
   /** Rejects if a path is not in the snapshot, or if the rest of its volume would stay behind. */
   async #sizeOf(
-    { backup, nodeId }: Draft,
+    { backup, nodeId, signal }: Draft,
     { saved, target }: Targeted,
     subpaths: readonly string[],
   ): Promise<number> {
@@ -417,6 +473,7 @@ export class RestorePlans {
         backup.place,
         backup.set.data,
         below(saved.name, path),
+        signal,
       );
       if (bytes === undefined)
         throw new MusterError(
@@ -437,7 +494,7 @@ export class RestorePlans {
     targeted: readonly Targeted[],
     measured: readonly RestoredPart[] = [],
   ) {
-    const { copier, stopping } = this.#deps;
+    const { copier } = this.#deps;
     const nameOf = ({ target }: Targeted) => ('volume' in target ? target.volume : target.part);
     const targets = targeted.map(({ target }) => target);
     const factsOf = await copier.survey(
@@ -456,7 +513,7 @@ export class RestorePlans {
           .filter((it) => isRenamed(it) || it.isDirect)
           .flatMap((it) => keptIn(it).map((path) => below(nameOf(it), path))),
       },
-      stopping,
+      draft.signal,
     );
     return (part: Targeted) => ({
       ...factsOf(nameOf(part)),
@@ -469,7 +526,7 @@ export class RestorePlans {
   async #fit(
     draft: Draft,
     estimated: readonly RestoredPart[],
-  ): Promise<Pick<Plan, 'parts' | 'disks'>> {
+  ): Promise<Pick<Plan, 'parts' | 'disks' | 'alternatives'>> {
     const measure = async (all: readonly RestoredPart[], wanted: readonly RestoredPart[]) => {
       const present = wanted.filter(({ facts }) => !facts.is_empty);
       if (present.length === 0) return all;
@@ -490,6 +547,7 @@ export class RestorePlans {
       chosen.filter(({ isDirect }) => isDirect),
     );
     const space = planSpace(parts);
+    const alternatives = alternativesOf(staged);
     const disks = space.map(({ parts: own, neededBytes, freeBytes, fits }) => {
       const paths = own.map(({ target }) => sourceOf(target));
       if (fits) return { paths, needed_bytes: neededBytes, free_bytes: freeBytes };
@@ -500,13 +558,16 @@ export class RestorePlans {
         `there is no disk space to restore ${paths.join(', ')}`,
         {
           details: `it needs ${formatSize(neededBytes)} on the disk of ${where}, and ${formatSize(freeBytes)} are available`,
-          suggestion:
-            'mount the disk or free space on it, restore less with --path, or choose another place with --on or --node-directory',
+          suggestion: `${alternatives}; or mount the disk, or choose another place with --on or --node-directory`,
         },
       );
     });
     const inPlace = space.flatMap((it) => it.inPlace);
-    return { disks, parts: parts.map((it) => ({ ...it, isInPlace: inPlace.includes(it) })) };
+    return {
+      disks,
+      alternatives,
+      parts: parts.map((it) => ({ ...it, isInPlace: inPlace.includes(it) })),
+    };
   }
 
   #destinationOf(
@@ -678,6 +739,20 @@ export class RestorePlans {
   }
 }
 
+/** Offers `--skip-live` only if the rest fits beside the present files. */
+function alternativesOf(parts: readonly RestoredPart[]): string {
+  const consistent = parts.flatMap((it) => {
+    if (it.facts.is_empty) return it;
+    return it.saved.live.includes('')
+      ? []
+      : { ...it, bytes: Math.min(it.bytes, it.saved.consistent_bytes) };
+  });
+  const helps =
+    consistent.length > 0 &&
+    planSpace(consistent).every(({ fits, inPlace }) => fits && inPlace.length === 0);
+  return `${helps ? 'pass --skip-live to keep the live data, ' : ''}restore less with --path, or free space`;
+}
+
 /** Only the tools of each file system could measure what its snapshots keep. */
 function snapshotNoteOf(part: RestoredPart): readonly string[] {
   const { target, facts, isInPlace } = part;
@@ -704,14 +779,25 @@ function offeringDirectory({ directories: [original] }: Manifest, request: Resto
   };
 }
 
-/** Oldest first. */
-const snapshotViews = (snapshots: ResticSnapshots): readonly SnapshotView[] =>
-  setsOf(snapshots).map(({ id, name, atMs, before }) => ({
-    id,
-    name,
-    created_at: isoTime(atMs),
-    ...(before && { before }),
-  }));
+function snapshotViews(
+  sets: readonly BackupSet[],
+  recorded?: readonly string[],
+): readonly SnapshotView[] {
+  const byName = Map.groupBy(sets, ({ name }) => name);
+  const doubtsByName = new Map([...byName].map(([name, own]) => [name, doubtsIn(own, recorded)]));
+  return sets.map((set) => {
+    const { id, name, atMs, bytes, before } = set;
+    const doubt = doubtsByName.get(name)?.(set);
+    return {
+      id,
+      name,
+      created_at: isoTime(atMs),
+      size_bytes: bytes,
+      ...(before && { before }),
+      ...(doubt && { doubt }),
+    };
+  });
+}
 
 /** Selects the one part that becomes a volume. */
 function volumeTarget(parts: readonly SavedPart[], { id, into = id, paths = [] }: RestoreRequest) {

@@ -7,7 +7,6 @@
  */
 
 import { untilPrepared } from '../../../domain/changes/preparing.ts';
-import { shellWords } from '../../../lib/command-text.ts';
 import { errorText, MusterError } from '../../../lib/errors.ts';
 import { ownedBy, ownedByCluster } from '../../../lib/principals.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
@@ -17,11 +16,10 @@ import { locatedSpec } from '../../services/model/data-location.ts';
 import type { Operation, OperationContext, Warnings } from '../../volumes/controller/operations.ts';
 import { type Tracker } from '../../volumes/controller/operations.ts';
 import { type Activation, asideName, replacedPathsOf } from '../../volumes/controller.ts';
-import { applicationOf, selectParts } from '../../volumes/model/application.ts';
+import { applicationOf, partsOf } from '../../volumes/model/application.ts';
 import { type RestoreRequest } from '../api.ts';
 import { type RestoreTarget, sourceOf } from '../model/backup-format.ts';
 import {
-  below,
   fetchesOf,
   keptIn,
   type RestoredPart,
@@ -29,6 +27,7 @@ import {
   undoLabel,
 } from '../model/restore-plan.ts';
 import { overwrittenBy } from '../model/restore-text.ts';
+import { below } from '../model/selection.ts';
 import type { Plan, RestorePlanDeps, RestorePlans } from './restore-plans.ts';
 import type { Updates } from './updates.ts';
 
@@ -62,8 +61,7 @@ export class Restores {
         'RESOURCE_EXHAUSTED',
         `there is no disk space for both the present and the restored files of ${lost.join(', ')}`,
         {
-          suggestion:
-            'free space, or pass --in-place to delete the present files first, which cannot be undone',
+          suggestion: `${plan.alternatives}; or pass --in-place to delete the present files first, which cannot be undone`,
         },
       );
     const subject = { name, by: ownedBy(caller.principal), covers: this.#authorise(plan) };
@@ -71,8 +69,7 @@ export class Restores {
     const undoes = request.undo ? 'restore' : operations.undoneBy(snapshot ?? 'latest');
     return operations.start({ kind: 'restore', undoes, ...subject }, async (context) => {
       const warnings = await this.#run(plan, request, context);
-      if (restoreRecords.undos.get(name))
-        context.setUndo({ command: shellWords(['muster', 'restore', name, '--undo']) });
+      if (restoreRecords.undos.get(name)) context.annotate({ undo: { id: name, undo: true } });
       // Comparing any other secret would let a forged backup test guesses of its value.
       const differing = manifest.secrets.filter(
         (it) =>
@@ -101,7 +98,7 @@ export class Restores {
 
   /** See `BackupHooks.fetchInPlace`. */
   async fetchInPlace(activation: Activation, tracker: Tracker): Promise<Warnings> {
-    const { restoreRecords, activations, repositories } = this.#deps;
+    const { restoreRecords, activations, repositories, backups } = this.#deps;
     const { id, targets } = activation;
     const { inPlace } = restoreRecords.pending.get(id) ?? {};
     if (inPlace === undefined) return [];
@@ -111,7 +108,10 @@ export class Restores {
     for (const fetch of inPlace.fetches) {
       const target = targets.find((it) => it.is_direct && fetch.parts.includes(it.part));
       const job = { ...fetch, ...(target && { target }) };
-      warnings.push(...(await repositories.fetch(inPlace.place, job, id, tracker)));
+      const fetching = repositories.fetch(inPlace.place, job, id, tracker);
+      warnings.push(
+        ...(await fetching.catch((error: unknown) => backups.rethrowDamage(inPlace.place, error))),
+      );
     }
     return warnings;
   }
@@ -129,6 +129,7 @@ export class Restores {
       staleCopies,
       transfers,
       updates,
+      plans,
       store,
     } = this.#deps;
     const { ref, nodeId, definition, manifest } = plan;
@@ -143,7 +144,9 @@ export class Restores {
     applications.assertSoleWriter(this.#authorise(plan), replacedPathsOf(located));
     await activations.run(located, 'locate', context.signal);
     const warnings: string[] = [];
-    const inPlace = await this.#fetch(plan, temporary.id, context, warnings);
+    const inPlace = await this.#fetch(plan, temporary.id, context, warnings).catch(
+      plans.onDamage(plan),
+    );
     await activations.run(located, 'check', context.signal);
     // Another backup could prune the snapshot that a restore in place has yet to read.
     if (
@@ -347,9 +350,7 @@ export class Restores {
       );
     const unit = applicationOf(ref, services.all);
     const followers =
-      definition === null && leftId !== nodeId && selectParts(unit, ['*']).length === 1
-        ? unit.services
-        : [];
+      definition === null && leftId !== nodeId && partsOf(unit).length === 1 ? unit.services : [];
     const movedPaths = sources.flatMap((name) => volumes.find(name)?.movedPath ?? []);
     return [
       ...restored,

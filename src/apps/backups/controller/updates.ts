@@ -1,7 +1,6 @@
 /** Takes a snapshot before an image changes, because the new one may migrate the data. */
 
 import { untilPrepared } from '../../../domain/changes/preparing.ts';
-import { shellWords } from '../../../lib/command-text.ts';
 import { errorText, MusterError } from '../../../lib/errors.ts';
 import { ownedBy } from '../../../lib/principals.ts';
 import type { Call } from '../../../platform/controller.ts';
@@ -10,7 +9,7 @@ import type { ServiceRecord } from '../../services/model/service.ts';
 import type { OperationContext, Warnings } from '../../volumes/controller/operations.ts';
 import { type ApplicationRef, ownDataOf } from '../../volumes/model/application.ts';
 import { type BackupRecord, regularOf } from '../model/backup.ts';
-import { consistentLibrariesOf } from '../model/selection.ts';
+import { undoScopeOf } from '../model/selection.ts';
 import { type BackupDeps } from './backup-subjects.ts';
 import type { VolumeBackups } from './backups.ts';
 
@@ -23,8 +22,8 @@ const isUnsettled = ({ isProven, earlier, failure, isStopped, replicas }: Servic
   failure !== null || (!isProven && earlier.length > 0 && !isStopped && replicas > 0);
 
 /** Prefers a repository that works, and then one that is near. */
-const rankOf = ({ error, repository }: BackupRecord) =>
-  2 * Number(error !== undefined) + Number(repository.nodeId === undefined);
+const rankOf = ({ error, isDamaged = false, repository }: BackupRecord) =>
+  2 * Number(error !== undefined || isDamaged) + Number(repository.nodeId === undefined);
 
 export class Updates implements ServiceUpdates {
   readonly #deps: Deps;
@@ -70,15 +69,6 @@ export class Updates implements ServiceUpdates {
     }).view.id;
   }
 
-  /** The flags that restore the consistent parts. A library can hold a database, but must be named. */
-  #consistentScopeOf(record: BackupRecord): readonly string[] {
-    const libraries = consistentLibrariesOf(this.#deps.backups.subjects.selectionOf(record));
-    return [
-      ...libraries.flatMap((source) => ['--include', source]),
-      ...(record.live.length > 0 ? ['--skip-live'] : []),
-    ];
-  }
-
   /** A failure stops an update. A rollback or a restore repairs an application, so it only gets a warning. */
   async snapshotBefore(
     kind: 'update' | 'rollback' | 'restore',
@@ -94,12 +84,15 @@ export class Updates implements ServiceUpdates {
       const { set, warnings } = await backups.take(record, context, {
         before: isRepair ? 'repair' : 'update',
       });
-      const from = records.length > 1 ? ['--from', repositories.describe(record.repository)] : [];
-      const scope = kind === 'restore' ? [] : this.#consistentScopeOf(record);
-      context.setUndo({
-        snapshot: set,
-        command: shellWords(['muster', 'restore', ref.name, '--snapshot', set, ...from, ...scope]),
-      });
+      const scope = undoScopeOf(backups.subjects.selectionOf(record));
+      if (scope === undefined && kind === 'restore') return warnings;
+      if (scope === undefined)
+        return [
+          ...warnings,
+          `no data was saved at one instant, so the snapshot ${set} is no undo for this ${kind}`,
+        ];
+      const from = records.length > 1 && { from: repositories.describe(record.repository) };
+      context.annotate({ undo: { id: ref.name, snapshot: set, ...from, ...scope } });
       return warnings;
     } catch (error) {
       context.signal.throwIfAborted();

@@ -53,6 +53,8 @@ export const Manifest = Type.Object({
       is_file: Type.Boolean(),
       /** The volume or host path, as the user knows it. */
       source: Text,
+      /** See `NamedPart`. */
+      aliases: Type.Array(Text, { maxItems: 1000 }),
       /** The disk space of its files, and of those that are not `live`. */
       bytes: ByteCount,
       consistent_bytes: ByteCount,
@@ -188,16 +190,31 @@ export interface BackupSet {
   readonly name: string;
   /** The hashes of the paths that were read live. */
   readonly live: readonly string[];
+  /** The disk space of the data. */
+  readonly bytes: number;
+  /** A part had less than half of its accepted size. See history.ts. */
+  readonly isShrunk: boolean;
+  /** See `ownerTagOf`. */
+  readonly owner: string;
 }
+
+/** Identifies the owner of the application. A later application of the same name may have another. */
+export const ownerTagOf = (ownerId: string): string => Buffer.from(ownerId).toString('base64url');
 
 export const tagsOf = ({
   name,
   id,
   before,
   live,
-}: Pick<BackupSet, 'name' | 'id' | 'before' | 'live'>) => [
+  bytes,
+  isShrunk,
+  owner,
+}: Omit<BackupSet, 'atMs' | 'manifest' | 'data'>) => [
   `muster=${name}`,
   `set=${id}`,
+  `owner=${owner}`,
+  `bytes=${bytes}`,
+  ...(isShrunk ? ['shrunk'] : []),
   ...(before ? [`before=${before}`] : []),
   ...live.map((it) => `live=${it}`),
 ];
@@ -224,11 +241,19 @@ export function setsOf(snapshots: ResticSnapshots): readonly BackupSet[] {
         data: data.id,
         name: valuesOf(manifest, 'muster')[0] ?? '',
         live: valuesOf(manifest, 'live'),
+        bytes: Number(valuesOf(manifest, 'bytes').find((it) => /^\d{1,15}$/.test(it)) ?? 0),
+        isShrunk: manifest.tags?.includes('shrunk') ?? false,
+        owner: valuesOf(manifest, 'owner')[0] ?? '',
       },
     ];
   });
   return sets.filter(({ atMs }) => atMs >= 0).toSorted((a, b) => a.atMs - b.atMs);
 }
+
+export const setsOwnedBy = (
+  { ownerId }: { readonly ownerId: string },
+  snapshots: ResticSnapshots,
+) => setsOf(snapshots).filter(({ owner }) => owner === ownerTagOf(ownerId));
 
 export const snapshotsOf = ({ data, manifest }: BackupSet): readonly string[] => [data, manifest];
 

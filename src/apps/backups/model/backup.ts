@@ -3,14 +3,16 @@
 import { nextRun } from '../../../core/tasks/schedules/model.ts';
 import { parseSftp } from '../../../execution/volumes/model/sftp.ts';
 import { backoffMs } from '../../../lib/backoff.ts';
+import { shellWords } from '../../../lib/command-text.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Owned } from '../../../lib/principals.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
 import type { ApplicationRef } from '../../volumes/model/application.ts';
 import type { backupStates } from '../../volumes/model/backup-states.ts';
 import { withoutDetails } from '../../volumes/model/progress.ts';
+import { type History, lossText } from './history.ts';
 import type { Retention } from './retention.ts';
-import { type SelectionWords } from './selection.ts';
+import type { SelectionSettings } from './selection.ts';
 
 export type Destination =
   | { readonly kind: 's3' | 'rest' | 'sftp'; readonly url: string }
@@ -55,7 +57,7 @@ export interface RepositoryRef {
   readonly chosenBy: Owned;
   /** The directory needs no share, because an admin chose it on a managed machine. */
   readonly isApproved?: boolean;
-  /** A backup has succeeded. If the directory is now missing or empty, its disk may be unmounted. */
+  /** A backup has been recorded. If the repository is now missing, its disk may be unmounted. */
   readonly mustExist?: boolean;
   /** The name of the directory's share, if it has one. */
   readonly share?: string;
@@ -92,7 +94,7 @@ export function optionsOf({ password, s3, login, hostKey }: RepositoryRef) {
  * The backups of one application to one repository. All records of a name have the same kind and owner.
  * They outlive the application, so that a lost one can be restored.
  */
-export interface BackupRecord extends Owned, ApplicationRef, SelectionWords {
+export interface BackupRecord extends Owned, ApplicationRef, SelectionSettings {
   /** See `ReplicationRecord.owners`. The record itself has the owner of its application. */
   readonly owners: readonly string[];
   readonly repository: RepositoryRef;
@@ -102,6 +104,9 @@ export interface BackupRecord extends Owned, ApplicationRef, SelectionWords {
    * because others may be forged, or belong to a longer history that earlier settings kept.
    */
   readonly recorded?: readonly string[];
+  readonly history?: History;
+  /** A restore or a check has met damage, and no check has since read all data. */
+  readonly isDamaged?: boolean;
   readonly stops: boolean;
   /** The limit for a consistent copy. */
   readonly pauseMsMax: number;
@@ -120,8 +125,8 @@ export interface BackupRecord extends Owned, ApplicationRef, SelectionWords {
   readonly error?: string;
   /** A prompt retry would repeat that error: the data is too large, or the repository is damaged. */
   readonly isLasting?: boolean;
-  /** The volumes and host paths that the last backup could not stage. */
-  readonly oversized?: readonly string[];
+  /** The node on which the last backup has found data on the file system of the repository. */
+  readonly sharedDiskNodeId?: string | null;
   readonly sizes?: {
     readonly data: number;
     readonly added: number | null;
@@ -149,6 +154,7 @@ export function regularOf(records: readonly BackupRecord[]): readonly BackupReco
 
 /** See `BackupRecord.isLasting`. */
 export class LastingFailure extends MusterError {
+  /** The volumes and host paths that could not be staged. */
   oversized: readonly string[] = [];
 }
 
@@ -193,6 +199,13 @@ export function dueAt(record: BackupRecord): number | null {
   );
 }
 
+/** What the history of a backup reveals, with the next step. */
+export function findingOf({ name, history = {}, isDamaged }: BackupRecord, to: string) {
+  const command = shellWords(['muster', 'backup', name, '--to', to]);
+  const damage = `${to} is damaged; back up to a new repository, or repair it with restic and check it with ${command}`;
+  return isDamaged && !history.isMissing ? damage : lossText(history, name, to);
+}
+
 /**
  * @param to Describes the repository.
  * @param isReachable Whether the node of the repository is online.
@@ -211,8 +224,10 @@ export function backupStatus(
     summary: `the backup of ${name} to ${to} ${text}`,
   });
   if (!isReachable) return status('unreachable', 'is on a node that is offline or was removed');
+  const finding = findingOf(record, to);
   if (error !== undefined)
-    return status('failed', `failed: ${withoutDetails(error)}; see muster backup`);
+    return status('failed', `failed: ${finding ?? `${withoutDetails(error)}; see muster backup`}`);
+  if (finding) return status('degraded', `is degraded: ${finding}`);
   if (wallMs - (dueAt(record) ?? wallMs) > staleAfterMs)
     return status('stale', `is overdue and ${last}`);
   return status(succeededAt === undefined ? 'pending' : 'ok', last);

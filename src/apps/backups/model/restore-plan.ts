@@ -1,14 +1,13 @@
 /** Decides what a restore does with each part of a backup. */
 
-import type { PartFacts, VolumeJob } from '../../../execution/volumes/model/jobs.ts';
+import type { VolumeJob } from '../../../execution/volumes/model/jobs.ts';
 import { literalPattern } from '../../../execution/volumes/model/patterns.ts';
-import { shellWords } from '../../../lib/command-text.ts';
 import type { Owned } from '../../../lib/principals.ts';
-import { pathVolumeName, resourceName } from '../../services/projects/model/names.ts';
 import { type ApplicationRef } from '../../volumes/model/application.ts';
+import type { PartNames } from '../../volumes/model/part-names.ts';
 import { sum } from '../../volumes/model/sum.ts';
 import { type Manifest, type RestoreTarget, type SavedPart, sourceOf } from './backup-format.ts';
-import { isLibrary, type PartNames } from './selection.ts';
+import { below } from './selection.ts';
 import { type Replacement } from './space.ts';
 
 /** A part that is restored. */
@@ -45,47 +44,22 @@ export interface UndoRecord extends Owned {
 
 export const undoLabel = (name: string) => `undo of ${name}`;
 
-/** The parts by the same words as in `selectParts`, and by the paths that now receive them. */
+/** The parts of a backup, also by the paths that now receive them. */
 export function namesIn(
   { parts, directories }: Manifest,
   application: string,
   targets: readonly RestoreTarget[],
 ): PartNames {
-  const matches = ({ name, source, mounts }: SavedPart, word: string) =>
-    ['*', name, source].includes(word) ||
-    (word.startsWith('./') && source.endsWith(word.slice(1))) ||
-    [resourceName(application, word), pathVolumeName(application, word)].includes(source) ||
-    mounts.some(({ target, subpath }) => target === word && subpath === '') ||
-    targets.some((it) => it.part === name && sourceOf(it) === word);
   return {
     directories,
-    select: (word) => parts.flatMap((it) => (matches(it, word) ? it.source : [])),
+    projects: [application],
+    parts: parts.map(({ name, source, aliases }) => ({
+      source,
+      path: source,
+      aliases: [name, ...aliases, ...targets.filter((it) => it.part === name).map(sourceOf)],
+    })),
   };
 }
-
-/** The paths of a part that stay, unless the user names it. `''` is the whole part. */
-export function leftAlone(
-  manifest: Manifest,
-  { source, live }: SavedPart,
-  target: Pick<PartFacts, 'is_empty'>,
-  skipsLive = false,
-): readonly LeftPath[] {
-  if (target.is_empty) return [];
-  const advice = `to restore it too, pass ${shellWords(['--include', source])}`;
-  // A service has no directory, so naming the service names its only data.
-  const isImplied = manifest.kind !== 'project' && manifest.parts.length === 1;
-  if (isLibrary(source, manifest.directories) && !isImplied)
-    return [
-      {
-        path: '',
-        reason: `other programs may use it, but a database in it stays newer than the rest; ${advice}`,
-      },
-    ];
-  const reason = `it was saved live, and a database in it stays migrated; ${advice}`;
-  return skipsLive ? live.map((path) => ({ path, reason })) : [];
-}
-
-export const below = (top: string, path: string): string => (path ? `${top}/${path}` : top);
 
 /** The patterns of the present files that stay. */
 export const keptIn = ({ saved, skipped }: RestoredPart): string[] => [
@@ -104,14 +78,17 @@ export function fetchesOf(
   manifest: Manifest,
   restored: readonly RestoredPart[],
 ): readonly Fetch[] {
-  const groups = Map.groupBy(restored, (it) => (it.isDirect ? it : it.facts.workspace));
+  // restic either includes or excludes paths, and only whole parts can skip some.
+  const hasSkips = restored.some(({ skipped }) => skipped.length > 0);
+  const groups = Map.groupBy(restored, (it) =>
+    it.isDirect || (hasSkips && !it.subpaths.includes('')) ? it : it.facts.workspace,
+  );
   return [...groups.values()].map((group) => {
     const parts = group.map(({ saved }) => saved.name);
     const patternsOf = (field: 'subpaths' | 'skipped') =>
       group.flatMap((it) => it[field].map((path) => literalPattern(below(it.saved.name, path))));
     const bytes = sum(group.map((it) => it.bytes));
     const others = manifest.parts.flatMap(({ name }) => (parts.includes(name) ? [] : name));
-    // A restore that names paths skips none.
     return patternsOf('skipped').length > 0
       ? {
           snapshot,

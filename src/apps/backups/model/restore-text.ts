@@ -1,5 +1,35 @@
-/** Describes the plan of a restore, for the CLI and the console. */
+/** Describes the request and the plan of a restore, for the CLI and the console. */
+import { shellWords } from '../../../lib/command-text.ts';
 import { formatSize } from '../../../lib/size.ts';
+
+/** The fields of `RestoreRequest` that decide what is restored. */
+export interface RestoreFields {
+  readonly id: string;
+  readonly snapshot?: string;
+  readonly into?: string;
+  readonly paths?: readonly string[];
+  readonly include?: readonly string[];
+  readonly exclude?: readonly string[];
+  readonly skip_live?: boolean;
+}
+
+/** The fields whose flag has another name. */
+const flags = new Map([
+  ['paths', 'path'],
+  ['node', 'on'],
+  ['confirm_losses', 'yes'],
+]);
+
+/** The command that sends a request, with all its fields. */
+export function restoreCommand({ id, ...fields }: RestoreFields): string {
+  const words = Object.entries(fields).flatMap(([field, value]: [string, unknown]) => {
+    const flag = `--${flags.get(field) ?? field.replaceAll('_', '-')}`;
+    const values = [value].flat().filter(Boolean);
+    if (typeof value === 'boolean' || field === 'in_place') return values.length > 0 ? flag : [];
+    return values.flatMap((it) => [flag, String(it)]);
+  });
+  return shellWords(['muster', 'restore', id, ...words]);
+}
 
 /** The fields of `RestorePlanView`. */
 interface Plan {

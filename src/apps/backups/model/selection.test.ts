@@ -1,17 +1,20 @@
-/** Tests what a backup saves, what a restore leaves alone, and what fits on a disk. */
+/** Tests what a backup saves, and what fits on a disk. The model-based test covers whole histories. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Manifest } from './backup-format.ts';
-import { leftAlone } from './restore-plan.ts';
+import type { Application } from '../../volumes/model/application.ts';
+import { partNamesIn } from '../../volumes/model/part-names.ts';
 import {
-  checkWords,
-  consistentLibrariesOf,
+  resolveWords,
   type SelectionWords,
   selectionOf,
+  undoScopeOf,
+  wordsOf,
 } from './selection.ts';
 import { oversizedParts, planSpace, withDirectParts } from './space.ts';
 
-const directories = ['/srv/shop'];
+const namesOf = (data: Application, deployedFrom = '/srv/shop') =>
+  partNamesIn(data, [{ name: 'shop', deployedFrom }]);
+const noWords = { exclude: [], live: [], include: [] };
 const application = {
   services: [],
   volumes: ['db'],
@@ -23,9 +26,8 @@ const application = {
 };
 
 function select(given: Partial<SelectionWords>) {
-  const words = { exclude: [], live: [], include: [], ...given };
-  checkWords(application, directories, words);
-  return selectionOf(application, directories, words);
+  const names = namesOf(application);
+  return selectionOf(application, names, resolveWords({ ...noWords, ...given }, names));
 }
 
 test('a read-only library is saved only if it is named', () => {
@@ -34,9 +36,12 @@ test('a read-only library is saved only if it is named', () => {
     assert.equal(select({ [field]: ['/srv/media'] }).data.paths.length, 3);
 });
 
-test('the undo of an update names a library only if it is written and has no live path', () => {
-  assert.deepEqual(consistentLibrariesOf(select({ include: ['/srv/media'] })), ['/srv/inbox']);
-  assert.deepEqual(consistentLibrariesOf(select({ live: ['/srv/inbox/photos'] })), []);
+test('the undo of an update includes each written library that is not wholly live', () => {
+  const undoFor = (...live: string[]) => undoScopeOf(select({ live, include: ['/srv/media'] }));
+  assert.deepEqual(undoFor(), { include: ['/srv/inbox'] });
+  assert.deepEqual(undoFor('/srv/inbox/photos'), { include: ['/srv/inbox'], skip_live: true });
+  assert.deepEqual(undoFor('/srv/inbox'), { skip_live: true });
+  assert.equal(undoFor('*'), undefined);
 });
 
 test('words name parts, subdirectories and patterns, and a mistyped one is rejected', () => {
@@ -54,25 +59,24 @@ test('words name parts, subdirectories and patterns, and a mistyped one is rejec
     assert.throws(() => select({ exclude: [word] }), { code: 'INVALID_ARGUMENT' }, word);
 });
 
-test('a restore leaves a library and live data alone, unless they are empty', () => {
-  // `leftAlone` reads no other field.
-  const manifest = { kind: 'project', directories } as Manifest;
-  const part = {
-    name: 'p',
-    is_file: false,
-    bytes: 0,
-    consistent_bytes: 0,
-    live: ['a'],
-    excluded: [],
-    mounts: [],
-  };
-  const left = (is_empty: boolean, skipsLive: boolean) =>
-    ['/srv/media', '/srv/shop/media'].map((source) =>
-      leftAlone(manifest, { ...part, source }, { is_empty }, skipsLive).map(({ path }) => path),
+test('a saved path follows its directory, and never another one of the same name', () => {
+  const mounting = (...sources: string[]) => ({
+    services: [],
+    volumes: [],
+    paths: sources.map((source) => ({ source, target: source, writable: true })),
+  });
+  const words = { ...noWords, exclude: ['./data', './a[1]/*.log'] };
+  const settings = resolveWords(words, namesOf(mounting('/srv/shop/data', '/srv/shop/a[1]')));
+  const excludedIn = (source: string, directory?: string) =>
+    selectionOf(mounting(source), namesOf(mounting(source), directory), settings).excludedIn(
+      source,
     );
-  assert.deepEqual(left(false, false), [[''], []]);
-  assert.deepEqual(left(false, true), [[''], ['a']]);
-  assert.deepEqual(left(true, true), [[], []]);
+  assert.deepEqual(excludedIn('/srv/shop/postgres/data'), []);
+  assert.deepEqual(excludedIn('/srv/shop/data/postgres'), []);
+  assert.deepEqual(excludedIn('/srv/shop'), ['data', 'a\\[1]/*.log']);
+  assert.deepEqual(excludedIn('/mnt/new/a[1]', '/mnt/new'), ['*.log']);
+  const later = namesOf(mounting('/srv/shop/postgres/data'));
+  assert.deepEqual(resolveWords(wordsOf(settings, later), later, settings), settings);
 });
 
 test('on a full disk, the database gets a stage and is set aside, and only the photos do not', () => {
@@ -107,11 +111,4 @@ test('on a full disk, the database gets a stage and is set aside, and only the p
     planSpace(withDirectParts(parts)).map(({ fits, inPlace }) => fits && inPlace.length);
   assert.deepEqual(planned(onPool(500), onPool(50)), [1, 0]);
   assert.deepEqual(planned(onPool(500, 300)), [false]);
-});
-
-test('without a project directory, an unknown word selects nothing', () => {
-  const volume = { services: [], volumes: ['data'], paths: [] };
-  const words = { exclude: ['typo', '*.tmp'], live: ['./photos'], include: [] };
-  assert.deepEqual(selectionOf(volume, [], words).data, volume);
-  assert.throws(() => checkWords(volume, [], words), /typo does not identify/);
 });

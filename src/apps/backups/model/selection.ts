@@ -1,81 +1,24 @@
-/** Resolves the words of `--exclude`, `--live`, `--include` and `--path` to parts, and to paths in them. */
+/** Stores what the words of `--exclude`, `--live` and `--include` meant, and finds what a backup saves. */
 import { isInside } from '../../../domain/nodes/shares.ts';
-import { isPattern, isPlainPath } from '../../../execution/volumes/model/patterns.ts';
-import { MusterError } from '../../../lib/errors.ts';
-import { type Application, selectParts } from '../../volumes/model/application.ts';
-
-/** How the user names the parts of an application or a backup. */
-export interface PartNames {
-  /** Returns the parts that a word names, or all for `*`. */
-  select(this: void, word: string): readonly string[];
-  /** The directories of the project. */
-  readonly directories: readonly string[];
-}
-
-export interface Located {
-  readonly source: string;
-  /** Empty for the whole part. */
-  readonly subpath: string;
-}
+import {
+  isPattern,
+  isPlainPath,
+  literalPattern,
+} from '../../../execution/volumes/model/patterns.ts';
+import { canonicalJson } from '../../../lib/canonical-json.ts';
+import { type Application, partsOf } from '../../volumes/model/application.ts';
+import {
+  type Located,
+  locate,
+  type PartNames,
+  requireLocated,
+} from '../../volumes/model/part-names.ts';
 
 /** A host path outside the project belongs to other programs too. */
 export const isLibrary = (source: string, directories: readonly string[]): boolean =>
   source.startsWith('/') && !directories.some((it) => isInside(source, it));
 
-/** Resolves the `./` or `../` with which a word begins. */
-function resolve(directory: string, word: string): string {
-  if (word.startsWith('../')) return resolve(directory.replace(/\/[^/]*$/, ''), word.slice(3));
-  return `${directory}/${word.replace(/^\.(\/|$)/, '')}`;
-}
-
-/** Each beginning of a word is compared with every part, so this bounds the cost of a hostile word. */
-const partDepthMax = 32;
-
-/** Splits a word after the longest beginning that names a part. */
-function split(word: string, { select, directories }: PartNames): readonly Located[] {
-  const absolute = /^\.\.?(\/|$)/.test(word) ? directories.map((it) => resolve(it, word)) : [];
-  for (const spelling of [...absolute, word]) {
-    const names = spelling.replace(/\/+$/, '').split('/');
-    for (let count = Math.min(names.length, partDepthMax); count > 0; count--) {
-      const head = names.slice(0, count).join('/');
-      const subpath = names.slice(count).join('/');
-      const sources = head === '*' && subpath ? [] : select(head);
-      if (sources.length > 0) return sources.map((source) => ({ source, subpath }));
-    }
-  }
-  return [];
-}
-
-/** `photos` means `./photos`, but a mistyped volume must not become a path in a mount of `.`. */
-function locate(word: string, names: PartNames): readonly Located[] {
-  const found = split(word, names);
-  if (found.length > 0 || /^\.{0,2}(\/|$)/.test(word)) return found;
-  return split(`./${word}`, names).filter(({ source }) =>
-    names.directories.some((it) => source.startsWith(`${it}/`)),
-  );
-}
-
-/** Like `locate`, but throws INVALID_ARGUMENT if a word could affect other data than the user means. */
-export function requireLocated(
-  word: string,
-  names: PartNames,
-  isValid = isPlainPath,
-  hint = '',
-): readonly Located[] {
-  const found = locate(word, names);
-  if (
-    word === '*' ||
-    (found.length === 1 && found.every((it) => !it.subpath || isValid(it.subpath)))
-  )
-    return found;
-  throw new MusterError(
-    'INVALID_ARGUMENT',
-    `${word} does not identify one volume or bind mount, or a path in one`,
-    {
-      suggestion: `begin with one of: ${names.select('*').join(', ')}${hint}`,
-    },
-  );
-}
+export const below = (top: string, path: string): string => (path ? `${top}/${path}` : top);
 
 /** The paths in one part, without those inside another. `['']` is the whole part. */
 export function subpathsIn(source: string, all: readonly Located[]): readonly string[] {
@@ -84,45 +27,106 @@ export function subpathsIn(source: string, all: readonly Located[]): readonly st
   return own.filter((path) => !own.some((other) => path.startsWith(`${other}/`)));
 }
 
-export interface SelectionWords {
-  readonly exclude: readonly string[];
-  readonly live: readonly string[];
-  /** The read-only libraries that are saved. */
-  readonly include: readonly string[];
+/** What a word meant when it was saved. */
+export interface SavedPath {
+  /** Only for display, because it can come to name other data. */
+  readonly word: string;
+  /** A volume, a host path or `*`. A path in the project's directory is relative, so that it moves with it. */
+  readonly part: string;
+  /** For an exclusion, a pattern. */
+  readonly subpath: string;
 }
+
+/** `include` has the read-only libraries that are saved. */
+type Field = 'exclude' | 'live' | 'include';
+export type SelectionWords = Readonly<Record<Field, readonly string[]>>;
+export type SelectionSettings = Readonly<Record<Field, readonly SavedPath[]>>;
 
 /** Its first name needs a wildcard, so that a mistyped or removed volume does not become a pattern. */
-const appliesAnywhere = (word: string) =>
-  word !== '*' && /^(?!!)[^/]*[*?[]/.test(word) && isPattern(word);
+const appliesAnywhere = (word: string) => /^(?!!)[^/]*[*?[]/.test(word) && isPattern(word);
 
-const namesOf = (application: Application, directories: readonly string[]): PartNames => ({
-  select: (word) => selectParts(application, [word]),
-  directories,
+function meaningOf(field: Field, word: string, names: PartNames): SavedPath {
+  if (word === '*') return { word, part: '*', subpath: '' };
+  if (field === 'exclude' && appliesAnywhere(word))
+    return { word, part: '*', subpath: word.replace(/^(\*\*\/)*/, '**/') };
+  const [found] =
+    field === 'exclude'
+      ? requireLocated(word, names, isPattern, "; or use a pattern such as '*.tmp' or '**/cache'")
+      : requireLocated(word, names, field === 'live' ? isPlainPath : undefined);
+  const { path = '' } = names.parts.find(({ source }) => source === found?.source) ?? {};
+  const directory = names.directories.find((it) => isInside(path, it));
+  const part = directory === undefined ? path : `.${path.slice(directory.length)}`;
+  return { word, part, subpath: found?.subpath ?? '' };
+}
+
+/** Where a saved path is now. Its directory can have become a part, or be inside a new one. */
+function placesOf(field: Field, { part, subpath }: SavedPath, names: PartNames): Located[] {
+  if (part === '*') return names.parts.map(({ source }) => ({ source, subpath }));
+  const tops = part.startsWith('.') ? names.directories.map((it) => it + part.slice(1)) : [part];
+  const quoted = field === 'exclude' ? literalPattern : (path: string) => path;
+  return tops.flatMap((top) => {
+    const whole = below(quoted(top), subpath);
+    return names.parts.flatMap(({ source, path }) =>
+      isInside(whole, quoted(path))
+        ? { source, subpath: whole.slice(quoted(path).length + 1) }
+        : [],
+    );
+  });
+}
+
+/** The word that the user has typed, unless it now means something else. */
+function wordOf(field: Field, saved: SavedPath, names: PartNames): string {
+  const { word, part, subpath } = saved;
+  return part === '*' ||
+    canonicalJson(locate(word, names)) === canonicalJson(placesOf(field, saved, names))
+    ? word
+    : below(part, subpath);
+}
+
+const byField = <Value>(of: (field: Field) => Value): Record<Field, Value> => ({
+  exclude: of('exclude'),
+  live: of('live'),
+  include: of('include'),
 });
 
-export function checkWords(
-  application: Application,
-  directories: readonly string[],
-  { exclude, live, include }: SelectionWords,
-): void {
-  const names = namesOf(application, directories);
-  for (const word of exclude.filter((it) => !appliesAnywhere(it)))
-    requireLocated(word, names, isPattern, "; or use a pattern such as '*.tmp' or '**/cache'");
-  for (const word of live) requireLocated(word, names);
-  for (const word of include) requireLocated(word, names, () => false, '; and name all of it');
-}
+export const wordsOf = (settings: SelectionSettings, names: PartNames): SelectionWords =>
+  byField((field) => settings[field].map((it) => wordOf(field, it, names)));
+
+/**
+ * Throws INVALID_ARGUMENT unless each word names one part, or a path in one.
+ * @param known The settings that are replaced. Their words keep their meaning, even if their part is gone.
+ */
+export const resolveWords = (
+  words: SelectionWords,
+  names: PartNames,
+  known?: SelectionSettings,
+): SelectionSettings =>
+  byField((field) =>
+    words[field].map(
+      (word) =>
+        known?.[field].find((it) => wordOf(field, it, names) === word) ??
+        meaningOf(field, word, names),
+    ),
+  );
 
 /** What a backup saves. */
 export function selectionOf(
   application: Application,
-  directories: readonly string[],
-  words: SelectionWords,
+  names: PartNames,
+  settings: SelectionSettings,
 ) {
-  const located = (list: readonly string[]) =>
-    list.flatMap((word) => locate(word, namesOf(application, directories)));
-  const excluded = located(words.exclude);
-  const live = located(words.live);
-  const named = located([...words.include, ...words.live.filter((word) => word !== '*')]);
+  const { directories } = names;
+  const located = (field: Field, paths = settings[field]) =>
+    paths.flatMap((it) => placesOf(field, it, names));
+  const excluded = located('exclude');
+  const live = located('live');
+  const named = [
+    ...located('include'),
+    ...located(
+      'live',
+      settings.live.filter(({ part }) => part !== '*'),
+    ),
+  ];
   const isSaved = (source: string) => !subpathsIn(source, excluded).includes('');
   const paths = application.paths.filter(({ source }) => isSaved(source));
   const omittedLibraries = paths.flatMap(({ source, writable }) =>
@@ -135,25 +139,28 @@ export function selectionOf(
     volumes: application.volumes.filter(isSaved),
     paths: paths.filter(({ source }) => !omittedLibraries.includes(source)),
   };
-  const anywhere = words.exclude
-    .filter(appliesAnywhere)
-    .map((it) => it.replace(/^(\*\*\/)*/, '**/'));
   return {
     data,
     directories,
     omittedLibraries,
-    /** The saved words that have come to name several parts, such as the mount point `/data`. */
-    ambiguous: [...words.exclude, ...words.live, ...words.include].filter(
-      (word) => word !== '*' && located([word]).length > 1,
-    ),
     liveIn: (source: string) => subpathsIn(source, live),
-    excludedIn: (source: string) => [...subpathsIn(source, excluded), ...anywhere],
+    excludedIn: (source: string) => [...subpathsIn(source, excluded)],
   };
 }
 export type Selection = ReturnType<typeof selectionOf>;
 
-/** The libraries that the application writes to, and that a backup saves at one instant. */
-export const consistentLibrariesOf = ({ data, directories, liveIn }: Selection): string[] =>
-  data.paths.flatMap(({ source, writable }) =>
-    writable && isLibrary(source, directories) && liveIn(source).length === 0 ? source : [],
+/**
+ * The fields of the restore that undoes an update. It returns all that was saved at one instant, which can be
+ * a database, and keeps the live data. Undefined if that would restore nothing.
+ */
+export function undoScopeOf({ data, directories, liveIn }: Selection) {
+  const libraries = data.paths.flatMap(({ source }) =>
+    isLibrary(source, directories) ? source : [],
   );
+  const written = [...data.volumes, ...data.paths.flatMap((it) => (it.writable ? it.source : []))];
+  const consistent = written.filter((source) => !liveIn(source).includes(''));
+  if (consistent.length === 0 && written.length + libraries.length > 0) return undefined;
+  const include = consistent.filter((source) => libraries.includes(source));
+  const hasLive = partsOf(data).some((source) => liveIn(source).length > 0);
+  return { ...(include.length > 0 && { include }), ...(hasLive && { skip_live: true }) };
+}

@@ -177,7 +177,10 @@ test('a repository loses the grant on a name that is no longer that of its share
     password: { name: 'missing', createdAt: 0 },
   } as const;
   const listOn = (nodeId: string) =>
-    repositories.list({ name: 'shop', nodeId, repository: { ...repository, nodeId } });
+    repositories.list(
+      { name: 'shop', nodeId, repository: { ...repository, nodeId } },
+      new AbortController().signal,
+    );
   await assert.rejects(listOn(nas.nodeId), /the secret missing has been removed/);
   await assert.rejects(listOn(main.nodeId), /requires a grant/);
 });

@@ -23,9 +23,10 @@ import {
   isCopied,
   ownDataOf,
   partNameOf,
-  selectParts,
+  partsOf,
   stopOrder,
 } from '../model/application.ts';
+import { locate, type PartNames, partNamesIn } from '../model/part-names.ts';
 import type { ReplicationRecord } from '../model/replication.ts';
 import type { Content } from './copier.ts';
 import type { Tracker } from './operations.ts';
@@ -55,8 +56,7 @@ export class Applications {
     const refs = (['project', 'service', 'volume'] as const).flatMap((kind) =>
       found[kind] ? { kind, name } : [],
     );
-    const dataOf = (ref: ApplicationRef) =>
-      new Set(selectParts(ownDataOf(ref, services.all), ['*']));
+    const dataOf = (ref: ApplicationRef) => new Set(partsOf(ownDataOf(ref, services.all)));
     const widest = refs.find((one) =>
       refs.every((other) => dataOf(one).isSupersetOf(dataOf(other))),
     );
@@ -88,6 +88,14 @@ export class Applications {
     return this.#deps.nodeDirectory
       .list()
       .some(({ id, state }) => id === nodeId && state !== 'removed');
+  }
+
+  namesOf(application: Application): PartNames {
+    const names = new Set(application.services.flatMap(({ project }) => project?.name ?? []));
+    return partNamesIn(
+      application,
+      [...names].map((name) => this.#deps.services.findProject(name) ?? { name }),
+    );
   }
 
   /** The records of the volumes and services. */
@@ -221,13 +229,13 @@ export class Applications {
   /**
    * What a copy reads now. Throws CONFLICT if the data cannot be copied at one instant, and
    * PERMISSION_DENIED if a service may not use one of its host paths.
-   * @param live See `selectParts`.
+   * @param live See `locate`.
    */
   contentOf(
     ref: ApplicationRef,
     application: Application,
     fromId: string,
-    live?: readonly string[],
+    live: readonly string[] = [],
   ): Content {
     const { volumes, queue } = this.#deps;
     const refusal = (details: string) =>
@@ -248,10 +256,12 @@ export class Applications {
       ...(mount.project && { project: mount.project }),
     }));
     // A service that was added later may have the same mount point, and must not become live.
-    const selected = selectParts(
-      application,
-      live?.filter((word) => word === '*' || selectParts(application, [word]).length === 1),
-    );
+    const selected = live.flatMap((word) => {
+      const found = locate(word, this.namesOf(application));
+      return word === '*' || found.length === 1
+        ? found.flatMap((it) => (it.subpath ? [] : it.source))
+        : [];
+    });
     return {
       fromId,
       names,
@@ -364,7 +374,7 @@ export class Applications {
     for (const name of application.volumes) locations.locks.set(name, purpose);
     try {
       begin('stopping the services');
-      for (const source of selectParts(application, ['*']))
+      for (const source of partsOf(application))
         await unlessAborted(transfers.rounds.get(source), signal);
       // A service may write to its database while it stops.
       const isOnline = this.nodesOf(application).every((id) => queue.dispatcher.node(id)?.online);

@@ -151,6 +151,7 @@ export class Copier {
     { measured = [], omitted = [], mayBeMissing = false }: SurveyOptions,
     signal: AbortSignal,
     warnings?: string[],
+    report?: Tracker['report'],
   ): Promise<(part: string) => PartFacts> {
     const job = {
       action: 'survey',
@@ -161,7 +162,7 @@ export class Copier {
       may_be_missing: mayBeMissing,
     } as const;
     const parsed = parseJson(
-      await this.#deps.jobs.read({ nodeId, accounts, job }, signal, warnings),
+      await this.#deps.jobs.read({ nodeId, accounts, job }, signal, warnings, report),
     );
     const parts = matches(Survey, parsed) ? parsed : [];
     return (part) => {

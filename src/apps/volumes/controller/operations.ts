@@ -59,16 +59,10 @@ export interface Tracker {
 /** For work that belongs to no operation. */
 export const untracked = (signal: AbortSignal): Tracker => ({ signal, begin() {}, report() {} });
 
-interface Undo {
-  readonly command: string;
-  /** Absent if the command puts back the volumes that a restore has set aside. */
-  readonly snapshot?: string;
-}
-
 export interface OperationContext extends Tracker {
   /** Throws if the operation was cancelled. Nothing may be awaited between this call and the commit. */
   stepToCommit(this: void, remainder?: Remainder): Step;
-  setUndo(this: void, undo: Undo): void;
+  annotate(this: void, fields: Partial<Pick<VolumeOperationView, 'undo' | 'oversized'>>): void;
 }
 
 type Work = (context: OperationContext) => Promise<Warnings>;
@@ -82,9 +76,8 @@ interface Subject {
   readonly covers: Pick<Application, 'services' | 'volumes'>;
 }
 
-interface OperationRecord extends Omit<VolumeOperationView, 'progress' | 'is_committed' | 'undo'> {
+interface OperationRecord extends Omit<VolumeOperationView, 'progress' | 'is_committed'> {
   readonly ownerId: string;
-  readonly undo: Undo | null;
   /** The set-aside volumes with whose names warnings end. */
   readonly asides?: readonly string[];
   /** Set by the commit. */
@@ -175,13 +168,13 @@ export class DataOperations {
     return {
       ...record,
       warnings: record.warnings.filter((line) => !gone.some((name) => line.endsWith(name))),
-      undo: this.#undoOf(found)?.command ?? null,
+      undo: this.#undoOf(found),
       is_committed: remainder !== undefined,
       progress: progress ? progressView(progress, this.#deps.clock.now()) : null,
     };
   }
 
-  #undoOf(record: OperationRecord): Undo | null {
+  #undoOf(record: OperationRecord): OperationRecord['undo'] {
     const { name, owner, services, volumes, undo, remainder } = record;
     if (!undo || !remainder) return null;
     const lastChange = [...this.#records.values()].findLast(
@@ -350,7 +343,7 @@ export class DataOperations {
       signal,
       begin: (step) => void (running.progress = { step, sinceMs: clock.now() }),
       report: (progress) => void (running.progress = { ...running.progress, ...progress }),
-      setUndo: (undo) => this.#save({ ...this.#find(id), undo }),
+      annotate: (fields) => this.#save({ ...this.#find(id), ...fields }),
       stepToCommit: (remainder = {}) => {
         signal.throwIfAborted();
         const before = this.#find(id);

@@ -36,10 +36,10 @@ import {
   type Application,
   type ApplicationRef,
   applicationOf,
-  checkSelection,
   ownerKey,
   uncopiedStorageOf,
 } from '../model/application.ts';
+import { requireLocated } from '../model/part-names.ts';
 import {
   afterPromotion,
   afterRound,
@@ -406,7 +406,8 @@ export class VolumeReplications {
         'RESOURCE_EXHAUSTED',
         `a cluster can have ${serviceLimits.replicationsMax} replications`,
       );
-    checkSelection(application, settings.live);
+    for (const word of settings.live ?? [])
+      requireLocated(word, this.#deps.applications.namesOf(application));
     this.#contentOf(record);
     for (const nodeId of [fromId, toId]) copier.assertAble(nodeId, record.failover);
     if (!known) await this.#requireSpace(record);

@@ -10,12 +10,11 @@ import {
   writesToShare,
   writtenVolumesOf,
 } from '../../../domain/tasks/storage-spec.ts';
-import { MusterError } from '../../../lib/errors.ts';
 import type { Owned } from '../../../lib/principals.ts';
 import { locatedSpec } from '../../services/model/data-location.ts';
 import { replicaSpecs, type ServiceRecord } from '../../services/model/service.ts';
 import { storageOf } from '../../services/model/storage.ts';
-import { pathVolumeName, resourceName } from '../../services/projects/model/names.ts';
+import { pathVolumeName } from '../../services/projects/model/names.ts';
 
 /** What the user has named. The rest of the application follows from it. */
 export interface ApplicationRef {
@@ -160,37 +159,8 @@ export function mountPointsOf(services: readonly ServiceRecord[], source: string
   );
 }
 
-/**
- * Returns the volumes and host paths that the words name: as in the cluster, as in the Compose file, or by
- * a mount point. `*` names all of them.
- */
-export function selectParts(
-  { services, volumes, paths }: Application,
-  words: readonly string[] = [],
-): readonly string[] {
-  const projects = services.flatMap(({ project }) => project?.name ?? []);
-  const movedPaths = services.flatMap(({ location }) => location?.movedPaths ?? []);
-  const matches = (source: string, word: string) => {
-    const path = movedPaths.find(({ name }) => name === source)?.source ?? source;
-    return (
-      ['*', source, path].includes(word) ||
-      (word.startsWith('./') && path.endsWith(word.slice(1))) ||
-      projects.some((it) => [resourceName(it, word), pathVolumeName(it, word)].includes(source)) ||
-      mountPointsOf(services, source).some(
-        ({ target, subpath }) => target === word && subpath === '',
-      )
-    );
-  };
-  return [...volumes, ...paths.map(({ source }) => source)].filter((source) =>
-    words.some((word) => matches(source, word.replace(/(?<=.)\/$/, ''))),
-  );
-}
-
-/** Throws INVALID_ARGUMENT unless each word names exactly one part, so that no other data is affected. */
-export function checkSelection(application: Application, words: readonly string[] = []): void {
-  const word = words.find((it) => it !== '*' && selectParts(application, [it]).length !== 1);
-  if (word === undefined) return;
-  throw new MusterError('INVALID_ARGUMENT', `${word} does not identify one volume or bind mount`, {
-    suggestion: `name one of: ${selectParts(application, ['*']).join(', ')}`,
-  });
-}
+/** The names of the volumes, and the host paths. */
+export const partsOf = ({ volumes, paths }: Application): readonly string[] => [
+  ...volumes,
+  ...paths.map(({ source }) => source),
+];

@@ -1,3 +1,10 @@
 /** The states of a backup, which the views of volumes show too. */
 
-export const backupStates = ['pending', 'ok', 'failed', 'stale', 'unreachable'] as const;
+export const backupStates = [
+  'pending',
+  'ok',
+  'degraded',
+  'failed',
+  'stale',
+  'unreachable',
+] as const;

@@ -5,14 +5,8 @@ import type { AdmittedSpec } from '../../../domain/tasks/admitted-spec.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { locatedSpec } from '../../services/model/data-location.ts';
 import type { ServiceRecord } from '../../services/model/service.ts';
-import {
-  applicationOf,
-  checkSelection,
-  ownDataOf,
-  selectParts,
-  tieOf,
-  uncopiedStorageOf,
-} from './application.ts';
+import { applicationOf, ownDataOf, tieOf, uncopiedStorageOf } from './application.ts';
+import { partNamesIn, requireLocated } from './part-names.ts';
 import { planDataMove } from './relocation.ts';
 import {
   planReplication,
@@ -97,11 +91,15 @@ test('a part is named as in the cluster, as in the Compose file or by its mount 
     app,
     service('web', { volumes: { shop_media: '/m' } }, 'shop'),
   ]);
-  for (const word of ['./app/', '/srv/app', '/app'])
-    assert.deepEqual(selectParts(data, [word]), ['/srv/app']);
+  const host = { base: '/srv', paths: {}, unlocked: [], links: { '/srv/link': '/srv/app' } };
+  const names = partNamesIn(data, [{ name: 'shop', hosts: { home: host } }]);
+  const sourcesOf = (word: string) => requireLocated(word, names).map(({ source }) => source);
+  for (const word of ['./app/', '/srv/app', '/app', './link'])
+    assert.deepEqual(sourcesOf(word), ['/srv/app']);
   for (const word of ['media', 'shop_media', '/m'])
-    assert.deepEqual(selectParts(data, [word]), ['shop_media']);
-  assert.throws(() => checkSelection(data, ['./app/db']), { code: 'INVALID_ARGUMENT' });
+    assert.deepEqual(sourcesOf(word), ['shop_media']);
+  for (const word of ['./app/db', './srv/app'])
+    assert.throws(() => sourcesOf(word), { code: 'INVALID_ARGUMENT' });
 });
 
 test('a written share with a name is reported as missing from a backup', () => {

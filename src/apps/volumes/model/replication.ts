@@ -56,7 +56,7 @@ export interface ReplicationRecord extends Owned {
   readonly wasLate?: boolean;
   /** The source has announced that it stops, and has not started since. */
   readonly hasDeparted?: boolean;
-  /** The data that is copied without a pause. See `selectParts`. */
+  /** The data that is copied without a pause. See `locate`. */
   readonly live?: readonly string[];
   /** The consecutive rounds that have exceeded the pause, and the wall-clock time of the last one. */
   readonly overruns?: { readonly count: number; readonly at: number } | undefined;

@@ -43,9 +43,7 @@ export function mayCreateRepository(job: ResticJob): boolean {
 export function missingRepository({ location, must_exist }: Repository): MusterError {
   return new MusterError('INVALID_ARGUMENT', `there is no repository in ${location}`, {
     reason: { code: 'repository_missing' },
-    details: must_exist
-      ? 'mount its disk; to start a new repository there, run muster backup with --off and --to, and then with only --to'
-      : `mount its disk, or name the node that has it: NODE:${location}`,
+    details: `mount its disk${must_exist ? '' : `, or name the node that has it: NODE:${location}`}`,
   });
 }
 
@@ -297,6 +295,8 @@ export const VolumeJob = Type.Union([
     /** The host name of the snapshots, which identifies the cluster. */
     host: Name,
   }),
+  /** Outputs the `disk` of a repository on this node, as in `PartFacts`. */
+  jobOf('repository-disk', { repository: Repository }),
   jobOf('forget', { repository: Repository, snapshots: Names }),
   /** Outputs the JSON of `restic snapshots`. */
   jobOf('snapshots', { name: Type.Optional(Name), repository: Repository }),

@@ -213,7 +213,8 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleDefinition>> = 
     recoveryMs: 0,
   },
   volume_backup: {
-    about: 'the backup of a project, service or volume has failed, is stale or is unreachable',
+    about:
+      'the backup of a project, service or volume has failed, or is degraded, stale or unreachable',
     unit: null,
     threshold: 0,
     thresholdMax: 0,

@@ -40,6 +40,14 @@ export const ErrorResponse = namedObject('Error', {
       description: 'with `needs_approval`: the access that `allow` must name',
     }),
   ),
+  choices: Type.Optional(
+    Type.Array(
+      Type.Object({ description: Type.String(), fields: Type.Unsafe<object>({ type: 'object' }) }),
+      {
+        description: 'with `needs_choice`: repeat the request with the `fields` of one of these',
+      },
+    ),
+  ),
   range: Type.Optional(
     Type.Object(
       { value: Type.Number(), limit: Type.Number() },
