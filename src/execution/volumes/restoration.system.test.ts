@@ -180,6 +180,11 @@ async function setUp(
     for (const phase of ['check', 'prepare', 'clear'] as const) await run({ ...job, phase });
     if (scope.in_place) {
       assert.equal(shell(`find ${disk} ${volumes.path} -name table`, '/'), '');
+      assert.equal(
+        contentOf(source),
+        restored.replace(/ ?\S+:then/g, '').trim(),
+        'kept files have moved',
+      );
       fetch();
     }
     await meanwhile?.(() => run({ ...job, phase: 'apply' }));
@@ -212,6 +217,35 @@ for (const kind of ['volume', 'mount point'] as const)
     assert.equal(await restore('all', { kept, in_place: 'delete' }), '');
     assert.equal(contentOf(source), restored);
   });
+
+test('a fetch that meets damage reports it and leaves no files, and a broken cache is replaced', async (t) => {
+  const { run, volumes } = newNode(t);
+  const source = newDisk(t);
+  shell('head -c 3M /dev/urandom >a; head -c 3M /dev/urandom >b', source);
+  const path = { name: 'p', source, project: 'shop', identity: adminOf(source) };
+  const data = { id: 'c', names: [], paths: [path], live: ['p'] };
+  const backUp = () => run({ ...backup, at: Date.now(), repository, data });
+  await run({ action: 'prepare', repository });
+  await backUp();
+  const versions = () => shell("find . -name version -printf '%s'", volumes.path);
+  shell('find . -name version -exec truncate -s0 {} +', volumes.path);
+  assert.equal(versions(), '0');
+  await backUp();
+  assert.equal(versions(), '');
+
+  shell(
+    'printf damage | dd of=$(ls -S data/*/* | head -1) bs=1 seek=999 conv=notrunc status=none',
+    join(volumes.path, '.backups/shop'),
+  );
+  const damaged = { reason: { code: 'repository_damaged' } };
+  const parts = { parts: ['p'], filter: 'include', patterns: ['p'] } as const;
+  await assert.rejects(
+    run({ action: 'fetch', repository, snapshot: 'latest', into: 'r', ...parts }),
+    damaged,
+  );
+  assert.equal(shell('find .copies/r -type f', volumes.path), '');
+  await assert.rejects(run({ action: 'check', repository, subset: '1/1' }), damaged);
+});
 
 test('a survey reports the files whose other hard links would keep their space', async (t) => {
   const { run, source } = await setUp(t, 'directory');

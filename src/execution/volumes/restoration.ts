@@ -2,7 +2,8 @@
  * Puts the parts of a backup into volumes and host paths. The phases are:
  * - `locate` creates the workspaces, into which the job `fetch` then writes.
  * - `check` finds what was fetched, and `prepare` makes the last checks without writers.
- * - `clear` deletes the present files of the parts that are restored in place. They are fetched after it.
+ * - `clear` deletes the present files of the parts that are restored in place, and leaves the kept ones where
+ *   they are, because the fetch that follows may never succeed.
  * - `apply` sets the present files aside, moves the new ones in, and returns the files that are kept.
  *
  * Invariants: no target changes before `clear`. All later steps can be repeated after a crash, because a step
@@ -84,9 +85,13 @@ export async function fetchParts(
     using fetched = entries.openDirectory(fetchedDirectory);
     for (const part of parts) await fetched.removeTreeSafely(part);
     const path = await workspace.emptied('incoming');
-    await workspace.whileSpaceLasts('incoming', signal, (stop) =>
-      write(['--bind', path, fetchDirectory], stop),
-    );
+    await workspace
+      .whileSpaceLasts('incoming', signal, (stop) => write(['--bind', path, fetchDirectory], stop))
+      .catch(async (error: unknown) => {
+        // A restore from another repository may need the space.
+        await entries.removeTreeSafely('incoming');
+        throw error;
+      });
     using incoming = entries.openDirectory('incoming');
     for (const part of entriesOf(incoming, parts)) await moveEntry(incoming, fetched, part);
     await entries.syncFileSystem();
@@ -220,9 +225,31 @@ class PartRestore {
     const target = this.#target;
     if ('source' in target && target.is_direct)
       return await this.#once('deleting', () => clearDirectory(target, this.#context));
-    if (target.in_place !== 'delete') return;
-    await this.#setAside();
-    await this.#once('deleting', () => this.#deleteUnkept());
+    if (!target.in_place) return;
+    // A fetch that was killed has left its files, and the next one may not reach its repository.
+    await (await this.#context.workspaces.of(target.part)).entries.removeTreeSafely('incoming');
+    if (target.in_place === 'delete') await this.#once('deleting', () => this.#deleteReplaced());
+  }
+
+  async #deleteReplaced(): Promise<void> {
+    const target = this.#target;
+    const context = this.#context;
+    const { kept = [], subpaths = [''] } = target;
+    const patterns = [...kept, 'lost+found', `**/${workspacePrefix}*`];
+    const remove = async (mounts: readonly string[]) => {
+      for (const path of subpaths)
+        await deleteOthers({ mounts, patterns }, context.streams.signal, path);
+      // Some file systems report the freed space only after a flush.
+      using present = await this.#open();
+      await present.syncFileSystem();
+    };
+    if ('source' in target) {
+      assertReplaceable(target, context);
+      if (statOf(target.source)) await withMounted(target, '/source', context, remove, false);
+    } else if (context.volumes.exists(target.name)) {
+      const volume = await context.workspaces.ofVolume(target.name);
+      await remove(['--bind', volume.pathOf(filesDirectory), '/source']);
+    }
   }
 
   async apply(): Promise<void> {
@@ -406,8 +433,6 @@ class PartRestore {
     const aside = await workspaces.ofVolume(name);
     const mounts = ['--bind', aside.pathOf(filesDirectory), '/source'];
     await deleteOthers({ mounts, patterns }, streams.signal);
-    // Some file systems report the freed space only after a flush.
-    await aside.entries.syncFileSystem();
     if (aside.entries.listBytes(filesDirectory).length === 0) await volumes.remove(name);
   }
 }

@@ -87,5 +87,5 @@ export function changeOthers(
 }
 
 /** Deletes everything but the matches and the directories that lead to them. */
-export const deleteOthers = (search: Search, signal: AbortSignal): Promise<void> =>
-  changeOthers(search, String.raw`\( ! -type d -o -empty \) -delete`, signal);
+export const deleteOthers = (search: Search, signal: AbortSignal, path = ''): Promise<void> =>
+  changeOthers(search, String.raw`\( ! -type d -o -empty \) -delete`, signal, path);

@@ -761,7 +761,7 @@ test('a saved mount point does not spread to the data of a new service', async (
   };
   const files = { 'compose.yaml': JSON.stringify(file) };
   await outcomeOf(deployProject('grown', 1, { files, skip_backup: true }));
-  await muster('backup grown --stop');
+  await muster('backup grown --max-pause 9s');
   const { json } = await client.call('GET', '/api/v1/volumes/grown/backup', { key });
   assert.partialDeepStrictEqual(json.data, [{ exclude: ['grown_data'] }]);
   assert.deepEqual(backups.subjects.dataOf(recordsOf('grown')[0] ?? assert.fail()).volumes, [

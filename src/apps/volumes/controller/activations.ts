@@ -3,6 +3,7 @@
  * and is repeated until it succeeds, also by another leader. No service starts with half of its data.
  */
 
+import { backoffMs } from '../../../lib/backoff.ts';
 import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
 import { printable } from '../../../lib/printable.ts';
 import { type Repeater, repeat } from '../../../lib/repeat.ts';
@@ -18,6 +19,8 @@ interface Deps extends ApplicationDeps {
 }
 
 const retryMs = 5000;
+/** Each try of a restore in place fetches all its data again. */
+const restoreBackoff = { firstMs: retryMs, maxMs: 600_000 };
 const unusedRetryMs = 3_600_000;
 /** After a start of the controller, a node may need this long to reconnect. */
 const reconnectMsMax = 120_000;
@@ -27,6 +30,7 @@ export class Activations {
   readonly #deps: Deps;
   readonly #running = new Map<string, Promise<Warnings>>();
   readonly #errors = new WeakMap<Activation, string>();
+  readonly #retries = new WeakMap<Activation, { readonly count: number; readonly dueMs: number }>();
   #loop: Repeater | undefined;
 
   constructor(deps: Deps) {
@@ -38,9 +42,11 @@ export class Activations {
     const step = async () => {
       const all = this.#deps.volumes.activations.all();
       // Any other record belongs to a running operation, whose commit may not be durable yet.
-      for (const [, activation] of all)
-        if (inherited.has(activation) || this.#errors.has(activation))
+      for (const [, activation] of all) {
+        const isDue = (this.#retries.get(activation)?.dueMs ?? 0) <= this.#deps.clock.now();
+        if (isDue && (inherited.has(activation) || this.#errors.has(activation)))
           this.#once(activation).catch(() => undefined);
+      }
       return all.length > 0 ? retryMs : unusedRetryMs;
     };
     this.#loop = repeat(this.#deps.clock, step, () => retryMs);
@@ -115,11 +121,18 @@ export class Activations {
 
   #once(activation: Activation, tracker = untracked(this.#deps.stopping)): Promise<Warnings> {
     const { id } = activation;
-    const running =
-      this.#running.get(id) ??
-      this.#apply(activation, tracker).finally(() => this.#running.delete(id));
+    const known = this.#running.get(id);
+    if (known) return known;
+    const running = this.#apply(activation, tracker).finally(() => this.#running.delete(id));
     this.#running.set(id, running);
-    running.catch((error: unknown) => this.#errors.set(activation, printable(errorText(error))));
+    running.catch((error: unknown) => {
+      this.#errors.set(activation, printable(errorText(error)));
+      // A node that is away costs nothing, and the services should start as soon as it returns.
+      if (!activation.isRestore || toMusterError(error).code === 'UNAVAILABLE') return;
+      const { count = 0 } = this.#retries.get(activation) ?? {};
+      const dueMs = this.#deps.clock.now() + backoffMs(restoreBackoff, count);
+      this.#retries.set(activation, { count: count + 1, dueMs });
+    });
     return running;
   }
 

@@ -26,6 +26,8 @@ export interface JobStreams {
 
 /** A node that sends nothing for this long has failed. */
 const silenceMsMax = 12 * keepAliveMs;
+/** The first job of a node loads code and resolves paths before it connects, which is slow on a busy board. */
+const callbackMsMax = silenceMsMax - keepAliveMs;
 const nodeCheckMs = 1000;
 const textBytesMax = 8 << 20;
 
@@ -77,6 +79,7 @@ export class NodeJobs {
           for (const data of decoder.push(chunk)) await output?.(data);
           cancel = watch();
         },
+        callbackMsMax,
       );
     } catch (error) {
       // Any other error is that of an interrupted connection, which `end` reports.

@@ -233,10 +233,11 @@ export class NodeCallbacks<Payload> {
     nodeId: string,
     requestFor: (callId: string) => OutgoingMessage,
     signal: AbortSignal,
+    timeoutMs = callbackTimeoutMs,
   ): Promise<Payload> {
     const callId = randomUUID();
     const { promise, resolve, reject } = Promise.withResolvers<Payload>();
-    const cancel = this.#clock.after(callbackTimeoutMs, () => reject(callbackTimeoutError()));
+    const cancel = this.#clock.after(timeoutMs, () => reject(callbackTimeoutError(timeoutMs)));
     const abandon = () => reject(cancelledError());
     signal.addEventListener('abort', abandon, { once: true });
     this.#pending.set(callId, { nodeId, onArrival: resolve });
@@ -268,9 +269,9 @@ export class NodeCallbacks<Payload> {
   }
 }
 
-function callbackTimeoutError(): MusterError {
+function callbackTimeoutError(timeoutMs: number): MusterError {
   return new MusterError('UNAVAILABLE', 'the node did not connect back to the controller', {
-    details: `no connection within ${callbackTimeoutMs / 1000} s`,
+    details: `no connection within ${timeoutMs / 1000} s`,
     suggestion:
       'check that the node can reach the controller over HTTPS and runs the same version of Muster',
   });

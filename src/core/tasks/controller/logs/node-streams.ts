@@ -34,8 +34,10 @@ export class NodeStreams {
     buildRequest: (streamId: string) => OutgoingMessage,
     signal: AbortSignal,
     onChunk: (chunk: Buffer, offsetBytes: number) => Promise<void>,
+    callbackTimeoutMs?: number,
   ): Promise<number> {
-    return await readAll(await this.#calls.from(nodeId, buildRequest, signal), signal, onChunk);
+    const call = await this.#calls.from(nodeId, buildRequest, signal, callbackTimeoutMs);
+    return await readAll(call, signal, onChunk);
   }
 
   /**
