@@ -14,7 +14,7 @@ jobs:
       matrix:
         script: ['test:full', 'test:machines', 'test:peers', 'test:soak']
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 210
     container:
       image: node:24-bookworm
       # The tests create namespaces and containers. Container storage cannot be on an overlay.

@@ -192,6 +192,7 @@ export const stages = [
       'bindfs',
       'rclone',
       'restic',
+      'restic>=0.18',
       'rsync',
       'openssh-client',
       'openssh-sftp-server',
@@ -446,7 +447,7 @@ export const stages = [
   },
   {
     name: 'soak',
-    about: 'long runs of all randomised tests with fresh seeds, and two endurance tests',
+    about: 'long runs of all randomised tests with fresh seeds, and the endurance tests',
     tests: ['tests/soak'],
     alone: 'tests/soak',
     soak: ['tests', 'src', 'console', 'tools'],
@@ -473,7 +474,7 @@ export const stages = [
       'keepalived',
     ],
     // A single test may use half of this, and the longest takes 45 minutes by design.
-    minutesMax: 130,
+    minutesMax: 160,
   },
   {
     name: 'machines',

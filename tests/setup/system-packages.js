@@ -13,6 +13,12 @@ import { basename, delimiter, dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { run } from './run.js';
 
+export const condaPrefix = fileURLToPath(
+  new URL('../../node_modules/.cache/conda', import.meta.url),
+);
+/** The distribution's restic comes first on the PATH. */
+export const currentRestic = join(condaPrefix, 'bin/restic');
+
 /**
  * Package names, each with a program that shows it is installed. Checking for the program
  * also works on distributions that name the package differently.
@@ -107,6 +113,7 @@ export const systemPackages = /** @type {const} */ ({
   'redis-server': 'redis-server',
   rclone: 'rclone',
   restic: 'restic',
+  'restic>=0.18': currentRestic,
   rsync: 'rsync',
   'openssh-client': 'ssh',
   'openssh-sftp-server': '/usr/lib/openssh/sftp-server',
@@ -172,12 +179,10 @@ export const condaPackages = new Set([
   'parsl',
   'powershell',
   'pytorch-cpu',
+  'restic>=0.18',
   'submitit',
   'uv',
 ]);
-export const condaPrefix = fileURLToPath(
-  new URL('../../node_modules/.cache/conda', import.meta.url),
-);
 
 const kernelPackage = 'linux-image-amd64';
 const kernelRoot = fileURLToPath(new URL('../../node_modules/.cache/kernel', import.meta.url));
