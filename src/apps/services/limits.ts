@@ -67,7 +67,7 @@ export const serviceLimits = {
   concurrentBackupReadsMax: 2,
   /** How long a listing of snapshots may take, including that wait. Then it fails. */
   snapshotListingMsMax: 300_000,
-  /** How long the plan of a restore may take. It measures the present files if they must be copied or deleted. */
+  /** How long the plan of a restore may take, including a scan of the present files. Then it fails. */
   restorePlanMsMax: 1_800_000,
   /** How long a backup that has stopped services may make no progress. Then it fails, and starts them. */
   stoppedBackupStallMsMax: 300_000,

@@ -251,7 +251,7 @@ async function withApprovals<Result>(
   }
 }
 
-/** On a terminal, offers the choices that a request leaves open, adds one to `request`, and sends it again. */
+/** On a terminal, offers the choices that `request` leaves open, adds one to it, and sends it again. */
 async function withChoices<Result>(
   cli: Cli,
   { request, yes }: { readonly request: object; readonly yes: boolean | undefined },

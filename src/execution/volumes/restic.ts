@@ -1,6 +1,6 @@
 /** Runs the jobs on restic repositories, through the steps of restic.sh. See README.md. */
 import { hash } from 'node:crypto';
-import { fstatSync, realpathSync } from 'node:fs';
+import { fstatSync } from 'node:fs';
 import { hostname } from 'node:os';
 import { basename, dirname, join } from 'node:path';
 import type { ShareIdentity } from '../../domain/nodes/share-identity.ts';
@@ -133,8 +133,9 @@ export class ResticJobs {
         return await output?.(Buffer.from(this.#hostName(job.repository.location)));
       case 'repository-disk': {
         const { kind, location } = job.repository;
-        const managed = join(this.#deps.volumes.path, repositoriesDirectory);
-        const mount = mountOf(readMounts(), kind === 'managed' ? realpathSync(managed) : location);
+        const path = join(this.#deps.volumes.path, repositoriesDirectory);
+        using managed = kind === 'managed' ? Directory.open(path) : undefined;
+        const mount = mountOf(readMounts(), managed?.realPath() ?? location);
         return await output?.(Buffer.from(mount?.device ?? ''));
       }
       case 'serve':

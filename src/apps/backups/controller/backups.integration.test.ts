@@ -552,7 +552,10 @@ test('a backup shows that it shares the node or the disk of its data', async () 
   ] as const) {
     node.facts.set('near-data', { disk });
     await muster('backup near --to /near');
-    assert.equal(JSON.parse(await muster('backup -o json')).at(-1).shares, shared);
+    assert.match(
+      await muster('services show near'),
+      new RegExp(`on the same ${shared} as its data`),
+    );
   }
 });
 

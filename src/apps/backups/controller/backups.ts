@@ -344,7 +344,7 @@ export class VolumeBackups {
     );
   }
 
-  /** Applies a retention to all snapshots of the owner from this cluster. A further loss needs confirmation. */
+  /** Applies a retention to the owner's snapshots from this cluster. A further loss needs confirmation. */
   async #withRetentionChecked(
     caller: AuthenticatedCaller,
     record: BackupRecord,

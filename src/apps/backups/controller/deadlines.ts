@@ -4,7 +4,7 @@ import type { Clock } from '../../../lib/ports/clock.ts';
 import { serviceLimits } from '../../services/limits.ts';
 import type { Tracker } from '../../volumes/controller/operations.ts';
 
-/** Aborts the signal of `work` after the time, and then rejects with the error. `extend` restarts the time. */
+/** Aborts the signal of `work` after the time, and rejects with the error. `extend` restarts the time. */
 export async function withDeadline<Result>(
   clock: Pick<Clock, 'after'>,
   { afterMs, error, signal }: { afterMs: number; error: MusterError; signal: AbortSignal },

@@ -373,8 +373,10 @@ export class RestorePlans {
 
   /** See `VolumeBackups.rethrowDamage`. */
   onDamage({ backup }: Origin) {
-    return (error: unknown): Promise<never> =>
-      backup ? this.#deps.backups.rethrowDamage(backup.place, error) : Promise.reject(error);
+    return async (error: unknown): Promise<never> => {
+      if (backup === undefined) throw error;
+      return await this.#deps.backups.rethrowDamage(backup.place, error);
+    };
   }
 
   #lastRestore(
@@ -414,8 +416,8 @@ export class RestorePlans {
       ref.kind === 'volume'
         ? volumeTarget(named.wanted, request)
         : this.#targetsOf(draft, named.wanted, specs, request);
-    const hasData =
-      targeted.length > 0 || left.some(({ path }) => isLibrary(path, manifest.directories));
+    if (targeted.length === 0 && left.some(({ path }) => isLibrary(path, manifest.directories)))
+      throw nothingToRestore(ref.name, left);
     this.authorise(draft, targeted);
     const factsOf = await this.#survey(draft, targeted);
     const written = specs.flatMap(hostMountsOf).filter(({ writable }) => writable);
@@ -445,7 +447,6 @@ export class RestorePlans {
           : await this.#sizeOf(draft, part, subpaths).catch(this.onDamage(draft));
       parts.push({ saved, target, facts, subpaths, skipped, bytes, from: undone(part)?.aside });
     }
-    if (hasData && parts.length === 0) throw nothingToRestore(ref.name, left);
     this.authorise(draft, parts);
     return { parts, left };
   }

@@ -86,8 +86,16 @@ function plannedSystem(): BackupSystem {
     history = withSizes(withListing(acceptsLoss ? {} : history, sets ?? []), parts);
     const id = String(++count);
     const set = {
-      ...{ id, data: id, manifest: id, atMs: count, name: 'shop', owner: '' },
-      ...{ before: null, live: [], bytes: 0, isShrunk: shrunkPartsOf(history).length > 0 },
+      id,
+      data: id,
+      manifest: id,
+      atMs: count,
+      name: 'shop',
+      owner: '',
+      before: null,
+      live: [],
+      bytes: 0,
+      isShrunk: shrunkPartsOf(history).length > 0,
       // The planners read no other field.
       content: { kind: 'project', directories: names.directories, parts } as unknown as Manifest,
       files: saved,
@@ -111,7 +119,6 @@ function plannedSystem(): BackupSystem {
       isWritten: true,
     }));
     const scoped = withScopes(request, set.content, named, candidates);
-    if (scoped.length > 0 && scoped.every(({ subpaths }) => subpaths.length === 0)) return false;
     for (const { saved, subpaths, skipped } of scoped) {
       const isReplaced = (path: string) =>
         subpaths.some((it) => it === '' || isInside(inPart(path), it)) &&
@@ -137,8 +144,9 @@ function plannedSystem(): BackupSystem {
       try {
         return restore({ id: 'shop', ...options }) ? 'restored' : 'refused';
       } catch (error) {
-        if (!(error instanceof MusterError) || !error.reason?.choices) throw error;
-        return { choices: error.reason.choices.map(({ fields }) => fields) };
+        if (!(error instanceof MusterError) || error.code !== 'CONFLICT') throw error;
+        const choices = error.reason?.choices?.map(({ fields }) => fields);
+        return choices ? { choices } : 'refused';
       }
     },
     observe: async () => ({ files, release }),

@@ -2,8 +2,8 @@
  * Judges a backup against the earlier ones. restic saves an empty mount point or starts a new repository
  * without complaint, so only the history shows such a loss.
  *
- * Invariant: while a loss is pending, no snapshot is pruned. It ends when the data or the snapshot returns, or
- * when the owner accepts it.
+ * Invariant: while a loss is pending, no snapshot is pruned. It ends when the data or the snapshot returns,
+ * or when the owner accepts it.
  */
 import { shellWords } from '../../../lib/command-text.ts';
 import { formatSize } from '../../../lib/size.ts';

@@ -107,7 +107,8 @@ function withoutLive({ source, live }: SavedPart, subpaths: readonly string[]): 
 
 /**
  * Returns each candidate with its scope. Throws `needs_choice` for the libraries that may hold a database,
- * because it is as wrong to keep that as to replace the files of other programs.
+ * because it is as wrong to keep that as to replace the files of other programs. Throws CONFLICT if no
+ * candidate would be restored.
  */
 export function withScopes<Part extends Candidate>(
   request: RestoreFields,
@@ -137,7 +138,13 @@ export function withScopes<Part extends Candidate>(
     );
   };
   const scoped = candidates.map((it) => ({ ...it, ...scopeOf(it) }));
-  if (undecided.length === 0) return scoped;
+  if (undecided.length === 0) {
+    if (scoped.length === 0 || scoped.some(({ subpaths }) => subpaths.length > 0)) return scoped;
+    const left = scoped.flatMap(({ saved, left: own }) =>
+      own.map((it) => ({ ...it, path: below(saved.source, it.path) })),
+    );
+    throw nothingToRestore(request.id, left);
+  }
   const { include = [], exclude = [] } = request;
   const paths = undecided.join(', ');
   throw needsChoice(

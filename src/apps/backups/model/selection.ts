@@ -31,7 +31,7 @@ export function subpathsIn(source: string, all: readonly Located[]): readonly st
 export interface SavedPath {
   /** Only for display, because it can come to name other data. */
   readonly word: string;
-  /** A volume, a host path or `*`. A path in the project's directory is relative, so that it moves with it. */
+  /** A volume, a host path or `*`. A path in the project's directory is relative, and so moves with it. */
   readonly part: string;
   /** For an exclusion, a pattern. */
   readonly subpath: string;

@@ -94,10 +94,7 @@ export function translateDeployment(
     scale: request.scale,
     skipsDependencies: request.no_deps,
   });
-  for (const [key, draft] of scope.drafts) {
-    const running = restored?.running.get(key);
-    if (running) scope.drafts.set(key, asRunning(draft, structuredClone(running.spec)));
-  }
+  if (restored) applyRunningVersions(scope, restored);
   const { project } = scope;
   const known = deps.services.findProject(project.name);
   const home = restored
@@ -168,6 +165,13 @@ function dataDirectoryOf(
   return mounts.some(({ source, writable }) => writable && isInside(source, directory))
     ? directory
     : undefined;
+}
+
+function applyRunningVersions({ drafts }: Scope, { running }: Restored): void {
+  for (const [key, { spec }] of running) {
+    const draft = drafts.get(key);
+    if (draft) drafts.set(key, asRunning(draft, structuredClone(spec)));
+  }
 }
 
 function keepInSandbox(drafts: readonly Draft[]): void {

@@ -26,7 +26,7 @@ export interface JobStreams {
 
 /** A node that sends nothing for this long has failed. */
 const silenceMsMax = 12 * keepAliveMs;
-/** The first job of a node loads code and resolves paths before it connects, which is slow on a busy board. */
+/** A node loads code and resolves paths before its first job connects, which is slow on a busy board. */
 const callbackMsMax = silenceMsMax - keepAliveMs;
 const nodeCheckMs = 1000;
 const textBytesMax = 8 << 20;

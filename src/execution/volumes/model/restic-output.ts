@@ -1,6 +1,6 @@
 /**
- * Interprets the messages of restic 0.14 and later, and of the rclone that serves a repository. Older versions
- * have no distinct exit statuses. All other code depends only on the reason codes and numbers from here.
+ * Interprets the messages of restic 0.14 and later, and of the rclone that serves a repository. The older
+ * versions have no distinct exit statuses. Other code depends only on the reason codes and numbers from here.
  */
 import { type ErrorReason, reworded, toMusterError } from '../../../lib/errors.ts';
 import type { JobProgress } from './jobs.ts';
