@@ -427,11 +427,16 @@ describe('a disk that is 80% full', { skip }, () => {
 
     await muster('restore album --path ./photos/cat');
     assert.equal(state(), 'now then now now');
-    await muster('restore album --skip-live');
+    const question = await muster('restore album --skip-live', false);
+    const [, keeping = ''] = /--include.*`muster (.* --exclude .*)`/.exec(question) ?? [];
+    await muster(keeping);
     assert.equal(state(), 'then then now now');
     await muster('restore album --undo');
     assert.equal(state(), 'now then now now');
-    assert.match(await muster('restore album --yes', false), /overwrite \S+photos.*--in-place/s);
+    assert.match(
+      await muster(`restore album --yes --exclude ${library}`, false),
+      /overwrite \S+photos.*--skip-live.*--in-place/s,
+    );
     shell('echo now >photos/cat', cwd);
     await muster(`restore album --yes --in-place --include ${library}`);
     assert.equal(state(), 'then then now then');
