@@ -553,8 +553,8 @@ test('a backup shows that it shares the node or the disk of its data', async () 
     node.facts.set('near-data', { disk });
     await muster('backup near --to /near');
     assert.match(
-      await muster('services show near'),
-      new RegExp(`on the same ${shared} as its data`),
+      await muster('backup'),
+      new RegExp(`^near .*on the same ${shared} as its data`, 'm'),
     );
   }
 });
