@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { lossText } from '../../src/apps/backups/model/history.ts';
 import { viewerLink } from './muster-home.ts';
 import { nextFrame, overflowFindings } from './page-checks.ts';
 import { openConsole, openPage } from './test-browser.ts';
@@ -327,7 +328,7 @@ test('changes a backup, follows the advice of an error, confirms a loss, and can
   await dialog.getByRole('button', { name: 'Cancel the backup' }).click();
   await dialog.getByText('The backup of shop was cancelled').waitFor();
   await button('Close').click();
-  await page.getByRole('row', { name: /Every Sunday at 03:00 ok/ }).waitFor();
+  await page.getByRole('row', { name: /Every Sunday at 03:00.* ok/ }).waitFor();
   assert.deepEqual(pageErrors, []);
 });
 
@@ -363,6 +364,44 @@ test('a listed repository selects its own secrets, and large data gets a choice'
   await dialog.getByText('The backup of shop was cancelled').waitFor();
   await button('Close').click();
   await page.unrouteAll();
+});
+
+test('a loss can be accepted, and the question of a restore has no default', async () => {
+  const [saved] = JSON.parse(await muster.muster('backup', '--format', 'json'));
+  const sizes = [{ source: 'shop_data', bytes: 1 << 30, excluded: [], shrunkBytes: 0 }];
+  const error = lossText({ sizes }, 'shop', saved.to);
+  const data = [{ ...saved, state: 'degraded', error, has_loss: true }];
+  await page.route('**/volume-backups', (route) =>
+    route.fulfill({ json: { status: 'success', data } }),
+  );
+  await page.reload();
+  await page
+    .getByRole('row', { name: /on the same disk as its data.*degraded.*has shrunk/ })
+    .waitFor();
+  await button('Accept the loss…').waitFor();
+  await assertPresentable();
+
+  const choices = [false, true].map((isOn) => ({
+    description: `skip: ${isOn}`,
+    fields: { skip_live: isOn },
+  }));
+  const json = { status: 'error', error_code: 'CONFLICT', message: 'choose one', choices };
+  await page.route('**/restore/plan', (route) => route.fulfill({ status: 409, json }), {
+    times: 1,
+  });
+  await button('Restore…').click();
+  await dialog.getByLabel(/^Date/).waitFor();
+  await button('Show the plan').click();
+  await dialog.getByText('Choose one.').waitFor();
+  assert.ok(await button('Show the plan').isDisabled());
+  await dialog.getByLabel(/^Choice/).selectOption('Skip: true');
+  const repeated = page.waitForRequest('**/restore/plan');
+  await button('Show the plan').click();
+  assert.partialDeepStrictEqual((await repeated).postDataJSON(), { skip_live: true });
+  await plan.getByText('shop_data replace').waitFor();
+  await page.unrouteAll();
+  await page.reload();
+  assert.deepEqual(pageErrors, []);
 });
 
 test('stops, starts, restarts and removes a project with its volumes', async () => {
