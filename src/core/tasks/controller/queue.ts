@@ -14,6 +14,7 @@ import {
 import type { AccountLimits } from '../../../domain/roles.ts';
 import type { AdmittedSpec } from '../../../domain/tasks/admitted-spec.ts';
 import { originOf } from '../../../domain/tasks/origin.ts';
+import { describeExit } from '../../../domain/tasks/outcome.ts';
 import {
   type AttemptRecord,
   completingAttempt,
@@ -432,7 +433,9 @@ export class Queue implements NodeTracker {
     const wallNow = this.#clock.wallNow();
     const explanation = this.dispatcher.explain(wallNow, task.spec, task);
     if (task.state === 'queued') return explanation;
-    const why = task.reason === null ? '' : `: ${task.reason}`;
+    const why = causeOf(task)
+      .map((part, at) => `${at === 0 ? ':' : ';'} ${part}`)
+      .join('');
     return {
       ...explanation,
       summary: `the task is ${task.state}${why}${backOffOf(task, wallNow)}`,
@@ -845,6 +848,15 @@ export function writesOf(batch: Batch): Write[] {
   for (const task of batch.updates) writes.push({ kind: 'task.update', task });
   for (const attempt of batch.attempts) writes.push({ kind: 'attempt.put', attempt });
   return writes;
+}
+
+/** The task's reason, followed by the exit status, the last line of output and the remedy of a failure. */
+function causeOf({ state, reason, outcome }: TaskRecord): readonly string[] {
+  const failure = state === 'failed' || state === 'pending' ? outcome : null;
+  const hasExited = failure && (failure.exit_code ?? failure.signal ?? 0) !== 0;
+  return [reason, hasExited ? describeExit(failure) : null, failure?.suggestion].flatMap(
+    (part) => part ?? [],
+  );
 }
 
 /**
