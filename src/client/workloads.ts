@@ -60,7 +60,7 @@ export async function findWorkload(
     ...(await Promise.all(others.map((one) => asContainer(client, one)))),
   ];
   const [first] = found;
-  if (first === undefined) return { ...asTask, name: (await slurmWork(client, name)) ?? name };
+  if (first === undefined) return { ...asTask, name: (await numberedArray(client, name)) ?? name };
   const task = await ownTask(client, name, scope);
   // Work that the caller cannot read does not compete, or anyone could make a name unusable.
   const matches = [
@@ -99,16 +99,13 @@ export async function asContainer(client: MusterClient, service: string): Promis
   return projects.find(isSingleContainer) ?? (await findWorkload(client, `service/${service}`));
 }
 
-/** The id of the task or job array with a Slurm job number, unless a task of the caller has that name. */
-async function slurmWork(client: MusterClient, name: string): Promise<string | undefined> {
-  if (!/^[1-9]\d{0,8}(_\d{1,9})?$/.test(name) || (await ownTask(client, name, 'all')))
-    return undefined;
-  const [page] = await ifVisible(client.request('GET /slurm/jobs', { jobs: name }));
-  const job = page?.jobs.find(({ task_id: id }) => id !== null);
-  if (!job?.task_id) return undefined;
-  const isElement = job.array !== null && String(job.array.id) !== name;
-  const task = await client.request('GET /tasks/:id', { id: job.task_id });
-  return isElement ? task.id : (task.array ?? task.id);
+/** The id of the job array with a Slurm job number, unless a task of the caller has that name. */
+export async function numberedArray(
+  client: MusterClient,
+  name: string,
+): Promise<string | undefined> {
+  if (!/^\d+$/.test(name) || (await ownTask(client, name, 'all'))) return undefined;
+  return (await ifVisible(client.request('GET /arrays/:id', { id: name })))[0]?.id;
 }
 
 /** A key's scopes may exclude a whole kind of resource. */

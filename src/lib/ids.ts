@@ -85,3 +85,9 @@ export function elementOf(text: string): { readonly array: string; readonly inde
   const [, array = '', index = ''] = /^(g[1-9]\d{0,11})\.(\d{1,12})$/i.exec(text) ?? [];
   return index === '' ? null : { array: array.toLowerCase(), index: Number(index) };
 }
+
+/** What a Slurm job number stands for: the id of a task or of an element, and that of a whole job array. */
+export interface NumberedWork {
+  readonly task: string;
+  readonly array?: string;
+}

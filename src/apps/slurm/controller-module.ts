@@ -48,6 +48,7 @@ export function slurmModule(
   return {
     ...module,
     onTaskEnded,
+    resolveNumber: (text: string) => numbers.resolve(text),
     async onUserRemoved(): Promise<void> {
       await Promise.all(deps.links.nodeIds.map((id) => unshareOrphanedHomes(deps, id)));
     },

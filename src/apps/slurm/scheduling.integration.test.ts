@@ -69,6 +69,31 @@ test('a hold stops the elements of a job array that have not started', async () 
   await untilShown(id, 'COMPLETED,COMPLETED');
 });
 
+test('a job number stands for its task or job array, and why explains its failure', async () => {
+  const get = async (path: string) =>
+    (await client.call('GET', `/api/v1/${path}`, { key })).json.data;
+  const single = await submit();
+  const stderr = { size_bytes: 12, tail_base64: btoa('one\nno logs\n') };
+  worker.end(await worker.run(), { exit_code: 2, stderr }, 'failed');
+  await untilShown(single, 'FAILED');
+  assert.equal(
+    (await get(`tasks/${single}/why`))['summary'],
+    'the task is failed: the process exited with status 2: no logs',
+  );
+  const array = await submit({ array: '3-5:2' });
+  for (const attempt of [await worker.run(), await worker.run()]) worker.end(attempt);
+  await untilShown(array, 'COMPLETED,COMPLETED');
+  const { id } = await get(`arrays/${array}`);
+  for (const [number, index] of [
+    [`${array}_3`, 3],
+    [`${array}_5`, 5],
+    [`${array + 1}`, 5],
+  ]) {
+    const task = await get(`tasks/${number}`);
+    assert.deepEqual([task['array'], task['index']], [id, index]);
+  }
+});
+
 test('with `aftercorr`, each element follows the one with its index', async () => {
   const source = await submit({ array: '1-3' });
   const one = await worker.run();

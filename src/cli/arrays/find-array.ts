@@ -1,13 +1,17 @@
 /** Resolves a command-line argument to a job array. */
+
 import type { MusterClient } from '../../client/muster-client.ts';
+import { numberedArray } from '../../client/workloads.ts';
 import { isTerminal } from '../../domain/tasks/states.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { elementOf, isArrayId, isTaskId } from '../../lib/ids.ts';
 
-/** Returns the ID of the job array that `text` refers to (by ID, task name or `@last`), or null. */
+/** Returns the ID of the job array with this ID, task name or job number, or of `@last`. Otherwise null. */
 export async function resolveArrayId(client: MusterClient, text: string): Promise<string | null> {
   if (isArrayId(text)) return text;
   if (isTaskId(text) || elementOf(text) !== null) return null;
+  const numbered = await numberedArray(client, text);
+  if (numbered !== undefined) return numbered;
   try {
     const { array, name } = await client.request('GET /tasks/:id', { id: text });
     return text === '@last' || text === name ? array : null;

@@ -94,7 +94,7 @@ export async function submit(cli: Cli, program: 'sbatch' | 'srun', options: Opti
     spec: {
       ...allocation,
       ...job.fields,
-      name: name.slice(0, taskLimits.taskNameLengthMax),
+      ...(name !== '' && { name: name.slice(0, taskLimits.taskNameLengthMax) }),
       command: [...slurmLauncher, program, ...job.args],
       env,
     },

@@ -101,7 +101,11 @@ export function queueModule(context: Context, deps: QueueDeps) {
   return { ...module, queue };
 }
 
-interface TasksDeps extends Pick<TaskOperationsDeps, 'isGranted' | 'findService' | 'beforeDelete'> {
+interface TasksDeps
+  extends Pick<
+    TaskOperationsDeps,
+    'isGranted' | 'findService' | 'beforeDelete' | 'resolveJobNumber'
+  > {
   readonly access: Authoriser;
   readonly nodeDirectory: NodeDirectory;
   readonly links: Links;

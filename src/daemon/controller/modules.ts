@@ -67,6 +67,7 @@ import { timeoutsModule } from '../../core/tasks/timeouts/controller-module.ts';
 import { usageModule } from '../../core/tasks/usage/controller-module.ts';
 import { terminalsModule } from '../../core/terminals/controller-module.ts';
 import { type WebAdapters, webModule } from '../../interfaces/web/controller-module.ts';
+import type { NumberedWork } from '../../lib/ids.ts';
 import { isPortableSystem } from '../../lib/operating-system.ts';
 import { Channels } from '../../observability/alerts/controller/channels.ts';
 import {
@@ -323,6 +324,7 @@ export function createControllerModules(
     isGranted: (caller, task) => granted.coversReplica(caller, task),
     beforeDelete: shares.beforeDelete,
     findService: (name) => resources.services.find(name),
+    resolveJobNumber: (text): NumberedWork | undefined => slurm.resolveNumber(text),
   });
   const receipts = receiptsModule(context, {
     access,

@@ -5,6 +5,7 @@ import type { JobArrays } from '../../../core/tasks/arrays/controller/arrays.ts'
 import type { ArrayRecord } from '../../../core/tasks/arrays/model/array.ts';
 import type { TaskRecord } from '../../../domain/tasks/records.ts';
 import { MusterError } from '../../../lib/errors.ts';
+import { elementId, type NumberedWork } from '../../../lib/ids.ts';
 import type { Owned } from '../../../lib/principals.ts';
 import { Collection, commitWith } from '../../../platform/store/controller/collection.ts';
 import type { Store } from '../../../platform/store/ports.ts';
@@ -57,6 +58,21 @@ export class JobNumbers {
       arrays ??= this.all.filter((one) => one.span > 1 && this.arrayOf(one));
       return arrays.find(({ id, span }) => id < number && number < id + span);
     };
+  }
+
+  /**
+   * Resolves `NUMBER` or `NUMBER_INDEX`. The number of a job array stands for the whole array, whose first
+   * element is then the `task`. Undefined if there is no such job.
+   */
+  resolve(text: string): NumberedWork | undefined {
+    const [, digits, index] = /^([1-9]\d{0,8})(?:_(\d{1,9}))?$/.exec(text) ?? [];
+    const job = digits === undefined ? undefined : this.finder()(Number(digits));
+    if (job === undefined) return undefined;
+    const array = this.arrayOf(job);
+    if (array === undefined) return job.isArray || index ? undefined : { task: job.key };
+    const offset = Number(digits) - job.id;
+    const task = elementId(array.id, Number(index ?? array.first + offset * array.step));
+    return offset === 0 && index === undefined ? { task, array: array.id } : { task };
   }
 
   arrayOf({ isArray, key, owner }: JobRecord): ArrayRecord | undefined {

@@ -458,7 +458,7 @@ async function dependenciesOf(
     numbers.all
       .filter(
         (job) =>
-          job.name === spec.name &&
+          job.name === (spec.name ?? '') &&
           job.user === user &&
           access.owns(caller, job) &&
           numbers.isActive(job),

@@ -5,7 +5,7 @@ import { taskLimits } from '../../../domain/tasks/limits.ts';
 import type { TaskRecord } from '../../../domain/tasks/records.ts';
 import { activeStates, type TaskState } from '../../../domain/tasks/states.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import { elementOf, isTaskId } from '../../../lib/ids.ts';
+import { elementOf, isTaskId, type NumberedWork } from '../../../lib/ids.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import type { Store, TaskFilter } from '../../../platform/store/ports.ts';
 import type { JobArrays } from '../arrays/controller/arrays.ts';
@@ -23,11 +23,13 @@ interface FindTaskDeps {
   readonly store: Store;
   readonly arrays: Pick<JobArrays, 'all'>;
   readonly schedules: Pick<Schedules, 'find' | 'progressOf'>;
+  readonly resolveJobNumber: (text: string) => NumberedWork | undefined;
 }
 
 /**
  * Resolves a task reference: a full id, a job array element (`g12.5` or `NAME.5`), `@last`, a name,
- * a schedule's last run (`s2`), or a unique id prefix. The trailing `…` of a truncated id is ignored.
+ * a schedule's last run (`s2`), a Slurm job number, or a unique id prefix.
+ * The trailing `…` of a truncated id is ignored.
  *
  * A name resolves to the newest task that the operation applies to. The caller's tasks take
  * precedence, because other users can give their tasks any name.
@@ -56,7 +58,9 @@ export async function findTask(
   if (own && (text === last || preferred.includes(own.state) || !searchesAllUsers)) return own;
   const run = own
     ? undefined
-    : ((await lastRun(deps, id)) ?? (await namedElement(deps, text, caller)));
+    : ((await lastRun(deps, id)) ??
+      (await numbered(deps, id)) ??
+      (await namedElement(deps, text, caller)));
   if (run !== undefined) return run;
   if (!own && id.length >= idPrefixLengthMin && !isTaskId(id) && /^[0-9a-z]+$/.test(id)) {
     const [first, second] = await store.tasksByPrefix(id, 2);
@@ -89,6 +93,12 @@ async function namedElement(deps: FindTaskDeps, text: string, caller?: Authentic
   if (name === undefined || caller === undefined) return undefined;
   const array = newestNamed(deps.arrays.all, name, caller.principal.actor);
   return array && (await element(deps, `${array.id}.${index}`));
+}
+
+async function numbered(deps: FindTaskDeps, text: string) {
+  const { task: id } = deps.resolveJobNumber(text) ?? {};
+  if (id === undefined) return undefined;
+  return isTaskId(id) ? await deps.queue.task(id) : await element(deps, id);
 }
 
 async function lastRun({ queue, schedules }: FindTaskDeps, id: string) {

@@ -17,6 +17,7 @@ import {
   taskTransitions,
 } from '../../../domain/tasks/states.ts';
 import { invalidField, MusterError, toMusterError } from '../../../lib/errors.ts';
+import type { NumberedWork } from '../../../lib/ids.ts';
 import { isArrayId } from '../../../lib/ids.ts';
 import { sortRows } from '../../../lib/list-query.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
@@ -69,6 +70,7 @@ export interface TaskOperationsDeps {
   readonly access: Authoriser;
   /** Whether a grant gives the caller access to the task. */
   readonly isGranted: (caller: Actor, task: TaskRecord) => boolean;
+  readonly resolveJobNumber: (text: string) => NumberedWork | undefined;
   readonly findService: (name: string) => Owned | undefined;
   /** Called while a task that a user deletes is still stored with its attempts. */
   readonly beforeDelete: (task: TaskRecord) => Promise<void>;
@@ -502,6 +504,11 @@ export class TaskOperations {
     states?: readonly TaskState[],
   ): Promise<TaskRecord> {
     return await findTask(this.#deps, text, caller, states);
+  }
+
+  /** The id of the job array that has this Slurm job number. */
+  arrayNumbered(text: string): string | undefined {
+    return this.#deps.resolveJobNumber(text)?.array;
   }
 
   /** Like `find`, but rejects with PERMISSION_DENIED if the caller may see only the task's summary. */

@@ -433,7 +433,8 @@ export class ArrayOperations {
   }
 
   #find(id: string): ArrayRecord {
-    const array = this.#deps.arrays.find(id.toLowerCase());
+    const { arrays, tasks } = this.#deps;
+    const array = arrays.find(tasks.arrayNumbered(id) ?? id.toLowerCase());
     if (array !== undefined) return array;
     throw noSuch('array', id, []);
   }
