@@ -27,6 +27,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'The task disk on {{ $labels.node }} is {{ $value | humanizePercentage }} full'
+      - alert: MusterFileSystemFull
+        expr: muster_node_filesystem_usage_ratio > 0.9
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.mountpoint }} on {{ $labels.node }} is {{ $value | humanizePercentage }} full'
       - alert: MusterMemoryFull
         expr: muster_node_memory_usage_ratio > 0.95
         for: 10m

@@ -16,6 +16,7 @@ import type {
   UnfinishedAttempt,
 } from '../core/task-files/ports/attempt-directories.ts';
 import type { DiskEntry } from '../core/task-files/ports/disk-usage.ts';
+import type { FileSystemUsage } from '../domain/nodes/inventory.ts';
 import { ShareIdentity, ShareUser } from '../domain/nodes/share-identity.ts';
 import { type PathFacts, unixOwnerPattern } from '../domain/nodes/shares.ts';
 import { BuildOptions } from '../domain/runtimes/build-options.ts';
@@ -382,6 +383,7 @@ export const privilegedOperations = {
 
   // `DiskUsage`
   'files.measure': operation(Nothing).returns<readonly DiskEntry[]>(),
+  'files.fileSystems': operation(fields({ paths: Texts })).returns<readonly FileSystemUsage[]>(),
   'files.pruneImages': operation(fields({ ids: Texts, names: Texts })).returns<void>(),
 
   // `Terminals`. The body of the input is the keyboard, and the body of the output is the screen.

@@ -9,6 +9,7 @@ import type { SharedDirectories } from '../core/nodes/inventory/ports.ts';
 import { HostDirectories } from '../core/nodes/lending/shared-directories.ts';
 import { FileAttemptDirectories } from '../core/task-files/attempt-directories.ts';
 import { measureDirectories } from '../core/task-files/disk-usage.ts';
+import { FileSystems } from '../core/task-files/file-systems.ts';
 import { workDirectoriesStep } from '../core/task-files/launch-step.ts';
 import type { AttemptDirectories } from '../core/task-files/ports/attempt-directories.ts';
 import type { DiskUsage } from '../core/task-files/ports/disk-usage.ts';
@@ -130,6 +131,7 @@ export function createWorkloads(settings: WorkloadSettings, checks?: RootChecks)
     gpus,
   ]);
   const { volumes } = common;
+  const fileSystems = new FileSystems(attemptsDirectory, clock);
   return {
     driver,
     runtimeImages: container ? unlessLent(routedImages(exec, container), isLent) : exec,
@@ -170,6 +172,7 @@ export function createWorkloads(settings: WorkloadSettings, checks?: RootChecks)
           ...images.map(({ key, name, bytes }) => ({ path: `engine/${key}`, name, bytes })),
         ];
       },
+      fileSystems: (paths) => fileSystems.measure(paths),
       async pruneImages(kept) {
         await exec.pruneImages(kept.ids);
         await container?.images?.prune(kept);

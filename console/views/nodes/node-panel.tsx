@@ -87,6 +87,10 @@ function machineFacts(node: NodeDetailView): readonly (readonly [string, string]
         ? null
         : `${size(metrics.disk_free_bytes)} free, ${percent(metrics.disk_usage)} used`,
     ],
+    ...(metrics.file_systems ?? []).map(
+      ({ mount_point: path, free_bytes: free, usage }) =>
+        [`Disk ${sanitise(path)}`, `${size(free)} free, ${percent(usage)} used`] as const,
+    ),
     ['Network', nic === undefined ? null : `${nic.name}, ${linkSpeed(nic.speed_mbps)}`],
     [
       'Latency',

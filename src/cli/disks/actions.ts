@@ -8,6 +8,7 @@ import { bytesOf, type DiskKind, pruneEffects } from '../../observability/disks/
 import type { Cli } from '../cli.ts';
 import { requireConfirmation } from '../prompt.ts';
 import { viewOf } from '../render/column.ts';
+import { showFileSystems } from './file-systems.ts';
 
 type Usage = NonNullable<NodeDiskView['usage']> & { readonly node: string };
 
@@ -40,6 +41,8 @@ const summaryView = viewOf<ReturnType<typeof summaryOf>>('node', {
   system_bytes: size('system'),
   free_bytes: size('free'),
   total_bytes: size('disk'),
+  // They have a table of their own.
+  file_systems: [],
 });
 const itemView = viewOf<Usage['items'][number] & Pick<Usage, 'node'>>('name', {
   node: {},
@@ -66,6 +69,7 @@ export async function showDisks(
       '',
     );
   else await cli.showList(summaryView, results.map(summaryOf), '');
+  await showFileSystems(cli, results);
   await noteUnusedVolumes(cli, results);
   return status;
 }

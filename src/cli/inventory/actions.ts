@@ -1,10 +1,12 @@
 /** Handlers for `muster gpus` and `muster nodes metrics`. */
+
 import { setTimeout as delay } from 'node:timers/promises';
 import type { NodeMetricsView } from '../../core/nodes/api/nodes.ts';
 import type { HistoryRange } from '../../core/nodes/inventory/model/node-history.ts';
 import type { AttemptLoad } from '../../domain/nodes/inventory.ts';
 import { formatSize } from '../../lib/size.ts';
 import type { Cli } from '../cli.ts';
+import { showFileSystems } from '../disks/file-systems.ts';
 import { gpuListView } from '../nodes/views.ts';
 import { type Fields, viewOf } from '../render/column.ts';
 
@@ -30,7 +32,11 @@ export async function showMetrics(
     return cli.writeJson(first);
   }
   await cli.showList(metricListView, metricRows(first), 'no metrics collected yet');
-  if (cli.format !== 'table' || cli.quiet || first.loads.length === 0) return;
+  if (cli.format !== 'table' || cli.quiet) return;
+  await showFileSystems(cli, [
+    { node: first.node, file_systems: first.metrics.file_systems ?? [] },
+  ]);
+  if (first.loads.length === 0) return;
   await cli.out.write('\n');
   await cli.showList(loadListView, first.loads, '');
 }

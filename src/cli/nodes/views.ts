@@ -305,6 +305,11 @@ const liveColumns = columnsOf<Metrics>({
   cpu_usage: { as: percent },
   memory_usage: { as: percent },
   disk_usage: { as: percent },
+  file_systems: {
+    title: 'other file systems',
+    value: ({ file_systems: all }) =>
+      all?.map((it) => `${it.mount_point} ${percent(it.usage)} used`).join(', ') ?? null,
+  },
   load_average: {
     title: 'load',
     value: (metrics) => metrics.load_average?.map((load) => load.toFixed(2)).join(' ') ?? null,

@@ -610,6 +610,11 @@ export function createControllerModules(
       links,
       tasks: dispatcher,
       accountOf,
+      clock: context.clock,
+      repositories: () =>
+        applicationBackups.backups.all.flatMap(({ repository: { kind, nodeId, location } }) =>
+          kind === 'directory' ? { nodeId, path: location } : [],
+        ),
     }),
     requests: requestsModule(context, {
       access,

@@ -83,7 +83,7 @@ export function createWorkerModules(
   const { link } = controlLink;
   const controllerClient = controllerClientModule(adapters, controlLink.apiTarget);
   const { client } = controllerClient;
-  const inventory = inventoryModule(context, adapters, { link, later: () => ({ worker }) });
+  const inventory = inventoryModule(context, adapters, { link, later: () => ({ worker, disks }) });
   const { measuring, diskBytes } = inventory;
   const lending = lendingModule(context, adapters, {
     link,
@@ -128,6 +128,11 @@ export function createWorkerModules(
   });
   const { worker } = tasks;
   const gateway = gatewayModule(context, adapters, { ...controlLink, worker });
+  const disks: ReturnType<typeof disksModule> = disksModule(context, adapters, {
+    pruneCachedFiles: tasks.pruneCachedFiles,
+    shares: () => lending.lending.state.rules,
+    specs: () => worker.running().flatMap((key) => worker.find(key)?.assignment.spec ?? []),
+  });
   const shares: ReturnType<typeof sharesModule> = sharesModule(context, adapters, {
     link,
     gateway: gateway.gateway,
@@ -170,7 +175,7 @@ export function createWorkerModules(
     shares,
     memory,
     slurm: slurmModule(adapters),
-    disks: disksModule(context, adapters, tasks),
+    disks,
     nodeLog: nodeLogModule(context, { client }),
     backups: backupsModule(context, adapters, { client }),
     watcher: watcherModule(context, adapters),

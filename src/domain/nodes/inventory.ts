@@ -130,6 +130,21 @@ export const OwnFootprint = Type.Object({
 });
 export type OwnFootprint = Static<typeof OwnFootprint>;
 
+/** A local file system with users' data, other than that of the data directory. */
+export const FileSystemUsage = Type.Object({
+  mount_point: text(1024),
+  total_bytes: Count,
+  free_bytes: Count,
+  usage: Percent,
+});
+export type FileSystemUsage = Static<typeof FileSystemUsage>;
+
+export const FileSystems = Type.Array(FileSystemUsage, {
+  maxItems: clusterLimits.devicesPerNodeMax,
+  description:
+    'the other local file systems with a volume, a writable mount, a share or a repository',
+});
+
 export const SystemMetrics = Type.Object({
   /** Usage in percent of all CPUs, of memory, and of the disk that tasks use. */
   cpu_usage: Type.Optional(Reading),
@@ -147,6 +162,7 @@ export const SystemMetrics = Type.Object({
   /** True if the machine runs on mains power. Absent if unknown. */
   mains: Type.Optional(Type.Boolean()),
   disk_free_bytes: Type.Optional(Count),
+  file_systems: Type.Optional(FileSystems),
   memory_available_bytes: Type.Optional(Count),
   swap_used_bytes: Type.Optional(Count),
   network_in_bytes_per_s: Type.Optional(Amount),

@@ -108,3 +108,10 @@ export function keepsState(spec: TaskSpec): boolean {
     hostMountsOf(spec).some((mount) => mount.writable)
   );
 }
+
+/** The sources of the writable mounts that are paths of the node, as opposed to names of shares. */
+export function writtenHostPathsOf(spec: TaskSpec): string[] {
+  return hostMountsOf(spec).flatMap(({ source, writable }) =>
+    writable && source.startsWith('/') ? source : [],
+  );
+}

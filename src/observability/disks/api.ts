@@ -1,4 +1,5 @@
 /** The endpoints that show and free a node's disk space. */
+import { FileSystems } from '../../domain/nodes/inventory.ts';
 import { Count, nullable, Type, type Wire } from '../../lib/schema.ts';
 import {
   defineEndpoints,
@@ -25,6 +26,7 @@ const NodeDisk = namedObject('NodeDisk', {
       {
         total_bytes: Count,
         free_bytes: Count,
+        file_systems: FileSystems,
         items: Type.Array(Item, { description: 'largest first' }),
       },
       { description: 'null while the node is still working; repeat `GET /nodes/:id/disk`' },

@@ -1,15 +1,21 @@
 /** Node module that measures and frees disk space. Both can take longer than a request may. */
 
 import type { DiskUsage } from '../../core/task-files/ports/disk-usage.ts';
+import type { FileSystemUsage } from '../../domain/nodes/inventory.ts';
+import type { Shares } from '../../domain/nodes/shares.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import { writtenHostPathsOf } from '../../domain/tasks/storage-spec.ts';
 import type { NeededImage, NodeImages } from '../../execution/ports.ts';
-import { MusterError, succeeds } from '../../lib/errors.ts';
+import { errorText, MusterError, succeeds } from '../../lib/errors.ts';
+import { type Repeater, repeat } from '../../lib/repeat.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
 import { classify } from './model/kinds.ts';
-import { diskEntriesMax } from './model/link-messages.ts';
+import { dataPathsMax, diskEntriesMax } from './model/link-messages.ts';
 
 /** How long a request waits for the result, and a result for its request. It is below the link's timeout. */
 const waitMs = 5000;
+const fileSystemsIntervalMs = 20_000;
 
 export interface DiskAdapters {
   readonly images: NodeImages;
@@ -19,11 +25,30 @@ export interface DiskAdapters {
   diskSpace(this: void): Promise<{ readonly total_bytes: number; readonly free_bytes: number }>;
 }
 
+interface DisksDeps {
+  pruneCachedFiles(this: void): Promise<void>;
+  shares(this: void): Shares;
+  /** The specs of the node's attempts. */
+  specs(this: void): readonly TaskSpec[];
+}
+
 export function disksModule(
-  { clock }: NodeContext,
+  { clock, log }: NodeContext,
   { images, diskUsage, diskSpace }: DiskAdapters,
-  { pruneCachedFiles }: { pruneCachedFiles(this: void): Promise<void> },
-): NodeModule {
+  { pruneCachedFiles, shares, specs }: DisksDeps,
+) {
+  /** See `data_paths`. */
+  let storedPaths: readonly string[] = [];
+  let fileSystems: readonly FileSystemUsage[] = [];
+  let measurements: Repeater | undefined;
+
+  async function measureFileSystems(): Promise<readonly FileSystemUsage[]> {
+    const written = specs().flatMap(writtenHostPathsOf);
+    const paths = new Set([...(shares().directories ?? []), ...storedPaths, ...written]);
+    fileSystems = (await diskUsage?.fileSystems([...paths].slice(0, dataPathsMax))) ?? [];
+    return fileSystems;
+  }
+
   async function run(needed: readonly NeededImage[] | undefined) {
     // Nothing may be awaited before `prune`, which holds back the pulls of tasks that `needed` omits.
     if (needed)
@@ -39,7 +64,11 @@ export function disksModule(
       const name = given ?? (kind === 'image' ? await images.nameOf(id) : undefined);
       return { path, bytes, ...(name && { name }) };
     });
-    return { entries: await Promise.all(entries), ...(await diskSpace()) };
+    return {
+      entries: await Promise.all(entries),
+      ...(await diskSpace()),
+      file_systems: [...(await measureFileSystems())],
+    };
   }
 
   /** The work that is running, or whose result no request has collected. */
@@ -49,8 +78,24 @@ export function disksModule(
     if (current === work) [current, isPruning] = [undefined, false];
   };
 
-  return {
+  const module: NodeModule = {
+    async start() {
+      if (diskUsage === undefined) return;
+      measurements = repeat(
+        clock,
+        () => measureFileSystems().then(() => fileSystemsIntervalMs),
+        (error) => {
+          log.warn('cannot measure the file systems', { problem: errorText(error) });
+          return fileSystemsIntervalMs;
+        },
+      );
+    },
+    stop: async () => await measurements?.stop(),
     linkHandlers: {
+      data_paths({ paths }) {
+        storedPaths = paths;
+        measurements?.wake();
+      },
       async disk_request({ prune_except: needed }) {
         if (needed && isPruning)
           throw new MusterError('CONFLICT', 'the node is already being pruned');
@@ -69,4 +114,5 @@ export function disksModule(
       },
     },
   };
+  return { ...module, fileSystems: () => fileSystems };
 }

@@ -177,7 +177,19 @@ function measuredSamples({ name: node, metrics, gpus }: NodeStatus): readonly Sa
     muster_node_daemon_cpu_ratio: ratio(metrics.muster?.cpu_percent),
     muster_node_daemon_memory_bytes: metrics.muster?.memory_bytes,
   };
-  return [...definedSamples(measured, { node }), ...gpus.flatMap((gpu) => gpuSamples(node, gpu))];
+  // A node chooses the mount points, and a repeated series would invalidate the whole response.
+  const byPath = new Map(metrics.file_systems?.map((one) => [one.mount_point, one]));
+  const fileSystems = [...byPath].flatMap(([mountpoint, { usage, free_bytes: free }]) =>
+    definedSamples(
+      { muster_node_filesystem_usage_ratio: ratio(usage), muster_node_filesystem_free_bytes: free },
+      { node, mountpoint },
+    ),
+  );
+  return [
+    ...definedSamples(measured, { node }),
+    ...fileSystems,
+    ...gpus.flatMap((gpu) => gpuSamples(node, gpu)),
+  ];
 }
 
 function gpuSamples(node: string, gpu: Gpu): readonly Sample[] {

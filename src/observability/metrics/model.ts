@@ -197,6 +197,16 @@ export const exportedMetrics = {
   muster_node_memory_available_bytes: gauge('Memory available to new processes.', 'node'),
   muster_node_disk_usage_ratio: gauge('Fraction of the task disk in use.', 'node'),
   muster_node_disk_free_bytes: gauge('Free space on the task disk.', 'node'),
+  muster_node_filesystem_usage_ratio: gauge(
+    'Fraction in use of another file system with a volume, a writable mount, a share or a repository.',
+    'node',
+    'mountpoint',
+  ),
+  muster_node_filesystem_free_bytes: gauge(
+    'Free space on such a file system.',
+    'node',
+    'mountpoint',
+  ),
   muster_node_load1: gauge('One-minute load average.', 'node'),
   muster_node_temperature_celsius: gauge('Highest CPU sensor temperature.', 'node'),
   muster_node_clock_drift_seconds: gauge(

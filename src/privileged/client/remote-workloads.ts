@@ -36,6 +36,7 @@ export function remoteWorkloads(connection: PrivilegedConnection, clock: Clock):
     terminalNames: () => terminals.names,
     diskUsage: {
       measure: () => connection.call('files.measure', {}),
+      fileSystems: (paths) => connection.call('files.fileSystems', { paths }),
       pruneImages: (kept) => connection.call('files.pruneImages', kept),
     },
     volumeJobs: {

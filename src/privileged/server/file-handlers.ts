@@ -69,6 +69,7 @@ export function fileHandlers(context: SessionContext): HandlerGroup<'files'> {
       }
     },
     'files.measure': () => diskUsage.measure(),
+    'files.fileSystems': ({ paths }) => diskUsage.fileSystems(paths),
     'files.pruneImages': (kept) => diskUsage.pruneImages(kept),
     'files.findRetained': ({ key }) => directories.findRetained(key),
     'files.delete': ({ key }) => directories.delete(key),

@@ -1,6 +1,7 @@
 /** Node modules that probe the hardware and report measurements to the controller. */
 
 import type { MeasuredMachine } from '../../../cluster/membership/discovery/model/descriptor.ts';
+import type { FileSystemUsage } from '../../../domain/nodes/inventory.ts';
 import { defaultTiming } from '../../../domain/tasks/timing.ts';
 import type { AttemptKey, WorkerDriver } from '../../../execution/ports.ts';
 import { preAuthEncoding } from '../../../lib/dsse.ts';
@@ -40,7 +41,10 @@ export function probesModule({ probe, gpus }: InventoryAdapters): NodeModule {
 
 interface InventoryDeps {
   readonly link: LinkClient;
-  later(): { readonly worker: { readonly isDiskHung: boolean; running(): readonly AttemptKey[] } };
+  later(): {
+    readonly worker: { readonly isDiskHung: boolean; running(): readonly AttemptKey[] };
+    readonly disks: { fileSystems(): readonly FileSystemUsage[] };
+  };
 }
 
 /**
@@ -68,6 +72,7 @@ export function inventoryModule(
     clockDrift: () => drift.seconds,
     droppedRecords: telemetry.dropped,
     canWrite: () => directories.isWritable && !later().worker.isDiskHung,
+    fileSystems: () => later().disks.fileSystems(),
     running: () => later().worker.running(),
     send: (message) => link.send(message),
   });

@@ -24,6 +24,7 @@ class TestNode {
 
   constructor() {
     this.measuring = new MetricsSampler({
+      fileSystems: () => [],
       droppedRecords: () => ({}),
       probe: {
         start: async () => {},

@@ -158,6 +158,15 @@ function nodeReadings(node: NodeStatus, isStarting: boolean): readonly Reading[]
       value: disk,
       text: printable(`the task disk on ${name} is ${percent(disk)} full`),
     },
+    ...(metrics.file_systems ?? []).map(
+      ({ mount_point: path, usage }): Reading => ({
+        ...about,
+        subject: `${node.id} ${path}`,
+        rule: 'disk_full',
+        value: measured(usage),
+        text: printable(`the file system ${path} on ${name} is ${percent(usage)} full`),
+      }),
+    ),
     {
       ...about,
       rule: 'memory_full',

@@ -14,6 +14,7 @@ const pairs: readonly (readonly [ours: AlertRuleName, theirs: string, factor: nu
   ['gpu_hot', 'MusterGpuHot', 1],
   ['gpu_lost', 'MusterGpuLost', 1],
   ['disk_full', 'MusterDiskFull', 100],
+  ['disk_full', 'MusterFileSystemFull', 100],
   ['memory_full', 'MusterMemoryFull', 100],
   ['clock_drift', 'MusterClockDrift', 1],
   ['tasks_failed', 'MusterTasksFailing', 1],

@@ -94,7 +94,8 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleDefinition>> = 
     recoveryMs: minuteMs,
   },
   disk_full: {
-    about: 'usage of the disk that holds task data',
+    about:
+      'usage of the task disk, or of a file system with a volume, writable mount, share or repository',
     unit: '%',
     threshold: 90,
     thresholdMax: 100,

@@ -1,6 +1,6 @@
 /** Collects a node's system, GPU and attempt metrics. */
 
-import type { AttemptLoad, Gpu } from '../../../../domain/nodes/inventory.ts';
+import type { AttemptLoad, FileSystemUsage, Gpu } from '../../../../domain/nodes/inventory.ts';
 import { taskLimits } from '../../../../domain/tasks/limits.ts';
 import type { AttemptKey, Driver, DriverLoad } from '../../../../execution/ports.ts';
 import type { Clock } from '../../../../lib/ports/clock.ts';
@@ -20,6 +20,8 @@ interface MeasuringDeps {
   droppedRecords(): DroppedRecords;
   /** Whether attempt directories can be created. */
   canWrite(): boolean;
+  /** The last measurement of the other file systems with users' data. */
+  fileSystems(): readonly FileSystemUsage[];
   /** Returns the running attempts. */
   running(): readonly AttemptKey[];
   readonly driver: Pick<Driver, 'load' | 'ownerOf'>;
@@ -117,10 +119,12 @@ export class MetricsSampler {
     const dropped = this.#deps.droppedRecords();
     // If task directories cannot be created, report a full disk, so that no tasks are placed here.
     const disk = this.#deps.canWrite() ? {} : { disk_free_bytes: 0 };
+    const fileSystems = [...this.#deps.fileSystems()];
     this.#latest = {
       system_metrics: {
         ...metrics,
         ...disk,
+        ...(fileSystems.length > 0 && { file_systems: fileSystems }),
         ...(drift === undefined ? {} : { clock_drift_s: drift }),
         ...(Object.keys(dropped).length > 0 && { export_dropped: dropped }),
       },
