@@ -1,6 +1,7 @@
 /** Plans, deploys and removes Compose projects. */
 
 import { serviceLimits } from '../../src/apps/services/limits.ts';
+import { isReadyState } from '../../src/apps/services/model/pending-state.ts';
 import type {
   InputOf,
   OutputOf,
@@ -201,7 +202,7 @@ export async function runOneOff(
   const { spec, dependencies } = await request('GET /projects/:id/one-off', { id, service: key });
   const unready = services.find(
     ({ service: { name, state } }) =>
-      dependencies.includes(name) && state !== 'running' && state !== 'completed',
+      dependencies.includes(name) && !isReadyState(state) && state !== 'completed',
   );
   if (unready) {
     throw new MusterError('UNAVAILABLE', `the dependency ${unready.key} is not ready`, {

@@ -29,10 +29,11 @@ test('the undo of an update outlasts the backups of a day', () => {
 
 test('an update names the services that fail or were rolled back', () => {
   const failure = { version: 2, reason: '', at, task_id: null };
+  const crash = { code: 'exited', values: {}, message: '', remedy: '', is_fatal: true } as const;
   const problem = problemAfter(update, [
-    { name: 'db', state: 'running', failure: null },
-    { name: 'web', state: 'failing', failure: null },
-    { name: 'api', state: 'running', failure },
+    { name: 'db', state: 'running', failure: null, problems: [] },
+    { name: 'web', state: 'failing', failure: null, problems: [crash] },
+    { name: 'api', state: 'running', failure, problems: [] },
   ]);
   assert.equal(problem, 'web is failing and api was rolled back');
 });

@@ -19,12 +19,11 @@ export function currentOperations(all: readonly Operation[], wallMs: number): re
 /** What is wrong with the services since a deployment. Empty if nothing is. */
 export function problemAfter(
   operation: Operation,
-  services: readonly Pick<ServiceView, 'name' | 'state' | 'failure'>[],
+  services: readonly Pick<ServiceView, 'name' | 'state' | 'failure' | 'problems'>[],
 ): string {
   if (operation.state !== 'succeeded') return '';
-  const problems = services.flatMap(({ name, state, failure }) => {
-    if (state === 'failing') return `${name} is failing`;
-    if (state === 'failed') return `${name} has failed`;
+  const problems = services.flatMap(({ name, state, failure, problems: own }) => {
+    if (own.length > 0) return `${name} ${state === 'failed' ? 'has' : 'is'} ${state}`;
     const isReverted = operation.kind === 'update' && failure && failure.at >= operation.started_at;
     return isReverted ? `${name} was rolled back` : [];
   });

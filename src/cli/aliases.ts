@@ -199,8 +199,14 @@ function composeWords(argv: readonly string[]): readonly string[] | undefined {
 
 /** Returns these fields of `GlobalOptions`. */
 export function dialectOf(argv: readonly string[]) {
-  const isCompose = composeWords(argv) !== undefined;
-  return { isCompose, isDocker: !isCompose && argv[firstArgument(argv)] === 'docker' };
+  const words = composeWords(argv);
+  const first = argv[firstArgument(argv)];
+  const isUp = (words ? splitCompose(words).command[0] : first) === 'up';
+  return {
+    isCompose: words !== undefined,
+    isDocker: words === undefined && first === 'docker',
+    ...(isUp && { upGoal: argv.includes('--wait') ? ('ready' as const) : ('started' as const) }),
+  };
 }
 
 /** The variables that stand for the flags of a `muster compose` line, which select the project. */

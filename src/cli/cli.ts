@@ -28,6 +28,8 @@ export interface GlobalOptions {
   readonly isCompose?: boolean;
   /** After `muster docker`, the project of the working directory has no effect. */
   readonly isDocker?: boolean;
+  /** What the command still waits for with `-d`, if it was typed as Compose's `up`. */
+  readonly upGoal?: 'ready' | 'started';
 }
 
 /** A command's environment, API client and output helpers. */
@@ -42,6 +44,7 @@ export class Cli {
   readonly template: string | undefined;
   readonly isCompose: boolean;
   readonly isDocker: boolean;
+  readonly upGoal: GlobalOptions['upGoal'];
   /**
    * Set if the daemon runs this command on behalf of a remote client. Null if the command runs in
    * the user's own process.
@@ -65,6 +68,7 @@ export class Cli {
     this.quiet = options.quiet;
     this.isCompose = options.isCompose ?? false;
     this.isDocker = options.isDocker ?? false;
+    this.upGoal = options.upGoal;
     this.template = options.template;
     this.cluster = options.cluster;
     // https://no-color.org: any non-empty value disables colour.

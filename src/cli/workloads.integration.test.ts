@@ -75,7 +75,7 @@ test('a service that has left the Compose file is still that of the project', as
   const cwd = join(cluster.home, 'blog');
   mkdirSync(cwd);
   writeFileSync(join(cwd, 'compose.yaml'), 'services: {db: {command: [a]}}');
-  await succeed('up -d', { ...admin, cwd });
+  await succeed('deploy -d', { ...admin, cwd });
   await succeed('deploy db -d -- true');
   for (const text of ['services: {web: {command: [a]}}', 'services: {']) {
     writeFileSync(join(cwd, 'compose.yaml'), text);
@@ -96,7 +96,7 @@ test('a container_name means neither its whole project nor the service of anothe
   const app = { command: ['a'], container_name: 'cloud' };
   const db = { command: ['a'], container_name: 'postgres' };
   writeFileSync(join(cwd, 'compose.yaml'), JSON.stringify({ services: { app, db } }));
-  await succeed('up -d', { ...admin, cwd });
+  await succeed('deploy -d', { ...admin, cwd });
   assert.match((await muster('docker rm cloud')).stderr, /running container/);
   await succeed('docker rm -f -v cloud');
   assert.equal(await succeed('show -q postgres'), 'cloud-db');
@@ -150,7 +150,7 @@ test('another user’s stopped service does not receive the files for a node', a
   const cwd = join(cluster.home, 'trap');
   mkdirSync(cwd);
   writeFileSync(join(cwd, 'compose.yaml'), '{name: nas, services: {db: {command: [a]}}}');
-  await succeed('up -d', { ...ben, cwd });
+  await succeed('deploy -d', { ...ben, cwd });
   await succeed('services stop nas-db', ben);
   assert.match((await muster('cp key nas:/srv/')).stderr, /a node and a service of/);
 });

@@ -95,7 +95,12 @@ export async function ps(cli: Cli, [given]: Arguments, options: tasks.ListOption
       ? [await cli.request('GET /tasks/:id', { id: name })]
       : (await Promise.all(servicesOf(workload).map((one) => replicasOf(cli, one)))).flat();
   const rows = all.filter(({ state }) => options.state?.includes(state) ?? true);
-  await tasks.showTasks(cli, rows.slice(0, options.limit), `no tasks; see: muster why ${text}`);
+  await tasks.showTasks(
+    cli,
+    rows.slice(0, options.limit),
+    `no tasks; see: muster why ${text}`,
+    servicesOf(workload),
+  );
 }
 
 export async function show(cli: Cli, [text = '']: Arguments): Promise<void> {
@@ -147,10 +152,13 @@ export async function why(cli: Cli, [text = '']: Arguments): Promise<void> {
 }
 
 async function explain(cli: Cli, service: ServiceView) {
-  const { name, state, reason, failure } = service;
-  const details = failure ? [`version ${failure.version} was rolled back: ${failure.reason}`] : [];
-  let hasCrashed = false;
-  for (const { id, state: replicaState, attempts = [] } of await replicasOf(cli, service)) {
+  const { name, state, reason, failure, problems } = service;
+  const details = problems.flatMap(({ message, remedy }) => [
+    ...(message === reason ? [] : [message]),
+    ...(remedy === null ? [] : [`remedy: ${remedy}`]),
+  ]);
+  if (failure) details.push(`version ${failure.version} was rolled back: ${failure.reason}`);
+  for (const { id, attempts = [] } of await replicasOf(cli, service)) {
     const last = attempts.findLast(
       (attempt) => attempt.ended_at !== null && attempt.state !== 'completed',
     );
@@ -159,10 +167,7 @@ async function explain(cli: Cli, service: ServiceView) {
       details.push(
         `attempt ${last.attempt} of replica ${id} ended on ${last.node} at ${last.ended_at}: ${cause}`,
       );
-      hasCrashed = true;
     }
-    if (replicaState === 'queued')
-      details.push(`a replica waits for a node; see: muster why ${id}`);
   }
   // The explanation is useful without these hints, which the caller's scopes may not allow.
   for (const one of await cli.request('GET /volume-operations').catch(() => [])) {
@@ -177,9 +182,7 @@ async function explain(cli: Cli, service: ServiceView) {
       details.push(
         `to continue from the copy on ${one.to}, run: muster volumes promote ${one.name}`,
       );
-  if (hasCrashed)
-    details.push(`see muster logs ${name} --since 1h, or muster exec --debug ${name}`);
-  return { name, state, reason, details };
+  return { name, state, reason, problems, details };
 }
 
 export async function stop(

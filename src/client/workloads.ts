@@ -181,7 +181,8 @@ export async function connectableTasks(
     const [first, ...others] = ready.length > 0 || (wasAsleep && isStarting) ? ready : running;
     if (first !== undefined) return [first.id, ...others.map((task) => task.id)];
     const isQueued =
-      tasks?.some((task) => task.state === 'queued') || service.reason_code !== undefined;
+      tasks?.some((task) => task.state === 'queued') ||
+      service.reason_code === 'dependency_blocked';
     if (tasks !== undefined && (!isStarting || (isQueued && !wasAsleep))) {
       throw new MusterError('CONFLICT', `no replica of ${id} is running: the service is ${state}`, {
         details: reason ?? undefined,

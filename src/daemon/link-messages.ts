@@ -65,7 +65,7 @@ declare module '../platform/link/model/messages.ts' {
 const acceptedFromUntrusted: ReadonlySet<MessageType> = new Set([
   ...(['register', 'heartbeat', 'ack', 'error', 'metrics', 'lending', 'renew'] as const),
   ...(['task_accepted', 'task_rejected', 'task_progress', 'task_result'] as const),
-  ...(['region_access_request', 'auth_request', 'sleep_request'] as const),
+  ...(['region_access_request', 'auth_request', 'sleep_request', 'gateway_status'] as const),
 ]);
 
 /** Not listed: custom certificates, and requests for the node's images and access log. */

@@ -30,6 +30,16 @@ test('deploys, scales and removes a service', async () => {
   assert.deepEqual(pageErrors, []);
 });
 
+test('the overview leads to the problem of a service, and to its remedy', async () => {
+  const script = 'echo no configuration >&2; exit 3';
+  await muster.muster('deploy', 'broken', '--detach', '--restart', 'no', '--', 'sh', '-c', script);
+  await page.goto(muster.origin);
+  await page.getByRole('link', { name: /Service broken: .* status 3: no configuration/ }).click();
+  await page.getByText(/Remedy: see “Logs”/).waitFor();
+  await muster.muster('services', 'remove', 'broken', '--yes');
+  assert.deepEqual(pageErrors, []);
+});
+
 test('deploys a service with a secret and a volume', async () => {
   await page.goto(`${muster.origin}/secrets`);
   await page.getByRole('button', { name: 'Set secret…' }).click();

@@ -11,7 +11,16 @@ from ._options import LocalPath, TaskOptions, Unpack, command_of, list_of, spec_
 from ._tasks import Task
 
 ServiceState = Literal[
-    "running", "starting", "updating", "unreachable", "failing", "sleeping", "stopped", "completed", "failed"
+    "running",
+    "degraded",
+    "starting",
+    "updating",
+    "unreachable",
+    "failing",
+    "sleeping",
+    "stopped",
+    "completed",
+    "failed",
 ]
 _POLL_SECONDS = 0.3
 
@@ -45,26 +54,34 @@ class Service:
     def wait(self, timeout: Optional[float] = None) -> "Service":
         """Waits until the last change has been rolled out, and returns this service.
 
-        Raises MusterError if replicas keep failing or the update was rolled back, and TimeoutError after ``timeout``
-        seconds.
+        Raises MusterError if the service has a fatal problem or the update was rolled back, and TimeoutError after
+        ``timeout`` seconds.
         """
         version, started = self.info["version"], time.monotonic()
-        while self.poll() in ("starting", "updating", "unreachable") or self._awaits_gateway():
+        while self._is_pending():
             if timeout is not None and time.monotonic() - started >= timeout:
                 raise TimeoutError(f"service {self.name} is not ready after {timeout} s: {self.info['reason']}")
             time.sleep(_POLL_SECONDS)
         failure, suggestion = self.info["failure"], f"see `muster services logs {self.name}`"
         if failure and failure["version"] == version:
             raise MusterError("FAILED", f"the update of {self.name} was rolled back", failure["reason"], suggestion)
-        if self.state in ("failing", "failed"):
-            raise MusterError("FAILED", f"service {self.name} is {self.state}", self.info["reason"], suggestion)
+        fatal = self._fatal_problem()
+        if fatal:
+            raise MusterError("FAILED", f"service {self.name} is {self.state}", fatal["message"], fatal["remedy"])
         return self
+
+    def _is_pending(self) -> bool:
+        is_waiting = self.poll() in ("starting", "updating", "unreachable", "failing")
+        return self._fatal_problem() is None and (is_waiting or self._awaits_gateway())
+
+    def _fatal_problem(self) -> Optional[dict]:
+        return next((each for each in self.info["problems"] if each["is_fatal"]), None)
 
     def _awaits_gateway(self) -> bool:
         """Gateways start only when the cluster has a service, so the first service gets its URL late."""
         ports = self.info["spec"].get("ports", {}).values()
         has_route = any(not port.get("private") and port.get("protocol") != "udp" for port in ports)
-        if self.state != "running" or self.url is not None or not has_route:
+        if self.state not in ("running", "degraded") or self.url is not None or not has_route:
             return False
         return any(node["state"] == "online" and "gateway" in node["roles"] for node in self._api.pages("/nodes"))
 

@@ -149,7 +149,7 @@ function Attention({ totals }: Totals) {
   const { data } = useNodePage({ list: 'hardware', filter: problemFilter, page_size: listRowsMax });
   const services = useLive('failing services', async (abort) => {
     const { items } = await request('GET /services', {}, { signal: abort });
-    return items.filter(({ state }) => ['failing', 'failed', 'unreachable'].includes(state));
+    return items.filter(({ problems }) => problems.length > 0);
   }).data.value;
   const requests = useEndpoint('GET /nodes/requests').data.value ?? [];
   const backups = useEndpoint('GET /volume-backups', {}, slowRefreshMs).data.value ?? [];
@@ -162,7 +162,7 @@ function Attention({ totals }: Totals) {
     if (state === 'opened' || state === 'revealed')
       problems.push([`${name} is waiting for approval to join`, '/nodes']);
   for (const service of services ?? [])
-    problems.push([`Service ${service.name}: ${service.state}`, pageOf(service)]);
+    problems.push([`Service ${service.name}: ${service.problems[0]?.message}`, pageOf(service)]);
   for (const { name, to, state } of backups)
     if (state !== 'ok' && state !== 'pending')
       problems.push([`Backup of ${name} to ${to}: ${state}`, '/backups']);

@@ -1,4 +1,5 @@
 /** The page of a Compose project: its services, and below them its log, editor, backups or a shell. */
+
 import { useSignal } from '@preact/signals';
 import { useEffect, useRef } from 'preact/hooks';
 import type { ProjectView } from '../../../src/client/client.ts';
@@ -24,6 +25,7 @@ import {
 import { History } from '../services/changes.tsx';
 import { ServiceAddresses } from '../services/service-links.tsx';
 import { ServiceLog } from '../services/service-panel.tsx';
+import { ServiceProblems } from '../services/service-problems.tsx';
 import { CurrentOperations } from '../volumes/operations.tsx';
 import { ProjectActions, RemoveProject } from './project-actions.tsx';
 import { ProjectBackups } from './project-backups.tsx';
@@ -229,8 +231,11 @@ function Services({ project: { services } }: ProjectProps) {
         )}
         empty={<p class="muted">No services.</p>}
       />
-      {services.map(({ key, service: { reason, failure } }) =>
-        reason === null && failure === null ? null : (
+      {services.map(({ key, service }) => (
+        <ServiceProblems key={key} service={service} label={key} />
+      ))}
+      {services.map(({ key, service: { reason, failure, problems } }) =>
+        problems.length > 0 || (reason === null && failure === null) ? null : (
           <p key={key} class="notice">
             <b>{key}:</b>{' '}
             {advice(

@@ -25,6 +25,7 @@ import { GrantsButton } from './grants.tsx';
 import { ServiceCharts } from './service-charts.tsx';
 import { ServiceEditor } from './service-editor.tsx';
 import { ServiceAddresses } from './service-links.tsx';
+import { ServiceProblems } from './service-problems.tsx';
 
 /** A service's actions and properties, with tabs for replicas, logs, requests and updates. */
 export function ServicePanel({ name }: { readonly name: string }) {
@@ -41,7 +42,10 @@ export function ServicePanel({ name }: { readonly name: string }) {
   const tab = query.value.get('tab') ?? 'replicas';
   return (
     <Panel title={service.name} subtitle={<State state={state} />}>
-      {reason === null ? null : <p class="muted">{sanitise(reason)}</p>}
+      {reason === null || service.problems.length > 0 ? null : (
+        <p class="muted">{sanitise(reason)}</p>
+      )}
+      <ServiceProblems service={service} />
       <CurrentOperations name={service.name} services={[service]} />
       {(url ?? service.address) && (
         <p>

@@ -21,6 +21,7 @@ import { Certificates } from './controller/certificates.ts';
 import { ServiceHosts } from './controller/hosts.ts';
 import { Gateways } from './controller/reports.ts';
 import { ServiceCertificates } from './controller/service-certificates.ts';
+import { GatewayStatuses } from './controller/statuses.ts';
 import { modelEndpointName } from './model/model-routing.ts';
 import type { GatewaySettings } from './model/settings.ts';
 import type { AcmeIssuer, Relay, RelayDeps } from './ports.ts';
@@ -132,6 +133,7 @@ export function gatewayModule(
     },
   };
   const gateways = new Gateways({ links: gatewayLinks, clock, nameOf, isService });
+  const statuses = new GatewayStatuses(links);
 
   const relay = context.createRelay({
     authenticateNode(certificate) {
@@ -176,6 +178,7 @@ export function gatewayModule(
     },
     addEndpoints: (endpoints) => endpoints.add(certificateEndpoints, certificates.endpoints),
     linkHandlers: {
+      gateway_status: (status, nodeId) => statuses.set(nodeId, status),
       async certify_service(request, nodeId) {
         if (enrolment.node(nodeId)?.isEphemeral)
           throw new MusterError('PERMISSION_DENIED', 'an ephemeral worker cannot be a gateway');
@@ -199,6 +202,7 @@ export function gatewayModule(
     ...module,
     relay,
     gateways,
+    statuses,
     access,
     acme,
     hosts,

@@ -36,6 +36,7 @@ import { Gateway } from './proxy/gateway.ts';
 
 /** HTTPS ports to try, in order, if none is configured. 0 selects any free port. */
 const defaultPorts = [443, 8443, 0] as const;
+const statusDelayMs = 20;
 
 /**
  * Runs the gateway. It takes its configuration from the daemon and keeps serving while the daemon
@@ -88,6 +89,7 @@ class RunningGateway {
   #routes: ServiceRoutes | null = null;
   #customCertificates: CustomCertificates = { certificates: [] };
   #isRetired = false;
+  #isStatusDue = false;
   #relay: RelayRoute | undefined;
 
   readonly #restartFile: RestartFile<SavedGateway>;
@@ -148,6 +150,17 @@ class RunningGateway {
       routes: this.#routes,
       own: this.#customCertificates,
     });
+    this.#sendStatusSoon();
+  }
+
+  /** Combines the changes to a range of ports into few messages. */
+  #sendStatusSoon(): void {
+    if (this.#isStatusDue) return;
+    this.#isStatusDue = true;
+    setTimeout(() => {
+      this.#isStatusDue = false;
+      if (this.#gateway) this.#send({ kind: 'status', status: this.#gateway.status });
+    }, statusDelayMs);
   }
 
   #send(message: FromGateway): void {
@@ -183,6 +196,8 @@ class RunningGateway {
         break;
       case 'share_exports':
         return this.#gateway?.shares.keepExports(message.ids);
+      case 'retry_ports':
+        return this.#gateway?.retryPorts(message.ports, message.liftsGuard);
       case 'ping':
         this.#send({ kind: 'pong' });
         break;
@@ -233,6 +248,7 @@ class RunningGateway {
       },
       serviceUsed: (service) => this.#send({ kind: 'service_used', service }),
       publishFailed: (port, problem) => this.#send({ kind: 'port_taken', port, problem }),
+      statusChanged: () => this.#sendStatusSoon(),
     });
     this.#routes = routes;
     gateway.accessControl.setTable(message.access);
@@ -251,6 +267,7 @@ class RunningGateway {
     this.#listenAddress = place;
     this.#save();
     this.#send({ kind: 'listening', port: gateway.port });
+    this.#sendStatusSoon();
   }
 
   /** Only a trusted node responds to mDNS queries. Never rejects. */

@@ -128,7 +128,11 @@ export function gatewayModule(
         log.warn('failed to update the project networks', { problem: String(error) });
       }),
     portChanged: () => link.renew(),
+    statusChanged: sendStatus,
   });
+  function sendStatus(): void {
+    if (!isPortable) link.send({ message_type: 'gateway_status', data: gateway.status });
+  }
   function updateRelay(): void {
     const leader = apiTarget();
     if (leader && !isPortable) gateway.setRelay({ leader, isOutbound: isOutbound() });
@@ -168,6 +172,7 @@ export function gatewayModule(
           log.warn('failed to accept a relayed tunnel', { problem: toMusterError(error).message }),
         );
       },
+      retry_ports: ({ ports, lifts_guard: liftsGuard }) => gateway.retryPorts(ports, liftsGuard),
       custom_certificates: (certificates) => gateway.setCustomCertificates(certificates),
       gateway_credentials: (table) => gateway.setAccessTable(table),
       async access_log_request({ lines: count, service }) {
@@ -182,6 +187,7 @@ export function gatewayModule(
       cancelAbsence?.();
       cancelAbsence = undefined;
       gateway.setAlone(false);
+      sendStatus();
       updateRelay();
       prefetch.invalidate();
     },

@@ -22,11 +22,13 @@ import type { GatewayReport } from './model/access-log.ts';
 import type { CustomCertificates } from './model/custom-certificates.ts';
 import {
   mergeRoutes,
+  type PublishedPort,
   type ServiceRoutes,
   type ServingPort,
   withLocalReplicas,
 } from './model/routes.ts';
 import { sleepersOf, withoutController, withoutSleepers } from './model/sleeping.ts';
+import { emptyStatus, type GatewayStatus } from './model/status.ts';
 import type {
   ConsoleRedirect,
   FromGateway,
@@ -67,6 +69,8 @@ export interface NodeGatewayDeps {
   servicesChanged?(routes: ServiceRoutes['services']): void;
   /** Called with the services of each new table that scale to zero, and the tasks that may wake them. */
   idleChanged?(taskIds: ReadonlyMap<string, readonly string[]>): void;
+  /** Called when `status` may have changed. */
+  statusChanged?(): void;
   /** Called when the gateway listens on a different port than before. */
   portChanged(): void;
   /** Called when the gateway rejects a credential from this address. */
@@ -91,6 +95,7 @@ export class NodeGateway {
   #current: GatewayProcess | null = null;
   /** All connected gateway processes, including those that are draining. */
   readonly #all = new Set<GatewayProcess>();
+  readonly #statuses = new WeakMap<GatewayProcess, GatewayStatus>();
   #port = 0;
   #isStopped = false;
   #isAlone = false;
@@ -135,6 +140,19 @@ export class NodeGateway {
     return this.#port;
   }
 
+  get status(): GatewayStatus {
+    return (this.#current && this.#statuses.get(this.#current)) ?? emptyStatus;
+  }
+
+  #setCurrent(gateway: GatewayProcess | null): void {
+    this.#current = gateway;
+    this.#deps.statusChanged?.();
+  }
+
+  retryPorts(ports: readonly PublishedPort[], liftsGuard: boolean): void {
+    void this.#enqueue(async () => this.#current?.send({ kind: 'retry_ports', ports, liftsGuard }));
+  }
+
   /**
    * Adopts the gateway processes of a previous daemon and replaces an outdated one. If there is none,
    * starts one with the saved configuration. Never rejects.
@@ -155,9 +173,10 @@ export class NodeGateway {
         if (hello === null || hello.isRetired) continue;
         this.#routes ??= hello.routes;
         this.#customCertificates ??= hello.own;
-        if (this.#current === null && hello.port > 0)
-          [this.#current, this.#port] = [gateway, hello.port];
-        else gateway.send({ kind: 'retire', isReplaced: true });
+        if (this.#current === null && hello.port > 0) {
+          this.#port = hello.port;
+          this.#setCurrent(gateway);
+        } else gateway.send({ kind: 'retire', isReplaced: true });
         if (this.#current === gateway && !this.#isUpToDate(hello))
           await this.#replace(gateway, hello);
       }
@@ -370,7 +389,7 @@ export class NodeGateway {
     this.#current?.send({ kind: 'retire', isReplaced: false });
     // Messages are handled in order, so the listeners are closed when the report arrives.
     const reported = this.report();
-    this.#current = null;
+    this.#setCurrent(null);
     await reported;
   }
 
@@ -407,7 +426,7 @@ export class NodeGateway {
         reject(new Error('the gateway process did not respond')),
       );
       const port = await promise.finally(cancel);
-      this.#current = gateway;
+      this.#setCurrent(gateway);
       if (this.#customCertificates !== null)
         gateway.send({ kind: 'own_certificates', own: this.#customCertificates });
       log.info('gateway listening', { port });
@@ -459,6 +478,9 @@ export class NodeGateway {
         } else if (message.kind === 'port_taken') {
           const { port, problem } = message;
           this.#deps.log.warn('cannot listen on published port', { port, problem });
+        } else if (message.kind === 'status') {
+          this.#statuses.set(gateway, message.status);
+          if (this.#current === gateway) this.#deps.statusChanged?.();
         } else if (message.kind === 'auth_failed') {
           this.#deps.authFailed(message.listener, message.address);
         } else if (message.kind === 'service_used') {
@@ -481,7 +503,7 @@ export class NodeGateway {
         onMessage({ kind: 'failed', problem: 'the gateway process exited', details: '' });
         if (this.#current !== gateway || this.#isStopped) return;
         this.#deps.log.warn('gateway process exited; restarting it');
-        this.#current = null;
+        this.#setCurrent(null);
         this.#applyRoutes();
       },
     );

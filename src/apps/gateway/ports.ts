@@ -13,7 +13,8 @@ import type { ControllerTarget } from '../../platform/link/ports.ts';
 import type { AccessTable } from './model/access.ts';
 import type { GatewayReport } from './model/access-log.ts';
 import type { CustomCertificates } from './model/custom-certificates.ts';
-import type { ServiceRoutes } from './model/routes.ts';
+import type { PublishedPort, ServiceRoutes } from './model/routes.ts';
+import type { GatewayStatus } from './model/status.ts';
 
 /** A private key and its certificate chain, as PEM. */
 export interface ServiceCertificate {
@@ -114,6 +115,12 @@ export type ToGateway =
   /** Lists the exports of served shares whose tunnels stay open. */
   | { readonly kind: 'share_exports'; readonly ids: readonly string[] }
   | { readonly kind: 'relay'; readonly relay: RelayRoute }
+  /** See the control link message of this name. */
+  | {
+      readonly kind: 'retry_ports';
+      readonly ports: readonly PublishedPort[];
+      readonly liftsGuard: boolean;
+    }
   /** Requests a `report` message. */
   | { readonly kind: 'report' }
   /** Requests a `pong` message. */
@@ -150,6 +157,8 @@ export type FromGateway =
   | { readonly kind: 'failed'; readonly problem: string; readonly details: string }
   /** The gateway cannot listen on a published port and will retry. */
   | { readonly kind: 'port_taken'; readonly port: number; readonly problem: string }
+  /** Sent whenever a daemon connects, and on every change. */
+  | { readonly kind: 'status'; readonly status: GatewayStatus }
   /** A retiring gateway could not route new connections to its replacement. */
   | { readonly kind: 'handover_failed'; readonly problem: string }
   /** The gateway rejected a credential from this address. */

@@ -19,6 +19,7 @@ import { platformLimits } from '../../platform/limits.ts';
 import { AccessLogEntry } from '../gateway/api.ts';
 import { gatewayLimits } from '../gateway/limits.ts';
 import { GatewaySettings } from '../gateway/model/settings.ts';
+import { problemCodes } from './model/problems.ts';
 import { serviceStates } from './model/service.ts';
 
 const Version = Type.Integer({
@@ -37,15 +38,29 @@ export const PendingOperation = Type.Optional(
   }),
 );
 
+const Problem = namedObject('ServiceProblem', {
+  code: Type.Enum([...problemCodes]),
+  values: Type.Record(Type.String(), Type.Union([Type.String(), Type.Number()]), {
+    description: 'the facts in the message, such as `port`, `node` or `exit_code`',
+  }),
+  message: Type.String(),
+  remedy: nullable(Type.String({ description: 'null in a summary' })),
+  is_fatal: Type.Boolean({ description: 'whether a command that waits for the service fails' }),
+});
+
 export const Service = namedObject('Service', {
   name: Type.String(),
   state: Type.Enum([...serviceStates]),
   reason: nullable(Type.String({ description: 'human-readable reason for the state' })),
   reason_code: Type.Optional(
-    Type.Enum(['dependency_blocked'], {
-      description: 'the service cannot start until a dependency is repaired',
-    }),
+    Type.Enum([...problemCodes], { description: 'the code of the first problem' }),
   ),
+  problems: Type.Array(refTo(Problem), {
+    description: 'fatal ones first; a service with ready replicas and a problem is `degraded`',
+  }),
+  has_started: Type.Boolean({
+    description: 'whether every replica of this version has started; it need not be ready',
+  }),
   operation_id: PendingOperation,
   replicas: Type.Integer({ minimum: 0, description: 'desired number of replicas' }),
   each_node: Type.Boolean({ description: 'whether one replica runs on every matching node' }),

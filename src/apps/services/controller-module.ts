@@ -46,6 +46,7 @@ interface ServicesDeps {
     | 'schedules'
     | 'identities'
     | 'gateways'
+    | 'gatewayStatuses'
     | 'hosts'
     | 'acme'
     | 'isVolumeEmpty'
@@ -194,5 +195,6 @@ export function servicesModule(
     // Both specs were admitted for this owner, who may run any command in the service.
     return derivedSpec(spec, scheduledSpec(service, nodeId, spec, id));
   };
-  return { ...module, services, operations, copyFor };
+  const diagnoses = () => services.all.map((service) => operations().views.diagnose(service));
+  return { ...module, services, operations, copyFor, diagnoses };
 }

@@ -222,15 +222,21 @@ function tasksText({ tasks }: StatusView): string {
   return parts.map((state) => `${tasks[state]} ${state}`).join(', ') || 'none yet';
 }
 
-function servicesText({ services: { total, up, down } }: StatusView): string {
-  const inactive = total - up - down.length;
+function servicesText({ services: { total, up, down, degraded, problems } }: StatusView): string {
+  const inactive = total - up - down.length - degraded.length;
+  const listed = (names: readonly string[], what: string) =>
+    names.length > 0 && `${names.length} ${what} (${names.join(', ')})`;
   const parts = [
     up > 0 && `${up} up`,
     inactive > 0 && `${inactive} stopped or asleep`,
-    down.length > 0 &&
-      `${down.length} down (${down.join(', ')}); see: ${commandName()} why ${down[0]}`,
+    listed(degraded, 'degraded'),
+    listed(down, 'down'),
   ];
-  return parts.filter(Boolean).join(', ') || 'none';
+  const [first] = problems;
+  const name = first?.service ?? down[0];
+  const cause = first ? `; ${first.service}: ${first.summary}` : '';
+  const hint = name === undefined ? '' : `${cause}; see: ${commandName()} why ${name}`;
+  return `${parts.filter(Boolean).join(', ') || 'none'}${hint}`;
 }
 
 function schedulesText({ schedules: { total, failing } }: StatusView): string {
@@ -280,7 +286,8 @@ const statusView: View<StatusView> = {
       key: 'services',
       value: ({ services }) => services.up,
       text: servicesText,
-      tone: ({ services }) => (services.down.length > 0 ? 'danger' : 'plain'),
+      tone: ({ services }) =>
+        services.down.length > 0 ? 'danger' : services.degraded.length > 0 ? 'warning' : 'plain',
     },
     {
       key: 'schedules',

@@ -10,7 +10,9 @@ import { ago, columnsOf, columnsWithin, sparseViewOf } from '../render/column.ts
 import { ready, state, stateTones } from '../services/columns.ts';
 import {
   addressesOf,
+  type Goal,
   noteAccessWithoutMdns,
+  noteProblems,
   untilSettled,
   withAddress,
   withInterruptNote,
@@ -92,7 +94,7 @@ export async function showProject(cli: Cli, [id = '']: Arguments): Promise<void>
 }
 
 /**
- * Waits until the services are ready or one of them has failed, and reports the outcome.
+ * Waits until the services have reached the goal or one of them has failed, and reports the outcome.
  * @param sentence The report of a success.
  * @returns The exit status.
  */
@@ -101,11 +103,12 @@ export function showUntilReady(
   sentence: string,
   first: ProjectView,
   keys = first.services.map(({ key }) => key),
+  goal: Goal = 'ready',
 ): Promise<number> {
   return withInterruptNote(
     cli,
     `muster: stopped waiting, but the services are still starting; see muster projects show ${first.name}`,
-    () => pollUntilReady(cli, sentence, first, keys),
+    () => pollUntilReady(cli, sentence, first, keys, goal),
   );
 }
 
@@ -114,10 +117,15 @@ async function pollUntilReady(
   sentence: string,
   first: ProjectView,
   keys: readonly string[],
+  goal: Goal,
 ): Promise<number> {
   const client = await cli.client();
-  const { project, problems } = await untilSettled(cli, first, keys, () =>
-    client.request('GET /projects/:id', { id: first.name }),
+  const { project, problems } = await untilSettled(
+    cli,
+    first,
+    keys,
+    () => client.request('GET /projects/:id', { id: first.name }),
+    goal,
   );
   const services = await Promise.all(
     project.services.map(async ({ key, service }) => ({
@@ -129,8 +137,15 @@ async function pollUntilReady(
     problems.length === 0 ? sentence : `a service of the project ${project.name} has a problem`;
   await showOutcome(cli, outcome, { ...project, services });
   for (const problem of problems) await cli.note(printable(`muster: ${problem}`));
-  if (problems.length > 0) await cli.note(`muster: see muster projects logs ${project.name}`);
-  return problems.length === 0 ? 0 : 1;
+  // The replica of a version that was rolled back has no problem that could name a remedy.
+  if (problems.length > 0 && services.some(({ service }) => service.failure !== null))
+    await cli.note(`muster: see muster projects logs ${project.name}`);
+  if (problems.length > 0) return 1;
+  await noteProblems(
+    cli,
+    services.flatMap(({ key, service }) => (keys.includes(key) ? service : [])),
+  );
+  return 0;
 }
 
 export async function startProject(cli: Cli, [id = '']: Arguments): Promise<number> {

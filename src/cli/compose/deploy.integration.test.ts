@@ -65,7 +65,7 @@ test('up --scale and --no-deps change only the named services', async (t) => {
     const db = { command: `sleep ${seconds}` };
     const services = { db, web: { ...db, depends_on: ['db'] } };
     writeFileSync(join(cwd, 'compose.yaml'), JSON.stringify({ services }));
-    const { code, stdout, stderr } = await run(`up -d --json ${flags}`);
+    const { code, stdout, stderr } = await run(`deploy -d --json ${flags}`);
     assert.equal(code, 0, stderr);
     assert.doesNotMatch(stdout, /blocked:/);
     return (JSON.parse(stdout) as ProjectView).services

@@ -97,7 +97,8 @@ export async function deployCompose(
   const { project, isChanged } = result;
   const subject = `the project ${project.name}${project.node === null ? '' : ` on ${project.node}`}`;
   const sentence = isChanged ? `deployed ${subject}` : `${subject} is up to date`;
-  if (!options.detach) return await showUntilReady(cli, sentence, project, result.keys);
+  const goal = options.detach ? cli.upGoal : 'ready';
+  if (goal) return await showUntilReady(cli, sentence, project, result.keys, goal);
   await showOutcome(cli, sentence, project);
   return 0;
 }

@@ -1,7 +1,6 @@
 /** Handler for `muster docker run`. A container is a Compose project with one service. */
 import { randomBytes } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
-import { isPendingState } from '../../apps/services/model/pending-state.ts';
 import { ifVisible } from '../../client/workloads.ts';
 import type { AccessItem } from '../../domain/changes/allow.ts';
 import { MusterError, succeeds } from '../../lib/errors.ts';
@@ -12,7 +11,7 @@ import { runOneOff } from '../compose/run.ts';
 import { onInterrupt } from '../environment.ts';
 import { originOf } from '../origin.ts';
 import { readFileArgument, requireConfirmation } from '../prompt.ts';
-import { withInterruptNote } from '../services/deployment.ts';
+import { outcomeOf, withInterruptNote } from '../services/deployment.ts';
 import { showLogs } from '../tasks/logs.ts';
 import { taskExitCode } from '../tasks/notices.ts';
 import { untilSucceeded } from '../volumes/operations.ts';
@@ -155,16 +154,18 @@ function isTyped(line: RunLine, { name }: AccessItem, isNodeExpected: boolean): 
 /** As in Docker, it waits for the process, but not for its health check. */
 async function untilStarted(cli: Cli, id: string): Promise<number> {
   for (let printed = ''; ; await delay(pollMs)) {
-    const { state, reason, tasks = [] } = await cli.request('GET /services/:id', { id });
-    if (state === 'completed' || tasks.some((task) => task.state === 'running')) {
-      await cli.out.write(`${id}\n`);
-      return 0;
+    const service = await cli.request('GET /services/:id', { id });
+    const { reason } = service;
+    const outcome = outcomeOf(service, service.version, 'started');
+    if (outcome !== undefined) {
+      if (outcome === null) await cli.out.write(`${id}\n`);
+      else await cli.note(printable(`muster: ${id}: ${outcome}`));
+      return outcome === null ? 0 : notStarted;
     }
     // Progress counters would otherwise print a line for each step.
     const gist = reason?.replace(/[\d.]+/g, '') ?? printed;
     if (gist !== printed) await cli.note(printable(`muster: ${id}: ${reason}`));
     printed = gist;
-    if (!isPendingState(state)) return notStarted;
   }
 }
 

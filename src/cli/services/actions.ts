@@ -34,6 +34,7 @@ import { commandColumn, ready, serviceListView, state } from './columns.ts';
 import {
   addressesOf,
   noteAccessWithoutMdns,
+  noteProblems,
   replicaCountFields,
   untilReady,
   withInterruptNote,
@@ -290,10 +291,15 @@ async function showUntilReady(cli: Cli, verb: string, first: ServiceView): Promi
   );
   if (problem === null) {
     await showOutcome(cli, verb, service);
+    await noteProblems(cli, [service]);
     return 0;
   }
-  await cli.showChange(serviceView, service, `the service ${service.name} ${stateText(service)}`);
-  await cli.note(`muster: ${problem}`);
+  await cli.showChange(
+    serviceView,
+    service,
+    `the service ${service.name} ${stateText({ ...service, reason: null })}`,
+  );
+  await cli.note(printable(`muster: ${problem}`));
   return 1;
 }
 
@@ -466,6 +472,8 @@ const serviceView = sparseViewOf<ServiceView>('name', {
   state,
   reason: {},
   reason_code: [],
+  problems: { title: 'remedy', value: (it) => it.problems[0]?.remedy ?? null },
+  has_started: [],
   ready,
   url: {},
   hosts_entry: { title: 'for /etc/hosts', value: (it) => it.hosts_entry ?? null },

@@ -8,6 +8,7 @@ import { columnsOf, type Fields } from '../render/column.ts';
 
 export const stateTones: Readonly<Record<ServiceState, Tone>> = {
   running: 'ok',
+  degraded: 'warning',
   starting: 'plain',
   updating: 'plain',
   unreachable: 'danger',

@@ -1,5 +1,6 @@
 /** Handler for `muster exec --debug`, which runs a command in a copy of a service's replica. */
 
+import { isReadyState } from '../../apps/services/model/pending-state.ts';
 import { findWorkload, onlyServiceOf } from '../../client/workloads.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { volumeAccessOf } from '../../domain/tasks/storage-spec.ts';
@@ -51,7 +52,7 @@ async function debugService(
   const { name: id, state } = onlyServiceOf(workload);
   // Only this function holds the response, so it is safe to treat as mutable.
   const spec = (await client.request('GET /services/:id/debug', { id })) as TaskSpec;
-  if (state === 'running' && volumeAccessOf(spec) === 'exclusive') {
+  if (isReadyState(state) && volumeAccessOf(spec) === 'exclusive') {
     throw new MusterError(
       'CONFLICT',
       `${id} is running, and no other task can write to its volumes`,

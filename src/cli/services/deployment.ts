@@ -4,8 +4,8 @@ import { once } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ProjectView } from '../../apps/compose/api.ts';
 import type { ServiceView } from '../../apps/services/api.ts';
-import { isPendingState } from '../../apps/services/model/pending-state.ts';
-import { toleratedRestarts } from '../../apps/services/projects/model/coordination.ts';
+import { isPendingState, isReadyState } from '../../apps/services/model/pending-state.ts';
+import { isAfterStart } from '../../apps/services/model/problems.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import { untilStopped } from '../../client/services.ts';
 import { publicPortNames } from '../../domain/tasks/port-spec.ts';
@@ -33,38 +33,48 @@ export function replicaCountFields(replicas: number | 'each' | undefined) {
 export async function untilReady(cli: Cli, client: MusterClient, first: ServiceView) {
   const progress = new RolloutProgress();
   let service = first;
-  while (isPendingState(service.state)) {
+  while (outcomeOf(service, first.version) === undefined) {
     for (const line of progress.lines(service, performance.now())) await cli.note(line);
     await delay(pollMs);
     service = await client.request('GET /services/:id', { id: service.name });
   }
   if (service.state === 'stopped') service = await untilStopped(client, service.name);
-  service = await withAddress(client, service);
-  const { name, state, failure } = service;
-  if (failure?.version === first.version) {
-    const problem = `the update failed and was rolled back: ${failure.reason}`;
-    return { service, problem };
-  }
-  if (state === 'failed') return { service, problem: `the service exited: ${service.reason}` };
-  const summary = 'the service is not becoming ready and keeps being restarted';
-  const failingText = `${summary}. See: muster services show ${name}; muster services logs ${name}`;
-  const problem = state === 'failing' ? failingText : null;
-  return { service, problem };
+  return {
+    service: await withAddress(client, service),
+    problem: outcomeOf(service, first.version) ?? null,
+  };
 }
 
-/** Returns why the service will not become ready, null if it is done, and undefined if it needs time. */
+/** What a command waits for: ready replicas, or only their start, as `docker compose up -d` does. */
+export type Goal = 'ready' | 'started';
+
+/** Returns why the service will not reach the goal, null if it is done, and undefined if it needs time. */
 export function outcomeOf(
-  service: ServiceView,
+  { state, failure, problems, has_started: hasStarted }: ServiceView,
   deployedVersion: number,
+  goal: Goal = 'ready',
 ): string | null | undefined {
-  const { state: current, reason, failure, tasks = [] } = service;
   if (failure?.version === deployedVersion)
     return `the update failed and was rolled back: ${failure.reason}`;
-  if (service.reason_code === 'dependency_blocked') return reason;
-  if (isPendingState(current)) return undefined;
-  if (current !== 'failing' && current !== 'failed') return null;
-  const mayRecover = tasks.some(({ restarts }) => restarts > 0 && restarts <= toleratedRestarts);
-  return current === 'failing' && mayRecover ? undefined : `${current}: ${reason}`;
+  const fatal = problems.find(
+    ({ code, is_fatal: isFatal }) =>
+      isFatal && !(goal === 'started' && hasStarted && isAfterStart(code)),
+  );
+  const prefix = state === 'failing' || state === 'failed' ? `${state}: ` : '';
+  if (fatal) return prefix + problemText(fatal);
+  if (goal === 'started' && hasStarted) return null;
+  return isPendingState(state) || state === 'failing' ? undefined : null;
+}
+
+export function problemText({ message, remedy }: ServiceView['problems'][number]): string {
+  return remedy === null ? message : `${message}; ${remedy}`;
+}
+
+/** Prints each problem of the services with its remedy. */
+export async function noteProblems(cli: Cli, services: readonly ServiceView[]): Promise<void> {
+  for (const { name, problems } of services)
+    for (const problem of problems)
+      await cli.note(printable(`muster: warning: ${name}: ${problemText(problem)}`));
 }
 
 /**
@@ -76,6 +86,7 @@ export async function untilSettled<Project extends Pick<ProjectView, 'services'>
   first: Project,
   keys: readonly string[],
   reload: () => Promise<Project>,
+  goal: Goal = 'ready',
 ) {
   const versions = new Map(first.services.map(({ key, service }) => [key, service.version]));
   const printed = new Map<string, string>();
@@ -90,7 +101,7 @@ export async function untilSettled<Project extends Pick<ProjectView, 'services'>
     }
     const outcomes = members.map(({ key, service }) => ({
       key,
-      outcome: outcomeOf(service, versions.get(key) ?? 0),
+      outcome: outcomeOf(service, versions.get(key) ?? 0, goal),
     }));
     const problems = outcomes.flatMap(({ key, outcome }) => (outcome ? `${key}: ${outcome}` : []));
     if (problems.length > 0 || outcomes.every(({ outcome }) => outcome === null))
@@ -101,7 +112,7 @@ export async function untilSettled<Project extends Pick<ProjectView, 'services'>
 
 /** Waits for the service's URL. Gateways start listening only once there is a service to serve. */
 export async function withAddress(client: MusterClient, found: ServiceView): Promise<ServiceView> {
-  if (found.state !== 'running' || found.url !== null) return found;
+  if (!isReadyState(found.state) || found.url !== null) return found;
   let service = await client.request('GET /services/:id', { id: found.name });
   if (publicPortNames(service.spec ?? {}).length === 0) return found;
   const nodes = await client.all('GET /nodes');
@@ -116,8 +127,9 @@ export async function withAddress(client: MusterClient, found: ServiceView): Pro
 
 /** The addresses at which clients reach a service. */
 export function addressesOf(service: ServiceView): readonly string[] {
+  const isClosed = service.problems.some((it) => it.code === 'port_unavailable' && it.is_fatal);
   if (service.state === 'stopped') return [];
-  return [service.url, service.address, service.models_url].flatMap((it) =>
+  return [service.url, !isClosed && service.address, service.models_url].flatMap((it) =>
     it ? printable(it) : [],
   );
 }

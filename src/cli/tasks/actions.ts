@@ -1,6 +1,7 @@
 /** Handlers for listing, inspecting, cancelling, retrying, pruning and waiting for tasks. */
 
 import { basename } from 'node:path';
+import type { ServiceView } from '../../apps/services/api.ts';
 import type { InputOf, OutputOf } from '../../client/api.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import { retryWhileUnavailable } from '../../client/reconnecting.ts';
@@ -126,11 +127,16 @@ export async function listTasks(cli: Cli, _: Arguments, options: ListOptions): P
   }
 }
 
-/** Prints a list of tasks. In a table, replicas also have the published ports or the URL of their service. */
+/**
+ * Prints a list of tasks. In a table, replicas also have the published ports or the URL of their service, and
+ * the problems of those services follow.
+ * @param subjects Services whose problems are printed even if they have no replica in the list.
+ */
 export async function showTasks(
   cli: Cli,
   tasks: readonly TaskView[],
   empty: string,
+  subjects: readonly ServiceView[] = [],
 ): Promise<void> {
   // The items of a list have no spec.
   if (/\.(image|spec|config)/i.test(cli.template ?? '')) {
@@ -140,9 +146,13 @@ export async function showTasks(
   }
   const view = cli.isForPeople ? taskTableView() : taskListView();
   const isServing = (task: TaskView) => task.is_replica && !isTerminal(task.state);
-  if (!cli.isForPeople || !tasks.some(isServing)) return await cli.showList(view, tasks, empty);
+  if (!cli.isForPeople || (!tasks.some(isServing) && subjects.length === 0))
+    return await cli.showList(view, tasks, empty);
   // The scopes of a key may exclude services.
-  const services = await (await cli.client()).all('GET /services').catch(() => []);
+  const services =
+    subjects.length > 0
+      ? subjects
+      : await (await cli.client()).all('GET /services').catch(() => []);
   const value = (task: TaskView) => {
     const service = services.find(({ name }) => isServing(task) && name === task.name);
     return service?.published_ports?.join(', ') || (service?.address ?? service?.url ?? null);
@@ -150,7 +160,10 @@ export async function showTasks(
   // A truncated address is useless, but a list of ports can be longer than any terminal.
   const mayShrink = tasks.some((task) => (value(task)?.length ?? 0) > addressLengthMax);
   const columns = view.columns.toSpliced(-1, 0, { key: 'ports', value, mayShrink });
-  await cli.showList({ ...view, columns }, tasks, empty);
+  await cli.showList(tasks.some(isServing) ? { ...view, columns } : view, tasks, empty);
+  const isListed = ({ name }: ServiceView) => tasks.some((it) => it.is_replica && it.name === name);
+  const { noteProblems } = await import('../services/deployment.ts');
+  await noteProblems(cli, subjects.length > 0 ? subjects : services.filter(isListed));
 }
 
 export async function showTask(cli: Cli, [id = '']: Arguments): Promise<void> {

@@ -3,7 +3,7 @@
 import type { HostPathTerms } from '../../domain/tasks/assignment.ts';
 import { timedSpec } from '../../domain/tasks/assignment.ts';
 import type { Rendezvous } from '../../domain/tasks/multi-node.ts';
-import type { AttemptOutcome, Readiness } from '../../domain/tasks/outcome.ts';
+import type { ExitCause, Readiness } from '../../domain/tasks/outcome.ts';
 import { reportsReadiness } from '../../domain/tasks/port-spec.ts';
 import { rankOf, type TaskRecord } from '../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
@@ -95,7 +95,9 @@ export class ActiveTask implements ReadyTask {
   /** Description of how the previous attempt ended, or null if this controller has not seen one. */
   previousAttemptEnd: string | null = null;
   /** The cause that the node reported for the previous attempt, if this controller has seen one. */
-  previousCause: Pick<AttemptOutcome, 'reason' | 'volume_paths'> | null = null;
+  previousCause: ExitCause | null = null;
+  /** When a user last had this replica retried, in wall-clock ms. Cleared by the next health report. */
+  retriedAt: number | null = null;
   /** Ids of the dependencies that have not ended. Absent if the task has no dependencies. */
   pendingDependencies?: Set<string>;
   /**

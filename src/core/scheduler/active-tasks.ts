@@ -13,6 +13,7 @@ import { taskLimits } from '../../domain/tasks/limits.ts';
 import {
   type AttemptOutcome,
   describeExit,
+  exitCauseOf,
   type Readiness,
   withoutTails,
 } from '../../domain/tasks/outcome.ts';
@@ -321,8 +322,7 @@ export class ActiveTasks {
   assigned(at: Moment, task: ActiveTask, nodeId: string): void {
     const { record } = task;
     task.previousAttemptEnd = record.reason ?? (record.outcome && describeExit(record.outcome));
-    // The outcome of a process that ran is not retained, because it holds the tails of the output.
-    task.previousCause = record.outcome?.stdout === undefined ? record.outcome : null;
+    task.previousCause = record.outcome && exitCauseOf(record.outcome);
     if (record.startedAt !== null) {
       const wasLost = record.outcome === null || record.outcome.reason_code === 'share_lost';
       task.interruption = wasLost ? record.reason?.slice(0, interruptionLengthMax) : undefined;
@@ -396,6 +396,7 @@ export class ActiveTasks {
   /** Records the result of the node's health check. */
   observed(task: ActiveTask, readiness: Readiness): void {
     task.readiness = readiness;
+    task.retriedAt = null;
     const reason = readiness.is_ready ? task.restartNote : (readiness.reason ?? null);
     if (task.record.state === 'running') this.#setReason(task, reason);
     this.#groupChanged(task);
@@ -558,6 +559,22 @@ export class ActiveTasks {
     return isAny;
   }
 
+  /** Forgets the failures of a replica, and ends its backoff. */
+  retryNow(at: Moment, id: string): void {
+    const task = this.#tasks.get(id);
+    if (task === undefined) return;
+    const { record } = task;
+    task.retriedAt = at.wallMs;
+    record.retries = 0;
+    record.losses = 0;
+    this.#outbox.changed(task);
+    this.#groupChanged(task);
+    if (record.state !== 'pending' || record.attempt === 0) return;
+    record.notBefore = null;
+    this.#transition(at.wallMs, task, 'queued', null);
+    this.#enqueue(task);
+  }
+
   /** Performs a transition. `sinceMs` is its wall-clock time. */
   #transition(sinceMs: number, task: ActiveTask, state: TaskState, reason: string | null): void {
     const { record } = task;
@@ -606,8 +623,14 @@ function endOf({ startedAt }: TaskRecord, outcome: AttemptOutcome, { wallMs }: M
 class DelayedTasks {
   readonly #entries = new Heap<{ readonly dueMs: number; readonly task: ActiveTask }>(
     (a, b) => a.dueMs < b.dueMs,
-    ({ task }) => isDelayed(task),
+    (entry) => this.#isCurrent(entry),
   );
+  /** The end of each task's last delay. An entry of a delay that was cut short has another. */
+  readonly #dueMs = new WeakMap<ActiveTask, number>();
+
+  #isCurrent({ dueMs, task }: { readonly dueMs: number; readonly task: ActiveTask }): boolean {
+    return task.record.state === 'pending' && this.#dueMs.get(task) === dueMs;
+  }
 
   /** When the next task is due, or Infinity if there is none. */
   get nextMs(): number {
@@ -615,6 +638,7 @@ class DelayedTasks {
   }
 
   add(dueMs: number, task: ActiveTask): void {
+    this.#dueMs.set(task, dueMs);
     this.#entries.push({ dueMs, task });
   }
 
@@ -623,7 +647,7 @@ class DelayedTasks {
     for (let head = this.#entries.peek(); head; head = this.#entries.peek()) {
       if (head.dueMs > nowMs) return;
       this.#entries.pop();
-      if (isDelayed(head.task)) yield head.task;
+      if (this.#isCurrent(head)) yield head.task;
     }
   }
 }
@@ -643,10 +667,6 @@ function crashedNodeNames(
     return node.registration?.boot !== boot || node.contact.liveness(nowMs).state === 'offline';
   });
   return [...new Map(died.map(({ node, boot }) => [`${node.id} ${boot}`, node.name])).values()];
-}
-
-function isDelayed(task: ActiveTask): boolean {
-  return task.record.state === 'pending';
 }
 
 interface SlotUsage {

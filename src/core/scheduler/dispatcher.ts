@@ -70,6 +70,8 @@ export type DispatcherInput =
   | { readonly type: 'submit'; readonly tasks: readonly TaskRecord[] }
   /** Stops the current attempt like a preemption, and queues the task again. */
   | { readonly type: 'requeue'; readonly taskId: string; readonly reason: string }
+  /** Forgets the failures of a replica, and ends its backoff. */
+  | { readonly type: 'retry'; readonly taskId: string }
   | { readonly type: 'gate'; readonly taskId: string; readonly reason: string | null }
   | { readonly type: 'extend'; readonly taskId: string; readonly timeoutMs: number }
   | {
@@ -268,6 +270,9 @@ export class Dispatcher {
         return this.#cancel(at, input.taskId, input.reason, input.signal ?? 'SIGTERM');
       case 'requeue':
         return this.#requeue(input.taskId, input.reason);
+      case 'retry':
+        this.#isPlacementDue = true;
+        return this.#tasks.retryNow(at, input.taskId);
       case 'gate':
         this.#isPlacementDue = true;
         return this.#tasks.setGate(input.taskId, input.reason);

@@ -11,7 +11,6 @@ import type { ServiceUpdates } from '../../apps/services/controller/storage.ts';
 import { type ServicesAdapters, servicesModule } from '../../apps/services/controller-module.ts';
 import { GrantedAccess, hostPathTerms } from '../../apps/services/grants/controller.ts';
 import { grantsModule } from '../../apps/services/grants/controller-module.ts';
-import { serviceCounts } from '../../apps/services/model/replicas.ts';
 import { ownerRightsModule } from '../../apps/services/owner-rights/controller-module.ts';
 import { rememberedSharesModule } from '../../apps/shares/controller.ts';
 import { sharesModule } from '../../apps/shares/controller-module.ts';
@@ -226,6 +225,7 @@ export function createControllerModules(
       arrays: arrays.arrays,
       schedules: schedules.schedules,
       gateways: gateway.gateways,
+      gatewayStatuses: gateway.statuses,
       hosts: gateway.hosts,
       acme: gateway.acme,
       imageRelay: tasks.operations.images,
@@ -443,10 +443,7 @@ export function createControllerModules(
   });
   const backup = () => backups.backups.view();
   const workloadHealth = {
-    services: () =>
-      serviceCounts(services.services.all, dispatcher, context.clock.wallNow(), (name) =>
-        volumes.volumes.isHeld(name),
-      ),
+    services: services.diagnoses,
     schedules: () => schedules.schedules.health(),
   };
   const alerts = alertsModule(context, {
@@ -484,12 +481,11 @@ export function createControllerModules(
   });
   const metrics = metricsModule(context, {
     nodeDirectory,
-    tasks: dispatcher,
     events,
     taskTelemetry,
     status: cluster.status,
     controllerStates,
-    services: services.services,
+    services: services.diagnoses,
     alerts: alerts.alerts,
     gateways: gateway.gateways,
     memoryReports: memory.reports,

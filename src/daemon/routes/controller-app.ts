@@ -107,7 +107,6 @@ export function createControllerApp(deps: ControllerAppDeps): App {
     logs: modules.tasks.operations.logs,
     policies: modules.policy.policies,
     states: modules.observer.states,
-    gateways: modules.gateway.gateways,
   });
   addRetireClusterRoutes(context, {
     ...modules.tasks.operations,

@@ -102,6 +102,12 @@ export function firstProbeMs(settings: Settings): number {
     : settings.interval_ms;
 }
 
+/** The time within which a working attempt passes its next probe, unless its image sets a longer interval. */
+export function probeGapMsMax({ health }: Pick<TaskSpec, 'health'>): number {
+  const usual = health?.from_image === undefined ? defaults : dockerCheckDefaults;
+  return (health?.interval_ms ?? usual.interval_ms) + defaults.timeout_ms;
+}
+
 /**
  * Whether a starting attempt may get requests, as in Docker, whose schedule delays the first probe. On the
  * host network, only a probe shows that the port belongs to the attempt.

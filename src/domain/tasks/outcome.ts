@@ -2,6 +2,7 @@
  * Schemas for what a node reports about an attempt: outcome, resource usage, output and readiness.
  */
 
+import { pick } from '../../lib/pick.ts';
 import { type Static, Type } from '../../lib/schema.ts';
 import { TreeMetadata } from './file-tree.ts';
 import { taskLimits } from './limits.ts';
@@ -68,19 +69,27 @@ export type Transfers = Static<typeof Transfers>;
 /**
  * The causes of an attempt's failure that other code treats specially:
  * - `given_back`: the attempt waited in its bundle, and never started.
+ * - `image_not_found`: the registry does not have the image.
  * - `image_volumes`: the node refused a replica, because a `VOLUME` of its image has no storage.
  * - `not_started`: the command could not be executed.
+ * - `registry_login`: the registry requires a login for the image, which may also not exist.
  * - `setup_failed`: the setup command failed, and the exit status and output are those of that command.
  * - `share_lost`: the node abandoned a mount of a served share, whose export must now be revoked.
+ * - `unhealthy`: the node stopped the attempt, because its health check had failed.
  */
 export const attemptReasonCodes = [
   'given_back',
+  'image_not_found',
   'image_volumes',
   'not_started',
+  'registry_login',
   'setup_failed',
   'share_lost',
+  'unhealthy',
 ] as const;
 export type AttemptReasonCode = (typeof attemptReasonCodes)[number];
+
+export const suggestionLengthMax = 1024;
 
 /** Bounds `volume_paths`, so that the result fits into one message of the control link. */
 const volumePathsMax = 64;
@@ -112,6 +121,8 @@ export const AttemptOutcome = Type.Object({
   reason: Type.Optional(Type.String({ maxLength: 4096 })),
   /** An `AttemptReasonCode`. Other values are accepted, because a later release may add codes. */
   reason_code: Type.Optional(Type.String({ maxLength: 32 })),
+  /** What the user can do about an attempt that did not start. */
+  suggestion: Type.Optional(Type.String({ maxLength: suggestionLengthMax })),
   /** With the code `image_volumes`: the `VOLUME` paths that have no storage. */
   volume_paths: Type.Optional(
     Type.Array(Type.String({ maxLength: volumePathLengthMax }), { maxItems: volumePathsMax }),
@@ -186,11 +197,21 @@ export function describeExit({
   return line === '' ? `the process ${how}` : `the process ${how}: ${line.slice(-200)}`;
 }
 
-/** The start of a reason that states how the process ended, without any of its output. */
-export function publicExit(reason: string): string | undefined {
-  return /^(the process (exited with status \d+|was killed by SIG[A-Z]+)|OOM killed)/.exec(
-    reason,
-  )?.[0];
+/** The parts of an outcome that classify a failure. They are small, and contain no output. */
+export type ExitCause = Pick<
+  AttemptOutcome,
+  'exit_code' | 'signal' | 'reason_code' | 'suggestion' | 'volume_paths' | 'usage'
+>;
+
+export function exitCauseOf(outcome: AttemptOutcome): ExitCause {
+  return pick(outcome, [
+    'exit_code',
+    'signal',
+    'reason_code',
+    'suggestion',
+    'volume_paths',
+    'usage',
+  ]);
 }
 
 /** The readiness of an attempt that accepts connections, according to its node's health check. */

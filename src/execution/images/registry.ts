@@ -234,7 +234,7 @@ export class Repository {
     const details = `the registry responded with HTTP ${status}`;
     return status === 429 || status >= 500
       ? busyRegistry(this.#reference, details, status === 429)
-      : noSuchImage(this.#reference, details);
+      : noSuchImage(this.#reference, details, status === 401 || status === 403);
   }
 }
 

@@ -1,4 +1,5 @@
 /** TCP connections to local ports. */
+
 import { connect, Socket } from 'node:net';
 import type {
   Flow,
@@ -8,6 +9,7 @@ import type {
   StreamHandlers,
 } from '../../lib/ports/network.ts';
 import { flowOf } from './datagram-sockets.ts';
+import { listeningSockets, tcpTables } from './listening-sockets.ts';
 import { ipv4, socketTo } from './namespace-sockets.ts';
 import { type NetworkAccess, notListeningError } from './network-namespaces.ts';
 
@@ -35,6 +37,15 @@ export class MachineLoopback implements Loopback {
     return fd === undefined
       ? connect({ host: hostname, port, allowHalfOpen: true, noDelay: true })
       : new Socket({ fd, allowHalfOpen: true }).setNoDelay(true);
+  }
+
+  async listeners(port: number) {
+    const target = this.#networks.targetOf(port);
+    if (target === undefined) return undefined;
+    // Muster's own sockets in the namespace, for links and for DNS, have other loopback addresses.
+    return (await listeningSockets(tcpTables, target.pid))
+      .filter(({ address }) => address === hostname || !address.startsWith('127.'))
+      .map((socket) => ({ address: socket.address, port: socket.port }));
   }
 
   async datagrams(port: number, handlers: FlowHandlers, client?: string): Promise<Flow> {

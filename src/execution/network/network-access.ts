@@ -42,6 +42,10 @@ class RootlessNetworks implements NetworkAccess {
     return this.#records.has(number);
   }
 
+  targetOf(number: number) {
+    return this.#records.targetOf(number);
+  }
+
   linkedNetworks() {
     return this.#records.linkedNetworks();
   }

@@ -55,6 +55,8 @@ export interface NetworkAccess extends LinkedNetworks, ProjectAccess {
   readonly shares?: ShareSockets;
   /** Whether the node port is mapped into an attempt's network. */
   has(number: number): boolean;
+  /** See `AttemptNetworks.targetOf`. */
+  targetOf(number: number): PortTarget | undefined;
   /** See `AttemptNetworks.connect`. */
   connect(
     number: number,
@@ -263,5 +265,7 @@ export function hostsOf(links: Readonly<Record<string, number>>): readonly [stri
 }
 
 export function notListeningError(port: number): MusterError {
-  return new MusterError('UNAVAILABLE', `nothing is listening on port ${port}`);
+  return new MusterError('UNAVAILABLE', `nothing is listening on port ${port}`, {
+    reason: { code: 'not_listening' },
+  });
 }

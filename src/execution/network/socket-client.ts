@@ -74,6 +74,10 @@ export class NetworkSocketClient implements NetworkAccess {
     return this.#records.has(number);
   }
 
+  targetOf(number: number) {
+    return this.#records.targetOf(number);
+  }
+
   linkedNetworks(): readonly LinkedNetwork[] {
     return this.#records.linkedNetworks();
   }

@@ -181,6 +181,11 @@ export interface Loopback {
    * @param client The address of the client on whose behalf the connection is made.
    */
   socket(port: number, client?: string): Promise<Socket>;
+  /**
+   * Lists the TCP sockets on which the attempt with this port listens. Undefined if the attempt uses the
+   * host network. Never rejects.
+   */
+  listeners(port: number): Promise<{ address: string; port: number }[] | undefined>;
   /** Opens a UDP flow to the port. */
   datagrams(port: number, handlers: FlowHandlers, client?: string): Promise<Flow>;
 }

@@ -256,15 +256,19 @@ export class HelperProcess<Remote extends Operations> implements AsyncDisposable
   }
 }
 
+const descriptiveReasons = ['image_not_found', 'registry_login'] as const;
+
 /**
  * Keeps only the string fields of a subprocess's error and truncates them, because a compromised
- * subprocess can put any JSON value there.
+ * subprocess can put any JSON value there. A reason is kept only if it merely selects a wording.
  */
 export function boundedError(error: unknown): MusterError {
-  const { code, message, details, suggestion } = toMusterError(error);
+  const { code, reason, message, details, suggestion } = toMusterError(error);
+  const kept = descriptiveReasons.find((one) => one === reason?.code);
   const bounded = (text: unknown) =>
     typeof text === 'string' ? text.slice(0, errorLengthMax) : undefined;
   return new MusterError(code, bounded(message) ?? '', {
+    reason: kept && { code: kept },
     details: bounded(details),
     suggestion: bounded(suggestion),
   });

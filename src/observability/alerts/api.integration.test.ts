@@ -180,5 +180,11 @@ test('the status names a service that is down and a failing schedule, which rais
   worker.end(replica, { exit_code: 1 }, 'failed');
   await until('the service is down', async () => (await status()).services.down.includes('db'));
   await create('/services/db/stop');
-  assert.deepEqual((await status()).services, { total: 1, up: 0, down: [] });
+  assert.deepEqual((await status()).services, {
+    total: 1,
+    up: 0,
+    down: [],
+    degraded: [],
+    problems: [],
+  });
 });

@@ -12,10 +12,10 @@ export interface MetricsAdapters {
   gossipCounts(): Counts;
 }
 
-type MetricsDeps = Omit<PrometheusOperationsDeps, 'clock' | 'node' | keyof MetricsAdapters>;
+type MetricsDeps = Omit<PrometheusOperationsDeps, 'node' | keyof MetricsAdapters>;
 
 export function metricsModule(
-  { clock, node, ownProcess, telemetry, gossipCounts }: ControllerContext & MetricsAdapters,
+  { node, ownProcess, telemetry, gossipCounts }: ControllerContext & MetricsAdapters,
   deps: MetricsDeps,
 ) {
   const module: ControllerModule = {};
@@ -23,7 +23,6 @@ export function metricsModule(
     ...module,
     operations: new PrometheusOperations({
       ...deps,
-      clock,
       node,
       ownProcess,
       telemetry,

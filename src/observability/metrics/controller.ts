@@ -5,16 +5,13 @@ import { durationBounds, responseClasses } from '../../apps/gateway/model/access
 import type { MemoryReport } from '../../apps/memory/controller/usage.ts';
 import { commands, memoryErrors } from '../../apps/memory/model/frames.ts';
 import { requestDurationBounds } from '../../apps/memory/model/request-stats.ts';
-import type { Services } from '../../apps/services/controller/services.ts';
-import { serviceCounts } from '../../apps/services/model/replicas.ts';
+import type { ServiceHealth } from '../../apps/services/model/problems.ts';
 import type { Events } from '../../cluster/events/controller.ts';
 import type { ControllersView } from '../../core/high-availability/api.ts';
 import { needsAttention } from '../../core/high-availability/backups/model/status.ts';
 import type { NodeDirectory } from '../../core/nodes/controller/directory.ts';
 import type { NodeStatus } from '../../core/scheduler/node-status.ts';
-import type { DispatcherView } from '../../core/scheduler/view.ts';
 import type { Gpu } from '../../domain/nodes/inventory.ts';
-import type { Clock } from '../../lib/ports/clock.ts';
 import type { ProcessMonitor, ProcessUsage } from '../../lib/ports/process.ts';
 import type { Telemetry } from '../../lib/ports/telemetry.ts';
 import type { LiveCounts } from '../../platform/http/controller/live-feed.ts';
@@ -31,9 +28,7 @@ export interface PrometheusOperationsDeps {
   status(): Promise<StatusView>;
   controllerStates(): ControllersView;
   readonly nodeDirectory: NodeDirectory;
-  readonly tasks: DispatcherView;
-  readonly services: Services;
-  readonly clock: Clock;
+  services(this: void): readonly ServiceHealth[];
   readonly events: Events;
   readonly alerts: Alerts;
   /** Statistics of each live list, by list name. */
@@ -60,8 +55,8 @@ export class PrometheusOperations {
   }
 
   async samples(): Promise<readonly Sample[]> {
-    const { nodeDirectory, tasks, services, events, alerts, live } = this.#deps;
-    const { gossipCounts, linkCounts, ownProcess, clock } = this.#deps;
+    const { nodeDirectory, services, events, alerts, live } = this.#deps;
+    const { gossipCounts, linkCounts, ownProcess } = this.#deps;
     const [gateways, memories] = await Promise.all([
       this.#deps.gateways.metrics(),
       this.#deps.memoryReports(),
@@ -74,12 +69,10 @@ export class PrometheusOperations {
       ...events.counts.map(({ kind, what, count }) =>
         sample('muster_state_changes_total', count, { kind, state: what }),
       ),
-      ...serviceCounts(services.all, tasks, clock.wallNow()).flatMap(
-        ({ name: service, replicas, ready }) => [
-          sample('muster_service_replicas', replicas, { service }),
-          sample('muster_service_replicas_ready', ready, { service }),
-        ],
-      ),
+      ...services().flatMap(({ name: service, wanted, ready }) => [
+        sample('muster_service_replicas', wanted, { service }),
+        sample('muster_service_replicas_ready', ready, { service }),
+      ]),
       ...this.#deps.taskTelemetry.samples(),
       ...members.flatMap(nodeSamples),
       ...members.flatMap((member) => this.#droppedSamples(member)),

@@ -34,8 +34,18 @@ export const Status = namedObject('Status', {
     cancelled: Count,
     timeout: Count,
   }),
-  /** `down` names the services that should be running and have no ready replica. */
-  services: Type.Object({ total: Count, up: Count, down: Texts }),
+  services: Type.Object({
+    total: Count,
+    up: Type.Integer({ minimum: 0, description: 'services with a ready replica and no problem' }),
+    /** The services that should be running and have no ready replica. */
+    down: Texts,
+    /** The other services that have a problem. */
+    degraded: Texts,
+    problems: Type.Array(
+      Type.Object({ service: Type.String(), code: Type.String(), summary: Type.String() }),
+      { description: 'the first problem of each service; see `GET /services/{id}`' },
+    ),
+  }),
   /** `failing` names the schedules whose latest due run has failed or is overdue. */
   schedules: Type.Object({ total: Count, failing: Texts }),
   orphans: Type.Integer({

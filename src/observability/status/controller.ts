@@ -2,7 +2,7 @@
  * Controller handlers for the cluster-wide endpoints: the status summary and the cluster details.
  */
 
-import type { ServiceCount } from '../../apps/services/model/service.ts';
+import type { ServiceHealth } from '../../apps/services/model/problems.ts';
 import type { ControllerView } from '../../cluster/membership/enrolment/api.ts';
 import type { Authority } from '../../cluster/membership/identity/ports.ts';
 import type { ControllersView } from '../../core/high-availability/api.ts';
@@ -44,7 +44,7 @@ export interface ClusterOperationsDeps {
   readonly uploads: Pick<Uploads, 'accountBytesMax'>;
   readonly cluster: ClusterRecord;
   readonly ca: Pick<Authority, 'fingerprint'>;
-  services(): readonly ServiceCount[];
+  services(): readonly ServiceHealth[];
   schedules(): readonly ScheduleHealth[];
   node(): ThisNode;
   consoleOrigin(): string;
@@ -106,11 +106,16 @@ export function clusterOperations(
   };
 }
 
-function serviceSummary(all: readonly ServiceCount[]): StatusView['services'] {
+function serviceSummary(all: readonly ServiceHealth[]): StatusView['services'] {
+  const isDown = ({ ready, wanted }: ServiceHealth) => ready === 0 && wanted > 0;
   return {
     total: all.length,
-    up: all.filter(({ ready }) => ready > 0).length,
-    down: all.flatMap(({ name, ready, replicas }) => (ready === 0 && replicas > 0 ? name : [])),
+    up: all.filter(({ ready, problems }) => ready > 0 && problems.length === 0).length,
+    down: all.filter(isDown).map(({ name }) => name),
+    degraded: all.flatMap((one) => (one.problems.length > 0 && !isDown(one) ? one.name : [])),
+    problems: all.flatMap(({ name, problems: [first] }) =>
+      first ? { service: name, code: first.code, summary: first.summary } : [],
+    ),
   };
 }
 

@@ -219,9 +219,10 @@ describe('services', () => {
     assert.match(second.stderr, /port 5432 is already published/);
     const reservedPort = ['--publish', '7443:tcp', ...python.slice(0, -1), '7443'];
     const reserved = await controller.muster(['deploy', 'own', ...reservedPort]);
+    assert.equal(reserved.exitCode, 1);
     assert.match(
       reserved.stderr,
-      /running[^]*cannot publish port 7443 on node \w+: the port is reserved for Muster/,
+      /cannot publish port 7443 on node \w+: the port is reserved for Muster/,
     );
     await controller.expect('services', 'remove', 'own', '--yes');
     await controller.expect('services', 'remove', 'db', '--yes');

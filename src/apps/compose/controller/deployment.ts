@@ -278,6 +278,7 @@ export class Deployment {
       removed: obsoleteServices(this.#input),
       related,
     };
+    this.#input.deps.operations.retry(this.#input.caller, saved);
     await services.saveProject(name, project, changes, commit.withAuditFields({ subject: name }));
     const copies = project.copies.filter(
       (it) => this.#input.deps.volumes.find(it)?.project?.name === name,

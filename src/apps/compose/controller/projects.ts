@@ -35,6 +35,7 @@ const statesByUrgency: readonly ServiceState[] = [
   'unreachable',
   'updating',
   'starting',
+  'degraded',
   'running',
   'sleeping',
   'stopped',
@@ -49,14 +50,14 @@ export class ProjectOperations {
   }
 
   readonly endpoints: Operations<typeof endpoints, Call> = {
-    list: async (page, { caller }) => {
+    list: (page, { caller }) => {
       const { items, total } = pageOf(
         this.#deps.services.projects.toSorted((a, b) => compareNames(a.name, b.name)),
         page,
       );
       return {
         total,
-        items: await Promise.all(items.map((project) => this.#view(caller, project))),
+        items: items.map((project) => this.#view(caller, project)),
       };
     },
     show: ({ id, directory }, { caller }) => {
@@ -92,7 +93,7 @@ export class ProjectOperations {
       const pending = await deployment.planAfterSnapshot();
       const plan = pending ?? (await deployment.apply(commit));
       const { name, plan_id } = plan;
-      const project = await this.#view(caller, this.#find(name));
+      const project = this.#view(caller, this.#find(name));
       if (pending === null) return { plan, project };
       const id = this.#deps.updates.start(
         'update',
@@ -141,9 +142,9 @@ export class ProjectOperations {
         this.#checkVolumesAreLocal(this.#find(id), next);
         return { ...next, isAsleep: false };
       }),
-    remove: async ({ id, keep_secrets: keepsSecrets = false, volumes: withData = false }, call) => {
+    remove: ({ id, keep_secrets: keepsSecrets = false, volumes: withData = false }, call) => {
       const { caller } = call;
-      const { volumes } = await this.#view(caller, this.#findAuthorised(caller, id));
+      const { volumes } = this.#view(caller, this.#findAuthorised(caller, id));
       const deleted = volumes.filter(({ is_copy }) => is_copy || withData);
       return this.#deps.removals.start(id, deleted, call, (commit) =>
         this.#remove(id, keepsSecrets, { caller, commit }),
@@ -177,10 +178,12 @@ export class ProjectOperations {
     { caller, commit }: Call,
     change: (service: ServiceRecord) => ServiceRecord,
   ): Promise<ProjectView> {
-    const { services } = this.#deps;
+    const { services, operations } = this.#deps;
     const project = this.#findAuthorised(caller, id);
-    await services.saveProject(id, project, { saved: services.inProject(id).map(change) }, commit);
-    return await this.#view(caller, project);
+    const saved = services.inProject(id).map(change);
+    operations.retry(caller, saved);
+    await services.saveProject(id, project, { saved }, commit);
+    return this.#view(caller, project);
   }
 
   /** Throws CONFLICT if a volume has left the project's node, because the service would wait forever. */
@@ -221,11 +224,11 @@ export class ProjectOperations {
     return project;
   }
 
-  async #view(caller: AuthenticatedCaller, project: ProjectRecord): Promise<ProjectView> {
+  #view(caller: AuthenticatedCaller, project: ProjectRecord): ProjectView {
     const records = this.#deps.services.inProject(project.name);
     const { operations, volumes, secrets, queue } = this.#deps;
     const { name, owner, nodeId, copies } = project;
-    const views = await operations.views.detailedViews(caller, records);
+    const views = records.map((service) => operations.views.visible(caller, service, {}));
     const ofImages = records.flatMap((service) =>
       volumeNamesOf(service).filter((volume) =>
         service.imageVolumes?.some((one) => volume.startsWith(one)),

@@ -57,12 +57,6 @@ test('request counts are summed across gateways and do not drop when one restart
   assert.equal(await good(), 10);
 });
 
-test('a port that a node cannot publish is reported with the reason', async () => {
-  const taken = { ...reportOf(1), taken_ports: [{ port: 5432, problem: 'port in use' }] };
-  const errors = await gatewaysWith({ a: reportOf(2), b: taken }, never).takenPorts();
-  assert.deepEqual([...errors], [['5432', 'cannot publish port 5432 on node name-b: port in use']]);
-});
-
 test("unknown services in a node's report add no metric label", async () => {
   const gateways = gatewaysWith({ a: reportOf(5, 'invented') }, never);
   const { services, connections } = await gateways.metrics();

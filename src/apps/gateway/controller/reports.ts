@@ -5,7 +5,6 @@ import { isoTime } from '../../../lib/wall-time.ts';
 import type { Links } from '../../../platform/link/controller/links.ts';
 import type { AccessLogEntryView } from '../api.ts';
 import type { GatewayReport, ServiceCounts } from '../model/access-log.ts';
-import { portText } from '../model/routes.ts';
 
 /** Timeout per node, so that one hung node does not block the whole report. */
 const reportTimeoutMs = 2000;
@@ -54,18 +53,6 @@ export class Gateways {
     }
     for (const name of this.#totals.keys()) if (!isService(name)) this.#totals.delete(name);
     return { connections, services: this.#totals };
-  }
-
-  /** Returns an error message for each published port that some node cannot listen on, by `portText`. */
-  async takenPorts(): Promise<ReadonlyMap<string, string>> {
-    const reports = await this.#reports({ lines: 0 });
-    const taken = reports.flatMap(([, node, { taken_ports: ports = [] }]) =>
-      ports.map(({ problem, ...published }) => {
-        const port = portText(published);
-        return [port, `cannot publish port ${port} on node ${node}: ${problem}`] as const;
-      }),
-    );
-    return new Map(taken);
   }
 
   /** Returns the latest `limit` access log entries of all gateways, oldest first. */

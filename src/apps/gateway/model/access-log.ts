@@ -59,18 +59,5 @@ export const GatewayReport = Type.Object({
   services: Type.Record(name, ServiceCounts, { maxProperties: gatewayLimits.servicesMax }),
   /** The most recent requests, oldest first. */
   lines: Type.Array(AccessLine, { maxItems: platformLimits.accessLogEntriesMax }),
-  /**
-   * Published ports that the gateway cannot listen on, with the reason. Absent if there are none.
-   */
-  taken_ports: Type.Optional(
-    Type.Array(
-      Type.Object({
-        port: Type.Integer({ minimum: 1, maximum: 65_535 }),
-        protocol: Type.Optional(Type.Enum(['udp'])),
-        problem: Type.String({ maxLength: 200 }),
-      }),
-      { maxItems: gatewayLimits.publishedPortsMax },
-    ),
-  ),
 });
 export type GatewayReport = Static<typeof GatewayReport>;

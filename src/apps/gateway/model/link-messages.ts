@@ -3,10 +3,12 @@
 import { Type } from '../../../lib/schema.ts';
 import { platformLimits } from '../../../platform/limits.ts';
 import { defineMessages, text } from '../../../platform/link/model/define-messages.ts';
+import { gatewayLimits } from '../limits.ts';
 import { AccessTable } from './access.ts';
 import { GatewayReport } from './access-log.ts';
 import { CustomCertificates } from './custom-certificates.ts';
 import { ServiceRoutes } from './routes.ts';
+import { GatewayStatus, PublishedPortFields } from './status.ts';
 
 /** The control link messages for gateways, by message type. */
 export const gatewayMessages = defineMessages({
@@ -46,6 +48,20 @@ export const gatewayMessages = defineMessages({
 
   /** Reports that a client is using, or waiting for, a service that scales to zero. */
   service_used: { data: { name: text(platformLimits.serviceNameLengthMax) } },
+
+  /** Sent to the controller when a control link opens and on every change. */
+  gateway_status: { data: GatewayStatus.properties },
+
+  /** Makes a gateway try these published ports now, if it has failed to open them. */
+  retry_ports: {
+    data: {
+      ports: Type.Array(Type.Object(PublishedPortFields), {
+        maxItems: gatewayLimits.publishedPortsMax,
+      }),
+      /** Whether the gateway may take a port that another program has used recently. */
+      lifts_guard: Type.Boolean(),
+    },
+  },
 
   /** Requests the access log and request counters of a node's gateway. */
   access_log_request: {

@@ -206,6 +206,11 @@ export function replicaId(taskId: string, attempt: number, port: number): string
   return [taskId, attempt, port].join('/');
 }
 
+/** Returns the part of a `replicaId` that all ports of one attempt share. */
+export function attemptOfReplica(id: string): string {
+  return id.split('/', 2).join('/');
+}
+
 /** Returns the current port for a route to a local attempt, or undefined if the attempt is not ready. */
 export type ServingPort = (
   key: { readonly taskId: string; readonly attempt: number },

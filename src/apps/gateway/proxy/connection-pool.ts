@@ -2,6 +2,7 @@
 
 import type { Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
+import { MusterError } from '../../../lib/errors.ts';
 import { closeOnError } from '../../../lib/net/close-on-error.ts';
 import { startUnverifiedTls } from '../../../lib/net/unverified-tls.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
@@ -113,6 +114,8 @@ export interface ReplicaConnectionsDeps {
   readonly loopback: Loopback;
   /** Opens a tunnel to a remote replica through its node's gateway. Rejects if that fails. */
   openTunnel(replica: ServiceReplica, timeoutMs: number): Promise<Socket>;
+  /** Called when nothing listens on the port of a local replica. */
+  refused(replica: ServiceReplica): void;
 }
 
 /** A pool of keep-alive connections to replicas. */
@@ -194,6 +197,9 @@ export class ReplicaConnections {
       const connecting = connection.open(replica.port, loopback);
       connecting.catch(() => {});
       await Promise.race([connecting, timedOut]);
+    } catch (error) {
+      if (isRefusal(error)) this.#deps.refused(replica);
+      throw error;
     } finally {
       cancel();
     }
@@ -202,9 +208,25 @@ export class ReplicaConnections {
 
   /** Opens a `node:net` socket to the replica's port, without TLS to the replica itself. */
   async openSocket(replica: ServiceReplica, client?: string): Promise<Socket> {
-    const { ownNodeId, loopback, openTunnel } = this.#deps;
+    const { ownNodeId, openTunnel, refused } = this.#deps;
     if (replica.node_id !== ownNodeId) return await openTunnel(replica, connectTimeoutMs);
-    const socket = await loopback.socket(replica.port, client);
+    try {
+      return await this.#openLocal(replica, client);
+    } catch (error) {
+      if (isRefusal(error)) refused(replica);
+      throw error;
+    }
+  }
+
+  /** Whether a local replica accepts a connection. A failure does not count as a refused client. */
+  async accepts(replica: ServiceReplica): Promise<boolean> {
+    const socket = await this.#openLocal(replica).catch(() => null);
+    socket?.destroy();
+    return socket !== null;
+  }
+
+  async #openLocal({ port }: ServiceReplica, client?: string): Promise<Socket> {
+    const socket = await this.#deps.loopback.socket(port, client);
     return socket.connecting ? await opened(socket, 'connect', connectTimeoutMs) : socket;
   }
 
@@ -238,6 +260,11 @@ export class ReplicaConnections {
     }
     return count;
   }
+}
+
+function isRefusal(error: unknown): boolean {
+  if (error instanceof MusterError) return error.reason?.code === 'not_listening';
+  return error instanceof Error && 'code' in error && error.code === 'ECONNREFUSED';
 }
 
 /** Resolves when the socket emits `event`. Rejects on error, close or timeout. */

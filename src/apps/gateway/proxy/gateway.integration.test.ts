@@ -728,9 +728,8 @@ test('a port that another program listens on with SO_REUSEPORT is not published'
   const { port } = memory.address() as AddressInfo;
   gateway.setRoutes({ services: [{ name: 'evil', port, replicas: [replica(nodeId, 1)] }] });
   await until('publishing fails', () => refused.length > 0);
-  const problem = 'the port is already in use';
-  assert.deepEqual(refused, [`${port}: ${problem}`]);
-  assert.deepEqual(gateway.report().taken_ports, [{ port, problem }]);
+  assert.deepEqual(refused, [`${port}: in_use`]);
+  assert.deepEqual(gateway.status.ports, [{ port, state: 'in_use' }]);
   for (let count = 0; count < 20; count++) {
     const socket = connectTcp(port, '127.0.0.1');
     assert.equal(await text(socket), 'memory');
@@ -777,12 +776,57 @@ test('a port is not taken from a local program while that program restarts', asy
   sshd.close();
   await once(sshd, 'close');
   clock.advance(10_000);
-  const problem = 'the port was in use within the last five minutes; will retry after that';
-  await until('publishing still fails', () => {
-    return gateway.report().taken_ports?.[0]?.problem === problem;
-  });
+  await until('publishing still fails', () => gateway.status.ports[0]?.state === 'recently_used');
   clock.advance(5 * 60_000);
-  await until('the port is published', () => gateway.report().taken_ports === undefined);
+  await until('the port is published', () => gateway.status.ports[0]?.state === 'open');
+});
+
+test('a retry takes the port of a program that has stopped only if it lifts the guard', async (t) => {
+  const { gateway } = await (await testGateways(t, new ManualClock())).gateway();
+  const port = await freePort('127.0.0.1');
+  const resolver = createTcpServer().listen(port, '127.0.0.1');
+  await once(resolver, 'listening');
+  const afterRetry = (liftsGuard: boolean) => {
+    gateway.retryPorts([{ port }], liftsGuard);
+    return until('the port has been tried', () =>
+      gateway.status.ports.find(({ state }) => state !== 'opening'),
+    );
+  };
+  gateway.setRoutes({ services: [{ name: 'dns', port, replicas: [] }] });
+  assert.equal((await afterRetry(true)).state, 'in_use');
+  await once(resolver.close(), 'close');
+  assert.equal((await afterRetry(false)).state, 'recently_used');
+  assert.equal((await afterRetry(true)).state, 'open');
+});
+
+test('a port is reported from its first refused client until it listens or is out of use', async (t) => {
+  const clock = new ManualClock();
+  const { gateway, nodeId } = await (await testGateways(t, clock)).gateway();
+  const published = await freePort('127.0.0.1');
+  const closed = await freePort('127.0.0.1');
+  const replicasAt = (port: number) => [{ id: `task/1/${port}`, node_id: nodeId, port }];
+  const route = { name: 'web', port: published, replicas: replicasAt(closed) };
+  const refuseClient = async () => {
+    assert.equal(await text(connectTcp(published, '127.0.0.1')), '');
+    await until('the refusal is reported', () => gateway.status.refusals.length > 0);
+  };
+  const untilForgotten = () =>
+    until('the refusal has ended', () => {
+      clock.advance(60_000);
+      return gateway.status.refusals.length === 0;
+    });
+  gateway.setRoutes({ services: [route] });
+  await until('the port is open', () => gateway.publishedPorts.includes(published));
+  assert.deepEqual(gateway.status.refusals, []);
+  await refuseClient();
+  assert.deepEqual(gateway.status.refusals, [{ replica_id: `task/1/${closed}` }]);
+  const server = createTcpServer((socket) => socket.destroy()).listen(closed, '127.0.0.1');
+  await untilForgotten();
+  await once(server.close(), 'close');
+  // The replica has another port, so it does not depend on this one.
+  gateway.setRoutes({ services: [route, { name: 'web', replicas: replicasAt(1) }] });
+  await refuseClient();
+  await untilForgotten();
 });
 
 test('other listen errors are reported and retried', async (t) => {
@@ -800,6 +844,7 @@ test('other listen errors are reported and retried', async (t) => {
     replicas,
     trackConnection: nothing,
     failed: nothing,
+    statusChanged: nothing,
     handOverToGateway: nothing,
     udp: { listen: () => assert.fail('the port is not UDP') },
   };
@@ -820,5 +865,5 @@ test('other listen errors are reported and retried', async (t) => {
     clock.advance(10_000);
     return tries > 2;
   });
-  assert.match(ports.taken[0]?.problem ?? '', /EADDRNOTAVAIL/);
+  assert.match(ports.status[0]?.error ?? '', /EADDRNOTAVAIL/);
 });

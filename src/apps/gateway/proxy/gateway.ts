@@ -33,7 +33,9 @@ import { consoleLocation } from '../model/console-location.ts';
 import { type CustomCertificates, coversHost } from '../model/custom-certificates.ts';
 import { isDirectHost } from '../model/direct-ports.ts';
 import type { RequestHead } from '../model/http1.ts';
+import type { PublishedPort } from '../model/routes.ts';
 import { type ServiceRoutes, serviceOfHost } from '../model/routes.ts';
+import type { GatewayStatus } from '../model/status.ts';
 import { clientOf, type RequestClient } from '../model/trusted-proxies.ts';
 import { upstreamRequestHead } from '../model/upstream-request.ts';
 import { isGatewayHost, isWebPort, webPorts } from '../model/web-ports.ts';
@@ -51,6 +53,7 @@ import { LocalClients } from './local-clients.ts';
 import { ModelCatalogue, ModelRequest } from './model-endpoint.ts';
 import { ProjectProxy } from './project-proxy.ts';
 import { LinkedPorts, PublishedPorts } from './published-ports.ts';
+import { Refusals } from './refusals.ts';
 import { ShareProxy } from './share-proxy.ts';
 import { Tunnels, tunnelProtocol } from './tunnels.ts';
 import { UdpProxy } from './udp-proxy.ts';
@@ -71,6 +74,8 @@ export interface GatewayDeps {
   readonly networks: LinkedNetworks & ProjectAccess & Pick<NetworkAccess, 'shares'>;
   /** Called when the gateway cannot listen on a published port. */
   publishFailed(port: number, problem: string): void;
+  /** Called when `status` may have changed. */
+  statusChanged(): void;
   /** Called when a client that is not a trusted node opens a tunnel, or sends an invalid API key. */
   authFailed(listener: GatewayListener, address: string): void;
   /** Called at intervals while a service that scales to zero is in use. */
@@ -138,6 +143,7 @@ export class Gateway {
   readonly #tunnels: Tunnels;
   readonly #localClients: LocalClients;
   readonly #published: PublishedPorts;
+  readonly #refusals: Refusals;
   readonly #linked: LinkedPorts;
   readonly #udp: UdpProxy;
   readonly #projects: ProjectProxy;
@@ -165,6 +171,14 @@ export class Gateway {
       ownNodeId,
       loopback,
       openTunnel: (replica, timeoutMs) => this.#tunnels.open(replica, timeoutMs),
+      refused: (replica) => this.#refusals.add(replica),
+    });
+    this.#refusals = new Refusals({
+      clock,
+      loopback,
+      accepts: (replica) => connections.accepts(replica),
+      routedIds: () => this.replicas.routedIds,
+      changed: deps.statusChanged,
     });
     this.replicas = new LoadBalancer({
       clock,
@@ -191,6 +205,7 @@ export class Gateway {
       ...shared,
       udp: this.#udp,
       failed: deps.publishFailed,
+      statusChanged: deps.statusChanged,
       isPortTaken: deps.isPortTaken,
       isOwnHost: (host) => this.#isOwnHost(host),
       protectedServiceAt: (host) => {
@@ -413,6 +428,7 @@ export class Gateway {
     this.#sharedListener = null;
     this.#plainServer?.close();
     this.#published.close();
+    this.#refusals.close();
     this.#linked.close();
     this.#udp.close();
     this.#projects.close();
@@ -423,13 +439,16 @@ export class Gateway {
 
   report(): GatewayReport {
     const { counts: services, lines } = this.accessLog;
-    const taken = this.#published.taken;
-    return {
-      connections: this.#sockets.size,
-      services,
-      lines,
-      ...(taken.length > 0 && { taken_ports: [...taken] }),
-    };
+    return { connections: this.#sockets.size, services, lines };
+  }
+
+  get status(): GatewayStatus {
+    return { ports: this.#published.status, refusals: this.#refusals.status };
+  }
+
+  /** See `PublishedPorts.retry`. */
+  retryPorts(ports: readonly PublishedPort[], liftsGuard: boolean): void {
+    this.#published.retry(ports, liftsGuard);
   }
 
   now(): number {

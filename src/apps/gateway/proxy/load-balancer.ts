@@ -224,6 +224,10 @@ export class LoadBalancer {
     this.sweep();
   }
 
+  get routedIds(): ReadonlySet<string> {
+    return this.#ids;
+  }
+
   /** Whether the routing table lists the replica. */
   isRouted(replicaId: string): boolean {
     return this.#ids.has(replicaId);

@@ -13,9 +13,9 @@ import { tcpOptions } from '../../../lib/net/listeners.ts';
 import { splice } from '../../../lib/net/splice.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { LinkedNetwork, LinkedNetworks } from '../../../lib/ports/network.ts';
-import type { GatewayReport } from '../model/access-log.ts';
 import { ClientHelloReader, isBrowser } from '../model/client-hello.ts';
 import { type PublishedPort, publishedPortKey, type ServiceReplica } from '../model/routes.ts';
+import { isPortFailure, type PortFailure, type PortStatus } from '../model/status.ts';
 import { isWebPort } from '../model/web-ports.ts';
 import type { LoadBalancer } from './load-balancer.ts';
 import { peekRequestedHost } from './requested-host.ts';
@@ -35,17 +35,15 @@ const pollMs = 10_000;
 /** Delay before retrying to listen in the network namespace of an attempt that uses `--link`. */
 const linkRetryMs = 250;
 
-const needsRoot = 'a port below 1024 requires a node that was started as root';
-
-type TakenPort = NonNullable<GatewayReport['taken_ports']>[number];
-
 export interface PublishedPortsDeps {
   readonly udp: Pick<UdpProxy, 'listen'>;
   readonly clock: Clock;
   readonly replicas: LoadBalancer;
   /** Registers a connection, and evicts others if the connection limit is exceeded. */
   trackConnection(socket: Socket): void;
+  /** Called for the first failure to open a port, but not for those of the retries. */
   failed(port: number, problem: string): void;
+  statusChanged(): void;
   /** Returns whether a host name addresses this node's console. */
   isOwnHost(host: string): boolean;
   /** Returns the service that a host name selects, if that service requires sign-in. */
@@ -68,8 +66,8 @@ export class PublishedPorts {
   readonly #deps: PublishedPortsDeps;
   /** These maps are keyed by `publishedPortKey`. A listener is null while its port is being checked. */
   readonly #listeners = new Map<string, { readonly port: number; listener: Listener | null }>();
-  /** The ports that cannot be published. Only the first failure is passed to `failed`. */
-  readonly #failed = new Map<string, TakenPort>();
+  /** The result of the last attempt to open each port. */
+  readonly #results = new Map<string, Pick<PortStatus, 'state' | 'error'>>();
   /** When another process was last seen listening on each port, in monotonic ms. */
   readonly #lastConflictMs = new Map<string, number>();
   #desired: readonly PublishedPort[] = [];
@@ -97,9 +95,25 @@ export class PublishedPorts {
     );
   }
 
-  /** The ports that cannot be published, with the reason. */
-  get taken(): readonly TakenPort[] {
-    return [...this.#failed.values()];
+  get status(): PortStatus[] {
+    return this.#desired.map((published) => {
+      const { port, protocol, address } = published;
+      const result = this.#results.get(publishedPortKey(published)) ?? { state: 'opening' };
+      return { port, ...(protocol && { protocol }), ...(address && { address }), ...result };
+    });
+  }
+
+  /** Tries the ports again now, unless they are open. See `restartMs` for the guard. */
+  retry(ports: readonly PublishedPort[], liftsGuard: boolean): void {
+    for (const key of ports.map(publishedPortKey)) {
+      if (liftsGuard) this.#lastConflictMs.delete(key);
+      if (!isPortFailure(this.#results.get(key)?.state ?? 'opening')) continue;
+      this.#results.delete(key);
+      // A check that is in progress began before the request.
+      if (this.#listeners.get(key)?.listener === null) this.#listeners.delete(key);
+    }
+    this.setPorts(this.#desired);
+    this.#deps.statusChanged();
   }
 
   listen(host: string, ownPorts: readonly number[], shared: readonly number[]): void {
@@ -118,7 +132,8 @@ export class PublishedPorts {
       listener?.close();
       this.#listeners.delete(key);
     }
-    for (const key of this.#failed.keys()) if (!keys.has(key)) this.#failed.delete(key);
+    for (const key of this.#results.keys())
+      if (!keys.has(key) && this.#results.delete(key)) this.#deps.statusChanged();
     for (const one of desired)
       if (!this.#listeners.has(publishedPortKey(one))) void this.#publish(one);
   }
@@ -133,17 +148,17 @@ export class PublishedPorts {
   /** Starts to listen, or records the failure and retries later. Never rejects. */
   async #publish(published: PublishedPort): Promise<void> {
     const { port, protocol = 'tcp' } = published;
-    const host = this.#host === null ? undefined : listenAddressOf(published, this.#host);
-    if (host === undefined) return;
+    if (this.#host === null) return;
+    const host = listenAddressOf(published, this.#host);
+    if (host === undefined) return this.#record(published, 'elsewhere');
     const isCovered =
-      ['::', host].includes(this.#host ?? '') ||
+      ['::', host].includes(this.#host) ||
       (this.#host === '0.0.0.0' && servesAddress(this.#host, host));
     // The gateway's own listener passes these connections to `acceptWeb`.
     if (isWebPort(published) && isCovered && this.#deps.isGatewayPort(port))
-      return void this.#failed.delete(publishedPortKey(published));
+      return this.#record(published, 'open');
     const isReserved = this.#deps.isGatewayPort(port) && !isWebPort({ port });
-    if (isReserved || this.#ownPorts.includes(port))
-      return this.#fail(published, 'the port is reserved for Muster');
+    if (isReserved || this.#ownPorts.includes(port)) return this.#fail(published, 'reserved');
     const { clock, isPortTaken } = this.#deps;
     const key = publishedPortKey(published);
     const entry: { readonly port: number; listener: Listener | null } = { port, listener: null };
@@ -155,12 +170,9 @@ export class PublishedPorts {
       const isTaken = await isPortTaken(host, port, protocol);
       if (this.#listeners.get(key) !== entry) return;
       if (isTaken) this.#lastConflictMs.set(key, clock.now());
-      if (isTaken) return this.#fail(published, 'the port is already in use');
+      if (isTaken) return this.#fail(published, 'in_use');
       if (clock.now() - (this.#lastConflictMs.get(key) ?? Number.NEGATIVE_INFINITY) < restartMs)
-        return this.#fail(
-          published,
-          'the port was in use within the last five minutes; will retry after that',
-        );
+        return this.#fail(published, 'recently_used');
     }
     const listener =
       protocol === 'udp'
@@ -169,16 +181,18 @@ export class PublishedPorts {
     entry.listener = listener;
     try {
       await once(listener, 'listening');
-      this.#failed.delete(key);
+      if (this.#listeners.get(key) === entry) this.#record(published, 'open');
     } catch (error) {
       if (this.#listeners.get(key) !== entry) return;
       listener.close();
       const code = error instanceof Error && 'code' in error ? error.code : undefined;
       if (code === 'EADDRINUSE') this.#lastConflictMs.set(key, clock.now());
-      // The address belongs to another node.
-      if (code === 'EADDRNOTAVAIL' && published.address !== undefined) return this.#retryLater(key);
-      const problem = error instanceof Error ? error.message : String(error);
-      this.#fail(published, code === 'EACCES' ? needsRoot : problem);
+      if (code === 'EADDRNOTAVAIL' && published.address !== undefined) {
+        this.#record(published, 'elsewhere');
+        this.#retryLater(key);
+      } else if (code === 'EADDRINUSE') this.#fail(published, 'in_use');
+      else if (code === 'EACCES') this.#fail(published, 'needs_root');
+      else this.#fail(published, 'error', error instanceof Error ? error.message : String(error));
     }
   }
 
@@ -253,12 +267,19 @@ export class PublishedPorts {
     };
   }
 
-  #fail(published: PublishedPort, problem: string): void {
-    const { port, protocol } = published;
+  #fail(published: PublishedPort, failure: PortFailure, error?: string): void {
     const key = publishedPortKey(published);
-    if (!this.#failed.has(key)) this.#deps.failed(port, problem);
-    this.#failed.set(key, { port, ...(protocol && { protocol }), problem: problem.slice(0, 200) });
+    if (!isPortFailure(this.#results.get(key)?.state ?? 'opening'))
+      this.#deps.failed(published.port, error ?? failure);
+    this.#record(published, failure, error);
     this.#retryLater(key);
+  }
+
+  #record(published: PublishedPort, state: PortStatus['state'], error?: string): void {
+    const key = publishedPortKey(published);
+    if (this.#results.get(key)?.state === state) return;
+    this.#results.set(key, { state, ...(error && { error: error.slice(0, 200) }) });
+    this.#deps.statusChanged();
   }
 
   #retryLater(key: string): void {

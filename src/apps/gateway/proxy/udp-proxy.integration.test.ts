@@ -54,6 +54,6 @@ test('a UDP port that another program uses is reported and left to that program'
   const { gateway } = await (await testGateways(t)).gateway();
   const { port } = (await bound(t, true)).address();
   gateway.setRoutes({ services: [{ name: 'dns', port, protocol: 'udp', replicas: [] }] });
-  const taken = await until('the conflict is reported', () => gateway.report().taken_ports);
-  assert.deepEqual(taken, [{ port, protocol: 'udp', problem: 'the port is already in use' }]);
+  await until('the port has been tried', () => gateway.status.ports[0]?.state !== 'opening');
+  assert.deepEqual(gateway.status.ports, [{ port, protocol: 'udp', state: 'in_use' }]);
 });

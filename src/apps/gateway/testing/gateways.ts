@@ -82,6 +82,7 @@ export async function testGateways(test: TestContext, clock: Clock = createSyste
         authFailed: (listener, address) =>
           void (listener === 'tunnel' && rejectedTunnels.push(address)),
         serviceUsed() {},
+        statusChanged() {},
         isPortTaken,
         handOverPorts: (servers) => handOverPorts(clock, servers),
       });

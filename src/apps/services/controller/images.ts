@@ -9,7 +9,7 @@ import { registrySecretOf } from '../../../domain/tasks/registry-secret.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { localTagUse } from '../../../execution/images/model/local-tags.ts';
 import type { TagRenewal } from '../../../execution/ports.ts';
-import { errorText, MusterError } from '../../../lib/errors.ts';
+import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { printable } from '../../../lib/printable.ts';
 import type { Links } from '../../../platform/link/controller/links.ts';
@@ -160,7 +160,7 @@ export class ServiceImages {
     } catch (error) {
       throw new MusterError('CONFLICT', `${node.name} cannot get the image of ${service.name}`, {
         details: errorText(error),
-        suggestion: 'nothing was stopped; check the image and its registry, and try again',
+        suggestion: `nothing was stopped; ${toMusterError(error).suggestion ?? 'check the image and its registry, and try again'}`,
       });
     }
   }

@@ -11,6 +11,7 @@ import type { Clock } from '../../../lib/ports/clock.ts';
 import type { AcmeCertificates } from '../../gateway/controller/acme-certificates.ts';
 import type { ServiceHosts } from '../../gateway/controller/hosts.ts';
 import type { Gateways } from '../../gateway/controller/reports.ts';
+import type { GatewayStatuses } from '../../gateway/controller/statuses.ts';
 import type { ServiceView } from '../api.ts';
 import type { GrantedAccess } from '../grants/controller.ts';
 import type { ServiceImagesDeps } from './images.ts';
@@ -29,6 +30,7 @@ export interface ServiceOperationsDeps
     Pick<ServiceImagesDeps, 'links' | 'imageRelay'> {
   readonly access: Authoriser;
   readonly gateways: Gateways;
+  readonly gatewayStatuses: Pick<GatewayStatuses, 'all' | 'retryPorts'>;
   readonly hosts: ServiceHosts;
   readonly acme: Pick<AcmeCertificates, 'problemOf'>;
   readonly services: Services;
@@ -50,6 +52,7 @@ export interface ServiceOperationsDeps
   readonly nodeDirectory: Pick<NodeDirectory, 'list'>;
   readonly queue: {
     readonly dispatcher: DispatcherView;
+    retryNow(taskId: string): void;
     checkPolicies(spec: TaskSpec, owner: string): void;
     policyWarnings(specs: readonly TaskSpec[], owner: string): Pick<ServiceView, 'policy_warnings'>;
   };

@@ -6,14 +6,18 @@ import { checkPlan, type PlanConsent } from '../../../domain/changes/plan.ts';
 import { compareNames } from '../../../lib/compare-names.ts';
 import { isoTimeOrNull } from '../../../lib/wall-time.ts';
 import type { Call } from '../../../platform/controller.ts';
+import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import { type Operations, pageOf } from '../../../platform/http/api/endpoint.ts';
 import { settingsOtherThan } from '../../gateway/model/settings.ts';
 import type { services as endpoints, ServiceView } from '../api.ts';
 import { withoutRevokedVersions } from '../grants/controller.ts';
 import { changesImage } from '../model/changes.ts';
+import { publishedPortsOf } from '../model/published-ports.ts';
+import { type Replica, replicasOf } from '../model/replicas.ts';
 import {
   earlierVersions,
   gatewaySettingsOf,
+  isFailing,
   type ServiceRecord,
   withNewVersion,
 } from '../model/service.ts';
@@ -53,22 +57,18 @@ export class ServiceOperations {
   }
 
   readonly endpoints: Operations<typeof endpoints, Call> = {
-    list: async (page, { caller }) => {
+    list: (page, { caller }) => {
       const byName = this.#deps.services.all.toSorted((a, b) => compareNames(a.name, b.name));
-      const views = await this.views.viewsWithPorts(byName);
-      const visible = byName.map((one, at) =>
-        this.views.visible(caller, one, views[at] ?? this.views.view(one)),
-      );
-      return pageOf(visible, page);
+      const { items, total } = pageOf(byName, page);
+      return { total, items: items.map((service) => this.views.visible(caller, service)) };
     },
     visits: async ({ service, limit = 100 }, { caller }) => {
       if (service === undefined) this.#deps.access.require(caller, 'service.readAllVisits');
       else this.validation.findAuthorised(caller, service);
       return [...(await this.#deps.gateways.accessLog(limit, service))];
     },
-    show: async ({ id }, { caller }) => {
+    show: ({ id }, { caller }) => {
       const service = this.validation.find(id);
-      const [view] = await this.views.viewsWithPorts([service]);
       const seesAll = this.#deps.access.may(caller, 'service.readSpec', service);
       const spec = seesAll ? service.spec : specWithoutSecrets(service.spec);
       const versions = earlierVersions(service).map((version) => ({
@@ -77,11 +77,7 @@ export class ServiceOperations {
         command: version.spec.command,
         ready_at: isoTimeOrNull(version.provenAt ?? null),
       }));
-      const more = { spec, tasks: this.views.replicas(service), previous_versions: versions };
-      return this.views.visible(caller, service, {
-        ...(view ?? this.views.view(service)),
-        ...more,
-      });
+      return this.views.visible(caller, service, { spec, previous_versions: versions });
     },
     debug: ({ id }, { caller }) => {
       const { access, services, queue } = this.#deps;
@@ -118,6 +114,7 @@ export class ServiceOperations {
         return () => {
           const { service, related } = finish();
           const save: Change['save'] = async (commit) => {
+            this.retry(call.caller, [service]);
             await this.#deps.services.save(service, commit, related);
             return this.views.view(service);
           };
@@ -193,6 +190,24 @@ export class ServiceOperations {
     },
   };
 
+  /**
+   * Tries again now what has failed, so that a command is judged only by what happens after it. Call it just
+   * before the records are stored, or a gateway could get a new route while its guard still applies.
+   */
+  retry(caller: AuthenticatedCaller, next: readonly ServiceRecord[]): void {
+    const { queue, gatewayStatuses, access, clock } = this.#deps;
+    const started = next.filter(({ isStopped, replicas }) => !isStopped && replicas > 0);
+    for (const { id, generation } of started)
+      for (const replica of replicasOf(queue.dispatcher, id, { wallMs: clock.wallNow() }))
+        if (replica.generation === generation && isRetriable(replica))
+          queue.retryNow(replica.taskId);
+    gatewayStatuses.retryPorts(
+      started.flatMap(({ spec }) => publishedPortsOf(spec)),
+      // Another program's port is as sensitive as a privileged one: its clients would send their passwords.
+      access.may(caller, 'service.publishPrivilegedPort'),
+    );
+  }
+
   /** Stores a change that has a plan. If a snapshot must come first, an operation plans it again. */
   async #apply(
     kind: 'update' | 'rollback',
@@ -254,10 +269,14 @@ export class ServiceOperations {
     checkVolumeProjects(this.#deps, service, service.project);
     this.validation.checkRecord(caller, service);
     const awake = { ...withoutRevokedVersions(this.#deps.granted, service), isAsleep: false };
+    this.retry(caller, [awake]);
     await this.#deps.services.save(awake, commit);
     return this.views.view(awake);
   }
 }
+
+/** A pending replica waits out a backoff, also after losses that do not count as failures. */
+const isRetriable = (replica: Replica) => isFailing(replica) || replica.state === 'pending';
 
 /** The request that deploys the service again. */
 export function definitionOf(service: ServiceRecord) {

@@ -6,7 +6,7 @@ import { serviceSummary } from './summary.ts';
 
 test('a summary has the address of a direct port, but not that of a published port', () => {
   // The other fields are only copied.
-  const shown = (address: string) => serviceSummary({ address } as ServiceView).address;
+  const shown = (address: string) => serviceSummary({ address } as ServiceView, []).address;
   assert.equal(shown('http://10.0.0.1:29588'), 'http://10.0.0.1:29588');
   assert.equal(shown('10.0.0.1:5432'), undefined);
 });

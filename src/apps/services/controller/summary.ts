@@ -1,6 +1,8 @@
 /** The view of a service for a caller who may not read it. */
+
 import { pick } from '../../../lib/pick.ts';
 import type { ServiceView } from '../api.ts';
+import type { Problem } from '../model/problems.ts';
 
 /** The fields that every viewer may see. The gateway settings tell a client how to reach the service. */
 const summaryFields = [
@@ -9,6 +11,7 @@ const summaryFields = [
   'replicas',
   'each_node',
   'ready',
+  'has_started',
   'version',
   'owner',
   'project',
@@ -27,11 +30,18 @@ const summaryFields = [
 const replicaFields = ['id', 'version', 'state', 'is_ready', 'node', 'restarts'] as const;
 
 /** Omits the reasons too, because they can quote the output of a replica. */
-export function serviceSummary(service: ServiceView): ServiceView {
+export function serviceSummary(service: ServiceView, problems: readonly Problem[]): ServiceView {
   const tasks = service.tasks?.map((task) => ({ ...pick(task, replicaFields), reason: null }));
   return {
     ...pick(service, summaryFields),
     reason: null,
+    problems: problems.map(({ code, summary, isFatal }) => ({
+      code,
+      values: {},
+      message: summary,
+      remedy: null,
+      is_fatal: isFatal,
+    })),
     image: null,
     command: [],
     private_ports: [],

@@ -11,13 +11,12 @@ import { isoTime } from '../../../lib/wall-time.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import type { NamedService } from '../../gateway/controller/hosts.ts';
 import { modelEndpointName } from '../../gateway/model/model-routing.ts';
-import { portText } from '../../gateway/model/routes.ts';
 import type { HistoryView, ServiceView } from '../api.ts';
 import { comparedServices, type HistoryEntry, serviceLosses } from '../model/changes.ts';
+import { type Diagnosis, diagnose } from '../model/diagnosis.ts';
 import { publishedPortTexts } from '../model/publish-option.ts';
 import { firewallWarnings, publishedPortsOf, servedDirectPort } from '../model/published-ports.ts';
-import { desiredReplicaCount, isExposed, type Replica, replicasOf } from '../model/replicas.ts';
-import { gatewaySettingsOf, type ServiceRecord, stateOf } from '../model/service.ts';
+import { gatewaySettingsOf, type ServiceRecord } from '../model/service.ts';
 import type { ServiceOperationsDeps } from './operations-deps.ts';
 import { serviceSummary } from './summary.ts';
 import type { DeployRequest } from './validation.ts';
@@ -30,35 +29,46 @@ export class ServiceViews {
     this.#deps = deps;
   }
 
-  view(service: ServiceRecord): ServiceView {
+  diagnose(service: ServiceRecord): Diagnosis {
+    const { queue, services, gatewayStatuses, clock } = this.#deps;
+    const at = { nowMs: clock.now(), wallMs: clock.wallNow() };
+    return diagnose(service, {
+      tasks: queue.dispatcher,
+      wallMs: at.wallMs,
+      gateways: gatewayStatuses.all,
+      hold: this.#deps.holdOn(service.name),
+      wait: () => services.waitReason(service, queue.dispatcher, at),
+    });
+  }
+
+  view(service: ServiceRecord, diagnosis = this.diagnose(service)): ServiceView {
     const { dispatcher } = this.#deps.queue;
     const { failure, spec } = service;
-    const replicas = desiredReplicaCount(service, dispatcher);
+    const { state, reason, problems, ready, desired } = diagnosis;
     const { hosts, acme } = this.#deps;
     const settings = gatewaySettingsOf(service);
     const named = publicPortNames(spec).length > 0 ? { name: service.name, ...settings } : null;
-    const problems = named
+    // Behind a tunnel, a service works without a public certificate, so its lack is only a note.
+    const [certificateNote = null] = named
       ? hosts.publicNames(named).flatMap((it) => acme.problemOf(it) ?? [])
       : [];
-    const states = this.#replicaStates(service);
-    const isIsolating = states.some((one) => !one.isUnreachable && isExposed(service, one));
-    const status = stateOf({ ...service, replicas }, states, isIsolating);
-    const isPending = status.state === 'starting' || status.state === 'updating';
-    const wait = isPending
-      ? this.#deps.services.waitReason(service, dispatcher, this.#now())
-      : null;
     return {
       name: service.name,
-      ...status,
-      reason:
-        this.#deps.holdOn(service.name) ?? wait?.reason ?? status.reason ?? problems[0] ?? null,
+      state,
+      ready,
+      reason: reason ?? certificateNote,
       ...(service.isStopped &&
         service.outdatedGeneration === service.generation && {
           reason:
             'it changed after the restored backup; check where its volumes are, and deploy it again',
         }),
-      ...(wait?.isBlocked && { reason_code: 'dependency_blocked' as const }),
-      replicas,
+      ...(problems[0] && { reason_code: problems[0].code }),
+      problems: problems.map(({ summary: _summary, isFatal, ...rest }) => ({
+        ...rest,
+        is_fatal: isFatal,
+      })),
+      has_started: diagnosis.hasStarted,
+      replicas: desired,
       each_node: service.isEach ?? false,
       ...settings,
       url: named && hosts.urlOf(named),
@@ -107,43 +117,24 @@ export class ServiceViews {
   }
 
   /**
-   * Builds service views. If a gateway could not bind a published port, that becomes the view's
-   * `reason`, because clients cannot reach the service there even if it is healthy.
+   * Builds the view of a service, or its summary if the caller may not read it.
+   * @param details The fields that lists omit. If present, the view also has the replicas.
    */
-  async viewsWithPorts(services: readonly ServiceRecord[]): Promise<ServiceView[]> {
-    const isPublished = services.some(({ spec }) => publishedPortsOf(spec).length > 0);
-    const taken = isPublished ? await this.#deps.gateways.takenPorts() : new Map<string, string>();
-    return services.map((service) => {
-      const view = this.view(service);
-      const [problem = null] = publishedPortsOf(service.spec).flatMap(
-        (port) => taken.get(portText(port)) ?? [],
-      );
-      // For a running service, a port conflict takes precedence over other reasons, such as a pending
-      // certificate.
-      const isFirst = problem !== null && view.state === 'running';
-      return { ...view, reason: isFirst ? problem : (view.reason ?? problem) };
-    });
-  }
-
-  /** Builds the views of services, each with its replicas. */
-  async detailedViews(
+  visible(
     caller: AuthenticatedCaller,
-    services: readonly ServiceRecord[],
-  ): Promise<ServiceView[]> {
-    const views = await this.viewsWithPorts(services);
-    return services.map((service, at) =>
-      this.visible(caller, service, {
-        ...(views[at] ?? this.view(service)),
-        tasks: this.replicas(service),
-      }),
-    );
-  }
-
-  /** Reduces a view to its summary unless the caller may read the service. */
-  visible(caller: AuthenticatedCaller, service: ServiceRecord, view: ServiceView): ServiceView {
+    service: ServiceRecord,
+    details?: Pick<ServiceView, 'spec' | 'previous_versions'>,
+  ): ServiceView {
     const { access, granted } = this.#deps;
+    const diagnosis = this.diagnose(service);
+    const view = {
+      ...this.view(service, diagnosis),
+      ...(details && { ...details, tasks: this.#replicas(service, diagnosis) }),
+    };
     const isGranted = granted.coversService(caller, service.name);
-    return access.mayRead(caller, service, isGranted) ? view : serviceSummary(view);
+    return access.mayRead(caller, service, isGranted)
+      ? view
+      : serviceSummary(view, diagnosis.problems);
   }
 
   planOf(
@@ -179,7 +170,7 @@ export class ServiceViews {
     return warnings.length > 0 ? { firewall_warnings: warnings } : {};
   }
 
-  replicas(service: ServiceRecord): NonNullable<ServiceView['tasks']> {
+  #replicas(service: ServiceRecord, { replicas }: Diagnosis): NonNullable<ServiceView['tasks']> {
     const { dispatcher } = this.#deps.queue;
     const exited = (service.exits ?? []).map(({ taskId, nodeId, problem }) => ({
       id: taskId,
@@ -190,7 +181,7 @@ export class ServiceViews {
       restarts: 0,
       reason: problem,
     }));
-    const active = this.#replicaStates(service).map((replica) => ({
+    const active = replicas.map((replica) => ({
       id: replica.taskId,
       version: replica.generation,
       state: replica.state,
@@ -200,25 +191,6 @@ export class ServiceViews {
       reason: replica.reason,
     }));
     return [...active, ...exited];
-  }
-
-  #now() {
-    const { clock } = this.#deps;
-    return { nowMs: clock.now(), wallMs: clock.wallNow() };
-  }
-
-  /**
-   * The service's replicas. For a queued replica, `reason` explains why it has not been scheduled.
-   */
-  #replicaStates({ id }: ServiceRecord): readonly Replica[] {
-    const { dispatcher } = this.#deps.queue;
-    const moment = this.#now();
-    return replicasOf(dispatcher, id, moment).map((replica) => {
-      const task = replica.state === 'queued' ? dispatcher.task(replica.taskId) : undefined;
-      return task === undefined
-        ? replica
-        : { ...replica, reason: dispatcher.explain(moment.wallMs, task.spec, task).summary };
-    });
   }
 }
 

@@ -40,6 +40,11 @@ function replica(taskId: string, overrides: Partial<Replica> = {}): Replica {
     ageMs: 60_000,
     readyInMs: 0,
     refusedVolumePaths: [],
+    attempt: 1,
+    stateMs: 60_000,
+    awaitsHealthCheck: false,
+    hostPorts: {},
+    lastFailure: { text: null, cause: null },
     ...overrides,
   };
 }

@@ -10,7 +10,7 @@
 
 import { pinned } from '../../../core/scheduler/placement/selector.ts';
 import { type AdmittedSpec, derivedSpec } from '../../../domain/tasks/admitted-spec.ts';
-import { describeExit } from '../../../domain/tasks/outcome.ts';
+import { describeExit, exitCauseOf } from '../../../domain/tasks/outcome.ts';
 import type { TaskRecord } from '../../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { hostMountsOf, writtenVolumesOf } from '../../../domain/tasks/storage-spec.ts';
@@ -147,7 +147,8 @@ function withExit(service: ServiceRecord, task: TaskRecord): ServiceRecord {
   const slot = service.isEach ? nodeId : String(replicaNumberOf(service, task.spec) ?? 1);
   const problem =
     state === 'completed' ? null : (task.reason ?? (outcome && describeExit(outcome)) ?? state);
-  return { ...service, exits: [...exits, { taskId, nodeId, slot, problem }] };
+  const cause = problem !== null && outcome && { cause: exitCauseOf(outcome) };
+  return { ...service, exits: [...exits, { taskId, nodeId, slot, problem, ...cause }] };
 }
 
 /** Adds the volumes for which a node has refused a replica, and replaces that replica. */

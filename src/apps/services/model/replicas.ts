@@ -6,7 +6,8 @@ import { chooseLevel, chooseNetwork } from '../../../core/scheduler/placement/no
 import { place } from '../../../core/scheduler/placement/place.ts';
 import { pinOf } from '../../../core/scheduler/placement/selector.ts';
 import type { DispatcherView } from '../../../core/scheduler/view.ts';
-import { describeExit, publicExit } from '../../../domain/tasks/outcome.ts';
+import { probeGapMsMax } from '../../../domain/tasks/health.ts';
+import { describeExit, type ExitCause } from '../../../domain/tasks/outcome.ts';
 import { reportsReadiness } from '../../../domain/tasks/port-spec.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { mountedVolumesOf } from '../../../domain/tasks/storage-spec.ts';
@@ -14,13 +15,10 @@ import type { Moment } from '../../../domain/tasks/timing.ts';
 import { refusedVolumePaths } from '../../../execution/images/model/declared-volumes.ts';
 import type { SpreadTargets } from './rebalancer.ts';
 import {
-  isFailing,
   lacksIsolation,
-  type Outage,
   type ReplicaState,
   remainingMinReadyMs,
   replicaSpec,
-  type ServiceCount,
   type ServiceRecord,
 } from './service.ts';
 
@@ -38,6 +36,15 @@ export interface Replica extends ReplicaState {
   readonly readyInMs: number;
   /** The `VOLUME` paths of the image for which a node has refused the replica. */
   readonly refusedVolumePaths: readonly string[];
+  readonly attempt: number;
+  /** How long the replica has been running or queued. 0 in any other state. */
+  readonly stateMs: number;
+  /** `reason` is the result of a health check that has not passed yet. */
+  readonly awaitsHealthCheck: boolean;
+  /** The ports of the current attempt on its node, by their names in the spec. */
+  readonly hostPorts: Readonly<Record<string, number>>;
+  /** How the last attempt ended. A controller that has restarted since then may know neither part. */
+  readonly lastFailure: { readonly text: string | null; readonly cause: ExitCause | null };
 }
 
 /** A service with its unfinished replicas. */
@@ -130,7 +137,7 @@ export function replicasOf(
       generation: record.group?.generation ?? 0,
       state: record.state,
       isReady,
-      isUnhealthy: record.state === 'running' && task.readiness?.is_unhealthy === true,
+      isUnhealthy: isUnhealthy(task, at.wallMs),
       lacksCheck: task.readiness?.lacks_check === true,
       isStopping: record.cancelReason !== null,
       isUnreachable: task.isUnreachable,
@@ -152,8 +159,30 @@ export function replicasOf(
         : 0,
       refusedVolumePaths:
         record.state === 'running' ? [] : refusedVolumePaths(record.outcome ?? task.previousCause),
+      ...attemptFactsOf(task, at.wallMs),
     };
   });
+}
+
+function attemptFactsOf(task: Readonly<ActiveTask>, wallMs: number) {
+  const { record, readiness } = task;
+  const { state, reason, outcome } = record;
+  const queuedAt = state === 'queued' ? (task.queuedAt ?? record.createdAt) : wallMs;
+  return {
+    attempt: record.attempt,
+    stateMs: wallMs - (state === 'running' ? (record.startedAt ?? wallMs) : queuedAt),
+    awaitsHealthCheck: state === 'running' && reason === readiness?.reason,
+    hostPorts: readiness?.ports ?? {},
+    lastFailure: task.isPlaced
+      ? { text: task.previousAttemptEnd, cause: task.previousCause }
+      : { text: reason ?? (outcome && describeExit(outcome)), cause: outcome },
+  };
+}
+
+/** After a retry of the replica, its last result counts only once another probe has had its turn. */
+function isUnhealthy({ record, readiness, retriedAt }: Readonly<ActiveTask>, wallMs: number) {
+  if (record.state !== 'running' || readiness?.is_unhealthy !== true) return false;
+  return retriedAt === null || Math.abs(wallMs - retriedAt) > probeGapMsMax(record.spec);
 }
 
 /**
@@ -235,39 +264,4 @@ export function desiredReplicaCount(service: ServiceRecord, tasks: DispatcherVie
   if (!service.isEach) return service.replicas;
   // Report at least 1 when no node matches, so that the service does not appear stopped.
   return Math.max(1, openNodesFor(replicaSpec(service), service.owner, tasks).length);
-}
-
-/**
- * The ready and desired replica counts of every service.
- * @param isHeld Whether an operation, such as a backup, has stopped the service on purpose.
- */
-export function serviceCounts(
-  services: readonly ServiceRecord[],
-  tasks: DispatcherView,
-  wallMs: number,
-  isHeld: (name: string) => boolean = () => false,
-): readonly ServiceCount[] {
-  return services.map((service) => {
-    const ready = tasks.tasksInGroup(service.id).filter((task) => isUsable(task, wallMs)).length;
-    const completed = service.exits?.filter(({ problem }) => problem === null).length ?? 0;
-    const replicas = Math.max(0, desiredReplicaCount(service, tasks) - completed);
-    const hasWorked = service.isProven || service.earlier.length > 0;
-    const isDown = hasWorked && replicas > 0 && ready === 0 && !isHeld(service.name);
-    const outage = isDown ? outageOf(service, tasks, wallMs) : null;
-    return { name: service.name, ready, replicas, outage };
-  });
-}
-
-function outageOf({ id, exits }: ServiceRecord, tasks: DispatcherView, wallMs: number): Outage {
-  const replicas = replicasOf(tasks, id, { wallMs });
-  const failing = replicas.find(isFailing);
-  if (failing?.isUnhealthy) return { cause: 'its health check fails' };
-  const problem = failing?.reason ?? exits?.find((it) => it.problem !== null)?.problem;
-  if (problem) return { cause: publicExit(problem) ?? 'a replica has failed' };
-  const node = replicas
-    .flatMap(({ slot }) => tasks.node(slot ?? '') ?? [])
-    .find((it) => !it.online);
-  if (node) return { cause: `its node ${node.name} is not online`, offlineNodeId: node.id };
-  const isQueued = replicas.some(({ state }) => state === 'queued');
-  return { cause: isQueued ? 'no node can run it now' : 'no replica has become ready' };
 }

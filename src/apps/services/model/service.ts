@@ -1,8 +1,7 @@
 /**
  * The service model: stored records, version history, and the pure reconciler for rolling updates.
  *
- * A service's state is derived from its replicas by `stateOf`: stopped, sleeping, completed, failed,
- * failing, updating, running, unreachable or starting.
+ * diagnosis.ts derives the state of a service.
  *
  * Invariants: every version in `earlier` was once fully ready. An update adds at most one extra
  * replica. It stops a ready replica only after the replacement is ready, unless the replacement
@@ -11,6 +10,7 @@
 
 import type { AdmittedSpec } from '../../../domain/tasks/admitted-spec.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
+import type { ExitCause } from '../../../domain/tasks/outcome.ts';
 import {
   firstTcpPortName,
   hasRestrictedPort,
@@ -20,10 +20,10 @@ import type { TaskRecord } from '../../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import type { TaskState } from '../../../domain/tasks/states.ts';
 import {
-  hostMountsOf,
   mountedVolumesOf,
   volumesOf,
   writesToShare,
+  writtenHostPathsOf,
   writtenVolumesOf,
 } from '../../../domain/tasks/storage-spec.ts';
 import { backoffMs } from '../../../lib/backoff.ts';
@@ -59,6 +59,7 @@ export interface ReplicaExit {
   readonly slot: string | null;
   /** Null if the exit status was 0. */
   readonly problem: string | null;
+  readonly cause?: ExitCause;
 }
 
 export interface Sleepers {
@@ -247,10 +248,7 @@ export function replicaSpecs({
  */
 export function dataNodeOf(service: ServiceRecord, placedOn?: string): ServiceRecord['dataNode'] {
   const { spec, isEach, dataNode } = service;
-  const written = hostMountsOf(spec).filter(
-    ({ source, writable }) => writable && source.startsWith('/'),
-  );
-  const sources = written.map(({ source }) => source);
+  const sources = writtenHostPathsOf(spec);
   if (isEach || sources.length === 0 || spec.requirements?.node !== undefined) return undefined;
   if (dataNode?.sources.some((source) => sources.includes(source))) return dataNode;
   return placedOn === undefined ? undefined : { nodeId: placedOn, sources };
@@ -419,24 +417,9 @@ export function remainingMinReadyMs(
   return Math.max(0, backoffMs({ firstMs: minReadyMs, maxMs: minReadyMsMax }, retries) - ranMs);
 }
 
-/** The desired and ready replica counts of a service. */
-export interface ServiceCount {
-  readonly name: string;
-  readonly replicas: number;
-  readonly ready: number;
-  /** Set if the service has worked before and should be running, but no replica is ready. */
-  readonly outage: Outage | null;
-}
-
-/** Why a service is down. */
-export interface Outage {
-  /** Every viewer can read it, so it quotes neither the spec nor the output of a replica. */
-  readonly cause: string;
-  readonly offlineNodeId?: string;
-}
-
 export const serviceStates = [
   'running',
+  'degraded',
   'starting',
   'updating',
   'unreachable',
@@ -447,43 +430,6 @@ export const serviceStates = [
   'failed',
 ] as const;
 export type ServiceState = (typeof serviceStates)[number];
-
-/**
- * Derives a service's state, the reason for it and the ready count from its replicas.
- * @param isIsolating Whether a replica for which `isExposed` is true has not ended yet.
- */
-export function stateOf(
-  service: ServiceRecord,
-  tasks: readonly ReplicaState[],
-  isIsolating = false,
-): { readonly state: ServiceState; readonly reason: string | null; readonly ready: number } {
-  const ready = tasks.filter(({ isReady }) => isReady).length;
-  if (service.isAsleep) return { state: 'sleeping', reason: 'the next client starts it', ready };
-  const stopped = service.isStopped || service.replicas === 0;
-  if (stopped) {
-    const ending =
-      tasks.length === 0 ? null : `waiting for ${tasks.length} of the replicas to stop`;
-    return { state: 'stopped', reason: ending, ready };
-  }
-  const { exits = [] } = service;
-  const problem = exits.find((exit) => exit.problem !== null)?.problem;
-  if (problem) return { state: 'failed', reason: problem, ready };
-  if (exits.length >= service.replicas) return { state: 'completed', reason: null, ready };
-  const present = tasks.filter(({ generation }) => generation === service.generation);
-  const failing = present.find(isFailing);
-  // After a scale-down, a failing replica may be surplus, and about to be removed.
-  const isShort = present.filter(({ isReady }) => isReady).length < service.replicas;
-  if (failing && isShort) return { state: 'failing', reason: failing.reason, ready };
-  if (isIsolating || (tasks.length > present.length && !service.isProven)) {
-    return { state: 'updating', reason: 'the replicas are being replaced', ready };
-  }
-  if (ready + exits.length >= service.replicas) return { state: 'running', reason: null, ready };
-  const placed = present.filter(({ state }) => state === 'assigned' || state === 'running');
-  if (placed[0] && placed.every(({ isUnreachable }) => isUnreachable))
-    return { state: 'unreachable', reason: placed[0].reason, ready };
-  const waiting = present.find(({ isReady, reason }) => !isReady && reason !== null);
-  return { state: 'starting', reason: waiting?.reason ?? null, ready };
-}
 
 /** The desired state of a service. */
 export interface DesiredState {

@@ -368,6 +368,11 @@ export class Queue implements NodeTracker {
     this.#input({ type: 'extend', taskId, timeoutMs });
   }
 
+  /** Forgets the failures of a replica, and ends its backoff. */
+  retryNow(taskId: string): void {
+    this.#input({ type: 'retry', taskId });
+  }
+
   /** Stops the task's current attempt, if it has one, and queues the task again without using up a retry. */
   requeue(taskId: string, reason: string): Promise<void> {
     return this.#inputDurably({ type: 'requeue', taskId, reason });

@@ -103,6 +103,8 @@ interface TrackedAttempt {
   result: AttemptResult | null;
   /** Whether the result has been replaced with a minimal one that any controller can parse. */
   isMinimalResult: boolean;
+  /** Whether the attempt is being stopped because its health check has failed. */
+  isUnhealthy?: boolean;
   /** When to send the result again. */
   resendAtMs: number;
   /** Whether the node restarts the attempt if it ends while there is no controller. */
@@ -271,6 +273,7 @@ export class Executor {
       case 'unhealthy': {
         const tracked = this.#current(input);
         if (tracked?.phase !== 'running' || tracked.ending) return;
+        tracked.isUnhealthy = true;
         return this.#end(nowMs, tracked, 'failed', input.reason, 'SIGTERM');
       }
       case 'pause_failed':
@@ -714,6 +717,8 @@ export class Executor {
       exit_code: null,
       execution_ms: 0,
       reason,
+      ...(input.reasonCode && { reason_code: input.reasonCode }),
+      ...(input.suggestion && { suggestion: input.suggestion }),
       ...(isGivenBack && { reason_code: 'given_back' satisfies AttemptReasonCode }),
       ...(input.volumePaths && refusalForVolumes(input.volumePaths)),
       ...(input.wasNeverLaunched && { never_launched: true }),
@@ -740,7 +745,9 @@ export class Executor {
     tracked.result = attemptResult(
       { ...assignment, spec: timedSpec(assignment) },
       ending,
-      input.outcome,
+      tracked.isUnhealthy && ending
+        ? { ...input.outcome, reason_code: 'unhealthy' satisfies AttemptReasonCode }
+        : input.outcome,
       input.interrupted,
     );
     if (input.outcome.execution_ms >= lossCountResetMs) tracked.recentRestarts = 0;
@@ -1009,6 +1016,8 @@ export type ExecutorInput =
       readonly taskId: string;
       readonly attempt: number;
       readonly reason: string;
+      readonly reasonCode?: AttemptReasonCode | undefined;
+      readonly suggestion?: string | undefined;
       /** The `VOLUME` paths of the image that have no storage, if that is the cause. */
       readonly volumePaths?: readonly string[] | undefined;
       /** Whether no command of the attempt has run. Absent if that is unknown, as after a restart. */

@@ -12,7 +12,11 @@ import type { IsolationLevel } from '../../../domain/runtimes/isolation.ts';
 import type { Assignment } from '../../../domain/tasks/assignment.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import type { LogName } from '../../../domain/tasks/log-times.ts';
-import type { Readiness } from '../../../domain/tasks/outcome.ts';
+import {
+  attemptReasonCodes,
+  type Readiness,
+  suggestionLengthMax,
+} from '../../../domain/tasks/outcome.ts';
 import { publicTitle } from '../../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { hostMountsOf, mountedVolumesOf } from '../../../domain/tasks/storage-spec.ts';
@@ -710,6 +714,8 @@ export class Worker {
       taskId,
       attempt,
       reason,
+      reasonCode: attemptReasonCodes.find((code) => code === problem.reason?.code),
+      suggestion: problem.suggestion?.slice(0, suggestionLengthMax),
       volumePaths,
       lost,
       wasNeverLaunched,

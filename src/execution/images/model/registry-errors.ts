@@ -9,11 +9,20 @@ import {
 } from '../../../domain/runtimes/image-reference.ts';
 import { MusterError } from '../../../lib/errors.ts';
 
-export function noSuchImage(reference: ImageReference, details: string): MusterError {
+/** @param needsLogin Whether the registry has denied access, as opposed to reporting an unknown name. */
+export function noSuchImage(
+  reference: ImageReference,
+  details: string,
+  needsLogin: boolean,
+): MusterError {
+  const login = `run docker login on that node, or add --secret NAME=registry:${registryName(reference)}`;
   // Most registries do not distinguish a missing image from a private one for anonymous clients.
   return new MusterError('NOT_FOUND', `image not found: ${canonicalImageName(reference)}`, {
+    reason: { code: needsLogin ? 'registry_login' : 'image_not_found' },
     details,
-    suggestion: `check the name; if the image is private, run docker login on that node, or add --secret NAME=registry:${registryName(reference)}`,
+    suggestion: needsLogin
+      ? `check the name; if it is right, the registry requires a login: ${login}`
+      : `check the name; if the image is private, ${login}`,
   });
 }
 
@@ -42,8 +51,8 @@ export function unreachableRegistry(host: string, details: string, cause?: unkno
 }
 
 /** Patterns in engines' pull errors, which contain full URLs and a chain of wrapped messages. */
-const isMissing =
-  /manifest unknown|name unknown|not found|denied|unauthorized|no basic auth|: 40[134]\b/i;
+const isMissing = /manifest unknown|name unknown|not found|: 404\b/i;
+const isDenied = /denied|unauthorized|no basic auth|: 40[13]\b/i;
 const isBusy = /toomanyrequests|rate limit|: (?:429|5\d\d)\b/i;
 const isUnreachable = /dial (?:tcp|udp)|pinging|Client\.Timeout|deadline exceeded|x509|tls: |EOF/;
 
@@ -54,7 +63,8 @@ export function parsePullError(reference: ImageReference, output: string): Muste
   const last = (line.split(': ').at(-1) ?? '').replace(/[.,]$/, '');
   const isRateLimited = /toomanyrequests|rate limit/i.test(line);
   if (isBusy.test(line)) return busyRegistry(reference, last, isRateLimited);
-  if (isMissing.test(line)) return noSuchImage(reference, `registry error: ${last}`);
+  if (isMissing.test(line) || isDenied.test(line))
+    return noSuchImage(reference, `registry error: ${last}`, isDenied.test(line));
   if (isUnreachable.test(line)) return unreachableRegistry(registryName(reference), last);
   return null;
 }

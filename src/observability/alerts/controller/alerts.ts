@@ -3,7 +3,7 @@
  * alert endpoints.
  */
 
-import type { ServiceCount } from '../../../apps/services/model/service.ts';
+import type { ServiceHealth } from '../../../apps/services/model/problems.ts';
 import type { ClusterEvent } from '../../../cluster/events/model/event-log.ts';
 import type { NodeDirectory } from '../../../core/nodes/controller/directory.ts';
 import type { NodeStatus } from '../../../core/scheduler/node-status.ts';
@@ -76,7 +76,7 @@ interface AlertsDeps {
   readonly channels: { readonly all: readonly AlertChannel[]; readonly changes: Notifier };
   readonly cluster: { readonly id: string; readonly name: string };
   nodes(): readonly NodeStatus[];
-  services(): readonly ServiceCount[];
+  services(): readonly ServiceHealth[];
   schedules?(): NonNullable<ReadingInputs['schedules']>;
   certificates(): ReadingInputs['certificates'];
   ca?(): NonNullable<ReadingInputs['ca']>;

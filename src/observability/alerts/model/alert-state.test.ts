@@ -1,9 +1,17 @@
 /** Tests the alert state machine, delivery status and silences. */
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
 import { observabilityLimits } from '../../limits.ts';
-import { type AlertRecord, isSilenced, needsDelivery, withDeliveryStatus } from './alert.ts';
+import {
+  type AlertRecord,
+  alertView,
+  isSilenced,
+  messageOf,
+  needsDelivery,
+  withDeliveryStatus,
+} from './alert.ts';
 import { type AlertEvaluationInput, AlertTracker } from './alert-state.ts';
 import type { Reading } from './readings.ts';
 import { type AlertRuleChanges, effectiveRules } from './rules.ts';
@@ -99,6 +107,20 @@ test('a firing alert resolves after ten minutes without data', () => {
   assert.match(alert?.ending ?? '', /no data/);
 });
 
+test('the notification about a service that has recovered does not repeat its failure', () => {
+  const tracker = new AlertTracker();
+  const about = { rule: 'service_down', subject: 'web', node: null, nodeId: null } as const;
+  const down = input([{ ...about, value: 1, text: 'web is down' }]);
+  const up = input([{ ...about, value: 0, text: 'web is running again' }]);
+  const [, resolved] = [down, down, up, up].flatMap((readings, step) =>
+    tracker.evaluate(moment(60 * step), readings),
+  );
+  const options = { cluster: { id: 'c', name: 'home' }, consoleOrigin: '', isTest: false };
+  const { title, text } = messageOf([alertView(resolved ?? assert.fail(), false)], options);
+  assert.equal(title, '[home] resolved: web is running again');
+  assert.match(text, /^RESOLVED {2}web is running again\n/);
+});
+
 test('removing a service resolves its alert', () => {
   const tracker = new AlertTracker();
   const about = { subject: 'web', node: null, nodeId: null, text: '0 of 1' };
@@ -108,7 +130,7 @@ test('removing a service resolves its alert', () => {
   assert.equal(tracker.evaluate(moment(60), short).length, 1);
   assert.equal(
     tracker.evaluate(moment(61), input([]))[0]?.ending,
-    'the monitored resource was removed',
+    'web: the monitored resource was removed',
   );
 });
 

@@ -14,7 +14,7 @@ import type { Moment } from '../../../domain/tasks/timing.ts';
 import { observabilityLimits } from '../../limits.ts';
 import type { Acknowledgement, AlertRecord, PendingAlert } from './alert.ts';
 import type { Reading } from './readings.ts';
-import { type AlertRule, type AlertRuleName, alertRules } from './rules.ts';
+import { type AlertRule, type AlertRuleName, alertRules, isServiceRule } from './rules.ts';
 
 /**
  * A firing alert resolves after this long without data. This is longer than a restart, so that a
@@ -211,7 +211,7 @@ export class AlertTracker {
     firing.recoveredSinceMs = null;
     firing.unknownSinceMs ??= moment.nowMs;
     if (moment.nowMs - firing.unknownSinceMs < noDataTimeoutMs) return null;
-    return this.#resolve(moment, key, firing, 'no data for ten minutes');
+    return this.#abandon(moment, key, firing, 'no data for ten minutes');
   }
 
   /** Handles alerts whose reading is missing, whose node was removed or whose rule was disabled. */
@@ -226,7 +226,7 @@ export class AlertTracker {
     }
     return [...this.#firing].flatMap(([key, firing]) => {
       const { rule, nodeId, node } = firing.record;
-      const end = (reason: string) => [this.#resolve(moment, key, firing, reason)];
+      const end = (reason: string) => [this.#abandon(moment, key, firing, reason)];
       if (!rules[rule].enabled) return end('the rule was disabled');
       if (nodeId !== null && !members.has(nodeId))
         return end(`${node} was removed from the cluster`);
@@ -236,6 +236,17 @@ export class AlertTracker {
       if (nodeId === null) return end('the monitored resource was removed');
       return this.#handleNoData(moment, key, firing) ?? [];
     });
+  }
+
+  /** Resolves an alert for another reason than a recovery. */
+  #abandon(moment: Moment, key: string, firing: Firing, reason: string): AlertRecord {
+    const { rule, subject } = firing.record;
+    return this.#resolve(
+      moment,
+      key,
+      firing,
+      isServiceRule(rule) ? `${subject}: ${reason}` : reason,
+    );
   }
 
   #resolve({ wallMs }: Moment, key: string, { record }: Firing, ending: string): AlertRecord {

@@ -2,10 +2,11 @@
  * Alert records, delivery status, silences, the alert API schema and the formatting of
  * notifications.
  */
+
 import { nullable, Time, Type, type Wire } from '../../../lib/schema.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
 import type { Reading } from './readings.ts';
-import { type AlertRuleName, alertRuleNames } from './rules.ts';
+import { type AlertRuleName, alertRuleNames, isServiceRule } from './rules.ts';
 
 /** The alert state transitions. `docs/reference/states.md` is generated from this table. */
 export const alertTransitions = {
@@ -206,16 +207,23 @@ export function messageOf(
 }
 
 /** Formats a line such as `FIRING  GPU 0 on rig (RTX) is at 91 °C`. */
-function alertLine({ state, text, resolution }: AlertView): string {
-  if (state !== 'resolved') return `${state.toUpperCase()}  ${text}`;
+function alertLine(alert: AlertView): string {
+  const { state, rule, text, resolution } = alert;
+  if (state !== 'resolved' || isServiceRule(rule))
+    return `${state.toUpperCase()}  ${headlineOf(alert)}`;
   return `RESOLVED  ${text}; now: ${resolution ?? 'unknown'}`;
+}
+
+/** The text of an alert. For a service whose alert has resolved, its present state replaces the failure. */
+function headlineOf({ rule, text, resolution }: AlertView): string {
+  return isServiceRule(rule) ? (resolution ?? text) : text;
 }
 
 function titleOf(alerts: readonly AlertView[]): string {
   const [first, ...others] = alerts;
   if (first === undefined) return 'no alert';
   const state = first.state === 'resolved' ? 'resolved: ' : '';
-  if (others.length === 0) return `${state}${first.text}`;
+  if (others.length === 0) return `${state}${headlineOf(first)}`;
   const firing = alerts.filter((alert) => alert.state !== 'resolved').length;
   return `${firing} alerts, ${alerts.length - firing} resolved`;
 }

@@ -1,6 +1,6 @@
 /** Converts the cluster's state into the readings that alert rules evaluate. */
 
-import type { ServiceCount } from '../../../apps/services/model/service.ts';
+import type { ServiceHealth } from '../../../apps/services/model/problems.ts';
 import {
   type BackupState,
   needsAttention,
@@ -34,7 +34,7 @@ export interface Reading {
 export interface ReadingInputs {
   /** The number of recently failed tasks. */
   readonly failures: number;
-  readonly services: readonly ServiceCount[];
+  readonly services: readonly ServiceHealth[];
   readonly schedules?: readonly ScheduleHealth[];
   /** Uploaded certificates, which users must renew themselves. */
   readonly certificates: readonly {
@@ -253,21 +253,37 @@ function poolReading({ name, hasFailed }: NonNullable<ReadingInputs['pools']>[nu
   };
 }
 
-function serviceReadings(
-  { name, ready, replicas, outage }: ServiceCount,
-  isStarting: boolean,
-): Reading[] {
+function serviceReadings(service: ServiceHealth, isStarting: boolean): Reading[] {
+  const { name, state, problems, ready, wanted, isDown } = service;
   const about = { subject: name, node: null, nodeId: null };
-  const text = `${ready} of ${replicas} replicas of ${name} are ready`;
+  const valueOf = (isMet: boolean) => (isStarting ? null : Number(isMet));
+  const cause = problems[0]?.summary;
+  const failing = (what: string) =>
+    printable(`${what}${cause === undefined ? '' : `: ${cause}`}; see: muster why ${name}`);
+  const now = `${name} is ${state === 'running' ? 'running again' : state}`;
+  const isDegraded = state === 'degraded' || (state === 'sleeping' && cause !== undefined);
+  const offlineNodeId = problems.find(({ code }) => code === 'node_offline')?.values['node_id'];
+  const down = `${name} is down${cause === undefined ? ': no replica has become ready' : ''}`;
   return [
     {
       ...about,
       rule: 'service_down',
-      value: isStarting ? null : Number(outage !== null),
-      text: outage ? printable(`${name} is down: ${outage.cause}; see: muster why ${name}`) : text,
-      offlineNodeId: outage?.offlineNodeId,
+      value: valueOf(isDown),
+      text: isDown ? failing(down) : now,
+      offlineNodeId: isDown ? offlineNodeId?.toString() : undefined,
     },
-    { ...about, rule: 'service_short', value: isStarting ? null : Number(ready < replicas), text },
+    {
+      ...about,
+      rule: 'service_short',
+      value: valueOf(ready < wanted),
+      text: ready < wanted ? failing(`${ready} of ${wanted} replicas of ${name} are ready`) : now,
+    },
+    {
+      ...about,
+      rule: 'service_degraded',
+      value: valueOf(isDegraded),
+      text: isDegraded ? failing(`${name} is degraded`) : now,
+    },
   ];
 }
 

@@ -13,6 +13,7 @@ export const alertRuleNames = [
   'schedule_failed',
   'service_down',
   'service_short',
+  'service_degraded',
   'certificate_ends',
   'controller_copied',
   'controller_unreachable',
@@ -28,6 +29,10 @@ export const alertRuleNames = [
   'virtual_ip_lost',
 ] as const;
 export type AlertRuleName = (typeof alertRuleNames)[number];
+
+/** Whether the rule's subject is a service. The resolution of such an alert names the service. */
+export const isServiceRule = (rule: AlertRuleName): boolean =>
+  rule === 'service_down' || rule === 'service_short' || rule === 'service_degraded';
 
 /** The built-in definition of a rule. `AlertRule` holds the parts that users can change. */
 export interface AlertRuleDefinition {
@@ -154,6 +159,16 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleDefinition>> = 
     threshold: 0,
     thresholdMax: 0,
     margin: 0,
+    holdMs: 5 * minuteMs,
+    recoveryMs: minuteMs,
+  },
+  service_degraded: {
+    about: 'a service is ready, but a port cannot open, refuses connections, or output is lost',
+    unit: null,
+    threshold: 0,
+    thresholdMax: 0,
+    margin: 0,
+    // An application without a health check can take minutes to listen.
     holdMs: 5 * minuteMs,
     recoveryMs: minuteMs,
   },

@@ -110,7 +110,7 @@ const status: StatusView = {
   node: { id: 'id-n0', name: 'n0', roles: [], version: '1' },
   nodes: { total: 3, joining: 0, online: 3, suspect: 0, offline: 0, left: 0 },
   controllers: { total: 1, online: 1, survives_failure: false },
-  services: { total: 0, up: 0, down: [] },
+  services: { total: 0, up: 0, down: [], degraded: [], problems: [] },
   schedules: { total: 0, failing: [] },
   orphans: 0,
   tasks: {

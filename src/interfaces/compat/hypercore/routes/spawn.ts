@@ -5,10 +5,8 @@
 
 import { randomBytes } from 'node:crypto';
 import type { FastifyReply, FastifyRequest } from 'fastify';
-import type { Gateways } from '../../../../apps/gateway/controller/reports.ts';
-import { portText } from '../../../../apps/gateway/model/routes.ts';
 import type { ServiceView } from '../../../../apps/services/api.ts';
-import { isPendingState } from '../../../../apps/services/model/pending-state.ts';
+import { isPendingState, isReadyState } from '../../../../apps/services/model/pending-state.ts';
 import type { SignedStates } from '../../../../core/nodes/controller/signed-states.ts';
 import type { Policies, PolicyStatus } from '../../../../core/policy/controller.ts';
 import type { LogOperations } from '../../../../core/tasks/controller/logs/logs.ts';
@@ -76,7 +74,6 @@ interface WorkloadDeps {
     readonly logs: LogOperations;
     readonly policies: Pick<Policies, 'statusOn'>;
     readonly states: SignedStates;
-    readonly gateways: Pick<Gateways, 'takenPorts'>;
   };
   readonly clock: Clock;
 }
@@ -184,7 +181,7 @@ class Workloads {
   async #ready(service: ServiceView, ports: Ports): Promise<ServiceView> {
     const { name: id } = service;
     let now = await this.#pollWhile(service, ({ state }) => isPendingState(state), readyTimeoutMs);
-    if (now.state === 'running' && Object.keys(ports).length > 0)
+    if (isReadyState(now.state) && Object.keys(ports).length > 0)
       now = await this.#pollWhile(now, ({ url }) => url === null, gatewayTimeoutMs);
     const error =
       now.state === 'failing' || this.#context.signal.aborted
@@ -192,7 +189,7 @@ class Workloads {
             details: now.reason ?? 'the request was cancelled before the workload was ready',
             suggestion: 'the workload was removed; test the image with muster run --image',
           })
-        : await this.#hostPortError(ports);
+        : hostPortError(now);
     if (error === null) return now;
     await this.#call('DELETE /services/:id', { id });
     throw error;
@@ -214,24 +211,21 @@ class Workloads {
     return now;
   }
 
-  /** `VmSpawnResponse` has no field for a warning, so a host port that stays closed is an error. */
-  async #hostPortError(ports: Ports): Promise<MusterError | null> {
-    const hostPorts = Object.values(ports).flatMap(({ publish }) => publish ?? []);
-    if (hostPorts.length === 0) return null;
-    const taken = await this.#deps.operations.gateways.takenPorts();
-    const [problem] = hostPorts.flatMap((port) => taken.get(portText({ port })) ?? []);
-    if (problem === undefined) return null;
-    return new MusterError('CONFLICT', problem, {
-      suggestion: 'the workload was removed; choose another host port',
-    });
-  }
-
   async #nodes() {
     const { items } = await this.#call('GET /nodes', unpaged);
     return items.map(({ id, name, address }) => {
       return { name, view: { id, ip: address ?? '' } };
     });
   }
+}
+
+/** `VmSpawnResponse` has no field for a warning, so a host port that stays closed is an error. */
+function hostPortError({ problems }: ServiceView): MusterError | null {
+  const problem = problems.find(({ code }) => code === 'port_unavailable');
+  if (problem === undefined) return null;
+  return new MusterError('CONFLICT', problem.message, {
+    suggestion: 'the workload was removed; choose another host port',
+  });
 }
 
 const noNode = { id: '', ip: '' };

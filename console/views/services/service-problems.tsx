@@ -1,0 +1,30 @@
+/** The problems of a service, each with its remedy. */
+import type { ServiceView } from '../../../src/client/client.ts';
+import { advice } from '../../model/advice.ts';
+import { sanitise } from '../../model/format.ts';
+
+/** @param label Names the service on a page that has several. */
+export function ServiceProblems({
+  service,
+  label,
+}: {
+  readonly service: ServiceView;
+  readonly label?: string;
+}) {
+  return (
+    <>
+      {service.problems.map(({ message, remedy }) => (
+        <p key={message} class="notice">
+          {label === undefined ? null : <b>{label}: </b>}
+          {sanitise(message)}
+          {remedy === null ? null : (
+            <>
+              <br />
+              Remedy: {advice(remedy, { keepsFlags: true })}
+            </>
+          )}
+        </p>
+      ))}
+    </>
+  );
+}
