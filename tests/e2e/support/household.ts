@@ -83,7 +83,8 @@ export class Household {
   readonly #archive: string;
   #writeCount = 0;
   #colleagueKey = '';
-  #backlogId: string | undefined;
+  /** The id of the colleague's job array, once there is one. */
+  backlogId = '';
 
   constructor(
     parts: Pick<Household, 'bed' | 'main' | 'home' | 'repository'> & {
@@ -138,6 +139,11 @@ export class Household {
     if (this.bed.nodes.length > 2) await untilRedundant(this.main);
   }
 
+  /** Starts another registry with the application's image. */
+  async serveImage({ machine }: MusterNode, port: number): Promise<void> {
+    await serveImage(machine, this.#archive, port);
+  }
+
   async boot(node: MusterNode): Promise<void> {
     await this.bed.powerOn(node);
     await serveImage(node.machine, this.#archive);
@@ -162,13 +168,13 @@ export class Household {
 
   /** Replaces the colleague's job array with one whose tasks each take this long. */
   async queueBacklog(seconds: number): Promise<void> {
-    if (this.#backlogId) await this.main.expect('tasks', 'cancel', this.#backlogId);
+    if (this.backlogId) await this.main.expect('tasks', 'cancel', this.backlogId);
     const { exitCode, stdout, stderr } = await this.main.muster(
       ['run', '--detach', '--quiet', '--array=1-10000', '--', 'sleep', String(seconds)],
       { env: { MUSTER_API_KEY: this.#colleagueKey } },
     );
     assert.equal(exitCode, 0, stderr);
-    this.#backlogId = stdout.trim();
+    this.backlogId = stdout.trim();
     await this.untilBusy();
   }
 
