@@ -72,7 +72,12 @@ export type {
   LiveTaskView,
   TaskView,
 } from '../core/tasks/api/tasks.ts';
-export type { JobArrayResultView, JobArrayView } from '../core/tasks/arrays/api.ts';
+export type {
+  JobArrayActivityView,
+  JobArrayElementView,
+  JobArrayResultView,
+  JobArrayView,
+} from '../core/tasks/arrays/api.ts';
 export type { GraphNodeView, GraphView, UsageSampleView } from '../core/tasks/insights/api.ts';
 export type { ComparisonView, ReceiptView } from '../core/tasks/receipts/api.ts';
 export type { ScheduleView } from '../core/tasks/schedules/api.ts';

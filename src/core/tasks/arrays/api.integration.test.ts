@@ -7,7 +7,12 @@ import { until } from '../../../../tests/support/until.ts';
 import { startCluster } from '../../../daemon/testing/setup.ts';
 import { outputTail, TestWorker } from '../../../daemon/testing/worker.ts';
 import { unzipped } from '../../../lib/testing/unzip.ts';
-import type { JobArrayResultView, JobArrayView } from './api.ts';
+import type {
+  JobArrayActivityView,
+  JobArrayElementView,
+  JobArrayResultView,
+  JobArrayView,
+} from './api.ts';
 
 const { cluster, client } = await startCluster();
 const key = await cluster.key('submitter');
@@ -71,6 +76,53 @@ test('results include small output files on request, but no blob that a node has
   const { files, declared_outputs: declared } = await resultOf('&files=true');
   assert.deepEqual(files, [{ path: 'small', content_base64: btoa('one') }]);
   assert.deepEqual(declared, ['*']);
+});
+
+test('the elements, the timeline and the failures follow a retry, and are private with the array', async () => {
+  const items = Array.from({ length: 10_000 }, (_, at) => ({ values: [`file-${at}`] }));
+  const json = { spec: { command: ['x', '{}'], private: true }, items, max_running: 1 };
+  const { id }: JobArrayView = (await client.call('POST', '/api/v1/arrays', { key, json })).json
+    .data;
+  const get = async (path: string) =>
+    (await client.call('GET', `/api/v1/arrays/${id}/${path}`, { key })).json.data;
+  const activity = (): Promise<JobArrayActivityView> => get('activity');
+  worker.end(await worker.run(), { exit_code: 3, stderr: outputTail('no file-0\n') }, 'failed');
+  const second = await worker.run();
+  await until('the failure is listed', async () => (await activity()).failures.length === 1);
+  assert.equal((await activity()).failures[0]?.last_error, 'no file-0');
+  await client.call('POST', `/api/v1/arrays/${id}/retry`, { key, json: {} });
+  await until('the failure is retried', async () => (await activity()).failures.length === 0);
+  worker.end(second, { stdout: outputTail('done\n') });
+  const repeated = await worker.run();
+  await until('the retry runs', async () => (await activity()).attempts.length === 3);
+  const { attempts, is_partial: isPartial } = await activity();
+  assert.deepEqual(
+    [
+      isPartial,
+      ...attempts.map((it) => `${it.index} ${it.node} ${it.state} ${it.is_retry}`).sort(),
+    ],
+    [false, '1 nas failed false', '1 nas running true', '2 nas completed false'],
+  );
+  const summaries = async (query: string) => {
+    const elements: JobArrayElementView[] = await get(`elements?${query}`);
+    return elements.map((it) => [it.index, ...it.values, it.task?.state, it.stdout]);
+  };
+  assert.deepEqual(await summaries('page_size=3'), [
+    [1, 'file-0', 'running', ''],
+    [2, 'file-1', 'completed', 'done\n'],
+    [3, 'file-2', undefined, ''],
+  ]);
+  assert.deepEqual(await summaries('page_size=3&page=3334'), [
+    [10_000, 'file-9999', undefined, ''],
+  ]);
+  const viewer = await cluster.key('viewer');
+  for (const path of ['activity', 'elements']) {
+    const { status } = await client.call('GET', `/api/v1/arrays/${id}/${path}`, { key: viewer });
+    assert.equal(status, 403);
+  }
+  await client.call('POST', `/api/v1/arrays/${id}/cancel`, { key, json: {} });
+  worker.end(repeated, {});
+  await get('wait');
 });
 
 test('the archive contains all results and lists the missing ones in MISSING.txt', async () => {

@@ -76,6 +76,43 @@ export const JobArrayResult = namedObject('JobArrayResult', {
 });
 export type JobArrayResultView = Wire<typeof JobArrayResult>;
 
+/** One element of a job array, with its latest task if it has one. */
+export const JobArrayElement = namedObject('JobArrayElement', {
+  index: Count,
+  values: Type.Array(Type.String(), { description: 'the values of its item, if it has one' }),
+  task: Type.Optional(refTo(Task)),
+  is_pruned: Type.Boolean({ description: 'whether its task has been removed from the history' }),
+  stdout: Type.String({ description: 'the end of the output of a finished task' }),
+  stderr: Type.String(),
+});
+export type JobArrayElementView = Wire<typeof JobArrayElement>;
+
+const TimelineAttempt = Type.Object({
+  index: Count,
+  node: Type.String(),
+  state: Type.String({ description: 'state of the attempt' }),
+  is_retry: Type.Boolean({ description: 'whether the element has an earlier attempt' }),
+  started_ms: Count,
+  ended_ms: Type.Integer({ description: 'the present time, if the attempt is running' }),
+});
+
+const FailureGroup = Type.Object({
+  reason: Type.String(),
+  last_error: nullable(Type.String({ description: 'last line of the first example’s stderr' })),
+  count: Count,
+  examples: Type.Array(Type.Object({ index: Count, task_id: Type.String() })),
+});
+
+/** Where and when the elements of a job array ran, and why they failed. */
+export const JobArrayActivity = namedObject('JobArrayActivity', {
+  attempts: Type.Array(TimelineAttempt, { description: 'in the order in which they started' }),
+  is_partial: Type.Boolean({ description: 'whether `attempts` has only the latest ones' }),
+  failures: Type.Array(FailureGroup, {
+    description: 'the latest failures that have not been retried, by cause, most frequent first',
+  }),
+});
+export type JobArrayActivityView = Wire<typeof JobArrayActivity>;
+
 const timeout = Type.Optional(
   Type.Integer({
     minimum: 0,
@@ -196,6 +233,20 @@ export const arrays = defineEndpoints('tasks', {
       array: refTo(JobArray),
       results: Type.Array(refTo(JobArrayResult)),
     }),
+  }),
+  elements: listEndpoint({
+    route: 'GET /arrays/:id/elements',
+    summary: 'List all elements of a job array in index order',
+    role: 'viewer',
+    input: { id: Id },
+    output: refTo(JobArrayElement),
+  }),
+  activity: endpoint({
+    route: 'GET /arrays/:id/activity',
+    summary: 'Show the latest attempts of a job array, and its failures by cause',
+    role: 'viewer',
+    input: { id: Id },
+    output: refTo(JobArrayActivity),
   }),
   cancel: endpoint({
     route: 'POST /arrays/:id/cancel',

@@ -2,3 +2,11 @@
 
 /** The number of results in one page. */
 export const resultsMax = 100;
+/** The timeline has the attempts of this many running tasks, and as many of the latest finished ones. */
+export const timelineTasksMax = 500;
+/** Each retried task on the timeline needs a query for its earlier attempts. */
+export const timelineHistoriesMax = 100;
+/** The latest failed tasks that are grouped by cause. */
+export const groupedFailuresMax = 1000;
+/** The end of an element's output that a list shows, in bytes. */
+export const excerptBytesMax = 600;

@@ -13,6 +13,8 @@ export const readableRoutes: ReadonlySet<string> = new Set<Extract<Route, `GET $
   'GET /alerts/silences',
   'GET /arrays',
   'GET /arrays/:id',
+  'GET /arrays/:id/activity',
+  'GET /arrays/:id/elements',
   'GET /arrays/:id/results',
   'GET /arrays/:id/wait',
   'GET /certificates',

@@ -17,7 +17,12 @@ import { isoTime, isoTimeOrNull } from '../../../../lib/wall-time.ts';
 import { PortableNames } from '../../../../lib/zip.ts';
 import type { Call } from '../../../../platform/controller.ts';
 import type { AuthenticatedCaller } from '../../../../platform/http/api/caller.ts';
-import { type Input, type Operations, pageOf } from '../../../../platform/http/api/endpoint.ts';
+import {
+  type Input,
+  type Operations,
+  pageOf,
+  sliceOf,
+} from '../../../../platform/http/api/endpoint.ts';
 import { CallerQuota } from '../../../../platform/http/controller/caller-quota.ts';
 import { noSuch } from '../../../../platform/store/controller/collection.ts';
 import type { Store } from '../../../../platform/store/ports.ts';
@@ -49,6 +54,7 @@ import { hasPlaceholder } from '../model/placeholders.ts';
 import { filledLengthMax, itemLength, pathTemplatesOf } from '../model/template.ts';
 import { type ArchiveReader, noOutput, writeArrayArchive } from './archive.ts';
 import { endStateOf, type JobArrays } from './arrays.ts';
+import { listElements, readActivity } from './inspection.ts';
 import { smallFileReader } from './small-files.ts';
 
 /** Number of elements to validate before yielding to the event loop. */
@@ -163,6 +169,16 @@ export class ArrayOperations {
       };
       await this.#until(id, poll, timeoutMs, abortSignal());
       return { array: view, results };
+    },
+    elements: async ({ id, ...page }, { caller }) => {
+      const array = this.#findReadable(caller, id);
+      const progress = this.#deps.arrays.progressOf(array);
+      const items = await listElements(this.#deps, array, progress, sliceOf(page));
+      return { items, total: array.count };
+    },
+    activity: ({ id }, { caller }) => {
+      const array = this.#findReadable(caller, id);
+      return readActivity(this.#deps, array, this.#deps.arrays.progressOf(array));
     },
     cancel: async ({ id }, { caller, commit }) => {
       const array = this.#findForUpdate(caller, id);

@@ -1,0 +1,160 @@
+/** Reads the elements, the timeline and the failures of a job array. The work is bounded for any size. */
+import { describeExit, type OutputTail, withoutTails } from '../../../../domain/tasks/outcome.ts';
+import type { AttemptRecord, TaskRecord } from '../../../../domain/tasks/records.ts';
+import { isTerminal } from '../../../../domain/tasks/states.ts';
+import type { Clock } from '../../../../lib/ports/clock.ts';
+import type { Store } from '../../../../platform/store/ports.ts';
+import type { DispatcherView } from '../../../scheduler/view.ts';
+import type { TaskOperations } from '../../controller/tasks.ts';
+import type { JobArrayActivityView, JobArrayElementView } from '../api.ts';
+import {
+  excerptBytesMax,
+  groupedFailuresMax,
+  timelineHistoriesMax,
+  timelineTasksMax,
+} from '../limits.ts';
+import {
+  type ArrayProgress,
+  type ArrayRecord,
+  indexOf,
+  isSkipped,
+  positionOfIndex,
+} from '../model/array.ts';
+import { groupFailures } from '../model/failures.ts';
+
+interface InspectionDeps {
+  readonly store: Pick<Store, 'elements' | 'tasks' | 'attempts'>;
+  readonly tasks: Pick<TaskOperations, 'view'>;
+  readonly queue: { readonly dispatcher: DispatcherView };
+  readonly clock: Clock;
+}
+
+/** Returns the elements at consecutive positions, each with its latest task. */
+export async function listElements(
+  { store, tasks, queue }: InspectionDeps,
+  array: ArrayRecord,
+  progress: ArrayProgress,
+  { offset, limit }: { readonly offset: number; readonly limit: number },
+): Promise<readonly JobArrayElementView[]> {
+  const length = Math.max(0, Math.min(limit, array.count - offset));
+  // Read the active tasks first. One that ends during the query is then in either list.
+  const active = queue.dispatcher.tasksInGroup(array.id).map(({ record }) => record);
+  const stored = await store.elements(array.id, {
+    by: 'index',
+    after: indexOf(array, offset) - 1,
+    limit,
+  });
+  const latest = new Map([...stored, ...active].map((task) => [indexOfTask(task), task]));
+  return Array.from({ length }, (_, at) => {
+    const index = indexOf(array, offset + at);
+    const task = latest.get(index);
+    return {
+      index,
+      values: valuesOf(array, index),
+      ...(task && { task: tasks.view(task) }),
+      is_pruned: !task && offset + at < progress.next && !isSkipped(array, index),
+      stdout: excerptOf(task?.outcome?.stdout),
+      stderr: excerptOf(task?.outcome?.stderr),
+    };
+  });
+}
+
+export async function readActivity(
+  deps: InspectionDeps,
+  array: ArrayRecord,
+  progress: ArrayProgress,
+): Promise<JobArrayActivityView> {
+  const [timeline, failures] = await Promise.all([
+    readTimeline(deps, array, progress),
+    readFailures(deps, array, progress),
+  ]);
+  return { ...timeline, failures };
+}
+
+async function readTimeline(
+  { store, tasks, queue, clock }: InspectionDeps,
+  { id }: ArrayRecord,
+  { ended }: ArrayProgress,
+): Promise<Omit<JobArrayActivityView, 'failures'>> {
+  const active = queue.dispatcher
+    .tasksInGroup(id)
+    .flatMap(({ record }) => (record.attempt > 0 ? record : []));
+  const after = Math.max(0, ended - timelineTasksMax);
+  const finished = await store.elements(id, { by: 'rank', after, limit: timelineTasksMax });
+  const shown = [
+    ...new Map(
+      [...finished, ...active.slice(0, timelineTasksMax)].map((task) => [task.id, task]),
+    ).values(),
+  ];
+  const retried = shown.filter((task) => task.attempt > 1 || isWaitingAgain(task));
+  const withHistory = new Set(retried.slice(-timelineHistoriesMax));
+  const all = await Promise.all(
+    shown.map(async (task) => {
+      const history = withHistory.has(task) ? await store.attempts(task.id) : [];
+      const hasLast =
+        isWaitingAgain(task) || history.some(({ attempt }) => attempt === task.attempt);
+      const attempts: readonly Attempt[] = hasLast ? history : [...history, task];
+      return attempts.flatMap(({ nodeId, state, startedAt, endedAt }) => {
+        if (nodeId === null || startedAt === null) return [];
+        const node = tasks.view({ ...task, nodeId }).node ?? nodeId;
+        const endedMs = isTerminal(state) ? (endedAt ?? startedAt) : clock.wallNow();
+        const times = { started_ms: Math.round(startedAt), ended_ms: Math.round(endedMs) };
+        return { index: indexOfTask(task), node, state, ...times };
+      });
+    }),
+  );
+  const inOrder = all.flat().toSorted((a, b) => a.started_ms - b.started_ms);
+  const firsts = new Map(inOrder.toReversed().map((attempt) => [attempt.index, attempt]));
+  return {
+    attempts: inOrder.map((attempt) => ({
+      ...attempt,
+      is_retry: firsts.get(attempt.index) !== attempt,
+    })),
+    is_partial:
+      finished.length < ended ||
+      active.length > timelineTasksMax ||
+      retried.length > withHistory.size,
+  };
+}
+
+type Attempt = Pick<TaskRecord | AttemptRecord, 'nodeId' | 'state' | 'startedAt' | 'endedAt'>;
+
+function isWaitingAgain({ state, attempt }: TaskRecord): boolean {
+  return attempt > 0 && (state === 'queued' || state === 'pending');
+}
+
+async function readFailures(
+  { store }: InspectionDeps,
+  array: ArrayRecord,
+  { failed, since }: ArrayProgress,
+): Promise<JobArrayActivityView['failures']> {
+  if (failed === 0) return [];
+  const filter = { group: array.id, states: ['failed', 'timeout'] } as const;
+  const { items } = await store.tasks(filter, { offset: 0, limit: groupedFailuresMax });
+  // A retry repeats every element that has failed before it.
+  const current = items.filter(({ rank }) => (rank ?? 0) > since.ended);
+  return groupFailures(
+    current.map((task) => ({
+      index: indexOfTask(task),
+      taskId: task.id,
+      values: valuesOf(array, indexOfTask(task)),
+      exitCode: task.outcome?.exit_code ?? null,
+      reason: task.reason ?? (task.outcome ? describeExit(withoutTails(task.outcome)) : task.state),
+      stderr: excerptOf(task.outcome?.stderr),
+    })),
+  );
+}
+
+const indexOfTask = ({ group }: TaskRecord) => group?.index ?? 0;
+
+/** Returns the values of an element's item, or none if it has no item. */
+function valuesOf(array: ArrayRecord, index: number): readonly string[] {
+  const { text, values = [] } = array.items?.[positionOfIndex(array, index)] ?? {};
+  return text === undefined ? values : [text];
+}
+
+function excerptOf(tail: OutputTail | undefined): string {
+  const bytes = Buffer.from(tail?.tail_base64 ?? '', 'base64');
+  const text = bytes.subarray(-excerptBytesMax).toString();
+  return (tail?.size_bytes ?? 0) > excerptBytesMax ? `…${text}` : text;
+}

@@ -1,0 +1,27 @@
+/** Tests the grouping of failed elements. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { groupFailures } from './failures.ts';
+
+test('failures that differ only in their item or in numbers have one cause', () => {
+  const failed = (index: number, value: string, stderr: string, exitCode = 1) => {
+    const reason = `exited with code ${exitCode}`;
+    return { index, taskId: `t${index}`, values: [value], exitCode, reason, stderr };
+  };
+  const groups = groupFailures([
+    failed(5, 'a', 'cannot read a: no such file\n'),
+    failed(4, 'c', 'loss is nan in step 12\n'),
+    failed(1, 'b (1).csv', 'starting\ncannot read b (1).csv: no such file\n'),
+    failed(2, 'd', 'loss is nan in step 7\n'),
+    failed(6, 'e', 'cannot read e: no such file'),
+    failed(3, 'f', 'loss is nan in step 7\n', 2),
+  ]);
+  assert.deepEqual(
+    groups.map(({ last_error: error, examples }) => [error, examples.map(({ index }) => index)]),
+    [
+      ['cannot read b (1).csv: no such file', [1, 5, 6]],
+      ['loss is nan in step 7', [2, 4]],
+      ['loss is nan in step 7', [3]],
+    ],
+  );
+});

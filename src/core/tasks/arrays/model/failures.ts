@@ -1,0 +1,50 @@
+/** Groups the failed elements of a job array by cause. */
+
+/** The number of elements that a group names. */
+const examplesMax = 8;
+/** The number of groups. More would not help to find the common cause. */
+const groupsMax = 20;
+
+export interface Failure {
+  readonly index: number;
+  readonly taskId: string;
+  /** The values of the element's item. */
+  readonly values: readonly string[];
+  readonly exitCode: number | null;
+  readonly reason: string;
+  /** The end of the standard error. */
+  readonly stderr: string;
+}
+
+/** Returns the most frequent causes first. Differences in the item or in numbers do not count. */
+export function groupFailures(failures: readonly Failure[]) {
+  const inOrder = failures.toSorted((a, b) => a.index - b.index);
+  return [...Map.groupBy(inOrder, causeOf).values()]
+    .toSorted((a, b) => b.length - a.length)
+    .slice(0, groupsMax)
+    .map((group) => ({
+      reason: group[0]?.reason ?? '',
+      last_error: lastLineOf(group[0]?.stderr ?? ''),
+      count: group.length,
+      examples: group
+        .slice(0, examplesMax)
+        .map(({ index, taskId }) => ({ index, task_id: taskId })),
+    }));
+}
+
+function causeOf({ values, exitCode, reason, stderr }: Failure): string {
+  let error = lastLineOf(stderr) ?? '';
+  // Only a whole word is replaced, because a short value such as "a" also occurs inside others.
+  for (const value of values.filter(Boolean))
+    error = error.replaceAll(new RegExp(`(?<![a-z])${RegExp.escape(value)}(?![a-z])`, 'gi'), '0');
+  return `${exitCode} ${`${reason}\n${error}`.replaceAll(/\d+(\.\d+)?/g, '0')}`;
+}
+
+function lastLineOf(text: string): string | null {
+  return (
+    text
+      .trimEnd()
+      .split(/[\r\n]/)
+      .at(-1) || null
+  );
+}
