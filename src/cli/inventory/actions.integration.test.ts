@@ -44,6 +44,7 @@ const lost: GpuView = {
   network_bytes_per_s: null,
 };
 const measured: NodeMetricsView = {
+  now_ms: 0,
   node: 'rig',
   node_id: 'n1',
   metrics: { cpu_usage: 12.5 },

@@ -225,7 +225,8 @@ export const NodeMetrics = namedObject('NodeMetrics', {
   metrics: SystemMetrics,
   gpus,
   loads: Type.Array(AttemptLoad),
-  /** All samples from the last 15 minutes. */
+  now_ms: Type.Integer({ description: 'the controller’s time, at which every range ends' }),
+  /** The last 15 minutes, with at most one sample per second. */
   recent: History,
   downsampled: Type.Optional(
     Type.Object(

@@ -275,6 +275,7 @@ function metricsView(
   return {
     node: node.name,
     node_id: node.id,
+    now_ms: Math.round(nowMs),
     metrics: node.metrics,
     gpus: gpuViews(node),
     loads: node.loads,

@@ -113,3 +113,12 @@ test('a trend contains the means of equal buckets, with null for gaps', () => {
   assert.deepEqual(history.trend('cpu_usage', 4 * stepMs, 3), [null, 50, null]);
   assert.deepEqual(history.trend('gpu_utilization', 3 * stepMs, 3), [null, null, null]);
 });
+
+test('the recent samples cover their whole period, however often a node reports', () => {
+  const history = new NodeHistory();
+  const nowMs = 2 * recentMs;
+  for (let atMs = 0; atMs <= nowMs; atMs += 400)
+    history.record(atMs, { system_metrics: { cpu_usage: 1 } });
+  const [firstMs = nowMs] = history.recent(nowMs).at;
+  assert.ok(nowMs - firstMs > recentMs - 2000, `the first sample is from ${firstMs}`);
+});

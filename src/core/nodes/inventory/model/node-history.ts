@@ -37,8 +37,8 @@ export interface Summary {
 }
 
 /**
- * A node's metrics: every sample for 15 minutes, and 5-minute means and maxima for one day. For
- * longer periods, the caller stores the results of `takeSummary`.
+ * A node's metrics: up to one sample per second for 15 minutes, and 5-minute means and maxima for one day.
+ * For longer periods, the caller stores the results of `takeSummary`.
  */
 export class NodeHistory {
   /** The name of each column of the rings. The series of a GPU are appended when it first appears. */
@@ -46,6 +46,7 @@ export class NodeHistory {
   readonly #recent = new MetricRing(metricNames.length, clusterLimits.recentPointsMax);
   readonly #means = new MetricRing(metricNames.length, clusterLimits.downsampledPointsMax);
   readonly #maxima = new MetricRing(metricNames.length, clusterLimits.downsampledPointsMax);
+  #lastSlot: number | null = null;
   #bucket: Bucket | null = null;
   /** The samples since the last `takeSummary`. */
   #unsaved: Bucket | null = null;
@@ -56,7 +57,10 @@ export class NodeHistory {
    */
   record(atMs: number, sample: DataOf<'metrics'>): void {
     const values = [...metricValues(sample), ...this.#gpuValues(sample.gpus ?? [])];
-    this.#recent.push(atMs, values);
+    // A watched node sends both heartbeats and metrics, which together would overrun the ring early.
+    const slot = Math.floor((atMs * clusterLimits.recentPointsMax) / recentMs);
+    if (slot !== this.#lastSlot) this.#recent.push(atMs, values);
+    this.#lastSlot = slot;
     const startMs = Math.floor(atMs / downsampleStepMs) * downsampleStepMs;
     if (this.#bucket && this.#bucket.startMs !== startMs) {
       this.#means.push(this.#bucket.startMs, this.#bucket.means());
