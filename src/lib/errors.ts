@@ -42,7 +42,10 @@ export type ErrorCode = keyof typeof errorMeanings;
  */
 export interface ErrorReason {
   readonly code: (typeof reasonCodes)[number];
-  /** With `invalid_field`: the path of the field, such as `resources/cpus`. */
+  /**
+   * With `invalid_field`: the path of the field, such as `resources/cpus`. With `needs_option`: the optional
+   * field that would resolve the error.
+   */
   readonly field?: string;
   /** With `invalid_field`, for a number that is out of range: the number and the limit that it violates. */
   readonly range?: { readonly value: number; readonly limit: number };
@@ -65,6 +68,7 @@ export const reasonCodes = [
   'invalid_policy',
   'needs_approval',
   'needs_choice',
+  'needs_option',
   'not_listening',
   'not_signed_in',
   'path_missing',

@@ -626,6 +626,7 @@ export class VolumeBackups {
         'the pre-backup command needs one service that uses the data',
         {
           details: `services that use it: ${users.map((it) => it.name).join(', ') || 'none'}`,
+          reason: { code: 'needs_option', field: 'service' },
           suggestion: 'choose one with --service',
         },
       );

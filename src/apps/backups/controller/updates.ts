@@ -103,6 +103,7 @@ export class Updates implements ServiceUpdates {
         'nothing was changed, because the snapshot before the update failed',
         {
           details: errorText(error),
+          reason: { code: 'needs_option', field: 'skip_backup' },
           suggestion: 'repair the backup, or update without a snapshot by passing --skip-backup',
         },
       );

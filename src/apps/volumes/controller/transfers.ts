@@ -167,6 +167,7 @@ export class VolumeTransfers {
       }
       throw new MusterError('CONFLICT', `the volume ${name} is in use`, {
         details: `used by ${isReplica ? spec.name : `task ${id}`}`,
+        reason: isReplica ? { code: 'needs_option', field: 'stop' } : undefined,
         suggestion: isReplica
           ? 'pass --stop to stop the service, and start it again afterwards'
           : 'wait for that task, or cancel it',
@@ -318,6 +319,7 @@ export class VolumeTransfers {
     if (known) this.authorised(caller, name);
     if (known && !options.replace) {
       throw new MusterError('CONFLICT', `the volume ${name} already exists`, {
+        reason: { code: 'needs_option', field: 'replace' },
         suggestion: 'pass --replace to overwrite its files, or use another name',
       });
     }
@@ -346,6 +348,7 @@ export class VolumeTransfers {
     const chosen = node ?? (workers.length === 1 ? workers[0]?.id : undefined);
     if (chosen === undefined) {
       throw new MusterError('INVALID_ARGUMENT', 'no node specified for the volume', {
+        reason: { code: 'needs_option', field: 'node' },
         suggestion: `pass --on with one of: ${workers.map(({ name }) => name).join(', ')}`,
       });
     }
