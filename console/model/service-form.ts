@@ -2,7 +2,6 @@
 
 import { withPublishedPorts } from '../../src/apps/services/model/publish-option.ts';
 import type { TaskSpec } from '../../src/client/client.ts';
-import { parseApprovedMount, parseVolume } from '../../src/domain/tasks/mount-options.ts';
 import { portsOf } from './service-ports.ts';
 import { emptyForm, parseField, type SpecResult, specOf } from './task-form.ts';
 
@@ -35,40 +34,28 @@ const linesOf = (text: string) => text.split('\n').flatMap((line) => line.trim()
 
 /** Builds the spec, or returns a validation error. The controller validates it further. */
 export function serviceSpecOf(form: ServiceForm, extraSpec: Partial<TaskSpec> = {}): SpecResult {
-  const { name, port, expose, publish, health, secrets, volumes, mounts, ...task } = form;
+  const { name, port, expose, publish, health, ...task } = form;
+  const lines = linesOf(form.volumes);
+  if (lines.filter((line) => line.startsWith('/')).length > 1) {
+    const problem =
+      'only one volume can be named after the service; write the others as NAME:/path';
+    return { ok: false, field: 'volumes', problem };
+  }
+  const volumes = lines
+    .map((line) => (/^\/[^:]*(:[^/]*)?$/.test(line) ? `${name}:${line}` : line))
+    .join('\n');
   // Do not wrap the command in `sh -c` for a container image, because some images have no shell.
-  const base = specOf({ ...emptyForm, ...task, isShell: task.image === '', extraSpec });
+  const base = specOf({ ...emptyForm, ...task, volumes, isShell: task.image === '', extraSpec });
   if (!base.ok) return base;
   const ports = parseField('publish', () =>
     withPublishedPorts(portsOf(port, expose), wordsOf(publish)),
   );
   if (!ports.ok) return ports;
-  const mounted = parseField('volumes', () =>
-    linesOf(volumes).map((line) =>
-      parseVolume(/^\/[^:]*(:[^/]*)?$/.test(line) ? `${name}:${line}` : line),
-    ),
-  );
-  if (!mounted.ok) return mounted;
-  if (linesOf(volumes).filter((line) => line.startsWith('/')).length > 1) {
-    const problem =
-      'only one volume can be named after the service; write the others as NAME:/path';
-    return { ok: false, field: 'volumes', problem };
-  }
-  const shared = parseField('mounts', () =>
-    linesOf(mounts).map((line) => parseApprovedMount(line)),
-  );
-  if (!shared.ok) return shared;
-  const secretNames = wordsOf(secrets);
   return {
     ok: true,
     spec: {
       ...base.spec,
       ...(Object.keys(ports.value).length > 0 && { ports: ports.value }),
-      ...(secretNames.length > 0 && {
-        secrets: Object.fromEntries(secretNames.map((secret) => [secret, secret])),
-      }),
-      ...(mounted.value.length > 0 && { volumes: mounted.value }),
-      ...(shared.value.length > 0 && { mounts: shared.value }),
       ...(health !== '' && { health: { http: health } }),
     },
   };

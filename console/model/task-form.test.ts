@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { TaskSpec } from '../../src/client/client.ts';
-import { emptyForm, formOf, specOf, taskCountOf } from './task-form.ts';
+import { elementsOf, emptyForm, formOf, specOf } from './task-form.ts';
 
 test('empty fields are omitted from the spec', () => {
   assert.deepEqual(specOf({ ...emptyForm, command: 'uname -a | cat' }), {
@@ -77,10 +77,30 @@ test('parses environment variables, output files and the number of tasks', () =>
   assert.ok(result.ok);
   assert.deepEqual(result.spec.env, { RATE: '0.1', NOTE: 'a = b' });
   assert.deepEqual(result.spec.outputs, ['model.bin', 'out/my file*']);
-  assert.equal(taskCountOf(form), 20);
-  for (const change of [{ variables: '1=2' }, { results: `'` }, { times: '0' }, { times: '1.5' }]) {
+  assert.deepEqual(elementsOf(form), { ok: true, value: { array: { first: 1, last: 20 } } });
+  for (const change of [{ variables: '1=2' }, { results: `'` }])
     assert.equal(specOf({ ...form, ...change }).ok, false, JSON.stringify(change));
-  }
+  for (const times of ['0', '1.5']) assert.equal(elementsOf({ ...form, times }).ok, false, times);
+});
+
+test('a list of values becomes the items of a job array, if the command uses them', () => {
+  const form = { ...emptyForm, command: 'wc {}', values: 'a b\n\n$(c)\n' };
+  const items = [{ values: ['a b'] }, { values: ['$(c)'] }];
+  assert.deepEqual(elementsOf(form), { ok: true, value: { items, shell: true } });
+  for (const change of [{ command: 'wc' }, { times: '2' }, { nodes: '2' }])
+    assert.equal(elementsOf({ ...form, ...change }).ok, false, JSON.stringify(change));
+});
+
+test('mounts, volumes and secrets are written as on the command line', () => {
+  const data = { mounts: 'photos:/in:rw', volumes: 'cache:/cache', secrets: 'TOKEN, deploy.key' };
+  const result = specOf({ ...emptyForm, command: 'x', ...data });
+  assert.ok(result.ok);
+  assert.deepEqual(result.spec.secrets, {
+    TOKEN: 'TOKEN',
+    'deploy.key': '/run/secrets/deploy.key',
+  });
+  assert.deepEqual(formOf(result.spec).mounts, data.mounts);
+  assert.deepEqual(specOf(formOf(result.spec)), result);
 });
 
 test('a spec round-trips through the form, including fields that the form does not expose', () => {

@@ -1,6 +1,15 @@
 /** Converts between the task submission form and a task spec. */
 
-import type { TaskSpec } from '../../src/client/client.ts';
+import type { InputOf, TaskSpec } from '../../src/client/client.ts';
+import { hasPlaceholder } from '../../src/core/tasks/arrays/model/placeholders.ts';
+import {
+  mountText,
+  parseApprovedMount,
+  parseVolume,
+  volumeText,
+} from '../../src/domain/tasks/mount-options.ts';
+import { parseSecret, secretText } from '../../src/domain/tasks/secret-option.ts';
+import { hostMountsOf, volumesOf } from '../../src/domain/tasks/storage-spec.ts';
 import { shellWords, splitWords } from '../../src/lib/command-text.ts';
 import { MusterError } from '../../src/lib/errors.ts';
 import { definedFields } from '../../src/lib/pick.ts';
@@ -39,6 +48,14 @@ export interface TaskForm extends ContainerForm {
   readonly shouldNotify: boolean;
   /** Environment variables, one `NAME=value` per line. */
   readonly variables: string;
+  /** One value of `--mount` per line. */
+  readonly mounts: string;
+  /** One value of `--volume` per line. */
+  readonly volumes: string;
+  /** Values of `--secret`, separated by spaces or commas. */
+  readonly secrets: string;
+  /** The mounts of the task that is being edited. A line cannot express all of their options. */
+  readonly original: Pick<TaskSpec, 'mounts' | 'volumes'>;
   /** Output files: space-separated names and glob patterns. */
   readonly results: string;
   /** The checkpoint directory; empty for none. */
@@ -46,6 +63,8 @@ export interface TaskForm extends ContainerForm {
   readonly checkpointInterval: string;
   /** Number of tasks. Each gets a different `MUSTER_INDEX`. */
   readonly times: string;
+  /** The items of a job array, one per line. Each replaces `{}` in one task. */
+  readonly values: string;
   /** Number of nodes of a multi-node job; empty for an ordinary task. */
   readonly nodes: string;
   readonly processesPerNode: string;
@@ -80,10 +99,15 @@ export const emptyForm: TaskForm = {
   ...containerFormOf()[0],
   shouldNotify: false,
   variables: '',
+  mounts: '',
+  volumes: '',
+  secrets: '',
+  original: {},
   results: '',
   checkpoint: '',
   checkpointInterval: '',
   times: '',
+  values: '',
   nodes: '',
   processesPerNode: '',
   usesMpi: false,
@@ -114,10 +138,57 @@ export function parseField<Value>(field: string, parse: () => Value): Parsed<Val
 
 const variableLine = /^\s*([A-Za-z_][\w.-]*)=(.*)$/;
 
-/** Returns the number of tasks, or NaN if the field is not a whole number. */
-export function taskCountOf({ times }: TaskForm): number {
-  const text = times.trim();
-  return text === '' ? 1 : /^\d+$/.test(text) ? Number(text) : Number.NaN;
+const linesOf = (text: string) => text.split('\n').flatMap((line) => line.trim() || []);
+
+type Elements = Pick<InputOf<'POST /arrays'>, 'array' | 'items' | 'shell'>;
+
+/** Returns the fields that make the submission a job array, or null for a single task. */
+export function elementsOf(form: TaskForm): Parsed<Elements | null> {
+  const invalid = (field: string, problem: string): FormError => ({ ok: false, field, problem });
+  const times = form.times.trim() || '1';
+  if (!/^0*[1-9]\d*$/.test(times)) return invalid('array', 'must be a whole number of at least 1');
+  const last = Number(times);
+  const values = linesOf(form.values);
+  const field = last > 1 ? 'array' : 'items';
+  const isMultiNode = form.nodes.trim() !== '';
+  if (last === 1 && values.length === 0) return { ok: true, value: isMultiNode ? {} : null };
+  if (isMultiNode)
+    return invalid(field, 'a multi-node job runs one task on each node; leave this field empty');
+  if (values.length === 0) return { ok: true, value: { array: { first: 1, last } } };
+  if (last > 1) return invalid(field, 'each value gets one task; leave this field empty');
+  if (!hasPlaceholder(form.command))
+    return invalid('command', 'write {} where the command takes each value');
+  return {
+    ok: true,
+    value: { items: values.map((value) => ({ values: [value] })), shell: form.isShell },
+  };
+}
+
+/** The mounts, volumes and secrets. */
+function dataOf({ mounts, volumes, secrets, original }: TaskForm): Parsed<Partial<TaskSpec>> {
+  const shared = parseField('mounts', () =>
+    linesOf(mounts).map(
+      (line) =>
+        hostMountsOf(original).find((it) => mountText(it) === line) ?? parseApprovedMount(line),
+    ),
+  );
+  if (!shared.ok) return shared;
+  const mounted = parseField('volumes', () =>
+    linesOf(volumes).map(
+      (line) => volumesOf(original).find((it) => volumeText(it) === line) ?? parseVolume(line),
+    ),
+  );
+  if (!mounted.ok) return mounted;
+  const targets = secrets
+    .split(/[\s,]+/)
+    .filter(Boolean)
+    .map(parseSecret);
+  const value = {
+    ...(shared.value.length > 0 && { mounts: shared.value }),
+    ...(mounted.value.length > 0 && { volumes: mounted.value }),
+    ...(targets.length > 0 && { secrets: Object.fromEntries(targets) }),
+  };
+  return { ok: true, value };
 }
 
 /**
@@ -142,10 +213,9 @@ export function specOf(form: TaskForm): SpecResult {
     amounts[field] = amount;
   }
   const { cpus, memory, gpus, gpuMemory, timeout, grace, retries, verify } = amounts;
-  if (!(taskCountOf(form) >= 1)) return invalid('array', 'must be a whole number of at least 1');
   const { nodes, processesPerNode } = amounts;
-  if (nodes !== undefined && taskCountOf(form) > 1)
-    return invalid('array', 'a multi-node job runs one task on each node; leave this field empty');
+  const data = dataOf(form);
+  if (!data.ok) return data;
   const lines = form.variables.split('\n').filter((line) => line.trim() !== '');
   const invalidLine = lines.find((line) => !variableLine.test(line));
   if (invalidLine !== undefined)
@@ -194,6 +264,7 @@ export function specOf(form: TaskForm): SpecResult {
         nodes,
         processes_per_node: processesPerNode,
       }),
+      ...data.value,
       ...optionsOf(form),
     },
   };
@@ -235,6 +306,9 @@ export function formOf(spec: TaskSpec): TaskForm {
     image = '',
     env = {},
     outputs = [],
+    mounts,
+    volumes,
+    secrets = {},
     checkpoint,
     resources = {},
     requirements = {},
@@ -303,10 +377,15 @@ export function formOf(spec: TaskSpec): TaskForm {
       .filter(([, value]) => !value.includes('\n'))
       .map((pair) => pair.join('='))
       .join('\n'),
+    mounts: hostMountsOf(spec).map(mountText).join('\n'),
+    volumes: volumesOf(spec).map(volumeText).join('\n'),
+    secrets: Object.entries(secrets).map(secretText).join(' '),
+    original: definedFields({ mounts, volumes }),
     results: shellWords(outputs),
     checkpoint: checkpoint?.path ?? '',
     checkpointInterval: withUnit(checkpoint?.interval_ms, timeUnits),
     times: '',
+    values: '',
     nodes: numberText(nodes),
     processesPerNode: numberText(processesPerNode),
     usesMpi,

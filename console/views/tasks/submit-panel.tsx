@@ -5,7 +5,9 @@ import type { ComponentChildren } from 'preact';
 import type { TaskSpec, TaskView } from '../../../src/client/client.ts';
 import { call, request, unwrapForm } from '../../api/api.ts';
 import { type InputFile, upload } from '../../api/files.ts';
+import { identity, maySubmit } from '../../api/identity.ts';
 import { closePanel } from '../../api/keyboard.ts';
+import { useEndpoint } from '../../api/live.ts';
 import { navigate } from '../../api/location.ts';
 import { areNotificationsOn, canNotify, toggleNotifications } from '../../api/notifications.ts';
 import {
@@ -20,25 +22,28 @@ import {
 import { Panel } from '../../components/panel.tsx';
 import { Summary } from '../../components/summary.tsx';
 import { sanitise } from '../../model/format.ts';
-import { emptyForm, formOf, specOf, type TaskForm, taskCountOf } from '../../model/task-form.ts';
+import { elementsOf, emptyForm, formOf, specOf, type TaskForm } from '../../model/task-form.ts';
 import { useNodesNamed } from '../nodes/node-list.ts';
 import { AllowUntrusted } from '../nodes/node-trust.tsx';
 import { arrayHref } from './arrays.tsx';
 
-/** The main text fields: form key, API field name, label and placeholder. */
+/**
+ * The main text fields: form key, API field name, label and placeholder. A placeholder is the default, unless
+ * it starts with "e.g.".
+ */
 const fields = [
   ['name', 'name', 'Name', 'optional'],
   ['image', 'image', 'Container image', 'none'],
-  ['cpus', 'cpus', 'CPUs', '1'],
-  ['memory', 'memory_bytes', 'Memory', '2g'],
-  ['gpus', 'gpus', 'GPUs', '0'],
-  ['gpuMemory', 'gpu_memory_bytes', 'GPU memory', '8g'],
   ['node', 'node', 'Node', 'any'],
   ['times', 'array', 'Number of tasks', '1'],
+  ['cpus', 'cpus', 'CPUs', '1'],
+  ['memory', 'memory_bytes', 'Memory', 'e.g. 2g'],
+  ['gpus', 'gpus', 'GPUs', '0'],
+  ['gpuMemory', 'gpu_memory_bytes', 'GPU memory', 'e.g. 8g'],
 ] as const;
 /** The fields under "Advanced options". */
 const advancedFields = [
-  ['timeout', 'timeout_ms', 'Timeout', '90s, 5m, 2h'],
+  ['timeout', 'timeout_ms', 'Timeout', 'e.g. 2h'],
   ['grace', 'grace_ms', 'Grace period', '10s'],
   ['retries', 'max_retries', 'Retries', '0'],
   ['checkpoint', 'checkpoint', 'Checkpoint directory', 'none'],
@@ -47,16 +52,17 @@ const advancedFields = [
 ] as const;
 /** The fields under "Multi-node job". */
 const multiNodeFields = [
-  ['nodes', 'nodes', 'Number of nodes', '2'],
+  ['nodes', 'nodes', 'Number of nodes', 'e.g. 2'],
   ['processesPerNode', 'processes_per_node', 'Processes per node', 'one per GPU'],
 ] as const;
 /** The fields under "Container settings". */
 const containerFields = [
-  ['user', 'user', 'User', '1000:1000'],
+  ['user', 'user', 'User', 'e.g. 1000:1000'],
   ['hostname', 'hostname', 'Host name', 'optional'],
-  ['capAdd', 'cap_add', 'Add capabilities', 'NET_ADMIN'],
-  ['capDrop', 'cap_drop', 'Drop capabilities', 'ALL'],
+  ['capAdd', 'cap_add', 'Add capabilities', 'e.g. NET_ADMIN'],
+  ['capDrop', 'cap_drop', 'Drop capabilities', 'e.g. ALL'],
 ] as const;
+const choicesPollMs = 30_000;
 const priorities = ['low', 'normal', 'high', 'urgent'].map((name) => [name, name] as const);
 const placements = [
   ['', 'default'],
@@ -103,17 +109,16 @@ type StringKeys<Form> = { [Key in keyof Form]: Form[Key] extends string ? Key : 
 async function submit(): Promise<void> {
   const { form, files, idempotencyKey } = draft.value;
   const { spec } = unwrapForm(specOf(form));
+  const elements = unwrapForm(elementsOf(form)).value;
   const inputs: InputFile[] = [...(form.extraSpec.inputs ?? [])];
   for (const file of files) inputs.push(await upload(file));
   const fullSpec = { ...spec, ...(inputs.length > 0 && { inputs }) };
-  const times = taskCountOf(form);
   let href: string;
-  if (times === 1 && spec.nodes === undefined) {
+  if (elements === null) {
     const task = await call<TaskView>('POST', '/tasks', { body: fullSpec, idempotencyKey });
     href = `/tasks/${task.id}`;
   } else {
-    const array = times > 1 && { array: { first: 1, last: times } };
-    const submission = { spec: fullSpec, ...array, idempotency_key: idempotencyKey };
+    const submission = { spec: fullSpec, ...elements, idempotency_key: idempotencyKey };
     href = arrayHref((await request('POST /arrays', submission)).id);
   }
   draft.value = draftOf(emptyForm);
@@ -124,6 +129,13 @@ async function submit(): Promise<void> {
 export function SubmitPanel() {
   const { form, files } = draft.value;
   const nodes = useNodesNamed(form.node)?.nodes ?? [];
+  if (identity.value !== null && !maySubmit()) {
+    return (
+      <Panel title="Submit task">
+        <p>A viewer cannot submit tasks. An admin can give you the role “submitter”.</p>
+      </Panel>
+    );
+  }
   return (
     <Panel title="Submit task">
       <Form action="Submit" cancel="Close" onCancel={closePanel} onSubmit={submit}>
@@ -132,8 +144,8 @@ export function SubmitPanel() {
           name="command"
           value={field('command')}
           required={false}
-          rows={4}
-          placeholder="uname -a"
+          rows={3}
+          placeholder="e.g. python3 train.py --rate {}"
         />
         <Checkbox
           label="Run in a shell (pipes, variables, &&)"
@@ -145,50 +157,51 @@ export function SubmitPanel() {
           isOn={form.hasNetwork}
           onChange={(hasNetwork) => set({ hasNetwork })}
         />
-        <Checkbox
-          label="Use the host network (needs permission)"
-          isOn={form.hasHostNetwork}
-          onChange={(hasHostNetwork) => set({ hasHostNetwork })}
-        />
-        <AllowUntrusted
-          isOn={form.allowUntrusted}
-          onChange={(allowUntrusted) => set({ allowUntrusted })}
-        />
-        {canNotify ? (
-          <Checkbox
-            label="Notify me in this browser when it finishes"
-            isOn={form.shouldNotify}
-            onChange={(shouldNotify) => {
-              set({ shouldNotify });
-              if (shouldNotify && !areNotificationsOn.value) void toggleNotifications();
-            }}
+        <div class="grid pairs">
+          <TextField
+            label="Values for {}"
+            name="items"
+            value={field('values')}
+            required={false}
+            rows={2}
+            hint="One per line. Each gets its own task."
           />
-        ) : null}
-        <Files form={form} files={files} />
-        <TextField
-          label="Output files"
-          name="outputs"
-          value={field('results')}
-          required={false}
-          placeholder="result.csv out/*"
-        />
-        <TextField
-          label="Environment variables"
-          name="env"
-          value={field('variables')}
-          required={false}
-          rows={2}
-          placeholder="NAME=value"
-        />
+          <Mounts />
+          <Files form={form} files={files} />
+          <TextField
+            label="Output files"
+            name="outputs"
+            value={field('results')}
+            required={false}
+            placeholder="e.g. result.csv out/*"
+          />
+          <TextField
+            label="Environment variables"
+            name="env"
+            value={field('variables')}
+            required={false}
+            rows={1}
+            placeholder="e.g. EPOCHS=10"
+          />
+          <Secrets />
+        </div>
         <datalist id="node-names">
           {nodes.map(({ id, name }) => (
             <option key={id}>{sanitise(name)}</option>
           ))}
         </datalist>
         <Fields fields={fields} />
+        {form.times.trim() !== '' && (
+          <small class="muted">
+            Each task finds its number, from 1, in the variable MUSTER_INDEX.
+          </small>
+        )}
         <details
           class="more"
           open={
+            form.volumes !== '' ||
+            form.hasHostNetwork ||
+            form.allowUntrusted ||
             form.isPreemptible ||
             form.isPrivate ||
             form.shouldReuse ||
@@ -197,10 +210,37 @@ export function SubmitPanel() {
           }
         >
           <Summary>Advanced options</Summary>
+          <TextField
+            label="Volumes"
+            name="volumes"
+            value={field('volumes')}
+            required={false}
+            rows={1}
+            hint="One VOLUME:/path per line. A volume keeps its data between runs."
+          />
           <Fields fields={advancedFields}>
             <SelectField label="Priority" value={field('priority')} options={priorities} />
             <SelectField label="Placement" value={field('placement')} options={placements} />
           </Fields>
+          <Checkbox
+            label="Use the host network (needs permission)"
+            isOn={form.hasHostNetwork}
+            onChange={(hasHostNetwork) => set({ hasHostNetwork })}
+          />
+          <AllowUntrusted
+            isOn={form.allowUntrusted}
+            onChange={(allowUntrusted) => set({ allowUntrusted })}
+          />
+          {canNotify ? (
+            <Checkbox
+              label="Notify me in this browser when it finishes"
+              isOn={form.shouldNotify}
+              onChange={(shouldNotify) => {
+                set({ shouldNotify });
+                if (shouldNotify && !areNotificationsOn.value) void toggleNotifications();
+              }}
+            />
+          ) : null}
           <Checkbox
             label="Preemptible: services and urgent tasks may stop and requeue it"
             isOn={form.isPreemptible}
@@ -238,6 +278,74 @@ export function SubmitPanel() {
         <CopiedSettings form={form} />
       </Form>
     </Panel>
+  );
+}
+
+/** The mounts, with a list that adds one of the cluster's shares. */
+function Mounts() {
+  const shares = useEndpoint('GET /shares', {}, choicesPollMs).data.value ?? [];
+  const lines = shares.map(({ name, path }) => (name === null ? path : `${name}:/${name}`));
+  return (
+    <div>
+      <TextField
+        label="Mounts"
+        name="mounts"
+        value={field('mounts')}
+        required={false}
+        rows={2}
+        hint="One SHARE:/path per line. Append :rw to write."
+      />
+      <Choices label="Add a share" choices={lines} value={field('mounts')} separator={'\n'} />
+    </div>
+  );
+}
+
+function Secrets() {
+  const secrets = useEndpoint('GET /secrets', {}, choicesPollMs).data.value ?? [];
+  const names = secrets.map(({ name }) => name);
+  return (
+    <div>
+      <TextField
+        label="Secrets"
+        name="secrets"
+        value={field('secrets')}
+        required={false}
+        placeholder="e.g. HF_TOKEN"
+      />
+      <Choices label="Add a secret" choices={names} value={field('secrets')} separator=" " />
+    </div>
+  );
+}
+
+/** A drop-down list that appends the selected text to a field. */
+function Choices({
+  label,
+  choices,
+  value,
+  separator,
+}: {
+  readonly label: string;
+  readonly choices: readonly string[];
+  readonly value: FieldValue;
+  readonly separator: string;
+}) {
+  if (choices.length === 0) return null;
+  return (
+    <select
+      class="choices"
+      aria-label={label}
+      value=""
+      onChange={({ currentTarget }) => {
+        value.value = [value.value.trim(), currentTarget.value].filter(Boolean).join(separator);
+      }}
+    >
+      <option value="">{label}…</option>
+      {[...new Set(choices)].map((choice) => (
+        <option key={choice} value={choice}>
+          {sanitise(choice)}
+        </option>
+      ))}
+    </select>
   );
 }
 
@@ -307,7 +415,7 @@ function Files({ form, files }: { readonly form: TaskForm; readonly files: reado
     ]);
   };
   return (
-    <>
+    <div>
       <Field label="Input files" name="inputs">
         {(control) => (
           <input
@@ -349,7 +457,7 @@ function Files({ form, files }: { readonly form: TaskForm; readonly files: reado
           />
         ))}
       </ul>
-    </>
+    </div>
   );
 }
 

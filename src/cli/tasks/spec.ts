@@ -7,7 +7,7 @@ import type { ArraySelection } from '../../core/tasks/arrays/model/index-ranges.
 import type { ScheduleView } from '../../core/tasks/schedules/api.ts';
 import type { IsolationLevel } from '../../domain/runtimes/isolation.ts';
 import { parseApprovedMount, parseMount, parseVolume } from '../../domain/tasks/mount-options.ts';
-import { registryTargetPrefix } from '../../domain/tasks/registry-secret.ts';
+import { parseSecret } from '../../domain/tasks/secret-option.ts';
 import type {
   DependencyCondition,
   PriorityName,
@@ -206,19 +206,6 @@ function recordOf<Value>(
   return Object.fromEntries(entries);
 }
 
-/**
- * Parses `NAME`, `NAME=VARIABLE`, `NAME=/run/secrets/FILE` or `NAME=FILE`. A target that is not a
- * valid variable name, such as one with a dot or dash, is a file.
- */
-function secretsOf(flags: readonly string[]): Record<string, string> {
-  return recordOf('--secret', flags, (flag) => {
-    const [, name = '', target = name] = /^([^=]*)(?:=(.*))?$/s.exec(flag) ?? [];
-    if (target.startsWith(registryTargetPrefix)) return [name, target];
-    if (/^[A-Za-z_]\w*$/.test(target) || target.startsWith('/')) return [name, target];
-    return [name, `/run/secrets/${target}`];
-  });
-}
-
 /** Parses `TASK` or `TASK:ok|any|failed`. The default is `ok`. */
 function afterOf(flags: readonly string[]): NonNullable<TaskSpec['after']> {
   return recordOf('--after', flags, (flag) => {
@@ -296,7 +283,7 @@ export function taskSpec(
   const fields = {
     name: options.name,
     env: givenFields(deps.env),
-    secrets: options.secret && secretsOf(options.secret),
+    secrets: options.secret && recordOf('--secret', options.secret, parseSecret),
     ...storageOf(options, deps.origin),
     caches: options.cache && [...options.cache],
     workdir: options.workdir,
