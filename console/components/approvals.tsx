@@ -1,6 +1,5 @@
 /** The checkboxes with which the user approves the access that a deployment or a restore needs. */
 import { type AccessItem, describeItem } from '../../src/domain/changes/allow.ts';
-import { advice } from '../model/advice.ts';
 import { escapeInvisible } from '../model/format.ts';
 import { Checkbox } from './form.tsx';
 
@@ -18,7 +17,7 @@ export function Approvals({
       {items.map(({ name, description }) => (
         <Checkbox
           key={name}
-          label={`Allow ${describeItem({ name: escapeInvisible(name), description: advice(description) })}`}
+          label={`Allow ${describeItem({ name: escapeInvisible(name), description: escapeInvisible(description) })}`}
           isOn={allowed.includes(name)}
           onChange={(isOn) =>
             onChange(isOn ? [...allowed, name] : allowed.filter((it) => it !== name))

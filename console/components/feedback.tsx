@@ -1,8 +1,9 @@
 /** Error, empty and loading states. */
+
 import { Inbox } from 'lucide-preact';
 import type { ComponentChildren } from 'preact';
 import type { ApiError } from '../api/api.ts';
-import { advice } from '../model/advice.ts';
+import { Message } from './message.tsx';
 
 /** Shows an error with its details and suggestion. Renders nothing for null. */
 export function ErrorMessage({ error }: { readonly error: ApiError | null }) {
@@ -12,10 +13,18 @@ export function ErrorMessage({ error }: { readonly error: ApiError | null }) {
     <div class="notice danger-edge" role="alert">
       <b>
         {isForbidden ? 'Permission denied: ' : ''}
-        {advice(error.message)}
+        <Message text={error.message} />
       </b>
-      {error.details === null ? null : <div class="muted">{advice(error.details)}</div>}
-      {error.suggestion === null ? null : <div>{advice(error.suggestion)}</div>}
+      {error.details === null ? null : (
+        <div class="muted">
+          <Message text={error.details} />
+        </div>
+      )}
+      {error.suggestion === null ? null : (
+        <div>
+          <Message text={error.suggestion} />
+        </div>
+      )}
     </div>
   );
 }

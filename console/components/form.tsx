@@ -6,9 +6,9 @@ import { type ComponentChildren, createContext, type JSX } from 'preact';
 import { useContext, useEffect, useId, useRef } from 'preact/hooks';
 import { preparation, toApiError } from '../api/api.ts';
 import { useAction } from '../api/use-action.ts';
-import { advice } from '../model/advice.ts';
 import { sanitise, size } from '../model/format.ts';
 import { ErrorMessage } from './feedback.tsx';
+import { Message } from './message.tsx';
 
 /** A validation error for the named field. */
 interface FieldError {
@@ -119,7 +119,11 @@ function useSubmit(onSubmit: () => Promise<unknown>) {
         const apiError = toApiError(thrown);
         const target = controls.find(({ name }) => apiError.field.includes(name));
         if (target === undefined) throw apiError;
-        const messages = [apiError.details ?? apiError.message, apiError.suggestion];
+        // The field takes the place of the flag that the suggestion names.
+        const messages =
+          apiError.reasonCode === 'needs_option'
+            ? [apiError.message, apiError.details]
+            : [apiError.details ?? apiError.message, apiError.suggestion];
         show(target, messages.filter((part) => part !== null).join('; '));
       }
     });
@@ -165,13 +169,19 @@ export function Field({
     <label class={`field ${className}`}>
       <span>{label}</span>
       {children(control)}
-      {control['aria-invalid'] ? (
-        <small class="danger" role="alert">
-          <CircleX aria-hidden="true" /> {advice(fieldError?.text ?? '')}
-        </small>
-      ) : null}
+      <FieldErrorText name={control.name} />
       {hint === undefined ? null : <small class="muted">{hint}</small>}
     </label>
+  );
+}
+
+function FieldErrorText({ name }: { readonly name: string | undefined }) {
+  const fieldError = useContext(FieldErrorContext);
+  if (fieldError === null || fieldError.name !== name) return null;
+  return (
+    <small class="danger" role="alert">
+      <CircleX aria-hidden="true" /> <Message text={fieldError.text} />
+    </small>
   );
 }
 
@@ -284,10 +294,13 @@ export function SelectField<Value extends string>({
 /** A checkbox with a label. */
 export function Checkbox({
   label,
+  name,
   isOn,
   onChange,
 }: {
   readonly label: ComponentChildren;
+  /** The API's name for the field. */
+  readonly name?: string | undefined;
   readonly isOn: boolean;
   readonly onChange: (isOn: boolean) => void;
 }) {
@@ -295,10 +308,12 @@ export function Checkbox({
     <label class="check">
       <input
         type="checkbox"
+        name={name}
         checked={isOn}
         onChange={(event) => onChange(event.currentTarget.checked)}
       />{' '}
       {label}
+      <FieldErrorText name={name} />
     </label>
   );
 }

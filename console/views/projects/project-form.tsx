@@ -26,7 +26,6 @@ import {
   TextField,
 } from '../../components/form.tsx';
 import { Summary } from '../../components/summary.tsx';
-import { labels } from '../../model/advice.ts';
 import { sanitise } from '../../model/format.ts';
 import { type GatewayForm, unsetGatewayForm } from '../../model/gateway-form.ts';
 import { AllowUntrusted } from '../nodes/node-trust.tsx';
@@ -182,7 +181,11 @@ function DeployForm() {
           <StoredValues form={form} />
           <OtherFiles files={form.files} />
           {form.stored && (
-            <Checkbox label={labels.pull} isOn={form.pull} onChange={(pull) => set({ pull })} />
+            <Checkbox
+              label="Pull newer images"
+              isOn={form.pull}
+              onChange={(pull) => set({ pull })}
+            />
           )}
           <details class="more">
             <Summary>Sign-in and domains</Summary>
@@ -303,11 +306,11 @@ const advancedFields = [
 ] as const;
 
 const switches = [
-  ['skipBackup', labels['skip-backup']],
+  ['skipBackup', 'Take no snapshot before an image changes'],
   ['forceRecreate', 'Re-create unchanged containers'],
-  ['allowStorageChange', labels['allow storage-change']],
-  ['adopt', labels['allow adopt']],
-  ['copy', labels.copy],
+  ['allowStorageChange', 'Replace or remove mounts that hold data'],
+  ['adopt', 'Take over existing services, volumes and secrets'],
+  ['copy', 'Keep relative bind mounts in volumes'],
 ] as const;
 
 function AdvancedOptions({ form }: { readonly form: ProjectForm }) {
@@ -323,7 +326,7 @@ function AdvancedOptions({ form }: { readonly form: ProjectForm }) {
     <details class="more" open={isOpen}>
       <Summary>Advanced options</Summary>
       <TextField
-        label={labels['node-directory']}
+        label="Directory on the node"
         name={isAdmin() ? 'node_directory' : 'directory'}
         value={bindField(draft, isAdmin() ? 'nodeDirectory' : 'directory')}
         required={false}
@@ -343,12 +346,13 @@ function AdvancedOptions({ form }: { readonly form: ProjectForm }) {
         <Checkbox
           key={key}
           label={label}
+          name={key === 'skipBackup' ? 'skip_backup' : undefined}
           isOn={form[key]}
           onChange={(isOn) => set({ [key]: isOn })}
         />
       ))}
       <Checkbox
-        label={labels['isolation sandbox']}
+        label="Run in a sandbox, never in Docker or Podman"
         isOn={form.isolation === 'sandbox'}
         onChange={(isOn) => set({ isolation: isOn ? 'sandbox' : 'container' })}
       />

@@ -9,10 +9,10 @@ import { useEndpoint } from '../../api/live.ts';
 import { query } from '../../api/location.ts';
 import { LoadingOrError } from '../../components/feedback.tsx';
 import { lazy } from '../../components/lazy.tsx';
+import { Message } from '../../components/message.tsx';
 import { PropertyList } from '../../components/panel.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
 import { State, Verdict } from '../../components/state.tsx';
-import { advice } from '../../model/advice.ts';
 import {
   ago,
   dateAndTime,
@@ -59,7 +59,7 @@ export function ProjectPage({ name }: { readonly name: string }) {
   // The dialog outlives the project, so that it can report a volume that could not be deleted.
   const toRemove = useSignal<ProjectView | null>(null);
   return (
-    <main class="stacked project">
+    <main class="stacked detail-page project">
       <div class="title">
         <h1>
           <a href="/projects">Projects</a> <span class="muted">/</span> {sanitise(name)}
@@ -238,11 +238,12 @@ function Services({ project: { services } }: ProjectProps) {
         problems.length > 0 || (reason === null && failure === null) ? null : (
           <p key={key} class="notice">
             <b>{key}:</b>{' '}
-            {advice(
-              reason ??
-                `version ${failure?.version} failed and was rolled back: ${failure?.reason}`,
-              { keepsFlags: true },
-            )}
+            <Message
+              text={
+                reason ??
+                `version ${failure?.version} failed and was rolled back: ${failure?.reason}`
+              }
+            />
           </p>
         ),
       )}

@@ -1,13 +1,14 @@
 /** The plan of a Compose deployment: its services, problems, missing permissions and notes. */
+
 import { useEffect, useRef } from 'preact/hooks';
 import { describeGatewaySettings } from '../../../src/apps/gateway/model/access-text.ts';
 import type { ProjectPlanView } from '../../../src/client/client.ts';
 import { pastedFiles } from '../../api/projects.ts';
 import { editors } from '../../components/code-editor.tsx';
+import { Message } from '../../components/message.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
 import { CopyText } from '../../components/share.tsx';
 import { type Level, Verdict } from '../../components/state.tsx';
-import { advice } from '../../model/advice.ts';
 import { escapeInvisible, plural, sanitise } from '../../model/format.ts';
 import { Diff } from '../services/changes.tsx';
 
@@ -114,11 +115,9 @@ function Permissions({ list }: { readonly list: ProjectPlanView['permissions'] }
     <ul class="plain" aria-label="Missing permissions">
       {list.map(({ reason, node, command, is_flag: isFlag }) => (
         <li key={`${node} ${command}`} class="notice warning-edge">
-          {advice(reason)}.{' '}
+          <Message text={reason} />.{' '}
           {isFlag ? (
             'Allow each item above.'
-          ) : node === null && advice(command) !== command ? (
-            `An admin can permit this with ${advice(command)}.`
           ) : (
             <>
               {node === null ? 'Run:' : `On ${sanitise(node)}, run:`}
@@ -156,7 +155,9 @@ function Diagnostics({
               place
             )}{' '}
             <code class="muted">{sanitise(key)}</code>
-            <div>{advice(message)}</div>
+            <div>
+              <Message text={message} />
+            </div>
           </li>
         );
       })}

@@ -1,5 +1,7 @@
 /** The Projects page, which lists Compose projects. */
+
 import type { ProjectView } from '../../../src/client/client.ts';
+import { maySubmit } from '../../api/identity.ts';
 import { useEndpoint } from '../../api/live.ts';
 import { Empty, LoadingOrError } from '../../components/feedback.tsx';
 import { ListBar } from '../../components/list-bar.tsx';
@@ -73,7 +75,7 @@ const deploySegment = '_new';
 export function Projects({ name }: { readonly name: string | undefined }) {
   if (name === deploySegment)
     return (
-      <main class="stacked project">
+      <main class="stacked detail-page project">
         <div class="title">
           <h1>
             <a href="/projects">Projects</a> <span class="muted">/</span> Deploy Compose file
@@ -87,9 +89,11 @@ export function Projects({ name }: { readonly name: string | undefined }) {
     <main>
       <div class="title">
         <h1>Projects</h1>
-        <a class="button primary" href={`/projects/${deploySegment}`}>
-          Deploy Compose file
-        </a>
+        {maySubmit() && (
+          <a class="button primary" href={`/projects/${deploySegment}`}>
+            Deploy Compose file
+          </a>
+        )}
       </div>
       <ProjectList />
     </main>

@@ -14,7 +14,6 @@ import { bindField, Checkbox, SelectField, TextField } from '../../components/fo
 import { Loaded } from '../../components/loaded.tsx';
 import { useLossConsent } from '../../components/loss-consent.tsx';
 import { Summary } from '../../components/summary.tsx';
-import { labels } from '../../model/advice.ts';
 import {
   type BackupForm,
   type BackupSettings,
@@ -199,28 +198,24 @@ const retentionLabels = {
 };
 
 const advancedFields = [
-  [
-    'exclude',
-    labels.exclude,
-    'Volumes, bind mounts, subdirectories or patterns, separated by commas.',
-  ],
-  ['include', labels.include, 'Read-only paths outside the project, which are otherwise omitted.'],
+  ['exclude', 'Exclude', 'Volumes, bind mounts, subdirectories or patterns, separated by commas.'],
+  ['include', 'Include', 'Read-only paths outside the project, which are otherwise omitted.'],
   [
     'live',
-    labels.live,
+    'Copy live',
     'Large media that is read without a pause, such as ./photos. A database in it may not be restorable.',
   ],
   [
     'max_pause_ms',
-    labels['max-pause'],
+    'Longest pause',
     'How long the services may be paused for a consistent copy, such as 5s.',
   ],
   [
     'pre_command',
-    labels['pre-command'],
+    'Pre-backup command',
     'Runs in a service, for example to dump a database into its volume.',
   ],
-  ['service', labels.service, 'Needed if several services use the data.'],
+  ['service', 'Service for the command', 'Needed if several services use the data.'],
 ] as const;
 
 function AdvancedOptions({ form }: { readonly form: Signal<BackupForm> }) {
@@ -228,7 +223,7 @@ function AdvancedOptions({ form }: { readonly form: Signal<BackupForm> }) {
     <details class="more">
       <Summary>Advanced options</Summary>
       <fieldset class="retention">
-        <legend>{labels.keep}</legend>
+        <legend>Snapshots to keep</legend>
         {retentionRules.map((rule) => (
           <TextField
             key={rule}
@@ -253,7 +248,7 @@ function AdvancedOptions({ form }: { readonly form: Signal<BackupForm> }) {
         ),
       )}
       <Checkbox
-        label={labels.stop}
+        label="Stop the services meanwhile"
         isOn={form.value.stop}
         onChange={(stop) => (form.value = { ...form.value, stop })}
       />

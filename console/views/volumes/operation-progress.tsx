@@ -1,4 +1,5 @@
 /** The progress and the result of one operation on data. */
+
 import { useSignal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
 import { useEffect } from 'preact/hooks';
@@ -9,8 +10,9 @@ import { useEndpoint } from '../../api/live.ts';
 import { useAction } from '../../api/use-action.ts';
 import { ErrorMessage } from '../../components/feedback.tsx';
 import { Form } from '../../components/form.tsx';
+import { Message } from '../../components/message.tsx';
 import { State, Verdict } from '../../components/state.tsx';
-import { advice, labels } from '../../model/advice.ts';
+import { escapeInvisible } from '../../model/format.ts';
 
 export type Operation = OutputOf<'GET /volume-operations/:id'>;
 
@@ -19,7 +21,7 @@ const progressMs = 1000;
 const levels = { running: 'off', succeeded: 'ok', failed: 'danger', cancelled: 'warning' } as const;
 
 export function detailsOf({ progress, error, warnings }: Operation): string {
-  return advice(progress ? progressText(progress) : (error ?? warnings.join('; ')));
+  return escapeInvisible(progress ? progressText(progress) : (error ?? warnings.join('; ')));
 }
 
 export function Outcome({
@@ -113,7 +115,7 @@ export function OperationProgress({
       {hasSucceeded && kind !== 'backup' && <Services operation={operation} />}
       {warnings.map((line) => (
         <p key={line} class="notice">
-          {advice(line)}
+          <Message text={line} />
         </p>
       ))}
       {kind === 'backup' && state === 'failed' && (
@@ -164,7 +166,7 @@ function LargeDataChoice({
             disabled={isBusy}
             onClick={() => void run(() => choose(it))}
           >
-            {labels[it]}
+            {it === 'stop' ? 'Stop the services meanwhile' : 'Copy live'}
           </button>
         ))}
       </div>

@@ -4,7 +4,6 @@ import { useMemo } from 'preact/hooks';
 import { invalidField } from '../../../src/lib/errors.ts';
 import { type BackupChoices, TypedSecrets } from '../../api/backups.ts';
 import { type FieldValue, SelectField, TextField } from '../../components/form.tsx';
-import { labels } from '../../model/advice.ts';
 import { secretChoices } from '../../model/backup-form.ts';
 import { sanitise } from '../../model/format.ts';
 
@@ -43,7 +42,7 @@ const credentials = [
     prefix: '',
     field: 'password_secret',
     base: 'RESTIC_PASSWORD',
-    label: labels['password-secret'],
+    label: 'Password',
   },
 ] as const;
 
@@ -134,7 +133,7 @@ export function useRepository(
   const placeFields = fixed === undefined && (
     <>
       <SelectField
-        label={labels[purpose]}
+        label={purpose === 'to' ? 'Destination' : 'Location'}
         value={choice}
         options={[
           ...listed.map((it) => [it, sanitise(nodes.includes(it) ? `Node ${it}` : it)] as const),
@@ -166,7 +165,7 @@ export function useRepository(
       )}
       {isSftp && (
         <TextField
-          label={labels['host-key']}
+          label="Host key"
           name="host_key"
           value={hostKey}
           placeholder="ssh-ed25519 AAAA…"

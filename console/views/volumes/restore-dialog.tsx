@@ -14,7 +14,6 @@ import { Dialog } from '../../components/dialog.tsx';
 import { bindField, Checkbox, Form, SelectField, TextField } from '../../components/form.tsx';
 import { Loaded } from '../../components/loaded.tsx';
 import { Summary } from '../../components/summary.tsx';
-import { labels } from '../../model/advice.ts';
 import { itemsOf, type RestoreInput } from '../../model/backup-form.ts';
 import { ago, dateAndTime, sanitise, size } from '../../model/format.ts';
 import { type Operation, OperationProgress } from './operation-progress.tsx';
@@ -154,7 +153,7 @@ function SelectDate({ repository, snapshots, mayUndo, onClose }: Source & Closab
         />
       )}
       <SelectField
-        label={labels.snapshot}
+        label="Date"
         value={date}
         options={[
           ...own.map(
@@ -172,30 +171,30 @@ function SelectDate({ repository, snapshots, mayUndo, onClose }: Source & Closab
 }
 
 const textOptions = [
-  ['paths', labels.path, 'Volumes, bind mounts, directories or files, separated by commas.'],
+  ['paths', 'Only these paths', 'Volumes, bind mounts, directories or files, separated by commas.'],
+  ['include', 'Include', 'Paths that the plan would keep, such as a library outside the project.'],
   [
-    'include',
-    labels.include,
-    'Paths that the plan would keep, such as a library outside the project.',
+    'into',
+    'Into a new volume',
+    'Restores the files to a volume of this name, and changes no service.',
   ],
-  ['into', labels.into, 'Restores the files to a volume of this name, and changes no service.'],
-  ['node', labels.on, 'By default, the current or the original node.'],
+  ['node', 'Node', 'By default, the current or the original node.'],
   [
     'node_directory',
-    labels['node-directory'],
+    'Directory on the node',
     'For relative bind mounts. By default, the original one.',
   ],
   [
     'allow',
-    labels.allow,
+    'Approved access',
     'For read-only paths that the plan would keep, such as write:/srv/media.',
   ],
 ] as const;
 
 const switches = [
   ['skip_live', 'Keep the present data that was copied live'],
-  ['confirm_losses', labels.yes],
-  ['skip_backup', labels['skip-backup']],
+  ['confirm_losses', 'Drop settings that the backup lacks'],
+  ['skip_backup', 'Take no snapshot before an image changes'],
 ] as const;
 
 /** @param children The fields that select `origin`. */
@@ -308,6 +307,7 @@ function Restore({
           <Checkbox
             key={name}
             label={label}
+            name={name}
             isOn={flags.value[name]}
             onChange={(isOn) => (flags.value = { ...flags.value, [name]: isOn })}
           />

@@ -1,4 +1,5 @@
 /** The plan of a restore, with the button that starts it. */
+
 import { useSignal } from '@preact/signals';
 import {
   effectsOf,
@@ -8,7 +9,7 @@ import {
 import type { OutputOf } from '../../../src/client/client.ts';
 import { request } from '../../api/api.ts';
 import { Form, TextField } from '../../components/form.tsx';
-import { advice, labels } from '../../model/advice.ts';
+import { Message } from '../../components/message.tsx';
 import type { RestoreInput } from '../../model/backup-form.ts';
 import { dateAndTime, escapeInvisible, sanitise, size } from '../../model/format.ts';
 import type { Operation } from './operation-progress.tsx';
@@ -34,7 +35,7 @@ export function ConfirmPlan({
     onStarted(await request('POST /volumes/:id/restore', { ...input, in_place: lost }));
   return (
     <Form
-      action={isInPlace ? labels['in-place'] : 'Restore'}
+      action={isInPlace ? 'Restore in place' : 'Restore'}
       cancel="Back"
       isDangerous={isInPlace}
       isLocked={isInPlace && typed.value !== input.id}
@@ -53,7 +54,11 @@ export function ConfirmPlan({
                 {escapeInvisible(path)}{' '}
                 <b class={action === 'overwrite' ? 'danger' : ''}>{action}</b>
               </div>
-              {reason && <div class="muted">{advice(reason)}</div>}
+              {reason && (
+                <div class="muted">
+                  <Message text={reason} />
+                </div>
+              )}
             </li>
           ))}
         </ul>
@@ -71,7 +76,7 @@ export function ConfirmPlan({
           ))}
         {plan.notes.map((note) => (
           <p key={note} class="notice">
-            {advice(note)}
+            <Message text={note} />
           </p>
         ))}
       </section>

@@ -10,9 +10,9 @@ import { mayManage, maySubmit } from '../../api/identity.ts';
 import { useEndpoint, useLive } from '../../api/live.ts';
 import { ConfirmButton, Dialog, DialogButton, RemoveButton } from '../../components/dialog.tsx';
 import { LoadingOrError } from '../../components/feedback.tsx';
+import { Message } from '../../components/message.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
 import { State } from '../../components/state.tsx';
-import { advice } from '../../model/advice.ts';
 import { frequencies } from '../../model/backup-form.ts';
 import { ago, sanitise, size } from '../../model/format.ts';
 import { BackUpNow, BackupDialog } from './backup-dialog.tsx';
@@ -28,7 +28,9 @@ export function BackupState({ backup }: { readonly backup: Backup | null }) {
     <div>
       <State state={state} {...(succeededAt !== null && { note: ago(succeededAt, Date.now()) })} />
       {(error === null ? warnings : [error]).map((line) => (
-        <div key={line}>{advice(line)}</div>
+        <div key={line}>
+          <Message text={line} />
+        </div>
       ))}
     </div>
   );

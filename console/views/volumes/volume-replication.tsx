@@ -1,4 +1,5 @@
 /** The replications on the Volumes page, and the dialogs that set up and promote them. */
+
 import { useSignal } from '@preact/signals';
 import { serviceLimits } from '../../../src/apps/services/limits.ts';
 import {
@@ -14,9 +15,9 @@ import { mayManage, maySubmit } from '../../api/identity.ts';
 import { useEndpoint } from '../../api/live.ts';
 import { Confirm, DialogButton } from '../../components/dialog.tsx';
 import { Checkbox, SelectField, TextField } from '../../components/form.tsx';
+import { Message } from '../../components/message.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
 import { State } from '../../components/state.tsx';
-import { advice, labels } from '../../model/advice.ts';
 import { itemsOf } from '../../model/backup-form.ts';
 import { sanitise } from '../../model/format.ts';
 
@@ -67,11 +68,15 @@ export function Replications() {
                   state={state}
                   {...(ageMs !== null && { note: `${roundedDuration(ageMs)} old` })}
                 />
-                {error === null ? null : <div>{advice(error)}</div>}
+                {error === null ? null : (
+                  <div>
+                    <Message text={error} />
+                  </div>
+                )}
               </div>
             ),
           },
-          { title: 'Failover', isLong: true, cell: (it) => advice(lossText(it)) },
+          { title: 'Failover', isLong: true, cell: (it) => <Message text={lossText(it)} /> },
           {
             title: 'Last promotion',
             isLong: true,
@@ -132,7 +137,7 @@ function Replicate({ replication, onClose }: Partial<DialogProps> & Pick<DialogP
         required={false}
         hint="Optional. Large media that is read without a pause, such as ./photos."
       />
-      <TextField label={labels['max-pause']} name="max_pause_ms" value={pause} />
+      <TextField label="Longest pause" name="max_pause_ms" value={pause} />
       <SelectField
         label="Failover"
         value={failover}
@@ -159,10 +164,12 @@ function Promote({ replication, onClose }: DialogProps) {
       onClose={onClose}
       onConfirm={send}
     >
-      <p>{advice(promotionText(replication, usesLastCopy))}</p>
+      <p>
+        <Message text={promotionText(replication, usesLastCopy)} />
+      </p>
       {isOnline && (
         <Checkbox
-          label={labels['last-copy']}
+          label="Take no final copy"
           isOn={skipsFinalCopy.value}
           onChange={(isOn) => (skipsFinalCopy.value = isOn)}
         />
@@ -207,7 +214,9 @@ function Acknowledge({ replication: { name: id, losses }, onClose }: DialogProps
       onConfirm={send}
     >
       {losses.map((loss) => (
-        <p key={loss}>{advice(loss)}.</p>
+        <p key={loss}>
+          <Message text={loss} />.
+        </p>
       ))}
       <p>The data that was set aside is kept.</p>
     </Confirm>

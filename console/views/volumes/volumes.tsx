@@ -10,7 +10,6 @@ import { Confirm, DialogButton, RemoveButton } from '../../components/dialog.tsx
 import { Empty, LoadingOrError } from '../../components/feedback.tsx';
 import { Checkbox, Field, TextField } from '../../components/form.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
-import { labels } from '../../model/advice.ts';
 import { sanitise, size } from '../../model/format.ts';
 import { GrantsButton } from '../services/grants.tsx';
 import { BackUpNow, BackupDialog } from './backup-dialog.tsx';
@@ -83,7 +82,9 @@ export function Volumes() {
                 <DataButtons volume={volume} onClosed={refresh} />
               </>
             )}
-            {!volume.is_cache && <GrantsButton kind="volume" name={volume.name} />}
+            {!volume.is_cache && (
+              <GrantsButton kind="volume" name={volume.name} mayGrant={mayManage(volume)} />
+            )}
             {mayManage(volume) && (
               <RemoveButton
                 name={volume.name}
@@ -181,12 +182,18 @@ function Import({ onClose }: { readonly onClose: () => void }) {
         )}
       </Field>
       <Checkbox
-        label={labels.replace}
+        label="Overwrite an existing volume"
+        name="replace"
         isOn={replace.value}
         onChange={(isOn) => (replace.value = isOn)}
       />
       {replace.value && (
-        <Checkbox label={labels.stop} isOn={stop.value} onChange={(isOn) => (stop.value = isOn)} />
+        <Checkbox
+          label="Stop the services meanwhile"
+          name="stop"
+          isOn={stop.value}
+          onChange={(isOn) => (stop.value = isOn)}
+        />
       )}
     </Confirm>
   );
