@@ -9,6 +9,7 @@ function currentUrl(): URL {
   const current = new URL(window.location.href);
   current.pathname = current.pathname
     .replace(/^\/fleet(?=\/|$)/, '/hardware')
+    .replace(/^\/hardware\/(?=.)/, '/nodes/')
     .replace(/^\/settings\/controllers$/, '/controllers');
   if (current.href !== window.location.href) history.replaceState(null, '', current);
   return current;

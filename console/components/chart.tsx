@@ -4,7 +4,7 @@ import { useEffect, useRef } from 'preact/hooks';
 import { isLight } from '../api/theme.ts';
 import { celsius, percent, size } from '../model/format.ts';
 import { sparklinePath } from '../model/sparkline.ts';
-import type { ChartLine, ChartTimes, ChartUnit, Plot } from './plot.ts';
+import type { ChartLine, ChartPoint, ChartTimes, ChartUnit, Plot } from './plot.ts';
 import './chart.css';
 
 export const chartUnits = {
@@ -37,15 +37,15 @@ export function Chart({
 }) {
   const container = useRef<HTMLDivElement>(null);
   const chart = useSignal<Plot | null>(null);
-  const hoveredMs = useSignal<number | null>(null);
+  const point = useSignal<ChartPoint | null>(null);
   const styles = lines.map((_, index) => ({
     token: `--series-${index % colorCount}`,
     isDashed: index >= colorCount,
   }));
   useEffect(() => {
     let isUnmounted = false;
-    const onHover = (atMs: number | null) => {
-      hoveredMs.value = atMs;
+    const onHover = (hovered: ChartPoint | null) => {
+      point.value = hovered;
     };
     void import('./plot.ts').then(({ plot }) => {
       if (isUnmounted || container.current === null) return;
@@ -58,21 +58,20 @@ export function Chart({
     };
   }, [isLight.value, lines.length]);
   useEffect(() => chart.peek()?.update(times, lines), [chart.value, times, lines]);
-  const hovered = hoveredMs.value;
-  const shownValue = (values: ChartLine['values']) =>
-    hovered === null
-      ? values.findLast((value) => value !== null)
-      : values[times.atMs.indexOf(hovered)];
+  const hovered = point.value;
   return (
     <figure class="chart">
       <figcaption>
         {title}{' '}
-        {hovered === null ? null : <span class="muted">{new Date(hovered).toLocaleString()}</span>}
+        {hovered === null ? null : (
+          <span class="muted">{new Date(hovered.atMs).toLocaleString()}</span>
+        )}
       </figcaption>
-      <div ref={container} role="img" aria-label={`Line chart: ${title}`} />
+      <div ref={container} class="plot" role="img" aria-label={`Line chart: ${title}`} />
       <ul class="chart-legend">
         {lines.map(({ label, values }, index) => {
-          const value = shownValue(values) ?? null;
+          const value =
+            (hovered ? hovered.values[index] : values.findLast((it) => it !== null)) ?? null;
           return (
             <li key={label}>
               <span

@@ -1,4 +1,4 @@
-/** The detail panel and its property list. */
+/** The containers of details: the panel, the property list and the card. */
 import { X } from 'lucide-preact';
 import type { ComponentChildren } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
@@ -51,5 +51,21 @@ export function PropertyList({
         </div>
       ))}
     </dl>
+  );
+}
+
+/** A section of a page, with a border and a heading. */
+export function Card({
+  title,
+  children,
+}: {
+  readonly title: string;
+  readonly children: ComponentChildren;
+}) {
+  return (
+    <section class="card" aria-label={title}>
+      <h2>{title}</h2>
+      {children}
+    </section>
   );
 }

@@ -4,7 +4,7 @@
  */
 import UPlot from 'uplot';
 import 'uplot/dist/uPlot.min.css';
-import { roundTicks, withGaps } from '../model/chart-scale.ts';
+import { averaged, roundTicks, withGaps } from '../model/chart-scale.ts';
 
 export interface ChartLine {
   readonly label: string;
@@ -28,12 +28,18 @@ export interface ChartUnit {
   readonly isBinary?: boolean;
 }
 
+/** The value of each line at one time. */
+export interface ChartPoint {
+  readonly atMs: number;
+  readonly values: readonly (number | null | undefined)[];
+}
+
 interface PlotOptions {
   readonly unit: ChartUnit;
   /** The CSS custom property for the colour of each line, and whether the line is dashed. */
   readonly styles: readonly { readonly token: string; readonly isDashed: boolean }[];
-  /** Receives the time of the sample under the pointer, or null when the pointer leaves. */
-  readonly onHover: (atMs: number | null) => void;
+  /** Receives the point under the cursor, or null when the cursor leaves. */
+  readonly onHover: (point: ChartPoint | null) => void;
 }
 
 export interface Plot {
@@ -41,28 +47,40 @@ export interface Plot {
   destroy(): void;
 }
 
-const height = 140;
+/** The width of one averaged point. */
+const pointPx = 4;
+const yAxisPx = 72;
 
-/** Draws a chart in an element and resizes it with the element. */
+/** Draws a chart that fills an element. All charts of a page share one cursor. */
 export function plot(container: HTMLElement, { unit, styles, onHover }: PlotOptions): Plot {
   // A canvas cannot use CSS custom properties, so resolve each colour through the computed style.
   const color = (token: string) => {
     container.style.color = `var(${token})`;
     return getComputedStyle(container).color;
   };
-  const width = () => Math.max(120, container.clientWidth);
+  const size = () => ({
+    width: Math.max(120, container.clientWidth),
+    height: container.clientHeight,
+  });
   const grid = { stroke: color('--border'), width: 1 };
   const axis = { stroke: color('--muted'), grid, ticks: { show: false } };
   let span: [number, number] = [0, 1];
   let ticks = [0, 1];
   const chart = new UPlot(
     {
-      width: width(),
-      height,
+      ...size(),
       ms: 1,
       legend: { show: false },
-      cursor: { y: false, drag: { x: false } },
-      hooks: { setCursor: [({ cursor, data }) => onHover(data[0][cursor.idx ?? -1] ?? null)] },
+      cursor: { y: false, drag: { x: false }, sync: { key: 'page' } },
+      hooks: {
+        setCursor: [
+          ({ cursor: { idx }, data: [times, ...series] }) => {
+            const atMs = times[idx ?? -1];
+            const values = series.map((each) => each[idx ?? -1]);
+            onHover(atMs === undefined ? null : { atMs, values });
+          },
+        ],
+      },
       scales: { x: { range: () => span }, y: { range: () => [0, ticks.at(-1) ?? 1] } },
       axes: [
         {
@@ -71,7 +89,12 @@ export function plot(container: HTMLElement, { unit, styles, onHover }: PlotOpti
           space: 64,
           values: (_chart, all, _axis, _space, stepMs) => all.map((at) => timeLabel(at, stepMs)),
         },
-        { ...axis, size: 72, splits: () => ticks, values: (_chart, all) => all.map(unit.format) },
+        {
+          ...axis,
+          size: yAxisPx,
+          splits: () => ticks,
+          values: (_chart, all) => all.map(unit.format),
+        },
       ],
       series: [
         {},
@@ -86,15 +109,28 @@ export function plot(container: HTMLElement, { unit, styles, onHover }: PlotOpti
     [[], ...styles.map(() => [])],
     container,
   );
-  const resizeObserver = new ResizeObserver(() => chart.setSize({ width: width(), height }));
+  let latest: Parameters<Plot['update']> | undefined;
+  const draw = ({ atMs, fromMs, toMs, gapMs }: ChartTimes, lines: readonly ChartLine[]) => {
+    const stepMs = Math.max(1, ((toMs - fromMs) * pointPx) / (size().width - yAxisPx));
+    const means = averaged(
+      atMs,
+      lines.map(({ values }) => values),
+      stepMs,
+    );
+    const high = means.series.flat().reduce<number>((most, value) => Math.max(most, value ?? 0), 0);
+    span = [fromMs, toMs];
+    ticks = roundTicks(unit.max ?? high, unit.isBinary ?? false);
+    chart.setData(withGaps(means.atMs, means.series, gapMs + stepMs));
+  };
+  const resizeObserver = new ResizeObserver(() => {
+    chart.setSize(size());
+    if (latest) draw(...latest);
+  });
   resizeObserver.observe(container);
   return {
-    update({ atMs, fromMs, toMs, gapMs }, lines) {
-      const series = lines.map(({ values }) => values);
-      const high = series.flat().reduce<number>((most, value) => Math.max(most, value ?? 0), 0);
-      span = [fromMs, toMs];
-      ticks = roundTicks(unit.max ?? high, unit.isBinary ?? false);
-      chart.setData(withGaps(atMs, series, gapMs));
+    update(...data) {
+      latest = data;
+      draw(...data);
     },
     destroy() {
       resizeObserver.disconnect();

@@ -1,7 +1,7 @@
 /** Tests the axis ticks and gaps of charts. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { roundTicks, withGaps } from './chart-scale.ts';
+import { averaged, roundTicks, withGaps } from './chart-scale.ts';
 import { size } from './format.ts';
 
 test('ticks are round and cover the highest value', () => {
@@ -21,4 +21,11 @@ test('a period without samples interrupts the lines', () => {
     [0, 10, 99, 100],
     [1, 2, null, 3],
   ]);
+});
+
+test('the samples of a step are averaged, without the missing ones', () => {
+  assert.deepEqual(averaged([0, 5, 9, 12, 35], [[0, 100, null, null, 7]], 10), {
+    atMs: [9, 12, 35],
+    series: [[50, null, 7]],
+  });
 });

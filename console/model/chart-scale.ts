@@ -34,3 +34,23 @@ export function withGaps(
     ),
   ];
 }
+
+type Values = readonly (number | null)[];
+
+/**
+ * Replaces the samples in each step with their mean, so that a dense series does not turn into a solid band.
+ * Steps are aligned to fixed times, so that a chart scrolls without changing its shape.
+ */
+export function averaged(atMs: readonly number[], series: readonly Values[], stepMs: number) {
+  const steps = [
+    ...Map.groupBy(atMs.keys(), (at) => Math.floor((atMs[at] ?? 0) / stepMs)).values(),
+  ];
+  const meanOf = (values: Values) => (step: readonly number[]) => {
+    const measured = step.flatMap((at) => values[at] ?? []);
+    return measured.length === 0 ? null : measured.reduce((sum, it) => sum + it) / measured.length;
+  };
+  return {
+    atMs: steps.map((step) => atMs[step.at(-1) ?? 0] ?? 0),
+    series: series.map((values) => steps.map(meanOf(values))),
+  };
+}

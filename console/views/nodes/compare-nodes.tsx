@@ -33,6 +33,7 @@ export function CompareNodes() {
       Promise.all(names.map((id) => request('GET /nodes/:id/metrics', { id, range }, { signal }))),
     refreshMs,
   );
+  const toMs = data.value?.[0]?.now_ms ?? 0;
   const seriesOf = (pattern: RegExp) =>
     (data.value ?? []).flatMap(({ node, downsampled, recent }) => {
       const { at_ms: atMs, series } = downsampled?.mean ?? recent;
@@ -50,7 +51,7 @@ export function CompareNodes() {
         ) : null}
       </div>
       <SectionTabs />
-      <RangeHeading as="h2" />
+      <RangeHeading />
       {data.value === null ? <LoadingOrError error={error.value ?? page.error} /> : null}
       <div class="charts">
         {charts.map(([title, pattern, unit]) => {
@@ -61,7 +62,7 @@ export function CompareNodes() {
               title={title}
               lines={lines}
               unit={unit}
-              times={{ ...times, fromMs: times.toMs - spanMs }}
+              times={{ ...times, fromMs: toMs - spanMs, toMs }}
             />
           );
         })}

@@ -4,6 +4,7 @@ import { useSignal } from '@preact/signals';
 import { CircleCheck, TriangleAlert } from 'lucide-preact';
 import type { ControllerStateView, ControllersView } from '../../../src/client/client.ts';
 import { request } from '../../api/api.ts';
+import { isAdmin } from '../../api/identity.ts';
 import { useEndpoint } from '../../api/live.ts';
 import { Confirm, ConfirmButton, DialogButton, RemoveButton } from '../../components/dialog.tsx';
 import { LoadingOrError } from '../../components/feedback.tsx';
@@ -40,17 +41,21 @@ export function Controllers() {
       </div>
       <SectionTabs />
       <Summary view={view} />
-      <div class="buttons">
-        <DialogButton label="Add controller…" class="primary" onClosed={refresh}>
-          {(onClose) => <AddController view={view} onClose={onClose} />}
-        </DialogButton>
-      </div>
+      {isAdmin() && (
+        <div class="buttons">
+          <DialogButton label="Add controller…" class="primary" onClosed={refresh}>
+            {(onClose) => <AddController view={view} onClose={onClose} />}
+          </DialogButton>
+        </div>
+      )}
       <PlainTable
         label="Controllers"
         columns={columns}
         rows={view.controllers}
         keyOf={({ id }) => id}
-        actions={(row) => (row.leader ? null : <Actions controller={row} refresh={refresh} />)}
+        actions={(row) =>
+          row.leader || !isAdmin() ? null : <Actions controller={row} refresh={refresh} />
+        }
       />
     </main>
   );

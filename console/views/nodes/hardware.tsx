@@ -1,6 +1,5 @@
 /** The Hardware tab of the Nodes page. */
 import { type HardwareRow, useNodeTotals } from '../../api/live-tables.ts';
-import { search } from '../../api/location.ts';
 import { Empty, ErrorMessage, LoadingOrError } from '../../components/feedback.tsx';
 import { ListBar, QuickFilters } from '../../components/list-bar.tsx';
 import { Pages } from '../../components/pages.tsx';
@@ -13,83 +12,73 @@ import { hardwareQuickFilters } from './hardware-row.ts';
 import { AddNodeButton } from './invite.tsx';
 import { NodeCards } from './node-cards.tsx';
 import { useNodeList } from './node-list.ts';
-import { NodePanel } from './node-panel.tsx';
 
 const keyOf = ({ node, gpu }: HardwareRow) => `${node.id}/${gpu?.id ?? ''}`;
 const groupOf = ({ node }: HardwareRow) => node.id;
-const hrefOf = ({ node }: HardwareRow) => `/hardware/${node.id}${search({ tab: null })}`;
+const hrefOf = ({ node }: HardwareRow) => `/nodes/${node.id}`;
 
 /** Quick filters are shown only for clusters with at least this many nodes. */
 const quickFiltersMinNodes = 10;
 
 /** The measurements of each node, with one row per GPU. */
-export function Hardware({ nodeId }: { readonly nodeId: string | undefined }) {
+export function Hardware() {
   const columns = useNodeTotals()?.totals.gpus === 0 ? columnsWithoutGpus : hardwareColumns;
   const view = viewState('hardware', columns);
   const { data, error, problem } = useNodeList('hardware', view);
   if (data === null) return <LoadingOrError error={error} />;
   const { rows, totals } = data;
   const quickFilters = totals.nodes < quickFiltersMinNodes ? [] : hardwareQuickFilters(totals);
-  const selected = nodeId === undefined ? undefined : rows.find(isRowOfNode(nodeId));
   return (
-    <>
-      <main>
-        <div class="title">
-          <h1>Nodes</h1>
-          {quickFilters.some(({ filter }) => filter === view.filter) ? null : (
-            <span class="muted">{plural(totals.total_items, 'node')}</span>
-          )}
-          <span
-            class="muted"
-            title="Received and sent by all online machines. Traffic between two of them counts at both ends."
-          >
-            Machines’ network traffic: {kilobits(totals.network_bytes_per_s)} kbit/s
-          </span>
-        </div>
-        <SectionTabs />
-        <ListBar
-          name="hardware"
-          columns={columns}
-          example="vram>8g state:online model:4090"
-          view={view}
-          rows={rows}
-          problem={problem}
+    <main>
+      <div class="title">
+        <h1>Nodes</h1>
+        {quickFilters.some(({ filter }) => filter === view.filter) ? null : (
+          <span class="muted">{plural(totals.total_items, 'node')}</span>
+        )}
+        <span
+          class="muted"
+          title="Received and sent by all online machines. Traffic between two of them counts at both ends."
         >
-          <AddNodeButton />
-        </ListBar>
-        {quickFilters.length === 0 ? null : (
-          <QuickFilters
-            list="hardware"
-            label="Quick filters"
-            filters={quickFilters}
-            chosen={view.filter}
-          />
-        )}
-        <ErrorMessage error={error} />
-        {rows.length === 0 && view.filter !== '' ? (
-          <Empty title="No nodes match the filter" />
-        ) : isNarrow.value ? (
-          <NodeCards rows={rows} hrefOf={hrefOf} />
-        ) : (
-          <Table
-            label="Hardware"
-            columns={columns}
-            rows={rows}
-            classOf={({ node }) => `edge-${node.state}`}
-            selected={selected === undefined ? undefined : keyOf(selected)}
-            view={view}
-            keyOf={keyOf}
-            groupOf={groupOf}
-            hrefOf={hrefOf}
-          />
-        )}
-        <Pages total={totals.total_items} />
-      </main>
-      {nodeId === undefined ? null : <NodePanel key={nodeId} nodeId={nodeId} />}
-    </>
+          Machines’ network traffic: {kilobits(totals.network_bytes_per_s)} kbit/s
+        </span>
+      </div>
+      <SectionTabs />
+      <ListBar
+        name="hardware"
+        columns={columns}
+        example="vram>8g state:online model:4090"
+        view={view}
+        rows={rows}
+        problem={problem}
+      >
+        <AddNodeButton />
+      </ListBar>
+      {quickFilters.length === 0 ? null : (
+        <QuickFilters
+          list="hardware"
+          label="Quick filters"
+          filters={quickFilters}
+          chosen={view.filter}
+        />
+      )}
+      <ErrorMessage error={error} />
+      {rows.length === 0 && view.filter !== '' ? (
+        <Empty title="No nodes match the filter" />
+      ) : isNarrow.value ? (
+        <NodeCards rows={rows} hrefOf={hrefOf} />
+      ) : (
+        <Table
+          label="Hardware"
+          columns={columns}
+          rows={rows}
+          classOf={({ node }) => `edge-${node.state}`}
+          view={view}
+          keyOf={keyOf}
+          groupOf={groupOf}
+          hrefOf={hrefOf}
+        />
+      )}
+      <Pages total={totals.total_items} />
+    </main>
   );
-}
-
-function isRowOfNode(nodeId: string): (row: HardwareRow) => boolean {
-  return ({ node }) => node.id === nodeId || node.name === nodeId;
 }

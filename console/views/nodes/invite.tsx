@@ -4,6 +4,7 @@ import { signal, useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import type { JoinCodeView } from '../../../src/client/client.ts';
 import { request } from '../../api/api.ts';
+import { isAdmin } from '../../api/identity.ts';
 import { useEndpoint } from '../../api/live.ts';
 import { useAction } from '../../api/use-action.ts';
 import { Dialog } from '../../components/dialog.tsx';
@@ -28,9 +29,15 @@ const close = () => {
 /** A button that shows the command to run on a new machine. */
 export function AddNodeButton({ isPrimary = false }: { readonly isPrimary?: boolean }) {
   return (
-    <button type="button" class={isPrimary ? 'primary' : ''} onClick={() => (isOpen.value = true)}>
-      Add node
-    </button>
+    isAdmin() && (
+      <button
+        type="button"
+        class={isPrimary ? 'primary' : ''}
+        onClick={() => (isOpen.value = true)}
+      >
+        Add node
+      </button>
+    )
   );
 }
 

@@ -40,7 +40,7 @@ const charts: readonly ChartSpec[] = [
     ],
   },
   {
-    title: 'Disk',
+    title: 'Disk I/O',
     unit: rate,
     lines: [
       [/^disk_read_.*/, 'Read'],
@@ -78,11 +78,11 @@ export function selectedRange() {
     : { range, spanMs: recentMs, gapMs: recentGapMs };
 }
 
-export function RangeHeading({ as: Heading = 'h3' }: { readonly as?: 'h2' | 'h3' }) {
+export function RangeHeading() {
   const { range } = selectedRange();
   return (
     <div class="chart-heading">
-      <Heading>{rangeLabels[range ?? '15m']}</Heading>
+      <h2>{rangeLabels[range ?? '15m']}</h2>
       <select
         aria-label="Time range"
         value={range ?? '15m'}
@@ -104,14 +104,19 @@ export function NodeCharts({ nodeId }: { readonly nodeId: string }) {
   const { range, spanMs, gapMs } = selectedRange();
   const input = { id: nodeId, ...(range && { range }) };
   const { data, error } = useEndpoint('GET /nodes/:id/metrics', input, range && downsampledPollMs);
-  const history = data.value?.downsampled?.mean ?? data.value?.recent;
+  const metrics = data.value;
   return (
     <>
       <RangeHeading />
-      {history === undefined ? (
+      {metrics === null ? (
         <LoadingOrError error={error.value} />
       ) : (
-        <HistoryCharts history={history} spanMs={spanMs} gapMs={gapMs} />
+        <HistoryCharts
+          history={metrics.downsampled?.mean ?? metrics.recent}
+          toMs={metrics.now_ms}
+          spanMs={spanMs}
+          gapMs={gapMs}
+        />
       )}
     </>
   );
@@ -119,17 +124,17 @@ export function NodeCharts({ nodeId }: { readonly nodeId: string }) {
 
 function HistoryCharts({
   history,
+  toMs,
   spanMs,
   gapMs,
 }: {
   readonly history: HistoryView;
+  readonly toMs: number;
   readonly spanMs: number;
   readonly gapMs: number;
 }) {
   const atMs = history.at_ms;
-  // Ending at the last sample keeps the chart correct if the browser's clock is wrong.
-  const toMs = atMs.at(-1);
-  if (toMs === undefined) return <p class="muted">No metrics in this period.</p>;
+  if (atMs.length === 0) return <p class="muted">No metrics in this period.</p>;
   const times = { atMs, fromMs: toMs - spanMs, toMs, gapMs };
   return (
     <div class="charts">

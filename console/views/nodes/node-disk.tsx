@@ -1,29 +1,51 @@
-/** The section of the node panel that shows what fills the node's disk. */
+/** The section of a node's page that shows its disks, and what fills them. */
 import { useSignal } from '@preact/signals';
+import type { NodeDetailView } from '../../../src/client/client.ts';
 import { pruneEffects } from '../../../src/observability/disks/model/kinds.ts';
 import { request } from '../../api/api.ts';
+import { isAdmin } from '../../api/identity.ts';
 import { useLive } from '../../api/live.ts';
 import { ConfirmButton } from '../../components/dialog.tsx';
 import { LoadingOrError } from '../../components/feedback.tsx';
+import { Card } from '../../components/panel.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
 import { Summary } from '../../components/summary.tsx';
-import { sanitise, size } from '../../model/format.ts';
+import { percent, sanitise, size } from '../../model/format.ts';
 
 /** A measurement walks all of the node's files. */
 const refreshMs = 3_600_000;
 
-export function NodeDisk({ nodeId }: { readonly nodeId: string }) {
+export function NodeDisks({ node: { id, metrics } }: { readonly node: NodeDetailView }) {
   const isOpen = useSignal(false);
+  const { disk_usage: usage, disk_free_bytes: free_bytes, file_systems: others = [] } = metrics;
+  const own = usage === undefined ? [] : [{ mount_point: 'Data directory', usage, free_bytes }];
   return (
-    <details
-      class="more"
-      onToggle={({ currentTarget }) => {
-        isOpen.value = currentTarget.open;
-      }}
-    >
-      <Summary>Disk space</Summary>
-      {isOpen.value ? <DiskUsage id={nodeId} /> : null}
-    </details>
+    <Card title="Disks">
+      {[...own, ...others].map((disk) => (
+        <div key={disk.mount_point} class="device">
+          <b>{sanitise(disk.mount_point)}</b>{' '}
+          <span class="muted">
+            {percent(disk.usage)} used, {size(disk.free_bytes)} free
+          </span>
+          <meter
+            value={disk.usage}
+            max={100}
+            aria-label={`Usage of ${sanitise(disk.mount_point)}`}
+          />
+        </div>
+      ))}
+      {isAdmin() && (
+        <details
+          class="more"
+          onToggle={({ currentTarget }) => {
+            isOpen.value = currentTarget.open;
+          }}
+        >
+          <Summary>Disk space by use</Summary>
+          {isOpen.value ? <DiskUsage id={id} /> : null}
+        </details>
+      )}
+    </Card>
   );
 }
 

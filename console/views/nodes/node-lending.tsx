@@ -4,6 +4,7 @@ import { useSignal } from '@preact/signals';
 import type { LendingChange, LendingView, NodeView } from '../../../src/client/client.ts';
 import { remoteAccessOf } from '../../../src/domain/nodes/served-shares.ts';
 import { request, unwrapForm } from '../../api/api.ts';
+import { isAdmin } from '../../api/identity.ts';
 import { Confirm, ConfirmButton, DialogButton } from '../../components/dialog.tsx';
 import { bindField, Checkbox, SelectField, TextField } from '../../components/form.tsx';
 import { Verdict } from '../../components/state.tsx';
@@ -36,7 +37,7 @@ export function NodeLending({
   const summary = lendingSummary(rules);
   return (
     <section class="lending" aria-label="Lending">
-      <h3>Lending</h3>
+      <h2>Lending</h2>
       <LendingLine lending={lending} />
       {summary.length === 0 ? null : <p class="muted">Rules: {sanitise(summary.join(' · '))}</p>}
       {(rules.directories ?? []).map((directory) => {
@@ -55,7 +56,7 @@ export function NodeLending({
                 </span>
               ) : null}
             </span>
-            <GrantsButton kind="share" name={name} />
+            <GrantsButton kind="share" name={name} mayGrant={isAdmin()} />
             {node.mode === 'managed' && (
               <StopSharingButton nodeId={node.id} directory={directory} onClosed={onChanged} />
             )}
@@ -63,29 +64,31 @@ export function NodeLending({
         );
       })}
       {node.mode === 'managed' ? (
-        <div class="buttons">
-          {rules.is_on ? (
-            <DialogButton label="Stop lending…" onClosed={onChanged}>
-              {(onClose) => <StopLendingDialog node={node} onClose={onClose} />}
+        isAdmin() && (
+          <div class="buttons">
+            {rules.is_on ? (
+              <DialogButton label="Stop lending…" onClosed={onChanged}>
+                {(onClose) => <StopLendingDialog node={node} onClose={onClose} />}
+              </DialogButton>
+            ) : (
+              <ConfirmButton
+                label="Resume lending"
+                title={`Resume lending on ${sanitise(node.name)}?`}
+                action="Resume lending"
+                onClosed={onChanged}
+                onConfirm={() => change(node, { is_on: true })}
+              >
+                <p>The node will accept tasks whenever its lending rules allow.</p>
+              </ConfirmButton>
+            )}
+            <DialogButton label="Share directory…" onClosed={onChanged}>
+              {(onClose) => <ShareDialog node={node} onClose={onClose} />}
             </DialogButton>
-          ) : (
-            <ConfirmButton
-              label="Resume lending"
-              title={`Resume lending on ${sanitise(node.name)}?`}
-              action="Resume lending"
-              onClosed={onChanged}
-              onConfirm={() => change(node, { is_on: true })}
-            >
-              <p>The node will accept tasks whenever its lending rules allow.</p>
-            </ConfirmButton>
-          )}
-          <DialogButton label="Share directory…" onClosed={onChanged}>
-            {(onClose) => <ShareDialog node={node} onClose={onClose} />}
-          </DialogButton>
-          <DialogButton label="Edit rules…" onClosed={onChanged}>
-            {(onClose) => <LendingRulesDialog node={node} lending={lending} onClose={onClose} />}
-          </DialogButton>
-        </div>
+            <DialogButton label="Edit rules…" onClosed={onChanged}>
+              {(onClose) => <LendingRulesDialog node={node} lending={lending} onClose={onClose} />}
+            </DialogButton>
+          </div>
+        )
       ) : (
         <p class="muted">
           The machine is lent. Its owner controls lending with <code>muster lend</code>.
@@ -119,15 +122,17 @@ export function StopSharingButton({
   readonly onClosed: () => void;
 }) {
   return (
-    <ConfirmButton
-      label="Stop sharing"
-      title={`Stop sharing ${sanitise(directory)}?`}
-      action="Stop sharing"
-      onClosed={onClosed}
-      onConfirm={() => change({ id: nodeId }, { unshare: directory })}
-    >
-      <p>Running tasks on this node keep their access.</p>
-    </ConfirmButton>
+    isAdmin() && (
+      <ConfirmButton
+        label="Stop sharing"
+        title={`Stop sharing ${sanitise(directory)}?`}
+        action="Stop sharing"
+        onClosed={onClosed}
+        onConfirm={() => change({ id: nodeId }, { unshare: directory })}
+      >
+        <p>Running tasks on this node keep their access.</p>
+      </ConfirmButton>
+    )
   );
 }
 

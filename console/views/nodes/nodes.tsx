@@ -4,8 +4,8 @@ import { useSignal } from '@preact/signals';
 import type { JoinRequestView, ListedNodeView } from '../../../src/client/client.ts';
 import { nodeListColumns } from '../../../src/core/nodes/inventory/model/node-columns.ts';
 import { request as apiRequest } from '../../api/api.ts';
+import { isAdmin } from '../../api/identity.ts';
 import { useEndpoint } from '../../api/live.ts';
-import { search } from '../../api/location.ts';
 import { Sparkline } from '../../components/chart.tsx';
 import { Confirm, DialogButton } from '../../components/dialog.tsx';
 import { Empty, ErrorMessage, LoadingOrError } from '../../components/feedback.tsx';
@@ -19,62 +19,56 @@ import { SectionTabs } from '../navigation.tsx';
 import { AddNodeButton } from './invite.tsx';
 import { NodeCards } from './node-cards.tsx';
 import { useNodeList } from './node-list.ts';
-import { NodePanel } from './node-panel.tsx';
 import { ModeField, managedAdmission } from './node-trust.tsx';
 import { UpgradeNodes } from './upgrade-nodes.tsx';
 
 /** The node list, pending join requests and the button that adds a node. */
-export function Nodes({ nodeId }: { readonly nodeId: string | undefined }) {
+export function Nodes() {
   const view = viewState('nodes', nodeColumns);
   const { data, error, problem } = useNodeList('allocation', view);
   if (data === null) return <LoadingOrError error={error} />;
   const { nodes, rows, totals } = data;
-  const selected = nodes.find(({ id, name }) => id === nodeId || name === nodeId)?.id;
   return (
-    <>
-      <main>
-        <div class="title">
-          <h1>Nodes</h1>
-          <span class="muted">{plural(totals.total_items, 'node')}</span>
-        </div>
-        <SectionTabs />
-        <ListBar
-          name="nodes"
-          columns={nodeColumns}
-          example="state:online vram>8g os:debian -rack:2"
-          rows={nodes}
-          view={view}
-          problem={problem}
-        >
-          {totals.nodes < 2 ? null : (
-            <DialogButton label="Upgrade…">
-              {(onClose) => <UpgradeNodes onClose={onClose} />}
-            </DialogButton>
-          )}
-          <AddNodeButton />
-        </ListBar>
-        <JoinRequests />
-        <ErrorMessage error={error} />
-        {nodes.length === 0 ? (
-          <Empty title="No nodes match the filter" />
-        ) : isNarrow.value ? (
-          <NodeCards rows={rows} hrefOf={({ node }) => `/nodes/${node.id}${search()}`} />
-        ) : (
-          <Table
-            label="Nodes"
-            columns={nodeColumns}
-            rows={nodes}
-            keyOf={({ id }) => id}
-            hrefOf={({ id }) => `/nodes/${id}${search()}`}
-            classOf={({ state }) => `edge-${state}`}
-            view={view}
-            selected={selected}
-          />
+    <main>
+      <div class="title">
+        <h1>Nodes</h1>
+        <span class="muted">{plural(totals.total_items, 'node')}</span>
+      </div>
+      <SectionTabs />
+      <ListBar
+        name="nodes"
+        columns={nodeColumns}
+        example="state:online vram>8g os:debian -rack:2"
+        rows={nodes}
+        view={view}
+        problem={problem}
+      >
+        {totals.nodes < 2 || !isAdmin() ? null : (
+          <DialogButton label="Upgrade…">
+            {(onClose) => <UpgradeNodes onClose={onClose} />}
+          </DialogButton>
         )}
-        <Pages total={totals.total_items} />
-      </main>
-      {nodeId === undefined ? null : <NodePanel key={nodeId} nodeId={nodeId} />}
-    </>
+        <AddNodeButton />
+      </ListBar>
+      <JoinRequests />
+      <ErrorMessage error={error} />
+      {nodes.length === 0 ? (
+        <Empty title="No nodes match the filter" />
+      ) : isNarrow.value ? (
+        <NodeCards rows={rows} hrefOf={({ node }) => `/nodes/${node.id}`} />
+      ) : (
+        <Table
+          label="Nodes"
+          columns={nodeColumns}
+          rows={nodes}
+          keyOf={({ id }) => id}
+          hrefOf={({ id }) => `/nodes/${id}`}
+          classOf={({ state }) => `edge-${state}`}
+          view={view}
+        />
+      )}
+      <Pages total={totals.total_items} />
+    </main>
   );
 }
 

@@ -4,6 +4,7 @@ import { useSignal } from '@preact/signals';
 import type { PoolView } from '../../../src/client/client.ts';
 import { formatDuration } from '../../../src/lib/duration.ts';
 import { request } from '../../api/api.ts';
+import { isAdmin } from '../../api/identity.ts';
 import { useLive } from '../../api/live.ts';
 import { useAction } from '../../api/use-action.ts';
 import { Confirm, DialogButton, RemoveButton } from '../../components/dialog.tsx';
@@ -22,9 +23,11 @@ export function Pools() {
     <main class="pools">
       <div class="title">
         <h1>Pools</h1>
-        <DialogButton label="Add pool…" class="primary" onClosed={refresh}>
-          {(onClose) => <AddPool onClose={onClose} />}
-        </DialogButton>
+        {isAdmin() && (
+          <DialogButton label="Add pool…" class="primary" onClosed={refresh}>
+            {(onClose) => <AddPool onClose={onClose} />}
+          </DialogButton>
+        )}
       </div>
       <SectionTabs />
       {data.value === null ? <LoadingOrError error={error.value} /> : null}
@@ -57,19 +60,23 @@ function Pool({ pool, refresh }: { readonly pool: PoolView; readonly refresh: ()
     <section aria-label={`Pool ${name}`}>
       <div class="title second">
         <h2>{name}</h2>
-        <button
-          type="button"
-          disabled={isBusy || state === 'removing'}
-          onClick={() => void run(() => request(route, { id: name }).then(refresh))}
-        >
-          {state === 'paused' ? 'Resume' : 'Pause'}
-        </button>
-        <RemoveButton
-          name={name}
-          remove={() => request('DELETE /pools/:id', { id: name }).then(refresh)}
-        >
-          <p>Its workers are stopped, and their tasks are queued again.</p>
-        </RemoveButton>
+        {isAdmin() && (
+          <button
+            type="button"
+            disabled={isBusy || state === 'removing'}
+            onClick={() => void run(() => request(route, { id: name }).then(refresh))}
+          >
+            {state === 'paused' ? 'Resume' : 'Pause'}
+          </button>
+        )}
+        {isAdmin() && (
+          <RemoveButton
+            name={name}
+            remove={() => request('DELETE /pools/:id', { id: name }).then(refresh)}
+          >
+            <p>Its workers are stopped, and their tasks are queued again.</p>
+          </RemoveButton>
+        )}
       </div>
       <ErrorMessage error={error} />
       <p class="muted">

@@ -1,19 +1,21 @@
-/** The detail panel of a node. */
+/** The page of a node. */
 
 import { useSignal } from '@preact/signals';
+import { ChevronDown } from 'lucide-preact';
 import type { GpuView, NodeDetailView, NodeView, TaskView } from '../../../src/client/client.ts';
 import { gpuFailures } from '../../../src/domain/runtimes/gpu-runtimes.ts';
 import { formatSize } from '../../../src/lib/size.ts';
 import { request } from '../../api/api.ts';
-import { closePanel } from '../../api/keyboard.ts';
+import { isAdmin } from '../../api/identity.ts';
 import { useEndpoint, useLive } from '../../api/live.ts';
 import { useNodePage } from '../../api/live-tables.ts';
+import { navigate } from '../../api/location.ts';
 import { Confirm, ConfirmButton, DialogButton } from '../../components/dialog.tsx';
 import { LoadingOrError } from '../../components/feedback.tsx';
 import { TextField } from '../../components/form.tsx';
-import { Panel, PropertyList } from '../../components/panel.tsx';
-import { State, Verdict } from '../../components/state.tsx';
-import { advice } from '../../model/advice.ts';
+import { Message } from '../../components/message.tsx';
+import { Card, PropertyList } from '../../components/panel.tsx';
+import { NodeState, State, Verdict } from '../../components/state.tsx';
 import {
   ago,
   celsius,
@@ -21,6 +23,7 @@ import {
   labelsText,
   linkSpeed,
   percent,
+  plural,
   sanitise,
   size,
 } from '../../model/format.ts';
@@ -28,39 +31,69 @@ import { arrayHref } from '../tasks/arrays.tsx';
 import { titleOf } from '../tasks/task-columns.tsx';
 import { userText } from './hardware-row.ts';
 import { NodeCharts } from './node-charts.tsx';
-import { NodeDisk } from './node-disk.tsx';
+import { NodeDisks } from './node-disk.tsx';
 import { NodeFailure } from './node-failure.tsx';
 import { NodeLending } from './node-lending.tsx';
 import { ChangeTrust, GatewayButton } from './node-trust.tsx';
 
-/** A node's actions, GPUs, tasks, charts, lending and system information. */
-export function NodePanel({ nodeId }: { readonly nodeId: string }) {
-  const { data, error, refresh } = useEndpoint('GET /nodes/:id', { id: nodeId });
+/** A node's charts, followed by its GPUs, disks, tasks, lending and system information. */
+export function NodePage({ id }: { readonly id: string }) {
+  const { data, error, refresh } = useEndpoint('GET /nodes/:id', { id });
   const node = data.value;
-  if (node === null) {
-    return (
-      <Panel title="Node">
-        <LoadingOrError error={error.value} />
-      </Panel>
-    );
-  }
-  const cause = node.state === 'online' ? null : node.cause;
-  const notes = [cause, labelsText(node.labels)].filter(Boolean);
   return (
-    <Panel title={sanitise(node.name)} subtitle={<State state={node.state} />}>
-      {notes.length === 0 ? null : <p class="muted">{sanitise(notes.join(' · '))}</p>}
-      <NodeActions node={node} onChanged={refresh} />
-      {node.gpus.length === 0 ? null : <NodeGpus nodeId={node.id} gpus={node.gpus} />}
-      <NodeTasks nodeId={node.id} loads={node.loads} />
-      <NodeFailure nodeId={node.id} />
-      <NodeDisk nodeId={node.id} />
-      <NodeCharts nodeId={nodeId} />
-      {node.lending === null ? null : (
-        <NodeLending node={node} lending={node.lending} onChanged={refresh} />
+    <main class="stacked detail-page">
+      <div class="title">
+        <h1>
+          <a href="/nodes">Nodes</a> <span class="muted">/</span> {sanitise(node?.name ?? id)}
+        </h1>
+        {node && <NodeState node={node} />}
+        {node && isAdmin() && <NodeActions node={node} onChanged={refresh} />}
+      </div>
+      {node ? <Content node={node} onChanged={refresh} /> : <LoadingOrError error={error.value} />}
+    </main>
+  );
+}
+
+function Content({
+  node,
+  onChanged,
+}: {
+  readonly node: NodeDetailView;
+  readonly onChanged: () => void;
+}) {
+  const { machine, metrics } = node;
+  const summary = [
+    machine?.os.name,
+    plural(node.cpus, 'CPU'),
+    size(node.memory_bytes),
+    metrics.uptime !== undefined && `up ${duration(metrics.uptime * 1000)}`,
+    labelsText(node.labels),
+  ];
+  return (
+    <>
+      <div class="quick muted">{sanitise(summary.filter(Boolean).join(' · '))}</div>
+      {node.state !== 'online' && (
+        <p class="notice warning-edge">
+          <Message text={node.cause} />
+        </p>
       )}
-      <h3>System information</h3>
-      <PropertyList facts={machineFacts(node)} />
-    </Panel>
+      <NodeCharts nodeId={node.id} />
+      <div class="cards">
+        {node.gpus.length > 0 && <NodeGpus nodeId={node.id} gpus={node.gpus} />}
+        <NodeDisks node={node} />
+        <NodeTasks nodeId={node.id} loads={node.loads} />
+      </div>
+      {node.lending && (
+        <div class="card">
+          <NodeLending node={node} lending={node.lending} onChanged={onChanged} />
+        </div>
+      )}
+      <Card title="System information">
+        <div class="columns">
+          <PropertyList facts={machineFacts(node)} />
+        </div>
+      </Card>
+    </>
   );
 }
 
@@ -81,16 +114,6 @@ function machineFacts(node: NodeDetailView): readonly (readonly [string, string]
       'Memory',
       `${size(node.memory_bytes)}, ${percent(metrics.memory_usage)} used, ${size(node.memory_reserved_bytes)} reserved`,
     ],
-    [
-      'Disk',
-      metrics.disk_free_bytes === undefined
-        ? null
-        : `${size(metrics.disk_free_bytes)} free, ${percent(metrics.disk_usage)} used`,
-    ],
-    ...(metrics.file_systems ?? []).map(
-      ({ mount_point: path, free_bytes: free, usage }) =>
-        [`Disk ${sanitise(path)}`, `${size(free)} free, ${percent(usage)} used`] as const,
-    ),
     ['Network', nic === undefined ? null : `${nic.name}, ${linkSpeed(nic.speed_mbps)}`],
     [
       'Latency',
@@ -166,8 +189,7 @@ function NodeTasks({
   });
   const tasks = data.value ?? [];
   return (
-    <>
-      <h3>Running tasks</h3>
+    <Card title="Running tasks">
       {data.value === null ? <LoadingOrError error={error.value} /> : null}
       {data.value?.length === 0 ? <p class="muted">No running tasks.</p> : null}
       <ul class="plain">
@@ -187,7 +209,8 @@ function NodeTasks({
           );
         })}
       </ul>
-    </>
+      <NodeFailure nodeId={nodeId} />
+    </Card>
   );
 }
 
@@ -213,10 +236,9 @@ function NodeGpus({
   const users = data?.rows.flatMap(({ gpu }) => gpu?.used_by ?? []) ?? [];
   const names = new Map(users.map((user) => [user.task_id, userText(user)]));
   return (
-    <>
-      <h3>GPUs</h3>
+    <Card title="GPUs">
       {gpus.map((gpu) => (
-        <div class="box" key={gpu.id}>
+        <div class="device" key={gpu.id}>
           <b>
             {gpu.id} · {sanitise(gpu.model)}
           </b>{' '}
@@ -228,6 +250,11 @@ function NodeGpus({
               ? ''
               : ` (limited by ${sanitise(gpu.pcie.limited_by)})`}
           </span>
+          <meter
+            value={gpu.memory_used_bytes ?? 0}
+            max={gpu.memory_total_bytes ?? 1}
+            aria-label={`Memory of GPU ${gpu.id}`}
+          />
           {gpuFailures(gpu.self_tests).map((failure) => (
             <p key={failure}>
               <Verdict level="danger">{sanitise(`The GPU ${failure}`)}</Verdict>
@@ -263,11 +290,11 @@ function NodeGpus({
           </ul>
         </div>
       ))}
-    </>
+    </Card>
   );
 }
 
-/** The buttons to drain, trust, rename and remove a node, and to open a shell on it. */
+/** The buttons for a shell and a drain, and a menu with the rare actions. */
 function NodeActions({
   node,
   onChanged,
@@ -283,7 +310,9 @@ function NodeActions({
         <p>{heading}</p>
         <ul>
           {holdings.map((line) => (
-            <li key={line}>{advice(line)}</li>
+            <li key={line}>
+              <Message text={line} />
+            </li>
           ))}
         </ul>
       </>
@@ -291,6 +320,9 @@ function NodeActions({
   const name = sanitise(node.name);
   return (
     <div class="buttons">
+      <a class="button" href={`/terminal?node=${encodeURIComponent(node.name)}`}>
+        Shell
+      </a>
       <ConfirmButton
         label={draining ? 'Undrain' : 'Drain'}
         title={draining ? `Undrain ${name}?` : `Drain ${name}?`}
@@ -305,46 +337,50 @@ function NodeActions({
         </p>
         {!draining && onlyHere('Only this node has:')}
       </ConfirmButton>
-      <DialogButton label={node.trusted ? 'Untrust…' : 'Trust…'} onClosed={onChanged}>
-        {(onClose) => <ChangeTrust node={node} onClose={onClose} />}
-      </DialogButton>
-      {node.mode === 'managed' && !node.ephemeral && !node.roles.includes('controller') && (
-        <GatewayButton node={node} onChanged={onChanged} />
-      )}
-      <DialogButton label="Rename…" onClosed={onChanged}>
-        {(onClose) => <Rename node={node} onClose={onClose} />}
-      </DialogButton>
-      <ConfirmButton
-        label="Remove…"
-        class="dangerous"
-        title={`Remove ${name} from the cluster?`}
-        action="Remove"
-        name={name}
-        onClosed={onChanged}
-        onConfirm={async () => {
-          await request('DELETE /nodes/:id', { id, accept_loss: holdings.length > 0 });
-          closePanel();
-        }}
-      >
-        <p>
-          The node’s certificate is revoked immediately and its tasks are rescheduled. To return, it
-          must join the cluster again. This cannot be undone.
-        </p>
-        {onlyHere('The cluster loses this data, which only this node has:')}
-        <p>
-          Logins and API keys that are revoked:{' '}
-          {sanitise(node.dependent_keys?.join(', ') || 'none')}
-        </p>
-        {node.other_logins?.length ? (
-          <p>
-            These logins may also be on that machine, and stay valid until you revoke them in the
-            settings: {sanitise(node.other_logins.join(', '))}
-          </p>
-        ) : null}
-      </ConfirmButton>
-      <a class="button" href={`/terminal?node=${encodeURIComponent(node.name)}`}>
-        Shell
-      </a>
+      <details class="menu">
+        <summary>
+          More <ChevronDown aria-hidden="true" />
+        </summary>
+        <div class="menu-body commands">
+          <DialogButton label={node.trusted ? 'Untrust…' : 'Trust…'} onClosed={onChanged}>
+            {(onClose) => <ChangeTrust node={node} onClose={onClose} />}
+          </DialogButton>
+          {node.mode === 'managed' && !node.ephemeral && !node.roles.includes('controller') && (
+            <GatewayButton node={node} onChanged={onChanged} />
+          )}
+          <DialogButton label="Rename…" onClosed={onChanged}>
+            {(onClose) => <Rename node={node} onClose={onClose} />}
+          </DialogButton>
+          <ConfirmButton
+            label="Remove…"
+            class="dangerous"
+            title={`Remove ${name} from the cluster?`}
+            action="Remove"
+            name={name}
+            onClosed={onChanged}
+            onConfirm={async () => {
+              await request('DELETE /nodes/:id', { id, accept_loss: holdings.length > 0 });
+              navigate('/nodes');
+            }}
+          >
+            <p>
+              The node’s certificate is revoked immediately and its tasks are rescheduled. To
+              return, it must join the cluster again. This cannot be undone.
+            </p>
+            {onlyHere('The cluster loses this data, which only this node has:')}
+            <p>
+              Logins and API keys that are revoked:{' '}
+              {sanitise(node.dependent_keys?.join(', ') || 'none')}
+            </p>
+            {node.other_logins?.length ? (
+              <p>
+                These logins may also be on that machine, and stay valid until you revoke them in
+                the settings: {sanitise(node.other_logins.join(', '))}
+              </p>
+            ) : null}
+          </ConfirmButton>
+        </div>
+      </details>
     </div>
   );
 }
