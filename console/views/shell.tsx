@@ -5,7 +5,7 @@ import { Bell, BellRing, Moon, Sun, TriangleAlert } from 'lucide-preact';
 import type { ComponentType } from 'preact';
 import { useEffect } from 'preact/hooks';
 import type { NodeListTotals, StatusView } from '../../src/client/client.ts';
-import { call, isSignedOut, lostSince, request } from '../api/api.ts';
+import { isSignedOut, lostSince, request } from '../api/api.ts';
 import { identity } from '../api/identity.ts';
 import { isDrawerOpen, listenToKeys, shortcuts } from '../api/keyboard.ts';
 import { useEndpoint } from '../api/live.ts';
@@ -21,6 +21,7 @@ import { isLight, toggleTheme } from '../api/theme.ts';
 import { Dialog } from '../components/dialog.tsx';
 import { Empty } from '../components/feedback.tsx';
 import { lazy } from '../components/lazy.tsx';
+import { SignOutButton } from '../components/sign-out.tsx';
 import { count, ownerName, percent, plural, sanitise } from '../model/format.ts';
 import { Alerts } from './alerts/alerts.tsx';
 import { Events } from './cluster/events.tsx';
@@ -32,6 +33,8 @@ import { Nodes } from './nodes/nodes.tsx';
 import { JobArrays } from './tasks/arrays.tsx';
 import { Tasks } from './tasks/tasks.tsx';
 
+const ArrayPage = lazy(async () => (await import('./tasks/array-page.tsx')).ArrayPage);
+const NodePage = lazy(async () => (await import('./nodes/node-page.tsx')).NodePage);
 const Controllers = lazy(async () => (await import('./nodes/controllers.tsx')).Controllers);
 const Schedules = lazy(async () => (await import('./tasks/schedules.tsx')).Schedules);
 const Volumes = lazy(async () => (await import('./volumes/volumes.tsx')).Volumes);
@@ -109,7 +112,7 @@ export function Shell() {
 /** The pages that have no detail panel, by the first segment of their path. */
 const plainPages = new Map<string, ComponentType>([
   ['overview', Overview],
-  ['arrays', JobArrays],
+  ['hardware', Hardware],
   ['schedules', Schedules],
   ['volumes', Volumes],
   ['shares', Shares],
@@ -131,10 +134,10 @@ function View({ view, id }: { readonly view: string; readonly id: string | undef
   const Page = plainPages.get(view);
   if (Page !== undefined) return <Page />;
   switch (view) {
-    case 'hardware':
-      return <Hardware nodeId={id} />;
     case 'nodes':
-      return <Nodes nodeId={id} />;
+      return id === undefined ? <Nodes /> : <NodePage key={id} id={id} />;
+    case 'arrays':
+      return id === undefined ? <JobArrays /> : <ArrayPage key={id} id={id} />;
     case 'tasks':
       return <Tasks taskId={id} />;
     case 'requests':
@@ -315,10 +318,6 @@ function Account() {
   );
   if (identity.value === null) return null;
   const { actor, user, role } = identity.value;
-  const signOut = async () => {
-    await call('DELETE', '/session').catch(() => undefined);
-    isSignedOut.value = true;
-  };
   return (
     <div class="account">
       <span class="wide">
@@ -343,9 +342,7 @@ function Account() {
       >
         {isLight.value ? <Moon aria-hidden="true" /> : <Sun aria-hidden="true" />}
       </button>
-      <button type="button" class="wide" onClick={() => void signOut()}>
-        Sign out
-      </button>
+      <SignOutButton class="wide" />
     </div>
   );
 }

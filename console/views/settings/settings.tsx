@@ -4,12 +4,12 @@ import { useSignal } from '@preact/signals';
 import { CircleX } from 'lucide-preact';
 import type { ComponentType } from 'preact';
 import type { AuditView } from '../../../src/client/client.ts';
-import { call, isSignedOut } from '../../api/api.ts';
 import { useEndpoint } from '../../api/live.ts';
 import { DialogButton } from '../../components/dialog.tsx';
 import { Empty, ErrorMessage, LoadingOrError } from '../../components/feedback.tsx';
 import { PropertyList } from '../../components/panel.tsx';
 import { type PlainColumn, PlainTable } from '../../components/plain-table.tsx';
+import { SignOutButton } from '../../components/sign-out.tsx';
 import { ago, escapeInvisible, ownerName, sanitise, until } from '../../model/format.ts';
 import { TrustGuide } from '../trust-guide.tsx';
 import { InviteUser } from './invitations.tsx';
@@ -65,10 +65,6 @@ function AccountSettings() {
   const isDialogOpen = useSignal(false);
   const identity = data.value;
   if (identity === null) return <LoadingOrError error={error.value} />;
-  const signOut = async () => {
-    await call('DELETE', '/session').catch(() => undefined);
-    isSignedOut.value = true;
-  };
   const { session } = identity;
   // Names such as `alice@nas` are operating system accounts, whose passwords Muster does not
   // manage.
@@ -100,9 +96,7 @@ function AccountSettings() {
             <InviteUser title="Add a device" user={identity.user ?? ''} onClose={onClose} />
           )}
         </DialogButton>
-        <button type="button" onClick={() => void signOut()}>
-          Sign out
-        </button>
+        <SignOutButton />
       </div>
       {isDialogOpen.value && identity.user !== null ? (
         <SetPassword name={identity.user} isOwn onClose={() => (isDialogOpen.value = false)} />

@@ -1,30 +1,17 @@
-/** Job arrays with their progress and results, on their own page and above the task list. */
+/** Job arrays with their progress, on their own page and above the task list. */
 
 import { useSignal } from '@preact/signals';
-import { CircleX, Download } from 'lucide-preact';
-import { useEffect } from 'preact/hooks';
-import type { JobArrayResultView, JobArrayView } from '../../../src/client/client.ts';
+import { CircleX } from 'lucide-preact';
+import type { JobArrayView } from '../../../src/client/client.ts';
 import { commandText } from '../../../src/lib/command-text.ts';
 import { request } from '../../api/api.ts';
-import { decodeBase64 } from '../../api/follow-stream.ts';
-import { mayManage } from '../../api/identity.ts';
+import { mayManage, maySubmit } from '../../api/identity.ts';
 import { useLive } from '../../api/live.ts';
-import { search } from '../../api/location.ts';
-import { withProof } from '../../api/session-proof.ts';
 import { useAction } from '../../api/use-action.ts';
 import { Empty, ErrorMessage, LoadingOrError } from '../../components/feedback.tsx';
 import { State } from '../../components/state.tsx';
-import { Summary } from '../../components/summary.tsx';
-import {
-  count,
-  duration,
-  escapeInvisible,
-  ownerName,
-  plural,
-  sanitise,
-} from '../../model/format.ts';
+import { count, duration, ownerName, plural, sanitise } from '../../model/format.ts';
 import { SectionTabs } from '../navigation.tsx';
-import { FileList } from './task-files.tsx';
 
 /** Number of recent job arrays to load. */
 const newestMax = 50;
@@ -37,6 +24,11 @@ export function JobArrays() {
     <main>
       <div class="title">
         <h1>Job arrays</h1>
+        {maySubmit() && (
+          <a class="button primary" href="/tasks/new">
+            Submit job array
+          </a>
+        )}
       </div>
       <SectionTabs />
       <ArrayList only={undefined} includesArray={() => true} isPage />
@@ -75,9 +67,7 @@ export function ArrayList({
     return isPage ? (
       <Empty title="No job arrays yet">
         <p>A job array runs one command for each index or item of a list.</p>
-        <p>
-          To start one, <a href="/tasks/new">submit a task</a> and set “Number of tasks”.
-        </p>
+        <p>To start one, fill in “Values for {'{}'}” or “Number of tasks” in the task form.</p>
       </Empty>
     ) : null;
   }
@@ -92,16 +82,6 @@ export function ArrayList({
           <ArrayLine key={array.id} array={array} act={act} />
         ))}
       </ul>
-      {only === undefined
-        ? null
-        : arrays.map(({ id, done, failed, cancelled, is_multi_node: isMultiNode }) => (
-            <ArrayResults
-              key={id}
-              id={id}
-              ended={done + failed + cancelled}
-              prefix={isMultiNode ? 'Rank ' : '#'}
-            />
-          ))}
       {hidden === 0 ? null : (
         <button
           type="button"
@@ -165,9 +145,9 @@ function ArrayLine({
   );
 }
 
-/** Returns the URL of a job array's task list. */
+/** Returns the URL of a job array's page. */
 export function arrayHref(id: string): string {
-  return `/tasks${search({ q: `array:${id}`, page: null })}`;
+  return `/arrays/${id}`;
 }
 
 /** A job array's progress bar. */
@@ -177,69 +157,4 @@ export function ArrayProgress({ array: { done, count: all } }: { readonly array:
       <progress value={done} max={all} aria-label="Progress" /> {count(done)} of {count(all)} done
     </>
   );
-}
-
-/** The output and files of a job array's tasks, in completion order. */
-function ArrayResults({
-  id,
-  ended,
-  prefix,
-}: {
-  readonly id: string;
-  readonly ended: number;
-  readonly prefix: string;
-}) {
-  const isOpen = useSignal(false);
-  const results = useSignal<readonly JobArrayResultView[]>([]);
-  const { error, isBusy, run } = useAction();
-  const loadMore = () =>
-    run(async () => {
-      const last = results.value.at(-1);
-      const after = last === undefined ? {} : { after: last.rank };
-      const { results: next } = await request('GET /arrays/:id/results', { id, ...after });
-      results.value = [...results.value, ...next];
-    });
-  useEffect(() => {
-    if (isOpen.value && results.value.length === 0) void loadMore();
-  }, [isOpen.value]);
-  if (ended === 0) return null;
-  return (
-    <details
-      class="box"
-      onToggle={({ currentTarget }) => {
-        isOpen.value = currentTarget.open;
-      }}
-    >
-      <Summary>Results</Summary>
-      <p>
-        <a download="" href={withProof(`/api/v1/arrays/${id}/archive`)}>
-          <Download aria-hidden="true" /> Download all
-        </a>
-      </p>
-      <ErrorMessage error={error} />
-      <ol class="plain">
-        {results.value.map(({ rank, task, stdout, stderr }) => (
-          <li key={rank}>
-            <a href={`/tasks/${task.id}`}>
-              {prefix}
-              {task.index}
-            </a>{' '}
-            <State state={task.state} />
-            <Output text={decodeBase64(stdout.tail_base64)} />
-            {task.state === 'completed' ? null : <Output text={decodeBase64(stderr.tail_base64)} />}
-            <FileList base={`/api/v1/tasks/${task.id}/outputs/`} files={task.outputs} />
-          </li>
-        ))}
-      </ol>
-      {results.value.length < ended ? (
-        <button type="button" class="small" disabled={isBusy} onClick={() => void loadMore()}>
-          Load more
-        </button>
-      ) : null}
-    </details>
-  );
-}
-
-function Output({ text }: { readonly text: string }) {
-  return text === '' ? null : <pre tabIndex={0}>{escapeInvisible(text)}</pre>;
 }

@@ -1,0 +1,303 @@
+/** The page of a job array: its progress, timeline, failures and elements. */
+import { Download } from 'lucide-preact';
+import { useEffect } from 'preact/hooks';
+import type {
+  JobArrayActivityView,
+  JobArrayElementView,
+  JobArrayView,
+} from '../../../src/client/client.ts';
+import { commandText } from '../../../src/lib/command-text.ts';
+import { request } from '../../api/api.ts';
+import { mayManage } from '../../api/identity.ts';
+import { useEndpoint } from '../../api/live.ts';
+import { withProof } from '../../api/session-proof.ts';
+import { useAction } from '../../api/use-action.ts';
+import { ConfirmButton } from '../../components/dialog.tsx';
+import { ErrorMessage, LoadingOrError } from '../../components/feedback.tsx';
+import { currentPage, Pages, pageSize } from '../../components/pages.tsx';
+import { type PlainColumn, PlainTable } from '../../components/plain-table.tsx';
+import { State } from '../../components/state.tsx';
+import {
+  ago,
+  count,
+  duration,
+  escapeInvisible,
+  ownerName,
+  plural,
+  sanitise,
+} from '../../model/format.ts';
+import { ArrayTimeline } from './array-timeline.tsx';
+import { FileList } from './task-files.tsx';
+
+/** The details of an array that has ended change only when its tasks are pruned. */
+const endedPollMs = 60_000;
+const runningPollMs = 3000;
+/** A row lists this many files, and links to its task for the others. */
+const filesPerRowMax = 4;
+
+interface ArrayProps {
+  readonly array: JobArrayView;
+}
+
+export function ArrayPage({ id }: { readonly id: string }) {
+  const { data, error, refresh } = useEndpoint('GET /arrays/:id', { id });
+  const array = data.value;
+  return (
+    <main class="stacked detail-page">
+      <div class="title">
+        <h1>
+          <a href="/arrays">Job arrays</a> <span class="muted">/</span>{' '}
+          {sanitise(array?.name ?? id)}
+        </h1>
+        {array && <State state={array.state} />}
+        {array && <Actions array={array} onChanged={refresh} />}
+      </div>
+      {array === null ? <LoadingOrError error={error.value} /> : <Progress array={array} />}
+      {array?.is_summary && <p class="muted">Only its owner and admins can see the details.</p>}
+      {array && !array.is_summary && <Details array={array} onChanged={refresh} />}
+    </main>
+  );
+}
+
+function Actions({ array, onChanged }: ArrayProps & { readonly onChanged: () => void }) {
+  const { id, state, ended_at: endedAt } = array;
+  return (
+    <div class="buttons">
+      {!array.is_summary && array.done + array.failed > 0 && (
+        <a class="button" download="" href={withProof(`/api/v1/arrays/${id}/archive`)}>
+          <Download aria-hidden="true" /> Download all
+        </a>
+      )}
+      {mayManage(array) && endedAt !== null && state !== 'completed' && array.failed === 0 && (
+        <RetryButton array={array} onChanged={onChanged} />
+      )}
+      {mayManage(array) && endedAt === null && (
+        <ConfirmButton
+          label="Cancel…"
+          class="dangerous"
+          title={`Cancel ${sanitise(array.name ?? id)}?`}
+          action="Cancel job array"
+          cancel="Keep running"
+          onClosed={onChanged}
+          onConfirm={() => request('POST /arrays/:id/cancel', { id })}
+        >
+          <p>Running tasks are stopped, and no others start. The results so far are kept.</p>
+        </ConfirmButton>
+      )}
+    </div>
+  );
+}
+
+function RetryButton({ array, onChanged }: ArrayProps & { readonly onChanged: () => void }) {
+  const { error, isBusy, run } = useAction();
+  const { id, failed, cancelled } = array;
+  const repeated = array.ended_at === null ? failed + cancelled : array.count - array.done;
+  const label = `Run ${count(repeated)} ${repeated === failed ? 'failed' : 'unfinished'} again`;
+  const retry = () => run(() => request('POST /arrays/:id/retry', { id })).then(onChanged);
+  return (
+    <>
+      <button type="button" class="primary" disabled={isBusy} onClick={() => void retry()}>
+        {array.is_multi_node ? 'Run again' : label}
+      </button>
+      <ErrorMessage error={error} />
+    </>
+  );
+}
+
+function Progress({ array }: ArrayProps) {
+  const { done, failed, cancelled, running, ended_at: endedAt, remaining_ms: remainingMs } = array;
+  const notStarted = array.count - done - failed - cancelled - running;
+  const parts = [
+    ['completed', done, 'completed'],
+    ['failed', failed, 'failed'],
+    ['stopped', cancelled, 'cancelled'],
+    ['running', running, 'running'],
+    ['waiting', notStarted, endedAt === null ? 'waiting' : 'not started'],
+  ] as const;
+  const shown = parts.filter(([, amount]) => amount > 0);
+  const tookMs = Date.parse(endedAt ?? '') - Date.parse(array.created_at);
+  return (
+    <section class="card array-progress" aria-label="Progress">
+      <div class="line-of">
+        <h2>
+          {count(done)} of {count(array.count)} done
+        </h2>
+        {remainingMs !== null && <span>About {duration(remainingMs)} left</span>}
+        {endedAt !== null && <span class="muted">Took {duration(tookMs)}</span>}
+      </div>
+      <div class="segments" aria-hidden="true">
+        {shown.map(([name, amount]) => (
+          <span key={name} class={name} style={{ width: `${(100 * amount) / array.count}%` }} />
+        ))}
+      </div>
+      <ul class="plain legend">
+        {shown.map(([name, amount, label]) => (
+          <li key={name} class={name}>
+            {count(amount)} {label}
+          </li>
+        ))}
+      </ul>
+      {array.state !== 'failed' && array.reason !== null && <p>{sanitise(array.reason)}</p>}
+      <p class="muted">
+        {array.is_multi_node
+          ? `Multi-node job ${array.id} with ${plural(array.count, 'rank')}`
+          : `Job array ${array.id}`}
+        , submitted {ago(array.created_at, Date.now())} by {sanitise(ownerName(array.owner))}
+        {array.command.length > 0 && (
+          <>
+            : <code>{escapeInvisible(commandText(array.command))}</code>
+          </>
+        )}
+      </p>
+    </section>
+  );
+}
+
+function Details({ array, onChanged }: ArrayProps & { readonly onChanged: () => void }) {
+  const { id, ended_at: endedAt } = array;
+  const pollMs = endedAt === null ? runningPollMs : endedPollMs;
+  const activity = useEndpoint('GET /arrays/:id/activity', { id }, pollMs);
+  const page = { id, page: currentPage(), page_size: pageSize };
+  const elements = useEndpoint('GET /arrays/:id/elements', page, pollMs);
+  // A short retry can begin and end between two polls of the array.
+  useEffect(() => {
+    if (activity.data.value !== null) for (const live of [activity, elements]) live.refresh();
+  }, [endedAt]);
+  return (
+    <>
+      {array.failed > 0 && (
+        <Failures
+          array={array}
+          groups={activity.data.value?.failures ?? []}
+          onChanged={onChanged}
+        />
+      )}
+      {activity.data.value && <ArrayTimeline activity={activity.data.value} />}
+      {elements.data.value === null ? (
+        <LoadingOrError error={elements.error.value} />
+      ) : (
+        <PlainTable
+          label="Elements"
+          rows={elements.data.value.items}
+          keyOf={({ index }) => String(index)}
+          columns={columnsOf(array, elements.data.value.items)}
+        />
+      )}
+      <Pages total={array.count} />
+    </>
+  );
+}
+
+function Failures({
+  array,
+  groups,
+  onChanged,
+}: ArrayProps & {
+  readonly groups: JobArrayActivityView['failures'];
+  readonly onChanged: () => void;
+}) {
+  const others = array.failed - groups.reduce((sum, group) => sum + group.count, 0);
+  return (
+    <section class="card danger-edge failures" aria-label="Failures">
+      <div class="line-of">
+        <h2>Failures</h2>
+        {mayManage(array) && <RetryButton array={array} onChanged={onChanged} />}
+      </div>
+      <ul class="plain">
+        {groups.map(({ reason, last_error: lastError, count: total, examples }) => (
+          <li key={examples[0]?.index}>
+            <b>{count(total)} ×</b>
+            <div>
+              {sanitise(reason)}
+              {lastError !== null && (
+                <>
+                  : <code>{escapeInvisible(lastError)}</code>
+                </>
+              )}
+              <div class="quick">
+                {examples.map(({ index, task_id: id }) => (
+                  <a key={id} href={`/tasks/${id}`}>
+                    #{index}
+                  </a>
+                ))}
+                {total > examples.length && (
+                  <span class="muted">and {count(total - examples.length)} more</span>
+                )}
+              </div>
+            </div>
+          </li>
+        ))}
+      </ul>
+      {groups.length > 0 && others > 0 && (
+        <p class="muted">{plural(others, 'further failure')} not shown.</p>
+      )}
+    </section>
+  );
+}
+
+/** Omits the columns for values and files if no element on the page has any. */
+function columnsOf(
+  array: JobArrayView,
+  elements: readonly JobArrayElementView[],
+): readonly PlainColumn<JobArrayElementView>[] {
+  const withoutTask = array.ended_at === null ? 'queued' : 'cancelled';
+  const value: PlainColumn<JobArrayElementView> = {
+    title: 'Value',
+    isLong: true,
+    cell: ({ values }) => <code>{sanitise(values.join(' '))}</code>,
+  };
+  const files: PlainColumn<JobArrayElementView> = {
+    title: 'Files',
+    isLong: true,
+    cell: ({ task }) => task && task.outputs.length > 0 && <Files task={task} />,
+  };
+  return [
+    {
+      title: array.is_multi_node ? 'Rank' : 'Index',
+      cell: ({ index, task }) => (task ? <a href={`/tasks/${task.id}`}>#{index}</a> : `#${index}`),
+    },
+    ...(elements.some(({ values }) => values.length > 0) ? [value] : []),
+    {
+      title: 'State',
+      cell: ({ task, is_pruned: isPruned }) =>
+        isPruned ? 'no longer in the history' : <State state={task?.state ?? withoutTask} />,
+    },
+    { title: 'Node', cell: ({ task }) => task?.node && sanitise(task.node) },
+    { title: 'Time', cell: ({ task }) => task?.ended_at && duration(task.execution_ms) },
+    { title: 'Output', isLong: true, cell: outputOf },
+    ...(elements.some(({ task }) => task?.outputs.length) ? [files] : []),
+  ];
+}
+
+/** The last lines of the output, followed by those of the errors if the task did not complete. */
+const outputLinesMax = 3;
+
+function outputOf({ task, stdout, stderr }: JobArrayElementView) {
+  const parts = task?.state === 'completed' ? [stdout] : [stdout, stderr];
+  const lines = parts
+    .flatMap((text) =>
+      text
+        .trimEnd()
+        .split(/\r?\n|\r/)
+        .slice(-outputLinesMax),
+    )
+    .filter(Boolean);
+  return lines.length > 0 && <code class="excerpt">{lines.map(escapeInvisible).join('\n')}</code>;
+}
+
+function Files({
+  task: { id, outputs },
+}: {
+  readonly task: NonNullable<JobArrayElementView['task']>;
+}) {
+  return (
+    <div>
+      <FileList base={`/api/v1/tasks/${id}/outputs/`} files={outputs.slice(0, filesPerRowMax)} />
+      {outputs.length > filesPerRowMax && (
+        <a href={`/tasks/${id}?tab=files`}>
+          {plural(outputs.length - filesPerRowMax, 'more file')}
+        </a>
+      )}
+    </div>
+  );
+}
