@@ -31,12 +31,17 @@ export function Memory() {
   return (
     <main class="stacked">
       <div class="title">
-        <h1>Memory</h1>
+        <h1>Remote memory</h1>
         <span class="muted">
           {size(used)} of {size(lent)} allocated on {plural(page.items.length, 'node')}
           {isPartial ? ' on this page' : ''}
         </span>
       </div>
+      <p class="muted">
+        Nodes lend part of their RAM or GPU memory to the cluster. Programs allocate regions of it,
+        and read and write them over the network. For a machine’s own memory usage, see{' '}
+        <a href="/nodes">Nodes</a>.
+      </p>
       <div class="list-bar">
         <FilterBox
           text={filter}
@@ -109,7 +114,7 @@ function NodeTile({
 }
 
 const columns: readonly PlainColumn<Allocation & { readonly location: string }>[] = [
-  { title: 'Label', isLong: true, cell: ({ label }) => sanitise(label) || '(other regions)' },
+  { title: 'Label', isLong: true, cell: ({ label }) => sanitise(label) || 'no label' },
   { title: 'Node', cell: ({ location }) => location },
   { title: 'Owner', cell: ({ owner }) => nameOf(owner) },
   { title: 'Size', cell: ({ bytes }) => size(bytes) },

@@ -1,26 +1,18 @@
 /** The Overview page: any problems, the machines, applications, running work, total usage and GPU users. */
+
 import { TriangleAlert } from 'lucide-preact';
-import type { ComponentChildren } from 'preact';
 import type { NodeView, ServiceView } from '../../../src/client/client.ts';
-import {
-  gpuStatusOf,
-  isDiskFull,
-  isDown,
-} from '../../../src/core/nodes/inventory/model/node-columns.ts';
+import { isDiskFull, isDown } from '../../../src/core/nodes/inventory/model/node-columns.ts';
 import { request } from '../../api/api.ts';
+import { isAdmin, maySubmit } from '../../api/identity.ts';
 import { useEndpoint, useLive } from '../../api/live.ts';
-import {
-  type HardwareRow,
-  type LiveNodePage,
-  status,
-  useNodePage,
-  useTaskPage,
-} from '../../api/live-tables.ts';
+import { type LiveNodePage, status, useNodePage, useTaskPage } from '../../api/live-tables.ts';
 import { LoadingOrError } from '../../components/feedback.tsx';
+import { Message } from '../../components/message.tsx';
+import { Card } from '../../components/panel.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
 import { NodeState, State, Verdict } from '../../components/state.tsx';
-import { advice } from '../../model/advice.ts';
-import { count, duration, ownerName, percent, sanitise, size } from '../../model/format.ts';
+import { count, duration, ownerName, percent, plural, sanitise, size } from '../../model/format.ts';
 import { GpuUsers, modelOf } from '../nodes/hardware-columns.tsx';
 import { warningsOf } from '../nodes/hardware-row.ts';
 import { AddNodeButton } from '../nodes/invite.tsx';
@@ -36,10 +28,12 @@ const tasksPerNodeMax = 3;
 
 const slowRefreshMs = 15_000;
 
+const isReplica = ({ is_replica: isTrue }: { readonly is_replica?: boolean }) => isTrue === true;
+
 const problemFilter = 'problems>0';
 
 export function Overview() {
-  const { data, error } = useNodePage({ sort: '-tasks', page_size: mapNodesMax });
+  const { data, error } = useNodePage({ sort: 'name', page_size: mapNodesMax });
   if (data === null)
     return (
       <main>
@@ -50,22 +44,26 @@ export function Overview() {
     <main class="overview">
       <div class="title">
         <h1>Overview</h1>
-        <a class="button" href="/projects/_new">
-          New project
-        </a>
-        <a class="button primary" href="/tasks/new">
-          Submit task
-        </a>
+        {maySubmit() && (
+          <a class="button" href="/projects/_new">
+            New project
+          </a>
+        )}
+        {maySubmit() && (
+          <a class="button primary" href="/tasks/new">
+            Submit task
+          </a>
+        )}
       </div>
       <Attention totals={data.totals} />
       <ClusterMap {...data} />
-      {data.totals.nodes <= 1 ? <AddNodePrompt /> : null}
+      {data.totals.nodes <= 1 && isAdmin() ? <AddNodePrompt /> : null}
+      {data.totals.gpus === 0 ? null : <Gpus totals={data.totals} />}
       <div class="cards">
         <Applications />
         <RunningNow rowsMax={listRowsMax} />
       </div>
       <Capacity totals={data.totals} />
-      {data.totals.gpus === 0 ? null : <Gpus totals={data.totals} />}
       <Survival />
     </main>
   );
@@ -114,23 +112,37 @@ function Capacity({ totals }: Totals) {
 const pageOf = ({ name, project }: ServiceView) =>
   project === null ? `/services/${name}` : `/projects/${project}`;
 
-/** Links to the services that have a URL. */
+/** Each project and each single service, with its addresses and its ready replicas. */
 function Applications() {
   const services = useEndpoint('GET /services').data.value?.items ?? [];
-  const linked = services.filter(({ url }) => url !== null);
-  if (linked.length === 0) return null;
+  const applications = [...Map.groupBy(services, pageOf)];
+  if (applications.length === 0) return null;
   return (
     <Card title="Applications">
       <ul class="plain applications">
-        {linked.slice(0, listRowsMax).map((service) => (
-          <li key={service.name}>
-            <a href={pageOf(service)}>{service.name}</a>
-            <ServiceAddresses service={service} />
-            <State state={service.state} />
-          </li>
-        ))}
+        {applications.slice(0, listRowsMax).map(([href, members]) => {
+          const sum = (key: 'ready' | 'replicas') => members.reduce((all, it) => all + it[key], 0);
+          const [first] = members;
+          const troubled = members.find(({ state }) => state !== 'running');
+          return (
+            <li key={href}>
+              <a href={href}>{first?.project ?? first?.name}</a>
+              <span class="addresses">
+                {members
+                  .filter(({ url }) => url !== null)
+                  .map((service) => (
+                    <ServiceAddresses key={service.name} service={service} />
+                  ))}
+              </span>
+              <State
+                state={troubled?.state ?? 'running'}
+                note={`${sum('ready')}/${sum('replicas')}`}
+              />
+            </li>
+          );
+        })}
       </ul>
-      <More total={linked.length} shown={listRowsMax} href="/services" />
+      <More total={applications.length} shown={listRowsMax} href="/services" />
     </Card>
   );
 }
@@ -209,11 +221,11 @@ function Survival() {
             title: 'Survives',
             cell: ({ survives }) => <Verdict level={survivalLevels[survives]}>{survives}</Verdict>,
           },
-          { title: 'Reason', isLong: true, cell: ({ reason }) => advice(reason) },
+          { title: 'Reason', isLong: true, cell: ({ reason }) => <Message text={reason} /> },
           {
             title: 'Next step',
             isLong: true,
-            cell: ({ command }) => advice(command ?? '–'),
+            cell: ({ command }) => <Message text={command ?? '–'} />,
           },
         ]}
         empty={null}
@@ -222,12 +234,11 @@ function Survival() {
   );
 }
 
-/** The GPUs with their users. GPUs that are in use come first. */
+/** The GPUs with their users, in the order of their nodes. */
 function Gpus({ totals }: Totals) {
-  const query = { list: 'hardware', filter: 'gpu>=0', sort: '-use' } as const;
+  const query = { list: 'hardware', filter: 'gpu>=0', sort: 'pc' } as const;
   const gpus = useNodePage({ ...query, page_size: listRowsMax }).data?.rows ?? [];
-  const isUsed = (row: HardwareRow) => Number(gpuStatusOf(row) === 'used');
-  const shown = gpus.toSorted((a, b) => isUsed(b) - isUsed(a)).slice(0, listRowsMax);
+  const shown = gpus.slice(0, listRowsMax);
   return (
     <Card title="GPUs">
       <ul class="plain gpu-list">
@@ -252,7 +263,7 @@ function Gpus({ totals }: Totals) {
   );
 }
 
-/** One tile per node, with its usage and its tasks. The busiest nodes come first. */
+/** One tile per node, with its usage and its tasks. Replicas are listed under their application. */
 function ClusterMap({ nodes, totals }: LiveNodePage) {
   const { data } = useTaskPage({ state: 'assigned,running' }, { page: 1, pageSize: mapTasksMax });
   const tasksByNode = Map.groupBy(data?.items ?? [], ({ node }) => node);
@@ -264,7 +275,9 @@ function ClusterMap({ nodes, totals }: LiveNodePage) {
       </h2>
       <ul class="plain tiles">
         {nodes.map((node) => {
-          const tasks = (tasksByNode.get(node.name) ?? []).slice(0, tasksPerNodeMax);
+          const all = tasksByNode.get(node.name) ?? [];
+          const replicas = all.filter(isReplica).length;
+          const tasks = all.filter((task) => !isReplica(task)).slice(0, tasksPerNodeMax);
           // The last sample of another node is out of date.
           const isOnline = node.state === 'online';
           return (
@@ -292,7 +305,12 @@ function ClusterMap({ nodes, totals }: LiveNodePage) {
                     {titleOf(task)}
                   </a>
                 ))}
-                <More total={node.tasks_running} shown={tasks.length} href={`/nodes/${node.id}`} />
+                <More
+                  total={node.tasks_running - replicas}
+                  shown={tasks.length}
+                  href={`/nodes/${node.id}`}
+                />
+                {replicas > 0 && <span class="muted">{plural(replicas, 'replica')}</span>}
                 {node.tasks_running + tasks.length === 0 ? (
                   <span class="muted">No workloads</span>
                 ) : null}
@@ -333,21 +351,6 @@ function Usage({
   );
 }
 
-function Card({
-  title,
-  children,
-}: {
-  readonly title: string;
-  readonly children: ComponentChildren;
-}) {
-  return (
-    <section class="card" aria-label={title}>
-      <h2>{title}</h2>
-      {children}
-    </section>
-  );
-}
-
 function More({
   total,
   shown,
@@ -382,18 +385,19 @@ function RunningNow({ rowsMax }: { readonly rowsMax: number }) {
   }).data.value;
   const { data } = useTaskPage(
     { state: 'assigned,running', array: 'none' },
-    { page: 1, pageSize: 8 },
+    { page: 1, pageSize: mapTasksMax },
   );
   if (arrays === null || data === null) return null;
   const shownArrays = arrays.slice(0, rowsMax);
-  const tasks = data.items.slice(0, rowsMax - shownArrays.length);
-  const hidden = arrays.length - shownArrays.length + data.pagination.total_items - tasks.length;
+  const jobs = data.items.filter((task) => !isReplica(task));
+  const tasks = jobs.slice(0, rowsMax - shownArrays.length);
+  const hidden = arrays.length - shownArrays.length + jobs.length - tasks.length;
   return (
     <section class="rows card" aria-labelledby="runs-now">
       <h2 id="runs-now">Running now</h2>
-      {arrays.length + data.items.length === 0 ? (
+      {arrays.length + jobs.length === 0 ? (
         <p class="muted">
-          No running tasks. <a href="/tasks/new">Submit a task</a>
+          No running tasks. {maySubmit() && <a href="/tasks/new">Submit a task</a>}
         </p>
       ) : null}
       <ul>
