@@ -1,5 +1,7 @@
 /** The Shares page, which lists the shared directories of all nodes. */
+
 import type { ShareView } from '../../src/client/client.ts';
+import { isAdmin } from '../api/identity.ts';
 import { useEndpoint } from '../api/live.ts';
 import { DialogButton } from '../components/dialog.tsx';
 import { Empty, LoadingOrError } from '../components/feedback.tsx';
@@ -35,9 +37,11 @@ export function Shares() {
     <main>
       <div class="title">
         <h1>Shares</h1>
-        <DialogButton label="Share directory…" onClosed={refresh}>
-          {(onClose) => <ShareDialog onClose={onClose} />}
-        </DialogButton>
+        {isAdmin() && (
+          <DialogButton label="Share directory…" onClosed={refresh}>
+            {(onClose) => <ShareDialog onClose={onClose} />}
+          </DialogButton>
+        )}
       </div>
       <PlainTable
         label="Shares"
@@ -46,7 +50,7 @@ export function Shares() {
         columns={columns}
         actions={({ node_id: id, name, path }) => (
           <>
-            <GrantsButton kind="share" name={name ?? path} />
+            <GrantsButton kind="share" name={name ?? path} mayGrant={isAdmin()} />
             <StopSharingButton nodeId={id} directory={path} onClosed={refresh} />
           </>
         )}

@@ -1,7 +1,9 @@
 /** The list of alert rules and the dialog that edits one. */
+
 import { useSignal } from '@preact/signals';
 import type { AlertRuleView } from '../../../src/client/client.ts';
 import { request, unwrapForm } from '../../api/api.ts';
+import { isAdmin } from '../../api/identity.ts';
 import { type Live, useEndpoint } from '../../api/live.ts';
 import { Confirm, ConfirmButton, DialogButton } from '../../components/dialog.tsx';
 import { SelectField, TextField } from '../../components/form.tsx';
@@ -43,24 +45,26 @@ export function AlertRules() {
         columns={columns}
         rows={data.value ?? []}
         keyOf={({ name }) => name}
-        actions={(rule) => (
-          <>
-            {rule.is_modified ? (
-              <ConfirmButton
-                label="Reset…"
-                title={`Reset ${rule.name}?`}
-                action="Reset"
-                onClosed={refresh}
-                onConfirm={() => request('DELETE /alerts/rules/:name', { name: rule.name })}
-              >
-                <p>This discards your changes and restores the rule’s default settings.</p>
-              </ConfirmButton>
-            ) : null}
-            <DialogButton label="Edit…" onClosed={refresh}>
-              {(onClose) => <EditRuleDialog rule={rule} onClose={onClose} />}
-            </DialogButton>
-          </>
-        )}
+        actions={(rule) =>
+          isAdmin() && (
+            <>
+              {rule.is_modified ? (
+                <ConfirmButton
+                  label="Reset…"
+                  title={`Reset ${rule.name}?`}
+                  action="Reset"
+                  onClosed={refresh}
+                  onConfirm={() => request('DELETE /alerts/rules/:name', { name: rule.name })}
+                >
+                  <p>This discards your changes and restores the rule’s default settings.</p>
+                </ConfirmButton>
+              ) : null}
+              <DialogButton label="Edit…" onClosed={refresh}>
+                {(onClose) => <EditRuleDialog rule={rule} onClose={onClose} />}
+              </DialogButton>
+            </>
+          )
+        }
       />
     </details>
   );

@@ -1,15 +1,17 @@
 /** The Alerts page. */
+
 import { useSignal } from '@preact/signals';
 import type { AlertRuleView, AlertView, SilenceView } from '../../../src/client/client.ts';
 import { request } from '../../api/api.ts';
+import { isAdmin } from '../../api/identity.ts';
 import { type Live, useEndpoint } from '../../api/live.ts';
 import { useAction } from '../../api/use-action.ts';
 import { Confirm, DialogButton } from '../../components/dialog.tsx';
 import { Empty, ErrorMessage, Loading } from '../../components/feedback.tsx';
 import { SelectField, TextField } from '../../components/form.tsx';
+import { Message } from '../../components/message.tsx';
 import { State } from '../../components/state.tsx';
-import { advice } from '../../model/advice.ts';
-import { ago, sanitise } from '../../model/format.ts';
+import { ago, escapeInvisible, sanitise } from '../../model/format.ts';
 import { AlertRules, useAlertRules } from './alert-rules.tsx';
 import { AlertChannels } from './channels.tsx';
 
@@ -79,7 +81,7 @@ function AlertList({
   );
 }
 
-const textOf = ({ text }: AlertView) => advice(text, { keepsFlags: true });
+const textOf = ({ text }: AlertView) => escapeInvisible(text);
 
 function Alert({ alert }: { readonly alert: AlertView }) {
   const nowMs = Date.now();
@@ -120,9 +122,11 @@ function Silences({ silences }: { readonly silences: Live<readonly SilenceView[]
     <section aria-label="Silences">
       <div class="title">
         <h2>Silences</h2>
-        <DialogButton label="Create silence…" onClosed={silences.refresh}>
-          {(onClose) => <SilenceForm onClose={onClose} />}
-        </DialogButton>
+        {isAdmin() && (
+          <DialogButton label="Create silence…" onClosed={silences.refresh}>
+            {(onClose) => <SilenceForm onClose={onClose} />}
+          </DialogButton>
+        )}
       </div>
       <ErrorMessage error={error} />
       {all.length === 0 ? <p class="muted">No active silences.</p> : null}
@@ -134,9 +138,11 @@ function Silences({ silences }: { readonly silences: Live<readonly SilenceView[]
               {new Date(until).toLocaleString()}, by {sanitise(by)}
               {note === null ? '' : `: ${sanitise(note)}`}
             </span>
-            <button type="button" disabled={isBusy} onClick={() => void end(id)}>
-              Remove silence
-            </button>
+            {isAdmin() && (
+              <button type="button" disabled={isBusy} onClick={() => void end(id)}>
+                Remove silence
+              </button>
+            )}
           </li>
         ))}
       </ul>
@@ -153,18 +159,22 @@ function AlertActions({
   readonly onChanged: () => void;
 }) {
   return (
-    <div class="buttons">
-      {alert.acknowledged_by === null ? (
-        <DialogButton label="Acknowledge…" onClosed={onChanged}>
-          {(onClose) => <Acknowledge alert={alert} onClose={onClose} />}
-        </DialogButton>
-      ) : null}
-      {alert.is_silenced ? null : (
-        <DialogButton label="Silence…" onClosed={onChanged}>
-          {(onClose) => <SilenceForm rule={alert.rule} node={alert.node ?? ''} onClose={onClose} />}
-        </DialogButton>
-      )}
-    </div>
+    isAdmin() && (
+      <div class="buttons">
+        {alert.acknowledged_by === null ? (
+          <DialogButton label="Acknowledge…" onClosed={onChanged}>
+            {(onClose) => <Acknowledge alert={alert} onClose={onClose} />}
+          </DialogButton>
+        ) : null}
+        {alert.is_silenced ? null : (
+          <DialogButton label="Silence…" onClosed={onChanged}>
+            {(onClose) => (
+              <SilenceForm rule={alert.rule} node={alert.node ?? ''} onClose={onClose} />
+            )}
+          </DialogButton>
+        )}
+      </div>
+    )
   );
 }
 
@@ -186,7 +196,9 @@ function Acknowledge({
         await request('POST /alerts/:id/acknowledge', { id: alert.id, ...noteField });
       }}
     >
-      <p>{textOf(alert)}</p>
+      <p>
+        <Message text={alert.text} />
+      </p>
       <p class="muted">No more notifications are sent for this alert until it resolves.</p>
       <TextField
         label="Note (optional)"

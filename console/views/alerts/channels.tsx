@@ -1,9 +1,11 @@
 /** The notification channels on the Alerts page, and the dialog that adds one. */
+
 import { useSignal } from '@preact/signals';
 import type { AlertChannelView } from '../../../src/client/client.ts';
 import { splitWords } from '../../../src/lib/command-text.ts';
 import type { ChannelKind } from '../../../src/observability/alerts/model/channel.ts';
 import { request } from '../../api/api.ts';
+import { isAdmin } from '../../api/identity.ts';
 import { useEndpoint } from '../../api/live.ts';
 import { useAction } from '../../api/use-action.ts';
 import { Confirm, ConfirmButton, DialogButton } from '../../components/dialog.tsx';
@@ -52,9 +54,11 @@ export function AlertChannels() {
     <section aria-label="Notification channels">
       <div class="title">
         <h2>Notification channels</h2>
-        <DialogButton label="Add channel…" onClosed={onClosed}>
-          {(onClose) => <AddChannel onClose={onClose} />}
-        </DialogButton>
+        {isAdmin() && (
+          <DialogButton label="Add channel…" onClosed={onClosed}>
+            {(onClose) => <AddChannel onClose={onClose} />}
+          </DialogButton>
+        )}
       </div>
       <ErrorMessage error={error} />
       <PlainTable
@@ -69,23 +73,25 @@ export function AlertChannels() {
             </p>
           )
         }
-        actions={({ name }) => (
-          <>
-            <button type="button" disabled={isBusy} onClick={() => void test(name)}>
-              Send test
-            </button>
-            <ConfirmButton
-              label="Remove…"
-              class="dangerous"
-              title={`Remove the channel ${name}?`}
-              action="Remove"
-              onClosed={onClosed}
-              onConfirm={() => request('DELETE /alerts/channels/:name', { name })}
-            >
-              <p>The channel receives no more notifications, and its credentials are deleted.</p>
-            </ConfirmButton>
-          </>
-        )}
+        actions={({ name }) =>
+          isAdmin() && (
+            <>
+              <button type="button" disabled={isBusy} onClick={() => void test(name)}>
+                Send test
+              </button>
+              <ConfirmButton
+                label="Remove…"
+                class="dangerous"
+                title={`Remove the channel ${name}?`}
+                action="Remove"
+                onClosed={onClosed}
+                onConfirm={() => request('DELETE /alerts/channels/:name', { name })}
+              >
+                <p>The channel receives no more notifications, and its credentials are deleted.</p>
+              </ConfirmButton>
+            </>
+          )
+        }
       />
       <div role="status">{outcome.value && <p>{outcome.value}</p>}</div>
     </section>

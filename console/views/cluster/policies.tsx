@@ -3,6 +3,7 @@
 import { useSignal } from '@preact/signals';
 import type { NodeView, PolicyTestView, PolicyView } from '../../../src/client/client.ts';
 import { request, toApiError, unwrapForm } from '../../api/api.ts';
+import { isAdmin } from '../../api/identity.ts';
 import { useLive } from '../../api/live.ts';
 import { useAction } from '../../api/use-action.ts';
 import { Confirm, DialogButton, RemoveButton } from '../../components/dialog.tsx';
@@ -29,9 +30,11 @@ export function Policies() {
     <main class="policies">
       <div class="title">
         <h1>Policies</h1>
-        <DialogButton label="New policy…" class="primary" onClosed={refresh}>
-          {(onClose) => <Editor policy={null} onClose={onClose} />}
-        </DialogButton>
+        {isAdmin() && (
+          <DialogButton label="New policy…" class="primary" onClosed={refresh}>
+            {(onClose) => <Editor policy={null} onClose={onClose} />}
+          </DialogButton>
+        )}
       </div>
       {data.value === null ? (
         <LoadingOrError error={error.value} />
@@ -65,15 +68,19 @@ function Policy({
     <section aria-label={`Policy ${name}`}>
       <div class="title second">
         <h2>{name}</h2>
-        <DialogButton label="Edit…" onClosed={refresh}>
-          {(onClose) => <Editor policy={policy} onClose={onClose} />}
-        </DialogButton>
-        <RemoveButton
-          name={name}
-          remove={() => request('DELETE /policies/:id', { id: name }).then(refresh)}
-        >
-          <p>Its rules no longer apply, and the tasks that it holds can start.</p>
-        </RemoveButton>
+        {isAdmin() && (
+          <DialogButton label="Edit…" onClosed={refresh}>
+            {(onClose) => <Editor policy={policy} onClose={onClose} />}
+          </DialogButton>
+        )}
+        {isAdmin() && (
+          <RemoveButton
+            name={name}
+            remove={() => request('DELETE /policies/:id', { id: name }).then(refresh)}
+          >
+            <p>Its rules no longer apply, and the tasks that it holds can start.</p>
+          </RemoveButton>
+        )}
       </div>
       <p class="muted">
         Applied by {sanitise(ownerName(appliedBy))} on {new Date(appliedAt).toLocaleString()}.{' '}
@@ -219,11 +226,13 @@ function Prices({
           { title: 'Node', cell: ({ name }) => sanitise(name) },
           { title: 'Price', cell: ({ price }) => price ?? '–' },
         ]}
-        actions={(node) => (
-          <DialogButton label="Set price…" onClosed={refresh}>
-            {(onClose) => <PriceEditor node={node} onClose={onClose} />}
-          </DialogButton>
-        )}
+        actions={(node) =>
+          isAdmin() && (
+            <DialogButton label="Set price…" onClosed={refresh}>
+              {(onClose) => <PriceEditor node={node} onClose={onClose} />}
+            </DialogButton>
+          )
+        }
       />
     </>
   );

@@ -1,6 +1,8 @@
 /** The Certificates section of the Services page. */
+
 import { type Signal, useSignal } from '@preact/signals';
 import { request } from '../../api/api.ts';
+import { isAdmin } from '../../api/identity.ts';
 import { useEndpoint } from '../../api/live.ts';
 import { Confirm, DialogButton, RemoveButton } from '../../components/dialog.tsx';
 import { Field, TextField } from '../../components/form.tsx';
@@ -15,9 +17,11 @@ export function Certificates() {
     <>
       <div class="title second">
         <h2>Certificates</h2>
-        <DialogButton label="Upload certificate…" onClosed={refresh}>
-          {(onClose) => <NewCertificate onClose={onClose} />}
-        </DialogButton>
+        {isAdmin() && (
+          <DialogButton label="Upload certificate…" onClosed={refresh}>
+            {(onClose) => <NewCertificate onClose={onClose} />}
+          </DialogButton>
+        )}
       </div>
       <PlainTable
         label="Certificates"
@@ -29,14 +33,16 @@ export function Certificates() {
           { title: 'Expires', cell: (row) => until(row.valid_until, Date.now()) },
           { title: 'Issuer', cell: ({ issuer }) => sanitise(issuer) },
         ]}
-        actions={({ name }) => (
-          <RemoveButton
-            name={name}
-            remove={() => request('DELETE /certificates/:id', { id: name }).then(refresh)}
-          >
-            <p>New connections to its hostnames will use certificates from the cluster CA.</p>
-          </RemoveButton>
-        )}
+        actions={({ name }) =>
+          isAdmin() && (
+            <RemoveButton
+              name={name}
+              remove={() => request('DELETE /certificates/:id', { id: name }).then(refresh)}
+            >
+              <p>New connections to its hostnames will use certificates from the cluster CA.</p>
+            </RemoveButton>
+          )
+        }
         empty={
           <p class="muted">
             No custom certificates. Hostnames such as web.local use the cluster CA. Upload a

@@ -11,7 +11,6 @@ import { useEndpoint } from '../../api/live.ts';
 import { untilApplied } from '../../api/operations.ts';
 import { LoadingOrError } from '../../components/feedback.tsx';
 import { Checkbox, Form } from '../../components/form.tsx';
-import { labels } from '../../model/advice.ts';
 import { escapeInvisible, sanitise, timestamp } from '../../model/format.ts';
 
 export function Diff({ changes }: { readonly changes: readonly FieldChange[] }) {
@@ -118,7 +117,8 @@ export function PlannedForm({
           ) : null}
           {changes.some(({ field }) => field.startsWith('image')) && (
             <Checkbox
-              label={labels['skip-backup']}
+              label="Take no snapshot before an image changes"
+              name="skip_backup"
               isOn={skipsBackup.value}
               onChange={(isOn) => (skipsBackup.value = isOn)}
             />

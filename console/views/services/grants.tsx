@@ -1,4 +1,5 @@
 /** The dialog that manages the grants on a service, volume, secret or share. */
+
 import { useSignal } from '@preact/signals';
 import {
   type Access,
@@ -7,6 +8,7 @@ import {
   type GrantKind,
 } from '../../../src/cluster/accounts/model/grants.ts';
 import { request } from '../../api/api.ts';
+import { maySubmit } from '../../api/identity.ts';
 import { useEndpoint } from '../../api/live.ts';
 import { useAction } from '../../api/use-action.ts';
 import { Dialog, DialogButton } from '../../components/dialog.tsx';
@@ -18,17 +20,21 @@ import { escapeInvisible, sanitise } from '../../model/format.ts';
 interface Props {
   readonly kind: GrantKind;
   readonly name: string;
+  /** Otherwise, the dialog only lets the user accept or give up a grant of their own. */
+  readonly mayGrant: boolean;
 }
 
 export function GrantsButton(props: Props) {
   return (
-    <DialogButton label="Grants…">
-      {(onClose) => <Grants {...props} onClose={onClose} />}
-    </DialogButton>
+    maySubmit() && (
+      <DialogButton label="Grants…">
+        {(onClose) => <Grants {...props} onClose={onClose} />}
+      </DialogButton>
+    )
   );
 }
 
-function Grants({ kind, name, onClose }: Props & { readonly onClose: () => void }) {
+function Grants({ kind, name, mayGrant, onClose }: Props & { readonly onClose: () => void }) {
   const { data, error, refresh } = useEndpoint('GET /grants', { kind, name });
   const caller = useEndpoint('GET /session').data.value?.actor;
   const action = useAction();
@@ -66,7 +72,11 @@ function Grants({ kind, name, onClose }: Props & { readonly onClose: () => void 
     refresh();
   };
   return (
-    <Dialog title={`Grants on ${sanitise(name)}`} onClose={onClose}>
+    <Dialog
+      title={`Grants on ${sanitise(name)}`}
+      {...(!mayGrant && { done: 'Close' })}
+      onClose={onClose}
+    >
       <PlainTable
         label="Grants"
         rows={data.value ?? []}
@@ -82,9 +92,10 @@ function Grants({ kind, name, onClose }: Props & { readonly onClose: () => void 
             {row.state === 'pending' &&
               row.grantee === caller &&
               button('Accept', () => request('POST /grants/accept', { kind, name }))}
-            {button('Revoke', () =>
-              request('POST /grants/revoke', { kind, name, grantee: row.grantee }),
-            )}
+            {(mayGrant || row.grantee === caller) &&
+              button('Revoke', () =>
+                request('POST /grants/revoke', { kind, name, grantee: row.grantee }),
+              )}
           </>
         )}
         empty={<p class="muted">No grants.</p>}
@@ -96,18 +107,20 @@ function Grants({ kind, name, onClose }: Props & { readonly onClose: () => void 
         </p>
       ))}
       <p class="muted">Revoking a grant stops the grantee’s work that relies on it.</p>
-      <Form action="Grant" cancel="Close" onCancel={onClose} onSubmit={grant}>
-        <TextField label="Grantee" name="grantee" value={grantee} hint="user:NAME or key:NAME" />
-        <SelectField label="Access" value={access} options={options} />
-        {needsOwner && (
-          <TextField
-            label="New owner of the directory"
-            name="chown"
-            value={chown}
-            hint={`The grantee cannot write to ${sanitise(ofRoot.value.join(', '))} while it belongs to root. Enter a Unix account of that node, and grant again.`}
-          />
-        )}
-      </Form>
+      {mayGrant && (
+        <Form action="Grant" cancel="Close" onCancel={onClose} onSubmit={grant}>
+          <TextField label="Grantee" name="grantee" value={grantee} hint="user:NAME or key:NAME" />
+          <SelectField label="Access" value={access} options={options} />
+          {needsOwner && (
+            <TextField
+              label="New owner of the directory"
+              name="chown"
+              value={chown}
+              hint={`The grantee cannot write to ${sanitise(ofRoot.value.join(', '))} while it belongs to root. Enter a Unix account of that node, and grant again.`}
+            />
+          )}
+        </Form>
+      )}
     </Dialog>
   );
 }

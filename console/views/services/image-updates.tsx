@@ -1,6 +1,8 @@
 /** The Images section of the Services page, which shows the available updates. */
+
 import { useSignal } from '@preact/signals';
 import { request } from '../../api/api.ts';
+import { isAdmin, maySubmit } from '../../api/identity.ts';
 import { useEndpoint } from '../../api/live.ts';
 import { useAction } from '../../api/use-action.ts';
 import { Confirm, DialogButton } from '../../components/dialog.tsx';
@@ -25,15 +27,19 @@ export function ImageUpdates() {
     <>
       <div class="title second">
         <h2>Images</h2>
-        <button type="button" disabled={isBusy} onClick={check}>
-          {isBusy ? 'Checking…' : 'Check for updates'}
-        </button>
-        <DialogButton
-          label={schedule ? `Schedule: ${sanitise(schedule.cron)}` : 'Schedule…'}
-          onClosed={refresh}
-        >
-          {(onClose) => <Schedule current={schedule?.cron ?? '@daily'} onClose={onClose} />}
-        </DialogButton>
+        {maySubmit() && (
+          <button type="button" disabled={isBusy} onClick={check}>
+            {isBusy ? 'Checking…' : 'Check for updates'}
+          </button>
+        )}
+        {isAdmin() && (
+          <DialogButton
+            label={schedule ? `Schedule: ${sanitise(schedule.cron)}` : 'Schedule…'}
+            onClosed={refresh}
+          >
+            {(onClose) => <Schedule current={schedule?.cron ?? '@daily'} onClose={onClose} />}
+          </DialogButton>
+        )}
       </div>
       <ErrorMessage error={error} />
       <PlainTable

@@ -44,7 +44,7 @@ export function Secrets() {
         ]}
         actions={({ name, owner }) => (
           <>
-            <GrantsButton kind="secret" name={name} />
+            <GrantsButton kind="secret" name={name} mayGrant={mayManage({ owner })} />
             {mayManage({ owner }) && (
               <RemoveButton
                 name={name}

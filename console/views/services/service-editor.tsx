@@ -10,7 +10,6 @@ import {
   SelectField,
   TextField,
 } from '../../components/form.tsx';
-import { labels } from '../../model/advice.ts';
 import { type EditForm, editFormOf, type PortRow, updateOf } from '../../model/service-edit.ts';
 import { PlannedForm, planUpdate } from './changes.tsx';
 
@@ -80,7 +79,7 @@ export function ServiceEditor({
       ))}
       {(spec.volumes ?? spec.mounts) && (
         <Checkbox
-          label={labels['allow storage-change']}
+          label="Replace or remove mounts that hold data"
           isOn={changesStorage.value}
           onChange={(isOn) => (changesStorage.value = isOn)}
         />

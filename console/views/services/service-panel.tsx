@@ -7,6 +7,7 @@ import type { ServiceView, TaskSpec } from '../../../src/client/client.ts';
 import { mountText, volumeText } from '../../../src/domain/tasks/mount-options.ts';
 import { hostMountsOf, volumesOf } from '../../../src/domain/tasks/storage-spec.ts';
 import { request } from '../../api/api.ts';
+import { identity, mayManage, maySubmit } from '../../api/identity.ts';
 import { closePanel } from '../../api/keyboard.ts';
 import { useEndpoint, useLive } from '../../api/live.ts';
 import { query, search } from '../../api/location.ts';
@@ -106,17 +107,19 @@ export function ServicePanel({ name }: { readonly name: string }) {
         ]}
       />
       <nav class="tabs" aria-label="Service details">
-        {tabs.map(([key, label]) => (
-          <a
-            key={key}
-            href={`${location.pathname}${search({ tab: key })}`}
-            aria-current={tab === key}
-          >
-            {label}
-          </a>
-        ))}
+        {tabs
+          .filter(([key]) => mayManage(service) || !ownerTabs.has(key))
+          .map(([key, label]) => (
+            <a
+              key={key}
+              href={`${location.pathname}${search({ tab: key })}`}
+              aria-current={tab === key}
+            >
+              {label}
+            </a>
+          ))}
       </nav>
-      {tab === 'replicas' ? <Replicas tasks={tasks} /> : null}
+      {tab === 'replicas' ? <Replicas tasks={tasks} hasShell={mayManage(service)} /> : null}
       {tab === 'charts' ? <ServiceCharts service={service} /> : null}
       {tab === 'log' ? <ServiceLog service={service} /> : null}
       {tab === 'requests' ? <AccessLog service={name} /> : null}
@@ -145,10 +148,11 @@ const tabs = [
   ['change', 'Edit'],
   ['history', 'History'],
 ] as const;
+const ownerTabs: ReadonlySet<string> = new Set(['gateway', 'change', 'history']);
 
 type Replicas = NonNullable<ServiceView['tasks']>;
 
-function Replicas({ tasks }: { readonly tasks: Replicas }) {
+function Replicas({ tasks, hasShell }: { readonly tasks: Replicas; readonly hasShell: boolean }) {
   return (
     <PlainTable
       label="Replicas"
@@ -169,7 +173,8 @@ function Replicas({ tasks }: { readonly tasks: Replicas }) {
         { title: 'Reason', cell: (row) => sanitise(row.reason ?? '') },
       ]}
       actions={({ id, state }) =>
-        state === 'running' && (
+        state === 'running' &&
+        hasShell && (
           <a class="button" href={`/terminal?task=${id}`}>
             Shell
           </a>
@@ -301,6 +306,7 @@ function RollbackButton({
   );
 }
 
+const grantsPollMs = 15_000;
 const accessLogLimit = 50;
 
 /** The most recent requests across all gateways, as in `muster services logs --access`. */
@@ -334,12 +340,19 @@ function AccessLog({ service }: { readonly service: string }) {
 }
 
 function ServiceActions({
-  service: { name, replicas, state },
+  service,
   onChanged,
 }: {
   readonly service: ServiceView;
   readonly onChanged: () => void;
 }) {
+  const { name, replicas, state } = service;
+  const grants =
+    useEndpoint('GET /grants', { kind: 'service', name }, grantsPollMs).data.value ?? [];
+  const isGranted = grants.some(
+    (it) => it.grantee === identity.value?.actor && it.state === 'active' && it.access === 'write',
+  );
+  const mayOperate = mayManage(service) || (maySubmit() && isGranted);
   const { error, isBusy, run } = useAction();
   const act = (change: () => Promise<unknown>) => () => run(change).then(onChanged);
   const scale = (count: number) =>
@@ -358,19 +371,22 @@ function ServiceActions({
   return (
     <>
       <div class="buttons">
-        {buttons.map(([label, onClick]) => (
-          <button key={label} type="button" disabled={isBusy} onClick={() => void onClick()}>
-            {label}
-          </button>
-        ))}
-        <RollbackButton id={name} onChanged={onChanged} />
-        <GrantsButton kind="service" name={name} />
-        <RemoveButton
-          name={name}
-          remove={() => request('DELETE /services/:id', { id: name }).then(closePanel)}
-        >
-          <p>This stops all replicas and deletes the service. This cannot be undone.</p>
-        </RemoveButton>
+        {mayOperate &&
+          buttons.map(([label, onClick]) => (
+            <button key={label} type="button" disabled={isBusy} onClick={() => void onClick()}>
+              {label}
+            </button>
+          ))}
+        {mayManage(service) && <RollbackButton id={name} onChanged={onChanged} />}
+        <GrantsButton kind="service" name={name} mayGrant={mayManage(service)} />
+        {mayManage(service) && (
+          <RemoveButton
+            name={name}
+            remove={() => request('DELETE /services/:id', { id: name }).then(closePanel)}
+          >
+            <p>This stops all replicas and deletes the service. This cannot be undone.</p>
+          </RemoveButton>
+        )}
       </div>
       <ErrorMessage error={error} />
     </>

@@ -1,6 +1,6 @@
 /** The problems of a service, each with its remedy. */
 import type { ServiceView } from '../../../src/client/client.ts';
-import { advice } from '../../model/advice.ts';
+import { Message } from '../../components/message.tsx';
 import { sanitise } from '../../model/format.ts';
 
 /** @param label Names the service on a page that has several. */
@@ -20,7 +20,7 @@ export function ServiceProblems({
           {remedy === null ? null : (
             <>
               <br />
-              Remedy: {advice(remedy, { keepsFlags: true })}
+              Remedy: <Message text={remedy} />
             </>
           )}
         </p>

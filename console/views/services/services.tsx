@@ -1,6 +1,8 @@
 /** The Services page. */
+
 import type { ServiceView } from '../../../src/client/client.ts';
 import { request } from '../../api/api.ts';
+import { maySubmit } from '../../api/identity.ts';
 import { useLive } from '../../api/live.ts';
 import { Empty, LoadingOrError } from '../../components/feedback.tsx';
 import { ListBar } from '../../components/list-bar.tsx';
@@ -104,9 +106,11 @@ export function Services({ name }: { readonly name: string | undefined }) {
       <main class="stacked">
         <div class="title">
           <h1>Services</h1>
-          <a class="button primary" href={`/services/${deploySegment}`}>
-            Deploy service
-          </a>
+          {maySubmit() && (
+            <a class="button primary" href={`/services/${deploySegment}`}>
+              Deploy service
+            </a>
+          )}
         </div>
         <ServiceList name={name} />
         <ImageUpdates />

@@ -1,5 +1,7 @@
 /** The orphans on the Tasks page: running work that the controller has no record of. */
+
 import { request } from '../../api/api.ts';
+import { isAdmin } from '../../api/identity.ts';
 import { useLive } from '../../api/live.ts';
 import { ConfirmButton } from '../../components/dialog.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
@@ -29,17 +31,19 @@ export function Orphans() {
           { title: 'Node', cell: ({ node }) => sanitise(node) },
           { title: 'State', cell: ({ state }) => state },
         ]}
-        actions={({ task_id: id, title }) => (
-          <ConfirmButton
-            label="Stop…"
-            title={`Stop ${sanitise(title ?? id)}?`}
-            action="Stop"
-            onClosed={refresh}
-            onConfirm={() => request('POST /orphans/:id/stop', { id })}
-          >
-            <p>The process receives SIGTERM, then SIGKILL after its grace period.</p>
-          </ConfirmButton>
-        )}
+        actions={({ task_id: id, title }) =>
+          isAdmin() && (
+            <ConfirmButton
+              label="Stop…"
+              title={`Stop ${sanitise(title ?? id)}?`}
+              action="Stop"
+              onClosed={refresh}
+              onConfirm={() => request('POST /orphans/:id/stop', { id })}
+            >
+              <p>The process receives SIGTERM, then SIGKILL after its grace period.</p>
+            </ConfirmButton>
+          )
+        }
       />
     </details>
   );

@@ -1,7 +1,9 @@
 /** The Schedules page. */
+
 import type { ScheduleView } from '../../../src/client/client.ts';
 import { commandText } from '../../../src/lib/command-text.ts';
 import { request } from '../../api/api.ts';
+import { mayManage, maySubmit } from '../../api/identity.ts';
 import { useLive } from '../../api/live.ts';
 import { useAction } from '../../api/use-action.ts';
 import { ConfirmButton, DialogButton } from '../../components/dialog.tsx';
@@ -39,9 +41,11 @@ export function Schedules() {
             ? ''
             : `; next: ${titleOf(next)}, ${until(next.next_at ?? '', Date.now())}`}
         </span>
-        <DialogButton label="Create schedule…" class="primary" onClosed={refresh}>
-          {(onClose) => <ScheduleForm onClose={onClose} />}
-        </DialogButton>
+        {maySubmit() && (
+          <DialogButton label="Create schedule…" class="primary" onClosed={refresh}>
+            {(onClose) => <ScheduleForm onClose={onClose} />}
+          </DialogButton>
+        )}
       </div>
       <SectionTabs />
       <ErrorMessage error={error} />
@@ -91,9 +95,11 @@ export function Schedules() {
               ),
           },
         ]}
-        actions={(schedule) => (
-          <Actions schedule={schedule} isBusy={isBusy} change={change} onRemoved={refresh} />
-        )}
+        actions={(schedule) =>
+          mayManage(schedule) && (
+            <Actions schedule={schedule} isBusy={isBusy} change={change} onRemoved={refresh} />
+          )
+        }
       />
     </main>
   );

@@ -9,6 +9,7 @@ import { shellWords } from '../../../src/lib/command-text.ts';
 import { parseDuration } from '../../../src/lib/duration.ts';
 import { isArrayId } from '../../../src/lib/ids.ts';
 import { call, request } from '../../api/api.ts';
+import { mayManage } from '../../api/identity.ts';
 import { useEndpoint } from '../../api/live.ts';
 import { navigate, query, search } from '../../api/location.ts';
 import { useAction } from '../../api/use-action.ts';
@@ -79,7 +80,7 @@ export function TaskPanel({ taskId }: { readonly taskId: string }) {
           {sanitise(checkpointText(task.checkpoint, (iso) => timestamp(iso, Date.now())))}
         </p>
       ) : null}
-      <TaskActions task={task} onChanged={refresh} />
+      {mayManage(task) && <TaskActions task={task} onChanged={refresh} />}
       <nav class="tabs wrap" aria-label="Task details">
         {tabsOf(task).map(([key, label]) => (
           <a

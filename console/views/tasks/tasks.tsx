@@ -1,4 +1,5 @@
 /** The Tasks page. */
+
 import { type Signal, useSignal } from '@preact/signals';
 import { useRef, useState } from 'preact/hooks';
 import type {
@@ -8,6 +9,7 @@ import type {
   TaskView,
 } from '../../../src/client/client.ts';
 import { type ApiError, call, request, toApiError } from '../../api/api.ts';
+import { mayManage, maySubmit } from '../../api/identity.ts';
 import { status, useTaskPage } from '../../api/live-tables.ts';
 import { search } from '../../api/location.ts';
 import { Confirm } from '../../components/dialog.tsx';
@@ -84,9 +86,11 @@ export function Tasks({ taskId }: { readonly taskId: string | undefined }) {
           {data === null || tab !== undefined ? null : (
             <span class="muted">{plural(data.pagination.total_items, 'task')}</span>
           )}
-          <a class="button primary" href="/tasks/new">
-            Submit task
-          </a>
+          {maySubmit() && (
+            <a class="button primary" href="/tasks/new">
+              Submit task
+            </a>
+          )}
         </div>
         <SectionTabs />
         <ListBar
@@ -225,7 +229,7 @@ function BulkActions({
   const pendingAction = useSignal<Action | null>(null);
   if (tasks.length === 0 && pendingAction.value === null) return null;
   const applicableTasks = ({ appliesToFinished }: Action) =>
-    tasks.filter(({ state }) => endStates.includes(state) === appliesToFinished);
+    tasks.filter(mayManage).filter(({ state }) => endStates.includes(state) === appliesToFinished);
   return (
     <div class="buttons bulk" role="group" aria-label="Bulk actions">
       <b role="status">{plural(tasks.length, 'task')} selected</b>
