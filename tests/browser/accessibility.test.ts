@@ -1,15 +1,21 @@
-/** Checks pages, panels and dialogs for serious axe-core findings and for sideways overflow. */
+/** Checks pages, panels and dialogs for serious axe-core findings, overflow and unusable controls. */
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { addWorkloads, startDemoCluster } from './demo-cluster.ts';
-import { axeFindings, nextFrame, overflowFindings, showPath } from './page-checks.ts';
+import {
+  axeFindings,
+  controlFindings,
+  nextFrame,
+  overflowFindings,
+  showPath,
+} from './page-checks.ts';
 import { launchBrowser, openPage } from './test-browser.ts';
 
 const browser = await launchBrowser();
 after(() => browser.close());
 const demo = await startDemoCluster();
 after(() => demo.stop());
-const { running, waiting } = await addWorkloads(demo);
+const { running, waiting, sweep } = await addWorkloads(demo);
 const pageErrors: string[] = [];
 const page = await openPage(browser, await demo.signinLink(), pageErrors, {
   reducedMotion: 'reduce',
@@ -35,6 +41,7 @@ async function scan(scope: string): Promise<string[]> {
       found = await axeFindings(page, scope);
     }
     found.push(...(await overflowFindings(page, scope)));
+    found.push(...(await controlFindings(page, scope)));
     findings.push(...found.map((text) => `${page.url()} at ${width} px: ${text}`));
   }
   return findings;
@@ -57,6 +64,43 @@ test('a laptop screen shows the whole navigation and the machines, and no empty 
   assert.equal(await page.getByRole('region', { name: 'Needs attention' }).count(), 0);
 });
 
+test('the overview orders the machines by name, and shows the GPUs without scrolling', async () => {
+  const names = await page
+    .getByRole('region', { name: 'Cluster map' })
+    .locator('[data-row]')
+    .allInnerTexts();
+  assert.deepEqual(names, names.toSorted());
+  const gpus = page.getByRole('region', { name: 'GPUs' });
+  await gpus.getByText('RTX 3060').waitFor();
+  const box = await gpus.boundingBox();
+  assert.ok(box && box.y + box.height < 800);
+  const runningNow = page.getByRole('region', { name: 'Running now' });
+  await runningNow.getByText('thumbnails').waitFor();
+  assert.equal(await runningNow.getByText('recipes').count(), 0);
+});
+
+test('a viewer is offered no action that changes the cluster', async () => {
+  const viewer = await openPage(browser, await demo.signinLink('viewer'), pageErrors);
+  await viewer.locator('.account').getByText('viewer', { exact: true }).waitFor();
+  const paths = [
+    ...['overview', 'projects', 'services', 'services/photos', 'tasks', `tasks/${running}`],
+    ...['arrays', `arrays/${sweep}`, 'schedules', 'volumes', 'shares', 'secrets', 'backups'],
+    ...['nodes', 'nodes/rig', 'pools', 'controllers', 'alerts', 'policies'],
+  ];
+  const changes =
+    /^(Add|Back up|Cancel|Create|Delete|Deploy|Drain|Edit|Grants|Move|New|Pause|Remove|Restart|Restore|Roll|Run|Scale|Set|Share|Shell|Stop|Submit|Upgrade|Upload)\b/;
+  const offered: string[] = [];
+  for (const path of paths) {
+    await showPath(viewer, `/${path}`);
+    const labels = await viewer.locator('#content :is(button:not(th *), .button)').allInnerTexts();
+    offered.push(
+      ...labels.filter((label) => changes.test(label)).map((label) => `${path}: ${label}`),
+    );
+  }
+  await viewer.context().close();
+  assert.deepEqual(offered, []);
+});
+
 test('every page in the navigation is accessible and fits the screen', async () => {
   await page.getByRole('heading', { name: 'Overview' }).waitFor();
   assert.deepEqual(await scan('html'), []);
@@ -73,7 +117,10 @@ test('pages without a navigation entry are accessible and fit the screen', async
       '/compare',
       '/pools',
       '/controllers',
+      '/nodes/rig',
       '/arrays',
+      `/arrays/${sweep}`,
+      '/members',
       '/schedules',
       '/projects/_new',
       '/settings/keys',
@@ -85,7 +132,6 @@ test('pages without a navigation entry are accessible and fit the screen', async
 
 test('panels are accessible and fit the screen', async () => {
   const paths = [
-    '/nodes/rig',
     ...['timeline', 'graph', 'details'].map((tab) => `/tasks/${running}?tab=${tab}`),
     `/tasks/${waiting}`,
     '/tasks/new',

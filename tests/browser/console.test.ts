@@ -113,7 +113,7 @@ test('untrusted names are rendered as text and run no scripts', async () => {
   assert.doesNotMatch((await page.locator('table').textContent()) ?? '', /\u202e/);
 });
 
-test('the node panel shows charts, drains the node and requires its name for removal', async () => {
+test('the node page shows charts, drains the node and requires its name for removal', async () => {
   await page.goto(`${muster.origin}/nodes`);
   const filter = page.getByLabel(/^Filter/);
   await filter.fill('os:plan9');
@@ -121,7 +121,14 @@ test('the node panel shows charts, drains the node and requires its name for rem
   await filter.fill('os:linux -rack:2');
   await page.getByRole('row').nth(1).getByRole('link').click();
   await page.getByRole('heading', { name: 'Last 15 minutes' }).waitFor();
-  await page.locator('.chart canvas').first().waitFor();
+  await page.locator('.chart canvas').nth(1).waitFor();
+  await page
+    .locator('.chart .u-over')
+    .first()
+    .hover({ position: { x: 300, y: 50 } });
+  // The other charts follow the cursor.
+  await page.locator('.chart figcaption .muted').nth(1).waitFor();
+  await page.locator('.title').getByText('More').click();
   await page.getByRole('button', { name: 'Remove…' }).click();
   const remove = page.getByRole('dialog').getByRole('button', { name: 'Remove', exact: true });
   assert.equal(await remove.isDisabled(), true);
@@ -152,7 +159,7 @@ test('shows and edits lending rules, and rejects invalid ones in the form', asyn
   await form.getByLabel('Duration').selectOption('1 hour');
   await form.getByRole('button', { name: 'Stop lending' }).click();
   await lending.getByRole('paragraph').getByText('Not lending', { exact: true }).waitFor();
-  await page.getByRole('row').getByText('not lending').waitFor();
+  await page.locator('.title').getByText('not lending').waitFor();
   await lending.getByRole('button', { name: 'Resume lending' }).click();
   await form.getByRole('button', { name: 'Resume lending' }).click();
   await lending.getByRole('paragraph').getByText('Lending', { exact: true }).waitFor();
@@ -205,12 +212,10 @@ test('the logs of a request are found by its id', async () => {
   await page.getByRole('cell', { name: 'handled an API request' }).waitFor();
 });
 
-test('a viewer gets a permission error when submitting a task', async () => {
+test('a viewer gets an explanation instead of the task form', async () => {
   const viewer = await newPage(await viewerLink(muster));
   await viewer.goto(`${muster.origin}/tasks/new`);
-  await viewer.getByLabel('Command').fill('true');
-  await viewer.getByRole('button', { name: 'Submit', exact: true }).click();
-  await viewer.getByText('Permission denied').waitFor();
+  await viewer.getByText('A viewer cannot submit tasks').waitFor();
   await viewer.context().close();
 });
 
@@ -252,6 +257,7 @@ test('the upgrade dialog reports the result for each node', async () => {
 
 test('makes a node untrusted and explains the effects', async () => {
   await page.getByRole('row').nth(2).getByRole('link').click();
+  await page.locator('.title').getByText('More').click();
   await page.getByRole('button', { name: 'Untrust…' }).click();
   await page.getByRole('dialog').getByRole('button', { name: 'Untrust', exact: true }).click();
   await page.getByText('cannot take back').waitFor();
@@ -265,13 +271,13 @@ test('removes a node after its name is typed', async () => {
   await otherTab.goto(page.url());
   await otherTab.getByRole('heading', { name: 'Last 15 minutes' }).waitFor();
   await page.getByRole('button', { name: 'Remove…' }).click();
-  const name = (await page.locator('#panel-title').textContent()) ?? '';
+  const name = (await page.getByRole('dialog').locator('label code').textContent()) ?? '';
   await page.getByRole('textbox', { name: 'to confirm' }).fill(name);
   await page.getByRole('dialog').getByRole('button', { name: 'Remove', exact: true }).click();
   await page.getByText('1 of 1').waitFor();
   await page.waitForURL(/\/nodes$/);
   // Another tab that still shows the node gets an error and loses its action buttons.
-  await otherTab.locator('.panel').getByRole('alert').waitFor();
+  await otherTab.getByRole('main').getByRole('alert').waitFor();
   await otherTab.getByRole('button', { name: 'Drain' }).waitFor({ state: 'detached' });
   await otherTab.close();
 });
@@ -341,6 +347,13 @@ test('the theme toggle switches between light and dark and persists', async () =
 
 test('signing out hides all cluster data', async () => {
   const leaving = await newPage(await muster.signinLink());
+  await leaving.route('**/api/v1/session', (route) =>
+    route.request().method() === 'DELETE' ? route.abort() : route.continue(),
+  );
+  await leaving.getByRole('button', { name: 'Sign out' }).click();
+  const failure = leaving.getByRole('dialog', { name: 'You are still signed in' });
+  await failure.getByRole('button', { name: 'Close' }).click();
+  await leaving.unrouteAll();
   await leaving.getByRole('button', { name: 'Sign out' }).click();
   await leaving.getByText('You are not signed in').waitFor();
   await leaving.goto(`${muster.origin}/nodes`);

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { audit } from '../../src/cluster/membership/enrolment/testing.ts';
 import { features } from '../../src/core/scheduler/placement/demand.ts';
 import { testCluster } from '../../src/daemon/testing/cluster.ts';
-import { TestWorker } from '../../src/daemon/testing/worker.ts';
+import { outputTail, TestWorker } from '../../src/daemon/testing/worker.ts';
 import { TestClient } from '../../src/platform/http/testing/client.ts';
 
 const gibibyte = 2 ** 30;
@@ -139,8 +139,13 @@ export async function startDemoCluster() {
   return {
     cluster,
     post,
-    async signinLink() {
-      const { secret } = await cluster.sessions.createLink({ user: 'owner' }, audit);
+    /** Signs in as the cluster's owner, or as a new user with this role. */
+    async signinLink(role?: 'viewer') {
+      if (role) await post('/users', { name: 'vera', role, password: 'a long password' });
+      const { secret } = await cluster.sessions.createLink(
+        { user: role ? 'vera' : 'owner' },
+        audit,
+      );
       return `https://127.0.0.1:${cluster.apiServer.port}/signin?token=${secret}`;
     },
     async stop() {
@@ -150,7 +155,7 @@ export async function startDemoCluster() {
   };
 }
 
-/** Adds a node and one row to most tables, with long names. Returns the ids of two dependent tasks. */
+/** Adds a node and one row to most tables, with long names. Returns the ids of some of the work. */
 export async function addWorkloads({
   cluster,
   post,
@@ -170,6 +175,20 @@ export async function addWorkloads({
     requirements: { node },
   };
   const parked = { ...spec, requirements: { node: 'nowhere' }, queue_if_unsatisfiable: true };
+  const items = ['0.1', '0.01', 'a-very-long-value-'.repeat(4)].map((value) => ({
+    values: [value],
+  }));
+  const sweep: { id: string } = await post('/arrays', {
+    spec: { command: ['./train', '{}'], name: 'sweep', outputs: ['*'], requirements: { node } },
+    items,
+    max_running: 1,
+  });
+  const outputs = [
+    { path: 'results/model-of-the-last-epoch.bin', sha256: '0'.repeat(64), size_bytes: 1 },
+  ];
+  worker.end(await worker.run(), { stdout: outputTail(`${'loss 0.25 '.repeat(30)}\n`), outputs });
+  worker.end(await worker.run(), { exit_code: 1, stderr: outputTail('loss is nan\n') }, 'failed');
+  worker.end(await worker.run(), {});
   await post('/tasks', { ...spec, name: 'prepare the training data of the second experiment' });
   const { task_id: running } = await worker.run();
   const report: { id: string } = await post('/tasks', {
@@ -192,7 +211,7 @@ export async function addWorkloads({
     array: { first: 1, last: 3 },
   });
   await post('/schedules', { spec: parked, cron: '0 3 1 1 *' });
-  return { running, waiting: report.id };
+  return { running, waiting: report.id, sweep: sweep.id };
 }
 
 /** Responds to every request of the Memory page with one region. Never resolves. */

@@ -86,9 +86,11 @@ test('/fleet redirects to the Hardware tab, which shows GPU users and bottleneck
   assert.equal(await rows.count(), 1);
   await page.getByLabel(/^Filter/).fill('');
   await rows.getByRole('link', { name: 'rig' }).first().click();
-  const panel = page.getByRole('complementary', { name: 'rig' });
-  await panel.getByText(/^train llama \(key:submitter.* exclusive$/).waitFor();
-  await page.keyboard.press('Escape');
+  await page
+    .getByRole('region', { name: 'GPUs' })
+    .getByText(/^train llama \(key:submitter.* exclusive$/)
+    .waitFor();
+  await page.goBack();
 });
 
 test('on a phone, each node is a card with one line per GPU', async () => {

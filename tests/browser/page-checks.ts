@@ -33,3 +33,21 @@ export async function overflowFindings(page: Page, scope: string): Promise<strin
     .filter((it) => it.closest('${scope}') && it.scrollWidth > it.clientWidth + 1)
     .map((it) => it.localName + '.' + it.className + ' overflows by ' + (it.scrollWidth - it.clientWidth) + ' px')`);
 }
+
+/**
+ * Returns the links and controls in `scope` that have no size, or that a pointer cannot reach after scrolling
+ * to them, because something clips or covers them.
+ */
+export async function controlFindings(page: Page, scope: string): Promise<string[]> {
+  return await page.evaluate(`[...document.querySelectorAll('a[href], button, input, select, textarea, summary')]
+    .filter((it) => it.closest('${scope}') && it.checkVisibility() && !it.closest('.skip, .visually-hidden, .xterm'))
+    .flatMap((it) => {
+      it.scrollIntoView({ block: 'center', inline: 'nearest' });
+      const { left = 0, top = 0, width = 0, height = 0 } = it.getClientRects()[0] ?? {};
+      const name = it.outerHTML.slice(0, 120);
+      if (it.getBoundingClientRect().width < 4 || height < 4) return name + ' has no size';
+      // A truncated link is clipped at its end.
+      const hits = [Math.min(4, width / 2), width / 2].map((x) => document.elementFromPoint(left + x, top + height / 2));
+      return hits.some((hit) => it.contains(hit)) ? [] : name + ' cannot be reached';
+    })`);
+}

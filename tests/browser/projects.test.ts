@@ -308,7 +308,7 @@ test('restores broken data from an earlier date, and undoes the restore', async 
   assert.deepEqual(pageErrors, []);
 });
 
-test('changes a backup, follows the advice of an error, confirms a loss, and cancels', async () => {
+test('changes a backup, shows an error at its field, confirms a loss, and cancels', async () => {
   await button('Change…').click();
   await dialog.getByText('Advanced options').click();
   for (const rule of ['Daily', 'Weekly', 'Monthly']) await dialog.getByLabel(rule).fill('0');
@@ -316,7 +316,9 @@ test('changes a backup, follows the advice of an error, confirms a loss, and can
   await dialog.getByLabel('Pre-backup command').fill('sleep 600');
   await dialog.getByLabel('Service for the command').fill('absent');
   await button('Save and back up').click();
-  await dialog.getByText('choose one with “Service for the command”').waitFor();
+  await dialog
+    .getByLabel(/^Service for the command.*needs one service that uses the data/)
+    .waitFor();
   await assertPresentable();
   await dialog.getByLabel('Service for the command').fill('db');
   await button('Save and back up').click();

@@ -35,7 +35,7 @@ test('the overview leads to the problem of a service, and to its remedy', async 
   await muster.muster('deploy', 'broken', '--detach', '--restart', 'no', '--', 'sh', '-c', script);
   await page.goto(muster.origin);
   await page.getByRole('link', { name: /Service broken: .* status 3: no configuration/ }).click();
-  await page.getByText(/Remedy: see “Logs”/).waitFor();
+  await page.getByText(/Remedy: see:? muster logs broken/).waitFor();
   await muster.muster('services', 'remove', 'broken', '--yes');
   assert.deepEqual(pageErrors, []);
 });
@@ -75,7 +75,7 @@ test('another user is offered no action on the data of an admin', async () => {
     await other.getByText(content).first().waitFor();
     return new Set(await other.locator('main :is(button, .button)').allInnerTexts());
   };
-  assert.deepEqual(await actionsOn('volumes', 'Grants…'), new Set(['Grants…']));
+  assert.deepEqual(await actionsOn('volumes', 'Used by'), new Set());
   assert.deepEqual(await actionsOn('backups', 'Status:'), new Set());
   await other.context().close();
 });
@@ -109,7 +109,7 @@ test('exports a volume, imports it under another name and checks the password of
 test('shows that a service would not survive its machine, and why it cannot be replicated', async () => {
   await page.goto(`${muster.origin}/overview`);
   await page
-    .getByRole('row', { name: /keeper no the cluster has no other worker “Add node”/ })
+    .getByRole('row', { name: /keeper no the cluster has no other worker muster nodes invite/ })
     .waitFor();
   await page.goto(`${muster.origin}/volumes`);
   await page.getByRole('button', { name: 'Replicate…' }).click();

@@ -205,14 +205,9 @@ test('submits a task with input files, variables and outputs, then edits and rer
   await page.getByRole('textbox', { name: 'Environment variables' }).fill('GREETING=good bye');
   await page.getByLabel('Number of tasks').fill('3');
   await page.getByRole('button', { name: 'Submit', exact: true }).click();
-  await page.waitForURL(/q=array%3Ag\d+$/);
-  const array = page.getByRole('region', { name: 'Job arrays' });
+  await page.waitForURL(/arrays\/g\d+$/);
+  const array = page.getByRole('main');
   await array.getByText('3 of 3').waitFor();
-  await page
-    .getByRole('row', { name: /completed/ })
-    .nth(2)
-    .waitFor();
-  await array.getByText('Results', { exact: true }).click();
   await array.getByText('good bye').nth(2).waitFor();
   assert.equal(await array.getByRole('link', { name: 'Download sorted.txt' }).count(), 3);
   const saving = page.waitForEvent('download');
@@ -226,8 +221,6 @@ test('a multi-node job is submitted from the form', async () => {
   await page.getByText('Multi-node job', { exact: true }).click();
   await page.getByLabel('Number of nodes').fill('1');
   await page.getByRole('button', { name: 'Submit', exact: true }).click();
-  const array = page.getByRole('region', { name: 'Job arrays' });
-  await array.getByText('multi-node job, 1 rank').waitFor();
-  await array.getByText('Results', { exact: true }).click();
-  await array.getByText('rank 0 of 1').waitFor();
+  await page.getByText(/^Multi-node job g\d+ with 1 rank/).waitFor();
+  await page.getByRole('table').getByText('rank 0 of 1').waitFor();
 });

@@ -54,7 +54,7 @@ export const endToEndPaths = {
   tasks: ['e2e/tasks/arrays', 'e2e/tasks/checkpoints'],
   terminals: ['e2e/terminals/terminal', 'e2e/terminals/debugging'],
   volumes: ['e2e/volumes/volumes', 'e2e/volumes/volume-replication', 'e2e/volumes/replaced-disk'],
-  web: ['browser/console', 'browser/services'],
+  web: ['browser/console', 'browser/services', 'browser/sweep'],
   worker: ['e2e/tasks/checkpoints'],
 };
 
