@@ -11,7 +11,7 @@ import { externalAttemptsDirectory } from './task-paths.ts';
  * when stored data changes without a migration. The number is in the name, so that root opens no file that
  * the daemon controls.
  */
-export const formatFileName = 'format-8';
+export const formatFileName = 'format-9';
 
 /** Whether a data directory or a backup holds a node of another format. False if it is unreadable. */
 export async function hasOtherFormat(directory: string): Promise<boolean> {

@@ -9,9 +9,9 @@ import { Id, type MessageDefinition, text } from './define-messages.ts';
  * The version of the link protocol, which a node sends when it registers. New messages and optional fields
  * need no new version. Only the controller judges it, so that a later controller can accept older nodes.
  */
-export const linkVersion = 8;
+export const linkVersion = 9;
 /** The oldest version that a controller accepts. It must include the previous minor release. */
-const linkVersionMin = 8;
+const linkVersionMin = 9;
 
 /** The fields that every message has besides `message_type` and `data`. */
 export const envelopeFields = {
