@@ -49,7 +49,7 @@ jobs:
       - name: Check that the tag matches the version
         run: test "$GITHUB_REF_NAME" = "v$(node -p 'require("./package.json").version')"
       - name: Check that package.json has the repository address and the author
-        run: node -e 'const { repository, author } = require("./package.json"); process.exit(repository && author ? 0 : 1)'
+        run: node -e 'const it = require("./package.json"); process.exit(Number(!it.repository || !it.author))'
       - uses: actions/download-artifact@634f93cb2916e3fdff6788551b99b062d0335ce0 # v5.0.0
         with:
           name: packages
