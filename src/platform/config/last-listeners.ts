@@ -25,7 +25,8 @@ export async function lastListenerArguments(home: string): Promise<readonly stri
   // Root reads what the unprivileged daemon has written, so it follows no link and takes no other setting.
   const flag = constants.O_NOFOLLOW | constants.O_NONBLOCK;
   const values = await readFile(pathIn(home), { encoding: 'utf8', flag })
-    .then((text): Readonly<Record<string, unknown>> | null => JSON.parse(text))
+    // The type of each value is checked below.
+    .then((text) => JSON.parse(text) as Readonly<Record<string, unknown>> | null)
     .catch(() => undefined);
   return networkSettings.flatMap((setting) => {
     const value = values?.[setting.key];
