@@ -47,7 +47,7 @@ test('key files are private, and loose permissions are repaired', async () => {
   await openIdentity(home, thisMachine);
   const directory = identityDirectory(home);
   assert.equal(await modeOf(directory), '700');
-  assert.deepEqual((await readdir(directory)).toSorted(), ['format-8', 'identity.key', 'machine']);
+  assert.deepEqual((await readdir(directory)).toSorted(), ['format-9', 'identity.key', 'machine']);
   for (const name of await readdir(directory))
     assert.equal(await modeOf(join(directory, name)), '600');
   await chmod(join(directory, 'identity.key'), 0o644);
