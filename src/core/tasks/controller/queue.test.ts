@@ -300,7 +300,7 @@ test('a task in backoff reports when its next attempt is due', async () => {
   await node.next('ack');
   assert.match(
     (await queue.explain(id)).summary,
-    /^the task is pending; attempt 1 has ended, and the next is due in \d+m/,
+    /^the task is pending: .* status 1; attempt 1 has ended, and the next is due in \d+m/,
   );
 });
 
