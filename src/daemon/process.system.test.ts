@@ -13,7 +13,8 @@ import { subprocessArguments } from '../lib/subprocess.ts';
 test('a daemon whose port is in use exits', async (t) => {
   const home = await mkdtemp(join(tmpdir(), 'muster-daemon-'));
   const bind = '127.61.255.1';
-  await using holder = createServer();
+  // The daemon connects to see who holds the port. An unread connection would keep `close` waiting.
+  await using holder = createServer((socket) => socket.on('error', () => {}).resume());
   await once(holder.listen(7443, bind), 'listening');
   const args = [...subprocessArguments('__daemon', import.meta.url), '--bind', bind];
   const daemon = spawn(process.execPath, args, {
