@@ -56,12 +56,13 @@ async function scanPaths(scope: string, paths: readonly string[]): Promise<strin
   return findings;
 }
 
-test('a laptop screen shows the whole navigation and the machines, and no empty list of problems', async () => {
+test('a laptop screen shows the whole navigation and the machines, and only the real problem', async () => {
   await page.setViewportSize({ width: 1366, height: 800 });
   const map = await page.getByRole('region', { name: 'Cluster map' }).boundingBox();
   assert.ok(map && map.y + map.height < 800);
   assert.equal(await page.locator('.rail').evaluate((it) => it.scrollHeight - it.clientHeight), 0);
-  assert.equal(await page.getByRole('region', { name: 'Needs attention' }).count(), 0);
+  const problems = await page.getByRole('region', { name: 'Needs attention' }).innerText();
+  assert.match(problems, /^Needs attention\s+Service wiki: .*does not match nowhere$/);
 });
 
 test('the overview orders the machines by name, and shows the GPUs without scrolling', async () => {
