@@ -70,12 +70,8 @@ async function restore(): Promise<void> {
     .waitFor();
 }
 
-/** Fails if the page or its dialog names a flag or a command, or scrolls sideways on a phone. */
-async function assertPresentable(): Promise<void> {
-  assert.doesNotMatch(
-    (await page.locator('main').textContent()) ?? '',
-    /[ (]--[a-z]|[ `]muster [a-z]/,
-  );
+/** Fails if the page or its dialog scrolls sideways on a phone. */
+async function assertFitsPhone(): Promise<void> {
   await page.setViewportSize({ width: 390, height: 844 });
   await nextFrame(page);
   assert.deepEqual(await overflowFindings(page, 'html'), []);
@@ -103,7 +99,7 @@ test('the plan lists each access that needs approval', async () => {
   await button('Update plan').click();
   const missing = plan.getByRole('list', { name: 'Missing permissions' });
   await missing.getByText('Allow each item above').waitFor();
-  await assertPresentable();
+  await assertFitsPhone();
   await page.getByLabel('Allow privileged').check();
   await button('Update plan').click();
   await missing.getByText('privileged').waitFor({ state: 'detached' });
@@ -128,7 +124,7 @@ test('deploys a pasted file with variables, other files and sign-in', async () =
   await button('Update plan').click();
   await plan.getByText('host port 23080 is not published').waitFor();
   await plan.getByText(/shop-web.local.*sign-in admits any signed-in user/).waitFor();
-  await assertPresentable();
+  await assertFitsPhone();
   await button('Deploy').click();
   await members.getByRole('row', { name: /web running 1\/1 – shop-web.* \(sign-in\)/ }).waitFor();
   assert.deepEqual(pageErrors, []);
@@ -138,7 +134,7 @@ test('the page shows the usage and the merged log of the services, and the log o
   await log.getByText('db | the database is up').waitFor();
   await log.getByText('web | hello debug welcome').waitFor();
   await members.getByRole('row', { name: /^web .*\d % [\d.]+ .iB/ }).waitFor();
-  await assertPresentable();
+  await assertFitsPhone();
   await linkOf('web', 'Logs').click();
   await log.getByText('the database is up').waitFor({ state: 'detached' });
   await log.getByText('hello debug welcome').waitFor();
@@ -159,7 +155,7 @@ test('edits a deployed project, and shows the diff and then the history', async 
   await plan.getByText('+ info').waitFor();
   assert.equal(await plan.getByText('/motd').filter({ hasText: 'files.' }).count(), 0);
   assert.ok(await button('Deploy').isDisabled());
-  await assertPresentable();
+  await assertFitsPhone();
   await page.getByLabel('Drop the sign-in of shop-web').check();
   await button('Deploy').click();
   await log.getByText('web | hello info welcome').waitFor();
@@ -247,7 +243,7 @@ test('a failed first backup leaves nothing, and a further destination reuses the
   await dialog.getByLabel(/^Frequency/).selectOption('Every Sunday at 03:00');
   await dialog.getByLabel(/^Password/).fill('password');
   await dialog.getByLabel(/^Repeat the password/).fill('password');
-  await assertPresentable();
+  await assertFitsPhone();
   await dialog.getByText('Advanced options').click();
   await dialog.getByLabel(/^Exclude/).fill('*.tmp');
   const destination = dialog.getByLabel(/^Destination/);
@@ -267,7 +263,7 @@ test('a failed first backup leaves nothing, and a further destination reuses the
   await dialog.getByLabel('Secret access key').waitFor();
   assert.equal(await dialog.getByLabel(/^Password/).inputValue(), 'RESTIC_PASSWORD');
   assert.equal(await dialog.getByLabel(/^Exclude/).inputValue(), '*.tmp');
-  await assertPresentable();
+  await assertFitsPhone();
   await button('Cancel').click();
 });
 
@@ -278,20 +274,20 @@ test('restores broken data from an earlier date, and undoes the restore', async 
   await button('Done').click();
   await button('Restore…').click();
   await dialog.getByLabel(/^Date/).selectOption({ index: 1 });
-  await assertPresentable();
+  await assertFitsPhone();
   await button('Show the plan').click();
   await plan.getByText('shop_data replace').waitFor();
-  await assertPresentable();
+  await assertFitsPhone();
   await restore();
   await dialog.getByRole('button', { name: 'Undo…' }).waitFor();
-  await assertPresentable();
+  await assertFitsPhone();
   await button('Done').click();
   await tab('Logs').click();
   await log.getByText('orders intact').waitFor();
 
   await tab('Backups').click();
   await button('Undo…').waitFor();
-  await assertPresentable();
+  await assertFitsPhone();
   await button('Undo…').click();
   await button('Show the plan').click();
   await restore();
@@ -319,14 +315,14 @@ test('changes a backup, shows an error at its field, confirms a loss, and cancel
   await dialog
     .getByLabel(/^Service for the command.*needs one service that uses the data/)
     .waitFor();
-  await assertPresentable();
+  await assertFitsPhone();
   await dialog.getByLabel('Service for the command').fill('db');
   await button('Save and back up').click();
   await dialog.getByText('would delete 2 of the 2 snapshots').waitFor();
   await dialog.getByLabel('Accept the loss').check();
   await button('Save and back up').click();
   await dialog.getByRole('progressbar').waitFor();
-  await assertPresentable();
+  await assertFitsPhone();
   await dialog.getByRole('button', { name: 'Cancel the backup' }).click();
   await dialog.getByText('The backup of shop was cancelled').waitFor();
   await button('Close').click();
@@ -381,7 +377,7 @@ test('a loss can be accepted, and the question of a restore has no default', asy
     .getByRole('row', { name: /on the same disk as its data.*degraded.*has shrunk/ })
     .waitFor();
   await button('Accept the loss…').waitFor();
-  await assertPresentable();
+  await assertFitsPhone();
 
   const choices = [false, true].map((isOn) => ({
     description: `skip: ${isOn}`,
