@@ -8,6 +8,7 @@ import { installPage } from './install-page.ts';
 import { licensesPage } from './licenses-page.ts';
 import { limitsPage } from './limits-page.ts';
 import { metricsPage } from './metrics-page.ts';
+import { openApiPage } from './openapi-page.ts';
 import { platformsPage } from './platforms-page.ts';
 import { policyFieldsPage } from './policy-fields-page.ts';
 import { statesPage } from './states-page.ts';
@@ -34,6 +35,7 @@ export const generatedPages: readonly GeneratedPage[] = [
   { path: 'bench/plots/overview.svg', generate: renderOverview },
   { path: 'docs/reference/limits.md', generate: limitsPage },
   { path: 'docs/reference/metrics.md', generate: metricsPage },
+  { path: 'docs/reference/openapi.yaml', generate: openApiPage },
   { path: 'docs/reference/policy-fields.md', generate: policyFieldsPage },
   { path: 'docs/reference/processes.md', generate: processesPage },
   { path: 'docs/reference/states.md', generate: statesPage },

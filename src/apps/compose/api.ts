@@ -1,9 +1,10 @@
 /** API schemas and endpoints for Compose projects. */
 
+import { Spec } from '../../core/tasks/api/tasks.ts';
 import { AccessItem, Allow } from '../../domain/changes/allow.ts';
 import { ChangePlan, FieldChanges, planFields } from '../../domain/changes/plan.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
-import { FileRef, SeedAttributes, TaskSpec, TreeEntry } from '../../domain/tasks/spec.ts';
+import { FileRef, SeedAttributes, TreeEntry } from '../../domain/tasks/spec.ts';
 import { pick } from '../../lib/pick.ts';
 import { nullable, optional, Texts, Time, Type, type Wire } from '../../lib/schema.ts';
 import {
@@ -396,7 +397,7 @@ export const projects = defineEndpoints('services', {
       ),
     },
     output: Type.Object({
-      spec: TaskSpec,
+      spec: refTo(Spec),
       dependencies: Type.Array(Type.String(), {
         description: 'the cluster’s names of the services that it needs, also indirectly',
       }),
