@@ -135,7 +135,7 @@ async function enrol(home: string, count: number): Promise<LightweightWorkers> {
       hasNoGossipKey: true,
     };
     nodes.push({ id, certificatePem: pem });
-    writes.push({ kind: 'document.put' as const, collection: 'nodes', id, body });
+    writes.push({ kind: 'document.put', collection: 'nodes', id, body } as const);
   }
   await store.commit(writes);
   await store.close();

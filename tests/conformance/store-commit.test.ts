@@ -88,14 +88,14 @@ storeTest('a failed commit changes nothing', async (store) => {
 storeTest('an invalid commit does not fail concurrent commits', async (store) => {
   await store.commit([insert(newTask(0))]);
   const calls = Array.from({ length: 1000 }, (_, n) =>
-    store.commit([insert(newTask(n % 10 === 0 ? 0 : n)), put('seen', String(n), n)]),
+    store.commit([insert(newTask(n % 10 === 0 ? 0 : n)), put('usage', String(n), n)]),
   );
   const results = await Promise.allSettled(calls);
   for (const [n, { status }] of results.entries()) {
     assert.equal(status, n % 10 === 0 ? 'rejected' : 'fulfilled', `commit ${n}`);
   }
   assert.equal((await store.tasks({}, { offset: 0, limit: 0, isCounted: true })).total, 901);
-  assert.equal((await store.documents('seen')).length, 900);
+  assert.equal((await store.documents('usage')).length, 900);
 });
 
 storeTest('an invalid write is rejected with a specific error', async (store) => {
@@ -108,10 +108,10 @@ storeTest('an invalid write is rejected with a specific error', async (store) =>
       code: 'NOT_FOUND',
       message: /no task/,
     },
-    { write: put('a', 'b', undefined), code: 'INVALID_ARGUMENT', message: /JSON/ },
-    { write: put('a', 'b', 1n), code: 'INVALID_ARGUMENT', message: /JSON/ },
-    { write: put('a', 'nul\0', 1), code: 'INVALID_ARGUMENT', message: /stored/ },
-    { write: put('half\ud800', 'b', 1), code: 'INVALID_ARGUMENT', message: /stored/ },
+    { write: put('nodes', 'b', undefined), code: 'INVALID_ARGUMENT', message: /JSON/ },
+    { write: put('nodes', 'b', 1n), code: 'INVALID_ARGUMENT', message: /JSON/ },
+    { write: put('nodes', 'nul\0', 1), code: 'INVALID_ARGUMENT', message: /stored/ },
+    { write: put('nodes', 'half\ud800', 1), code: 'INVALID_ARGUMENT', message: /stored/ },
     {
       write: insert(newTask(3, { createdAt: 0.5 })),
       code: 'INVALID_ARGUMENT',

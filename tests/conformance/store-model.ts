@@ -108,7 +108,7 @@ export function contentOfModel(model: StoreModel): unknown {
 }
 
 /** The collections that the property test writes to. */
-export const collections = ['nodes', 'keys', 'é\u{1F600}'] as const;
+export const collections = ['nodes', 'api_keys', 'array-marks'] as const;
 
 function documentsOf(model: StoreModel, collection: string) {
   return [...model.documents]

@@ -238,15 +238,15 @@ storeTest('attempts are listed per task, oldest first', async (store) => {
 storeTest('documents are scoped to their collection and sorted by id', async (store) => {
   const ids = ['b', 'a', 'é', 'z', '\u{1F600}', '\uFF5E', 'A', '', '10', '9'];
   await store.commit(ids.map((id) => put('nodes', id, { id })));
-  await store.commit([put('keys', 'a', null), put('NODES', 'a', false)]);
+  await store.commit([put('api_keys', 'a', null), put('users', 'a', false)]);
   const sorted = ids.toSorted((a, b) => Buffer.compare(Buffer.from(a), Buffer.from(b)));
   assert.deepEqual(
     await store.documents('nodes'),
     sorted.map((id) => ({ id, body: { id } })),
   );
-  assert.equal(await store.document('keys', 'a'), null);
-  assert.equal(await store.document('NODES', 'a'), false);
-  assert.equal(await store.document('keys', 'b'), undefined);
+  assert.equal(await store.document('api_keys', 'a'), null);
+  assert.equal(await store.document('users', 'a'), false);
+  assert.equal(await store.document('api_keys', 'b'), undefined);
 });
 
 storeTest('the audit log is read in pages from either end', async (store) => {

@@ -1,9 +1,11 @@
 /** Controller module that copies the service state to workers, and adopts it after a recovery. */
+
 import { hash } from 'node:crypto';
 import { gunzipSync, gzipSync } from 'node:zlib';
 import type { BackupsAdapters } from '../../core/high-availability/backups/controller-module.ts';
 import type { NodeDirectory } from '../../core/nodes/controller/directory.ts';
 import type { CaState } from '../../domain/cluster/ca-rotation.ts';
+import type { CollectionName } from '../../domain/cluster/collection-names.ts';
 import type { TaskRecord } from '../../domain/tasks/records.ts';
 import { isTerminal } from '../../domain/tasks/states.ts';
 import { errorText } from '../../lib/errors.ts';
@@ -310,7 +312,8 @@ async function writesOf(store: Store, { documents, replicas }: ServiceState): Pr
   return [
     ...[...documents].map(([key, body]): Write => {
       const at = key.indexOf('/');
-      const place = { collection: key.slice(0, at), id: key.slice(at + 1) };
+      // Each key starts with the name of its collection.
+      const place = { collection: key.slice(0, at) as CollectionName, id: key.slice(at + 1) };
       return body === undefined
         ? { kind: 'document.delete', ...place }
         : { kind: 'document.put', ...place, body };

@@ -1,4 +1,6 @@
 /** The interface of the controller's durable store. */
+
+import type { CollectionName } from '../../domain/cluster/collection-names.ts';
 import type { AttemptRecord, AuditRecord, TaskRecord } from '../../domain/tasks/records.ts';
 import type { TaskState } from '../../domain/tasks/states.ts';
 
@@ -20,7 +22,7 @@ export type Write =
   /** Inserts or replaces a small document, such as a node, key, join code, session or setting. */
   | {
       readonly kind: 'document.put';
-      readonly collection: string;
+      readonly collection: CollectionName;
       readonly id: string;
       readonly body: unknown;
     }

@@ -1,6 +1,7 @@
 /** Browser sessions and single-use sign-in links. */
 
 import { hash } from 'node:crypto';
+import type { CollectionName } from '../../../domain/cluster/collection-names.ts';
 import { type Creator, isCreatedBy } from '../../../domain/roles.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { RandomSource } from '../../../lib/ports/random.ts';
@@ -216,7 +217,7 @@ class HashedSecrets<Item extends Expiring> {
   readonly #countMax: number;
   readonly #records: Collection<Item>;
 
-  constructor(deps: SessionsDeps, collection: string, countMax: number) {
+  constructor(deps: SessionsDeps, collection: CollectionName, countMax: number) {
     this.#deps = deps;
     this.#records = new Collection(collection, deps.onChange);
     this.#countMax = countMax;

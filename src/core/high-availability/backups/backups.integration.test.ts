@@ -1,4 +1,5 @@
 /** Tests the schedule, the contents and the retention of automatic backups, with real files. */
+
 import assert from 'node:assert/strict';
 import { createHash, randomBytes } from 'node:crypto';
 import { createReadStream, existsSync } from 'node:fs';
@@ -12,6 +13,7 @@ import { openSecretBox } from '../../../apps/secrets/secret-box.ts';
 import { ManualClock } from '../../../cluster/membership/enrolment/testing.ts';
 import { restoreArchive } from '../../../daemon/commands.ts';
 import { linkProtocol } from '../../../daemon/link-messages.ts';
+import type { CollectionName } from '../../../domain/cluster/collection-names.ts';
 import { clusterLimits } from '../../../domain/cluster/limits.ts';
 import { tarEnd, tarHeader } from '../../../lib/tar.ts';
 import { loadConfig } from '../../../platform/config/model/config.ts';
@@ -86,7 +88,7 @@ async function setUp(context: TestContext) {
     path,
     blobs,
     backups,
-    change: (collection: string) =>
+    change: (collection: CollectionName) =>
       store.commit([{ kind: 'document.put', collection, id: 'x', body: {} }]),
     rotateCa() {
       caFingerprint += '+';

@@ -3,6 +3,7 @@
  * endpoints.
  */
 
+import type { CollectionName } from '../../../domain/cluster/collection-names.ts';
 import type { AuditRecord } from '../../../domain/tasks/records.ts';
 import { compareNames } from '../../../lib/compare-names.ts';
 import { MusterError } from '../../../lib/errors.ts';
@@ -11,14 +12,14 @@ import type { Store, Write } from '../ports.ts';
 
 /** An in-memory copy of one document collection. It must be the collection's only writer. */
 export class Collection<Row> {
-  readonly #name: string;
+  readonly #name: CollectionName;
   readonly #onChange: (() => void) | undefined;
   readonly #rows = new Map<string, Row>();
   /** Incremented on each change. */
   #version = 0;
 
   /** @param onChange Called after each change in memory, including one that is later undone. */
-  constructor(name: string, onChange?: () => void) {
+  constructor(name: CollectionName, onChange?: () => void) {
     this.#name = name;
     this.#onChange = onChange;
   }

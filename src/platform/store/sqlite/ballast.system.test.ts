@@ -27,7 +27,7 @@ test('a full disk rejects new tasks but stores other writes, also after a restar
   const change = (n: number) =>
     store.commit([
       { kind: 'task.update', task: { ...newTask(1), reason: 'x'.repeat(n) } },
-      { kind: 'document.put', collection: 'numbers', id: 'last', body: n },
+      { kind: 'document.put', collection: 'array-numbers', id: 'last', body: n },
     ]);
   for (let n = 0; n < 300; n++) {
     const [changed, added] = await Promise.allSettled([
@@ -37,7 +37,7 @@ test('a full disk rejects new tasks but stores other writes, also after a restar
     assert.deepEqual([changed.status, added.status], ['fulfilled', 'rejected'], `at ${n}`);
   }
   await assert.rejects(store.commit([insert(newTask(2))]), storageFull);
-  assert.equal(await store.document('numbers', 'last'), 299);
+  assert.equal(await store.document('array-numbers', 'last'), 299);
 
   disk.clear();
   await store.commit([insert(newTask(2))]);

@@ -45,7 +45,7 @@ test('kill -9 at any moment loses no acknowledged commit and leaves no partial c
     const tasks = new Set((await store.activeTasks()).map(({ id }) => id));
     const lost = acknowledged.filter((n) => !tasks.has(taskId(n)));
     assert.deepEqual(lost, [], `killed after ${killAfter} in round ${round}`);
-    const documents = await store.documents('numbers');
+    const documents = await store.documents('array-numbers');
     assert.deepEqual(new Set(documents.map(({ body }) => taskId(Number(body)))), tasks);
     await store.close();
   }

@@ -103,7 +103,7 @@ test('the database and its log are private to their owner', async (context) => {
 
 test('a commit is rejected while the write queue is full, and accepted once it drains', async (context) => {
   const { store } = await temporaryStore(context);
-  const write = { kind: 'document.put', collection: 'a', id: 'b', body: 1 } as const;
+  const write = { kind: 'document.put', collection: 'nodes', id: 'b', body: 1 } as const;
   const call = Array.from({ length: platformLimits.queuedWritesMax / 10 }, () => write);
   const inFlight = store.commit([write]);
   const calls = [inFlight, ...Array.from({ length: 10 }, () => store.commit(call))];

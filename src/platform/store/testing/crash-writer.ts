@@ -17,7 +17,7 @@ async function writeForEver(): Promise<never> {
     const task = newTask(n);
     await store.commit([
       insert(task),
-      { kind: 'document.put', collection: 'numbers', id: String(n), body: n },
+      { kind: 'document.put', collection: 'array-numbers', id: String(n), body: n },
     ]);
     process.stdout.write(`${n}\n`);
     await store.commit([update({ ...task, state: 'running' })]);

@@ -1,5 +1,6 @@
 /** Builders of complete, distinct records for store tests. */
 
+import type { CollectionName } from '../../../domain/cluster/collection-names.ts';
 import {
   type AttemptRecord,
   type AuditRecord,
@@ -98,6 +99,6 @@ export function update(task: TaskRecord): Write {
   return { kind: 'task.update', task };
 }
 
-export function put(collection: string, id: string, body: unknown): Write {
+export function put(collection: CollectionName, id: string, body: unknown): Write {
   return { kind: 'document.put', collection, id, body };
 }

@@ -1,6 +1,7 @@
 /** Stores node records and certificate revocations. */
 
 import { RevocationList, type RevocationRecord } from '../../../../domain/cluster/certificates.ts';
+import type { CollectionName } from '../../../../domain/cluster/collection-names.ts';
 import { clusterLimits } from '../../../../domain/cluster/limits.ts';
 import type { NodeRecord } from '../../../../domain/nodes/node-record.ts';
 import type { AuditedCommit } from '../../../../platform/store/controller/collection.ts';
@@ -123,10 +124,10 @@ export class NodeRegistry {
   }
 }
 
-function put(collection: string, id: string, body: unknown): Write {
+function put(collection: CollectionName, id: string, body: unknown): Write {
   return { kind: 'document.put', collection, id, body };
 }
 
-function remove(collection: string, id: string): Write {
+function remove(collection: CollectionName, id: string): Write {
   return { kind: 'document.delete', collection, id };
 }
