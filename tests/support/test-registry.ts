@@ -27,7 +27,10 @@ export interface TestRegistry {
  * Starts a registry that serves one image from an OCI archive. Like the major public registries, it
  * requires a bearer token and redirects layer downloads to another host.
  */
-export async function startRegistry(t: TestContext, archive: string): Promise<TestRegistry> {
+export async function startRegistry(
+  t: Pick<TestContext, 'after'>,
+  archive: string,
+): Promise<TestRegistry> {
   const directory = mkdtempSync(join(tmpdir(), 'muster-registry-'));
   execFileSync('tar', ['-xf', archive, '-C', directory]);
   const index = readFileSync(join(directory, 'index.json'));

@@ -1,0 +1,31 @@
+/** Builds the baseline: the oldest commit whose clusters and backups every later version must accept. */
+import { execFile } from 'node:child_process';
+import { readFileSync, rmSync, symlinkSync } from 'node:fs';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+
+/** If the upgrade fails, correct the incompatible change. Moving this commit would abandon existing clusters. */
+const baselineCommit = '2fe34d338758aa7a70a58a7db9d9c972469af9ff';
+
+const root = join(import.meta.dirname, '..', '..', '..');
+const execute = promisify(execFile);
+
+/** Writes the baseline's unsigned executable to `path`. Rejects in a clone that lacks the commit. */
+export async function buildBaseline(path: string): Promise<void> {
+  const clone = `${path}.clone`;
+  await execute('git', ['clone', '--quiet', '--shared', '--no-checkout', root, clone]);
+  await execute('git', ['-C', clone, 'checkout', '--quiet', baselineCommit]).catch(
+    (cause: unknown) => {
+      throw new Error('this clone lacks the baseline commit: run git fetch --unshallow', { cause });
+    },
+  );
+  // With another lock file, the launcher installs the baseline's own dependencies and runtime.
+  const lockOf = (directory: string) => readFileSync(join(directory, 'package-lock.json'), 'utf8');
+  if (lockOf(clone) === lockOf(root))
+    symlinkSync(join(root, 'node_modules'), join(clone, 'node_modules'));
+  // The console and the documentation store nothing, so today's builds serve.
+  symlinkSync(join(root, 'dist'), join(clone, 'dist'));
+  const build = ['tools/launch/run.js', 'src/main.ts', '__program', 'linux-x64', path];
+  await execute('node', build, { cwd: clone });
+  rmSync(clone, { recursive: true });
+}
