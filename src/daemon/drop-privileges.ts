@@ -105,9 +105,11 @@ export async function prepareRestart(
   await assertDataFormat(home);
   const config = await readConfig(home, readArguments(daemonArguments));
   const program = await publicProgram();
+  const store = storePath(textOf(config, 'store'), home);
+  await freeSpaceForStartup(home, store);
   const unlock = await lockDataDirectory(home);
   try {
-    await divideDataDirectory(home, storePath(textOf(config, 'store'), home));
+    await divideDataDirectory(home, store);
   } finally {
     // Unlock before the next step, which makes the daemon start and take the lock.
     await unlock();

@@ -429,6 +429,12 @@ describe('everyday faults in a household', () => {
     assert.match(await site.succeeds('exec', 'web', '--', 'sh', '-c', 'echo $RELEASE'), /^new/);
   });
 
+  test('a node restarts on a full disk', async () => {
+    await fill(site, systemFiller(site));
+    await site.succeeds('system', 'restart').finally(() => rm(systemFiller(site)));
+    await until('the client is served', async () => (await site.get()) === 'hello');
+  });
+
   test('only an admin’s command takes the port of a program that has just stopped', async () => {
     const { main } = household();
     const { key } = await (await main.client()).request('POST /logins', { user: 'ben' });
