@@ -127,7 +127,10 @@ test('down reports the workloads that have outlived their daemon, and its flags 
     await start('first', 'up');
     await until('the service runs', isRunning);
     await muster('first', ['down']);
-    assert.match((await run('first', ['down'])).stderr, /workloads still run.* down --stop-tasks/);
+    assert.match(
+      (await run('first', ['down'])).stderr,
+      /workloads still run.* down --stop-tasks --kill-tasks/,
+    );
     assert.ok(await isRunning());
 
     await muster('first', ['down', flag]);

@@ -325,7 +325,8 @@ async function stopSurvivors(
   return await stopDaemon(cli, { ...options, killTasks: true });
 }
 
-const stopHint = (cli: Cli) => `stop everything with: ${downCommand(cli)} --stop-tasks`;
+const stopHint = (cli: Cli) =>
+  `stop everything with: ${downCommand(cli)} --stop-tasks --kill-tasks`;
 
 export async function restart(
   cli: Cli,
