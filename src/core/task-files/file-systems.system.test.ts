@@ -13,9 +13,9 @@ import { createSystemClock } from '../../lib/system/clock.ts';
 import { findProgram } from '../../lib/system/programs.ts';
 import { FileSystems } from './file-systems.ts';
 
-function setUp(t: TestContext) {
+function setUp(t: TestContext, inodes = 0) {
   const home = mkdtempSync(join(tmpdir(), 'muster-file-systems-'));
-  const disk = createSmallDisk(4);
+  const disk = createSmallDisk(4, inodes);
   const fileSystems = new FileSystems(home, createSystemClock());
   const cleaners: (() => unknown)[] = [
     () => disk.remove(),
@@ -39,6 +39,13 @@ test('a file system is listed once, if a path or the volumes lead to it', { skip
   symlinkSync(disk.directory, join(home, 'volumes'));
   const [found] = await new FileSystems(home, createSystemClock()).measure([]);
   assert.equal(found?.mount_point, disk.directory);
+});
+
+test('a file system without a free inode is full', { skip }, async (t) => {
+  const { disk, measure } = setUp(t, 2);
+  assert.deepEqual(await measure(disk.directory), [[disk.directory, 0]]);
+  mkdirSync(join(disk.directory, 'last'));
+  assert.deepEqual(await measure(disk.directory), [[disk.directory, 100]]);
 });
 
 test('a pool whose FUSE server hangs is omitted until it responds again', {

@@ -24,7 +24,7 @@ const waitMs = 2000;
 const linksMax = 40;
 const mountPointLengthMax = 1024;
 
-type Blocks = Record<'frsize' | 'blocks' | 'bfree' | 'bavail', number>;
+type Blocks = Record<'frsize' | 'blocks' | 'bfree' | 'bavail' | 'files' | 'ffree', number>;
 
 export class FileSystems {
   readonly #attemptsDirectory: string;
@@ -77,10 +77,13 @@ export class FileSystems {
         .catch(() => undefined)
         .finally(() => this.#queries.delete(mountPoint));
     this.#queries.set(mountPoint, query);
-    const { frsize = 0, blocks = 0, bfree = 0, bavail = 0 } = (await this.#inTime(query)) ?? {};
-    if (!(blocks > 0)) return [];
+    const found = await this.#inTime(query);
+    if (!found || !(found.blocks > 0)) return [];
+    const { frsize, blocks, bfree, bavail, files, ffree } = found;
+    // A file system without a fixed number of inodes reports none.
+    const lacksInodes = files > 0 && ffree === 0;
     // As in df, the blocks that are reserved for root count as neither free nor used.
-    const available = bavail > blocks ? 0 : bavail;
+    const available = lacksInodes || bavail > blocks ? 0 : bavail;
     const used = Math.max(0, blocks - bfree);
     const bytes = (count: number) => Math.min(Number.MAX_SAFE_INTEGER, count * frsize);
     return [
@@ -88,7 +91,7 @@ export class FileSystems {
         mount_point: mountPoint,
         total_bytes: bytes(blocks),
         free_bytes: bytes(available),
-        usage: percentOf(used, used + available),
+        usage: lacksInodes ? 100 : percentOf(used, used + available),
       },
     ];
   }
@@ -102,9 +105,11 @@ export class FileSystems {
 
 async function blocksOf({ type, mountPoint }: Mount): Promise<Blocks> {
   if (!fuseTypes.test(type)) return await statfs(mountPoint);
-  const output = await runProgram('stat', ['-f', '-c', '%S %b %f %a', '--', mountPoint]);
-  const [frsize = 0, blocks = 0, bfree = 0, bavail = 0] = output.split(' ').map(Number);
-  return { frsize, blocks, bfree, bavail };
+  const output = await runProgram('stat', ['-f', '-c', '%S %b %f %a %c %d', '--', mountPoint]);
+  const [frsize = 0, blocks = 0, bfree = 0, bavail = 0, files = 0, ffree = 0] = output
+    .split(' ')
+    .map(Number);
+  return { frsize, blocks, bfree, bavail, files, ffree };
 }
 
 /** Resolves symbolic links, but looks up nothing in a network or FUSE file system. Never rejects. */
