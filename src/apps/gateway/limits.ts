@@ -11,8 +11,6 @@ export const gatewayLimits = {
   publishedPortsMax: 1000,
   /** Ports of replicas that one gateway reports as refusing connections. It ignores further ones. */
   reportedRefusalsMax: 200,
-  /** Listening sockets that are reported for a replica that refuses connections. Others are omitted. */
-  reportedListenersMax: 8,
   /**
    * UDP sessions per gateway, for its own clients and again for those of other gateways. At the limit,
    * the address with the most sessions loses its longest idle one, preferably one whose client has sent

@@ -228,6 +228,11 @@ export class ActiveTask implements ReadyTask {
     return `restarted ${times} by its node while the controller was unreachable`;
   }
 
+  /** The status text of a running attempt that is not paused. */
+  get runningNote(): string | null {
+    return this.readiness?.is_ready === false ? (this.readiness.reason ?? null) : this.restartNote;
+  }
+
   /** Whether a node holds the current attempt. */
   get isPlaced(): boolean {
     return this.record.state === 'assigned' || this.record.state === 'running';

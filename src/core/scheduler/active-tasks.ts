@@ -397,8 +397,7 @@ export class ActiveTasks {
   observed(task: ActiveTask, readiness: Readiness): void {
     task.readiness = readiness;
     task.retriedAt = null;
-    const reason = readiness.is_ready ? task.restartNote : (readiness.reason ?? null);
-    if (task.record.state === 'running') this.#setReason(task, reason);
+    if (task.record.state === 'running') this.#setReason(task, task.runningNote);
     this.#groupChanged(task);
   }
 

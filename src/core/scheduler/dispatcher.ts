@@ -848,7 +848,7 @@ export class Dispatcher {
     for (const id of node.allocation.tasks.keys()) {
       const task = this.#tasks.get(id);
       if (task?.record.state !== 'running') continue;
-      const reason = node.pauseReason ?? task.restartNote;
+      const reason = node.pauseReason ?? task.runningNote;
       if (task.record.reason === reason) continue;
       task.record.reason = reason;
       this.#outbox.changed(task);

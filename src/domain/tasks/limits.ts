@@ -306,6 +306,8 @@ export const taskLimits = {
    * failure, and runs that have stored outputs or waiting dependants.
    */
   scheduleRunsMax: 500,
+  /** Listening sockets that are reported for a replica that refuses connections. Others are omitted. */
+  reportedListenersMax: 8,
   /** Audit log entries retained. The oldest are deleted first. */
   auditEntriesMax: 100_000,
   /**

@@ -6,6 +6,7 @@ import { pick } from '../../lib/pick.ts';
 import { type Static, Type } from '../../lib/schema.ts';
 import { TreeMetadata } from './file-tree.ts';
 import { taskLimits } from './limits.ts';
+import { Listeners } from './listeners.ts';
 import { markBytes, resultMarksMax } from './log-times.ts';
 import { OutputFile, Sha256 } from './spec.ts';
 import type { AttemptState } from './states.ts';
@@ -227,6 +228,8 @@ export const Readiness = Type.Object({
   has_own_network: Type.Optional(Type.Boolean()),
   /** The attempt's ports on the node's loopback addresses, by their names in the spec. */
   ports: Type.Record(Type.String(), Type.Integer({ minimum: 1, maximum: 65_535 })),
+  /** Present if the attempt listens only on other ports than the one that its health check probes. */
+  listening: Type.Optional(Listeners),
   /** Human-readable reason why the attempt is not ready. */
   reason: Type.Optional(Type.String({ maxLength: 1024 })),
 });

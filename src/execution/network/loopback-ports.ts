@@ -81,6 +81,10 @@ export class LoopbackPorts implements LocalPorts {
     return this.#networks.has(port);
   }
 
+  listeners(port: number) {
+    return this.#loopback.listeners(port);
+  }
+
   async #findFree(others?: ReadonlySet<number>): Promise<number> {
     for (let tries = 0; tries < triesMax; tries++) {
       const port = firstPort + (this.#random.uint32() % portCount);

@@ -95,7 +95,7 @@ export interface Lan {
 }
 
 /** Allocates and probes the loopback ports on which this node's attempts listen. */
-export interface LocalPorts {
+export interface LocalPorts extends Pick<Loopback, 'listeners'> {
   /**
    * Returns a port for each name: the requested number, or else a free one. Rejects with
    * UNAVAILABLE if a requested port is in use.

@@ -423,6 +423,15 @@ describe('everyday faults in a household', () => {
     assert.equal((await alert('resolved', id)).resolution, 'site-web is running again');
   });
 
+  test('a service that ignores $PORT is reported with the port on which it listens', async () => {
+    const { main } = household();
+    await main.expect(...'deploy deaf -d --port http -- python3 -m http.server 8001'.split(' '));
+    await until('why names both ports', async () =>
+      /\(\$PORT\); it listens on \S+:8001\b/.test(await report('why deaf')),
+    );
+    await main.expect('rm', '--yes', 'deaf');
+  });
+
   test('up -d returns once the new container has replaced the old one', async () => {
     await site.write({ environment: { LISTEN: '80', RELEASE: 'new' } });
     await site.succeeds('up', '-d', '--yes');

@@ -1,5 +1,6 @@
 /** What a gateway has observed about its published ports, and about the replicas on its node. */
 
+import { Listeners } from '../../../domain/tasks/listeners.ts';
 import { type Static, Type } from '../../../lib/schema.ts';
 import { gatewayLimits } from '../limits.ts';
 import { ServiceReplica, ServiceRoute } from './routes.ts';
@@ -35,12 +36,7 @@ export const isPortFailure = (state: PortStatus['state']): state is PortFailure 
 const Refusal = Type.Object({
   replica_id: ServiceReplica.properties.id,
   /** The TCP sockets on which the replica does listen. Absent on the host network. */
-  listening: Type.Optional(
-    Type.Array(
-      Type.Object({ address: Type.String({ pattern: '^[\\da-f.:]{2,45}$' }), port: Port }),
-      { maxItems: gatewayLimits.reportedListenersMax },
-    ),
-  ),
+  listening: Type.Optional(Listeners),
 });
 export type Refusal = Static<typeof Refusal>;
 

@@ -6,6 +6,7 @@
  */
 
 import { isDeepStrictEqual } from 'node:util';
+import { taskLimits } from '../../../domain/tasks/limits.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Loopback } from '../../../lib/ports/network.ts';
 import { gatewayLimits } from '../limits.ts';
@@ -76,9 +77,7 @@ export class Refusals {
     if (this.#entries.get(id) !== entry) return;
     if (isOver) this.#entries.delete(id);
     else entry.cancelProbe = clock.after(probeIntervalMs, () => void this.#probe(entry));
-    const shown = listening && {
-      listening: listening.slice(0, gatewayLimits.reportedListenersMax),
-    };
+    const shown = listening && { listening: listening.slice(0, taskLimits.reportedListenersMax) };
     const report = isOver ? null : { replica_id: id, ...shown };
     if (isDeepStrictEqual(report, entry.report)) return;
     entry.report = report;

@@ -49,6 +49,15 @@ function deployed(fields: Partial<TaskSpec> = {}) {
       };
       cluster.receiveFrom('a', { message_type: 'task_progress', data });
     },
+    reconnect(readiness: Readiness) {
+      const attempts = [{ task_id: 'one', attempt: 1, state: 'running' as const, readiness }];
+      cluster.handle({
+        type: 'register',
+        nodeId: 'a',
+        session: 2,
+        data: { ...registered, attempts },
+      });
+    },
     /** Ends this many attempts in a row. */
     fail(times: number, outcome: Omit<AttemptOutcome, 'execution_ms'>) {
       for (let count = 0; count < times; count++) {
@@ -129,6 +138,7 @@ test('after a retry, an unhealthy replica counts as starting until its next prob
   const { diagnosis, report, retry, wait } = deployed(published);
   report({ is_ready: false, is_unhealthy: true, reason: 'status 500' });
   assert.equal(diagnosis().problems[0]?.isFatal, true);
+  assert.equal(diagnosis().reason, 'its health check fails: status 500');
   retry();
   assert.deepEqual([diagnosis().state, diagnosis().problems], ['starting', []]);
   wait(11_000);
@@ -181,4 +191,21 @@ test('a service that an operation holds has no problem', () => {
   fail(1, { exit_code: 1 });
   const { problems, isDown, reason } = diagnosis({}, 'stopped for the backup');
   assert.deepEqual([problems, isDown, reason], [[], false, 'stopped for the backup']);
+});
+
+test('the result of a health check outlasts a new registration of the node', () => {
+  const { diagnosis, reconnect, wait } = deployed(published);
+  wait(10_000);
+  reconnect({ is_ready: false, reason: 'status 500', ports: {} });
+  assert.equal(diagnosis().reason, 'status 500');
+});
+
+test('a replica that listens on another port than the probed one has a problem without any client', () => {
+  const { diagnosis, report, wait } = deployed({ ports: { http: {} } });
+  report({ is_ready: false, listening: [{ address: '::', port: 8001 }] });
+  assert.deepEqual(diagnosis().problems, []);
+  wait(10_000);
+  const { state, problems } = diagnosis();
+  assert.deepEqual([state, problems[0]?.isFatal], ['starting', false]);
+  assert.match(problems[0]?.message ?? '', /port 20001 \(\$PORT\); it listens on \[::\]:8001$/);
 });

@@ -8,6 +8,7 @@
 
 import type { DispatcherView } from '../../../core/scheduler/view.ts';
 import type { ExitCause } from '../../../domain/tasks/outcome.ts';
+import { firstTcpPortName } from '../../../domain/tasks/port-spec.ts';
 import { portText, publishedPortKey, replicaId } from '../../gateway/model/routes.ts';
 import { type GatewayStatus, isPortFailure } from '../../gateway/model/status.ts';
 import { type DependencyWait, toleratedRestarts } from '../projects/model/coordination.ts';
@@ -202,7 +203,11 @@ function startProblems(
 function failureOf(service: string, replica: Replica): Problem {
   const { failures, lastFailure, isUnhealthy, reason } = replica;
   if (isUnhealthy)
-    return { ...unhealthy(service), message: reason ?? 'the health check fails', isFatal: true };
+    return {
+      ...unhealthy(service),
+      message: `its health check fails${reason ? `: ${reason}` : ''}`,
+      isFatal: true,
+    };
   const found = failedAttempt(service, lastFailure.cause);
   const times = failures > 1 ? ` (${failures} times in a row)` : '';
   return {
@@ -220,19 +225,29 @@ function toleratedFailures(code: ProblemCode): number {
   return isAfterStart(code) ? toleratedRestarts : 1;
 }
 
-/** The problems of a running replica that its readiness does not show. */
+/** The refused connections and the lost output of a running replica. */
 function runProblems(service: string, replica: Replica, { tasks, gateways }: Evidence): Problem[] {
-  const { taskId, attempt, spec, hostPorts, isReady, stateMs } = replica;
+  const { taskId, attempt, spec, hostPorts, isReady, stateMs, listening } = replica;
   const node = tasks.node(replica.nodeId ?? '');
   if (!node || replica.state !== 'running' || replica.isUnreachable || replica.isStopping)
     return [];
   const refusals = isReady && stateMs >= startupMs ? (gateways.get(node.id)?.refusals ?? []) : [];
-  const refused = Object.entries(hostPorts).flatMap(([portName, hostPort]) => {
-    const found = refusals.find(
-      ({ replica_id: id }) => id === replicaId(taskId, attempt, hostPort),
+  const failsProbe = !isReady && stateMs >= startupMs && listening !== undefined;
+  const refused = Object.entries(hostPorts).flatMap(([portName, hostPort], at) => {
+    const found =
+      failsProbe && portName === firstTcpPortName(spec)
+        ? { listening }
+        : refusals.find(({ replica_id: id }) => id === replicaId(taskId, attempt, hostPort));
+    if (!found) return [];
+    const number = spec.ports?.[portName]?.number;
+    const variable = at === 0 ? '$PORT' : `$MUSTER_PORT_${portName.toUpperCase()}`;
+    return connectionRefused(
+      service,
+      number ?? hostPort,
+      node.name,
+      found.listening,
+      number === undefined ? variable : undefined,
     );
-    const port = spec.ports?.[portName]?.number ?? hostPort;
-    return found ? connectionRefused(service, port, node.name, found.listening) : [];
   });
   const load = node.loads.find((it) => it.task_id === taskId && it.attempt === attempt);
   return load?.output_loss ? [...refused, outputLost(node.name, load.output_loss)] : refused;

@@ -3,12 +3,13 @@
  * of them apply.
  */
 
+import { type Listeners, listenersText } from '../../../domain/tasks/listeners.ts';
 import type { ExitCause } from '../../../domain/tasks/outcome.ts';
 import type { OutputLoss } from '../../../domain/tasks/output-loss.ts';
-import { addressText, isLoopback } from '../../../lib/ip-address.ts';
+import { isLoopback } from '../../../lib/ip-address.ts';
 import { definedFields } from '../../../lib/pick.ts';
 import { type PublishedPort, portText } from '../../gateway/model/routes.ts';
-import type { PortFailure, Refusal } from '../../gateway/model/status.ts';
+import type { PortFailure } from '../../gateway/model/status.ts';
 import type { ServiceState } from './service.ts';
 
 export const problemCodes = [
@@ -175,16 +176,19 @@ export function portUnavailable(
   };
 }
 
-/** @param port The number on which the program should listen. */
+/**
+ * @param port The number on which the program should listen.
+ * @param variable The environment variable with that number, if the node has chosen it.
+ */
 export function connectionRefused(
   service: string,
   port: number,
   node: string,
-  listening: Refusal['listening'],
+  listening: Listeners | undefined,
+  variable: string | undefined,
 ): Problem {
-  const sockets = listening
-    ?.map((it) => addressText({ host: it.address, port: it.port }))
-    .join(', ');
+  const sockets = listening && listenersText(listening);
+  const wanted = variable ?? port;
   const where = sockets
     ? `; it listens on ${sockets}`
     : listening
@@ -192,15 +196,15 @@ export function connectionRefused(
       : '';
   const isLocalOnly = listening?.some((it) => it.port === port && isLoopback(it.address));
   const otherwise = sockets
-    ? `publish the port on which the program listens, or make it listen on 0.0.0.0:${port}`
-    : `make the program listen on port ${port}; see: muster logs ${service}`;
+    ? `publish the port on which the program listens, or make it listen on 0.0.0.0:${wanted}`
+    : `make the program listen on port ${wanted}; see: muster logs ${service}`;
   return {
     code: 'connection_refused',
     values: definedFields({ port, node, listening: sockets }),
-    message: `the replica on node ${node} refuses connections to port ${port}${where}`,
+    message: `the replica on node ${node} refuses connections to port ${port}${variable ? ` (${variable})` : ''}${where}`,
     summary: `a replica on node ${node} refuses connections`,
     remedy: isLocalOnly
-      ? `make the program listen on 0.0.0.0:${port} instead of a loopback address`
+      ? `make the program listen on 0.0.0.0:${wanted} instead of a loopback address`
       : otherwise,
     isFatal: false,
   };

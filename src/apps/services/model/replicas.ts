@@ -7,6 +7,7 @@ import { place } from '../../../core/scheduler/placement/place.ts';
 import { pinOf } from '../../../core/scheduler/placement/selector.ts';
 import type { DispatcherView } from '../../../core/scheduler/view.ts';
 import { probeGapMsMax } from '../../../domain/tasks/health.ts';
+import type { Listeners } from '../../../domain/tasks/listeners.ts';
 import { describeExit, type ExitCause } from '../../../domain/tasks/outcome.ts';
 import { reportsReadiness } from '../../../domain/tasks/port-spec.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
@@ -43,6 +44,8 @@ export interface Replica extends ReplicaState {
   readonly awaitsHealthCheck: boolean;
   /** The ports of the current attempt on its node, by their names in the spec. */
   readonly hostPorts: Readonly<Record<string, number>>;
+  /** See `Readiness.listening`. */
+  readonly listening?: Listeners | undefined;
   /** How the last attempt ended. A controller that has restarted since then may know neither part. */
   readonly lastFailure: { readonly text: string | null; readonly cause: ExitCause | null };
 }
@@ -173,6 +176,7 @@ function attemptFactsOf(task: Readonly<ActiveTask>, wallMs: number) {
     stateMs: wallMs - (state === 'running' ? (record.startedAt ?? wallMs) : queuedAt),
     awaitsHealthCheck: state === 'running' && reason === readiness?.reason,
     hostPorts: readiness?.ports ?? {},
+    listening: readiness?.listening,
     lastFailure: task.isPlaced
       ? { text: task.previousAttemptEnd, cause: task.previousCause }
       : { text: reason ?? (outcome && describeExit(outcome)), cause: outcome },

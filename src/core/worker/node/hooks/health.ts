@@ -15,6 +15,8 @@ import {
   servesWhileStarting,
   unknownHealth,
 } from '../../../../domain/tasks/health.ts';
+import { taskLimits } from '../../../../domain/tasks/limits.ts';
+import { type Listeners, listenersText } from '../../../../domain/tasks/listeners.ts';
 import { firstTcpPortName, reportsReadiness } from '../../../../domain/tasks/port-spec.ts';
 import type { Driver } from '../../../../execution/ports.ts';
 import type { Clock } from '../../../../lib/ports/clock.ts';
@@ -41,6 +43,8 @@ export function healthHook(deps: Deps): AttemptHook {
 /** Delay before the health check of the image is requested again from a driver that failed. */
 const imageCheckRetryMs = 1000;
 const frozenRetryMs = 250;
+/** The frequent probes of a normal start do not read the kernel's socket tables, which takes milliseconds. */
+const listenersAfterMs = 3000;
 
 /** Probes an attempt's health by TCP, HTTP or command, for as long as it runs. */
 class HealthWatch {
@@ -54,6 +58,7 @@ class HealthWatch {
   #settings: Settings;
   #lacksCheck = false;
   #health: Health = unknownHealth;
+  #listening: Listeners | undefined;
   #cancelProbe: () => void = () => {};
 
   constructor(deps: Deps, attempt: StartedAttempt) {
@@ -106,6 +111,7 @@ class HealthWatch {
       }),
       ...(isUnhealthy && { is_unhealthy: true }),
       ...(this.#lacksCheck && { lacks_check: true }),
+      ...(this.#listening && { listening: this.#listening }),
       has_own_network: hasOwnNetwork,
       ports: { ...this.#attempt.assignment.ports },
       ...(problem !== null && { reason: problem.slice(0, 1000) }),
@@ -122,6 +128,15 @@ class HealthWatch {
       const number = spec.ports?.[name]?.number;
       return number === undefined ? this.#deps.ports.isMapped(port) : number !== port;
     });
+  }
+
+  /** See `Readiness.listening`. */
+  async #otherListeners(port: number, programPort: number): Promise<Listeners | undefined> {
+    const { ports, clock } = this.#deps;
+    if (clock.now() - this.#startedMs < listenersAfterMs) return undefined;
+    const all = (await ports.listeners(port)) ?? [];
+    if (all.length === 0 || all.some((it) => it.port === programPort)) return undefined;
+    return all.slice(0, taskLimits.reportedListenersMax);
   }
 
   /** Runs one probe and schedules the next. Never rejects. */
@@ -149,7 +164,12 @@ class HealthWatch {
       (settings.disable || (!command && port === 0) ? null : await check());
     // Report the port number that the program listens on, not the mapped host port.
     const programPort = spec.ports?.[name]?.number ?? port;
-    const problem = found?.replace(`port ${port}`, `port ${programPort}`) ?? null;
+    this.#listening = found && !command ? await this.#otherListeners(port, programPort) : undefined;
+    const where = this.#listening
+      ? `; the program listens on ${listenersText(this.#listening)}`
+      : '';
+    const problem =
+      found === null ? null : found.replace(`port ${port}`, `port ${programPort}`) + where;
     if (this.#attempt.finished.aborted) return;
     if (problem !== null && postponeIfFrozen()) return;
     const before = this.#health;
