@@ -811,6 +811,7 @@ export class Dispatcher {
         node.observations.decay(at.nowMs);
         this.#nodes.measured(node);
         if (message.data.status === 'stopping') node.contact.stopping = true;
+        if (message.data.stops_attempts) node.contact.stopsAttempts = true;
         if (at.nowMs - node.contact.lastContactMs > node.contact.silentMs)
           node.contact.resumedMs = at.nowMs;
         this.#nodes.markSeen(at, node);

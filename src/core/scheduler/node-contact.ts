@@ -50,6 +50,8 @@ export class NodeContact implements LivenessFacts {
   #recentOutages = 0;
   /** Whether the node announced a clean shutdown and is expected to return. */
   stopping = false;
+  /** Whether that shutdown includes the node's attempts. */
+  stopsAttempts = false;
   isAsleep = false;
   /** Set from a registration with an incompatible version until the next successful one. */
   rejected: { readonly version: string; readonly problem: VersionProblem } | null = null;
@@ -92,6 +94,7 @@ export class NodeContact implements LivenessFacts {
 
   register(heartbeatMs: number, timing: Timing): void {
     this.stopping = false;
+    this.stopsAttempts = false;
     this.isAsleep = false;
     this.rejected = null;
     this.wasActiveAtClose = false;

@@ -99,7 +99,7 @@ export class Node implements Host {
         .handOver()
         .then(() => {
           // The announcement comes first, so that the controller does not place the tasks here again.
-          controlLink.link.announceShutdown();
+          controlLink.link.announceShutdown({ stopsAttempts: true });
           return tasks.worker.stopAll();
         })
         .then(() => this.shutdown({ killTasks, stopTasks: false }))

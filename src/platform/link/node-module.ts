@@ -134,7 +134,7 @@ export function linkModule(
     },
     // Announce the shutdown before the tasks are killed, so that the controller does not place them
     // on this node again.
-    endWorkloads: () => link.announceShutdown(),
+    endWorkloads: () => link.announceShutdown({ stopsAttempts: true }),
   };
   return {
     ...module,

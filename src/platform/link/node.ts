@@ -185,8 +185,12 @@ export class LinkClient {
    * Reports a deliberate shutdown, so that the controller assigns no new work and waits for the
    * node to return.
    */
-  announceShutdown(): void {
-    const data = { ...this.#deps.handlers.heartbeat(), status: 'stopping' as const };
+  announceShutdown({ stopsAttempts = false } = {}): void {
+    const data = {
+      ...this.#deps.handlers.heartbeat(),
+      status: 'stopping' as const,
+      ...(stopsAttempts && { stops_attempts: true }),
+    };
     this.send({ message_type: 'heartbeat', data });
   }
 

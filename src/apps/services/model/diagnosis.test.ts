@@ -189,8 +189,8 @@ test('a refusal counts only from the node of the replica, and after its first se
 test('a service that an operation holds has no problem', () => {
   const { diagnosis, fail } = deployed();
   fail(1, { exit_code: 1 });
-  const { problems, isDown, reason } = diagnosis({}, 'stopped for the backup');
-  assert.deepEqual([problems, isDown, reason], [[], false, 'stopped for the backup']);
+  const { problems, isDown, reason, wanted } = diagnosis({}, 'stopped for the backup');
+  assert.deepEqual([problems, isDown, wanted, reason], [[], false, 0, 'stopped for the backup']);
 });
 
 test('the result of a health check outlasts a new registration of the node', () => {
@@ -209,3 +209,29 @@ test('a replica that listens on another port than the probed one has a problem w
   assert.deepEqual([state, problems[0]?.isFatal], ['starting', false]);
   assert.match(problems[0]?.message ?? '', /port 20001 \(\$PORT\); it listens on \[::\]:8001$/);
 });
+
+for (const stopsAttempts of [false, true]) {
+  test(`a service is ${stopsAttempts ? 'down' : 'running'} once its node has stopped ${stopsAttempts ? 'with' : 'without'} its attempts`, () => {
+    const { cluster, diagnosis, reconnect, wait } = deployed();
+    wait(10_000);
+    cluster.receiveFrom('a', {
+      message_type: 'heartbeat',
+      data: {
+        status: 'stopping',
+        stops_attempts: stopsAttempts,
+        active_tasks: 1,
+        last_activity: null,
+        system_metrics: {},
+        attempts: [{ task_id: 'one', attempt: 1, output_loss: 'disk_full' }],
+      },
+    });
+    cluster.disconnect('a');
+    const { state, reason } = diagnosis();
+    assert.deepEqual(
+      [state, reason],
+      stopsAttempts ? ['unreachable', 'node name-a has been shut down'] : ['running', null],
+    );
+    reconnect({ is_ready: true, ports: {} });
+    assert.equal(diagnosis().ready, 1);
+  });
+}

@@ -75,6 +75,9 @@ export function diagnose(service: ServiceRecord, evidence: Evidence): Diagnosis 
   const { tasks, wallMs, hold } = evidence;
   const { name, generation, exits = [] } = service;
   const replicas = replicasOf(tasks, service.id, { wallMs }).map((replica) => {
+    // The scheduler waits for a node that reboots, but its replicas serve no client meanwhile.
+    if (isPlaced(replica) && tasks.node(replica.nodeId ?? '')?.contact.stopsAttempts)
+      return { ...replica, isReady: false, isUnreachable: true };
     const task = replica.state === 'queued' ? tasks.task(replica.taskId) : undefined;
     return task ? { ...replica, reason: tasks.explain(wallMs, task.spec, task).summary } : replica;
   });
@@ -115,7 +118,7 @@ export function diagnose(service: ServiceRecord, evidence: Evidence): Diagnosis 
     problems,
     desired,
     ready,
-    wanted,
+    wanted: hold === undefined ? wanted : Math.min(wanted, ready),
     isDown: hasWorked && wanted > 0 && ready === 0 && hold === undefined,
     hasStarted: desired > 0 && started >= desired && !isReplacing && ports.awaited === undefined,
     replicas,
@@ -193,7 +196,7 @@ function startProblems(
   const isQueued = replica.state === 'queued';
   const isUnplaceable = isQueued && openNodesFor(replica.spec, owner, tasks).length === 0;
   if (node && (replica.isUnreachable || (isUnplaceable && !node.online && !node.removed)))
-    return [...failing, nodeOffline(node)];
+    return [...failing, nodeOffline(node, node.contact.stopsAttempts)];
   const isLate = replica.stateMs >= queuedMsMax && !all.some(({ isStopping }) => isStopping);
   if (isUnplaceable || (isQueued && isLate))
     return [...failing, unschedulable(replica.taskId, replica.reason ?? 'the replica is queued')];
@@ -249,7 +252,9 @@ function runProblems(service: string, replica: Replica, { tasks, gateways }: Evi
       number === undefined ? variable : undefined,
     );
   });
-  const load = node.loads.find((it) => it.task_id === taskId && it.attempt === attempt);
+  // The last measurements of a disconnected node may no longer be true.
+  const loads = node.contact.session === null ? [] : node.loads;
+  const load = loads.find((it) => it.task_id === taskId && it.attempt === attempt);
   return load?.output_loss ? [...refused, outputLost(node.name, load.output_loss)] : refused;
 }
 

@@ -47,7 +47,7 @@ export interface ServiceHealth {
   readonly state: ServiceState;
   /** Fatal ones come first. */
   readonly problems: readonly Problem[];
-  /** The number of replicas that should be ready. It excludes those that have completed. */
+  /** The number of replicas that should be ready. It excludes completed and held ones. */
   readonly wanted: number;
   readonly ready: number;
   /** The service has worked before and should be running, but no replica is ready. */
@@ -117,13 +117,16 @@ export function dependencyBlocked(message: string): Problem {
   };
 }
 
-export function nodeOffline(node: { readonly id: string; readonly name: string }): Problem {
+export function nodeOffline(
+  node: { readonly id: string; readonly name: string },
+  isShutDown: boolean,
+): Problem {
   return {
     code: 'node_offline',
     values: { node: node.name, node_id: node.id },
-    message: `node ${node.name} is not responding`,
+    message: `node ${node.name} ${isShutDown ? 'has been shut down' : 'is not responding'}`,
     summary: `its node ${node.name} is not online`,
-    remedy: `check that the machine is on and connected; see: muster nodes show ${node.name}`,
+    remedy: `check that the machine is on and connected, and runs Muster; see: muster nodes show ${node.name}`,
     isFatal: false,
   };
 }

@@ -101,8 +101,10 @@ export const coreMessages = defineMessages({
   heartbeat: {
     data: {
       ...Measurement,
-      /** `stopping` announces a graceful shutdown. The node's attempts keep running. */
+      /** `stopping` announces a graceful shutdown. */
       status: Type.Enum(['online', 'stopping']),
+      /** With `stopping`: the attempts stop too, although some stay assigned until the node returns. */
+      stops_attempts: Type.Optional(Type.Boolean()),
       active_tasks: SafeCount,
       last_activity: Type.Union([text(40), Type.Null()]),
     },
