@@ -29,9 +29,9 @@ interface ProbeResult {
 }
 
 const host = '127.0.0.1';
-/** Start of the range of allocated ports, which lies below the kernel's ephemeral port range. */
+/** Start of the range of allocated ports, which lies below the direct ports of gateways. */
 const firstPort = 20_000;
-const portCount = 10_000;
+const portCount = 8000;
 const triesMax = 50;
 /**
  * This many recently allocated ports are not reused, because their attempts may not be listening

@@ -56,7 +56,7 @@ export const gatewayMessages = defineMessages({
   retry_ports: {
     data: {
       ports: Type.Array(Type.Object(PublishedPortFields), {
-        maxItems: gatewayLimits.publishedPortsMax,
+        maxItems: gatewayLimits.publishedPortsMax + gatewayLimits.servicesMax,
       }),
       /** Whether the gateway may take a port that another program has used recently. */
       lifts_guard: Type.Boolean(),

@@ -12,7 +12,7 @@ import { settingsOtherThan } from '../../gateway/model/settings.ts';
 import type { services as endpoints, ServiceView } from '../api.ts';
 import { withoutRevokedVersions } from '../grants/controller.ts';
 import { changesImage } from '../model/changes.ts';
-import { publishedPortsOf } from '../model/published-ports.ts';
+import { gatewayPortsOf } from '../model/published-ports.ts';
 import { type Replica, replicasOf } from '../model/replicas.ts';
 import {
   earlierVersions,
@@ -195,14 +195,15 @@ export class ServiceOperations {
    * before the records are stored, or a gateway could get a new route while its guard still applies.
    */
   retry(caller: AuthenticatedCaller, next: readonly ServiceRecord[]): void {
-    const { queue, gatewayStatuses, access, clock } = this.#deps;
+    const { queue, services, gatewayStatuses, access, clock } = this.#deps;
     const started = next.filter(({ isStopped, replicas }) => !isStopped && replicas > 0);
     for (const { id, generation } of started)
       for (const replica of replicasOf(queue.dispatcher, id, { wallMs: clock.wallNow() }))
         if (replica.generation === generation && isRetriable(replica))
           queue.retryNow(replica.taskId);
     gatewayStatuses.retryPorts(
-      started.flatMap(({ spec }) => publishedPortsOf(spec)),
+      // The record of a new version gets its direct port only in the store.
+      started.flatMap((one) => gatewayPortsOf({ ...services.find(one.name), ...one })),
       // Another program's port is as sensitive as a privileged one: its clients would send their passwords.
       access.may(caller, 'service.publishPrivilegedPort'),
     );

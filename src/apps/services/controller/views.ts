@@ -72,7 +72,7 @@ export class ServiceViews {
       each_node: service.isEach ?? false,
       ...settings,
       url: named && hosts.urlOf(named),
-      ...this.#addressesOf(service, named, settings.auth !== null),
+      ...this.#addressesOf(service, named, settings.auth !== null, problems),
       ...(settings.models.length > 0 && {
         models_url: `${hosts.expectedUrlOf({ name: modelEndpointName, domains: [] })}/v1`,
       }),
@@ -101,10 +101,16 @@ export class ServiceViews {
     service: ServiceRecord,
     named: NamedService | null,
     hasSignIn: boolean,
+    problems: Diagnosis['problems'],
   ): Pick<ServiceView, 'address' | 'hosts_entry'> {
     const { hosts, services } = this.#deps;
     // The record of a new service gets its port only in the store.
     const direct = servedDirectPort({ ...services.find(service.name), ...service }, hasSignIn);
+    // The address could lead to another program.
+    if (
+      problems.some(({ code, values }) => code === 'port_unavailable' && values['port'] === direct)
+    )
+      return {};
     const published = publishedPortsOf(service.spec).find(({ protocol }) => protocol !== 'udp');
     const authority = direct
       ? hosts.authorityAt(direct)

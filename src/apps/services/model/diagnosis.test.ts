@@ -19,6 +19,7 @@ function deployed(fields: Partial<TaskSpec> = {}) {
   const registered = { ...registration({ features: [...features] }), policy };
   cluster.handle({ type: 'register', nodeId: 'a', session: 1, data: registered });
   const web = serviceRecord({
+    directPort: 28_001,
     spec: { command: ['web'], lifetime: 'service', requirements: { node: 'name-a' }, ...fields },
   });
   addReplica(cluster, web, 'one');
@@ -235,3 +236,14 @@ for (const stopsAttempts of [false, true]) {
     assert.equal(diagnosis().ready, 1);
   });
 }
+
+test('a conflict on the direct port degrades a service, but neither delays nor fails a command', () => {
+  const { diagnosis, report } = deployed({ ports: { http: { number: 8000 } } });
+  report({ is_ready: true });
+  assert.equal(diagnosis({ a: {} }).state, 'running');
+  const { state, reason, problems } = diagnosis({
+    a: { ports: [{ port: 28_001, state: 'in_use' }] },
+  });
+  assert.deepEqual([state, problems[0]?.isFatal], ['degraded', false]);
+  assert.match(reason ?? '', /^cannot open the direct port 28001 on node name-a/);
+});

@@ -27,7 +27,7 @@ import {
   unhealthy,
   unschedulable,
 } from './problems.ts';
-import { publishedPortsOf } from './published-ports.ts';
+import { gatewayPortsOf } from './published-ports.ts';
 import {
   desiredReplicaCount,
   isExposed,
@@ -260,11 +260,11 @@ function runProblems(service: string, replica: Replica, { tasks, gateways }: Evi
 
 /** The published ports that cannot open, and a description of one that a replica's node has yet to try. */
 function portsOf(
-  { name, spec }: ServiceRecord,
+  service: ServiceRecord,
   replicas: readonly Replica[],
   { tasks, gateways }: Evidence,
 ): { readonly problems: readonly Problem[]; readonly awaited?: string | undefined } {
-  const published = publishedPortsOf(spec);
+  const published = gatewayPortsOf(service);
   const problems: Problem[] = [];
   let awaited: string | undefined;
   for (const [nodeId, status] of published.length > 0 ? gateways : []) {
@@ -277,9 +277,13 @@ function portsOf(
     for (const port of published) {
       const key = publishedPortKey(port);
       const found = reported.get(port.port)?.find((one) => publishedPortKey(one) === key);
+      // Without its direct port, a service still has its URL.
+      const isNeeded = own.length > 0 && !port.isDirect;
       if (found && isPortFailure(found.state))
-        problems.push(portUnavailable(name, found, found.state, node.name, own.length > 0));
-      else if (found ? found.state === 'opening' && own.length > 0 : isNew)
+        problems.push(
+          portUnavailable(service.name, { ...port, ...found }, found.state, node.name, isNeeded),
+        );
+      else if (isNeeded && (found ? found.state === 'opening' : isNew))
         awaited ??= `waiting for port ${portText(port)} to open on node ${node.name}`;
     }
   }

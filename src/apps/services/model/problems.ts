@@ -142,10 +142,10 @@ export function unschedulable(taskId: string, message: string): Problem {
   };
 }
 
-/** @param isFatal Whether the node runs a replica of the service. */
+/** @param isFatal Whether the user has published the port, and the node runs a replica. */
 export function portUnavailable(
   service: string,
-  port: PublishedPort & { readonly error?: string },
+  port: PublishedPort & { readonly error?: string; readonly isDirect?: true },
   failure: PortFailure,
   node: string,
   isFatal: boolean,
@@ -172,8 +172,8 @@ export function portUnavailable(
   return {
     code: 'port_unavailable',
     values: { port: port.port, protocol: port.protocol ?? 'tcp', node, cause: failure },
-    message: `cannot publish port ${portText(port)} on node ${node}: ${cause}`,
-    summary: `a published port cannot open on node ${node}`,
+    message: `cannot ${port.isDirect ? 'open the direct' : 'publish'} port ${portText(port)} on node ${node}: ${cause}`,
+    summary: `${port.isDirect ? 'its direct' : 'a published'} port cannot open on node ${node}`,
     remedy,
     isFatal,
   };

@@ -113,6 +113,15 @@ export function servedDirectPort(
   return hasSignIn || isPublished || publicPortNames(spec).length === 0 ? undefined : directPort;
 }
 
+/** The published ports of a service, and its direct port. */
+export function gatewayPortsOf(
+  service: ServiceRecord,
+): readonly (PublishedPort & { readonly isDirect?: true })[] {
+  const port = servedDirectPort(service, Boolean(service.gateway?.auth));
+  const published = publishedPortsOf(service.spec);
+  return port === undefined ? published : [...published, { port, isDirect: true }];
+}
+
 /** Returns one warning for each kind of firewall that may block the spec's published ports. */
 export function firewallWarnings(
   spec: TaskSpec,
