@@ -25,6 +25,8 @@ export type Write =
       readonly collection: CollectionName;
       readonly id: string;
       readonly body: unknown;
+      /** The change does not justify a new backup of the store. This flag is not stored. */
+      readonly isBookkeeping?: true;
     }
   | { readonly kind: 'document.delete'; readonly collection: string; readonly id: string }
   | { readonly kind: 'audit.append'; readonly audit: AuditRecord };

@@ -94,14 +94,14 @@ export class ImageUpdates {
     },
   };
 
-  #nextRunStep({ cron, zone }: Omit<Schedule, 'nextAt'>) {
+  #nextRunStep({ cron, zone }: Omit<Schedule, 'nextAt'>, { isBookkeeping = false } = {}) {
     const nextAt = nextRun({ cron, zone }, this.#deps.clock.wallNow());
     if (nextAt === null)
       throw new MusterError(
         'INVALID_ARGUMENT',
         `the cron expression ${cron} matches no future date`,
       );
-    return this.#schedules.put(scheduleKey, { cron, zone, nextAt });
+    return this.#schedules.put(scheduleKey, { cron, zone, nextAt }, { isBookkeeping });
   }
 
   #poll(): void {
@@ -111,7 +111,7 @@ export class ImageUpdates {
     if (schedule === undefined || this.#isStopped) return;
     const run = async () => {
       if (schedule.nextAt > clock.wallNow()) return;
-      await commitWith().commit(store, [], [this.#nextRunStep(schedule)]);
+      await commitWith().commit(store, [], [this.#nextRunStep(schedule, { isBookkeeping: true })]);
       await this.#check(services.all.filter(hasTag));
     };
     this.#cancelPoll = clock.after(

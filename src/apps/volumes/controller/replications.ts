@@ -46,6 +46,7 @@ import {
   type Copy,
   copyAgeMsMax,
   isLate,
+  isRoutineRound,
   planReplication,
   type ReplicationFacts,
   type ReplicationRecord,
@@ -157,12 +158,11 @@ export class VolumeReplications {
   ): Promise<void> {
     const { volumes } = this.#deps;
     const updated = this.#updates.then(async () => {
-      const next = {
-        ...this.#get(id),
-        ...(typeof change === 'function' ? change(this.#get(id)) : change),
-      };
-      if (!isDeepStrictEqual(next, this.#get(id)))
-        await volumes.commit([volumes.replications.put(id, next)]);
+      const record = this.#get(id);
+      const next = { ...record, ...(typeof change === 'function' ? change(record) : change) };
+      if (isDeepStrictEqual(next, record)) return;
+      const isBookkeeping = isRoutineRound(record, next) && this.#restoredOf(record).length === 0;
+      await volumes.commit([volumes.replications.put(id, next, { isBookkeeping })]);
     });
     this.#updates = updated.catch(() => undefined);
     return updated;

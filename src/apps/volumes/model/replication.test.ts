@@ -9,6 +9,8 @@ import { applicationOf, ownDataOf, tieOf, uncopiedStorageOf } from './applicatio
 import { partNamesIn, requireLocated } from './part-names.ts';
 import { planDataMove } from './relocation.ts';
 import {
+  afterRound,
+  isRoutineRound,
   planReplication,
   type ReplicationFacts,
   type ReplicationRecord,
@@ -200,4 +202,18 @@ test('a copy is healthy only while it is recent and reachable', () => {
   assert.equal(replicationState(record, 301_000, true), 'ok');
   assert.equal(replicationState(record, 301_000, false), 'unreachable');
   assert.equal(replicationState(record, 301_001, true), 'late');
+});
+
+test('a round is routine unless it is the first of its day, or changes more than the time of the copy', () => {
+  const steady = afterRound(record, copy);
+  const isRoutine = (before: Partial<ReplicationRecord>, change: object = {}) =>
+    isRoutineRound(
+      { ...steady, ...before },
+      afterRound(steady, { ...copy, at: copy.at + 60_000, pauseMs: 7, ...change }),
+    );
+  assert.ok(isRoutine({}));
+  assert.ok(!isRoutine({}, { at: copy.at + 86_400_000 }));
+  assert.ok(!isRoutine({}, { volumes: ['added'] }));
+  assert.ok(!isRoutine({ copy: null }));
+  assert.ok(!isRoutine({ restored: ['data'] }));
 });

@@ -171,6 +171,16 @@ export function afterRound(record: ReplicationRecord, copy: Copy): ReplicationRe
 }
 
 /**
+ * Whether a change only renews the copy, and so needs no backup of the store. The first round of each day
+ * does need one, because a restored controller reports the time of the copy from its backup.
+ */
+export function isRoutineRound(before: ReplicationRecord, after: ReplicationRecord): boolean {
+  const gist = ({ copy, ...rest }: ReplicationRecord) =>
+    JSON.stringify([rest, copy && [Math.floor(copy.at / 86_400_000), copy.volumes, copy.paths]]);
+  return gist(before) === gist(after);
+}
+
+/**
  * The record after a promotion, which reverses the direction.
  * @param loss Describes the writes that the promoted copy lacks. Null after a final copy.
  */

@@ -88,8 +88,8 @@ async function setUp(context: TestContext) {
     path,
     blobs,
     backups,
-    change: (collection: CollectionName) =>
-      store.commit([{ kind: 'document.put', collection, id: 'x', body: {} }]),
+    change: (collection: CollectionName, flags: { isBookkeeping?: true } = {}) =>
+      store.commit([{ kind: 'document.put', collection, id: 'x', body: {}, ...flags }]),
     rotateCa() {
       caFingerprint += '+';
       backups.onCaChanged();
@@ -112,6 +112,8 @@ test('a backup is created after startup and after each relevant change, and is o
     await change(bookkeeping);
     assert.equal(await after(intervalMs), first, `after a change of ${bookkeeping}`);
   }
+  await change('volume_replications', { isBookkeeping: true });
+  assert.equal(await after(intervalMs), first);
   await change('services');
   assert.equal(await after(minuteMs), first);
   const second = await after(intervalMs);

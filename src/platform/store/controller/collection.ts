@@ -61,8 +61,14 @@ export class Collection<Row> {
     };
   }
 
-  put(id: string, row: Row): Step {
-    const write = { kind: 'document.put', collection: this.#name, id, body: row } as const;
+  put(id: string, row: Row, { isBookkeeping = false } = {}): Step {
+    const write = {
+      kind: 'document.put',
+      collection: this.#name,
+      id,
+      body: row,
+      ...(isBookkeeping && { isBookkeeping }),
+    } as const;
     return { write, apply: () => this.#swap(id, row) };
   }
 

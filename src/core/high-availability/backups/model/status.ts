@@ -31,9 +31,11 @@ const urgentCollections = ['nodes', 'settings', 'secrets'];
 export function importanceOf(write: {
   readonly kind: string;
   readonly collection?: string;
+  readonly isBookkeeping?: true;
 }): 'none' | 'normal' | 'urgent' {
-  const { kind, collection = '' } = write;
-  if (kind === 'audit.append' || ignoredCollections.includes(collection)) return 'none';
+  const { kind, collection = '', isBookkeeping } = write;
+  if (isBookkeeping || kind === 'audit.append' || ignoredCollections.includes(collection))
+    return 'none';
   return urgentCollections.includes(collection) ? 'urgent' : 'normal';
 }
 
