@@ -170,7 +170,7 @@ sharedTest(
     await assert.rejects(store.commit([insert(newTask(1))]), { code: 'CONFLICT' });
     await store.commit([insert(newTask(2))]);
     assert.equal(faults, 1);
-    assert.equal((await store.audit({ offset: 0, limit: 1 })).total, 1);
+    assert.equal((await store.audit({ offset: 0, limit: 1, isCounted: true })).total, 1);
     assert.equal(await store.lease.renew(), true);
   },
 );
@@ -186,7 +186,7 @@ sharedTest(
     ]);
     await proxy.deliverHeld();
     await store.commit([insert(newTask(1))]);
-    const { total } = await store.audit({ offset: 0, limit: 1 });
+    const { total } = await store.audit({ offset: 0, limit: 1, isCounted: true });
     assert.equal(total, outcome.status === 'fulfilled' ? 1 : 0);
   },
 );

@@ -30,7 +30,10 @@ storeTest('committed records are read back unchanged', async (store) => {
     seen: null,
     numbers: [1, 2.5, -3e100],
   });
-  assert.deepEqual(await store.audit({ offset: 0, limit: 10 }), { items: [audit], total: 1 });
+  assert.deepEqual(await store.audit({ offset: 0, limit: 10, isCounted: true }), {
+    items: [audit],
+    total: 1,
+  });
 });
 
 storeTest(
@@ -82,7 +85,7 @@ storeTest('a failed commit changes nothing', async (store) => {
   assert.deepEqual(await store.task(taskId(1)), newTask(1));
   assert.deepEqual(await store.documents('settings'), [{ id: 'kept', body: 'old' }]);
   assert.deepEqual(await store.attempts(taskId(1)), [newAttempt(1, 1)]);
-  assert.equal((await store.audit({ offset: 0, limit: 1 })).total, 0);
+  assert.equal((await store.audit({ offset: 0, limit: 1, isCounted: true })).total, 0);
 });
 
 storeTest('an invalid commit does not fail concurrent commits', async (store) => {

@@ -217,7 +217,10 @@ storeTest('every read succeeds on an empty store', async (store) => {
   assert.deepEqual(await store.attempts(taskId(1)), []);
   assert.equal(await store.document('nodes', 'nas'), undefined);
   assert.deepEqual(await store.documents('nodes'), []);
-  assert.deepEqual(await store.audit({ offset: 0, limit: 10 }), { items: [], total: 0 });
+  assert.deepEqual(await store.audit({ offset: 0, limit: 10, isCounted: true }), {
+    items: [],
+    total: 0,
+  });
   assert.equal(await store.prune({ finishedTasksMax: 0, auditMax: 0 }), 0);
 });
 
@@ -252,7 +255,7 @@ storeTest('documents are scoped to their collection and sorted by id', async (st
 storeTest('the audit log is read in pages from either end', async (store) => {
   const lines = Array.from({ length: 50 }, (_, n) => newAudit(n, { details: `line ${n}` }));
   await store.commit(lines.map((audit) => ({ kind: 'audit.append', audit })));
-  assert.deepEqual(await store.audit({ offset: 10, limit: 3 }), {
+  assert.deepEqual(await store.audit({ offset: 10, limit: 3, isCounted: true }), {
     items: [lines[39], lines[38], lines[37]],
     total: 50,
   });
@@ -326,7 +329,7 @@ storeTest('request ids are stored, and select audit entries', async (store) => {
   ]);
   await store.commit([{ kind: 'task.update', task }]);
   assert.deepEqual(await store.task(task.id), task);
-  assert.deepEqual(await store.audit({ offset: 0, limit: 10, requestId: 'a' }), {
+  assert.deepEqual(await store.audit({ offset: 0, limit: 10, requestId: 'a', isCounted: true }), {
     items: [entries[0]],
     total: 1,
   });

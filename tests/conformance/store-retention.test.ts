@@ -74,7 +74,7 @@ storeTest(
       await idsOf(store),
       tasks.slice(1900).map(({ id }) => id),
     );
-    const audit = await store.audit({ offset: 0, limit: 100, order: 'oldest' });
+    const audit = await store.audit({ offset: 0, limit: 100, order: 'oldest', isCounted: true });
     assert.equal(audit.total, 50);
     assert.deepEqual(audit.items[0], newAudit(1950));
   },

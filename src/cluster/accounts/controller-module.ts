@@ -200,7 +200,7 @@ export function accountsModule(
     },
     addEndpoints: (endpoints) =>
       endpoints
-        .add(auditEndpoints, auditOperations(store))
+        .add(auditEndpoints, auditOperations(store, clock))
         .add(loginEndpoints, loginOperations(logins, keys, sessions, users))
         .add(keyEndpoints, keyOperations({ work: later().work, keys, identities }))
         .add(

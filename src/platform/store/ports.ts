@@ -59,23 +59,26 @@ export interface Page {
   readonly order?: 'newest' | 'oldest';
 }
 
-/**
- * A page with an optional cursor, so that concurrent inserts and deletes cause no gaps or
- * duplicates.
- */
-export interface TaskPage extends Page {
-  /**
-   * The id of the last task seen; `offset` counts from there. An unknown id gives an empty page.
-   */
-  readonly after?: string;
+export interface CountablePage extends Page {
   /** Whether to count all matches, which takes time in proportion to the history. Default: false. */
   readonly isCounted?: boolean;
 }
 
-export interface FoundTasks {
-  readonly items: readonly TaskRecord[];
+/**
+ * A page with an optional cursor, so that concurrent inserts and deletes cause no gaps or
+ * duplicates.
+ */
+export interface TaskPage extends CountablePage {
+  /**
+   * The id of the last task seen; `offset` counts from there. An unknown id gives an empty page.
+   */
+  readonly after?: string;
+}
+
+export interface Found<Item> {
+  readonly items: readonly Item[];
   /** With `isCounted`: the total number of matches, regardless of where the page starts. */
-  readonly total?: number;
+  readonly total?: number | undefined;
 }
 
 /** Selects a range of a job array's elements. */
@@ -145,7 +148,7 @@ export interface Store {
   tasksOf(ids: readonly string[]): Promise<readonly TaskRecord[]>;
   /** Tasks whose id starts with the prefix, at most `limit`, newest first. */
   tasksByPrefix(prefix: string, limit: number): Promise<readonly TaskRecord[]>;
-  tasks(filter: TaskFilter, page: TaskPage): Promise<FoundTasks>;
+  tasks(filter: TaskFilter, page: TaskPage): Promise<Found<TaskRecord>>;
   elements(groupId: string, query: ElementsQuery): Promise<readonly TaskRecord[]>;
   /** Returns all unfinished tasks, oldest first. A controller loads them at startup. */
   activeTasks(): Promise<readonly TaskRecord[]>;
@@ -158,7 +161,7 @@ export interface Store {
     collection: string,
   ): Promise<readonly { readonly id: string; readonly body: unknown }[]>;
   /** Newest first. */
-  audit(page: AuditPage): Promise<Paged<AuditRecord>>;
+  audit(page: AuditPage): Promise<Found<AuditRecord>>;
   /**
    * Deletes a bounded number of rows that exceed the retention limits. Resolves with the number
    * deleted.
@@ -224,7 +227,7 @@ export interface ObservableCommits {
   onCommit(listener: CommitListener): () => void;
 }
 
-export interface AuditPage extends Page {
+export interface AuditPage extends CountablePage {
   /** Selects only the entries of this request. */
   readonly requestId?: string;
 }

@@ -23,6 +23,7 @@ import {
   roleFor,
 } from '../../../platform/http/api/handlers.ts';
 import { AuditedCommit, commitWith } from '../../../platform/store/controller/collection.ts';
+import { PageTotals } from '../../../platform/store/controller/page-totals.ts';
 import type { Store, Write } from '../../../platform/store/ports.ts';
 import type { AuditView, audit as endpoints } from '../api/audit.ts';
 import { accountLimits } from '../limits.ts';
@@ -221,11 +222,12 @@ function newMinute(sinceMs: number) {
   return { sinceMs, lines: 0, suppressed: 0, known: new Set<string>() };
 }
 
-export function auditOperations(store: Store): Operations<typeof endpoints, unknown> {
+export function auditOperations(store: Store, clock: Clock): Operations<typeof endpoints, unknown> {
+  const totals = new PageTotals(clock);
   return {
     /** Newest first. */
     async list(page) {
-      const { items, total } = await store.audit(sliceOf(page));
+      const { items, total } = await totals.read('audit', sliceOf(page), (it) => store.audit(it));
       return { items: items.map(auditView), total };
     },
   };

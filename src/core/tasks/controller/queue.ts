@@ -41,13 +41,7 @@ import {
   type StoreHealth,
   type Turn,
 } from '../../../platform/store/controller/commit-loop.ts';
-import type {
-  FoundTasks,
-  Store,
-  TaskFilter,
-  TaskPage,
-  Write,
-} from '../../../platform/store/ports.ts';
+import type { Found, Store, TaskFilter, TaskPage, Write } from '../../../platform/store/ports.ts';
 import type { NodeDirectory, NodeTracker } from '../../nodes/controller/directory.ts';
 import type { OwnerOf } from '../../scheduler/active-task.ts';
 import {
@@ -384,7 +378,7 @@ export class Queue implements NodeTracker {
     return live ? { ...live } : this.#store.task(id);
   }
 
-  tasks(filter: TaskFilter, page: TaskPage): Promise<FoundTasks> {
+  tasks(filter: TaskFilter, page: TaskPage): Promise<Found<TaskRecord>> {
     return this.#store.tasks(filter, page);
   }
 

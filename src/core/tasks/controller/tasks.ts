@@ -29,6 +29,7 @@ import {
 } from '../../../platform/http/api/caller.ts';
 import { type Operations, sliceOf } from '../../../platform/http/api/endpoint.ts';
 import type { Links } from '../../../platform/link/controller/links.ts';
+import { PageTotals } from '../../../platform/store/controller/page-totals.ts';
 import type { Paged, Store, TaskFilter, TaskPage } from '../../../platform/store/ports.ts';
 import type { NodeDirectory } from '../../nodes/controller/directory.ts';
 import { withDependencyIds, withImpliedDependencies } from '../../scheduler/dependencies.ts';
@@ -95,9 +96,11 @@ export interface TaskOperationsDeps {
 export class TaskOperations {
   readonly #deps: TaskOperationsDeps;
   readonly #once: SubmitOnce;
+  readonly #totals: PageTotals;
 
   constructor(deps: TaskOperationsDeps) {
     this.#deps = deps;
+    this.#totals = new PageTotals(deps.clock);
     this.#once = new SubmitOnce(deps);
   }
 
@@ -286,7 +289,10 @@ export class TaskOperations {
         ...(since !== undefined && { createdSince: timeOf(since) }),
       };
       const page = { ...sliceOf(query), order };
-      if (after === undefined) return await this.read(caller, filter, page);
+      if (after === undefined)
+        return await this.#totals.read(JSON.stringify(filter), page, (it) =>
+          this.#readPage(caller, filter, it),
+        );
       // The first page had the total. One extra task shows whether another page follows.
       const { items } = await this.#readPage(caller, filter, {
         ...page,

@@ -99,7 +99,7 @@ export function createQueries(read: Read) {
       const source = values.length === 0 ? 'muster.audit' : 'muster.audit where request_id = $3';
       return read<PagedRows>(
         `json_build_array(${rows(auditColumns, `${source} order by seq ${direction(page)} limit $1 offset $2`)},
-           (select count(*) from ${source}))`,
+           ${page.isCounted ? `(select count(*) from ${source})` : 0})`,
         [page.limit, page.offset, ...values],
       );
     },

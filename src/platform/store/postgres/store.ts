@@ -9,9 +9,8 @@ import type {
   AuditPage,
   CommitListener,
   ElementsQuery,
-  FoundTasks,
+  Found,
   LeaderLease,
-  Paged,
   Retention,
   SharedStore,
   TaskFilter,
@@ -119,7 +118,7 @@ class PostgresStore implements SharedStore {
     return (await this.#open().queries.tasksByPrefix(prefix, limit)).map(decodeTask);
   }
 
-  async tasks(filter: TaskFilter, page: TaskPage): Promise<FoundTasks> {
+  async tasks(filter: TaskFilter, page: TaskPage): Promise<Found<TaskRecord>> {
     const [rows, total] = await this.#open().queries.tasks(filter, page);
     return { items: rows.map(decodeTask), ...(page.isCounted && { total }) };
   }
@@ -149,9 +148,9 @@ class PostgresStore implements SharedStore {
     return (await this.#open().queries.documents(collection)).map(decodeDocument);
   }
 
-  async audit(page: AuditPage): Promise<Paged<AuditRecord>> {
+  async audit(page: AuditPage): Promise<Found<AuditRecord>> {
     const [rows, total] = await this.#open().queries.audit(page);
-    return { items: rows.map(decodeAudit), total };
+    return { items: rows.map(decodeAudit), ...(page.isCounted && { total }) };
   }
 
   async prune(retention: Retention): Promise<number> {

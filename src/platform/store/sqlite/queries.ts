@@ -6,7 +6,7 @@ import { attemptColumns, auditColumns, outputMarker, type Row, taskColumns } fro
 
 export interface PagedRows {
   readonly rows: readonly Row[];
-  readonly total: number;
+  readonly total?: number;
 }
 
 /** One batch of a long result. */
@@ -21,7 +21,7 @@ export interface Queries {
   task(id: string): Row | undefined;
   tasksOf(ids: readonly string[]): readonly Row[];
   tasksByPrefix(prefix: string, limit: number): readonly Row[];
-  tasks(filter: TaskFilter, page: TaskPage): Pick<PagedRows, 'rows'> & Partial<PagedRows>;
+  tasks(filter: TaskFilter, page: TaskPage): PagedRows;
   elements(groupId: string, query: ElementsQuery): readonly Row[];
   activeTasks(from: number): RowBatch;
   /** Returns rows of state and count. */
@@ -116,7 +116,7 @@ export function createQueries(database: DatabaseSync): Queries {
           page.limit,
           page.offset,
         ),
-        total: count(`select count(*) from ${source}`, ...values),
+        ...(page.isCounted && { total: count(`select count(*) from ${source}`, ...values) }),
       };
     },
   };

@@ -8,10 +8,9 @@ import type {
   AuditPage,
   CommitListener,
   ElementsQuery,
-  FoundTasks,
+  Found,
   ObservableCommits,
   Page,
-  Paged,
   Retention,
   Store,
   TaskFilter,
@@ -123,7 +122,7 @@ class SqliteStore implements Replica {
     return rows.map(decodeTask);
   }
 
-  async tasks(filter: TaskFilter, page: Page): Promise<FoundTasks> {
+  async tasks(filter: TaskFilter, page: Page): Promise<Found<TaskRecord>> {
     const { rows, ...counted } = await this.#open().thread.call('tasks', filter, page);
     return { items: rows.map(decodeTask), ...counted };
   }
@@ -167,9 +166,9 @@ class SqliteStore implements Replica {
     return rows.map(decodeDocument);
   }
 
-  async audit(page: AuditPage): Promise<Paged<AuditRecord>> {
-    const { rows, total } = await this.#open().thread.call('audit', page);
-    return { items: rows.map(decodeAudit), total };
+  async audit(page: AuditPage): Promise<Found<AuditRecord>> {
+    const { rows, ...counted } = await this.#open().thread.call('audit', page);
+    return { items: rows.map(decodeAudit), ...counted };
   }
 
   async prune(retention: Retention): Promise<number> {

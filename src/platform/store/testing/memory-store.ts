@@ -8,9 +8,8 @@ import { platformLimits } from '../../limits.ts';
 import type {
   AuditPage,
   ElementsQuery,
-  FoundTasks,
+  Found,
   Page,
-  Paged,
   Retention,
   Store,
   TaskFilter,
@@ -145,7 +144,7 @@ class InMemoryStore implements MemoryStore {
     return pageOf(rows, { offset: 0, limit }).map(([, row]) => decodeTask(row));
   }
 
-  async tasks(filter: TaskFilter, page: TaskPage): Promise<FoundTasks> {
+  async tasks(filter: TaskFilter, page: TaskPage): Promise<Found<TaskRecord>> {
     const tables = this.#open();
     const rows = matchingTasks(tables, filter);
     const left = page.after === undefined ? rows : rows.filter(isAfterCursor(tables, page));
@@ -194,11 +193,14 @@ class InMemoryStore implements MemoryStore {
     return documentsOf(this.#open(), collection).map(decodeDocument);
   }
 
-  async audit(page: AuditPage): Promise<Paged<AuditRecord>> {
+  async audit(page: AuditPage): Promise<Found<AuditRecord>> {
     const audit = this.#open().audit.filter(
       (row) => page.requestId === undefined || decodeAudit(row).requestId === page.requestId,
     );
-    return { items: pageOf(audit, page).map(decodeAudit), total: audit.length };
+    return {
+      items: pageOf(audit, page).map(decodeAudit),
+      ...(page.isCounted && { total: audit.length }),
+    };
   }
 
   async prune(retention: Retention): Promise<number> {
