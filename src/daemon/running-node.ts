@@ -29,6 +29,7 @@ import type { OwnController } from '../platform/link/ports.ts';
 import { linkProtocol } from '../platform/link/tls/connection.ts';
 import { WebSocketAcceptor } from '../platform/link/websocket-channel.ts';
 import type { NodeModule } from '../platform/node/module.ts';
+import { keepStartupBallast, requireSpaceForRestart } from '../platform/store/data-directory.ts';
 import type { Controller } from './controller/controller.ts';
 import { LocalController, type LocalControllerDeps } from './local-controller.ts';
 import type { ShutdownOptions } from './node/host.ts';
@@ -93,7 +94,13 @@ export class RunningNode {
       promote: (request) => local.promote(request),
       fetchProvedSet: async (claimant) =>
         (await import('../core/high-availability/set-proof.ts')).fetchProvedSet(context, claimant),
-      checkRestart: async () => (await import('./drop-privileges.ts')).checkRestart(deps.host),
+      checkRestart: async () => {
+        await (await import('./drop-privileges.ts')).checkRestart(deps.host);
+        await requireSpaceForRestart(home).catch((error: unknown) => {
+          void this.stopped.then(keepStartupBallast(home, context.clock));
+          throw error;
+        });
+      },
       stopDaemon: () => void this.stop(),
       started: this.#started.promise,
     });

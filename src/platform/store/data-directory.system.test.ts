@@ -7,7 +7,12 @@ import { test } from 'node:test';
 import { createSmallDisk, smallDiskSkipReason } from '../../../tests/support/small-disk.ts';
 import { mountOverlay } from '../../lib/linux/mount-api.ts';
 import { taskSearchPath } from '../../lib/system/task-paths.ts';
-import { freeSpaceForStartup, removeState, startupBallast } from './data-directory.ts';
+import {
+  freeSpaceForStartup,
+  removeState,
+  requireSpaceForRestart,
+  startupBallast,
+} from './data-directory.ts';
 
 test('startup on a full disk deletes the least useful data first, and no more than necessary', {
   skip: smallDiskSkipReason,
@@ -30,6 +35,18 @@ test('startup on a full disk deletes the least useful data first, and no more th
   disk.fill();
   await freeSpaceForStartup(home, store);
   assert.equal(existsSync(reserve), false);
+});
+
+test('a restart on a full disk uses the ballast, and is rejected without it', {
+  skip: smallDiskSkipReason,
+}, async (t) => {
+  const disk = createSmallDisk(64);
+  t.after(() => disk.remove());
+  startupBallast(disk.directory).ensure();
+  disk.fill();
+  await requireSpaceForRestart(disk.directory);
+  disk.fill();
+  await assert.rejects(requireSpaceForRestart(disk.directory), { code: 'STORAGE_FULL' });
 });
 
 test('finished attempts are deleted only from the disk that is full', {

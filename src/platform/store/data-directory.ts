@@ -1,6 +1,7 @@
 /** The data directory (MUSTER_HOME): the location of the store, and disk cleanup. */
 import { readdir, readFile, realpath, rmdir, statfs } from 'node:fs/promises';
 import { basename, dirname, isAbsolute, join } from 'node:path';
+import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { detachMount } from '../../lib/linux/mount-api.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -82,6 +83,19 @@ export async function freeSpaceForStartup(
     using parent = Directory.open(dirname(path));
     await parent.removeTreeSafely(basename(path));
   }
+}
+
+/**
+ * Gives up the startup ballast if a restart needs it. Rejects with STORAGE_FULL if that is not enough, as
+ * when root has also filled the blocks that ext4 reserves for it.
+ */
+export async function requireSpaceForRestart(home: string): Promise<void> {
+  if (await isFull(home)) startupBallast(home).release();
+  if (!(await isFull(home))) return;
+  throw new MusterError('STORAGE_FULL', 'the disk is too full for the node to start again', {
+    details: 'the node keeps running',
+    suggestion: `free some space on the disk that holds ${home}; see: muster df`,
+  });
 }
 
 /**

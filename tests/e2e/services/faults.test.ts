@@ -438,9 +438,11 @@ describe('everyday faults in a household', () => {
     assert.match(await site.succeeds('exec', 'web', '--', 'sh', '-c', 'echo $RELEASE'), /^new/);
   });
 
-  test('a node restarts on a full disk', async () => {
+  test('a node does not stop for a restart that its full disk would prevent', async () => {
     await fill(site, systemFiller(site));
-    await site.succeeds('system', 'restart').finally(() => rm(systemFiller(site)));
+    assert.match((await site.run('system', 'restart')).stderr, /the node keeps running/);
+    await rm(systemFiller(site));
+    await site.succeeds('system', 'restart');
     await until('the client is served', async () => (await site.get()) === 'hello');
   });
 
