@@ -247,3 +247,9 @@ test('a conflict on the direct port degrades a service, but neither delays nor f
   assert.deepEqual([state, problems[0]?.isFatal], ['degraded', false]);
   assert.match(reason ?? '', /^cannot open the direct port 28001 on node name-a/);
 });
+
+test('a replica that is unhealthy at once has started', () => {
+  const { diagnosis, report } = deployed(published);
+  report({ is_ready: false, is_unhealthy: true });
+  assert.equal(diagnosis().hasStarted, true);
+});

@@ -157,8 +157,9 @@ function stateOf(
   return { state: 'starting', reason };
 }
 
-function hasStarted({ state, stateMs, isReady, failures, lastFailure }: Replica): boolean {
-  if (isReady || (state === 'running' && stateMs >= execMsMax)) return true;
+function hasStarted(replica: Replica): boolean {
+  const { state, stateMs, isReady, isUnhealthy, failures, lastFailure } = replica;
+  if (isReady || isUnhealthy || (state === 'running' && stateMs >= execMsMax)) return true;
   return failures > 0 && hasRun(lastFailure);
 }
 
