@@ -139,8 +139,9 @@ const sentText = () => notifications.map(({ title, text }) => `${title}\n${text}
 
 async function startWorker(t: TestContext, name: string) {
   const worker = new TestWorker(cluster, await cluster.join(name), forServices);
-  t.after(worker.stayOnline());
-  return { worker, spec: { command: ['x'], requirements: { node: name } } };
+  const stopRegistering = worker.stayOnline();
+  t.after(stopRegistering);
+  return { worker, stopRegistering, spec: { command: ['x'], requirements: { node: name } } };
 }
 
 test('a notification reports only the states that were asked for', async (t) => {
@@ -160,7 +161,7 @@ test('a notification reports only the states that were asked for', async (t) => 
 });
 
 test('the status names a service that is down and a failing schedule, which raises an alert', async (t) => {
-  const { worker, spec } = await startWorker(t, 'nas');
+  const { worker, spec, stopRegistering } = await startWorker(t, 'nas');
   const status = async (): Promise<StatusView> =>
     (await client.call('GET', '/api/v1/status', { key })).json.data;
   const { id } = await create('/schedules', { cron: '@yearly', spec: { ...spec, name: 'dump' } });
@@ -174,6 +175,8 @@ test('the status names a service that is down and a failing schedule, which rais
     sentText().includes('the schedule dump: its last run failed'),
   );
 
+  // A registration lists no attempts, so the replica would be lost before it is ready.
+  stopRegistering();
   await create('/services', { name: 'db', spec });
   const replica = await worker.run();
   await until('the service is up', async () => (await status()).services.up === 1);
