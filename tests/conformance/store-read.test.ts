@@ -294,12 +294,12 @@ storeTest('hostile text is stored unchanged in every field', async (store) => {
       insert(task),
       { kind: 'attempt.put', attempt },
       { kind: 'audit.append', audit },
-      put(text, text, { [text]: [text, 'a\0b', '\udfff'] }),
+      put('nodes', text, { [text]: [text, 'a\0b', '\udfff'] }),
     ]);
     assert.deepEqual(await store.task(task.id), task);
     assert.deepEqual(await store.attempts(task.id), [attempt]);
     assert.deepEqual((await store.audit({ offset: 0, limit: 1 })).items, [audit]);
-    assert.deepEqual(await store.document(text, text), { [text]: [text, 'a\0b', '\udfff'] });
+    assert.deepEqual(await store.document('nodes', text), { [text]: [text, 'a\0b', '\udfff'] });
     const filter = { owner: text, nodeId: text, name: text };
     assert.deepEqual((await store.tasks(filter, { offset: 0, limit: 9 })).items, [task]);
   }

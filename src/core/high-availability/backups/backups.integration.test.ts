@@ -108,7 +108,7 @@ test('a backup is created after startup and after each relevant change, and is o
   assert.equal(await after(0), undefined);
   const first = await after(minuteMs);
   assert.ok(first);
-  for (const bookkeeping of ['image-lookups', 'retention', 'sessions', 'usage']) {
+  for (const bookkeeping of ['image-lookups', 'retention', 'sessions', 'usage'] as const) {
     await change(bookkeeping);
     assert.equal(await after(intervalMs), first, `after a change of ${bookkeeping}`);
   }

@@ -282,10 +282,10 @@ describe('the PostgreSQL store', { skip: postgresSkipReason }, () => {
     const store = await lead(context, await newDatabase());
     const name = randomBytes(10_000).toString('hex');
     await store.commit([
-      put(name, name, 1),
+      put('nodes', name, 1),
       insert(newTask(1, { spec: { name, command: ['true'] } })),
     ]);
-    assert.equal(await store.document(name, name), 1);
+    assert.equal(await store.document('nodes', name), 1);
     assert.equal((await store.tasks({ name }, { offset: 0, limit: 1, isCounted: true })).total, 1);
     assert.equal(
       (await store.tasks({ name: 'a\0' }, { offset: 0, limit: 1, isCounted: true })).total,
