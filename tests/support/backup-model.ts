@@ -243,6 +243,7 @@ class Model {
     const { skipsLive, includesLibraries, file, answer } = request;
     let options: RestoreOptions = skipsLive ? { skip_live: true } : {};
     const newest = this.snapshots.at(-1);
+    if (this.lost === 'repository') this.lost = 'reported repository';
     if (newest === undefined) return assert.equal(await this.#system.restore(options), 'refused');
     let snapshot = newest;
     if (newest.isShrunk) {

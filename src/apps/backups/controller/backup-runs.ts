@@ -56,6 +56,8 @@ interface Run extends Pick<BackupSet, 'id' | 'before'> {
   readonly tracker: Tracker;
   /** The owner has accepted the losses that history.ts would report. */
   readonly acceptsLoss: boolean;
+  /** From the last backup of the application, to any repository. */
+  readonly lastSizes: History['sizes'];
   /** Called once the repository has been reached, and has accepted the credentials. */
   onOpened(this: void): void;
   /** Stores results that hold even if the backup then fails. */
@@ -85,7 +87,8 @@ export class BackupRuns {
     );
   }
 
-  async run(run: Run): Promise<Warnings> {
+  /** Unlike the warnings, the finding can end before the next backup. See `findingOf`. */
+  async run(run: Run): Promise<{ warnings: Warnings; finding: string | undefined }> {
     const { applications, repositories, clock } = this.#deps;
     const { record, tracker, update } = run;
     const { signal, begin } = tracker;
@@ -174,9 +177,7 @@ export class BackupRuns {
         `${spared.length} snapshots exceed the retention, but are not from these settings; none is deleted until you repeat the backup with --keep-last`,
       );
     const finding = findingOf({ ...record, ...results }, repositories.describe(place.repository));
-    return [...new Set([...warnings, ...(finding ? [finding] : [])])].map((line) =>
-      printable(line),
-    );
+    return { warnings: [...new Set(warnings)].map((line) => printable(line)), finding };
   }
 
   /** Prepares the repository, and compares its snapshots with the history. */
@@ -203,7 +204,25 @@ export class BackupRuns {
     run.onOpened();
     const history = withListing(acceptsLoss ? { sizes: known.sizes } : known, earlier);
     if (hasLoss(history) || hasLoss(known)) await update({ history });
-    return { peer, earlier, history };
+    const sizes = known.sizes ?? run.lastSizes ?? (await this.#savedSizes(run, place));
+    return { peer, earlier, history: { ...history, sizes } };
+  }
+
+  /** The sizes from before these settings. On a new cluster, the data may not have been restored yet. */
+  async #savedSizes({ record, tracker: { signal } }: Run, place: BackupPlace) {
+    const { repositories } = this.#deps;
+    const snapshots = await repositories.list(place, signal);
+    // The owner may have had another id on another cluster.
+    const set = [
+      ...setsOf(snapshots.filter((it) => it.hostname !== this.#host)),
+      ...setsOwnedBy(record, snapshots),
+    ]
+      .toSorted((a, b) => a.atMs - b.atMs)
+      .findLast(({ isShrunk }) => !isShrunk);
+    if (set === undefined) return undefined;
+    // An unreadable snapshot must not prevent a new one.
+    const parts = await repositories.partsOf(place, set, signal).catch(() => []);
+    return withSizes({}, parts).sizes;
   }
 
   async #prune(

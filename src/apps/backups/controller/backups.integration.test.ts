@@ -523,6 +523,50 @@ test('only --accept-loss ends the alert for a lost repository or snapshot, unles
   );
 });
 
+function unplug(location: string): void {
+  node.intercept = (job) => {
+    if ('repository' in job && job.repository.location === location)
+      throw missingRepository(job.repository);
+  };
+}
+
+test('a listing reports a missing repository until it returns, and another one stays usable', async () => {
+  await deploy('plug');
+  for (const to of ['/plug', '/fixed', '/plug']) await muster(`backup plug --to ${to}`);
+  const states = () => backups.statuses.flatMap((it) => (/^plug /.test(it.name) ? it.state : []));
+  unplug('/plug');
+  await muster('snapshots plug', 2);
+  assert.deepEqual(states().toSorted(), ['degraded', 'ok']);
+  await muster(`restore plug --yes --snapshot ${snapshotsIn('/fixed')[0]}`);
+  node.intercept = () => undefined;
+  await muster('snapshots plug');
+  assert.deepEqual(states(), ['ok', 'ok']);
+});
+
+test('a lost snapshot can return after a change of the retention', async () => {
+  await muster('backup plug --off --to /fixed');
+  const stored = node.repositories.get('/plug') ?? [];
+  node.repositories.set('/plug', []);
+  assert.match(await muster('backup plug --keep-last 30'), /is gone/);
+  node.repositories.set('/plug', [...stored, ...(node.repositories.get('/plug') ?? [])]);
+  await muster('snapshots plug');
+  assert.deepEqual([statusOf('plug').state, recordsOf('plug')[0]?.warnings], ['ok', []]);
+});
+
+test('new settings are judged against the other repositories, or the snapshots in their own', async () => {
+  node.facts.set('plug-data', { bytes: 100 << 20 });
+  await muster('backup plug');
+  const full = snapshotsIn('/plug').at(-1);
+  node.facts.clear();
+  assert.match(await muster('backup plug --to /second'), /has shrunk from 100 MiB/);
+  await muster('backup plug --off');
+  assert.match(await muster('backup plug --to /plug'), /has shrunk from 100 MiB/);
+  assert.match(await muster('restore plug --yes', 1), new RegExp(`--snapshot\\s+${full}`));
+  await muster('backup plug --accept-loss');
+  assert.equal(statusOf('plug').state, 'ok');
+  await muster('services remove plug --yes');
+});
+
 test('damage that a restore meets lasts until all data has been read, but a lost connection is none', async () => {
   await backedUpProject('rot');
   await muster('backup rot');

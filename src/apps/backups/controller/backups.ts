@@ -56,7 +56,7 @@ import {
   setsOwnedBy,
   snapshotsOf,
 } from '../model/backup-format.ts';
-import { hasLoss, withListing } from '../model/history.ts';
+import { type History, hasLoss, withListing } from '../model/history.ts';
 import { expiredSets, isShorter, retentionOf, retentionRules } from '../model/retention.ts';
 import { resolveWords, wordsOf } from '../model/selection.ts';
 import { BackupRuns } from './backup-runs.ts';
@@ -368,10 +368,12 @@ export class VolumeBackups {
       known.schedule?.zone,
     );
     const lost = expiredSets([...sets, next], record.retention, record.schedule?.zone);
+    // These may return with their disk.
+    const absent = [...new Set(known.recorded).difference(new Set(snapshots.map(({ id }) => id)))];
     const first = lost.at(0);
     const last = lost.at(-1);
     if (isConfirmed || !first || !last || lost.every(({ id }) => due.some((it) => it.id === id)))
-      return { ...record, recorded: sets.flatMap(snapshotsOf) };
+      return { ...record, recorded: [...absent, ...sets.flatMap(snapshotsOf)] };
     throw unconfirmedLoss(
       `the next backup would delete ${lost.length} of the ${sets.length} snapshots of ${record.name} in ${this.#repositoryOf(record)}`,
       `those from ${isoTime(first.atMs)} to ${isoTime(last.atMs)}`,
@@ -681,12 +683,15 @@ export class VolumeBackups {
       held.use(await this.#repositoryTurns.take(key, signal));
       begin(`waiting for other backups of ${record.owner}`);
       held.use(await this.#accountSlots.take(this.#deps.accountOf(record.owner), signal));
-      const warnings = await this.#runs.run({
+      const { warnings, finding } = await this.#runs.run({
         record,
         tracker,
         id: set,
         before: before ?? null,
         acceptsLoss,
+        lastSizes: this.active
+          .filter((it) => it.name === record.name)
+          .toSorted((a, b) => (b.checkedAt ?? 0) - (a.checkedAt ?? 0))[0]?.history?.sizes,
         onOpened: () => (repository.isOpen = true),
         update: (changes) => this.#update(record, (current) => ({ ...current, ...changes })),
         requirePrivacy: async (place) => {
@@ -696,7 +701,7 @@ export class VolumeBackups {
         },
       });
       if (before !== 'repair') await this.#recordEnd(record, { snapshot: set, warnings });
-      return { set, warnings };
+      return { set, warnings: finding ? [...warnings, finding] : warnings };
     } catch (error) {
       // This includes a cancellation, which is how a user ends the retries for a mistyped address.
       const isUnopened = isUntried && !repository.isOpen && !this.#deps.stopping.aborted;
@@ -749,12 +754,26 @@ export class VolumeBackups {
     );
   }
 
-  /** Records that the newest snapshot is gone, if so. `record` must be from before the listing. */
-  async compare(record: BackupRecord, snapshots: ResticSnapshots): Promise<void> {
-    const { history: known = {} } = record;
-    const history = withListing(known, recordedSets(snapshots, record.recorded));
-    if (history.lost && !known.lost)
-      await this.#update(record, (it) => (it.history === known ? { ...it, history } : it));
+  /** Lists the snapshots, and records whether the repository or the newest one is gone or has returned. */
+  async snapshotsAt(place: BackupPlace, signal: AbortSignal): Promise<ResticSnapshots> {
+    const record = this.at(place);
+    const revise = async (change: (known: History) => History) => {
+      const known = record?.history;
+      if (!known) return;
+      const history = change(known);
+      // A backup that has ended during the listing has newer findings.
+      if (history.lost !== known.lost || !history.isMissing !== !known.isMissing)
+        await this.#update(record, (it) => (it.history === known ? { ...it, history } : it));
+    };
+    const snapshots = await this.#deps.repositories
+      .list(place, signal)
+      .catch(async (error: unknown) => {
+        if (hasReason(error, 'repository_missing'))
+          await revise((known) => ({ ...known, isMissing: true }));
+        return await this.rethrowDamage(place, error);
+      });
+    await revise((known) => withListing(known, recordedSets(snapshots, record?.recorded)));
+    return snapshots;
   }
 
   /** Rethrows the error of a restore. If it has met damage, records that, and adds the alternatives. */

@@ -449,6 +449,15 @@ export class Repositories {
     );
   }
 
+  async partsOf(place: BackupPlace, set: BackupSet, signal: AbortSignal) {
+    const { parts } = await this.#deps.jobs.consume(
+      this.#placed(place, { action: 'dump', snapshot: set.manifest }),
+      signal,
+      (output) => readManifest(output, async () => {}),
+    );
+    return parts;
+  }
+
   /** Returns the size of the files at a path of a snapshot, or undefined if it has no such path. */
   sizeOf(
     place: BackupPlace,

@@ -146,13 +146,10 @@ export class RestorePlans {
    * the application, who gets only the snapshots of that owner, and none of an earlier user of the name.
    */
   async #list(caller: AuthenticatedCaller, request: RestoreRequest, signal: AbortSignal) {
-    const { repositories, backups, access, secrets } = this.#deps;
+    const { backups, access, secrets } = this.#deps;
     const place = await this.#placeOf(caller, request);
     const record = backups.at(place);
-    const snapshots = await repositories
-      .list(place, signal)
-      .catch((error: unknown) => backups.rethrowDamage(place, error));
-    if (record) await backups.compare(record, snapshots);
+    const snapshots = await backups.snapshotsAt(place, signal);
     const password = secrets.find(place.repository.password.name);
     const seesAll = password !== undefined && access.may(caller, 'secret.manage', password);
     const sets = seesAll ? setsOf(snapshots) : setsOwnedBy(record ?? { ownerId: '' }, snapshots);
@@ -326,17 +323,21 @@ export class RestorePlans {
   async #listFor(caller: AuthenticatedCaller, request: RestoreRequest, signal: AbortSignal) {
     const { repositories, backups } = this.#deps;
     const { id: name, from, snapshot = 'latest' } = request;
-    const hasIt = (sets: readonly BackupSet[]) => sets.some(({ id }) => id.startsWith(snapshot));
-    const usual = await this.#list(caller, request, signal);
-    if (hasIt(usual.sets) || from !== undefined || snapshot === 'latest') return usual;
+    const usual = this.#list(caller, request, signal);
+    // An unplugged disk must not hide the snapshots of the next repository.
+    const hasIt = (listing: typeof usual) =>
+      listing.then(
+        ({ sets }) => sets.some(({ id }) => id.startsWith(snapshot)),
+        () => false,
+      );
+    if (from !== undefined || snapshot === 'latest' || (await hasIt(usual))) return await usual;
     for (const record of backups.all) {
       if (record.name !== name || record === backups.latest(caller, name)) continue;
       const source = { ...request, from: repositories.describe(record.repository) };
-      // An unplugged disk must not hide the snapshots of the next repository.
-      const other = await this.#list(caller, source, signal).catch(() => usual);
-      if (hasIt(other.sets)) return other;
+      const other = this.#list(caller, source, signal);
+      if (await hasIt(other)) return await other;
     }
-    return usual;
+    return await usual;
   }
 
   async #backup(

@@ -22,8 +22,9 @@ const isUnsettled = ({ isProven, earlier, failure, isStopped, replicas }: Servic
   failure !== null || (!isProven && earlier.length > 0 && !isStopped && replicas > 0);
 
 /** Prefers a repository that works, and then one that is near. */
-const rankOf = ({ error, isDamaged = false, repository }: BackupRecord) =>
-  2 * Number(error !== undefined || isDamaged) + Number(repository.nodeId === undefined);
+const rankOf = ({ error, isDamaged = false, history, repository }: BackupRecord) =>
+  2 * Number(error !== undefined || isDamaged || history?.isMissing === true) +
+  Number(repository.nodeId === undefined);
 
 export class Updates implements ServiceUpdates {
   readonly #deps: Deps;

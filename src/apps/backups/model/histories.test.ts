@@ -109,6 +109,7 @@ function plannedSystem(): BackupSystem {
   }
 
   function restore(request: RestoreFields): boolean {
+    if (sets === undefined) history = { ...history, isMissing: true };
     const id = request.snapshot ?? latestSet(request, sets ?? [])?.id;
     const set = sets?.find((it) => it.id === id);
     if (set === undefined) return false;

@@ -41,11 +41,14 @@ export function latestSet(
   const doubt = newest && doubtAbout(newest);
   const sound = usable.findLast((it) => !doubtAbout(it));
   if (!doubt) return newest;
+  // New settings have recorded none of the earlier snapshots.
+  const other = sound ?? usable.findLast((it) => it !== newest && !it.isShrunk);
+  const otherName = sound ? 'last sound' : 'last full-sized but unrecorded';
   throw needsChoice(
     request,
     `the newest snapshot of ${request.id} is doubtful, because ${doubts[doubt]}`,
-    [...(sound ? [sound] : []), newest].map(({ id, atMs, bytes }) => ({
-      description: `restore the ${id === newest.id ? 'newest' : 'last sound'} snapshot (${isoTime(atMs)}, ${formatSize(bytes)})`,
+    [...(other ? [other] : []), newest].map(({ id, atMs, bytes }) => ({
+      description: `restore the ${id === newest.id ? 'newest' : otherName} snapshot (${isoTime(atMs)}, ${formatSize(bytes)})`,
       fields: { snapshot: id },
     })),
   );
