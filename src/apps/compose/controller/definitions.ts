@@ -59,6 +59,8 @@ const OfProject = Type.Object({
       replicas: ServiceDefinition.properties.replicas,
     }),
   ),
+  /** See `ProjectHost.links`. */
+  links: Type.Optional(Type.Record(Type.String(), Type.String())),
   images,
 });
 const OfService = Type.Object({
@@ -154,6 +156,9 @@ export async function savedDefinition(
     },
     is_name_derived: project?.directory !== undefined,
     running: members.map(runningVersionOf),
+    links: Object.fromEntries(
+      Object.values(project?.hosts ?? {}).flatMap(({ links }) => Object.entries(links)),
+    ),
     images: found,
   };
   return { definition, warnings };
@@ -208,7 +213,7 @@ export async function planDefinition(
 async function deploymentOf(
   deps: ProjectDeps,
   caller: AuthenticatedCaller,
-  { definition, secrets, node: formerNode }: Manifest,
+  { definition, secrets, directories, node: formerNode }: Manifest,
   terms: RestoreTerms,
   losses: readonly string[] = [],
 ): Promise<Deployment> {
@@ -231,6 +236,12 @@ async function deploymentOf(
     secrets,
     isNameDerived: definition.is_name_derived,
     running: new Map(definition.running.map((it) => [it.key, it])),
+    layout: {
+      formerDirectory: definition.project.node_directory,
+      newDirectory: nodeDirectory,
+      bases: directories,
+      links: definition.links ?? {},
+    },
     imageOf: (spec) => recordedImage(definition.images, spec),
   };
   return await Deployment.of(deps, { ...request, confirmed_losses: losses }, caller, restored);

@@ -12,11 +12,11 @@ import type { ComposeProject, ProjectRecord } from '../../services/projects/mode
 import type { projects as endpoints } from '../api.ts';
 import { resolvePath, unnamedDirectory } from '../model/loader/paths.ts';
 import type { Cluster, Placement } from '../model/placement.ts';
-import { asRunning } from '../model/running-version.ts';
+import { asRunning, type SavedLayout } from '../model/running-version.ts';
 import { shareNetworks } from '../model/shared-networks.ts';
 import type { Draft, Scope, ServiceOptions } from '../model/translate/draft.ts';
 import { applyGatewayOptions, reportGatewayGaps } from '../model/translate/gateway.ts';
-import { translateProject } from '../model/translate/translate.ts';
+import { skipOthers, translateProject } from '../model/translate/translate.ts';
 import type { ImageChoice } from './images.ts';
 import type { ProjectDeps } from './project-deps.ts';
 import { openSource, type StoredSource, withStoredValues } from './source.ts';
@@ -30,6 +30,7 @@ export interface Restored {
   readonly isNameDerived: boolean;
   /** The services as they ran, by their keys in the file. */
   readonly running: ReadonlyMap<string, { readonly spec: TaskSpec; readonly replicas?: number }>;
+  readonly layout: Omit<SavedLayout, 'directory'>;
   /** Returns the image of a service with the digest that it had. */
   imageOf(spec: TaskSpec): ImageChoice | undefined;
   readonly secrets: readonly { readonly name: string; readonly value: string }[];
@@ -167,11 +168,15 @@ function dataDirectoryOf(
     : undefined;
 }
 
-function applyRunningVersions({ drafts }: Scope, { running }: Restored): void {
+function applyRunningVersions(scope: Scope, { running, layout }: Restored): void {
+  const { drafts } = scope;
+  const saved = { ...layout, directory: scope.source.directory };
   for (const [key, { spec }] of running) {
     const draft = drafts.get(key);
-    if (draft) drafts.set(key, asRunning(draft, structuredClone(spec)));
+    if (draft) drafts.set(key, asRunning(draft, structuredClone(spec), saved));
   }
+  // The files still define a service that was removed on its own.
+  if (running.size > 0) skipOthers(scope, [...running.keys()]);
 }
 
 function keepInSandbox(drafts: readonly Draft[]): void {

@@ -206,6 +206,16 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
     reports.push(() => at.note(`${shown(path)} is not shared on the node, ${text}`));
   }
 
+  function mountSavedCopy(copy: VolumeMount): void {
+    const version = versionOf(copy.seed, copy.seed_attributes);
+    const isSnapshot = allBinds().some(
+      (it) => copy.name === pathVolumeName(project.name, `${shown(it.source)}${version}`),
+    );
+    // The writable copy of a file has a version in its name too.
+    if (isSnapshot && copy.subpath !== 'file') copies.push(copy.name);
+    volumes.push(copy);
+  }
+
   for (const bind of draft.binds) {
     const { access, source: path, mayCreate, at } = bind;
     const host = around.hostPath(bind);
@@ -218,6 +228,7 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
       );
     }
     if (access === 'shared' || host !== undefined) mountFromNode(bind, host);
+    else if (bind.copy) mountSavedCopy(bind.copy);
     else if (source.describe(path)?.type === 'file' && !source.describe(path)?.is_too_large)
       mountFile(bind);
     else if (isCopiedDirectory(bind)) {

@@ -42,6 +42,8 @@ export interface Bind {
   /** `shared`: the node must share the source. `copied`: it is uploaded. `either`: shared if possible. */
   readonly access: 'shared' | 'copied' | 'either';
   readonly mode?: number;
+  /** In a restore, the copy that ran. The backup has its uploads, and none of a later deployment. */
+  readonly copy?: VolumeMount;
 }
 
 export interface BuildContext {

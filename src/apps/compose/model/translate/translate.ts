@@ -67,8 +67,7 @@ export function translateProject(source: ProjectSource, options: TranslateOption
     if (twin) at.problem(`${twin.key} also gets the name ${draft.name}: set x-muster.name`);
     scope.drafts.set(key, draft);
   }
-  if (options.skipsDependencies && options.services?.length)
-    skipDependencies(scope, options.services);
+  if (options.skipsDependencies && options.services?.length) skipOthers(scope, options.services);
   for (const [key, replicas] of Object.entries(options.scale ?? {})) {
     const draft = scope.drafts.get(key);
     if (draft === undefined)
@@ -81,7 +80,7 @@ export function translateProject(source: ProjectSource, options: TranslateOption
 }
 
 /** Runs after the translation, because keys such as `volumes_from` read the drafts of dependencies. */
-function skipDependencies({ drafts, skipped, secrets }: Scope, selected: readonly string[]): void {
+export function skipOthers({ drafts, skipped, secrets }: Scope, selected: readonly string[]): void {
   for (const [key, draft] of drafts) if (!selected.includes(key)) skipped.set(key, draft);
   for (const key of skipped.keys()) drafts.delete(key);
   const used = [...drafts.values()].flatMap(({ spec }) => Object.keys(spec.secrets ?? {}));
