@@ -1,6 +1,7 @@
 /** Tests the interpretation of messages that restic 0.14 and 0.18 have printed. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { errorText, MusterError } from '../../../lib/errors.ts';
 import { ResticErrors } from './restic-output.ts';
 
 function reasonOf(...lines: readonly string[]) {
@@ -16,7 +17,11 @@ test('a repository is missing only if its server has responded', () => {
   const unopened = 'Fatal: unable to open config file:';
   for (const cause of ['stat r/config: no such file or directory', '<config/> does not exist'])
     assert.equal(reasonOf(`${unopened} ${cause}`), 'repository_missing');
-  for (const cause of [refused, 'unexpected HTTP response (401): 401 Unauthorized'])
+  for (const cause of [
+    refused,
+    'Head "http://nas/config": EOF',
+    'unexpected HTTP response (401): 401 Unauthorized',
+  ])
     assert.equal(reasonOf(`${unopened} ${cause}`), undefined);
 });
 
@@ -32,4 +37,9 @@ test('a lost connection is not damage, but wrong content is', () => {
     reasonOf(`${retry} ${refused}`, 'ignoring error for /d/f: ciphertext verification failed'),
     'repository_damaged',
   );
+});
+
+test('an error has one line', () => {
+  const error = new MusterError('CONFLICT', 'restic failed', { details: 'first\n\n  second' });
+  assert.equal(errorText(new ResticErrors().explain(error)), 'restic failed: first; second');
 });

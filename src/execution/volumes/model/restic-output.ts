@@ -26,7 +26,7 @@ const patterns = {
   unopened: /unable to open config file/,
   /** The server was not reached, or has rejected the request, so the state of the repository is unknown. */
   unreachable:
-    /dial tcp|connection (refused|reset|lost|closed|already closed|timed out)|broken pipe|i\/o timeout|no such host|network is unreachable|x509:|tls:|ssh command exited|HTTP response \((?!404)|access denied|forbidden|permission denied/i,
+    /dial tcp|connection (refused|reset|lost|closed|already closed|timed out)|broken pipe|(i\/o|handshake) timeout|": EOF|no such host|network is unreachable|x509:|tls:|ssh command exited|HTTP response \((?!404)|access denied|forbidden|permission denied/i,
   /** The content of a file has arrived, and is wrong. */
   corrupt: /ciphertext verification failed|Pack ID does not match|wrong data returned/,
   /** A lost connection has these effects too. */
@@ -61,12 +61,13 @@ export class ResticErrors {
     return this.has('incomplete') ? 'repository_damaged' : undefined;
   }
 
-  /** Adds the reason to the error of that run. */
+  /** Adds the reason to the error of that run, and puts it on one line for tables and alerts. */
   explain(error: unknown): unknown {
     const { reason: code } = this;
-    return code && toMusterError(error).code === 'CONFLICT'
-      ? reworded(error, { reason: { code } })
-      : error;
+    const failure = toMusterError(error);
+    if (failure.code !== 'CONFLICT') return error;
+    const details = failure.details?.replaceAll(/\s*\n\s*/g, '; ');
+    return reworded(error, { ...(details && { details }), ...(code && { reason: { code } }) });
   }
 }
 
