@@ -47,6 +47,8 @@ export async function storageNode(
     manifests: new Map<string, string>(),
     /** By volume or host path, what differs from a small part on an empty disk. */
     facts: new Map<string, Partial<PartFacts>>(),
+    /** Runs when the node has received a job, before it connects for it. */
+    beforeConnecting: (): unknown => undefined,
     /** Runs before each job, and can delay it, fail it or add frames to its output. */
     intercept: (_job: VolumeJob, _frames: PassThrough): unknown => undefined,
   };
@@ -107,6 +109,7 @@ export async function storageNode(
   async function runJob({ job, stream_id: id }: DataOf<'volume_job'>): Promise<void> {
     const body = new PassThrough();
     node.jobs.push(job);
+    node.beforeConnecting();
     body.write(encodeFrame('data'));
     worker.http.call('POST', `/internal/streams/${id}`, { body }).catch(() => undefined);
     try {

@@ -324,6 +324,12 @@ test('a failed snapshot stops an update unless it is skipped, but not a rollback
   assert.equal(service()?.spec.image, 'db:1');
 });
 
+test('the snapshot before an update goes to the next repository if one fails', async () => {
+  for (const to of ['/blog', 'rest:http://host/blog']) await muster(`backup blog --to ${to}`);
+  failBackupsTo('/blog');
+  assert.equal((await outcomeOf(deployProject('blog', 3)))?.undo?.from, 'rest:http://host/blog');
+});
+
 test('a restore saves the version that it replaces, and a second one does not return to it', async () => {
   const service = await backedUpProject('mail');
   await outcomeOf(deployProject('mail', 2));
@@ -352,6 +358,19 @@ test('a backup saves the version that runs, and the plan of its restore lists th
     assert.match(await muster('restore runs --yes'), /runs-db changes from db:4@\S+ to db:[13]@/);
     assert.deepEqual(state(), ran, change);
   }
+});
+
+test('a restore does not bring back a service that was removed before the backup', async () => {
+  const db = { image: 'db:1', healthcheck: { disable: true } };
+  const services = { db: { ...db, depends_on: ['old'] }, old: db };
+  await outcomeOf(
+    post('projects', { name: 'less', files: { 'compose.yaml': JSON.stringify({ services }) } }),
+  );
+  await muster('services remove less-old --yes');
+  await muster('backup less --to /less');
+  await muster('restore less --yes');
+  assert.equal(cluster.services.find('less-old'), undefined);
+  await muster('projects remove less --yes');
 });
 
 test('operations name their undos, and offer only what still exists', async () => {
@@ -639,8 +658,13 @@ test('the listings of one account wait for each other, and those of another do n
   const gate = Promise.withResolvers<void>();
   let stalled = 0;
   node.intercept = (job) =>
-    job.action === 'snapshots' && job.repository.location === '/fifo' && ++stalled && gate.promise;
-  const listings = Array.from({ length: 4 }, () => post('volume-snapshots', { from: 'nas:/fifo' }));
+    job.action === 'snapshots' &&
+    job.repository.location.startsWith('/fifo') &&
+    ++stalled &&
+    gate.promise;
+  const listings = Array.from({ length: 4 }, (_, at) =>
+    post('volume-snapshots', { from: `nas:/fifo${at}` }),
+  );
   await until('two listings have stalled', () => stalled >= 2);
   await muster('snapshots near');
   assert.equal(stalled, 2);

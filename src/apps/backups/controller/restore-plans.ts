@@ -97,10 +97,12 @@ type Targeted = Pick<RestoredPart, 'saved' | 'target' | 'from'>;
 export class RestorePlans {
   readonly #deps: RestorePlanDeps;
   readonly #preparations: Preparations<Plan>;
+  readonly #listings: Preparations<readonly SnapshotView[]>;
 
   constructor(deps: RestorePlanDeps) {
     this.#deps = deps;
     this.#preparations = new Preparations(deps.clock);
+    this.#listings = new Preparations(deps.clock);
   }
 
   /** The node that has the data, unless it was removed. */
@@ -156,18 +158,27 @@ export class RestorePlans {
     return { place, sets, recorded: record?.recorded };
   }
 
+  /** A listing may take longer than a client waits, so it rejects with `stillPreparing` meanwhile. */
+  #listing(
+    caller: AuthenticatedCaller,
+    request: object,
+    list: (signal: AbortSignal) => Promise<readonly SnapshotView[]>,
+  ) {
+    return this.#listings.resultOf(
+      JSON.stringify([caller.principal, request]),
+      'listing the snapshots',
+      () => this.#deps.backups.reading(caller, serviceLimits.snapshotListingMsMax, list),
+    );
+  }
+
   snapshots(
     caller: AuthenticatedCaller,
     request: RestoreRequest,
   ): Promise<readonly SnapshotView[]> {
-    return this.#deps.backups.reading(
-      caller,
-      serviceLimits.snapshotListingMsMax,
-      async (signal) => {
-        const { sets, recorded } = await this.#list(caller, request, signal);
-        return snapshotViews(sets, recorded);
-      },
-    );
+    return this.#listing(caller, request, async (signal) => {
+      const { sets, recorded } = await this.#list(caller, request, signal);
+      return snapshotViews(sets, recorded);
+    });
   }
 
   /** A node has one repository for each name. Those with another password are omitted. */
@@ -187,7 +198,7 @@ export class RestorePlans {
     const all =
       repository.kind === 'managed' ? await nodeRepositories.on(caller, nodeId) : [repository];
     const lists: ResticSnapshots[] = [];
-    await backups.reading(caller, serviceLimits.snapshotListingMsMax, async (signal) => {
+    return await this.#listing(caller, request, async (signal) => {
       for (const [at, { location }] of all.entries()) {
         try {
           lists.push(
@@ -198,9 +209,9 @@ export class RestorePlans {
           if (isLast || !hasReason(error, 'wrong_repository_password')) throw error;
         }
       }
+      const recorded = backups.all.flatMap((it) => it.recorded ?? []);
+      return snapshotViews(setsOf(lists.flat()), recorded);
     });
-    const recorded = backups.all.flatMap((it) => it.recorded ?? []);
-    return snapshotViews(setsOf(lists.flat()), recorded);
   }
 
   /**

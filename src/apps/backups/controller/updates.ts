@@ -1,6 +1,7 @@
 /** Takes a snapshot before an image changes, because the new one may migrate the data. */
 
 import { untilPrepared } from '../../../domain/changes/preparing.ts';
+import type { SnapshotOccasion } from '../../../execution/volumes/model/jobs.ts';
 import { errorText, MusterError } from '../../../lib/errors.ts';
 import { ownedBy } from '../../../lib/principals.ts';
 import type { Call } from '../../../platform/controller.ts';
@@ -70,6 +71,20 @@ export class Updates implements ServiceUpdates {
     }).view.id;
   }
 
+  /** Uses the first repository that works. */
+  async #takeAny(
+    [record, next, ...others]: readonly [BackupRecord, ...BackupRecord[]],
+    context: OperationContext,
+    before: SnapshotOccasion,
+  ): Promise<{ record: BackupRecord; set: string; warnings: Warnings }> {
+    try {
+      return { record, ...(await this.#deps.backups.take(record, context, { before })) };
+    } catch (error) {
+      if (next === undefined || context.signal.aborted) throw error;
+      return await this.#takeAny([next, ...others], context, before);
+    }
+  }
+
   /** A failure stops an update. A rollback or a restore repairs an application, so it only gets a warning. */
   async snapshotBefore(
     kind: 'update' | 'rollback' | 'restore',
@@ -78,13 +93,12 @@ export class Updates implements ServiceUpdates {
   ): Promise<Warnings> {
     const { backups, services, repositories } = this.#deps;
     const records = this.#recordsOf(ref);
-    const [record] = regularOf(records).toSorted((a, b) => rankOf(a) - rankOf(b));
-    if (record === undefined) return [];
+    const [first, ...others] = regularOf(records).toSorted((a, b) => rankOf(a) - rankOf(b));
+    if (first === undefined) return [];
     const isRepair = kind !== 'update' || ownDataOf(ref, services.all).services.some(isUnsettled);
     try {
-      const { set, warnings } = await backups.take(record, context, {
-        before: isRepair ? 'repair' : 'update',
-      });
+      const before = isRepair ? 'repair' : 'update';
+      const { record, set, warnings } = await this.#takeAny([first, ...others], context, before);
       const scope = undoScopeOf(backups.subjects.selectionOf(record));
       if (scope === undefined && kind === 'restore') return warnings;
       if (scope === undefined)
