@@ -21,3 +21,8 @@ export function privilegedSocketPath(home: string): string {
 export function handoverSocketPath(home: string): string {
   return join(runDirectory(home), 'files');
 }
+
+/** Has the `ProcessIdentity` of the shell that restarts the privileged process. Only root can write it. */
+export function supervisorRecordPath(home: string): string {
+  return join(runDirectory(home), 'supervisor.json');
+}

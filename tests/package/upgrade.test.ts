@@ -137,6 +137,15 @@ describe('an upgrade to a later version', () => {
     writeFileSync(join(nas.home, 'muster.toml'), 'alerts.ntfy = "https://example.org/topic"\n');
   });
 
+  test('checks the file of --config, whose relative path survives a restart', async () => {
+    writeFileSync(join(directory, 'other.toml'), '');
+    await pi.run(`cd ${directory}; muster down; muster up --detach --config other.toml`);
+    await pi.run('muster system restart');
+    writeFileSync(join(directory, 'other.toml'), 'otlp.ca_file = "/etc/ca.pem"\n');
+    assert.match(await pi.fail(`muster upgrade ${next}`), /unknown setting otlp\.ca_file/);
+    writeFileSync(join(directory, 'other.toml'), '');
+  });
+
   test('replaces nothing if a migration fails on the stored data', async () => {
     await nas.run(`echo value | muster secrets set ${blockingSecret}`);
     await assertRefused(/a migration fails on a copy of the store.*CHECK constraint/s);

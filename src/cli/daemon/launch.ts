@@ -3,7 +3,7 @@
 import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { constants, type FileHandle, mkdir, open, readFile, rm } from 'node:fs/promises';
-import { join } from 'node:path';
+import { join, resolve as resolvePath } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -19,7 +19,9 @@ export function daemonArguments(options: Readonly<Record<string, unknown>>): str
   for (const [key, flag] of Object.entries(daemonFlags)) {
     const value = options[key];
     if (value === true) given.push(flag);
-    else if (typeof value === 'string') given.push(flag, value);
+    // A restart reads the file again, from another working directory.
+    else if (typeof value === 'string')
+      given.push(flag, key === 'config' ? resolvePath(value) : value);
   }
   if (options['gossipEncryption'] === false) given.push('--gossip-encryption', 'off');
   return given;

@@ -1,7 +1,6 @@
 /** Starts the privileged process under a shell that restarts it after a crash. */
 
 import { readFile, writeFile } from 'node:fs/promises';
-import { join } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
 import { startSurvivor } from '../../lib/linux/workload-scope.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -15,7 +14,7 @@ import {
   readProcessTable,
   sendSignal,
 } from '../../lib/system/process-table.ts';
-import { runDirectory } from '../paths.ts';
+import { supervisorRecordPath } from '../paths.ts';
 
 /**
  * The supervisor script, which restarts the privileged process until it exits with status 0. Only
@@ -44,7 +43,7 @@ export async function replacePrivilegedProcess(
   command: readonly string[],
   clock: Clock,
 ): Promise<void> {
-  const recordPath = join(runDirectory(home), 'supervisor.json');
+  const recordPath = supervisorRecordPath(home);
   const bootId = await readBootId();
   await stopPrevious(recordPath, bootId, clock);
   // The privileged process reads the same settings as the daemon, but has no use for its secrets.
