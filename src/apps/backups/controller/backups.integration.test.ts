@@ -367,6 +367,7 @@ test('a restore does not bring back a service that was removed before the backup
     post('projects', { name: 'less', files: { 'compose.yaml': JSON.stringify({ services }) } }),
   );
   await muster('services remove less-old --yes');
+  assert.match(await muster('backup less --to /less --live ./photos', 2), /mounts no data/);
   await muster('backup less --to /less');
   await muster('restore less --yes');
   assert.equal(cluster.services.find('less-old'), undefined);
@@ -552,7 +553,8 @@ function unplug(location: string): void {
 test('a listing reports a missing repository until it returns, and another one stays usable', async () => {
   await deploy('plug');
   for (const to of ['/plug', '/fixed', '/plug']) await muster(`backup plug --to ${to}`);
-  const states = () => backups.statuses.flatMap((it) => (/^plug /.test(it.name) ? it.state : []));
+  const states = () =>
+    backups.statuses.flatMap((it) => (it.name.startsWith('plug ') ? it.state : []));
   unplug('/plug');
   await muster('snapshots plug', 2);
   assert.deepEqual(states().toSorted(), ['degraded', 'ok']);
@@ -581,6 +583,8 @@ test('new settings are judged against the other repositories, or the snapshots i
   await muster('backup plug --off');
   assert.match(await muster('backup plug --to /plug'), /has shrunk from 100 MiB/);
   assert.match(await muster('restore plug --yes', 1), new RegExp(`--snapshot\\s+${full}`));
+  const [, advised] = /`muster (restore .*)`/.exec(statusOf('plug').summary) ?? [];
+  assert.match(await muster(`${advised} --yes --snapshot ${full}`), /stays degraded.*backup plug/);
   await muster('backup plug --accept-loss');
   assert.equal(statusOf('plug').state, 'ok');
   await muster('services remove plug --yes');

@@ -7,6 +7,7 @@
  */
 
 import { untilPrepared } from '../../../domain/changes/preparing.ts';
+import { shellWords } from '../../../lib/command-text.ts';
 import { errorText, MusterError } from '../../../lib/errors.ts';
 import { ownedBy, ownedByCluster } from '../../../lib/principals.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
@@ -19,6 +20,7 @@ import { type Activation, asideName, replacedPathsOf } from '../../volumes/contr
 import { applicationOf, partsOf } from '../../volumes/model/application.ts';
 import { type RestoreRequest } from '../api.ts';
 import { type RestoreTarget, sourceOf } from '../model/backup-format.ts';
+import { shrunkPartsOf } from '../model/history.ts';
 import {
   fetchesOf,
   keptIn,
@@ -48,7 +50,7 @@ export class Restores {
 
   /** Rejects, without stopping any service, if there is no plan, or if its losses are not confirmed. */
   async restore(caller: AuthenticatedCaller, request: RestoreRequest): Promise<Operation> {
-    const { plans, operations, secrets, restoreRecords } = this.#deps;
+    const { plans, operations, secrets, restoreRecords, backups, repositories } = this.#deps;
     const plan = await plans.plan(caller, request);
     const {
       ref: { name },
@@ -76,10 +78,17 @@ export class Restores {
           definition?.specs.some((spec) => spec.secrets?.[it.name]) &&
           !secrets.holds(it.name, it.value),
       );
+      const shrunk = backups.active.filter(
+        (it) => it.name === name && shrunkPartsOf(it.history ?? {}).length > 0,
+      );
       return [
         ...plan.notes,
         ...plan.left.map(({ path, reason }) => `${path} was left as it is: ${reason}`),
         ...warnings,
+        ...shrunk.map(({ repository }) => {
+          const command = ['muster', 'backup', name, '--to', repositories.describe(repository)];
+          return `the backup stays degraded until the next one finds the data; run ${shellWords(command)}`;
+        }),
         ...differing.map(
           (it) => `the secret ${it.name} keeps its value, which differs from that in the backup`,
         ),

@@ -72,7 +72,10 @@ export function lossText(history: History, name: string, to: string): string | u
     ),
   ];
   if (losses.length === 0) return undefined;
-  return `${losses.join(', and ')}, so no snapshot is pruned; mount any missing disk and repeat the backup, or accept the loss with ${accept}`;
+  const paths = shrunkPartsOf(history).flatMap(({ source }) => ['--path', source]);
+  const restore = shellWords(['muster', 'restore', name, '--from', to, ...paths]);
+  const recovery = paths.length > 0 ? `, or recover the files with \`${restore}\`,` : '';
+  return `${losses.join(', and ')}, so no snapshot is pruned; mount any missing disk${recovery} and repeat the backup; or accept the loss with ${accept}`;
 }
 
 /** Why a restore does not use a snapshot unless it is named. */

@@ -85,10 +85,12 @@ export function planLines(plan: Plan): readonly string[] {
     ...paths.map(
       ({ path, action, reason }) => `  ${action.padEnd(9)} ${path}${reason ? ` (${reason})` : ''}`,
     ),
-    ...disks.map(
-      (it) =>
-        `Needs ${formatSize(it.needed_bytes)} for ${it.paths.join(', ')}; ${formatSize(it.free_bytes)} are available.`,
-    ),
+    ...disks
+      .filter((it) => it.needed_bytes > 0)
+      .map(
+        (it) =>
+          `Needs ${formatSize(it.needed_bytes)} for ${it.paths.join(', ')}; ${formatSize(it.free_bytes)} are available.`,
+      ),
     effectsOf(plan),
     ...imageLinesOf(plan),
     ...notes.map((note) => `Note: ${note}.`),

@@ -123,6 +123,10 @@ export function requireLocated(
   throw new MusterError(
     'INVALID_ARGUMENT',
     `${word} does not identify one volume or bind mount${isValid ? ', or a path in one' : ''}`,
-    { suggestion: `${isValid ? 'begin with' : 'name'} one of: ${sources}${hint}` },
+    {
+      suggestion: sources
+        ? `${isValid ? 'begin with' : 'name'} one of: ${sources}${hint}`
+        : 'that version mounts no data; if you have added a mount, deploy it first',
+    },
   );
 }
