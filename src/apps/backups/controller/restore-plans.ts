@@ -334,21 +334,20 @@ export class RestorePlans {
   async #listFor(caller: AuthenticatedCaller, request: RestoreRequest, signal: AbortSignal) {
     const { repositories, backups } = this.#deps;
     const { id: name, from, snapshot = 'latest' } = request;
-    const usual = this.#list(caller, request, signal);
+    if (from !== undefined || snapshot === 'latest')
+      return await this.#list(caller, request, signal);
+    const hasIt = (sets: readonly BackupSet[]) => sets.some(({ id }) => id.startsWith(snapshot));
     // An unplugged disk must not hide the snapshots of the next repository.
-    const hasIt = (listing: typeof usual) =>
-      listing.then(
-        ({ sets }) => sets.some(({ id }) => id.startsWith(snapshot)),
-        () => false,
-      );
-    if (from !== undefined || snapshot === 'latest' || (await hasIt(usual))) return await usual;
+    const [usual] = await Promise.allSettled([this.#list(caller, request, signal)]);
+    if (usual.status === 'fulfilled' && hasIt(usual.value.sets)) return usual.value;
     for (const record of backups.all) {
       if (record.name !== name || record === backups.latest(caller, name)) continue;
       const source = { ...request, from: repositories.describe(record.repository) };
-      const other = this.#list(caller, source, signal);
-      if (await hasIt(other)) return await other;
+      const other = await this.#list(caller, source, signal).catch(() => undefined);
+      if (other && hasIt(other.sets)) return other;
     }
-    return await usual;
+    if (usual.status === 'rejected') throw toMusterError(usual.reason);
+    return usual.value;
   }
 
   async #backup(
