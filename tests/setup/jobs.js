@@ -60,7 +60,7 @@ export function filesOf(stage, root) {
   const random = inDirectories(stage.soak ?? []).filter((file) =>
     randomInputs.test(readText(join(root, file))),
   );
-  return [...inDirectories(stage.tests ?? []), ...random].filter(
+  return [...new Set([...inDirectories(stage.tests ?? []), ...random])].filter(
     (file) => stage.filter?.(file) ?? true,
   );
 }
