@@ -8,6 +8,8 @@ import { taskLimits } from '../../domain/tasks/limits.ts';
 import { commandText, shellWords } from '../../lib/command-text.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import { MusterError } from '../../lib/errors.ts';
+import { elementId } from '../../lib/ids.ts';
+import { printable } from '../../lib/printable.ts';
 import { type Cli, commandName, listing, showing } from '../cli.ts';
 import type { Tone } from '../output.ts';
 import { columnsOf, type Fields, timeAndAge, viewOf, yesNo } from '../render/column.ts';
@@ -319,3 +321,14 @@ const arrayView = viewOf<JobArrayView>('id', {
 });
 
 export const showArray = showing(arrayView, (cli, id) => cli.request('GET /arrays/:id', { id }));
+
+/** Adds the failures of a job array, by cause, to output that is meant for people. */
+export async function showFailures(cli: Cli, { id, failed }: JobArrayView): Promise<void> {
+  if (failed === 0 || cli.quiet || cli.format !== 'table') return;
+  const { failures } = await cli.request('GET /arrays/:id/activity', { id });
+  const lines = failures.flatMap(({ count, reason, last_error: error, examples: [first] }) => [
+    `${count} failed: ${reason}${error === null ? '' : `: ${error}`}`,
+    ...(first ? [`  see: ${commandName()} logs ${elementId(id, first.index)}`] : []),
+  ]);
+  await cli.out.write(`\n${lines.map((line) => `${printable(line)}\n`).join('')}`);
+}

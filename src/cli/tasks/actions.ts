@@ -20,6 +20,7 @@ import {
   endOfArray,
   showArray,
   showEndedArrays,
+  showFailures,
   showNewestArrays,
   waitForArray,
 } from '../arrays/actions.ts';
@@ -236,13 +237,17 @@ export async function why(cli: Cli, [id = '']: Arguments): Promise<void> {
   // A rank of a running multi-node job is `pending` if it has ended before the others.
   const job = array === null ? null : await client.request('GET /arrays/:id', { id: array });
   const isRunning = job?.is_multi_node === true && job.state === 'running';
-  if (array !== null && (next === undefined || isRunning)) return await showArray(cli, [array]);
+  if (job !== null && (next === undefined || isRunning)) {
+    await showArray(cli, [job.id]);
+    return await showFailures(cli, job);
+  }
   const explanation = await client.request('GET /tasks/:id/why', { id: next?.id ?? id });
   // Per-node verdicts are relevant only while the task is waiting.
   const isWaiting = waiting.some((state) => state === explanation.state);
   const nodes = isWaiting || cli.format !== 'table' ? explanation.nodes : [];
   await showVerdicts(cli, { ...explanation, nodes }, explanation.summary);
   await showPolicyVerdicts(cli, explanation.nodes);
+  if (job !== null) await showFailures(cli, job);
 }
 
 /** Handles `muster plan`. It reads no files: placeholders stand in for inputs and variable values. */
