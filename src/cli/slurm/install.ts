@@ -76,10 +76,13 @@ export async function install(
 
 async function shareHome(cli: Cli, directory: string, hasConsent: boolean): Promise<void> {
   const node = findLocalNode(cli.env, process.getuid?.());
-  if (!node || node.isOwn)
-    return await cli.note(
-      'your home directory is not shared, because that needs a node that runs as root on this machine; share a project with: muster shares create DIRECTORY --write',
+  const decline = (cause: string) =>
+    cli.note(
+      `your home directory is not shared, because ${cause}; share a project with: muster shares create DIRECTORY --write`,
     );
+  if (process.getuid?.() === 0) return await decline('it belongs to root');
+  if (!node || node.isOwn)
+    return await decline('that needs a node that runs as root on this machine');
   await cli.note(
     'Most jobs need your home directory. If you share it, your jobs, admins and every managed node can read and change it, including ~/.ssh and your Muster login. Any of them could therefore act as you.',
   );
