@@ -302,6 +302,15 @@ describe('Slurm’s commands', () => {
     assert.match(await desk.expect('show', array), /^ID +g\d+$/m);
   });
 
+  test('why names the error file of a failed job, and of a failed element', async () => {
+    const why = async (flags: string) => {
+      const id = await shell(`sbatch -W --parsable ${flags} --wrap 'exit 3' || true`);
+      return await desk.expect('why', id.trim());
+    };
+    assert.match(await why(''), /status 3: stderr is written to \/\S+\/slurm-\d+\.out$/m);
+    assert.match(await why('-a 7 -e %a.err'), /status 3: stderr is written to \/\S+\/7\.err$/m);
+  });
+
   test('the GPUs of a job are divided between tasks', async () => {
     // srun learns of the job's GPUs only from these variables.
     const commands = `export SLURM_GPUS_ON_NODE=2 CUDA_VISIBLE_DEVICES=0,1
@@ -362,6 +371,11 @@ describe('Slurm’s commands', () => {
       const { exitCode, stderr } = await desk.muster(['run', '--', ...command], { cwd: project });
       assert.deepEqual([exitCode, /muster sbatch \S*job\.sh/.test(stderr)], [2, true], stderr);
     }
+  });
+
+  test('the installation explains why it does not share the home of root', async () => {
+    const { stderr } = await desk.muster(['slurm', 'install', join(home, 'bin'), '--share-home']);
+    assert.match(stderr, /not shared, because it belongs to root; .* muster shares create/);
   });
 
   test('the installation replaces only its own files, and does not hide another Slurm', async () => {

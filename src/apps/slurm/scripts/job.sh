@@ -47,6 +47,8 @@ if [ -n "$MUSTER_SLURM_OUTPUT" ]; then
   _expand "${MUSTER_SLURM_ERROR:-$MUSTER_SLURM_OUTPUT}"
   case $_file in /*) ;; *) _file=$MUSTER_SLURM_DIRECTORY/$_file ;; esac
   printf '%s\n' "$SLURM_JOB_ID ON $MUSTER_NODE" "$_file" >$_bin/errors
+  # The task's own log gets nothing else, so `muster logs`, `muster why` and the console show this line.
+  printf 'stderr is written to %s\n' "$_file" >&2
 fi
 [ "$MUSTER_SLURM_RANK" = 0 ] || exec $MUSTER_PROGRAM __slurm step serve
 
