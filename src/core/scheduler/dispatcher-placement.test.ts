@@ -497,6 +497,17 @@ test('a locked host path holds off its writers on every node, until it is unlock
   for (const id of held) assert.equal(cluster.state(id), 'assigned');
 });
 
+test('the wait summary names each holder of the missing resource once, largest first', () => {
+  const cluster = new TestCluster();
+  cluster.join('a', { cpus: 2, memoryBytes: 8 * 2 ** 30 });
+  const why = (resources: object) =>
+    cluster.dispatcher.view.explain(cluster.at.wallMs, { command: ['x'], resources }).summary;
+  cluster.start(cluster.add({ name: 'db', resources: { cpus: 0, memory_bytes: 4 * 2 ** 30 } }));
+  for (const name of ['sweep', 'sweep']) cluster.start(cluster.add({ name }));
+  assert.match(why({ cpus: 1 }), /held by 2 tasks of sweep \(\S+\)$/);
+  assert.match(why({ cpus: 0, memory_bytes: 6 * 2 ** 30 }), /held by db /);
+});
+
 test('the wait summary estimates how long the resources will be held, if possible', () => {
   const cluster = new TestCluster();
   cluster.join('a', { cpus: 2 });

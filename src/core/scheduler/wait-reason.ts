@@ -84,13 +84,13 @@ export function explainPreemption(
   { node, victims }: PreemptionPlan,
   stopping: readonly ActiveTask[],
 ): string {
-  if (victims.length > 0) return `the task preempts ${listed(victims.map(nameOf))} on ${node.name}`;
+  if (victims.length > 0) return `the task preempts ${namesOf(victims)} on ${node.name}`;
   if (stopping.length === 0)
     return `the task starts on ${node.name} when the freed memory is reported`;
   const verb = stopping.some(({ preemptionReason }) => preemptionReason !== null)
     ? 'preemption'
     : 'cancellation';
-  return `the task starts on ${node.name} after the ${verb} of ${listed(stopping.map(nameOf))}`;
+  return `the task starts on ${node.name} after the ${verb} of ${namesOf(stopping)}`;
 }
 
 /** Explains a wait that is caused by the account's limit, regardless of free capacity. */
@@ -124,17 +124,17 @@ function describeBlocker(
         free === 0
           ? `all ${all} CPUs of ${names} are reserved`
           : `the task needs ${resources.milliCpus / 1000} CPUs, and ${names} ${have(nodes)} at most ${free} free`;
-      return `${what}: ${holders(nodes, context, demand)}`;
+      return `${what}: ${holders(nodes, context, demand, 'milliCpus')}`;
     }
     case 'memory': {
       const free = most((node) =>
         Math.min(node.capacity.memoryBytes - node.reserved.memoryBytes, node.memoryFreeBytes),
       );
       const needed = formatSize(resources.memoryBytes);
-      return `the task needs ${needed} of memory, and ${names} ${have(nodes)} at most ${formatSize(free)} free: ${holders(nodes, context, demand)}`;
+      return `the task needs ${needed} of memory, and ${names} ${have(nodes)} at most ${formatSize(free)} free: ${holders(nodes, context, demand, 'memoryBytes')}`;
     }
     case 'gpus':
-      return `no GPU of ${names} is available: ${holders(nodes, context, demand, true)}`;
+      return `no GPU of ${names} is available: ${holders(nodes, context, demand, 'gpus')}`;
     case 'online':
       return [...Map.groupBy(nodes, absenceOf)]
         .map(([state, group]) => `${listed(group.map(({ name }) => name))} ${be(group)} ${state}`)
@@ -157,26 +157,28 @@ function describeBlocker(
 }
 
 /**
- * Names the tasks that hold the resources, largest first, with an estimate of the wait if possible.
+ * Names the tasks that hold a resource, largest first, with an estimate of the wait if possible.
  */
 function holders(
   nodes: readonly SchedulerNode[],
   context: WaitContext,
   needed: Demand,
-  ofGpus = false,
+  resource: 'milliCpus' | 'memoryBytes' | 'gpus',
 ): string {
   const { taskOf, wallMs } = context;
+  const ofGpus = resource === 'gpus';
+  const amountOf = ({ demand }: ActiveTask) => demand.resources[ofGpus ? 'milliCpus' : resource];
   const tasks = nodes
     .flatMap((node) => [...node.allocation.tasks.keys()])
     .flatMap((id) => taskOf(id) ?? [])
-    .filter(({ demand }) => !ofGpus || demand.gpus !== null)
-    .toSorted((a, b) => b.demand.resources.milliCpus - a.demand.resources.milliCpus);
+    .filter((task) => (ofGpus ? task.demand.gpus !== null : amountOf(task) > 0))
+    .toSorted((a, b) => amountOf(b) - amountOf(a));
   const named = ofGpus
     ? nodes.flatMap(({ gpus }) => gpus.all.flatMap((it) => it.outsideUse ?? []))
     : [];
   const outside = `used by processes outside Muster${named.length > 0 ? `: ${listed(named)}` : ''}`;
   if (tasks.length === 0) return outside;
-  const text = `held by ${listed(tasks.map(nameOf))}`;
+  const text = `held by ${namesOf(tasks)}`;
   if (named.length > 0) return `${text}, and ${outside}`;
   const leftMs = Math.min(...nodes.map((node) => capacityAt(node, needed, context))) - wallMs;
   if (leftMs === Number.POSITIVE_INFINITY) return text;
@@ -228,6 +230,15 @@ function endOf({ record }: ActiveTask, wallMs: number): number {
 function nameOf({ id, record }: ActiveTask): string {
   const { name, command } = record.spec;
   return `${name ?? command[0]?.slice(0, 40) ?? id} (${record.owner})`;
+}
+
+/** Counts tasks with the same name and owner, such as the elements of a job array. */
+function namesOf(tasks: readonly ActiveTask[]): string {
+  return listed(
+    [...Map.groupBy(tasks, nameOf)].map(([name, { length }]) =>
+      length === 1 ? name : `${length} tasks of ${name}`,
+    ),
+  );
 }
 
 const be = (nodes: readonly SchedulerNode[]) => (nodes.length === 1 ? 'is' : 'are');
