@@ -307,8 +307,10 @@ const statusView: View<StatusView> = {
     {
       key: 'alerts',
       value: ({ alerts }) => alerts.firing,
-      text: ({ alerts: { firing, open } }) =>
-        firing === open || firing === 0 ? String(firing || 'none') : `${firing} (${open} open)`,
+      text: ({ alerts: { firing, open } }) => {
+        if (firing === 0) return 'none';
+        return `${firing}${firing === open ? '' : ` (${open} open)`}; see: ${commandName()} alerts`;
+      },
       tone: ({ alerts }) => (alerts.open > 0 ? 'danger' : 'plain'),
     },
     {
@@ -406,8 +408,8 @@ export async function showStatus(cli: Cli): Promise<void> {
   await cli.showOne<StatusView>(statusView, row);
   if (cli.quiet || cli.format !== 'table' || !applications?.length) return;
   const width = Math.max(...applications.map(({ name }) => name.length));
-  const lines = applications.flatMap(({ name, survives, reason, command }) => [
-    `  ${name.padEnd(width)}  ${survives}: ${reason}`,
+  const lines = [...Map.groupBy(applications, (it) => it.command)].flatMap(([command, group]) => [
+    ...group.map(({ name, survives, reason }) => `  ${name.padEnd(width)}  ${survives}: ${reason}`),
     ...(command === null ? [] : [`  ${' '.repeat(width)}  run: ${command}`]),
   ]);
   await cli.out.write(
