@@ -22,6 +22,7 @@ import {
   removeGroup,
   type TotalLimits,
   type UidMeter,
+  workingSetOf,
 } from './cgroups.ts';
 
 const unlimited = -1;
@@ -183,6 +184,7 @@ class V1Group implements AttemptGroup {
     };
     const memory = read('memory', 'memory.usage_in_bytes');
     const peak = read('memory', 'memory.max_usage_in_bytes');
+    const stat = read('memory', 'memory.stat');
     const oom = read('memory', 'memory.oom_control');
     const pids = read('pids', 'pids.events');
     // `cpuacct.usage` is in the cpu directory only if the two controllers are mounted together, as
@@ -190,7 +192,7 @@ class V1Group implements AttemptGroup {
     const cpuMs = nanosecondsAsMs(read('cpu', 'cpuacct.usage'));
     return {
       ...(cpuMs === undefined ? {} : { cpuMs }),
-      ...(memory === undefined ? {} : { memoryBytes: Number(memory) }),
+      ...(memory === undefined ? {} : { memoryBytes: workingSetOf(Number(memory), stat) }),
       ...(peak === undefined ? {} : { memoryPeakBytes: Number(peak) }),
       oomKills: countOf(oom ?? '', 'oom_kill'),
       forksRefused: countOf(pids ?? '', 'max'),

@@ -21,6 +21,7 @@ import {
   removeGroup,
   type TotalLimits,
   type UidMeter,
+  workingSetOf,
 } from './cgroups.ts';
 import { helpersLeaf, scopeBeside } from './workload-scope.ts';
 
@@ -149,14 +150,16 @@ class V2Group implements AttemptGroup {
     const cpu = readControl(this.directory, 'cpu.stat');
     // Without a limit, these counters grow with the page cache, and say nothing about the memory needed.
     this.#hasMemoryLimit ??= readControl(this.directory, 'memory.max')?.trim() !== 'max';
-    const [current, peak] = this.#hasMemoryLimit
-      ? ['memory.current', 'memory.peak'].map((file) => readControl(this.directory, file))
+    const [current, peak, stat] = this.#hasMemoryLimit
+      ? ['memory.current', 'memory.peak', 'memory.stat'].map((file) =>
+          readControl(this.directory, file),
+        )
       : [];
     const memory = readControl(this.directory, 'memory.events');
     const pids = readControl(this.directory, 'pids.events');
     return {
       ...(cpu === undefined ? {} : { cpuMs: countOf(cpu, 'usage_usec') / 1000 }),
-      ...(current === undefined ? {} : { memoryBytes: Number(current) }),
+      ...(current === undefined ? {} : { memoryBytes: workingSetOf(Number(current), stat) }),
       ...(peak === undefined ? {} : { memoryPeakBytes: Number(peak) }),
       oomKills: countOf(memory ?? '', 'oom_kill'),
       forksRefused: countOf(pids ?? '', 'max'),

@@ -32,7 +32,9 @@ test('v1: a group is created in the hierarchy of each controller that it needs',
   assert.equal(group.joinFiles.length, 2);
   await writeFile(join(root, 'memory/task.1/memory.oom_control'), 'under_oom 0\noom_kill 2\n');
   await writeFile(join(root, 'memory/task.1/memory.max_usage_in_bytes'), '1048576\n');
-  const usage = { memoryPeakBytes: 1 << 20, oomKills: 2, forksRefused: 0 };
+  await writeFile(join(root, 'memory/task.1/memory.usage_in_bytes'), '4000\n');
+  await writeFile(join(root, 'memory/task.1/memory.stat'), 'total_inactive_file 1000\n');
+  const usage = { memoryBytes: 3000, memoryPeakBytes: 1 << 20, oomKills: 2, forksRefused: 0 };
   assert.deepEqual(group.usage(), usage);
   assert.deepEqual(cgroups.open('task.1')?.usage(), usage);
 });

@@ -118,6 +118,17 @@ export function countOf(text: string, name: string): number {
 }
 
 /**
+ * A group's memory in bytes without its inactive page cache, which the kernel can reclaim. `docker stats`
+ * shows the same figure.
+ *
+ * @param stat Content of `memory.stat`, of either version.
+ */
+export function workingSetOf(usedBytes: number, stat = ''): number {
+  const cached = countOf(stat, 'total_inactive_file') || countOf(stat, 'inactive_file');
+  return Math.max(0, usedBytes - cached);
+}
+
+/**
  * How many times removing a group is tried. An exiting process keeps its group busy briefly, and
  * for longer if it has a lot of memory.
  */
@@ -259,6 +270,7 @@ export function usageReaderOf(pid: number): UsageReader {
     const current = isUnified
       ? read(unified, 'memory.current')
       : read(memory, 'memory.usage_in_bytes');
+    const stat = read(isUnified ? unified : memory, 'memory.stat');
     const peak = isUnified
       ? read(unified, 'memory.peak')
       : read(memory, 'memory.max_usage_in_bytes');
@@ -266,7 +278,7 @@ export function usageReaderOf(pid: number): UsageReader {
       ...(cpu !== undefined && {
         cpuMs: isUnified ? countOf(cpu, 'usage_usec') / 1000 : Number(cpu) / 1e6,
       }),
-      ...(current !== undefined && { memoryBytes: Number(current) }),
+      ...(current !== undefined && { memoryBytes: workingSetOf(Number(current), stat) }),
       ...(peak !== undefined && { memoryPeakBytes: Number(peak) }),
     };
   };

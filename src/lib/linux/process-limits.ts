@@ -2,7 +2,7 @@
 import { availableParallelism, totalmem } from 'node:os';
 import { join } from 'node:path';
 import { amountOf, fieldsOf } from '../text-fields.ts';
-import { countOf, readControl } from './cgroups.ts';
+import { readControl, workingSetOf } from './cgroups.ts';
 
 /** Reads a file relative to `/`. Returns undefined if it does not exist. */
 export type ReadFile = (path: string) => string | undefined;
@@ -66,11 +66,11 @@ function memoryOf(read: ReadFile, version: Group['version']): Memory {
   const known = bounds.map((name) => amountOf(read(name))).filter((bytes) => bytes !== undefined);
   if (known.length === 0) return unlimitedMemory;
   const memoryBytes = Math.min(...known);
-  const stat = read('memory.stat') ?? '';
-  // Inactive page cache can be reclaimed, so it counts as free.
-  const cached = countOf(stat, 'total_inactive_file') || countOf(stat, 'inactive_file');
   const used = amountOf(read(version === 2 ? 'memory.current' : 'memory.usage_in_bytes')) ?? 0;
-  return { memoryBytes, memoryFreeBytes: Math.max(0, memoryBytes - Math.max(0, used - cached)) };
+  return {
+    memoryBytes,
+    memoryFreeBytes: Math.max(0, memoryBytes - workingSetOf(used, read('memory.stat'))),
+  };
 }
 
 /** Returns this process's cgroups and all of their ancestors. */
