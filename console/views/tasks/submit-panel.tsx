@@ -301,7 +301,7 @@ function Mounts() {
 }
 
 function Secrets() {
-  const secrets = useEndpoint('GET /secrets', {}, choicesPollMs).data.value ?? [];
+  const secrets = useEndpoint('GET /secrets', { usable: true }, choicesPollMs).data.value ?? [];
   const names = secrets.map(({ name }) => name);
   return (
     <div>

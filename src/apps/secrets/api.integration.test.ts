@@ -39,6 +39,15 @@ test('a service cannot use a secret that changed owner during the image lookup',
   }
 });
 
+test('the usable secrets exclude those of other accounts', async () => {
+  assert.equal(await call('POST', 'secrets', { name: 'MINE', value: 'x' }), 200);
+  const list = async (query: string, key: string) =>
+    (await client.call('GET', `/api/v1/secrets${query}`, { key })).text;
+  assert.match(await list('?usable=true', ownerKey), /MINE/);
+  assert.doesNotMatch(await list('?usable=true', otherKey), /MINE/);
+  assert.match(await list('', otherKey), /MINE/);
+});
+
 test('a submitter who squats on a name does not receive data from an admin', async () => {
   const admin = await cluster.key('admin');
   const baseSpec = { command: ['env'], queue_if_unsatisfiable: true };

@@ -30,6 +30,9 @@ export const secrets = defineEndpoints('services', {
     route: 'GET /secrets',
     summary: 'List secrets, without their values',
     role: 'viewer',
+    input: {
+      usable: Type.Optional(Type.Boolean({ description: 'only those that the caller may use' })),
+    },
     output: Type.Array(refTo(Secret)),
   }),
   set: endpoint({

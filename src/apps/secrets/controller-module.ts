@@ -22,11 +22,12 @@ interface SecretsModuleDeps extends Pick<SecretsDeps, 'backupsUsing'> {
   readonly access: Authoriser;
   readonly taskCreators: TaskCreators;
   readonly dispatcher: DispatcherView;
+  isGranted(this: void, caller: Call['caller'], name: string): boolean;
 }
 
 export function secretsModule(
   { store, clock, secretBox }: ControllerContext & SecretsAdapters,
-  { taskCreators, dispatcher, access, backupsUsing }: SecretsModuleDeps,
+  { taskCreators, dispatcher, access, backupsUsing, isGranted }: SecretsModuleDeps,
 ) {
   const secrets = new Secrets({
     ...taskCreators,
@@ -41,7 +42,7 @@ export function secretsModule(
     addEndpoints: (endpoints) =>
       endpoints.add(
         secretEndpoints,
-        secretOperations({ access, secrets, services: taskCreators.services }),
+        secretOperations({ access, secrets, isGranted, services: taskCreators.services }),
       ),
     linkHandlers: {
       secrets_request: async ({ task_id: taskId, attempt }, nodeId) => ({
@@ -57,8 +58,11 @@ export function secretOperations(deps: {
   readonly secrets: Secrets;
   readonly services: TaskCreators['services'];
   readonly access: Authoriser;
+  readonly isGranted: SecretsModuleDeps['isGranted'];
 }): Operations<typeof secretEndpoints, Call> {
-  const { secrets, access } = deps;
+  const { secrets, access, isGranted } = deps;
+  const mayUse = ({ caller }: Call, secret: SecretRecord) =>
+    access.may(caller, 'secret.use', { ...secret, isGranted: isGranted(caller, secret.name) });
   const view = ({ name, owner, changedAt }: SecretRecord): SecretView => ({
     name,
     owner,
@@ -66,7 +70,11 @@ export function secretOperations(deps: {
     used_by: secrets.usersOf(name),
   });
   return {
-    list: () => secrets.all.toSorted((a, b) => compareNames(a.name, b.name)).map(view),
+    list: ({ usable }, call) =>
+      secrets.all
+        .filter((secret) => !usable || mayUse(call, secret))
+        .toSorted((a, b) => compareNames(a.name, b.name))
+        .map(view),
     set: async (
       { name, value, create_only: isNew, confirm_losses: isConfirmed },
       { caller, commit },

@@ -288,6 +288,8 @@ export function createControllerModules(
   const { dispatcher } = queue;
   const work: OwnedWork = ownedWork({ ...taskCreators, queue });
   const secrets = secretsModule(context, {
+    isGranted: (caller, name): boolean =>
+      granted.isGranted({ kind: 'secret', name, access: 'read' }, { caller }),
     taskCreators,
     dispatcher,
     access,
