@@ -40,6 +40,16 @@ test('the overview leads to the problem of a service, and to its remedy', async 
   assert.deepEqual(pageErrors, []);
 });
 
+test('the overview hides its list of problems when the last one has ended', async () => {
+  await muster.muster('deploy', 'failing', '--detach', '--restart', 'no', '--', 'false');
+  await page.goto(muster.origin);
+  const problems = page.getByRole('region', { name: 'Needs attention' });
+  await problems.getByText('Service failing').waitFor();
+  await muster.muster('services', 'remove', 'failing', '--yes');
+  await problems.waitFor({ state: 'detached' });
+  assert.deepEqual(pageErrors, []);
+});
+
 test('deploys a service with a secret and a volume', async () => {
   await page.goto(`${muster.origin}/secrets`);
   await page.getByRole('button', { name: 'Set secret…' }).click();
