@@ -12125,6 +12125,12 @@ paths:
       summary: List secrets, without their values
       tags: [services]
       description: Requires the `viewer` role.
+      parameters:
+      - schema: {type: boolean}
+        in: query
+        name: usable
+        required: false
+        description: only those that the caller may use
       responses:
         "200":
           description: Successful response
