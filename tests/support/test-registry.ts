@@ -7,7 +7,6 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { TestContext } from 'node:test';
 
 export interface TestRegistry {
   /** The reference of the registry's image. */
@@ -28,7 +27,7 @@ export interface TestRegistry {
  * requires a bearer token and redirects layer downloads to another host.
  */
 export async function startRegistry(
-  t: Pick<TestContext, 'after'>,
+  t: { after(clean: () => void): void },
   archive: string,
 ): Promise<TestRegistry> {
   const directory = mkdtempSync(join(tmpdir(), 'muster-registry-'));

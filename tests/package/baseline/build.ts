@@ -4,7 +4,7 @@ import { readFileSync, rmSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 
-/** If the upgrade fails, correct the incompatible change. Moving this commit would abandon existing clusters. */
+/** Provisional until the formats are frozen. Afterwards, moving it would abandon existing clusters. */
 const baselineCommit = '2fe34d338758aa7a70a58a7db9d9c972469af9ff';
 
 const root = join(import.meta.dirname, '..', '..', '..');
