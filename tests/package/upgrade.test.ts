@@ -2,6 +2,7 @@
  * Upgrades a two-node cluster to a later version that has a migration, lacks a setting and rejects today's
  * workers, and then downgrades the controller as the guide describes. The tests build on each other.
  */
+
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { generateKeyPairSync } from 'node:crypto';
@@ -26,6 +27,7 @@ import { hashOf, signExecutable } from '../../src/cluster/install/signed-file.ts
 import { version } from '../../src/lib/version.ts';
 import { builtExecutable } from '../support/muster-program.ts';
 import { until } from '../support/until.ts';
+import { installation } from './installation.ts';
 
 const root = join(import.meta.dirname, '..', '..');
 const directory = mkdtempSync(join(tmpdir(), 'muster-upgrade-'));
@@ -35,40 +37,9 @@ const execute = promisify(execFile);
 const current = join(directory, 'current');
 const next = join(directory, 'next');
 
-/** A machine with its own installed executable and data directory. */
-function machine(name: string, host: number) {
-  const path = join(directory, name, 'bin', 'muster');
-  const home = join(directory, name, 'home');
-  const env = {
-    ...process.env,
-    XDG_CONFIG_HOME: join(directory, name, 'config'),
-    MUSTER_HOME: home,
-    MUSTER_NAME: name,
-    MUSTER_BIND: `127.0.79.${host}`,
-    MUSTER_WORKER_ISOLATION_MAX: 'sandbox',
-    PATH: `${dirname(path)}:${process.env['PATH']}`,
-  };
-  const shell = (script: string) => execute('sh', ['-ec', `exec 2>&1\n${script}`], { env });
-  return {
-    path,
-    home,
-    /** Resolves with stdout and stderr. */
-    run: (script: string) =>
-      shell(script).then(
-        ({ stdout }) => stdout,
-        (error: unknown) => assert.fail(`${script}: ${outputOf(error)}`),
-      ),
-    fail: (script: string) =>
-      shell(script).then(({ stdout }) => assert.fail(`${script} succeeded: ${stdout}`), outputOf),
-  };
-}
-
-// `execFile` adds this field to its errors.
-const outputOf = (error: unknown) => (error as { stdout: string }).stdout;
-
-const nas = machine('nas', 1);
-const pi = machine('pi', 2);
-const laptop = machine('laptop', 3);
+const nas = installation(directory, 'nas', '127.0.79.1');
+const pi = installation(directory, 'pi', '127.0.79.2');
+const laptop = installation(directory, 'laptop', '127.0.79.3');
 
 /** The migration of the later version fails while a secret with this name exists. */
 const blockingSecret = 'blocks-the-migration';
@@ -139,7 +110,7 @@ describe('an upgrade to a later version', () => {
 
   test('checks the file of --config, whose relative path survives a restart', async () => {
     writeFileSync(join(directory, 'other.toml'), '');
-    await pi.run(`cd ${directory}; muster down; muster up --detach --config other.toml`);
+    await pi.run('muster down; muster up --detach --config other.toml');
     await pi.run('muster system restart');
     writeFileSync(join(directory, 'other.toml'), 'otlp.ca_file = "/etc/ca.pem"\n');
     assert.match(await pi.fail(`muster upgrade ${next}`), /unknown setting otlp\.ca_file/);
