@@ -23,6 +23,8 @@ jobs:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
           persist-credentials: false
+          # One test builds the baseline commit.
+          fetch-depth: 0
       - uses: ./.github/actions/prepare-container
       - uses: ./.github/actions/setup
       - run: npm run ${{ matrix.script }}

@@ -25,7 +25,7 @@ jobs:
       - run: npm test -- --all-seeds
   system:
     runs-on: ubuntu-24.04
-    timeout-minutes: 45
+    timeout-minutes: 60
     container:
       image: node:24-bookworm
       # The tests create namespaces and containers. Container storage cannot be on an overlay.
@@ -34,5 +34,7 @@ jobs:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
           persist-credentials: false
+          # One test builds the baseline commit.
+          fetch-depth: 0
       - uses: ./.github/actions/prepare-container
       - run: npm run test:system

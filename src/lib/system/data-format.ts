@@ -7,9 +7,9 @@ import { MusterError } from '../errors.ts';
 import { externalAttemptsDirectory } from './task-paths.ts';
 
 /**
- * An empty file in `identity/`, which is created atomically and is part of every backup. Raise the number
- * when stored data changes without a migration. The number is in the name, so that root opens no file that
- * the daemon controls.
+ * An empty file in `identity/`, which is created atomically and is part of every backup. Lower numbers mark
+ * development builds before 0.1.0. Raising it would reject every existing cluster and backup. The number is
+ * in the name, so that root opens no file that the daemon controls.
  */
 export const formatFileName = 'format-9';
 

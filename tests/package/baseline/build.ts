@@ -4,8 +4,8 @@ import { readFileSync, rmSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 
-/** Provisional until the formats are frozen. Afterwards, moving it would abandon existing clusters. */
-const baselineCommit = '2fe34d338758aa7a70a58a7db9d9c972469af9ff';
+/** The formats of 0.1.0. Never move it to make a test pass, because that abandons existing clusters. */
+const baselineCommit = 'd6a0ad018d51c64d02974b9d7bb01b74eb647f94';
 
 const root = join(import.meta.dirname, '..', '..', '..');
 const execute = promisify(execFile);

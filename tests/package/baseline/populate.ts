@@ -6,8 +6,6 @@ import type { Installation } from '../installation.ts';
 export const exemptions: Readonly<Partial<Record<CollectionName, string>>> = {
   deleted_files: 'needs several controllers; only its ids are read',
   journal: 'needs several controllers',
-  notices: 'exists only until a notification has been delivered',
-  'notified-starts': 'exists only while work runs whose start was notified; only its ids are read',
   pool_workers: 'exists only while a worker of a pool runs',
   sleeping_nodes: 'needs a machine that can suspend',
   'stale-volumes': 'exists only until a node has deleted the outdated copy of a volume',
@@ -77,7 +75,7 @@ const tasks = [
   `! muster run --name train --checkpoint ckpt -- sh -c 'echo 1 >ckpt/step; exit 3'`,
   `! muster map 'test {} = a' ::: a b`,
   `muster run --every '0 3 29 2 *' --name leap -- true`,
-  'muster run --detach --name long --on pi --cpus 0.1 --timeout 1h --notify all -- sleep 9999',
+  'muster run --detach --name long --on pi --cpus 0.1 --timeout 1h --notify all --notify-on running -- sleep 9999',
   'muster tasks update long --timeout 12h',
   `head -c 3000000 /dev/zero | muster run --detach --name next --after long:any --stdin --input in.txt -- sh -c 'cat in.txt; wc -c'`,
   'MUSTER_API_KEY=$(cat ci.key) muster run --input in.txt -- true',
