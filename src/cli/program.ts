@@ -100,7 +100,8 @@ Environment variables:
   MUSTER_CA_FILE   CA certificate to trust instead of the one pinned by the API key
   NO_COLOR         disable colour
 
-Experimental: Windows, macOS, Android, microVMs with KVM, and GPU memory regions.
+Experimental features include GPUs, microVMs, automatic volume failover, and all platforms
+other than Linux x86-64.
 
 Exit codes: 0 ok, 1 failed, 2 usage, 3 configuration, 4 network, 5 authentication, 6 not found,
 7 permission denied, 8 timeout. 'muster run' exits with the exit code of the command.`;

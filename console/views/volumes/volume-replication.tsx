@@ -143,7 +143,7 @@ function Replicate({ replication, onClose }: Partial<DialogProps> & Pick<DialogP
         value={failover}
         options={[
           ['manual', 'Manual'],
-          ['auto', 'Automatic (needs three controllers)'],
+          ['auto', 'Automatic (experimental; needs three controllers)'],
         ]}
       />
       {failover.value === 'auto' && <p>Warning: {failoverWarning}</p>}

@@ -338,11 +338,7 @@ export function defineResources(command: MusterCommand): void {
       fractions: true,
     })
     .number('--pids <n>', 'maximum number of processes and threads', { min: 1, max: 4_194_304 })
-    .choice(
-      '--isolation <level>',
-      'isolation level; microvm with KVM is experimental',
-      isolation.enum,
-    )
+    .choice('--isolation <level>', 'isolation level; microvm is experimental', isolation.enum)
     .option('--network', 'allow outbound network access')
     .option('--no-network', 'no outbound network access, not even for --setup')
     .option('--host-network', "use the node's network, including its loopback")

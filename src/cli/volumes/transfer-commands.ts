@@ -100,10 +100,10 @@ export function defineVolumeTransfers(volumes: MusterCommand, run: Run): void {
       maxMs: 7 * 86_400_000,
     })
     .addOption(
-      new Option('--failover <mode>', 'auto needs three controllers (default: manual)').choices([
-        'manual',
-        'auto',
-      ]),
+      new Option(
+        '--failover <mode>',
+        'auto is experimental, and needs three controllers (default: manual)',
+      ).choices(['manual', 'auto']),
     )
     .duration(...maxPause)
     .repeated(...liveParts)
