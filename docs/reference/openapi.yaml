@@ -1051,7 +1051,7 @@ components:
             required: [reason, last_error, count, examples]
             properties:
               reason: {type: string}
-              last_error: {type: [string, "null"], description: last line of the first example’s stderr}
+              last_error: {type: [string, "null"], description: last error in the first example’s stderr}
               count: {type: integer, minimum: 0}
               examples:
                 type: array

@@ -5,6 +5,7 @@
 import { pick } from '../../lib/pick.ts';
 import { type Static, Type } from '../../lib/schema.ts';
 import { TreeMetadata } from './file-tree.ts';
+import { lastErrorOf } from './last-error.ts';
 import { taskLimits } from './limits.ts';
 import { Listeners } from './listeners.ts';
 import { markBytes, resultMarksMax } from './log-times.ts';
@@ -185,7 +186,7 @@ export function withoutTails(outcome: AttemptOutcome): AttemptOutcome {
   return rest;
 }
 
-/** Describes how an attempt ended: its exit status or signal, and its last line of output. */
+/** Describes how an attempt ended: its exit status or signal, and its last error. */
 export function describeExit({
   exit_code: exitCode,
   signal,
@@ -193,9 +194,9 @@ export function describeExit({
   stdout,
 }: AttemptOutcome): string {
   const tail = Buffer.from((stderr?.tail_base64 || stdout?.tail_base64) ?? '', 'base64');
-  const [line = ''] = tail.toString().trimEnd().split('\n').slice(-1);
+  const error = lastErrorOf(tail.toString());
   const how = exitCode === null ? `was killed by ${signal}` : `exited with status ${exitCode}`;
-  return line === '' ? `the process ${how}` : `the process ${how}: ${line.slice(-200)}`;
+  return error === null ? `the process ${how}` : `the process ${how}: ${error}`;
 }
 
 /** The parts of an outcome that classify a failure. They are small, and contain no output. */

@@ -98,7 +98,7 @@ const TimelineAttempt = Type.Object({
 
 const FailureGroup = Type.Object({
   reason: Type.String(),
-  last_error: nullable(Type.String({ description: 'last line of the first example’s stderr' })),
+  last_error: nullable(Type.String({ description: 'last error in the first example’s stderr' })),
   count: Count,
   examples: Type.Array(Type.Object({ index: Count, task_id: Type.String() })),
 });

@@ -849,7 +849,7 @@ export function writesOf(batch: Batch): Write[] {
   return writes;
 }
 
-/** The task's reason, followed by the exit status, the last line of output and the remedy of a failure. */
+/** The task's reason, followed by the exit status, the last error and the remedy of a failure. */
 function causeOf({ state, reason, outcome }: TaskRecord): readonly string[] {
   const failure = state === 'failed' || state === 'pending' ? outcome : null;
   const hasExited = failure && (failure.exit_code ?? failure.signal ?? 0) !== 0;

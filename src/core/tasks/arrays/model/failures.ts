@@ -1,4 +1,5 @@
 /** Groups the failed elements of a job array by cause. */
+import { lastErrorOf } from '../../../../domain/tasks/last-error.ts';
 
 /** The number of elements that a group names. */
 const examplesMax = 8;
@@ -24,7 +25,7 @@ export function groupFailures(failures: readonly Failure[]) {
     .slice(0, groupsMax)
     .map((group) => ({
       reason: group[0]?.reason ?? '',
-      last_error: lastLineOf(group[0]?.stderr ?? ''),
+      last_error: lastErrorOf(group[0]?.stderr ?? ''),
       count: group.length,
       examples: group
         .slice(0, examplesMax)
@@ -33,18 +34,9 @@ export function groupFailures(failures: readonly Failure[]) {
 }
 
 function causeOf({ values, exitCode, reason, stderr }: Failure): string {
-  let error = lastLineOf(stderr) ?? '';
+  let error = lastErrorOf(stderr) ?? '';
   // Only a whole word is replaced, because a short value such as "a" also occurs inside others.
   for (const value of values.filter(Boolean))
     error = error.replaceAll(new RegExp(`(?<![a-z])${RegExp.escape(value)}(?![a-z])`, 'gi'), '0');
   return `${exitCode} ${`${reason}\n${error}`.replaceAll(/\d+(\.\d+)?/g, '0')}`;
-}
-
-function lastLineOf(text: string): string | null {
-  return (
-    text
-      .trimEnd()
-      .split(/[\r\n]/)
-      .at(-1) || null
-  );
 }
