@@ -20,7 +20,7 @@ import {
   promptLine,
   requireConfirmation,
 } from '../prompt.ts';
-import { viewOf } from '../render/column.ts';
+import { localTime, viewOf } from '../render/column.ts';
 import { withPassword } from './repository-password.ts';
 import { backupView, follow, untilServicesReady } from './transfer-actions.ts';
 
@@ -308,7 +308,7 @@ export async function restoreVolume(
       ),
     ),
   );
-  for (const line of planLines(plan)) await cli.err.write(`${printable(line)}\n`);
+  for (const line of planLines(plan, localTime)) await cli.err.write(`${printable(line)}\n`);
   // --yes alone does not accept a loss that a script could not foresee.
   const lost = flags.inPlace || (!yes && canPrompt(cli)) ? overwrittenBy(plan) : [];
   const isConfirmed = () =>

@@ -77,11 +77,11 @@ export const imageLinesOf = ({ images }: Plan): string[] =>
       : `${service} changes from ${shortImage(from)} to ${shortImage(to)}.`,
   );
 
-export function planLines(plan: Plan): readonly string[] {
+export function planLines(plan: Plan, formatTime: (iso: string) => string): readonly string[] {
   const { snapshot, created_at: at, node, paths, disks, notes } = plan;
   const lost = overwrittenBy(plan).join(', ');
   return [
-    `${snapshot ? `Snapshot ${snapshot}` : 'The state before the restore'} of ${at}, on ${node}:`,
+    `${snapshot ? `Snapshot ${snapshot}` : 'The state before the restore'} of ${formatTime(at)}, on ${node}:`,
     ...paths.map(
       ({ path, action, reason }) => `  ${action.padEnd(9)} ${path}${reason ? ` (${reason})` : ''}`,
     ),
