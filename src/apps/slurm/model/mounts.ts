@@ -240,7 +240,8 @@ export function notShared(
     const flags = canServe ? ` --as ${name} --serve${write}${userFlagOf(owner)}` : write;
     return `an admin can share it: muster shares create ${quoteWord(path)}${flags}`;
   });
-  if (canServe && home && paths.some(({ path }) => isInside(path, home)))
+  // That command does not share the home of root.
+  if (canServe && home && home !== '/root' && paths.some(({ path }) => isInside(path, home)))
     advice.push('or share your home directory yourself: muster slurm install ~/.local/bin');
   return unreachable(paths, advice.join('\n'));
 }
