@@ -136,11 +136,13 @@ if sys.argv[1:]: os.mkdir("held"); time.sleep(9999)`);
       assert.equal(await gainedUser(), 'root');
       const writer = runAs('grantee', 'rig', 'while touch busy; do sleep 1; done', mount);
       await untilIn(lab.nas, '[ -e /srv/marked/busy ]');
-      await lab.nas.expect('umount --lazy /srv/marked');
+      await lab.nas.expect('mount -o remount,bind,suid /srv/marked');
       // The running writer loses its mount, and its next attempt is refused.
-      assert.match(await writer, advice);
+      assert.match(await writer, /sudo mount -o remount,nosuid \/srv\/marked/);
 
-      await lab.nas.expect(`echo '${fstabLine}' >>/etc/fstab; mount /srv/marked`);
+      await lab.nas.expect(
+        `umount --lazy /srv/marked; echo '${fstabLine}' >>/etc/fstab; mount /srv/marked`,
+      );
       assert.equal(await gainedUser(), 'root');
       assert.equal(await runAs('grantee', 'rig', 'rm busy planted; echo done', mount), 'done');
     });
