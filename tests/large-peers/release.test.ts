@@ -3,6 +3,7 @@
  *
  * To test an existing release, set MUSTER_TEST_RELEASE to its directory.
  */
+
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { existsSync, realpathSync } from 'node:fs';
@@ -14,6 +15,8 @@ import { promisify } from 'node:util';
 import { verifyExecutable } from '../../src/cluster/install/signed-file.ts';
 import { executableFileName, type Platform, platforms } from '../../src/lib/executable.ts';
 import { releaseVersion as version } from '../../src/lib/version.ts';
+import { Household } from '../machines/support/household.ts';
+import { readmeBlocks, startReadmeSession } from '../machines/support/readme.ts';
 import { systemPath } from '../setup/system-packages.js';
 import { until } from '../support/until.ts';
 import { addProcessPrng, copyForWine } from './support/wine.ts';
@@ -159,6 +162,27 @@ test('the Debian package installs, upgrades, and is purged without its data', sl
   assert.match(output, /^task-42$/m);
   assert.deepEqual(output.match(/^remaining: .*/gm), ['remaining: /var/lib/muster/store.sqlite']);
 });
+
+for (const [file, install] of [
+  [deb('amd64'), 'sudo apt install --yes ./*.deb'],
+  [
+    `muster-${version}-linux-x64.tar.gz`,
+    'tar -xzf ./*.tar.gz; sudo install muster-linux-x64 /usr/local/bin/muster',
+  ],
+] as const) {
+  test(`${file} installs on a bare machine, and runs the README`, slow, async (t) => {
+    const household = new Household();
+    t.after(() => household.remove());
+    const downloads = [join(release, file), join(root, 'examples')];
+    const session = await startReadmeSession(household, { downloads });
+    await session.anna.run(`cd muster; ${install}`);
+    // Without a clone, the setup takes the place of `npm start`.
+    const [quickStart = '', setup = '', ...rest] = readmeBlocks;
+    for (const block of [setup, quickStart.replace(/^npm start.*/, ''), ...rest])
+      await session.follow(block.replaceAll('./muster', 'muster'));
+    await session.assertEffects();
+  });
+}
 
 test('the container image passes its health check and runs a task', slow, async () => {
   const name = `muster-release-test-${process.pid}`;

@@ -394,6 +394,7 @@ export const stages = [
       'pytorch-cpu',
       'util-linux',
       // For release.test.ts.
+      'curl',
       'file',
       'golang-go',
       'lintian',
@@ -402,6 +403,7 @@ export const stages = [
       'podman',
       'python3-pip',
       'python3-venv',
+      'systemd-container',
       // For rust-tls.test.ts.
       'cargo',
       'librust-native-tls-dev',

@@ -11,7 +11,7 @@ import { Machine } from './machine.ts';
 import { createRoot } from './root-file-system.ts';
 import { quote, shell } from './shell.ts';
 
-interface Computer {
+export interface Computer {
   readonly name: string;
   /** The account that may use sudo. */
   readonly owner: string;
@@ -19,6 +19,8 @@ interface Computer {
   readonly packages?: readonly string[];
   /** Adds Node.js, npm, and a clone in the owner's `~/muster`. */
   readonly hasClone?: boolean;
+  /** Files and directories of the host, which are copied to the owner's `~/muster`. */
+  readonly downloads?: readonly string[];
 }
 
 /** The LAN has no registry, so the clone gets the host's dependencies. It has no documentation site. */
@@ -30,10 +32,22 @@ const cloneScript = `
   cp -r dist/console "$root$clone/dist"
   chown -R --reference="$root$clone/.." "$root$clone" "$root.cache"`;
 
+const downloadScript = `
+  mkdir -p "$home/muster"
+  cp -r "$path" "$home/muster"
+  chown -R --reference="$home" "$home/muster"`;
+
 export class Household {
   readonly #machines: Machine[] = [];
 
-  async add({ name, owner, guests = [], packages = [], hasClone }: Computer): Promise<Machine> {
+  async add({
+    name,
+    owner,
+    guests = [],
+    packages = [],
+    hasClone,
+    downloads = [],
+  }: Computer): Promise<Machine> {
     const address = `10.45.0.${this.#machines.length + 2}`;
     const machine = new Machine({ isEmulated: false, address, beside: this.#machines[0] });
     this.#machines.push(machine);
@@ -50,6 +64,8 @@ export class Household {
       await createRoot(kind, root);
       await addImage('amd64', root);
       const options = [`--machine=${name}`];
+      for (const path of downloads)
+        await shell(downloadScript, { path, home: join(root, 'home', owner) });
       if (hasClone) {
         await ensureConsole(repository);
         const clone = `/home/${owner}/muster`;
