@@ -15,6 +15,7 @@ import {
 } from '../../lib/system/process-table.ts';
 import { helperEnvironment } from '../../lib/system/programs.ts';
 import type { CommandDescriptor, Entry, EntryMode, TerminalCommand } from '../pty/ports.ts';
+import { helperRootOptions } from '../runtimes/bubblewrap/system-view.ts';
 import { type Attempt, directoryName, supervisorPid } from './attempt.ts';
 import { enterFilterFile, namespacesFilterFile } from './host/host.ts';
 import type { ExecHost } from './host/host-types.ts';
@@ -221,7 +222,7 @@ async function sandboxEntry(
     ...asUser(host, attempt),
     ...[nsenter, '--preserve-credentials', '--user=/proc/self/fd/4', '--'],
     ...[sh, '-c', 'exec 4<&- 6<&-; exec "$@"', 'sh'],
-    ...[programOf(host, 'bwrap'), '--ro-bind', '/', '/', '--cap-add', 'ALL'],
+    ...[programOf(host, 'bwrap'), ...helperRootOptions(nsenter), '--cap-add', 'ALL'],
     ...['--die-with-parent', '--seccomp', '5', '--'],
     ...[nsenter, '--preserve-credentials', '--target', String(pid), '--mount', '--pid'],
     ...[...namespaces.map((name) => `--${name}`), '--user', '--'],

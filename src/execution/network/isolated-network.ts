@@ -20,6 +20,7 @@ import {
 } from '../../lib/system/programs.ts';
 import { serviceUids } from '../../lib/system/service-users.ts';
 import type { ExecHost, Programs } from '../exec-driver/host/host-types.ts';
+import { helperRootOptions } from '../runtimes/bubblewrap/system-view.ts';
 
 /** A network namespace with only a loopback device. It exists as long as it contains a process. */
 export interface EmptyNetwork {
@@ -71,24 +72,15 @@ export async function makeEmptyNetwork(
   programs: Programs,
   { hasEgress = false } = {},
 ): Promise<EmptyNetwork> {
-  for (let tries = 1; ; tries++) {
-    try {
-      return await startPlaceholder(programs, hasEgress, programs.bwrap);
-    } catch (error) {
-      // Retry this error, which occurs if any host mount disappears while bwrap binds the root
-      // directory.
-      const isRace =
-        error instanceof MusterError && error.details?.includes('Unable to apply mount flags');
-      if (isRace && tries < placeholderTriesMax) continue;
-      if (!programs.bwrap || !programs.ip) throw error;
-      return await startPlaceholder(programs, hasEgress, undefined).catch(() => {
-        throw error;
-      });
-    }
+  try {
+    return await startPlaceholder(programs, hasEgress, programs.bwrap);
+  } catch (error) {
+    if (!programs.bwrap || !programs.ip) throw error;
+    return await startPlaceholder(programs, hasEgress, undefined).catch(() => {
+      throw error;
+    });
   }
 }
-
-const placeholderTriesMax = 5;
 
 async function startPlaceholder(
   programs: Programs,
@@ -110,7 +102,7 @@ async function startPlaceholder(
         ...[bwrap, ...(hasOwnUsers ? ['--unshare-user', '--uid', '0', '--gid', '0'] : [])],
         // The placeholder needs this capability, in its own user namespace, to allow privileged ports.
         ...(dropsRoot ? ['--cap-add', 'CAP_NET_ADMIN'] : []),
-        ...['--unshare-net', '--dev-bind', '/', '/', '--'],
+        ...['--unshare-net', ...helperRootOptions(sh), '--'],
       ]
     : [
         ...[unshare, ...(hasOwnUsers ? ['--user', '--map-root-user'] : []), '--net', '--'],

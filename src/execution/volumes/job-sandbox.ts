@@ -18,6 +18,7 @@ import { startProgram, systemPath, userEnvironment } from '../../lib/system/prog
 import { serviceUids } from '../../lib/system/service-users.ts';
 import { attemptUids } from '../exec-driver/host/uid-range.ts';
 import { isSeccompArchitecture, seccompFilter } from '../runtimes/bubblewrap/seccomp.ts';
+import { programDirectories } from '../runtimes/bubblewrap/system-view.ts';
 import type { JobMeter } from './job-meter.ts';
 
 export interface SandboxedCommand {
@@ -65,15 +66,6 @@ export const copyOwner: Credentials = {
   groups: Array.from({ length: shareGroupsMax }, (_, at) => copyOwnerId + 1 + at),
 };
 
-export const systemPaths = [
-  '/usr',
-  '/bin',
-  '/sbin',
-  '/lib',
-  '/lib64',
-  '/nix',
-  '/run/current-system',
-];
 const networkPaths = [
   'resolv.conf',
   'hosts',
@@ -208,7 +200,10 @@ function sandboxOf({
     `CAP_${name.toUpperCase()}`,
   ]);
   const proxy = hasNetwork && proxyVariables(proxySettingsOf(userEnvironment()));
-  const shown = [...systemPaths, ...(hasNetwork ? networkPaths.map((name) => `/etc/${name}`) : [])];
+  const shown = [
+    ...programDirectories,
+    ...(hasNetwork ? networkPaths.map((name) => `/etc/${name}`) : []),
+  ];
   const options = [
     ...(isRoot
       ? ['--cap-drop', 'ALL', ...capabilities]

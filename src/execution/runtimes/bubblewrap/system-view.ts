@@ -1,7 +1,7 @@
 /** Selects the directories of the host that a sandbox can see. For /etc, see sandbox-etc.ts. */
 import { existsSync, readdirSync } from 'node:fs';
 import { lstat, readdir, readlink, realpath } from 'node:fs/promises';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 
 /** The parts of the host system that a sandboxed attempt sees, all read-only. */
 export interface SystemView {
@@ -19,11 +19,8 @@ export interface SystemView {
   readonly forHostNetwork: readonly string[];
 }
 
-/**
- * The host directories that a sandbox sees: programs, libraries, interpreters, and CPU and memory
- * topology. Never add /home, /root, /var, /srv or /mnt.
- */
-const systemDirectories = [
+/** The directories of the host's programs, libraries and interpreters. */
+export const programDirectories = [
   '/usr',
   '/bin',
   '/sbin',
@@ -33,11 +30,14 @@ const systemDirectories = [
   '/libx32',
   '/nix',
   '/gnu',
-  // Links into /nix and /gnu, which hold the programs and GPU libraries of NixOS and Guix.
+  // A link into /nix or /gnu, which hold the programs of NixOS and Guix.
   '/run/current-system',
-  '/run/opengl-driver',
-  '/sys/devices/system',
 ];
+/**
+ * The host directories that a sandbox sees: programs, the GPU libraries of NixOS, and CPU and memory
+ * topology. Never add /home, /root, /var, /srv or /mnt.
+ */
+const systemDirectories = [...programDirectories, '/run/opengl-driver', '/sys/devices/system'];
 /**
  * The toolchains in /opt that every sandbox sees. The rest of /opt often holds applications with their
  * passwords, so the machine's owner has to list it.
@@ -87,6 +87,21 @@ export async function findSystemView(
   }
   const sys = { forDevices: deviceDirectories, forHostNetwork: await interfaceDirectories() };
   return { directories, links, etcDirectory, ...sys };
+}
+
+/**
+ * Returns the bwrap options for a root file system in which a helper program of the host can run. Binding the
+ * host's whole root would fail whenever another task's mount disappears while bwrap is starting.
+ *
+ * @param program An absolute path. Outside the system's directories, its installation prefix is mounted too.
+ */
+export function helperRootOptions(program: string): string[] {
+  const isOfSystem = programDirectories.some((path) => program.startsWith(`${path}/`));
+  const prefix = isOfSystem ? [] : [dirname(dirname(program))];
+  return [
+    ...[...prefix, ...programDirectories, '/etc'].flatMap((path) => ['--ro-bind-try', path, path]),
+    ...['--bind', '/proc', '/proc', '--dev-bind', '/dev/null', '/dev/null'],
+  ];
 }
 
 /** Returns the paths of the entries of /opt that a sandbox sees. */
