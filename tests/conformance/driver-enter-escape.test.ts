@@ -149,6 +149,21 @@ describe('entering a sandbox', () => {
     assert.match(result ?? '', /status 1: [01]$/);
   });
 
+  // bwrap fails if one of the mounts that it binds disappears, as those of other tasks do at any time.
+  test("entering does not depend on the host's other mounts", async (t) => {
+    const world = await sandboxWorld(t);
+    if (!world) return;
+    const { key, started } = await world.launch(['sleep', '600'], sandboxed);
+    await started;
+    const command = await world.driver.enter(key, ['true']);
+    const [program, ...words] = command.argv;
+    const lastStep = words.findLastIndex((word) => word.endsWith('/nsenter'));
+    const probe = ['/bin/sh', '-c', '[ ! -e /mnt ] && [ ! -e /sys ] && [ ! -e /tmp ]'];
+    const argv = [program, ...words.slice(0, lastStep), ...probe] as const;
+    assert.equal(await runCommand({ ...command, argv }, timeoutMs), null);
+    await world.driver.signal(key, 'SIGKILL');
+  });
+
   test('a task cannot mount over /proc from inside', async (t) => {
     const world = await sandboxWorld(t);
     if (!world) return;
