@@ -336,7 +336,8 @@ function aptGet(args) {
   const options = ['DPkg::Lock::Timeout=120', `DPkg::Path=${maintainerScriptPath}`];
   return run('apt-get', ['-q', ...options.flatMap((option) => ['-o', option]), ...args], {
     env: { ...process.env, DEBIAN_FRONTEND: 'noninteractive', NEEDRESTART_SUSPEND: 'yes' },
-    minutesMax: 10,
+    // An interrupted dpkg needs a manual repair, and the peers take over ten minutes on a busy machine.
+    minutesMax: 60,
   });
 }
 
