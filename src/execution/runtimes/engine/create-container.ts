@@ -120,6 +120,7 @@ export class ContainerCreator {
           await directories.giveToContainerUser(volume, readerId);
         if (writesToHost(launch))
           await attempt.writeFile(profileFile, JSON.stringify(setuidProfile()), 0o600);
+        const hasToolbox = await prepareToolbox(launch, mounts.binds);
         const { hasSelinux, cpusWithoutQuota } = this.#host.kernel;
         if (hasSelinux)
           await labelMounts(
@@ -137,7 +138,7 @@ export class ContainerCreator {
               : undefined,
           mounts,
           kept,
-          hasToolbox: await prepareToolbox(launch, mounts.binds),
+          hasToolbox,
           deviceGroups: groupsOf(launch.devices),
           ...(secretsDirectory !== undefined && { secretsDirectory }),
         };
