@@ -17,8 +17,8 @@ const steps = {
   'the first pass': '\0sh\0live\0',
   'the pause': '\0sh\0frozen\0',
   'the changed blocks': '\0--ignore-missing-args\0',
-  'the other changes': '\0--delete\0--force\0--blocking-io\0',
-  'the flush': '\0--delete\0--force\0--blocking-io\0',
+  'the other changes': '\0--recursive\0--sparse\0--delete\0',
+  'the flush': '\0--recursive\0--sparse\0--delete\0',
 };
 const victims = [
   'the source',
