@@ -27,6 +27,8 @@ const victims = [
   'both nodes',
 ] as const;
 
+const eventOf = (victim: string) =>
+  victim.endsWith('leader') ? 'volume failover with the leader' : 'volume failover';
 const virtualIp = '10.77.0.250';
 /** The machines would share the state of the host's Podman. In engine-failover.test.ts, each has its own. */
 const env = { MUSTER_GATEWAY_VIRTUAL_IP: virtualIp, MUSTER_WORKER_ISOLATION_MAX: 'sandbox' };
@@ -91,7 +93,7 @@ describe('automatic failover', () => {
       const elapsedMs = performance.now() - cutMs;
       await bed.lan.healSeparation([source.machine]);
       [source, standby] = [standby, source];
-      checkRecovery(t, 'volume failover', elapsedMs);
+      checkRecovery(t, eventOf(victim), elapsedMs);
     });
   }
 
@@ -132,7 +134,7 @@ describe('automatic failover', () => {
         await restart(source);
         [source, standby] = [standby, source];
         assert.ok(found >= acknowledged, `${found} of ${acknowledged} rows`);
-        if (victim.startsWith('the source')) checkRecovery(t, 'volume failover', elapsedMs);
+        if (victim.startsWith('the source')) checkRecovery(t, eventOf(victim), elapsedMs);
         else t.diagnostic(`recovery took ${(elapsedMs / 1000).toFixed(1)} s`);
       });
     }

@@ -19,6 +19,10 @@ const promises = {
     /substitutes for its replicas within (\d+) seconds/,
   ],
   'volume failover': ['guides/replication.md', /responds again within (\d+) seconds/],
+  'volume failover with the leader': [
+    'guides/replication.md',
+    /the failover takes at most (\d+) seconds/,
+  ],
   'task rescheduling': ['concepts/scheduling.md', /Until its lease expires \((\d+) seconds\)/],
 } as const;
 
