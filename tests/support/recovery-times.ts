@@ -41,5 +41,6 @@ export function checkRecovery(
   assert.ok(boundS > 0, `docs/${page} no longer contains ${sentence}`);
   const message = `${event} took ${(elapsedMs / 1000).toFixed(1)} s; docs/${page} promises ${boundS} s`;
   context.diagnostic(message);
-  if (isSoak) assert.ok(elapsedMs <= boundS * 1000, message);
+  // Failing at once would leave a machine off, and with it fail the later tests of the file.
+  if (isSoak) context.after(() => assert.ok(elapsedMs <= boundS * 1000, message));
 }
