@@ -74,6 +74,12 @@ const startWorker = (...command: string[]) => [
   '127.76.1.2',
 ];
 
+async function signInAs(role: string): Promise<void> {
+  const flags = ['--name', `laptop-${role}`, '--role', role, '--format', 'json'];
+  const { key } = JSON.parse(await cluster.muster('keys', 'create', ...flags));
+  await windows(['login', cluster.origin], {}, key);
+}
+
 before(async () => {
   cluster = await startMuster('127.76.1.1');
   invitation = JSON.parse(await cluster.muster('nodes', 'invite', '--format', 'json'));
@@ -121,19 +127,7 @@ test('the PowerShell line installs muster.exe only if the join code vouches for 
 });
 
 test('a remote client signs in, sends a directory and downloads nested outputs', async () => {
-  const { key } = JSON.parse(
-    await cluster.muster(
-      'keys',
-      'create',
-      '--name',
-      'laptop',
-      '--role',
-      'submitter',
-      '--format',
-      'json',
-    ),
-  );
-  await windows(['login', cluster.origin], {}, key);
+  await signInAs('submitter');
   await writeFile(join(project, 'src', 'ü.txt'), 'synced ');
   await writeFile(join(drive, 'input.txt'), 'input');
   const script = 'mkdir -p a/b/c; cat src/ü.txt input.txt >a/b/c/d';
@@ -193,7 +187,12 @@ test('a Windows node holds no backup and cannot become a controller', async () =
   await assert.rejects(cluster.muster('controllers', 'add', 'win'), /outbound-only/);
 });
 
+test('the node runs only the tasks of admins', async () => {
+  await assert.rejects(windows(['run', ...asBun, '0']), /worker\.isolation_min/);
+});
+
 test('a task has inputs, synced files, standard input, outputs and logs', async () => {
+  await signInAs('admin');
   const script = `const fs = require('fs'); fs.mkdirSync('out/deep', { recursive: true });
     fs.writeFileSync(process.cwd() + '/out/deep/a b.txt', [process.cwd() + '/src/ü.txt', 'input.txt', 0].map((from) => fs.readFileSync(from)).join('|'));
     console.log(JSON.stringify(process.argv.slice(1)));`;
