@@ -1,7 +1,7 @@
 /** Creates the root file system of a machine, before Muster is installed. */
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { installedSystem, unpackedPackages } from './debian.ts';
+import { type Distribution, installedSystem, unpackedPackages } from './debian.ts';
 import { helperPackages, type MachineKind } from './machine-kind.ts';
 import { shell } from './shell.ts';
 
@@ -56,24 +56,40 @@ export async function createRoot(kind: MachineKind, root: string): Promise<void>
 }
 
 async function install({ distribution, packages }: MachineKind, root: string): Promise<void> {
+  if (distribution.suite === 'forky') return await installTesting(distribution, packages, root);
   const control = await readFile(
     new URL('../../../deploy/debian/control', import.meta.url),
     'utf8',
   );
   const recommended = /^Recommends: (.*)/m.exec(control)?.[1]?.split(', ') ?? [];
-  // Only one machine has Debian testing, so its packages can be part of the cached base.
-  const base = await (distribution.suite === 'forky'
-    ? installedSystem(distribution, [...basePackages, ...packages], [])
-    : installedSystem(distribution, basePackages, [
-        availablePackages,
-        ['--install-recommends', ...recommended],
-      ]));
+  const base = await installedSystem(distribution, basePackages, [
+    availablePackages,
+    ['--install-recommends', ...recommended],
+  ]);
   await shell('cp -a "$base" "$root"', { base, root });
   await runIn(
     root,
     `useradd --create-home user
     DEBIAN_FRONTEND=noninteractive apt-get -qy --no-install-recommends install ${packages.join(' ')}`,
   );
+}
+
+/**
+ * Only one machine has Debian testing, so its packages can be part of the cached base. rclone comes from
+ * Debian 13, because testing has dropped it.
+ */
+async function installTesting(
+  distribution: Distribution,
+  packages: readonly string[],
+  root: string,
+): Promise<void> {
+  const available = packages.filter((name) => name !== 'rclone');
+  await shell('cp -a "$base" "$root"; cp "$stable/usr/bin/rclone" "$root/usr/bin"', {
+    base: await installedSystem(distribution, [...basePackages, ...available], []),
+    stable: await unpackedPackages('rclone', { ...distribution, suite: 'trixie' }, ['rclone']),
+    root,
+  });
+  await runIn(root, 'useradd --create-home user');
 }
 
 /** Does the work of the packages' installation scripts, which the host's processor cannot run. */
