@@ -31,6 +31,12 @@ import { accountLimits } from '../limits.ts';
 /** Maximum number of rate limiters. Above it, the oldest is evicted. */
 const limitersMax = 10_000;
 
+/**
+ * How long the response to a completed action waits for its entry, which a store without a majority never
+ * commits. It is shorter than the daemon's shutdown, so that `muster down` gets its response.
+ */
+const entryWaitMsMax = 3000;
+
 const actorOf = ({ principal }: Caller): string =>
   principal?.kind === 'local' ? 'root' : (principal?.actor ?? 'anonymous');
 
@@ -68,7 +74,7 @@ export class Audit {
       requireStillAuthorised(caller);
       const commit = this.#createCommit(caller, change);
       const result = await work(commit, caller);
-      if (!commit.isDone) await this.#limiterFor(caller, change, 'ok').add(caller, change);
+      if (!commit.isDone) await this.#recordAfterwards(caller, change);
       return result;
     } catch (error) {
       const { code, message, reason } = toMusterError(error);
@@ -113,6 +119,14 @@ export class Audit {
   /** Records a denied request from a client that is expected to keep retrying. */
   async deniedRepeatedly(caller: Caller, change: AuditLine): Promise<void> {
     await this.#limiterFor(caller, change, 'denied').addThrottled(caller, change);
+  }
+
+  /** Resolves when the entry is stored, or after `entryWaitMsMax`, while the write continues. */
+  #recordAfterwards(caller: Caller, change: AuditLine): Promise<void> {
+    return new Promise((resolve) => {
+      const cancel = this.#clock.after(entryWaitMsMax, resolve);
+      void this.#limiterFor(caller, change, 'ok').add(caller, change).finally(cancel).then(resolve);
+    });
   }
 
   #limiterFor(
