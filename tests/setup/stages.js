@@ -386,7 +386,7 @@ export const stages = [
       's6',
       'slirp4netns',
       // For mlflow.test.ts.
-      'mlflow',
+      'mlflow>=3.6',
       // For torchrun.test.ts.
       'bubblewrap',
       'iproute2',

@@ -80,7 +80,8 @@ export const systemPackages = /** @type {const} */ ({
   'mariadb-server-core': 'mariadbd',
   mergerfs: 'mergerfs',
   'mesa-vulkan-drivers': '/usr/share/vulkan/icd.d',
-  mlflow: 'mlflow',
+  // Older versions do not accept OTLP, and the solver would choose one to keep PyTorch current.
+  'mlflow>=3.6': 'mlflow',
   mmdebstrap: 'mmdebstrap',
   mpich: 'hydra_pmi_proxy',
   munge: 'munged',
@@ -175,7 +176,7 @@ export const condaPackages = new Set([
   'kubernetes-node',
   'kubernetes-server',
   'llama.cpp=*=cpu*',
-  'mlflow',
+  'mlflow>=3.6',
   'parsl',
   'powershell',
   'pytorch-cpu',
