@@ -121,14 +121,16 @@ export class Mirror {
   /** Returns the time until which the controller must blame its own network for a node's silence. */
   #doubtEndsMs(sight: NodeObservation): number {
     const { id, wasActiveAtClose, closedMs, resumedMs, lastSeenMs, wasSeen } = sight;
-    const { heartbeatMs, isolationMs, reconnectMs } = this.#timing;
+    const { heartbeatMs, isolationMs, reconnectMs, silentMs } = this.#timing;
     if (id === this.#ownNodeId) return 0;
     // A link that closes just after a silence may have delivered only old heartbeats.
     if (wasActiveAtClose)
       return closedMs - resumedMs < 1.2 * heartbeatMs ? resumedMs + reconnectMs : 0;
     const hasWitness = this.#contactMs > lastSeenMs + (wasSeen ? 1.2 * heartbeatMs : 0);
     if (!hasWitness) return lastSeenMs + isolationMs;
-    if (this.#recoveredMs <= lastSeenMs) return this.#contactMs;
+    // A new controller gives a node time to connect, because gossip's verdict may be older than the election.
+    if (this.#recoveredMs <= lastSeenMs)
+      return wasSeen ? this.#contactMs : Math.max(this.#contactMs, lastSeenMs + silentMs);
     return Math.min(this.#recoveredMs, lastSeenMs + isolationMs) + reconnectMs;
   }
 
