@@ -123,7 +123,8 @@ test('the same seed produces the same membership changes', () => {
 });
 
 test('a node that leaves during a join is seen as left by all nodes, including itself', () => {
-  for (const seed of seeds) {
+  // With the last seed, one node receives the leave intent only after SWIM's message.
+  for (const seed of [...seeds, 465_405_938]) {
     const network = cluster(seed, 10);
     network.run(10_000);
     const before = network.observedChanges.length;

@@ -3,7 +3,8 @@
  * broadcast which announces that a node is deliberately joining or leaving.
  *
  * Statuses and transitions:
- * - `alive` becomes `leaving` on a leave intent, and `failed` when SWIM declares the node dead.
+ * - `alive` becomes `leaving` on a leave intent, `failed` when SWIM declares the node dead, and
+ *   `left` when the node declares itself dead.
  * - `leaving` becomes `left` when SWIM declares the node dead, and `alive` on a newer join intent.
  * - `failed` becomes `left` on a leave intent (force-leave).
  * - `failed` and `left` become `alive` if the node rejoins, and are otherwise reaped after a
@@ -93,7 +94,8 @@ export class MemberTable {
     const status = entry?.member.status;
     if (entry === undefined || (status !== 'leaving' && status !== 'alive')) return;
     entry.departedAtMs = this.#deps.timers.now;
-    const hasLeft = status === 'leaving';
+    // Gossip can deliver the node's own departure in SWIM before its leave intent.
+    const hasLeft = status === 'leaving' || swim.state === 'left';
     this.#setStatus(entry, hasLeft ? 'left' : 'failed');
     this.#deps.changed(hasLeft ? 'leave' : 'failed', entry);
   }
