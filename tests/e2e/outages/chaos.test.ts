@@ -18,12 +18,7 @@ import { isSoak, seed } from '../../support/soak.ts';
 import { until } from '../../support/until.ts';
 import { Chaos } from '../support/chaos.ts';
 import { workloadTask } from '../support/chore.ts';
-import {
-  addFollowers,
-  describeForControllers,
-  untilLeader,
-  untilRedundant,
-} from '../support/controllers.ts';
+import { addFollowers, describeForControllers, untilRedundant } from '../support/controllers.ts';
 import type { MusterNode } from '../support/muster-node.ts';
 import { type TestBed, untilOnline, useTestBed } from '../support/test-bed.ts';
 
@@ -124,12 +119,14 @@ describeForControllers('tasks while daemons, supervisors and links fail', (contr
     controller = first;
     const followers = await addFollowers(bed, controller, controllerCount);
     const chaos = new Chaos(bed, controller, storeDisk, seed);
-    // Faults on controllers overlap, but without this wait a majority would almost never be up.
-    const untilServing = (node: MusterNode) => async () => {
-      if (controllerCount === 3)
-        await untilLeader(node, bed.nodes).then(() => delay(2 * batchEveryMs));
+    // Faults on controllers overlap, so without this wait a majority would almost never be up. It waits
+    // for progress, because a new leader on a busy machine needs longer than any fixed pause.
+    const untilServing = async () => {
+      if (controllerCount === 1) return;
+      const goal = Math.min(acknowledged.size + 2 * batchSize, taskCount);
+      await until('two more batches are acknowledged', () => acknowledged.size >= goal);
     };
-    for (const node of [controller, ...followers]) chaos.injectFaults(node, untilServing(node));
+    for (const node of [controller, ...followers]) chaos.injectFaults(node, untilServing);
     chaos.injectFaults(left);
     const longCut = bed.lan
       .cut(right.machine)
