@@ -61,8 +61,9 @@ export class ReplicaReferee {
     const { id, name, replicas, isEach, isStopped, isAsleep, spec } = service;
     const [replica, second] = this.#placed(id);
     if (replicas !== 1 || isEach || isStopped || isAsleep || second) this.#homes.delete(id);
-    else if (replica?.state === 'running') this.#homes.set(id, replica.nodeId ?? '');
-    else if (replica) this.#homes.delete(id);
+    else if (replica && replica.state !== 'running') this.#homes.delete(id);
+    // A stopping replica may be the surplus of a scale-down, whose other replica has its volume elsewhere.
+    else if (replica?.cancelReason === null) this.#homes.set(id, replica.nodeId ?? '');
     const home = replica ? undefined : this.#view.node(this.#homes.get(id) ?? '');
     if (home === undefined) return;
     const job = changed.find(
