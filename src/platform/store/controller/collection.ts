@@ -10,6 +10,16 @@ import { MusterError } from '../../../lib/errors.ts';
 import { suggestionFor } from '../../../lib/suggestions.ts';
 import type { Store, Write } from '../ports.ts';
 
+/** A change in memory, which is undone if its commit fails. */
+interface Change<Row> {
+  readonly id: string;
+  /** The row that undoing the change restores. */
+  before: Row | undefined;
+  isUndone: boolean;
+  /** The collection's next change. Links point forward, so that committed changes are garbage collected. */
+  next?: Change<Row>;
+}
+
 /** An in-memory copy of one document collection. It must be the collection's only writer. */
 export class Collection<Row> {
   readonly #name: CollectionName;
@@ -17,6 +27,7 @@ export class Collection<Row> {
   readonly #rows = new Map<string, Row>();
   /** Incremented on each change. */
   #version = 0;
+  #lastChange: Change<Row> | undefined;
 
   /** @param onChange Called after each change in memory, including one that is later undone. */
   constructor(name: CollectionName, onChange?: () => void) {
@@ -77,16 +88,22 @@ export class Collection<Row> {
     return { write, apply: () => this.#swap(id, undefined) };
   }
 
-  /**
-   * Sets the row and returns an undo function, which does nothing if a later change has replaced
-   * the row.
-   */
+  /** Sets the row and returns an undo function. Changes can be undone in any order. */
   #swap(id: string, row: Row | undefined): () => void {
-    const before = this.#rows.get(id);
+    const change: Change<Row> = { id, before: this.#rows.get(id), isUndone: false };
+    if (this.#lastChange) this.#lastChange.next = change;
+    this.#lastChange = change;
     this.#set(id, row);
-    return () => {
-      if (this.#rows.get(id) === row) this.#set(id, before);
-    };
+    return () => this.#undo(change);
+  }
+
+  #undo(change: Change<Row>): void {
+    change.isUndone = true;
+    let later = change.next;
+    while (later && (later.id !== change.id || later.isUndone)) later = later.next;
+    // A later change stays. If it fails too, it must not restore the row of this one.
+    if (later) later.before = change.before;
+    else this.#set(change.id, change.before);
   }
 
   #set(id: string, row: Row | undefined): void {
