@@ -324,6 +324,8 @@ export class Oracle {
   }
 
   cancelDelivered(daemon: Daemon, { task_id, attempt }: DataOf<'task_cancel'>): void {
+    // An eviction waits for no commit. If its attempt is never stored, the next controller reuses the number.
+    if (attempt > (this.#store.tasks.get(task_id)?.attempt ?? attempt)) return;
     const keys = this.#cancelled.get(daemon) ?? new Set();
     this.#cancelled.set(daemon, keys.add(`${task_id}/${attempt}`));
   }
