@@ -161,7 +161,7 @@ function checkTaskSpec(input: Uint8Array): boolean {
   assert.ok(Buffer.byteLength(JSON.stringify(value)) <= taskLimits.specBytesMax);
   const demand = demandOf(value);
   assert.ok(Object.values(demand.resources).every((amount) => Number.isSafeInteger(amount)));
-  assert.ok(demandKey(demand, 2).length < 4096);
+  assert.ok(demandKey(demand).length < 4096);
   return true;
 }
 

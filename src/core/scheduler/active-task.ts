@@ -59,6 +59,11 @@ export interface ArrayTerms {
   readonly failFast: boolean;
 }
 
+/** Returns a key that is equal for the tasks that may wait behind each other. See `ReadyQueue`. */
+export function queueKey(demand: Demand, priority: number, groupId = ''): string {
+  return `${priority} ${groupId} ${demandKey(demand)}`;
+}
+
 const noVotes: readonly Vote[] = [];
 
 /** An unfinished task: its record, and transient state that only the dispatcher needs. */
@@ -182,9 +187,8 @@ export class ActiveTask implements ReadyTask {
    * its limit, or has a vacancy.
    */
   #demandKey(): string {
-    const key = demandKey(this.demand, this.record.priority);
     const groupId = this.array?.maxRunning ? this.array.id : this.serviceId;
-    return groupId === undefined ? key : `${key} ${groupId}`;
+    return queueKey(this.demand, this.priority, groupId);
   }
 
   /** Undefined unless the task is a replica. */

@@ -1,23 +1,16 @@
 /** Tests how the dispatcher assigns the short tasks of a job array ahead. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { makeTaskId } from '../../lib/ids.ts';
 import { features } from './placement/demand.ts';
-import { lendingWith, newRecord, TestCluster } from './testing/cluster.ts';
+import { lendingWith, TestCluster } from './testing/cluster.ts';
 
 /** Starts an array on nodes with one slot each, and ends its first task. */
 function afterFirst({ spec = {}, failFast = false, nodes = ['a'], runMs = 5 } = {}) {
   const cluster = new TestCluster();
-  cluster.dispatcher.useArrays((id) => ({ id, maxRunning: null, failFast }));
   const lending = lendingWith({ directories: ['/data'], writable_directories: ['/data'] });
   for (const node of nodes)
     cluster.join(node, { cpus: 1, lending: { ...lending, cpus: 1 }, features: [...features] });
-  const tasks = Array.from({ length: 100 }, (_, index) => ({
-    ...newRecord(makeTaskId(0, index, 0), { resources: { cpus: 1 }, ...spec }),
-    group: { kind: 'array', id: 'g1', generation: 0, index } as const,
-  }));
-  cluster.handle({ type: 'submit', tasks });
-  cluster.commit();
+  cluster.addArray(100, { resources: { cpus: 1 }, ...spec }, { failFast });
   const assigned = () =>
     [...cluster.stored.values()]
       .filter(({ state, nodeId }) => state === 'assigned' && nodeId === 'a')

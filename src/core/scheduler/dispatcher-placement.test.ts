@@ -4,6 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import * as fc from '../../../tests/support/properties.ts';
 import { unrestrictedLending } from '../../domain/nodes/lending-rules.ts';
 import type { AccountLimits } from '../../domain/roles.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
@@ -14,6 +15,7 @@ import { makeTaskId } from '../../lib/ids.ts';
 import { Dispatcher } from './dispatcher.ts';
 import { remedies } from './placement/remedy.ts';
 import { rules as placementRules } from './placement/rules.ts';
+import { parseNodeSelector } from './placement/selector.ts';
 import { VolumeLocations } from './placement/volume-locations.ts';
 import { lendingWith, newRecord, registration, TestCluster, testGpu } from './testing/cluster.ts';
 
@@ -539,4 +541,27 @@ test('a task that has backfilled the reservation of another account cannot be ex
   const quick = submitOf(cluster, 'eve', { timeout_ms: 1000 });
   assert.equal(cluster.dispatcher.view.extensionRefusal(earlier, 120_000), null);
   assert.match(cluster.dispatcher.view.extensionRefusal(quick, 120_000) ?? '', /is reserved/);
+});
+
+test('a task runs only on a node that it selects, whatever was placed before it', () => {
+  const selectors = ['a', 'e', 'name-e', 'z=1', '-a'];
+  const submission = fc.record({
+    node: fc.constantFrom(...selectors),
+    maxRunning: fc.constantFrom(undefined, null, 2),
+  });
+  const property = fc.property(fc.array(submission, { maxLength: 12 }), (submissions) => {
+    const cluster = new TestCluster();
+    for (const id of ['a', 'b', 'c', 'd', 'e']) cluster.join(id, { cpus: 16 });
+    const labelled = { id: 'e', name: 'name-e', draining: false, labels: { z: '1' } };
+    cluster.handle({ type: 'enrolled', node: labelled });
+    for (const { node, maxRunning } of submissions) {
+      const spec = { requirements: { node } };
+      const [id = ''] =
+        maxRunning === undefined ? [cluster.add(spec)] : cluster.addArray(1, spec, { maxRunning });
+      const placed = cluster.dispatcher.view.node(cluster.task(id).nodeId ?? '');
+      assert.ok(placed, `the task for ${node} is placed`);
+      assert.equal(parseNodeSelector(node).missing(placed), undefined, `${node} got ${placed.id}`);
+    }
+  });
+  fc.assert(property, { numRuns: 200 });
 });

@@ -449,9 +449,9 @@ export class Dispatcher {
       return 0;
     const found = isGang
       ? chooseDistinct(demand.nodeCount, (isUnused) =>
-          this.#nodes.bestFor(task.demandKey, demand, (node) => isUnused(node) && mayUse(node)),
+          this.#nodes.bestFor(demand, (node) => isUnused(node) && mayUse(node)),
         )
-      : this.#nodes.bestFor(task.demandKey, demand, mayUse);
+      : this.#nodes.bestFor(demand, mayUse);
     if (found !== null) return found;
     this.#nodes.openings.recordAttempt();
     if (!isGang && mayPreempt(task) && this.#preemptFor(task, isOpen)) return 0;

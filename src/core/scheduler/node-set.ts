@@ -86,12 +86,8 @@ export class NodeSet {
    * Returns the best node for a task's resource request and constraints, or null. See
    * `Rankings.best`.
    */
-  bestFor(
-    key: string,
-    demand: Demand,
-    mayUse: (node: SchedulerNode) => boolean,
-  ): SchedulerNode | null {
-    return this.#rankings.best(key, demand, mayUse);
+  bestFor(demand: Demand, mayUse: (node: SchedulerNode) => boolean): SchedulerNode | null {
+    return this.#rankings.best(demand, mayUse);
   }
 
   /**

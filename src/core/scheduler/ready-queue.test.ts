@@ -2,7 +2,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../tests/support/properties.ts';
-import { demandKey, demandOf } from './placement/demand.ts';
+import { queueKey } from './active-task.ts';
+import { demandOf } from './placement/demand.ts';
 import { type Decisions, ReadyQueue, type ReadyTask } from './ready-queue.ts';
 
 interface Waiting extends ReadyTask {
@@ -12,7 +13,7 @@ interface Waiting extends ReadyTask {
 
 function waiting(id: string, cpus = 1, priority = 2, account = 'ann'): Waiting {
   const demand = demandOf({ command: ['x'], resources: { cpus } });
-  const key = demandKey(demand, priority);
+  const key = queueKey(demand, priority);
   return { id, order: Number(id), priority, account, demand, demandKey: key, isReady: true };
 }
 

@@ -11,10 +11,7 @@ export interface ReadyTask {
   /** The owner's account, which is the unit of fair sharing. */
   readonly account: string;
   demand: Demand;
-  /**
-   * A key that is equal for tasks with the same requirements and priority. See the function
-   * `demandKey`.
-   */
+  /** Equal for tasks with the same requirements and priority. See `queueKey`. */
   demandKey: string;
   /**
    * False once the task is cancelled or removed. The task stays in the queue and is skipped later.

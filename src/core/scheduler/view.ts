@@ -3,7 +3,7 @@
 import type { TaskRecord } from '../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { isTerminal } from '../../domain/tasks/states.ts';
-import type { ActiveTask, AttemptRef, OwnerOf } from './active-task.ts';
+import { type ActiveTask, type AttemptRef, type OwnerOf, queueKey } from './active-task.ts';
 import type { ActiveTasks } from './active-tasks.ts';
 import type { Bundles } from './bundles.ts';
 import type { Shares } from './fair-share.ts';
@@ -11,14 +11,7 @@ import { chooseDistinct } from './gang.ts';
 import type { NodeSet } from './node-set.ts';
 import type { Outbox } from './outbox.ts';
 import type { Candidate } from './placement/candidate.ts';
-import {
-  type Demand,
-  demandKey,
-  demandOf,
-  levelsOf,
-  placementRole,
-  priorityOf,
-} from './placement/demand.ts';
+import { type Demand, demandOf, levelsOf, placementRole, priorityOf } from './placement/demand.ts';
 import type { ElasticCapacity } from './placement/elastic-capacity.ts';
 import type { Explanation, Refusal } from './placement/explanation.ts';
 import { fitsWithout } from './placement/fits-without.ts';
@@ -359,7 +352,7 @@ export class DispatcherView {
     const active = this.#state.tasks.get(task.id ?? '');
     const demand = this.demandFor(spec, task.owner ?? '');
     const priority = priorityOf(spec);
-    const claimant = active ?? { ...owner, demand, demandKey: demandKey(demand, priority) };
+    const claimant = active ?? { ...owner, demand, demandKey: queueKey(demand, priority) };
     const context = {
       nodes: [...this.#state.nodeSet.values()],
       reservation: this.#state.reservation,

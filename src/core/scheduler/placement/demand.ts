@@ -310,64 +310,54 @@ function gpuDemandOf(
 }
 
 /**
- * Returns a key that is equal for tasks with the same requirements and priority. The scheduler
- * groups such tasks, so that it evaluates the nodes once for the whole group.
+ * Returns a key that is equal for tasks with the same requirements. The scheduler groups such tasks, so that
+ * it evaluates the nodes once for the whole group. The key is only compared, and never parsed.
  */
-export function demandKey(demand: Demand, priority: number): string {
-  const { resources, gpus, tags } = demand;
-  return [
-    priority,
+export function demandKey(demand: Demand): string {
+  const { resources, gpus, mounts } = demand;
+  return JSON.stringify([
     resources.milliCpus,
     resources.memoryBytes,
     demand.nodeCount,
     demand.isService,
-    gpus?.count,
-    gpus?.isAll,
-    gpus?.runtimes?.join(),
-    gpus?.memoryBytes,
-    gpus?.computeCapability,
+    gpus && [gpus.count, gpus.isAll, gpus.runtimes, gpus.memoryBytes, gpus.computeCapability],
     demand.diskBytes,
     demand.timeoutMs,
     demand.driver,
-    demand.features.join(),
-    demand.volumes.join(),
+    demand.features,
+    demand.volumes,
     demand.volumeAccess,
-    demand.mounts
-      .map(
-        ({ source, writable, optional, project = '' }) =>
-          `${writable ? 'w' : 'r'}${optional ? '?' : ''}${project}:${source}`,
-      )
-      .join('\u0000'),
-    demand.mounts.length > 0 && JSON.stringify([demand.account, demand.localMounts]),
+    mounts.length > 0 && [
+      mounts.map(({ source, writable, optional, project }) => [
+        source,
+        writable,
+        optional,
+        project,
+      ]),
+      demand.account,
+      demand.localMounts,
+    ],
     demand.pathNodeId,
-    demand.caches.join('\u0000'),
+    demand.caches,
     demand.group,
     demand.isPacked,
-    demand.isolationLevels?.join(),
+    demand.isolationLevels,
     demand.hasSystemPort,
     demand.role,
     demand.hasHostNetwork,
-    demand.network && Object.values(demand.network).join(),
-    demand.container && JSON.stringify(demand.container),
+    demand.network && Object.values(demand.network),
+    demand.container,
     demand.trustNeed,
     demand.isVerified,
-    demand.voters.join(),
+    demand.voters,
     demand.speed?.id,
     demand.policy?.key,
     demand.platform,
     demand.linuxNeed,
     demand.architecture,
-    ...tags,
-    // The selector must come last, because `anywhereKey` cuts it off the end.
+    demand.tags,
     demand.node,
-    // Separate the fields with NUL. Names in a spec cannot contain NUL, so one name cannot be
-    // mistaken for two fields.
-  ].join('\u0000');
-}
-
-/** Returns the key of the same demand without its node selector (`Demand.node`). */
-export function anywhereKey(key: string, node: string): string {
-  return key.slice(0, key.length - node.length);
+  ]);
 }
 
 export function priorityOf(spec: TaskSpec): number {

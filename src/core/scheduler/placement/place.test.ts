@@ -232,11 +232,10 @@ test('a summary does not present the figures of one node as those of all', () =>
 });
 
 test('two tasks have the same demand key exactly when their placement requirements are equal', () => {
-  const key = (spec: Partial<TaskSpec>, priority = 2) => demandKey(demand(spec), priority);
+  const key = (spec: Partial<TaskSpec>) => demandKey(demand(spec));
   assert.equal(key({ command: ['a'] }), key({ command: ['b'], env: { A: '1' } }));
   const different = [
     key({}),
-    key({}, 3),
     key({ resources: { cpus: 2 } }),
     key({ resources: { memory_bytes: gib } }),
     key({ resources: { gpus: 1 } }),
@@ -257,7 +256,7 @@ test('two tasks have the same demand key exactly when their placement requiremen
 test('a crafted node name cannot collide with the key of another demand', () => {
   const forged = demand({ requirements: { node: 'x\nlinux', architecture: 'x64' } });
   const honest = demand({ requirements: { node: 'x', platform: 'linux', tags: ['x64'] } });
-  assert.notEqual(demandKey(forged, 2), demandKey(honest, 2));
+  assert.notEqual(demandKey(forged), demandKey(honest));
 });
 
 test('the chosen node admits the task and has the lowest score', () => {
@@ -384,7 +383,7 @@ test('container settings and privileges select only nodes that can honour them',
   const keys = new Set<string>();
   const fitting = (spec: Partial<TaskSpec>, role: 'admin' | 'submitter' = 'admin') => {
     const wanted = demandOf({ command: [], image: 'a', ...spec }, null, { account: 'a', role });
-    keys.add(demandKey(wanted, 1));
+    keys.add(demandKey(wanted));
     const fit = nodes.filter((one) => rules.every((rule) => rule.passes(one, wanted)));
     return fit.map(({ id }) => id).join(' ');
   };

@@ -6,7 +6,7 @@ import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { defaultTiming } from '../../../domain/tasks/timing.ts';
 import { SchedulerNode } from '../scheduler-node.ts';
 import { registration, testGpu } from '../testing/cluster.ts';
-import { type Demand, demandKey, demandOf } from './demand.ts';
+import { type Demand, demandOf } from './demand.ts';
 import { place } from './place.ts';
 import { Rankings } from './rankings.ts';
 import { VolumeLocations } from './volume-locations.ts';
@@ -25,8 +25,20 @@ const specs: readonly Partial<TaskSpec>[] = [
   { requirements: { node: '-a' } },
   { volumes: { data: '/data' } },
   { caches: ['pip'] },
+  { lifetime: 'service' },
+  { timeout_ms: 60_000 },
+  { isolation: 'container' },
+  { requirements: { tags: ['b'] } },
+  { requirements: { architecture: 'arm64' } },
+  { requirements: { node: 'c' }, placement: 'pack' },
+  { requirements: { node: 'c' }, resources: { gpus: 1 } },
 ];
-const demands = specs.map((spec) => demandOf({ command: ['x'], ...spec }));
+const plain = demandOf({ command: ['x'] });
+const demands: readonly Demand[] = [
+  ...specs.map((spec) => demandOf({ command: ['x'], ...spec })),
+  { ...plain, group: 'spread' },
+  { ...plain, voters: ['a', 'b'] },
+];
 
 class TestNodes {
   readonly rankings = new Rankings<SchedulerNode>();
@@ -41,7 +53,7 @@ class TestNodes {
       node.changed = () => this.rankings.changed(node);
       node.worsened = () => this.rankings.worsened(node);
       node.register(
-        { ...registration({ gpus: 2 }), features: ['volumes', 'caches'] },
+        { ...registration({ gpus: 2, tags: [id] }), features: ['volumes', 'caches'] },
         defaultTiming,
       );
       node.online = true;
@@ -50,7 +62,7 @@ class TestNodes {
   }
 
   best(demand: Demand): SchedulerNode | null {
-    return this.rankings.best(demandKey(demand, 2), demand, () => true);
+    return this.rankings.best(demand, () => true);
   }
 
   /** Applies one random event to a node. `kind` selects the event and `amount` parameterises it. */
@@ -113,6 +125,6 @@ test('the best node matches a full scan after any sequence of events', () => {
 test('a node that mayUse excludes is skipped but stays in the ranking', () => {
   const { rankings, nodes } = new TestNodes();
   const demand = demandOf({ command: ['x'] });
-  const best = (barred?: string) => rankings.best('kind', demand, ({ id }) => id !== barred)?.id;
+  const best = (barred?: string) => rankings.best(demand, ({ id }) => id !== barred)?.id;
   assert.deepEqual([best(), best('a'), best(), nodes.length], ['a', 'b', 'a', 4]);
 });

@@ -6,7 +6,7 @@
 import { Heap } from '../../../lib/heap.ts';
 import { isPortableSystem } from '../../../lib/operating-system.ts';
 import type { Candidate } from './candidate.ts';
-import { anywhereKey, type Demand } from './demand.ts';
+import { type Demand, demandKey } from './demand.ts';
 import { compareRanks, firstFailedRule, type Rank, setRank } from './place.ts';
 import { hasCpus, rules } from './rules.ts';
 
@@ -145,11 +145,10 @@ export class Rankings<Node extends RankedNode> {
 
   /**
    * Returns the best node for a task, or null if no node admits it.
-   * @param key Equal for tasks with the same demand. See `demandKey`.
-   * @param demand Passing the same object for the same key avoids a key lookup.
+   * @param demand Passing the same object for equal demands avoids a lookup by key.
    * @param mayUse An extra filter, which should reject only a few nodes.
    */
-  best(key: string, demand: Demand, mayUse: (node: Node) => boolean): Node | null {
+  best(demand: Demand, mayUse: (node: Node) => boolean): Node | null {
     const { node, where, volumes } = demand;
     // Where a volume is stored and whether it is in use affect all nodes at once, which would
     // invalidate a cached ranking. For a task with volumes, build a new ranking each time.
@@ -161,13 +160,13 @@ export class Rankings<Node extends RankedNode> {
       // Many tasks differ only in their node selector. To avoid building a ranking for each
       // selector, first look for a matching node at the top of a shared ranking that ignores
       // selectors.
-      kind.shared ??= this.#rankingOf(anywhereKey(key, node), () => anywhere(demand));
+      kind.shared ??= this.#rankingOf({ ...demand, node: null, where: null });
       const isSelected = (each: Node) => where.missing(each) === undefined && mayUse(each);
       const found = this.#first(kind.shared, isSelected, sharedProbesMax);
       if (found) return found;
       if (found === null && !this.#portable.values().some(isSelected)) return null;
     }
-    kind.own ??= this.#rankingOf(key, () => demand);
+    kind.own ??= this.#rankingOf(demand);
     return this.#first(kind.own, mayUse) ?? null;
   }
 
@@ -179,11 +178,12 @@ export class Rankings<Node extends RankedNode> {
     this.#isAnyPacked = false;
   }
 
-  #rankingOf(key: string, demandOf: () => Demand): Ranking<Node> {
+  #rankingOf(demand: Demand): Ranking<Node> {
+    const key = demandKey(demand);
     const cached = this.#rankings.get(key);
     if (cached) return cached;
     if (this.#rankedCount + this.#rankings.size >= rankedMax) this.clear();
-    const ranking = newRanking<Node>(demandOf());
+    const ranking = newRanking<Node>(demand);
     this.#rankings.set(key, ranking);
     this.#isAnyPacked ||= ranking.demand.isPacked;
     return ranking;
@@ -259,8 +259,4 @@ function rescore(ranked: Ranked<RankedNode>, demand: Demand): void {
 
 function isBefore(a: Ranked<unknown>, b: Ranked<unknown>): boolean {
   return (compareRanks(a, b) || a.tie - b.tie) < 0;
-}
-
-function anywhere(demand: Demand): Demand {
-  return { ...demand, node: null, where: null };
 }

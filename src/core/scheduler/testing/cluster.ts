@@ -21,6 +21,7 @@ import type {
   LinkMessage,
   OutgoingMessage,
 } from '../../../platform/link/model/messages.ts';
+import type { ArrayTerms } from '../active-task.ts';
 import { Dispatcher } from '../dispatcher.ts';
 import type { Batch, ImmediateEvent, StoredEvent } from '../outbox.ts';
 import { priorityOf } from '../placement/demand.ts';
@@ -118,7 +119,8 @@ type DispatcherEvent = ImmediateEvent | StoredEvent;
 
 /** A dispatcher with fake clocks, an in-memory store, and helpers for node and user events. */
 export class TestCluster {
-  dispatcher = new Dispatcher();
+  readonly #arrays = new Map<string, ArrayTerms>();
+  dispatcher = this.#newDispatcher();
   nowMs = 10_000;
   readonly enrolledNodes = new Map<string, EnrolledNode>();
   readonly stored = new Map<string, TaskRecord>();
@@ -246,6 +248,23 @@ export class TestCluster {
     return id;
   }
 
+  /** Submits a job array with one task for each item, and commits. */
+  addArray(
+    count: number,
+    spec: Partial<TaskSpec> = {},
+    terms: Partial<ArrayTerms> = {},
+  ): readonly string[] {
+    const id = `g${this.#arrays.size + 1}`;
+    this.#arrays.set(id, { id, maxRunning: null, failFast: false, ...terms });
+    const tasks = Array.from({ length: count }, (_, index) => ({
+      ...newRecord(makeTaskId(this.at.wallMs, ++this.#count, 0), spec),
+      group: { kind: 'array', id, generation: 0, index } as const,
+    }));
+    this.handle({ type: 'submit', tasks });
+    this.commit();
+    return tasks.map((task) => task.id);
+  }
+
   cancel(taskId: string): void {
     this.handle({ type: 'cancel', taskId, reason: 'by a test' });
     this.commit();
@@ -295,7 +314,7 @@ export class TestCluster {
   /** Simulates a controller crash and, after `downtimeMs`, a restart from the stored state. */
   restart(downtimeMs = 0): void {
     this.nowMs += downtimeMs;
-    this.dispatcher = new Dispatcher();
+    this.dispatcher = this.#newDispatcher();
     this.#sessions = new Map();
     this.lookups.length = 0;
     const active = [...this.stored.values()].filter(({ state }) => !isTerminal(state));
@@ -311,6 +330,12 @@ export class TestCluster {
   /** Returns the thousandths of a CPU that are reserved on the node. */
   reserved(nodeId: string): number | undefined {
     return this.dispatcher.view.node(nodeId)?.reserved.milliCpus;
+  }
+
+  #newDispatcher(): Dispatcher {
+    const dispatcher = new Dispatcher();
+    dispatcher.useArrays((id) => this.#arrays.get(id));
+    return dispatcher;
   }
 
   #session(nodeId: string): number {
