@@ -449,7 +449,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'service: a reservation blocks a replica',
     file: 'src/core/scheduler/reservation.ts',
-    from: 'if (task.demand.isService) return false;',
+    from: 'if (task.demand.isService) return null;',
     to: '',
   },
   {

@@ -243,6 +243,12 @@ export class ActiveTask implements ReadyTask {
   }
 }
 
+/** A waiting task, or a spec that has not been submitted. */
+export type Contender = Pick<
+  ActiveTask,
+  'account' | 'demand' | 'demandKey' | 'priority' | 'array' | 'serviceId'
+>;
+
 /** Identifies an attempt in link messages. */
 export interface AttemptRef {
   readonly task_id: string;

@@ -77,7 +77,7 @@ export class Bundles {
   }
 
   /** Describes the limit that the task's array would exceed with another slot, or returns null. */
-  reachedLimitOf({ array }: ActiveTask): string | null {
+  reachedLimitOf({ array }: Pick<ActiveTask, 'array'>): string | null {
     if (!array?.maxRunning || (this.#arrays.get(array.id)?.slots ?? 0) < array.maxRunning)
       return null;
     return `job array ${array.id} has reached its limit of ${array.maxRunning} running tasks`;

@@ -565,3 +565,19 @@ test('a task runs only on a node that it selects, whatever was placed before it'
   });
   fc.assert(property, { numRuns: 200 });
 });
+
+test('a dry run agrees with placement about a reserved node', () => {
+  for (const [spec, node] of [
+    [{}, null],
+    [{ timeout_ms: 1000 }, 'name-a'],
+    [{ priority: 'high' }, 'name-a'],
+  ] as const) {
+    const cluster = new TestCluster();
+    cluster.join('a');
+    cluster.add({ timeout_ms: 600_000 });
+    cluster.add({ resources: { cpus: 4 } });
+    const { view } = cluster.dispatcher;
+    assert.equal(view.plan(cluster.at.wallMs, { command: ['x'], ...spec }, 'local').node, node);
+    assert.equal(cluster.state(cluster.add(spec)), node === null ? 'queued' : 'assigned');
+  }
+});

@@ -35,6 +35,7 @@ import type { AttemptSummary } from './link-messages.ts';
 import { Metering } from './metering.ts';
 import type { NodeInput } from './node-input.ts';
 import { NodeSet } from './node-set.ts';
+import { type Obstacle, type ObstacleSources, Obstacles, reachedLimitOf } from './obstacles.ts';
 import type { ReportedAttempt } from './orphans.ts';
 import {
   ackDraft,
@@ -125,6 +126,7 @@ export type DispatcherInput =
  */
 export class Dispatcher {
   readonly view: DispatcherView;
+  readonly #sources: ObstacleSources;
   readonly #timing: Timing;
   readonly #outbox = new Outbox();
   readonly #tasks: ActiveTasks;
@@ -183,14 +185,17 @@ export class Dispatcher {
       },
       (change) => this.#outbox.emitImmediately({ type: 'node_changed', change }),
     );
-    this.view = new DispatcherView({
-      tasks: this.#tasks,
-      nodeSet: this.#nodes,
+    this.#sources = {
       shares: this.#shares,
       bundles: this.#bundles,
       reservation: this.#reservation,
       preemption: this.#preemption,
       vacancies: this.#vacancies,
+    };
+    this.view = new DispatcherView({
+      ...this.#sources,
+      tasks: this.#tasks,
+      nodeSet: this.#nodes,
       volumes,
       outbox: this.#outbox,
       ownerOf,
@@ -411,8 +416,9 @@ export class Dispatcher {
     for (const node of this.#unclaimed) openings.add(node);
     this.#unclaimed.clear();
     openings.measure();
+    const obstacles = new Obstacles(this.#sources, at.wallMs);
     this.#tasks.assignAll<SchedulerNode | SchedulerNode[]>({
-      choose: (task, demand) => this.#place(at, task, demand),
+      choose: (task, demand) => this.#place(at, obstacles, task, demand),
       assign: (task, found) => {
         if (Array.isArray(found)) this.#assignGang(at, task, found);
         else this.#assign(at, task, found);
@@ -431,18 +437,21 @@ export class Dispatcher {
    * Returns the node for a task or the nodes for a multi-node job, or else the time at which to retry even
    * if no resources are freed.
    */
-  #place(at: Moment, task: ActiveTask, demand: Demand): SchedulerNode | SchedulerNode[] | number {
+  #place(
+    at: Moment,
+    obstacles: Obstacles,
+    task: ActiveTask,
+    demand: Demand,
+  ): SchedulerNode | SchedulerNode[] | number {
     if (this.#isAtLimit(task)) {
       this.#preemption.release(task);
       return 0;
     }
-    const claimed = this.#preemption.claimedBy(task);
-    const isOpen = (node: SchedulerNode) =>
-      node === claimed || !this.#reservation.isBlocked(at, task, node);
-    const mayUse = (node: SchedulerNode) =>
-      isOpen(node) &&
-      this.#vacancies.blockerOf(task, node) === null &&
-      !this.#preemption.blockerOf(task, node);
+    const isClear = (obstacle: Obstacle | null) => {
+      if (obstacle?.rule === 'reserved') this.#reservation.recordBlocked();
+      return obstacle === null;
+    };
+    const mayUse = (node: SchedulerNode) => isClear(obstacles.on(task, node));
     const isGang = task.record.spec.nodes !== undefined;
     // Wait until all ranks are queued, because their start times can pass in different ticks.
     if (isGang && this.#tasks.gangOf(task).some(({ record }) => record.state !== 'queued'))
@@ -454,7 +463,12 @@ export class Dispatcher {
       : this.#nodes.bestFor(demand, mayUse);
     if (found !== null) return found;
     this.#nodes.openings.recordAttempt();
-    if (!isGang && mayPreempt(task) && this.#preemptFor(task, isOpen)) return 0;
+    if (
+      !isGang &&
+      mayPreempt(task) &&
+      this.#preemptFor(task, (node) => isClear(obstacles.despitePreemption(task, node)))
+    )
+      return 0;
     const retryAtMs = this.#reservation.recordUnplaced(at, task, this.#nodes.values());
     // A task with volumes can become placeable when a volume is released or moved, even if no node
     // changes. Return 0, so that the task is tried in every placement pass.
@@ -462,10 +476,7 @@ export class Dispatcher {
   }
 
   #isAtLimit(task: ActiveTask): boolean {
-    return (
-      (this.#shares.reachedLimitOf(task.account, task.demand) ??
-        this.#bundles.reachedLimitOf(task)) !== null
-    );
+    return reachedLimitOf(this.#sources, task) !== null;
   }
 
   /** Claims a node for a task, and stops tasks there. Returns false if no node can be freed. */

@@ -25,7 +25,8 @@ test('releasing a reservation triggers a placement pass only if it blocked anoth
     large.record.state = 'queued';
     reservation.releaseIfObsolete();
     reservation.recordUnplaced(late, large, [node]);
-    if (isTried) assert.ok(reservation.isBlocked(late, small, node));
+    assert.equal(reservation.blockerOf(late.wallMs, small, node), large);
+    if (isTried) reservation.recordBlocked();
     large.record.state = 'cancelled';
     return reservation.needsRelease;
   };

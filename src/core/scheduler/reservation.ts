@@ -5,7 +5,7 @@
 
 import { timedSpec } from '../../domain/tasks/assignment.ts';
 import type { Moment } from '../../domain/tasks/timing.ts';
-import type { ActiveTask } from './active-task.ts';
+import type { ActiveTask, Contender } from './active-task.ts';
 import { fitsWithout } from './placement/fits-without.ts';
 import { rules } from './placement/rules.ts';
 import type { SchedulerNode } from './scheduler-node.ts';
@@ -131,20 +131,23 @@ export class Reservation {
     return nowMs + reserveAfterMs;
   }
 
-  /** Whether the reservation blocks this task from the node. */
-  isBlocked({ wallMs }: Moment, task: ActiveTask, node: SchedulerNode): boolean {
+  /** Returns the task whose reservation keeps this one off the node, or null. */
+  blockerOf(wallMs: number, task: Contender, node: SchedulerNode): ActiveTask | null {
     const other = this.taskFor(node);
-    if (other === null || other === task || task.priority > other.priority) return false;
-    if (task.demand.isService) return false;
+    if (other === null || task.priority > other.priority) return null;
+    if (task.demand.isService) return null;
     // The queue tries identical tasks of one account strictly in order. If this task is identical
     // to the one that holds the reservation, it must be ahead of that task, so it may use the node.
-    if (task.demandKey === other.demandKey && task.account === other.account) return false;
-    const { timeout_ms: timeoutMs = Number.POSITIVE_INFINITY } = timedSpec(task.record);
+    if (task.demandKey === other.demandKey && task.account === other.account) return null;
+    const endsAt = wallMs + (task.demand.timeoutMs || Number.POSITIVE_INFINITY);
     const reserved = this.#reserved?.nodes ?? [];
     const freeAt = Math.max(...reserved.map((each) => this.#fitsAt(each, other, wallMs)));
-    const isBlocked = freeAt === Number.POSITIVE_INFINITY || wallMs + timeoutMs > freeAt;
-    this.#hasBlocked ||= isBlocked;
-    return isBlocked;
+    return freeAt === Number.POSITIVE_INFINITY || endsAt > freeAt ? other : null;
+  }
+
+  /** Records that placement has kept a task off a reserved node. */
+  recordBlocked(): void {
+    this.#hasBlocked = true;
   }
 
   /** Returns the task for which the node is reserved, or null. */

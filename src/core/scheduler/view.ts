@@ -3,12 +3,17 @@
 import type { TaskRecord } from '../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { isTerminal } from '../../domain/tasks/states.ts';
-import { type ActiveTask, type AttemptRef, type OwnerOf, queueKey } from './active-task.ts';
+import {
+  type ActiveTask,
+  type AttemptRef,
+  type Contender,
+  type OwnerOf,
+  queueKey,
+} from './active-task.ts';
 import type { ActiveTasks } from './active-tasks.ts';
-import type { Bundles } from './bundles.ts';
-import type { Shares } from './fair-share.ts';
 import { chooseDistinct } from './gang.ts';
 import type { NodeSet } from './node-set.ts';
+import { type ObstacleSources, Obstacles, reachedLimitOf } from './obstacles.ts';
 import type { Outbox } from './outbox.ts';
 import type { Candidate } from './placement/candidate.ts';
 import { type Demand, demandOf, levelsOf, placementRole, priorityOf } from './placement/demand.ts';
@@ -24,21 +29,15 @@ import { permanentPolicyRefusal, policyRefusal } from './placement/rules.ts';
 import { type Estimate, kindOf } from './placement/run-history.ts';
 import { isTrustedFor } from './placement/trust.ts';
 import type { VolumeLocations } from './placement/volume-locations.ts';
-import { mayPreempt, type Preemption } from './preemption.ts';
-import type { Reservation } from './reservation.ts';
+import { mayPreempt } from './preemption.ts';
 import type { SchedulerNode } from './scheduler-node.ts';
-import { excessOf, isEmpty, type Vacancies } from './vacancies.ts';
+import { excessOf, isEmpty } from './vacancies.ts';
 import { explainPreemption, whyWaiting } from './wait-reason.ts';
 
 /** The dispatcher's live state, which the view never changes. */
-interface DispatcherState {
+interface DispatcherState extends ObstacleSources {
   readonly tasks: ActiveTasks;
   readonly nodeSet: NodeSet;
-  readonly shares: Shares;
-  readonly bundles: Bundles;
-  readonly reservation: Reservation;
-  readonly preemption: Preemption;
-  readonly vacancies: Vacancies;
   readonly volumes: Pick<VolumeLocations, 'nodeOf'>;
   readonly outbox: Pick<Outbox, 'undrained'>;
   readonly ownerOf: OwnerOf;
@@ -96,10 +95,9 @@ export class DispatcherView {
   waitingDemands(): readonly { readonly demand: Demand; readonly count: number }[] {
     const kinds = new Map<string, { readonly demand: Demand; count: number }>();
     for (const task of this.#state.tasks.values()) {
-      const { record, account, demand, demandKey: key, awaitsLookup } = task;
+      const { record, demand, demandKey: key, awaitsLookup } = task;
       if (record.state !== 'queued' || awaitsLookup || task.gate) continue;
-      if (this.#state.shares.reachedLimitOf(account, demand) !== null) continue;
-      if (this.#state.bundles.reachedLimitOf(task) !== null) continue;
+      if (reachedLimitOf(this.#state, task) !== null) continue;
       const kind = kinds.get(key) ?? { demand, count: 0 };
       kind.count += 1;
       kinds.set(key, kind);
@@ -348,38 +346,27 @@ export class DispatcherView {
     spec: TaskSpec,
     task: Partial<Pick<TaskRecord, 'id' | 'owner'>>,
   ): Explanation {
-    const owner = this.#state.ownerOf(task.owner ?? '');
     const active = this.#state.tasks.get(task.id ?? '');
     const demand = this.demandFor(spec, task.owner ?? '');
-    const priority = priorityOf(spec);
-    const claimant = active ?? { ...owner, demand, demandKey: queueKey(demand, priority) };
+    const contender = active ?? unsubmitted(demand, priorityOf(spec));
+    const obstacles = new Obstacles(this.#state, wallMs);
     const context = {
       nodes: [...this.#state.nodeSet.values()],
-      reservation: this.#state.reservation,
-      claimOn: (node: SchedulerNode) => this.#state.preemption.blockerOf(claimant, node),
-      vacancyOn: (node: SchedulerNode) => this.#state.vacancies.blockerOf(claimant, node),
-      reachedLimit:
-        (active && this.#state.bundles.reachedLimitOf(active)) ??
-        this.#state.shares.reachedLimitOf(owner.account, demandOf(spec)),
+      obstacleOn: (node: SchedulerNode) => obstacles.on(contender, node),
+      reachedLimit: reachedLimitOf(this.#state, contender),
       taskOf: (id: string) => this.#state.tasks.get(id),
       wallMs,
     };
     // An unfinished task is placed with the role that its owner had when it was created.
-    const { policy, voters } = active?.demand ?? demand;
-    const [leader = task] = active ? this.#state.tasks.gangOf(active) : [];
-    const found = whyWaiting(context, { ...demand, policy, voters }, leader.id);
+    const { policy, voters } = contender.demand;
+    const found = whyWaiting(context, { ...demand, policy, voters });
     const { reason = null } = active?.record ?? {};
     if (active?.wasPreempted && reason !== null)
       return { ...found, summary: `${reason}; ${found.summary}` };
     const isWaiting = context.reachedLimit === null && !found.nodes.some(({ fits }) => fits);
-    const mayUse = (node: SchedulerNode) => {
-      const other = this.#state.reservation.taskFor(node);
-      return other === null || other.priority < priority || demand.isService;
-    };
+    const mayUse = (node: SchedulerNode) => obstacles.despitePreemption(contender, node) === null;
     const plan =
-      isWaiting &&
-      mayPreempt({ priority, demand }) &&
-      this.#state.preemption.plan(claimant, mayUse);
+      isWaiting && mayPreempt(contender) && this.#state.preemption.plan(contender, mayUse);
     if (!plan) return found;
     if (spec.nodes !== undefined)
       return { ...found, summary: `${found.summary}; a multi-node job does not preempt tasks` };
@@ -407,4 +394,10 @@ export class DispatcherView {
     const ranks = spec.nodes === undefined ? {} : { ranks: names ?? [] };
     return { ...found, node: names?.[0] ?? null, ...ranks };
   }
+}
+
+function unsubmitted(demand: Demand, priority: number): Contender {
+  const demandKey = queueKey(demand, priority);
+  const { account } = demand;
+  return { account, demand, demandKey, priority, array: undefined, serviceId: undefined };
 }

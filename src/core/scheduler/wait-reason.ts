@@ -6,21 +6,17 @@ import { progressOf } from '../../domain/tasks/states.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import { formatSize } from '../../lib/size.ts';
 import type { ActiveTask } from './active-task.ts';
+import type { Obstacle } from './obstacles.ts';
 import type { Candidate } from './placement/candidate.ts';
 import type { Demand } from './placement/demand.ts';
 import type { Explanation, RuleVerdict } from './placement/explanation.ts';
 import { blockerOf, blockersText, explain, feasibleVerdicts, listed } from './placement/place.ts';
 import { claimantKind, type PreemptionPlan } from './preemption.ts';
-import type { Reservation } from './reservation.ts';
 import type { SchedulerNode } from './scheduler-node.ts';
 
 interface WaitContext {
   readonly nodes: readonly SchedulerNode[];
-  readonly reservation: Reservation;
-  /** Returns the task for which preemption has freed what this task needs on the node. */
-  claimOn(node: SchedulerNode): ActiveTask | null;
-  /** Returns the name of a service whose next replica needs what this task would take on the node. */
-  vacancyOn(node: SchedulerNode): string | null;
+  obstacleOn(node: SchedulerNode): Obstacle | null;
   /** Describes the account's limit that holds the task back, or is null. */
   readonly reachedLimit: string | null;
   taskOf(id: string): ActiveTask | undefined;
@@ -30,32 +26,18 @@ interface WaitContext {
 /**
  * Explains why a task is waiting. Returns the result of every placement rule on every node, and a
  * summary that names the tasks that hold the needed resources.
- * @param taskId Absent if the task has not been submitted.
  */
-export function whyWaiting(context: WaitContext, demand: Demand, taskId?: string): Explanation {
-  const { nodes, reservation, reachedLimit } = context;
+export function whyWaiting(context: WaitContext, demand: Demand): Explanation {
+  const { nodes, reachedLimit } = context;
   const found = explain(nodes, demand);
   const rejection = demand.policy?.rejection;
   if (rejection) return { ...found, summary: `held by policy: ${rejection}` };
   if (reachedLimit !== null && nodes.length > 0) return explainAccountLimit(found, reachedLimit);
   const verdicts = found.nodes.map((verdict, index) => {
     const node = nodes[index];
-    const service = node && verdict.fits ? context.vacancyOn(node) : null;
-    if (service !== null) {
-      const detail = `the free resources are reserved for the next replica of ${service}`;
-      const rule: RuleVerdict = { rule: 'vacancy', pass: false, detail };
-      return { ...verdict, fits: false, rules: [...verdict.rules, rule] };
-    }
-    const claimant = node && verdict.fits ? context.claimOn(node) : null;
-    if (claimant) {
-      const detail = `the free resources are reserved for the ${claimantKind(claimant)} ${nameOf(claimant)}`;
-      const rule: RuleVerdict = { rule: 'preemption', pass: false, detail };
-      return { ...verdict, fits: false, rules: [...verdict.rules, rule] };
-    }
-    const other = node && reservation.taskFor(node);
-    if (!other || other.id === taskId || demand.isService) return verdict;
-    const detail = `the node is reserved for ${nameOf(other)}, which has waited longest`;
-    const rule: RuleVerdict = { rule: 'reserved', pass: false, detail };
+    const obstacle = node && verdict.fits ? context.obstacleOn(node) : null;
+    if (obstacle === null) return verdict;
+    const rule = { rule: obstacle.rule, pass: false, detail: describeObstacle(obstacle) };
     return { ...verdict, fits: false, rules: [...verdict.rules, rule] };
   });
   const fitting = verdicts.filter(({ fits }) => fits).length;
@@ -77,6 +59,17 @@ export function whyWaiting(context: WaitContext, demand: Demand, taskId?: string
       `the job needs ${demand.nodeCount} nodes at once, and ${fitting} can run it now`,
     );
   return { summary: clauses.join('; '), nodes: verdicts };
+}
+
+function describeObstacle(obstacle: Obstacle): string {
+  switch (obstacle.rule) {
+    case 'vacancy':
+      return `the free resources are reserved for the next replica of ${obstacle.service}`;
+    case 'preemption':
+      return `the free resources are reserved for the ${claimantKind(obstacle.task)} ${nameOf(obstacle.task)}`;
+    case 'reserved':
+      return `the node is reserved for ${nameOf(obstacle.task)}, which has waited longest`;
+  }
 }
 
 /** Summarises how a claimant gets its node. `stopping` are the tasks there that are being stopped. */
@@ -146,9 +139,9 @@ function describeBlocker(
         ? `${names} is not accepting tasks: ${nodes[0]?.closedReason}`
         : undefined;
     case 'reserved': {
-      const task = nodes[0] && context.reservation.taskFor(nodes[0]);
-      return task
-        ? `${names} is reserved for ${nameOf(task)}, which has waited longest`
+      const obstacle = nodes[0] && context.obstacleOn(nodes[0]);
+      return obstacle?.rule === 'reserved'
+        ? `${names} is reserved for ${nameOf(obstacle.task)}, which has waited longest`
         : undefined;
     }
     default:

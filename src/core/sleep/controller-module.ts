@@ -63,13 +63,16 @@ export function sleepModule(
   }
 
   function waitingTasks(): readonly WaitingTask[] {
-    return Iterator.from(dispatcher.activeTasks())
-      .filter(({ id, state }) => state === 'queued' && !dispatcher.activeTask(id)?.gate)
+    return dispatcher
+      .waitingDemands()
+      .values()
+      .flatMap(({ demand, count }) =>
+        Array.from({ length: Math.min(count, waitingTasksMax) }, () => ({
+          demand,
+          needsOwnNode: demand.features.includes('nodes'),
+        })),
+      )
       .take(waitingTasksMax)
-      .map(({ spec, owner }) => ({
-        demand: dispatcher.demandFor(spec, owner),
-        needsOwnNode: spec.nodes !== undefined,
-      }))
       .toArray();
   }
 

@@ -1,0 +1,63 @@
+/**
+ * Decides what keeps a task waiting, apart from the placement rules. The rules compare a task with one node,
+ * and their results are cached. Obstacles also depend on other tasks and on the time.
+ *
+ * Placement, explanations, dry runs, pools and the waking of nodes all use this file, so they cannot disagree.
+ */
+import type { ActiveTask, Contender } from './active-task.ts';
+import type { Bundles } from './bundles.ts';
+import type { Shares } from './fair-share.ts';
+import type { Preemption } from './preemption.ts';
+import type { Reservation } from './reservation.ts';
+import type { SchedulerNode } from './scheduler-node.ts';
+import type { Vacancies } from './vacancies.ts';
+
+/** What keeps a task off a node that passes every placement rule. */
+export type Obstacle =
+  /** The next replica of a service needs the resources. See vacancies.ts. */
+  | { readonly rule: 'vacancy'; readonly service: string }
+  /** Another task has claimed the resources (preemption.ts), or has reserved the node (reservation.ts). */
+  | { readonly rule: 'preemption' | 'reserved'; readonly task: ActiveTask };
+
+export interface ObstacleSources {
+  readonly shares: Shares;
+  readonly bundles: Bundles;
+  readonly reservation: Reservation;
+  readonly preemption: Preemption;
+  readonly vacancies: Vacancies;
+}
+
+/** Describes the limit of its array or account that keeps the task off every node, or returns null. */
+export function reachedLimitOf(
+  { shares, bundles }: ObstacleSources,
+  task: Contender,
+): string | null {
+  return bundles.reachedLimitOf(task) ?? shares.reachedLimitOf(task.account, task.demand);
+}
+
+/** The obstacles at one moment. Create an instance for each placement pass or query. */
+export class Obstacles {
+  readonly #sources: ObstacleSources;
+  readonly #wallMs: number;
+
+  constructor(sources: ObstacleSources, wallMs: number) {
+    this.#sources = sources;
+    this.#wallMs = wallMs;
+  }
+
+  /** Returns the first obstacle on the node, or null if the task may use it. */
+  on(task: Contender, node: SchedulerNode): Obstacle | null {
+    const { vacancies, preemption } = this.#sources;
+    const service = vacancies.blockerOf(task, node);
+    if (service !== null) return { rule: 'vacancy', service };
+    const claimant = preemption.blockerOf(task, node);
+    return claimant ? { rule: 'preemption', task: claimant } : this.despitePreemption(task, node);
+  }
+
+  /** Returns an obstacle that would remain after other tasks on the node have been preempted, or null. */
+  despitePreemption(task: Contender, node: SchedulerNode): Obstacle | null {
+    const { reservation, preemption } = this.#sources;
+    const other = reservation.blockerOf(this.#wallMs, task, node);
+    return other && node !== preemption.claimedBy(task) ? { rule: 'reserved', task: other } : null;
+  }
+}
