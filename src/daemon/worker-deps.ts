@@ -13,6 +13,7 @@ import { workerArchives } from '../core/high-availability/backups/archive-direct
 import { isTermux } from '../core/nodes/inventory/model/platform-detection.ts';
 import { HostProbe } from '../core/nodes/inventory/probes/host-probe.ts';
 import { MachineGpus } from '../core/nodes/inventory/probes/machine-gpus.ts';
+import { measureSpeed } from '../core/nodes/inventory/probes/speed-benchmark.ts';
 import { withSelfTests } from '../core/nodes/inventory/probes/tested-gpus.ts';
 import { withMountCheck } from '../core/nodes/lending/mounted-shares.ts';
 import { JsonLendingFile } from '../core/nodes/lending/rules-file.ts';
@@ -137,6 +138,7 @@ export async function createWorkerDeps(
         nodeId: identity.nodeId,
         hasSeveralControllers: () => context.membership().controllers.length > 1,
       }),
+    measureSpeed,
     async queryTimeServer(server, signal) {
       const { queryTimeServer } = await import('../core/nodes/inventory/probes/sntp-client.ts');
       return queryTimeServer({ host: server }, { clock, random, signal });

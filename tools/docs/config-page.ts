@@ -25,6 +25,7 @@ const kinds: Readonly<Record<Extract<SettingKind, string>, string>> = {
   'size-or-none': 'size, e.g. `8g`, or 0',
   duration: 'duration, e.g. `90s`',
   cpus: 'number, e.g. `1.5`',
+  speed: 'number, e.g. `0.5`',
   list: 'list; comma-separated in the environment variable',
   accounts: 'list of names and `@groups`; comma-separated in the environment variable',
   store: 'text; only the environment variable may contain a password',

@@ -8,6 +8,7 @@ import { clusterLimits } from '../cluster/limits.ts';
 import { GpuTest } from '../runtimes/gpu-runtimes.ts';
 import { taskLimits } from '../tasks/limits.ts';
 import { outputLosses } from '../tasks/output-loss.ts';
+import { SpeedReport } from './speed.ts';
 
 const text = (max: number) => Type.String({ maxLength: max });
 const Count = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
@@ -219,4 +220,5 @@ export const Measurement = {
   system_metrics: SystemMetrics,
   gpus: Type.Optional(Gpus),
   attempts: Type.Optional(Type.Array(AttemptLoad, { maxItems: taskLimits.attemptsPerNodeMax })),
+  speed: Type.Optional(SpeedReport),
 };

@@ -13,6 +13,7 @@ import { type StateStatement, statePayloadType } from '../../scheduler/signed-st
 import type { AttemptDirectories } from '../../task-files/ports/attempt-directories.ts';
 import { ClockDrift } from './node/clock-drift.ts';
 import { MetricsSampler } from './node/metrics-sampler.ts';
+import { SpeedMeter } from './node/speed-meter.ts';
 import type { GpuProbe, Probe } from './ports.ts';
 
 export interface InventoryAdapters {
@@ -20,6 +21,8 @@ export interface InventoryAdapters {
   readonly gpus: GpuProbe;
   readonly driver: WorkerDriver;
   readonly directories: AttemptDirectories;
+  /** Runs a short benchmark, and resolves with the speed of one CPU. */
+  measureSpeed(this: void): Promise<number>;
   /** Returns how far the server's clock is ahead of the local clock. */
   queryTimeServer(host: string, signal: AbortSignal): Promise<{ readonly offsetMs: number }>;
 }
@@ -48,7 +51,7 @@ interface InventoryDeps {
 }
 
 /**
- * Measures load and clock drift. Must start after the tasks module has created the directory for
+ * Measures load, speed and clock drift. Must start after the tasks module has created the directory for
  * tasks.
  */
 export function inventoryModule(
@@ -56,11 +59,17 @@ export function inventoryModule(
   adapters: InventoryAdapters,
   { link, later }: InventoryDeps,
 ) {
-  const { probe, gpus, driver, directories, queryTimeServer } = adapters;
+  const { probe, gpus, driver, directories, queryTimeServer, measureSpeed } = adapters;
   const drift = new ClockDrift({
     clock,
     servers: listOf(config, 'ntp.servers'),
     queryServer: queryTimeServer,
+  });
+  const speed = new SpeedMeter({
+    clock,
+    setting: config['worker.speed'].text,
+    measureSpeed,
+    onChange: sendLatest,
   });
   const measuring = new MetricsSampler({
     probe,
@@ -70,6 +79,7 @@ export function inventoryModule(
     log,
     heartbeatMs: defaultTiming.heartbeatMs,
     clockDrift: () => drift.seconds,
+    speed: () => speed.report,
     droppedRecords: telemetry.dropped,
     canWrite: () => directories.isWritable && !later().worker.isDiskHung,
     fileSystems: () => later().disks.fileSystems(),
@@ -86,15 +96,21 @@ export function inventoryModule(
     return { machine: probe.machine(), gpus: measuredGpus, metrics };
   }
 
+  function sendLatest(): void {
+    link.send({ message_type: 'metrics', data: measuring.latest });
+  }
+
   const module: NodeModule = {
     async start() {
       diskBytes = await probe.diskFreeBytes();
       await measuring.measure();
       drift.start();
+      speed.start();
     },
     stop() {
       measuring.stop();
       drift.stop();
+      speed.stop();
     },
     linkHandlers: {
       metrics_request: (request) => measuring.onMetricsRequest(request),
@@ -114,7 +130,7 @@ export function inventoryModule(
       },
     },
     // Send metrics at once, so that users see them without waiting for the first heartbeat.
-    onConnected: () => void link.send({ message_type: 'metrics', data: measuring.latest }),
+    onConnected: sendLatest,
   };
   return { ...module, measuring, measured, diskBytes: () => diskBytes };
 }

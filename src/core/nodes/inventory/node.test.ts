@@ -56,6 +56,7 @@ class TestNode {
       log: silent,
       heartbeatMs: 5000,
       clockDrift: () => this.driftS,
+      speed: () => undefined,
       canWrite: () => this.canWrite,
       running: () => [{ taskId: 't', attempt: 2 }],
       driver: {

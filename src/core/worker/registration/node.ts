@@ -96,6 +96,7 @@ export function registration(
     },
     lending,
     machine,
+    ...(measured.speed && { speed: measured.speed }),
     // Put configured tags first, so that they survive when the list is cut to the schema's limit.
     capabilities: [...new Set([...listOf(config, 'worker.tags'), ...tags])].slice(0, tagsMax),
     drivers: [runs.driver],

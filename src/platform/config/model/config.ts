@@ -4,6 +4,7 @@ import { parse, TomlError } from 'smol-toml';
 import { isGossipKey } from '../../../domain/cluster/gossip-key.ts';
 import type { JoinAnswer } from '../../../domain/cluster/join-messages.ts';
 import { lendable, transferBytesPerSecondMin } from '../../../domain/nodes/lending-rules.ts';
+import { speedRange } from '../../../domain/nodes/speed.ts';
 import { isDomainName, isPrivateDomain } from '../../../lib/domain-name.ts';
 import { parseDuration } from '../../../lib/duration.ts';
 import { MusterError } from '../../../lib/errors.ts';
@@ -235,6 +236,10 @@ const validators: Readonly<Record<Extract<Setting['kind'], string>, Validator>> 
     Number(text) >= lendable.cpusMin && Number(text) <= lendable.cpusMax
       ? null
       : `it must be a number, ${lendable.cpusMin} to ${lendable.cpusMax}`,
+  speed: (text) =>
+    Number(text) >= speedRange.minimum && Number(text) <= speedRange.maximum
+      ? null
+      : `it must be a number, ${speedRange.minimum} to ${speedRange.maximum}`,
   'size-or-none': (text) => (text.trim() === '0' ? null : sizeProblem(text)),
   size: (text) => sizeProblem(text),
   rate: (text) => sizeProblem(text, transferBytesPerSecondMin, '500k'),

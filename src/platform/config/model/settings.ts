@@ -37,6 +37,8 @@ export type SettingKind =
   | 'node-count'
   /** A number of CPUs, which may be fractional. */
   | 'cpus'
+  /** The speed of one CPU; see `speedRange`. */
+  | 'speed'
   /** Strings; comma-separated in an environment variable or flag. */
   | 'list'
   /** Host accounts, and groups as `@group`; comma-separated in an environment variable. */
@@ -364,6 +366,12 @@ const table = [
     kind: 'cpus',
     description:
       'CPUs offered to tasks, unless overridden by `muster lend set --cpus`; default: all',
+  },
+  {
+    key: 'worker.speed',
+    kind: 'speed',
+    description:
+      'speed of one CPU, on the scale that `muster nodes list` shows; default: measured by a benchmark',
   },
   {
     key: 'worker.memory',

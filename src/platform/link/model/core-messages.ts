@@ -50,6 +50,8 @@ export const coreMessages = defineMessages({
       hardware_specs: HardwareSpecs,
       /** The full hardware and OS profile. */
       machine: Type.Optional(MachineProfile),
+      /** Absent until the node has measured it. Later values come with the measurements. */
+      speed: Measurement.speed,
       /** Tags, for `requirements.tags`. */
       capabilities: Type.Array(text(64), { maxItems: 64 }),
       drivers: Type.Array(text(32), { maxItems: 16 }),

@@ -1,6 +1,7 @@
 /** Collects a node's system, GPU and attempt metrics. */
 
 import type { AttemptLoad, FileSystemUsage, Gpu } from '../../../../domain/nodes/inventory.ts';
+import type { SpeedReport } from '../../../../domain/nodes/speed.ts';
 import { taskLimits } from '../../../../domain/tasks/limits.ts';
 import type { AttemptKey, Driver, DriverLoad } from '../../../../execution/ports.ts';
 import type { Clock } from '../../../../lib/ports/clock.ts';
@@ -17,6 +18,8 @@ interface MeasuringDeps {
   readonly heartbeatMs: number;
   /** Returns the clock drift in seconds, or undefined if unknown. */
   clockDrift(): number | undefined;
+  /** Returns undefined until the speed is known. */
+  speed(): SpeedReport | undefined;
   droppedRecords(): DroppedRecords;
   /** Whether attempt directories can be created. */
   canWrite(): boolean;
@@ -52,7 +55,8 @@ export class MetricsSampler {
   }
 
   get latest(): Measurement {
-    return this.#latest;
+    const speed = this.#deps.speed();
+    return speed ? { ...this.#latest, speed } : this.#latest;
   }
 
   /** Takes a sample, or waits for the one that is in progress. Never rejects. */
@@ -71,7 +75,7 @@ export class MetricsSampler {
   reportNow(): Promise<void> {
     this.#reporting ??= this.measure().then(() => {
       this.#reporting = null;
-      if (!this.#isStopped) this.#deps.send({ message_type: 'metrics', data: this.#latest });
+      if (!this.#isStopped) this.#deps.send({ message_type: 'metrics', data: this.latest });
     });
     return this.#reporting;
   }

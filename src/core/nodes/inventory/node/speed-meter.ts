@@ -1,0 +1,57 @@
+/** Provides the speed that this node reports: its owner's setting, or the best result of a benchmark. */
+import { type SpeedReport, speedRange } from '../../../../domain/nodes/speed.ts';
+import type { Clock } from '../../../../lib/ports/clock.ts';
+
+/**
+ * Other work and power saving can only make a result worse, and a machine is busiest just after it has booted.
+ * The benchmark is therefore repeated, at intervals that grow to an hour.
+ */
+const intervalsMs = [10_000, 60_000, 600_000];
+const intervalMsMax = 3_600_000;
+/** Each new report makes the controller compare all nodes again, so a smaller gain is ignored. */
+const gainMin = 1.05;
+
+interface SpeedMeterDeps {
+  readonly clock: Clock;
+  /** The value of `worker.speed`, or null. */
+  readonly setting: string | null;
+  measureSpeed(): Promise<number>;
+  onChange(): void;
+}
+
+export class SpeedMeter {
+  /** Undefined until the first measurement has ended. */
+  report: SpeedReport | undefined;
+  readonly #deps: SpeedMeterDeps;
+  #cancelTimer: (() => void) | null = null;
+
+  constructor(deps: SpeedMeterDeps) {
+    this.#deps = deps;
+    if (deps.setting !== null) this.report = { value: Number(deps.setting), is_measured: false };
+  }
+
+  /** Returns before the first measurement. */
+  start(): void {
+    if (this.#deps.setting === null) this.#measureAfter(0, 0);
+  }
+
+  /** Idempotent. */
+  stop(): void {
+    this.#cancelTimer?.();
+    this.#cancelTimer = null;
+  }
+
+  #measureAfter(delayMs: number, count: number): void {
+    this.#cancelTimer = this.#deps.clock.after(delayMs, () => void this.#measure(count));
+  }
+
+  async #measure(count: number): Promise<void> {
+    const measured = Number((await this.#deps.measureSpeed()).toPrecision(2));
+    if (this.#cancelTimer === null) return;
+    this.#measureAfter(intervalsMs[count] ?? intervalMsMax, count + 1);
+    const value = Math.min(speedRange.maximum, Math.max(speedRange.minimum, measured));
+    if (value < gainMin * (this.report?.value ?? 0)) return;
+    this.report = { value, is_measured: true };
+    this.#deps.onChange();
+  }
+}
