@@ -32,21 +32,26 @@ function unquote(_: string, escaped?: string, single?: string, double?: string):
 
 const shell = /^(?:.*\/)?(?:ba|da|z)?sh$/;
 
+/** Returns the script of a command such as `sh -c SCRIPT`, without the assignments that `muster map` adds. */
+export function scriptOf([program = '', flag, script = '']: readonly string[]): string | undefined {
+  if (flag !== '-c' || !shell.test(program)) return undefined;
+  return script.replace(/^muster_1=[^;]*; set --; /, '');
+}
+
 /**
  * Formats a command as the user typed it. Removes the `sh -c` wrapper and substitutes the items for
  * the variables that `muster map` inserted.
  */
 export function commandText(command: readonly string[]): string {
-  const [program = '', flag, script = '', name = 'sh', ...items] = command;
-  if (flag !== '-c' || name !== 'sh' || !shell.test(program)) return shellWords(command);
+  const [, , , name = 'sh', ...items] = command;
+  const script = scriptOf(command);
+  if (script === undefined || name !== 'sh') return shellWords(command);
   const itemsAt = /'"\$\{(?:muster_)?(\d+)\}"'|"\$\{(?:muster_)?(\d+)\}"|\$\{(?:muster_)?(\d+)\}/g;
-  return script
-    .replace(/^muster_1=[^;]*; set --; /, '')
-    .replace(
-      itemsAt,
-      (all: string, ...[a, b, c]: readonly (string | undefined)[]) =>
-        items[Number(a ?? b ?? c) - 1] ?? all,
-    );
+  return script.replace(
+    itemsAt,
+    (all: string, ...[a, b, c]: readonly (string | undefined)[]) =>
+      items[Number(a ?? b ?? c) - 1] ?? all,
+  );
 }
 
 export type Command = readonly [program: string, ...args: string[]];

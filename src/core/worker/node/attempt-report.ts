@@ -17,6 +17,7 @@ import type {
 } from '../../task-files/ports/attempt-directories.ts';
 import type { WorkFiles } from '../../task-files/ports/work-files.ts';
 import { networkHint } from '../model/network-hint.ts';
+import { missingProgramOf } from '../model/program-check.ts';
 
 /** The longest reason that the control link accepts. */
 export const reasonLengthMax = 4000;
@@ -67,9 +68,13 @@ export async function readReport(
     });
   // With exit code 0, the driver reports a reason only if a child process was OOM-killed.
   const ignoresOom = exit.exitCode === 0 && assignment.spec.on_oom === 'continue';
+  const errorText = exit.exitCode === 0 ? '' : Buffer.from(stderr.tail_base64, 'base64').toString();
+  const missing = missingProgramOf(assignment, exit.exitCode, errorText);
+  const neverRan = exit.neverRan === true || missing !== undefined;
   const failure = ignoresOom
     ? undefined
-    : ((await diagnoseFailure(workFiles, attempt, stderr)) ?? exit.reason);
+    : ((await diagnoseFailure(workFiles, attempt, { errorText, missing, neverRan })) ??
+      exit.reason);
   const reason = failure ?? readError;
   return {
     failure,
@@ -89,7 +94,7 @@ export async function readReport(
       stderr,
       ...(exit.signal === undefined ? {} : { signal: exit.signal }),
       ...(reason ? { reason: reason.slice(0, reasonLengthMax) } : {}),
-      ...(exit.neverRan && { reason_code: 'not_started' satisfies AttemptReasonCode }),
+      ...(neverRan && { reason_code: 'not_started' satisfies AttemptReasonCode }),
       ...(exit.hasLostShare && { reason_code: 'share_lost' satisfies AttemptReasonCode }),
     },
   };
@@ -118,16 +123,24 @@ function isComplete({ size_bytes: sizeBytes, tail_base64: tail }: OutputTail): b
   return Buffer.byteLength(tail, 'base64') === sizeBytes;
 }
 
+interface Symptoms {
+  readonly errorText: string;
+  /** See `missingProgramOf`. */
+  readonly missing: string | undefined;
+  readonly neverRan: boolean;
+}
+
 /** Diagnoses a failed command, for causes that the submitter could not see in its output. */
 async function diagnoseFailure(
   workFiles: WorkFiles,
   { assignment, exit }: Exited,
-  stderr: OutputTail,
+  { errorText, missing, neverRan }: Symptoms,
 ): Promise<string | undefined> {
   const { spec } = assignment;
-  const { exitCode, reason, neverRan = false, isolationLevel } = exit;
+  const { exitCode, reason, isolationLevel } = exit;
   if (exitCode === 0) return undefined;
-  const { command, inputs = [], image, ports } = spec;
+  const { inputs = [], image, ports } = spec;
+  const command = missing === undefined ? spec.command : [missing];
   const network = spec.host_network || (spec.network ?? ports !== undefined);
   const files = inputs.map(({ path }) => path);
   // The diagnosis is optional, so its failure must not replace the attempt's result.
@@ -138,5 +151,5 @@ async function diagnoseFailure(
       .catch(() => undefined));
   if (diagnosis) return neverRan ? notStarted + diagnosis : diagnosis;
   if (reason !== undefined || network || !isSandboxed(isolationLevel)) return undefined;
-  return networkHint(Buffer.from(stderr.tail_base64, 'base64').toString());
+  return networkHint(errorText);
 }

@@ -22,6 +22,7 @@ import { MusterError } from '../../../lib/errors.ts';
 import { definedFields } from '../../../lib/pick.ts';
 import type { RecentResults } from '../../../lib/recent-results.ts';
 import { traceHeaders } from '../../../lib/request-context.ts';
+import { withProgramCheck } from '../model/program-check.ts';
 import type { Prepared } from './attempt-hook.ts';
 import { type LaunchMounts, mountsOf } from './launch-mounts.ts';
 import type { WorkerDeps } from './worker-deps.ts';
@@ -191,7 +192,7 @@ function processSpecOf(
     directory,
     command: rankCommand(
       spec,
-      spec.command.map((argument) => withPorts(argument, portNames)),
+      withProgramCheck(request.assignment).map((argument) => withPorts(argument, portNames)),
     ),
     ...(image === undefined ? {} : { image }),
     ...(spec.entrypoint && { entrypoint: spec.entrypoint }),

@@ -1,0 +1,59 @@
+/** Runs command lines with the check for their first program in a real shell. */
+import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
+import { test } from 'node:test';
+import { parseScript, scriptArguments } from '../../tasks/arrays/model/placeholders.ts';
+import { missingProgramOf, withProgramCheck } from './program-check.ts';
+
+function run([program = '', ...args]: readonly string[]) {
+  const { status, stdout, stderr } = spawnSync(program, args, { encoding: 'utf8' });
+  return { status, stdout, stderr };
+}
+
+/** Runs the line as an item of `muster map`, with and without the check. */
+function runLine(line: string) {
+  const command = [
+    'sh',
+    '-c',
+    ...scriptArguments(parseScript(line), { values: ['a;b'], index: 0 }),
+  ];
+  const task = { taskId: 't1', spec: { command } };
+  const checked = run(withProgramCheck(task));
+  const missing = missingProgramOf(task, checked.status, checked.stderr);
+  return { checked, missing, plain: run(command) };
+}
+
+test('a simple line whose first program is missing has not started', () => {
+  for (const [line, program] of [
+    ['absent', 'absent'],
+    ['absent -i {} && echo done', 'absent'],
+    ['absent -c "a; b" \'c | d\' 2>&1', 'absent'],
+    ['absent {} 2>/dev/null', 'absent'],
+    ['THREADS=1 absent {}', 'absent'],
+    ['/opt/absent/run {}', '/opt/absent/run'],
+  ] as const) {
+    const { missing, checked, plain } = runLine(line);
+    assert.deepEqual([missing, checked.status, checked.stdout], [program, plain.status, ''], line);
+  }
+});
+
+test('every other line behaves as it does without the check, and counts as started', () => {
+  for (const line of [
+    'echo {}',
+    'exit 127',
+    'absent || echo fallback',
+    'absent; echo next',
+    'absent | cat',
+    'absent\necho next',
+    'echo sent && absent',
+    'sh -c absent',
+    'absent () ( echo defined ) && absent',
+    'PATH=/absent ls',
+    'value=1',
+    '/dev/null',
+  ]) {
+    const { missing, checked, plain } = runLine(line);
+    assert.equal(missing, undefined, line);
+    assert.deepEqual(checked, plain, line);
+  }
+});
