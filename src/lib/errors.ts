@@ -71,6 +71,7 @@ export const reasonCodes = [
   'needs_option',
   'not_listening',
   'not_signed_in',
+  'not_started',
   'path_missing',
   'preparing',
   'proxy_failed',

@@ -3,7 +3,7 @@
 import { createHash, randomUUID } from 'node:crypto';
 import { basename, dirname } from 'node:path';
 import { imageCheckOf } from '../../../domain/runtimes/image-check.ts';
-import { toMusterError } from '../../../lib/errors.ts';
+import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import { Directory } from '../../../lib/linux/directory.ts';
 import { statDevice } from '../../exec-driver/launch/prepare-directory.ts';
 import { removeSecrets, writeSecrets } from '../../exec-driver/launch/secret-files.ts';
@@ -142,7 +142,7 @@ export class ContainerCreator {
           deviceGroups: groupsOf(launch.devices),
           ...(secretsDirectory !== undefined && { secretsDirectory }),
         };
-        await engine.request(createArguments(launch, place, config));
+        await engine.request(createArguments(launch, place, config)).catch(throwNotCreated);
         await engine.addVariables(name, variables);
         hasFixedUser = mounts.exposesPrivateFiles;
         return mounts.writable;
@@ -222,4 +222,10 @@ function groupsOf(devices: readonly string[] = []): readonly number[] {
 export function nameOf(directory: string): string {
   const place = createHash('sha256').update(directory).digest('hex').slice(0, 8);
   return `muster-${basename(directory)}-${place}`;
+}
+
+/** An engine that rejects a container's settings will do so again, so the task should try another node. */
+function throwNotCreated(error: unknown): never {
+  const { code, message, details } = toMusterError(error);
+  throw new MusterError(code, message, { details, reason: { code: 'not_started' }, cause: error });
 }
