@@ -2,6 +2,7 @@
 
 import type { ArrayTerms } from '../../src/core/scheduler/active-task.ts';
 import type { Batch } from '../../src/core/scheduler/outbox.ts';
+import { arrayTerms } from '../../src/core/scheduler/testing/cluster.ts';
 import type {
   NewGroupTask,
   ReconcileResult,
@@ -35,7 +36,7 @@ export class GangSubmitter implements Reconciler {
 
   /** The ids of plain job arrays begin with `a`. */
   termsOf(id: string): ArrayTerms | undefined {
-    return id.startsWith('a') ? { id, maxRunning: null, failFast: false } : undefined;
+    return id.startsWith('a') ? arrayTerms(id) : undefined;
   }
 
   reconcile(): ReconcileResult {

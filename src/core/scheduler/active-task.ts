@@ -7,6 +7,8 @@ import type { ExitCause, Readiness } from '../../domain/tasks/outcome.ts';
 import { reportsReadiness } from '../../domain/tasks/port-spec.ts';
 import { rankOf, type TaskRecord } from '../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import type { NodeTallies } from './array-results.ts';
+import type { Fault } from './fault.ts';
 import {
   type Demand,
   demandKey,
@@ -14,7 +16,6 @@ import {
   placementRole,
   type TaskOwner,
 } from './placement/demand.ts';
-import type { RunHistory } from './placement/run-history.ts';
 import type { ClusterPolicy } from './placement/task-policy.ts';
 import type { ReadyTask } from './ready-queue.ts';
 import type { SuspectedCrash } from './scheduler-node.ts';
@@ -57,11 +58,38 @@ export interface ArrayTerms {
   readonly id: string;
   readonly maxRunning: number | null;
   readonly failFast: boolean;
+  /** The template of the items. */
+  readonly spec: TaskSpec;
+  /** How often the user has retried the array. */
+  readonly generation: number;
+  /** Whether each item belongs to one node, as with `--each`. */
+  readonly isPinned: boolean;
+  /** Returns the number of items that have no task yet. */
+  backlog(): number;
+  /** Returns the stored results on each node. */
+  tallies(): NodeTallies;
 }
 
+/** How the last attempt of a task on one node has failed. */
+export interface Failure {
+  readonly fault: Fault;
+  readonly reason: string;
+}
+
+/** Failures by node id. */
+export type Failures = ReadonlyMap<string, Failure>;
+
+export const noFailures: Failures = new Map();
+
 /** Returns a key that is equal for the tasks that may wait behind each other. See `ReadyQueue`. */
-export function queueKey(demand: Demand, priority: number, groupId = ''): string {
-  return `${priority} ${groupId} ${demandKey(demand)}`;
+export function queueKey(
+  demand: Demand,
+  priority: number,
+  groupId = '',
+  failures = noFailures,
+): string {
+  const avoided = [...failures].map(([nodeId, { fault }]) => `${nodeId}:${fault}`).sort();
+  return `${priority} ${groupId} ${avoided.join()} ${demandKey(demand)}`;
 }
 
 const noVotes: readonly Vote[] = [];
@@ -114,6 +142,8 @@ export class ActiveTask implements ReadyTask {
   rendezvous?: Rendezvous | undefined;
   /** The results that a task with `verify` has collected so far. */
   votes: readonly Vote[] = noVotes;
+  /** The nodes on which the task has failed, and which it may therefore avoid. See avoidance.ts. */
+  failures = noFailures;
   /** Whether the task waits for the lookup of an earlier result instead of for a node. */
   awaitsLookup = false;
   /** Why a reconciler keeps the task unplaced, like a scheduling gate in Kubernetes. Null once open. */
@@ -131,11 +161,7 @@ export class ActiveTask implements ReadyTask {
     isStored: boolean,
     order = 0,
     owner = separateOwner(record.owner),
-    {
-      policy,
-      history,
-      array,
-    }: { policy?: ClusterPolicy | null; history?: RunHistory; array?: ArrayTerms | undefined } = {},
+    { policy, array }: { policy?: ClusterPolicy | null; array?: ArrayTerms | undefined } = {},
   ) {
     this.record = record;
     this.order = order;
@@ -152,11 +178,12 @@ export class ActiveTask implements ReadyTask {
       apart,
       owner,
       policy?.forTask(record.spec, record.owner, placementRole(record.spec, owner.role)),
-      history?.profileOf(owner.account, record.spec),
     );
     this.demandKey = this.#demandKey();
     this.slotCount = slotsOf(record.spec);
     this.isStored = isStored;
+    const { failedOn } = record.origin ?? {};
+    if (failedOn !== undefined) this.recordFailure([failedOn], { fault: 'task', reason: '' });
   }
 
   extendTimeout(timeoutMs: number, policy: ClusterPolicy | null): void {
@@ -182,13 +209,22 @@ export class ActiveTask implements ReadyTask {
     this.demandKey = this.#demandKey();
   }
 
-  /**
-   * Tasks with the same requirements must not block each other if only one of them is in an array that is at
-   * its limit, or has a vacancy.
-   */
+  /** The task must not be queued. Replicas, ranks and verified tasks have rules of their own, and ignore this. */
+  recordFailure(nodeIds: readonly string[], failure: Failure): void {
+    const { lifetime, nodes, verify } = this.record.spec;
+    if (lifetime === 'service' || (nodes ?? verify) !== undefined) return;
+    this.failures = new Map([...this.failures, ...nodeIds.map((id) => [id, failure] as const)]);
+    this.demandKey = this.#demandKey();
+  }
+
+  /** Tasks with the same requirements must not block each other if their obstacles can differ. */
   #demandKey(): string {
-    const groupId = this.array?.maxRunning ? this.array.id : this.serviceId;
-    return queueKey(this.demand, this.priority, groupId);
+    return queueKey(this.demand, this.priority, this.array?.id ?? this.serviceId, this.failures);
+  }
+
+  /** The spec that describes the kind of work. All items of an array have the same. */
+  get template(): TaskSpec {
+    return this.array?.spec ?? this.record.spec;
   }
 
   /** Undefined unless the task is a replica. */
@@ -246,7 +282,15 @@ export class ActiveTask implements ReadyTask {
 /** A waiting task, or a spec that has not been submitted. */
 export type Contender = Pick<
   ActiveTask,
-  'account' | 'demand' | 'demandKey' | 'priority' | 'array' | 'serviceId'
+  | 'account'
+  | 'demand'
+  | 'demandKey'
+  | 'priority'
+  | 'order'
+  | 'array'
+  | 'serviceId'
+  | 'template'
+  | 'failures'
 >;
 
 /** Identifies an attempt in link messages. */

@@ -24,12 +24,18 @@ import type { Moment, Timing } from '../../domain/tasks/timing.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { Heap } from '../../lib/heap.ts';
 import { ActiveTask, type ArrayTerms, type OwnerOf, slotLength, slotsOf } from './active-task.ts';
-import { type AttemptEnd, afterAttempt, backOffMsMax, isGivenBack } from './after-attempt.ts';
+import {
+  type AttemptEnd,
+  afterAttempt,
+  backOffMsMax,
+  isGivenBack,
+  type NodeSearch,
+} from './after-attempt.ts';
 import { Dependents } from './dependencies.ts';
+import { faultOf } from './fault.ts';
 import { afterGangAttempt, isHeld } from './gang.ts';
 import { interruptionLengthMax } from './link-messages.ts';
 import type { Batch, Outbox } from './outbox.ts';
-import { RunHistory } from './placement/run-history.ts';
 import type { ClusterPolicy } from './placement/task-policy.ts';
 import { type Decisions, ReadyQueue } from './ready-queue.ts';
 import type { SchedulerNode, SuspectedCrash } from './scheduler-node.ts';
@@ -59,6 +65,8 @@ const listedNamesMax = 5;
 /** An attempt that runs for this long resets the count of lost attempts. */
 export const lossCountResetMs = 600_000;
 
+const noTasks: ReadonlySet<ActiveTask> = new Set();
+
 /** Maps a task's owner to its account, such as `key:anns-laptop` to `user:ann`. */
 export type AccountOf = (owner: string) => string;
 
@@ -77,7 +85,6 @@ export class ActiveTasks {
   readonly #dependents = new Dependents();
   readonly #groups = new Map<string, Set<ActiveTask>>();
   readonly #ownerOf: OwnerOf;
-  readonly history = new RunHistory();
   arrayOf: (id: string) => ArrayTerms | undefined = () => undefined;
   #count = 0;
   #slots = 0;
@@ -110,8 +117,8 @@ export class ActiveTasks {
   }
 
   /** Returns the unfinished tasks of a group. */
-  tasksInGroup(groupId: string): Iterable<ActiveTask> {
-    return this.#groups.get(groupId) ?? [];
+  tasksInGroup(groupId: string): ReadonlySet<ActiveTask> {
+    return this.#groups.get(groupId) ?? noTasks;
   }
 
   /** Returns all ranks of the task's multi-node job in order, or only the task if it is not a rank. */
@@ -162,6 +169,10 @@ export class ActiveTasks {
   restore(at: Moment, record: TaskRecord, votes?: readonly Vote[]): ActiveTask {
     const task = this.#make({ ...record }, true);
     if (votes) task.setVotes(votes);
+    const { nodeId, outcome, retries, losses, reason } = record;
+    // The record shows only the last failure. For the earlier ones, the task may try a node once more.
+    const fault = outcome && retries + losses > 0 ? faultOf('failed', outcome) : null;
+    if (fault && nodeId !== null) task.recordFailure([nodeId], { fault, reason: reason ?? '' });
     // The store does not record when a retried, dependent or delayed task entered the queue, so use the
     // current time.
     if (record.attempt > 0 || record.spec.after || record.spec.start_at) task.queuedAt = at.wallMs;
@@ -268,7 +279,6 @@ export class ActiveTasks {
   #make(record: TaskRecord, isStored: boolean): ActiveTask {
     const task = new ActiveTask(record, isStored, this.#count++, this.#ownerOf(record.owner), {
       policy: this.#policy,
-      history: this.history,
       array: record.group?.kind === 'array' ? this.arrayOf(record.group.id) : undefined,
     });
     this.#add(task);
@@ -427,7 +437,15 @@ export class ActiveTasks {
     task: ActiveTask,
     state: AttemptEnd,
     outcome: AttemptOutcome | null,
-    { reason, verdict }: { readonly reason: string | null; readonly verdict: Verdict | undefined },
+    {
+      reason,
+      verdict,
+      search,
+    }: {
+      readonly reason: string | null;
+      readonly verdict: Verdict | undefined;
+      readonly search: NodeSearch | undefined;
+    },
   ): void {
     const { record } = task;
     const assignedAt = record.assignedAt ?? record.createdAt;
@@ -472,7 +490,7 @@ export class ActiveTasks {
           losses: record.losses,
           delayMs: 0,
         }
-      : afterAttempt(record, state, verdict?.reason ?? reason, this.#timing, crashedNodes);
+      : afterAttempt(record, state, verdict?.reason ?? reason, this.#timing, crashedNodes, search);
     record.retries = next.retries;
     record.losses = next.losses;
     this.#transition(endedAt, task, next.state, next.reason);

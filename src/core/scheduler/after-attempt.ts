@@ -12,6 +12,8 @@ import { writesToShare } from '../../domain/tasks/storage-spec.ts';
 import { leaseExtensionMs, type Timing } from '../../domain/tasks/timing.ts';
 import { backoffMs } from '../../lib/backoff.ts';
 import type { ActiveTask } from './active-task.ts';
+import { faultOf } from './fault.ts';
+import { listed } from './placement/place.ts';
 import type { SchedulerNode } from './scheduler-node.ts';
 
 /** States in which an attempt can end. */
@@ -22,6 +24,16 @@ export interface AfterAttempt extends Pick<TaskRecord, 'state' | 'reason' | 'ret
   /** How long to wait before the next attempt. Used only if the state is `pending`. */
   readonly delayMs: number;
 }
+
+/** The search for a node that can start a task's command. */
+export interface NodeSearch {
+  /** The names of the nodes that could not start it. */
+  readonly tried: readonly string[];
+  /** Whether another node could run the task. */
+  readonly canContinue: boolean;
+}
+
+const noSearch: NodeSearch = { tried: [], canContinue: false };
 
 /**
  * Applies the retry policy. It is pure, so it can also be used to predict what will happen.
@@ -34,8 +46,10 @@ export function afterAttempt(
   reason: string | null,
   timing: Timing,
   crashedNodes: readonly string[] = [],
+  search = noSearch,
 ): AfterAttempt {
   const { retries, losses, spec, cancelReason } = record;
+  const fault = faultOf(end, record.outcome);
   const unchanged = { reason, retries, losses, delayMs: 0 };
   if (end === 'completed' && spec.lifetime !== 'service') return { ...unchanged, state: end };
   if (end === 'cancelled') return { ...unchanged, state: end, reason: cancelReason ?? reason };
@@ -51,7 +65,7 @@ export function afterAttempt(
     const isFinal = end !== 'lost' && end !== 'rejected' && !isRestartedAfter(end, record);
     return isFinal ? { ...unchanged, state: end } : restartService(record, end, reason);
   }
-  if (end === 'lost' || end === 'rejected') {
+  if (fault === 'node') {
     if (crashedNodes.length >= taskLimits.crashedNodesMax) {
       const names = [...new Set(crashedNodes)].join(', ');
       const givenUp = `not retried: ${names} stopped responding right after the task started there`;
@@ -68,12 +82,27 @@ export function afterAttempt(
     const delayMs = taskBackOffMs(placementBackoffMs, losses - (end === 'lost' ? 1 : 0), timing);
     return { ...next, state: 'pending', delayMs };
   }
+  if (fault === 'task') return afterFailure(record, end, reason, timing);
+  const { tried, canContinue } = search;
+  const named = canContinue || tried.length > 1 ? `${reason} (tried ${listed(tried)})` : reason;
+  if (!canContinue || losses >= taskLimits.lostAttemptsMax)
+    return afterFailure(record, end, named, timing);
+  return { ...unchanged, state: 'queued', reason: named, losses: losses + 1 };
+}
+
+/** Ends a task that has failed, or uses one of its retries. */
+function afterFailure(
+  { retries, losses, spec, outcome }: TaskRecord,
+  end: AttemptEnd,
+  reason: string | null,
+  timing: Timing,
+): AfterAttempt {
+  const state = end === 'timeout' ? end : 'failed';
   const { max_retries: maxRetries = 0, retry_on: retryOn = ['failed', 'timeout'] } = spec;
-  const isDone = record.outcome?.lacks_outputs === true;
-  if (isDone || retries >= maxRetries || !retryOn.includes(end))
-    return { ...unchanged, state: end };
+  if (outcome?.lacks_outputs || retries >= maxRetries || !retryOn.includes(state))
+    return { state, reason, retries, losses, delayMs: 0 };
   const delayMs = taskBackOffMs(spec.retry_delay_ms ?? retryDelayMs, retries, timing);
-  return { ...unchanged, state: 'pending', retries: retries + 1, delayMs };
+  return { state: 'pending', reason, retries: retries + 1, losses, delayMs };
 }
 
 /** Whether the attempt waited in a bundle, and its node has returned it without starting it. */

@@ -10,12 +10,12 @@
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { blobsOf } from '../../domain/tasks/storage-spec.ts';
 import type { Moment } from '../../domain/tasks/timing.ts';
-import type { ActiveTask } from './active-task.ts';
+import type { ActiveTask, ArrayTerms } from './active-task.ts';
 import { tieToNode } from './after-attempt.ts';
+import { ArrayResults } from './array-results.ts';
 import { firstFailedRule } from './placement/place.ts';
 import { usesNfs } from './placement/remote-mounts.ts';
-import { rules } from './placement/rules.ts';
-import { transientRules } from './reservation.ts';
+import { waitingRules } from './reservation.ts';
 import type { SchedulerNode } from './scheduler-node.ts';
 
 /** The intended run time of a bundle. It leaves room for tasks that take longer than the earlier ones. */
@@ -26,8 +26,6 @@ const growthMax = 4;
 const launchMs = 20;
 /** A node fetches the inputs of a whole bundle at once. This limits those that only one task needs. */
 const ownInputBytesMax = 1 << 20;
-/** The rules that can forbid a second task although it needs no resources. */
-const waitingRules = rules.filter(({ name }) => !transientRules.has(name));
 
 /** The tasks of an array that share one reservation. Most long tasks are alone in theirs. */
 interface Bundle {
@@ -35,6 +33,9 @@ interface Bundle {
   readonly array: ArrayState;
   readonly node: SchedulerNode;
   readonly assignedMs: number;
+  /** The assignment on the wall clock, which is also valid after a restart of the controller. */
+  readonly assignedAt: number;
+  hasSuccess: boolean;
   /** The tasks that have not ended. The first holds the reservation. */
   readonly tasks: Set<ActiveTask>;
   size: number;
@@ -46,22 +47,34 @@ interface Bundle {
   freeAt: number;
 }
 
-interface ArrayState {
-  readonly id: string;
+/** What a job array is running now, and how its items have ended. */
+export interface ArrayRun {
+  /** The array's slots on each node that has any. */
+  readonly slots: ReadonlyMap<SchedulerNode, ReadonlySet<{ readonly assignedAt: number }>>;
   /** The number of bundles, and so of tasks that may be running. */
-  slots: number;
+  readonly slotCount: number;
+  readonly results: ArrayResults;
+}
+
+interface ArrayState extends ArrayRun {
+  readonly id: string;
+  generation: number;
+  readonly slots: Map<SchedulerNode, Set<Bundle>>;
+  slotCount: number;
+  /** The number of tasks in all bundles. */
+  placedCount: number;
   /** The size of the next bundle on each node, by its id. The default is 1. */
   readonly sizes: Map<string, number>;
   latestSize: number;
 }
 
 export class Bundles {
-  readonly #tasksOf: (arrayId: string) => Iterable<ActiveTask>;
+  readonly #tasksOf: (arrayId: string) => ReadonlySet<ActiveTask>;
   readonly #arrays = new Map<string, ArrayState>();
   readonly #byId = new Map<string, Bundle>();
   readonly #bundles = new Map<ActiveTask, Bundle>();
 
-  constructor(tasksOf: (arrayId: string) => Iterable<ActiveTask>) {
+  constructor(tasksOf: (arrayId: string) => ReadonlySet<ActiveTask>) {
     this.#tasksOf = tasksOf;
   }
 
@@ -76,9 +89,30 @@ export class Bundles {
     return this.#arrays.get(arrayId)?.latestSize ?? 1;
   }
 
+  /** Returns null unless the task is an item that may run on any node. */
+  runOf({ array }: Pick<ActiveTask, 'array'>): ArrayRun | null {
+    if (array === undefined || array.isPinned) return null;
+    const { nodes, verify } = array.spec;
+    return (nodes ?? verify) === undefined ? this.#stateOf(array) : null;
+  }
+
+  /** The number of items in the task's array that have no slot, including those without a task. */
+  waitingCountOf({ array }: Pick<ActiveTask, 'array'>): number {
+    if (array === undefined) return 0;
+    return this.#tasksOf(array.id).size - this.#stateOf(array).placedCount + array.backlog();
+  }
+
+  /** Whether another slot of the task's array on its node has been busy for at least as long. */
+  isOutlasted(task: ActiveTask): boolean {
+    const own = this.#bundles.get(task);
+    if (own?.size !== 1) return false;
+    const others = own.array.slots.get(own.node)?.values();
+    return others?.some((other) => other !== own && other.assignedAt <= own.assignedAt) ?? false;
+  }
+
   /** Describes the limit that the task's array would exceed with another slot, or returns null. */
   reachedLimitOf({ array }: Pick<ActiveTask, 'array'>): string | null {
-    if (!array?.maxRunning || (this.#arrays.get(array.id)?.slots ?? 0) < array.maxRunning)
+    if (!array?.maxRunning || (this.#arrays.get(array.id)?.slotCount ?? 0) < array.maxRunning)
       return null;
     return `job array ${array.id} has reached its limit of ${array.maxRunning} running tasks`;
   }
@@ -92,6 +126,7 @@ export class Bundles {
   #join(bundle: Bundle, task: ActiveTask): void {
     bundle.tasks.add(task);
     bundle.size += 1;
+    bundle.array.placedCount += 1;
     bundle.node.allocation.waiting.add(task.id);
     this.#bundles.set(task, bundle);
   }
@@ -99,13 +134,17 @@ export class Bundles {
   /** Records that a task has got a reservation. */
   open(at: Moment, task: ActiveTask, node: SchedulerNode): void {
     if (task.array === undefined) return;
-    const array = this.#stateOf(task.array.id);
-    array.slots += 1;
+    const array = this.#stateOf(task.array);
+    array.slotCount += 1;
+    array.placedCount += 1;
+    array.results.assigned(node.id);
     const bundle = {
       id: task.record.bundle ?? `${task.id}.${task.record.attempt}`,
       array,
       node,
       assignedMs: at.nowMs,
+      assignedAt: task.record.assignedAt ?? at.wallMs,
+      hasSuccess: false,
       tasks: new Set([task]),
       size: 1,
       finished: 0,
@@ -114,16 +153,29 @@ export class Bundles {
     };
     this.#bundles.set(task, bundle);
     this.#byId.set(bundle.id, bundle);
+    array.slots.set(node, (array.slots.get(node) ?? new Set()).add(bundle));
   }
 
-  #stateOf(id: string): ArrayState {
+  #stateOf(terms: ArrayTerms): ArrayState {
+    const { id, generation } = terms;
     const known = this.#arrays.get(id);
-    if (known) return known;
-    for (const other of this.#arrays.keys()) {
-      const [unfinished] = this.#tasksOf(other);
-      if (!unfinished) this.#arrays.delete(other);
+    // A retry of an array that has ended starts from the stored results, whether or not its state is still here.
+    if (known && (generation <= known.generation || known.slotCount > 0)) {
+      known.generation = Math.max(known.generation, generation);
+      return known;
     }
-    const array = { id, slots: 0, sizes: new Map<string, number>(), latestSize: 1 };
+    for (const other of this.#arrays.keys())
+      if (this.#tasksOf(other).size === 0) this.#arrays.delete(other);
+    const array: ArrayState = {
+      id,
+      generation,
+      slots: new Map(),
+      slotCount: 0,
+      placedCount: 0,
+      results: new ArrayResults(terms.tallies()),
+      sizes: new Map(),
+      latestSize: 1,
+    };
     this.#arrays.set(id, array);
     return array;
   }
@@ -144,7 +196,7 @@ export class Bundles {
     for (const [array, turns] of Map.groupBy(open, ({ bundle }) => bundle.array)) {
       const tasks = [...this.#tasksOf(array.id)];
       // Near the end of the array, leave the other slots their part.
-      const evenSize = Math.ceil(tasks.length / array.slots);
+      const evenSize = Math.ceil(tasks.length / array.slotCount);
       const queued = tasks.values().filter((task) => task.isReady && mayWait(task));
       for (const turn of turns) {
         const { first, bundle, sizeMax } = turn;
@@ -166,7 +218,7 @@ export class Bundles {
    * Records that a task has run to its end, and derives the size of the next bundle from the last such task.
    * The time includes transfers and commits. Call this before `leave`.
    */
-  finish(at: Moment, task: ActiveTask, runMs: number): void {
+  finish(at: Moment, task: ActiveTask, runMs: number, isSuccess: boolean): void {
     const bundle = this.#bundles.get(task);
     if (!bundle) return;
     const { array, node, size, assignedMs } = bundle;
@@ -176,6 +228,7 @@ export class Bundles {
       bundle.freeAt = Math.round(task.record.startedAt + runMs);
     }
     bundle.runMs += runMs;
+    bundle.hasSuccess ||= isSuccess;
     if (++bundle.finished < size || !mayBundle(task)) return;
     // A flush of writable mounts delays the results but no task. The slower it is, the more sharing it saves.
     const isFlushed = task.demand.mounts.some(({ writable }) => writable);
@@ -184,7 +237,9 @@ export class Bundles {
       isFlushed ? bundle.runMs + size * launchMs : Infinity,
     );
     const fitting = Math.floor((size * targetMs) / Math.max(1, busyMs));
-    array.latestSize = Math.max(1, Math.min(fitting, growthMax * size, taskLimits.bundleTasksMax));
+    // A node that lacks a library fails every task at once, which is no reason to give it more.
+    const sizeMax = bundle.hasSuccess ? growthMax * size : size;
+    array.latestSize = Math.max(1, Math.min(fitting, sizeMax, taskLimits.bundleTasksMax));
     array.sizes.set(node.id, array.latestSize);
   }
 
@@ -199,6 +254,7 @@ export class Bundles {
     } = bundle;
     this.#bundles.delete(task);
     tasks.delete(task);
+    array.placedCount -= 1;
     // A task that did not finish may have been given back, so the estimates are no longer valid.
     if (bundle.finished + tasks.size < bundle.size) {
       array.sizes.clear();
@@ -206,7 +262,9 @@ export class Bundles {
     }
     const [next] = tasks;
     if (next === undefined) {
-      array.slots -= 1;
+      array.slotCount -= 1;
+      const onNode = array.slots.get(bundle.node);
+      if (onNode?.delete(bundle) && onNode.size === 0) array.slots.delete(bundle.node);
       this.#byId.delete(bundle.id);
     } else if (allocation.waiting.delete(next.id)) {
       allocation.waiting.add(task.id);
@@ -238,9 +296,12 @@ function mayLead(task: ActiveTask, node: SchedulerNode, nodes: Iterable<Schedule
   return suits(node);
 }
 
-/** Waiting on nodes that fail costs a task only its first loss, which has no backoff. */
-function mayWait({ record }: ActiveTask): boolean {
-  return record.losses === 0;
+/**
+ * Waiting on nodes that fail costs a task only its first loss, which has no backoff. A task that has failed
+ * needs a placement of its own, because it may avoid the node.
+ */
+function mayWait({ record, failures }: ActiveTask): boolean {
+  return record.losses === 0 && failures.size === 0;
 }
 
 function isAlike(first: ActiveTask, task: ActiveTask): boolean {

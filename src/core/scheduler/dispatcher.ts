@@ -27,15 +27,30 @@ import {
 import type { DataOf, LinkMessage, OutgoingMessage } from '../../platform/link/model/messages.ts';
 import { type ActiveTask, type AttemptRef, type OwnerOf, separateOwner } from './active-task.ts';
 import { ActiveTasks } from './active-tasks.ts';
-import { type AttemptEnd, lossMs, mayRunElsewhere, unreachableMs } from './after-attempt.ts';
+import {
+  type AttemptEnd,
+  lossMs,
+  mayRunElsewhere,
+  type NodeSearch,
+  unreachableMs,
+} from './after-attempt.ts';
+import { untriedNodes } from './avoidance.ts';
 import { Bundles } from './bundles.ts';
+import { Experience } from './experience.ts';
 import { Shares } from './fair-share.ts';
+import { faultOf } from './fault.ts';
 import { chooseDistinct, isHeld, rendezvousOf, stopsJob } from './gang.ts';
 import type { AttemptSummary } from './link-messages.ts';
 import { Metering } from './metering.ts';
 import type { NodeInput } from './node-input.ts';
 import { NodeSet } from './node-set.ts';
-import { type Obstacle, type ObstacleSources, Obstacles, reachedLimitOf } from './obstacles.ts';
+import {
+  isAvoidance,
+  type Obstacle,
+  type ObstacleSources,
+  Obstacles,
+  reachedLimitOf,
+} from './obstacles.ts';
 import type { ReportedAttempt } from './orphans.ts';
 import {
   ackDraft,
@@ -51,7 +66,6 @@ import {
 import { PeerContact } from './peer-contact.ts';
 import type { Demand } from './placement/demand.ts';
 import { type ElasticCapacity, noElasticCapacity } from './placement/elastic-capacity.ts';
-import { kindOf } from './placement/run-history.ts';
 import type { ClusterPolicy } from './placement/task-policy.ts';
 import { isTrustedFor } from './placement/trust.ts';
 import { VolumeLocations } from './placement/volume-locations.ts';
@@ -63,6 +77,9 @@ import { type ServiceVacancies, Vacancies } from './vacancies.ts';
 import { countVote } from './verification.ts';
 import { DispatcherView } from './view.ts';
 import { isResult, type Vote, voteOf } from './votes.ts';
+
+/** A task's reason to avoid a node can end with time, or through a change on a node that has no room. */
+const avoidanceRecheckMs = 1000;
 
 /** The inputs that the dispatcher handles. */
 export type DispatcherInput =
@@ -133,6 +150,9 @@ export class Dispatcher {
   readonly #nodes: NodeSet;
   /** Whether something has changed that may allow a waiting task to be placed. */
   #isPlacementDue = false;
+  /** When to try the tasks again that avoid a node, on the monotonic clock. */
+  #recheckMs = Number.POSITIVE_INFINITY;
+  readonly #experience: Experience;
   readonly #shares: Shares = new Shares((account) => this.#vacancies.demandsOf(account));
   readonly #vacancies: Vacancies;
   readonly #reservation: Reservation;
@@ -185,7 +205,11 @@ export class Dispatcher {
       },
       (change) => this.#outbox.emitImmediately({ type: 'node_changed', change }),
     );
+    this.#experience = new Experience(this.#nodes, this.#bundles);
     this.#sources = {
+      nodeSet: this.#nodes,
+      experience: this.#experience,
+      taskOf: (id) => this.#tasks.get(id),
       shares: this.#shares,
       bundles: this.#bundles,
       reservation: this.#reservation,
@@ -196,6 +220,7 @@ export class Dispatcher {
       ...this.#sources,
       tasks: this.#tasks,
       nodeSet: this.#nodes,
+      experience: this.#experience,
       volumes,
       outbox: this.#outbox,
       ownerOf,
@@ -246,13 +271,8 @@ export class Dispatcher {
 
   /** Adds a task from the stored history to the estimates. */
   learnFrom(task: TaskRecord): void {
-    this.#learn(this.#ownerOf(task.owner).account, task);
-  }
-
-  #learn(account: string, { spec, nodeId, outcome }: TaskRecord): void {
-    if (nodeId === null || outcome === null || outcome.reused_from || spec.lifetime === 'service')
-      return;
-    this.#tasks.history.record(kindOf(account, spec), nodeId, outcome);
+    const array = task.group?.kind === 'array' ? this.#tasks.arrayOf(task.group.id) : undefined;
+    this.#experience.restore(this.#ownerOf(task.owner).account, task, array);
   }
 
   /** Charges the running attempts up to now, and returns the usage of accounts since the last call. */
@@ -380,7 +400,7 @@ export class Dispatcher {
 
   /** Returns the monotonic time at which the next `tick` is due, or null if no timer is pending. */
   wakeAt(): number | null {
-    const wake = Math.min(this.#nodes.nextSweepMs, this.#tasks.nextMs);
+    const wake = Math.min(this.#nodes.nextSweepMs, this.#tasks.nextMs, this.#recheckMs);
     return Number.isFinite(wake) ? wake : null;
   }
 
@@ -416,6 +436,7 @@ export class Dispatcher {
     for (const node of this.#unclaimed) openings.add(node);
     this.#unclaimed.clear();
     openings.measure();
+    this.#recheckMs = Number.POSITIVE_INFINITY;
     const obstacles = new Obstacles(this.#sources, at.wallMs);
     this.#tasks.assignAll<SchedulerNode | SchedulerNode[]>({
       choose: (task, demand) => this.#place(at, obstacles, task, demand),
@@ -447,8 +468,10 @@ export class Dispatcher {
       this.#preemption.release(task);
       return 0;
     }
+    const met: Obstacle[] = [];
     const isClear = (obstacle: Obstacle | null) => {
       if (obstacle?.rule === 'reserved') this.#reservation.recordBlocked();
+      if (obstacle) met.push(obstacle);
       return obstacle === null;
     };
     const mayUse = (node: SchedulerNode) => isClear(obstacles.on(task, node));
@@ -456,23 +479,31 @@ export class Dispatcher {
     // Wait until all ranks are queued, because their start times can pass in different ticks.
     if (isGang && this.#tasks.gangOf(task).some(({ record }) => record.state !== 'queued'))
       return 0;
+    const table = this.#experience.slownessFor(task);
     const found = isGang
       ? chooseDistinct(demand.nodeCount, (isUnused) =>
-          this.#nodes.bestFor(demand, (node) => isUnused(node) && mayUse(node)),
+          this.#nodes.bestFor(demand, (node) => isUnused(node) && mayUse(node), table),
         )
-      : this.#nodes.bestFor(demand, mayUse);
+      : this.#nodes.bestFor(demand, mayUse, table);
     if (found !== null) return found;
     this.#nodes.openings.recordAttempt();
-    if (
+    const isPreempting =
       !isGang &&
       mayPreempt(task) &&
-      this.#preemptFor(task, (node) => isClear(obstacles.despitePreemption(task, node)))
-    )
-      return 0;
-    const retryAtMs = this.#reservation.recordUnplaced(at, task, this.#nodes.values());
+      this.#preemptFor(task, (node) => isClear(obstacles.despitePreemption(task, node)));
+    const isAvoiding = met.some(isAvoidance);
+    if (isAvoiding) this.#recheckMs = at.nowMs + avoidanceRecheckMs;
+    if (isPreempting) return 0;
+    // An item that is held back has room elsewhere, so it must not keep other tasks from any node.
+    const isHeldBack = met.some(({ rule }) => rule === 'slower');
+    const isWanted = (node: SchedulerNode) => !isHeldBack && !obstacles.avoids(task, node);
+    for (const node of this.#reservation.releaseUnless(task, isWanted)) this.#unclaimed.add(node);
+    if (isHeldBack) return 0;
+    const wanted = this.#nodes.values().filter(isWanted);
+    const retryAtMs = this.#reservation.recordUnplaced(at, task, wanted);
     // A task with volumes can become placeable when a volume is released or moved, even if no node
     // changes. Return 0, so that the task is tried in every placement pass.
-    return demand.volumes.length > 0 ? 0 : retryAtMs;
+    return isAvoiding || demand.volumes.length > 0 ? 0 : retryAtMs;
   }
 
   #isAtLimit(task: ActiveTask): boolean {
@@ -944,7 +975,8 @@ export class Dispatcher {
     const ran = this.#nodes.get(task.record.nodeId ?? '');
     if (ran) this.#metering.charge(at.nowMs, ran, task, outcome?.usage?.cpu_ms);
     if (outcome && (state === 'completed' || state === 'failed'))
-      this.#bundles.finish(at, task, outcome.execution_ms);
+      this.#bundles.finish(at, task, outcome.execution_ms, state === 'completed');
+    this.#experience.attemptEnded(at.wallMs, task, { end: state, reason, outcome });
     if (ran) this.#free(ran, task);
     ran?.observations.recordAttempt(state === 'lost');
     if (ran && state === 'lost') this.#nodes.measured(ran);
@@ -954,10 +986,18 @@ export class Dispatcher {
     const counted = vote ? countVote(this.#nodes, task, vote) : undefined;
     for (const result of counted?.wrongResults ?? [])
       this.#outbox.emit({ type: 'outvoted', ...result });
-    this.#tasks.endAttempt(at, task, state, outcome, { reason, verdict: counted?.verdict });
+    const search = faultOf(state, outcome) === 'start' ? this.#searchOf(task) : undefined;
+    this.#tasks.endAttempt(at, task, state, outcome, { reason, verdict: counted?.verdict, search });
     this.#stopPeers(task);
-    if (task.record.state === 'completed') this.#learn(task.account, task.record);
     this.#isPlacementDue = true;
+  }
+
+  #searchOf(task: ActiveTask): NodeSearch {
+    const tried = [...task.failures].flatMap(([id, { fault }]) =>
+      fault === 'start' ? (this.#nodes.get(id)?.name ?? id) : [],
+    );
+    const canContinue = tried.length > 0 && !untriedNodes(this.#sources, task).next().done;
+    return { tried, canContinue };
   }
 
   #disconnect(at: Moment, nodeId: string, session: number): void {
@@ -978,6 +1018,10 @@ export class Dispatcher {
 
   #tick(at: Moment): void {
     if (this.#tasks.queueDelayed(at)) this.#isPlacementDue = true;
+    if (this.#recheckMs <= at.nowMs) {
+      this.#recheckMs = Number.POSITIVE_INFINITY;
+      this.#isPlacementDue = true;
+    }
     if (this.#nodes.nextSweepMs <= at.nowMs) this.#sweep(at);
   }
 

@@ -1,55 +1,8 @@
-/** Tests that the dispatcher learns from completed tasks, meters usage and enforces quotas. */
+/** Tests that the dispatcher estimates tasks from completed ones, meters usage and enforces quotas. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { kindOf } from './placement/run-history.ts';
-import { failure, success, TestCluster, testGpu } from './testing/cluster.ts';
-
-/** Run times of one task on machines of very different speeds. */
-const runMs: Readonly<Record<string, number>> = {
-  pi: 160_000,
-  laptop: 60_000,
-  nas: 80_000,
-  desktop: 20_000,
-};
-
-/** Runs rounds of parallel tasks, each round after the previous one, and returns the makespan. */
-function simulate(nameOf: (serial: number) => string): number {
-  const cluster = new TestCluster();
-  for (const node of Object.keys(runMs)) cluster.join(node, { cpus: 4 });
-  let makespanMs = 0;
-  let serial = 0;
-  for (let round = 0; round < 10; round++) {
-    const ids = Array.from({ length: 6 }, () => cluster.add({ name: nameOf(serial++) }));
-    const timesMs = ids.map((id) => runMs[cluster.task(id).nodeId ?? ''] ?? Number.NaN);
-    for (const [at, id] of ids.entries())
-      cluster.end(id, 'completed', { ...success, execution_ms: timesMs[at] ?? 0 });
-    makespanMs += Math.max(...timesMs);
-  }
-  return makespanMs;
-}
-
-test('learned placement shortens the makespan on unequal machines', (t) => {
-  // Tasks that all have different names are placed by load alone.
-  const byLoad = simulate((serial) => 'x'.repeat(serial + 1));
-  const learned = simulate((serial) => `train-${serial}`);
-  t.diagnostic(`makespan: ${byLoad / 1000} s by load, ${learned / 1000} s with learning`);
-  assert.ok(learned < 0.7 * byLoad, `${learned} ms is not clearly less than ${byLoad} ms`);
-});
-
-test('a long task avoids an unreliable node, and a task’s own failure does not count', () => {
-  const cluster = new TestCluster();
-  for (const node of ['a', 'b']) cluster.join(node);
-  const onA = { requirements: { node: 'a' } };
-  cluster.end(cluster.add(onA), 'completed', { ...success, execution_ms: 60_000 });
-  cluster.end(cluster.add(onA), 'failed', failure);
-  const first = cluster.add();
-  assert.equal(cluster.task(first).nodeId, 'a');
-  cluster.end(first, 'completed', { ...success, execution_ms: 60_000 });
-  const lost = cluster.add(onA);
-  cluster.end(lost, 'lost');
-  cluster.end(lost, 'completed', { ...success, execution_ms: 60_000 });
-  assert.equal(cluster.task(cluster.add()).nodeId, 'b');
-});
+import { success, TestCluster, testGpu } from './testing/cluster.ts';
 
 test('estimates come from similar tasks of the same account', () => {
   const cluster = new TestCluster();

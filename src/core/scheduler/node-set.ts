@@ -8,6 +8,7 @@ import type { Demand } from './placement/demand.ts';
 import { DiscreteGpus } from './placement/discrete-gpus.ts';
 import { admits, type RankedNode, Rankings } from './placement/rankings.ts';
 import { ShareWriters } from './placement/share-writers.ts';
+import { NodeSpeeds, type SlownessTable } from './placement/speeds.ts';
 import type { ClusterPolicy } from './placement/task-policy.ts';
 import type { VolumeLocations } from './placement/volume-locations.ts';
 import { type EnrolledNode, SchedulerNode } from './scheduler-node.ts';
@@ -30,6 +31,7 @@ export class NodeSet {
     this.#onNodeOnline();
   });
   readonly openings = new Openings();
+  readonly speeds = new NodeSpeeds(() => this.#nodes.values());
   readonly #onChange: (change: NodeChange) => void;
   #nextSweepMs = Number.POSITIVE_INFINITY;
   /** Whether the total capacity has changed since the last `takeResized`. */
@@ -60,6 +62,7 @@ export class NodeSet {
   delete(node: SchedulerNode): void {
     this.#nodes.delete(node.id);
     this.#isResized = true;
+    this.speeds.invalidate();
     this.#rankings.delete(node);
     this.openings.delete(node);
     this.#discreteGpus.delete(node);
@@ -86,8 +89,12 @@ export class NodeSet {
    * Returns the best node for a task's resource request and constraints, or null. See
    * `Rankings.best`.
    */
-  bestFor(demand: Demand, mayUse: (node: SchedulerNode) => boolean): SchedulerNode | null {
-    return this.#rankings.best(demand, mayUse);
+  bestFor(
+    demand: Demand,
+    mayUse: (node: SchedulerNode) => boolean,
+    table: SlownessTable | null,
+  ): SchedulerNode | null {
+    return this.#rankings.best(demand, mayUse, table);
   }
 
   /**
@@ -96,6 +103,7 @@ export class NodeSet {
    * @param isNew Whether the node has just joined the cluster.
    */
   add(at: Moment, enrolled: EnrolledNode, isNew: boolean): SchedulerNode {
+    this.speeds.invalidate();
     const existing = this.#nodes.get(enrolled.id);
     if (existing) {
       existing.admit(enrolled);
@@ -115,6 +123,7 @@ export class NodeSet {
     // A policy that reads the number of tasks may rank a fuller node higher.
     node.worsened = () =>
       this.#policy?.readsLoad ? this.#rankings.changed(node) : this.#rankings.worsened(node);
+    node.speedChanged = () => this.speeds.invalidate();
     node.resized = () => {
       this.#isResized = true;
       if (node.registration !== null) this.#discreteGpus.update(node);

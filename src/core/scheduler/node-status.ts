@@ -47,6 +47,8 @@ export interface NodeStatus {
   readonly profile: NodeProfile | null;
   /** The CPUs and memory that the node offers to tasks. */
   readonly capacity: Resources;
+  /** The speed of one CPU. Absent if the node has reported none. */
+  readonly speed?: number;
   /** Sum of the requests of all attempts assigned to the node. Never above `capacity`. */
   readonly reserved: Resources;
   /** The machine's inventory, or null if the node has not reported it. */

@@ -11,8 +11,7 @@ import { priorities } from '../../domain/tasks/spec.ts';
 import type { ActiveTask } from './active-task.ts';
 import type { Demand } from './placement/demand.ts';
 import { fitsWithout } from './placement/fits-without.ts';
-import { rules } from './placement/rules.ts';
-import { transientRules } from './reservation.ts';
+import { waitingRules } from './reservation.ts';
 import type { SchedulerNode } from './scheduler-node.ts';
 import type { Applicant, Vacancies } from './vacancies.ts';
 
@@ -142,8 +141,7 @@ export class Preemption {
 
   #planOn(node: SchedulerNode, task: Claimant): PreemptionPlan | null {
     const { demand } = task;
-    if (!rules.every((rule) => transientRules.has(rule.name) || rule.passes(node, demand)))
-      return null;
+    if (!waitingRules.every((rule) => rule.passes(node, demand))) return null;
     const stopping = this.stoppingOn(node);
     const demands = this.#demandsOn(node, task);
     const suffice = (victims: readonly ActiveTask[]) =>

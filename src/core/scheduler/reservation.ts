@@ -25,6 +25,8 @@ const scansMax = 4;
 const unhostableMax = 10_000;
 /** The placement rules that a node can pass again once other tasks have ended. */
 export const transientRules = new Set(['cpus', 'memory', 'gpus', 'attempts']);
+/** The other rules, which a node must pass even for a task that can wait. */
+export const waitingRules = rules.filter(({ name }) => !transientRules.has(name));
 
 /**
  * Reserves one node for the longest-waiting task that fits nowhere because smaller tasks take every
@@ -94,6 +96,21 @@ export class Reservation {
     if (this.#reserved === null) return [];
     const { task, nodes } = this.#reserved;
     if (!this.#isObsolete && nodes.every((node) => this.#couldHost(node, task))) return [];
+    return this.#release();
+  }
+
+  /** Releases the task's reservation if it has a node that the task does not want. Returns the released nodes. */
+  releaseUnless(
+    task: ActiveTask,
+    isWanted: (node: SchedulerNode) => boolean,
+  ): readonly SchedulerNode[] {
+    return this.#reserved?.task !== task || this.#reserved.nodes.every(isWanted)
+      ? []
+      : this.#release();
+  }
+
+  #release(): readonly SchedulerNode[] {
+    const { nodes = [] } = this.#reserved ?? {};
     this.#reserved = null;
     this.#hasBlocked = false;
     return nodes;
@@ -138,7 +155,10 @@ export class Reservation {
     if (task.demand.isService) return null;
     // The queue tries identical tasks of one account strictly in order. If this task is identical
     // to the one that holds the reservation, it must be ahead of that task, so it may use the node.
-    if (task.demandKey === other.demandKey && task.account === other.account) return null;
+    // A task that has failed has another key, but keeps its place.
+    const isRetry = task.failures.size > 0 && task.order < other.order;
+    if ((task.demandKey === other.demandKey || isRetry) && task.account === other.account)
+      return null;
     const endsAt = wallMs + (task.demand.timeoutMs || Number.POSITIVE_INFINITY);
     const reserved = this.#reserved?.nodes ?? [];
     const freeAt = Math.max(...reserved.map((each) => this.#fitsAt(each, other, wallMs)));
@@ -158,8 +178,7 @@ export class Reservation {
   /** Whether the task would fit once everything on the node except services has ended. */
   #couldHost(node: SchedulerNode, waiting: ActiveTask): boolean {
     const { demand } = waiting;
-    if (!rules.every((rule) => transientRules.has(rule.name) || rule.passes(node, demand)))
-      return false;
+    if (!waitingRules.every((rule) => rule.passes(node, demand))) return false;
     const kept = this.#vacancies.aheadOf(waiting, node).map((vacancy) => vacancy.demand);
     return fitsWithout(node, jobsOn(node, this.#taskOf), [...kept, demand]);
   }

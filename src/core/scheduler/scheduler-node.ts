@@ -5,6 +5,7 @@ import type { LendingState } from '../../domain/nodes/lending-rules.ts';
 import type { GossipVerdict } from '../../domain/nodes/liveness.ts';
 import type { Resources } from '../../domain/nodes/resources.ts';
 import type { Shares } from '../../domain/nodes/shares.ts';
+import type { SpeedReport } from '../../domain/nodes/speed.ts';
 import type { Timing } from '../../domain/tasks/timing.ts';
 import { canonicalAddress } from '../../lib/ip-address.ts';
 import type { OutboundCause } from '../../lib/reach.ts';
@@ -118,6 +119,7 @@ export class SchedulerNode implements RankedNode {
   lending: LendingState | null = null;
   capacity: Resources = noResources;
   diskFreeBytes = 0;
+  speed: SpeedReport | null = null;
   /** How many lost attempts in a row this node has reported, and the task of the last one. */
   #losses = { count: 0, taskId: '' };
   /**
@@ -156,6 +158,7 @@ export class SchedulerNode implements RankedNode {
   worsened: () => void = () => {};
   /** Called when the node's capacity changes. */
   resized: () => void = () => {};
+  speedChanged: () => void = () => {};
 
   /** @param isNew Whether the node has just joined, as opposed to being loaded from the store. */
   constructor(
@@ -205,6 +208,9 @@ export class SchedulerNode implements RankedNode {
   }
   get policy() {
     return this.#traits.policy;
+  }
+  get cpuModel() {
+    return this.registration?.machine?.cpu.model;
   }
   get reserved() {
     return this.allocation.reserved;
@@ -317,6 +323,8 @@ export class SchedulerNode implements RankedNode {
     this.reportedGpus = data.hardware_specs.gpus;
     this.diskFreeBytes = data.hardware_specs.disk_space;
     this.#traits = traitsOf(data);
+    // A daemon that has just started has not measured yet, so its earlier report is the better guess.
+    this.#recordSpeed(data.speed);
     this.resized();
     this.changed();
   }
@@ -368,7 +376,9 @@ export class SchedulerNode implements RankedNode {
     system_metrics: metrics,
     gpus = [],
     attempts = [],
+    speed,
   }: DataOf<'metrics'>): boolean {
+    this.#recordSpeed(speed);
     this.metrics = metrics;
     this.revision += 1;
     this.diskFreeBytes = metrics.disk_free_bytes ?? this.diskFreeBytes;
@@ -388,6 +398,13 @@ export class SchedulerNode implements RankedNode {
     if (hasOtherGpus) this.resized();
     if (mayFitNow || hasOtherGpus) this.changed();
     return mayFitNow;
+  }
+
+  #recordSpeed(speed: SpeedReport | undefined): void {
+    if (speed === undefined) return;
+    if (speed.value === this.speed?.value && speed.is_measured === this.speed.is_measured) return;
+    this.speed = speed;
+    this.speedChanged();
   }
 
   /** Records that the control link has closed. */

@@ -7,10 +7,12 @@ import {
   type ActiveTask,
   type AttemptRef,
   type Contender,
+  noFailures,
   type OwnerOf,
   queueKey,
 } from './active-task.ts';
 import type { ActiveTasks } from './active-tasks.ts';
+import type { Experience } from './experience.ts';
 import { chooseDistinct } from './gang.ts';
 import type { NodeSet } from './node-set.ts';
 import { type ObstacleSources, Obstacles, reachedLimitOf } from './obstacles.ts';
@@ -26,7 +28,7 @@ import { couldEverFit, explain, nodesFor, place } from './placement/place.ts';
 import { remedyFor } from './placement/remedy.ts';
 import { unlockedWriterWarning } from './placement/remote-mounts.ts';
 import { permanentPolicyRefusal, policyRefusal } from './placement/rules.ts';
-import { type Estimate, kindOf } from './placement/run-history.ts';
+import type { Estimate } from './placement/run-history.ts';
 import { isTrustedFor } from './placement/trust.ts';
 import type { VolumeLocations } from './placement/volume-locations.ts';
 import { mayPreempt } from './preemption.ts';
@@ -38,10 +40,19 @@ import { explainPreemption, whyWaiting } from './wait-reason.ts';
 interface DispatcherState extends ObstacleSources {
   readonly tasks: ActiveTasks;
   readonly nodeSet: NodeSet;
+  readonly experience: Experience;
   readonly volumes: Pick<VolumeLocations, 'nodeOf'>;
   readonly outbox: Pick<Outbox, 'undrained'>;
   readonly ownerOf: OwnerOf;
   elasticCapacity(): ElasticCapacity;
+}
+
+/** The queued tasks of one kind. */
+export interface WaitingDemand {
+  readonly demand: Demand;
+  readonly count: number;
+  /** Whether the tasks would not use the node even if it were free. */
+  avoids(this: void, node: { readonly id: string }): boolean;
 }
 
 /** A live view of all unfinished tasks and all nodes. It includes changes that are not stored yet. */
@@ -91,18 +102,33 @@ export class DispatcherView {
       .map((task) => task.record);
   }
 
-  /** Counts the queued tasks of each kind that wait only for a node, oldest kind first. */
-  waitingDemands(): readonly { readonly demand: Demand; readonly count: number }[] {
-    const kinds = new Map<string, { readonly demand: Demand; count: number }>();
+  /** Counts the queued tasks of each kind that another node would help, oldest kind first. */
+  waitingDemands(wallMs: number): readonly WaitingDemand[] {
+    const kinds = new Map<string, { readonly first: ActiveTask; count: number }>();
     for (const task of this.#state.tasks.values()) {
-      const { record, demand, demandKey: key, awaitsLookup } = task;
+      const { record, demandKey: key, awaitsLookup } = task;
       if (record.state !== 'queued' || awaitsLookup || task.gate) continue;
       if (reachedLimitOf(this.#state, task) !== null) continue;
-      const kind = kinds.get(key) ?? { demand, count: 0 };
+      const kind = kinds.get(key) ?? { first: task, count: 0 };
       kind.count += 1;
       kinds.set(key, kind);
     }
-    return [...kinds.values()];
+    const obstacles = new Obstacles(this.#state, wallMs);
+    return [...kinds.values()]
+      .filter(({ first }) => !obstacles.isHeldBack(first))
+      .map(({ first, count }) => ({
+        demand: first.demand,
+        count,
+        avoids: ({ id }) => {
+          const node = this.#state.nodeSet.get(id);
+          return node !== undefined && obstacles.avoids(first, node);
+        },
+      }));
+  }
+
+  /** Returns the speed of one of the node's CPUs before run times correct it, if it has reported one. */
+  speedOf(nodeId: string): number | undefined {
+    return this.node(nodeId)?.speed ? this.#state.nodeSet.speeds.reported.get(nodeId) : undefined;
   }
 
   /** Returns the unfinished tasks of a group. */
@@ -147,13 +173,7 @@ export class DispatcherView {
   demandFor(spec: TaskSpec, owner: string): Demand {
     const known = this.#state.ownerOf(owner);
     const policy = this.#state.tasks.policy?.forTask(spec, owner, placementRole(spec, known.role));
-    return demandOf(
-      spec,
-      null,
-      known,
-      policy,
-      this.#state.tasks.history.profileOf(known.account, spec),
-    );
+    return demandOf(spec, null, known, policy);
   }
 
   /** Explains why a placed task would not have got its node with this timeout, or returns null. */
@@ -220,10 +240,7 @@ export class DispatcherView {
 
   /** Estimates a task's run time and memory from similar tasks. Null if none has completed. */
   estimate(spec: TaskSpec, owner: string, nodeId: string | null): Estimate | null {
-    return this.#state.tasks.history.estimate(
-      kindOf(this.#state.ownerOf(owner).account, spec),
-      nodeId,
-    );
+    return this.#state.experience.estimate(this.accountOf(owner), spec, nodeId);
   }
 
   /** Returns why the task alone exceeds a quota of its owner's account, or null. */
@@ -348,13 +365,14 @@ export class DispatcherView {
   ): Explanation {
     const active = this.#state.tasks.get(task.id ?? '');
     const demand = this.demandFor(spec, task.owner ?? '');
-    const contender = active ?? unsubmitted(demand, priorityOf(spec));
+    const contender = active ?? unsubmitted(spec, demand);
     const obstacles = new Obstacles(this.#state, wallMs);
     const context = {
       nodes: [...this.#state.nodeSet.values()],
       obstacleOn: (node: SchedulerNode) => obstacles.on(contender, node),
       reachedLimit: reachedLimitOf(this.#state, contender),
-      taskOf: (id: string) => this.#state.tasks.get(id),
+      table: this.#state.experience.slownessFor(contender),
+      taskOf: this.#state.taskOf,
       wallMs,
     };
     // An unfinished task is placed with the role that its owner had when it was created.
@@ -388,16 +406,26 @@ export class DispatcherView {
     const found = this.explain(wallMs, spec, { owner });
     const open = [...this.#state.nodeSet.values()].filter((_, index) => found.nodes[index]?.fits);
     const demand = this.demandFor(spec, owner);
+    const table = this.#state.experience.slownessFor(unsubmitted(spec, demand));
     const names = chooseDistinct(demand.nodeCount, (isUnused) =>
-      place(open.filter(isUnused), demand),
+      place(open.filter(isUnused), demand, table),
     )?.map(({ name }) => name);
     const ranks = spec.nodes === undefined ? {} : { ranks: names ?? [] };
     return { ...found, node: names?.[0] ?? null, ...ranks };
   }
 }
 
-function unsubmitted(demand: Demand, priority: number): Contender {
-  const demandKey = queueKey(demand, priority);
-  const { account } = demand;
-  return { account, demand, demandKey, priority, array: undefined, serviceId: undefined };
+function unsubmitted(template: TaskSpec, demand: Demand): Contender {
+  const priority = priorityOf(template);
+  return {
+    account: demand.account,
+    demand,
+    demandKey: queueKey(demand, priority),
+    priority,
+    order: Number.POSITIVE_INFINITY,
+    array: undefined,
+    serviceId: undefined,
+    template,
+    failures: noFailures,
+  };
 }

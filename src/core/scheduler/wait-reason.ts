@@ -11,6 +11,7 @@ import type { Candidate } from './placement/candidate.ts';
 import type { Demand } from './placement/demand.ts';
 import type { Explanation, RuleVerdict } from './placement/explanation.ts';
 import { blockerOf, blockersText, explain, feasibleVerdicts, listed } from './placement/place.ts';
+import type { SlownessTable } from './placement/speeds.ts';
 import { claimantKind, type PreemptionPlan } from './preemption.ts';
 import type { SchedulerNode } from './scheduler-node.ts';
 
@@ -19,6 +20,7 @@ interface WaitContext {
   obstacleOn(node: SchedulerNode): Obstacle | null;
   /** Describes the account's limit that holds the task back, or is null. */
   readonly reachedLimit: string | null;
+  readonly table: SlownessTable | null;
   taskOf(id: string): ActiveTask | undefined;
   readonly wallMs: number;
 }
@@ -29,7 +31,7 @@ interface WaitContext {
  */
 export function whyWaiting(context: WaitContext, demand: Demand): Explanation {
   const { nodes, reachedLimit } = context;
-  const found = explain(nodes, demand);
+  const found = explain(nodes, demand, context.table);
   const rejection = demand.policy?.rejection;
   if (rejection) return { ...found, summary: `held by policy: ${rejection}` };
   if (reachedLimit !== null && nodes.length > 0) return explainAccountLimit(found, reachedLimit);
@@ -69,6 +71,14 @@ function describeObstacle(obstacle: Obstacle): string {
       return `the free resources are reserved for the ${claimantKind(obstacle.task)} ${nameOf(obstacle.task)}`;
     case 'reserved':
       return `the node is reserved for ${nameOf(obstacle.task)}, which has waited longest`;
+    case 'not started':
+      return obstacle.reason;
+    case 'failed here':
+      return 'an earlier attempt has failed on the node, and another node has room';
+    case 'array failed here':
+      return `the job array avoids the node, where ${obstacle.count} of its tasks failed and none succeeded`;
+    case 'slower':
+      return `a task takes about ${Math.round(obstacle.slowness)} times as long on the node, so faster nodes will finish the rest of the job array sooner`;
   }
 }
 

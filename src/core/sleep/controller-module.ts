@@ -64,11 +64,12 @@ export function sleepModule(
 
   function waitingTasks(): readonly WaitingTask[] {
     return dispatcher
-      .waitingDemands()
+      .waitingDemands(clock.wallNow())
       .values()
-      .flatMap(({ demand, count }) =>
+      .flatMap(({ demand, count, avoids }) =>
         Array.from({ length: Math.min(count, waitingTasksMax) }, () => ({
           demand,
+          avoids,
           needsOwnNode: demand.features.includes('nodes'),
         })),
       )

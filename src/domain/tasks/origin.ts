@@ -8,6 +8,8 @@ export interface TaskOrigin {
   readonly parent?: TraceContext;
   /** The task's own span. Absent unless the controller exports the spans of this task. */
   readonly span?: TraceContext;
+  /** For a retry that a user has requested: the id of the node on which the original task failed. */
+  readonly failedOn?: string;
 }
 
 /**

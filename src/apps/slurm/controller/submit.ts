@@ -414,11 +414,11 @@ function withNetwork(deps: SlurmDeps, caller: AuthenticatedCaller, spec: TaskSpe
 
 /** A spec requests a fixed number of CPUs, so this selects the size of node that has the least work. */
 function onWholeNode(
-  { queue: { dispatcher } }: SlurmDeps,
+  { queue: { dispatcher }, context }: SlurmDeps,
   caller: AuthenticatedCaller,
   spec: TaskSpec,
 ): TaskSpec {
-  const waiting = dispatcher.waitingDemands();
+  const waiting = dispatcher.waitingDemands(context.clock.wallNow());
   const sizes = Map.groupBy(
     dispatcher.nodesFor(spec, caller.principal.actor),
     ({ capacity }) => capacity.milliCpus,

@@ -326,7 +326,7 @@ export class Pools implements ElasticCapacity {
   #waitingTasks(): readonly WaitingTasks[] {
     const { version, dispatcher } = this.#deps.queue;
     if (this.#waiting?.version !== version)
-      this.#waiting = { version, tasks: dispatcher.waitingDemands() };
+      this.#waiting = { version, tasks: dispatcher.waitingDemands(this.#deps.clock.wallNow()) };
     return this.#waiting.tasks;
   }
 

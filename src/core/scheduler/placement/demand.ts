@@ -24,7 +24,6 @@ import {
 import { runtimeFor } from '../../../execution/runtimes/model/runtimes.ts';
 import { type ContainerDemand, containerDemandOf } from './container-demand.ts';
 import { networkDemandOf, type PolicyDemand } from './node-policy.ts';
-import type { SpeedProfile } from './run-history.ts';
 import { type NodeSelector, parseNodeSelector } from './selector.ts';
 import type { TaskPolicy } from './task-policy.ts';
 import { type TrustNeed, trustNeedOf } from './trust.ts';
@@ -86,8 +85,6 @@ export interface Demand extends PolicyDemand {
   readonly isVerified: boolean;
   /** Ids of the nodes that have already reported a result for a task with `verify`. */
   readonly voters: readonly string[];
-  /** Null unless tasks like this one are known to be long. */
-  readonly speed: SpeedProfile | null;
   /** Null if the cluster has no policy. */
   readonly policy: TaskPolicy | null;
 }
@@ -162,7 +159,6 @@ export function demandOf(
   group: string | null = null,
   { account, role, hasHostNetwork = false } = unknownOwner,
   policy: TaskPolicy | null = null,
-  speed: SpeedProfile | null = null,
 ): Demand {
   const { node = null } = spec.requirements ?? {};
   const where = node === null ? null : parseNodeSelector(node);
@@ -204,7 +200,6 @@ export function demandOf(
     container: containerDemandOf(spec),
     trustNeed: trustNeedOf(spec),
     voters: none,
-    speed,
     policy,
   };
 }
@@ -350,7 +345,6 @@ export function demandKey(demand: Demand): string {
     demand.trustNeed,
     demand.isVerified,
     demand.voters,
-    demand.speed?.id,
     demand.policy?.key,
     demand.platform,
     demand.linuxNeed,

@@ -7,6 +7,7 @@ import type { Demand } from './demand.ts';
 import type { Explanation, NodeVerdict, RuleVerdict } from './explanation.ts';
 import { isRemote } from './remote-mounts.ts';
 import { rules, unregisteredNodeRules } from './rules.ts';
+import { type SlownessTable, slownessOf } from './speeds.ts';
 
 /** Returns the name of the first rule that rejects the node, or null if the task may run there. */
 export function firstFailedRule(node: Candidate, demand: Demand, among = rules): string | null {
@@ -28,9 +29,10 @@ const remoteShareCost = 1;
  *
  * Penalties are added to the base cost: 1 for each task on the node that this task should be spread
  * away from, such as a replica of the same service; 1 if the node's last attempt was lost; and
- * `coldCacheCost` if the node lacks one of the task's caches. For a long task, see `learnedCost`.
+ * `coldCacheCost` if the node lacks one of the task's caches.
+ * @param table Adds `slownessCost`, unless it is null.
  */
-export function costOf(node: Candidate, demand: Demand): number {
+function costOf(node: Candidate, demand: Demand, table: SlownessTable | null): number {
   const { capacity, reserved, gpus } = node;
   const { resources } = demand;
   const share = (used: number, total: number) => (total > 0 ? used / total : 0);
@@ -40,22 +42,20 @@ export function costOf(node: Candidate, demand: Demand): number {
     gpus.count === 0 ? 0 : share(gpus.heldCount + (demand.gpus?.count ?? 0), gpus.count),
   );
   const isCold = demand.caches.length > 0 && demand.caches.some((name) => !node.caches?.has(name));
-  const penalties = riskOf(node, demand) + (isCold ? coldCacheCost : 0) + learnedCost(node, demand);
+  const penalties = riskOf(node, demand) + (isCold ? coldCacheCost : 0);
   const isFar =
     demand.mounts.length > 0 && demand.mounts.some((it) => !it.optional && isRemote(node, it));
-  return (demand.isPacked ? 1 - load : load) + penalties + (isFar ? remoteShareCost : 0);
+  const slow = slownessCost(node, table, isCold || isFar);
+  return (demand.isPacked ? 1 - load : load) + penalties + (isFar ? remoteShareCost : 0) + slow;
 }
 
-/** The cost of a node that loses half of its attempts equals that of one that is twice as slow. */
-const unreliabilityCost = 2;
+/** The cost of a node that takes twice as long. The smallest difference that counts then outweighs any load. */
+const halfSpeedCost = 2;
 
-/**
- * The cost of a node's speed and reliability for a long task. Taking twice as long costs as much as full
- * load, so such a node is used only when the faster ones are full.
- */
-function learnedCost({ id, observations }: Candidate, { speed }: Demand): number {
-  if (speed === null) return 0;
-  return (speed.slowness.get(id) ?? 0) + unreliabilityCost * (1 - (observations?.reliability ?? 1));
+/** On unequal nodes, a node without the task's data also counts as half as fast. */
+function slownessCost(node: Candidate, table: SlownessTable | null, lacksData: boolean): number {
+  if (table === null) return 0;
+  return halfSpeedCost * (Math.log2(slownessOf(node, table)) + Number(lacksData));
 }
 
 /** The penalties in `costOf` that protect the availability of work. */
@@ -76,8 +76,13 @@ export interface Rank {
 }
 
 /** Updates `rank` in place, because rankings call this for every placement. */
-export function setRank(rank: Rank, node: Candidate, demand: Demand): Rank {
-  rank.cost = costOf(node, demand);
+export function setRank(
+  rank: Rank,
+  node: Candidate,
+  demand: Demand,
+  table: SlownessTable | null,
+): Rank {
+  rank.cost = costOf(node, demand, table);
   if (demand.policy?.hasPreference) {
     rank.risk = riskOf(node, demand);
     rank.preference = demand.policy.preference(node);
@@ -95,11 +100,15 @@ export function compareRanks(a: Rank, b: Rank): number {
  * Returns the best-ranked node that admits the task, or null if none does. Ties go to the node with
  * fewer attempts, then to the first in the list.
  */
-export function place<Node extends Candidate>(nodes: Iterable<Node>, demand: Demand): Node | null {
+export function place<Node extends Candidate>(
+  nodes: Iterable<Node>,
+  demand: Demand,
+  table: SlownessTable | null = null,
+): Node | null {
   let best: { readonly node: Node; readonly rank: Rank } | null = null;
   for (const node of nodes) {
     if (firstFailedRule(node, demand) !== null) continue;
-    const rank = setRank({ risk: 0, preference: 0, cost: 0 }, node, demand);
+    const rank = setRank({ risk: 0, preference: 0, cost: 0 }, node, demand, table);
     const order: number =
       best === null
         ? -1
@@ -132,7 +141,11 @@ export function explainExcluded(nodes: readonly Candidate[], demand: Demand): No
 }
 
 /** Evaluates every rule on every node. These are the same rules that `place` applies. */
-export function explain(nodes: Iterable<Candidate>, demand: Demand): Explanation {
+export function explain(
+  nodes: Iterable<Candidate>,
+  demand: Demand,
+  table: SlownessTable | null = null,
+): Explanation {
   const verdicts: NodeVerdict[] = [];
   for (const node of nodes) {
     const fits = firstFailedRule(node, demand) === null;
@@ -155,7 +168,7 @@ export function explain(nodes: Iterable<Candidate>, demand: Demand): Explanation
         pass: rule.passes(node, demand),
         detail: rule.describe(node, demand),
       })),
-      ...(fits ? { score: Math.round(costOf(node, demand) * 1000) / 1000 } : {}),
+      ...(fits ? { score: Math.round(costOf(node, demand, table) * 1000) / 1000 } : {}),
     });
   }
   return { summary: summarise(verdicts, demand), nodes: verdicts };

@@ -9,6 +9,7 @@ import type { Candidate } from './candidate.ts';
 import { type Demand, demandKey } from './demand.ts';
 import { compareRanks, firstFailedRule, type Rank, setRank } from './place.ts';
 import { hasCpus, rules } from './rules.ts';
+import type { SlownessTable } from './speeds.ts';
 
 /**
  * Maximum number of entries in all rankings together, which is about 20 MB. At the limit, all
@@ -63,6 +64,7 @@ interface Ranked<Node> extends Rank {
 
 interface Ranking<Node> {
   readonly demand: Demand;
+  readonly table: SlownessTable | null;
   /** Sequence number of the last node change that this ranking reflects. */
   changeNumber: number;
   /** Best node first. An entry is stale if its node has changed since it was added. */
@@ -70,14 +72,15 @@ interface Ranking<Node> {
 }
 
 interface Kind<Node> {
+  readonly table: SlownessTable | null;
   /** The ranking for the same demand without its node selector. */
   shared: Ranking<Node> | null;
   own: Ranking<Node> | null;
 }
 
-function newRanking<Node>(demand: Demand): Ranking<Node> {
+function newRanking<Node>(demand: Demand, table: SlownessTable | null): Ranking<Node> {
   const nodes = new Heap<Ranked<Node>>(isBefore, ({ change }) => change.isLast);
-  return { demand, changeNumber: 0, nodes };
+  return { demand, table, changeNumber: 0, nodes };
 }
 
 /**
@@ -148,25 +151,30 @@ export class Rankings<Node extends RankedNode> {
    * @param demand Passing the same object for equal demands avoids a lookup by key.
    * @param mayUse An extra filter, which should reject only a few nodes.
    */
-  best(demand: Demand, mayUse: (node: Node) => boolean): Node | null {
+  best(
+    demand: Demand,
+    mayUse: (node: Node) => boolean,
+    table: SlownessTable | null = null,
+  ): Node | null {
     const { node, where, volumes } = demand;
     // Where a volume is stored and whether it is in use affect all nodes at once, which would
     // invalidate a cached ranking. For a task with volumes, build a new ranking each time.
-    if (volumes.length > 0) return this.#first(newRanking(demand), mayUse) ?? null;
-    const kind = this.#kinds.get(demand) ?? { shared: null, own: null };
+    if (volumes.length > 0) return this.#first(newRanking(demand, table), mayUse) ?? null;
+    const cached = this.#kinds.get(demand);
+    const kind = cached?.table === table ? cached : { table, shared: null, own: null };
     this.#kinds.set(demand, kind);
     // For a task that needs a GPU, the selector also decides whether an integrated one qualifies.
     if (node !== null && where?.gpu === null && demand.gpus === null) {
       // Many tasks differ only in their node selector. To avoid building a ranking for each
       // selector, first look for a matching node at the top of a shared ranking that ignores
       // selectors.
-      kind.shared ??= this.#rankingOf({ ...demand, node: null, where: null });
+      kind.shared ??= this.#rankingOf({ ...demand, node: null, where: null }, table);
       const isSelected = (each: Node) => where.missing(each) === undefined && mayUse(each);
       const found = this.#first(kind.shared, isSelected, sharedProbesMax);
       if (found) return found;
       if (found === null && !this.#portable.values().some(isSelected)) return null;
     }
-    kind.own ??= this.#rankingOf(demand);
+    kind.own ??= this.#rankingOf(demand, table);
     return this.#first(kind.own, mayUse) ?? null;
   }
 
@@ -178,12 +186,12 @@ export class Rankings<Node extends RankedNode> {
     this.#isAnyPacked = false;
   }
 
-  #rankingOf(demand: Demand): Ranking<Node> {
-    const key = demandKey(demand);
+  #rankingOf(demand: Demand, table: SlownessTable | null): Ranking<Node> {
+    const key = `${table?.id} ${demandKey(demand)}`;
     const cached = this.#rankings.get(key);
     if (cached) return cached;
     if (this.#rankedCount + this.#rankings.size >= rankedMax) this.clear();
-    const ranking = newRanking<Node>(demand);
+    const ranking = newRanking<Node>(demand, table);
     this.#rankings.set(key, ranking);
     this.#isAnyPacked ||= ranking.demand.isPacked;
     return ranking;
@@ -195,7 +203,7 @@ export class Rankings<Node extends RankedNode> {
       if (change === undefined || change.number <= ranking.changeNumber) break;
       if (!change.isLast || !admits(change.node, ranking.demand)) continue;
       const ranked = { change, worsened: 0, risk: 0, preference: 0, cost: 0, tie: 0 };
-      rescore(ranked, ranking.demand);
+      rescore(ranked, ranking);
       ranking.nodes.push(ranked);
     }
     ranking.changeNumber = this.#count;
@@ -220,7 +228,7 @@ export class Rankings<Node extends RankedNode> {
       if (!change.isLast || !hasCpus(change.node, demand)) nodes.pop();
       else if (worsened !== change.worsened) {
         nodes.pop();
-        rescore(best, demand);
+        rescore(best, ranking);
         nodes.push(best);
         // The node may have reported fewer free resources since it was ranked, so check again that
         // the task fits.
@@ -250,10 +258,13 @@ export function admits(node: RankedNode, demand: Demand, among = rules): boolean
 }
 
 /** Recomputes an entry's cost and tie-breaker from the node's current state. */
-function rescore(ranked: Ranked<RankedNode>, demand: Demand): void {
+function rescore(
+  ranked: Ranked<RankedNode>,
+  { demand, table }: Pick<Ranking<unknown>, 'demand' | 'table'>,
+): void {
   const { node, joinOrder, worsened } = ranked.change;
   ranked.worsened = worsened;
-  setRank(ranked, node, demand);
+  setRank(ranked, node, demand, table);
   ranked.tie = node.attemptCount * 2 ** 32 + joinOrder;
 }
 

@@ -1,9 +1,11 @@
 /** Learns how long each kind of task takes on each node, and how much memory it needs. */
 import type { AttemptOutcome } from '../../../domain/tasks/outcome.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
+import { setNewest } from '../../../lib/set-newest.ts';
+import { LearnedSpeeds } from './learned-speeds.ts';
+import type { Run } from './run-series.ts';
+import { noSpeeds, type Speeds } from './speeds.ts';
 
-/** Placement considers the speed and reliability of nodes for tasks that usually take this long. */
-const longTaskMs = 10_000;
 /** Weight of the newest run in the moving average. */
 const newestWeight = 0.3;
 /** The remembered memory peak shrinks by this factor with each run, so that an outlier is forgotten. */
@@ -16,8 +18,6 @@ const nodesPerKindMax = 64;
 /** Bounds on what a node reports, so that a wrong value cannot overflow the estimates. */
 const runMsMax = 365 * 24 * 3_600_000;
 const memoryBytesMax = 2 ** 44;
-/** Slowness is rounded to this step, so that noise does not create a new ranking after every run. */
-const slownessStep = 0.25;
 
 /** Programs whose first argument that is not a flag determines what they do. */
 const interpreters =
@@ -37,14 +37,6 @@ export function kindOf(
   return [account, image, resources?.cpus, resources?.gpus, work].join('\u0000');
 }
 
-/** The relative speed of nodes for one kind of long task. It is immutable, so rankings can be cached. */
-export interface SpeedProfile {
-  /** Unique among the profiles of one history. */
-  readonly id: number;
-  /** By node id: log2 of the node's run time over the typical one. 0 for a node that is not listed. */
-  readonly slowness: ReadonlyMap<string, number>;
-}
-
 export interface Estimate {
   /** The number of successful runs on which the estimate is based. */
   readonly runs: number;
@@ -59,57 +51,45 @@ interface KindHistory {
   memoryPeakBytes: number;
   /** Moving averages, by node id. */
   readonly runMs: Map<string, number>;
-  profile: SpeedProfile | null;
-  /** Whether `profile` is older than the last run. */
-  isStale: boolean;
+  readonly learned: LearnedSpeeds;
 }
 
 export class RunHistory {
   readonly #kinds = new Map<string, KindHistory>();
-  #profileCount = 0;
-  /** Until a long task has run, placement need not look up any kind. */
-  #hasLongRun = false;
+  /** Until run times have corrected a speed, placement need not look up any kind. */
+  hasSpeeds = false;
 
-  /** Records a successful attempt. */
-  record(kind: string, nodeId: string, { execution_ms: ms, usage }: AttemptOutcome): void {
+  /** Records a successful attempt. For the other fields, see `LearnedSpeeds.add`. */
+  record(
+    kind: string,
+    { execution_ms: ms, usage }: AttemptOutcome,
+    {
+      seriesId,
+      run,
+      reportedOf,
+    }: { seriesId: string; run: Run; reportedOf: (nodeId: string) => number },
+  ): void {
     const known: KindHistory = this.#kinds.get(kind) ?? {
       runs: 0,
       memoryPeakBytes: 0,
       runMs: new Map(),
-      profile: null,
-      isStale: true,
+      learned: new LearnedSpeeds(),
     };
     const runMs = Math.min(Math.max(1, ms), runMsMax);
-    const before = known.runMs.get(nodeId) ?? runMs;
+    const before = known.runMs.get(run.nodeId) ?? runMs;
     known.runs += 1;
     known.memoryPeakBytes = Math.max(
       peakDecay * known.memoryPeakBytes,
       Math.min(usage?.memory_peak_bytes ?? 0, memoryBytesMax),
     );
-    known.isStale = true;
-    this.#hasLongRun ||= runMs >= longTaskMs;
-    setNewest(known.runMs, nodeId, before + newestWeight * (runMs - before), nodesPerKindMax);
+    known.learned.add(seriesId, run, reportedOf);
+    this.hasSpeeds ||= known.learned.speeds.size > 0;
+    setNewest(known.runMs, run.nodeId, before + newestWeight * (runMs - before), nodesPerKindMax);
     setNewest(this.#kinds, kind, known, kindsMax);
   }
 
-  /** Returns null unless tasks like this one are known to be long. */
-  profileOf(account: string, spec: TaskSpec): SpeedProfile | null {
-    const known = this.#hasLongRun ? this.#kinds.get(kindOf(account, spec)) : undefined;
-    if (!known?.isStale) return known?.profile ?? null;
-    known.isStale = false;
-    const typicalMs = typicalOf(known);
-    const slowness = new Map(
-      [...known.runMs].map(([nodeId, ms]) => {
-        const exact = Math.log2(ms / typicalMs);
-        return [nodeId, Math.round(exact / slownessStep) * slownessStep];
-      }),
-    );
-    const isSame =
-      slowness.size === known.profile?.slowness.size &&
-      [...slowness].every(([nodeId, value]) => known.profile?.slowness.get(nodeId) === value);
-    if (typicalMs < longTaskMs) known.profile = null;
-    else if (!isSame) known.profile = { id: ++this.#profileCount, slowness };
-    return known.profile;
+  speedsOf(kind: string): Speeds {
+    return this.#kinds.get(kind)?.learned.speeds ?? noSpeeds;
   }
 
   /** @param nodeId The node that runs or would run the task, if it is known. */
@@ -130,15 +110,4 @@ export class RunHistory {
 /** The geometric mean over the nodes. */
 function typicalOf({ runMs }: KindHistory): number {
   return 2 ** (runMs.values().reduce((sum, ms) => sum + Math.log2(ms), 0) / runMs.size);
-}
-
-function setNewest<Value>(
-  map: Map<string, Value>,
-  key: string,
-  value: Value,
-  sizeMax: number,
-): void {
-  map.delete(key);
-  map.set(key, value);
-  if (map.size > sizeMax) map.delete(map.keys().next().value ?? '');
 }

@@ -37,6 +37,8 @@ export interface Registration {
   readonly lending?: DataOf<'register'>['lending'];
   readonly platform?: string;
   readonly cpus?: number;
+  /** The value of `worker.speed`. */
+  readonly speed?: number;
   readonly memoryBytes?: number;
   readonly gpus?: number;
   readonly diskBytes?: number;
@@ -64,6 +66,7 @@ export function registration(overrides: Registration = {}): DataOf<'register'> {
       network_interfaces: [],
       gpus: Array.from({ length: overrides.gpus ?? 0 }, (_, id) => testGpu(id)),
     },
+    ...(overrides.speed && { speed: { value: overrides.speed, is_measured: false } }),
     capabilities: [...(overrides.tags ?? [])],
     drivers: [...(overrides.drivers ?? ['exec'])],
     ...(overrides.features && { features: [...overrides.features] }),
@@ -110,6 +113,20 @@ export function newRecord(id: string, spec: Partial<TaskSpec> = {}): TaskRecord 
     priority,
     createdAt: 0,
   });
+}
+
+/** The terms of an array without limits, all of whose items have tasks. */
+export function arrayTerms(id: string, spec: Partial<TaskSpec> = {}): ArrayTerms {
+  return {
+    id,
+    maxRunning: null,
+    failFast: false,
+    spec: { command: ['true'], ...spec },
+    generation: 0,
+    isPinned: false,
+    backlog: () => 0,
+    tallies: () => ({}),
+  };
 }
 
 export const success: AttemptOutcome = { exit_code: 0, execution_ms: 10 };
@@ -255,7 +272,7 @@ export class TestCluster {
     terms: Partial<ArrayTerms> = {},
   ): readonly string[] {
     const id = `g${this.#arrays.size + 1}`;
-    this.#arrays.set(id, { id, maxRunning: null, failFast: false, ...terms });
+    this.#arrays.set(id, { ...arrayTerms(id, spec), ...terms });
     const tasks = Array.from({ length: count }, (_, index) => ({
       ...newRecord(makeTaskId(this.at.wallMs, ++this.#count, 0), spec),
       group: { kind: 'array', id, generation: 0, index } as const,

@@ -25,6 +25,7 @@ function fixture() {
     Array.from({ length: count }, () => ({
       demand: cluster.dispatcher.view.demandFor({ command: ['true'], resources }, 'local'),
       needsOwnNode,
+      avoids: () => false,
     }));
   const nodes = [...cluster.dispatcher.view.nodes()];
   const woken = (...args: Parameters<typeof tasksOf>) =>

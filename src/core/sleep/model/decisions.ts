@@ -12,6 +12,8 @@ export interface WaitingTask {
   readonly demand: Demand;
   /** True for a rank of a multi-node job, which cannot share a node with the other ranks. */
   readonly needsOwnNode: boolean;
+  /** Whether the task would not use the node even if it were awake. */
+  avoids(this: void, node: Node): boolean;
 }
 
 /**
@@ -90,7 +92,7 @@ export function nodesToWake(
   const used = new Map<Node, number>();
   for (const task of waiting) {
     const fitting = usable.filter(
-      (node) => !node.hasRegistered || couldEverFit([node], task.demand),
+      (node) => !node.hasRegistered || (couldEverFit([node], task.demand) && !task.avoids(node)),
     );
     const loadOf = (node: Node) => (used.get(node) ?? 0) + shareOf(task, node);
     const node =

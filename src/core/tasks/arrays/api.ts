@@ -14,9 +14,21 @@ import {
 } from '../../../platform/http/api/endpoint.ts';
 import { IsSummary, PolicyWarnings, Spec, Task, waitMsMax } from '../api/tasks.ts';
 import { retryFields } from '../model/retry-changes.ts';
-import { resultsMax } from './limits.ts';
+import { resultsMax, talliedNodesMax } from './limits.ts';
 
 export const arrayStates = ['queued', 'running', 'completed', 'failed', 'cancelled'] as const;
+
+const NodeShare = Type.Object({
+  node: Type.String(),
+  done: Type.Integer({ minimum: 0, description: 'number of elements that have completed on it' }),
+  failed_attempts: Count,
+  avoided_because: Type.Optional(
+    Type.String({
+      description:
+        'the first error, if tasks have only failed on the node and completed on another',
+    }),
+  ),
+});
 
 export const JobArray = namedObject('JobArray', {
   id: Type.String({ description: 'id of the job array, e.g. g12' }),
@@ -33,6 +45,11 @@ export const JobArray = namedObject('JobArray', {
   failed: Count,
   cancelled: Count,
   running: Count,
+  nodes: Type.Optional(
+    Type.Array(NodeShare, {
+      description: `the results on the first ${talliedNodesMax} nodes that had any, largest share first`,
+    }),
+  ),
   max_running: nullable(Count),
   remaining_ms: nullable(
     Type.Integer({ description: 'estimated time to completion at the current rate' }),

@@ -10,3 +10,6 @@ export const timelineHistoriesMax = 100;
 export const groupedFailuresMax = 1000;
 /** The end of an element's output that a list shows, in bytes. */
 export const excerptBytesMax = 600;
+/** The results of an array are counted for this many nodes. Its progress is stored with every commit. */
+export const talliedNodesMax = 64;
+export const talliedErrorLengthMax = 300;

@@ -87,6 +87,12 @@ const idTriesMax = 100;
 
 export type CancelSignal = DataOf<'task_cancel'>['signal'];
 
+/** What has caused a submission. See `TaskOrigin`. */
+export interface SubmissionOrigin {
+  readonly request?: RequestContext | undefined;
+  readonly failedOn?: string | undefined;
+}
+
 export interface NodeOrphan {
   readonly node: Readonly<SchedulerNode>;
   readonly orphan: Readonly<Orphan>;
@@ -286,15 +292,12 @@ export class Queue implements NodeTracker {
   async submit(
     owner: string,
     specs: readonly AdmittedSpec[],
-    {
-      ids,
-      request,
-    }: { readonly ids?: readonly string[]; readonly request?: RequestContext | undefined } = {},
+    { ids, ...origin }: { readonly ids?: readonly string[] } & SubmissionOrigin = {},
   ): Promise<readonly TaskRecord[]> {
     checkQueueCapacity(this.dispatcher, this.#capacity, owner, specs);
     const given = ids ?? specs.map(() => this.#newId(this.#clock.wallNow()));
     const tasks = resolveDependencyNames(specs, given).map((spec, at) =>
-      this.#newTask({ owner, spec, request }, given[at]),
+      this.#newTask({ owner, spec, ...origin }, given[at]),
     );
     await this.#inputDurably({ type: 'submit', tasks });
     return tasks;
@@ -303,9 +306,10 @@ export class Queue implements NodeTracker {
   #newTask(
     {
       request,
+      failedOn,
       acceptsId,
       ...of
-    }: Pick<TaskRecord, 'owner' | 'spec'> & Partial<Omit<NewGroupTask, 'spec'>>,
+    }: Pick<TaskRecord, 'owner' | 'spec'> & SubmissionOrigin & Partial<Omit<NewGroupTask, 'spec'>>,
     id?: string,
   ): TaskRecord {
     const createdAt = this.#clock.wallNow();
@@ -324,6 +328,7 @@ export class Queue implements NodeTracker {
       priority,
       createdAt,
       ...(origin && { origin }),
+      ...(failedOn !== undefined && { origin: { ...origin, failedOn } }),
     });
   }
 

@@ -5,11 +5,10 @@ import type { AdmittedSpec } from '../../../domain/tasks/admitted-spec.ts';
 import type { TaskRecord } from '../../../domain/tasks/records.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { derivedTaskIds } from '../../../lib/ids.ts';
-import type { RequestContext } from '../../../lib/request-context.ts';
 import type { Store } from '../../../platform/store/ports.ts';
 import { resolveDependencyNames } from '../../scheduler/dependencies.ts';
 import { type OptionalStage, placementStages } from '../admission/admission.ts';
-import type { Queue } from './queue.ts';
+import type { Queue, SubmissionOrigin } from './queue.ts';
 
 export function idsOfKey(
   owner: string,
@@ -33,7 +32,7 @@ interface Submission {
   /** The number of specs. */
   readonly count: number;
   readonly admit: AdmitAll;
-  readonly request: RequestContext | undefined;
+  readonly origin: SubmissionOrigin;
 }
 
 /**
@@ -72,10 +71,10 @@ export class SubmitOnce {
     return await submitted.finally(() => this.#inFlight.delete(first));
   }
 
-  async #submit(idsAndNext: readonly string[], { owner, admit, request }: Submission) {
+  async #submit(idsAndNext: readonly string[], { owner, admit, origin }: Submission) {
     const ids = idsAndNext.slice(0, -1);
     const found = await this.#store.tasksOf(idsAndNext);
-    if (found.length === 0) return await this.#queue.submit(owner, admit([]), { ids, request });
+    if (found.length === 0) return await this.#queue.submit(owner, admit([]), { ids, ...origin });
     // A repeated request succeeds even if its tasks could no longer be placed.
     const specs = admit(placementStages);
     const tasks = new Map(found.map((task) => [task.id, task]));

@@ -108,14 +108,17 @@ export class TaskOperations {
    * Submits one task.
    * @param key An idempotency key; see `SubmitOnce`.
    * @param stored See `BlobAccess.sizesOf`.
+   * @param failedOn See `TaskOrigin`.
    */
   async submit(
     caller: AuthenticatedCaller,
     spec: TaskSpec,
     key?: string,
     stored: readonly TaskSpec[] = [],
+    failedOn?: string,
   ): Promise<TaskView> {
-    const [task] = await this.#submit([spec], { ...this.#requestFor(caller, spec), stored }, key);
+    const request = { ...this.#requestFor(caller, spec), stored, failedOn };
+    const [task] = await this.#submit([spec], request, key);
     if (task === undefined) throw new Error('the queue returned no task for a submission');
     return { ...this.view(task), ...this.policyWarnings(caller, [spec]) };
   }
@@ -155,7 +158,14 @@ export class TaskOperations {
   /** @param whereOf Returns the position of a spec in the request, for errors. */
   async #submit(
     requested: readonly TaskSpec[],
-    { stored = [], ...request }: AdmissionRequest & { readonly stored?: readonly TaskSpec[] },
+    {
+      stored = [],
+      failedOn,
+      ...request
+    }: AdmissionRequest & {
+      readonly stored?: readonly TaskSpec[];
+      readonly failedOn?: string | undefined;
+    },
     key: string | undefined,
     whereOf: (index: number) => string = () => '',
   ) {
@@ -174,13 +184,14 @@ export class TaskOperations {
       );
     };
     const owner = ownerOf(request);
+    const origin = { request: caller.request, failedOn };
     const tasks = await (key === undefined
-      ? queue.submit(owner, admit([]), { request: caller.request })
+      ? queue.submit(owner, admit([]), origin)
       : this.#once.submit(key, work?.createdAt ?? identities.heldSince(owner) ?? 0, {
           owner,
           count: specs.length,
           admit,
-          request: caller.request,
+          origin,
         }));
     uploads.submitted(caller.principal.actor, new Set(fileSizes.keys()));
     const guarded = tasks.filter(
@@ -480,11 +491,13 @@ export class TaskOperations {
         suggestion: 'submit a new task and send the input again',
       });
     }
+    const hasFailed = task.state === 'failed' || task.state === 'timeout';
+    const failedOn = hasFailed ? (task.nodeId ?? undefined) : undefined;
     if (this.#deps.access.owns(caller, task))
-      return await this.submit(caller, spec, key, [task.spec]);
+      return await this.submit(caller, spec, key, [task.spec], failedOn);
     const request = { caller, work: task };
     this.#deps.admission.check(['restart'], spec, request);
-    const [retried = task] = await this.#submit([spec], request, key);
+    const [retried = task] = await this.#submit([spec], { ...request, failedOn }, key);
     return this.view(retried);
   }
 
@@ -501,6 +514,11 @@ export class TaskOperations {
 
   view(task: TaskRecord): TaskView {
     return taskView(task, this.#nodeName);
+  }
+
+  /** Returns a node's name, or its id if the node is no longer known. */
+  nameOfNode(nodeId: string): string {
+    return this.#nodeName(nodeId) ?? nodeId;
   }
 
   /** Resolves a task reference; see `findTask`. */

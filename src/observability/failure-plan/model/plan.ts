@@ -87,7 +87,7 @@ function fit(unit: readonly Workload[], node: Candidate, before: Taken) {
     if (firstFailedRule(node, together) !== null) return undefined;
     const gpus = demand.gpus ? takeGpus(node, demand.gpus, taken.gpus) : taken.gpus;
     if (gpus === null) return undefined;
-    setRank(rank, node, together);
+    setRank(rank, node, together, null);
     taken = { resources, gpus };
   }
   return { node, rank, taken };

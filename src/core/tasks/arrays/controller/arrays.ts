@@ -2,6 +2,8 @@
 
 import { derivedSpec } from '../../../../domain/tasks/admitted-spec.ts';
 import { taskLimits } from '../../../../domain/tasks/limits.ts';
+import { describeExit } from '../../../../domain/tasks/outcome.ts';
+import type { AttemptRecord, TaskRecord } from '../../../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../../../domain/tasks/spec.ts';
 import type { TaskState } from '../../../../domain/tasks/states.ts';
 import { isTerminal } from '../../../../domain/tasks/states.ts';
@@ -17,6 +19,7 @@ import {
 import type { Store } from '../../../../platform/store/ports.ts';
 import type { ArrayTerms } from '../../../scheduler/active-task.ts';
 import type { QueueSlotBudget } from '../../../scheduler/active-tasks.ts';
+import { faultOf } from '../../../scheduler/fault.ts';
 import type { Batch } from '../../../scheduler/outbox.ts';
 import type { DispatcherView } from '../../../scheduler/view.ts';
 import type { ReconcileChanges, ReconcileResult, Reconciler } from '../../controller/reconciler.ts';
@@ -28,6 +31,7 @@ import {
   type ElementResult,
   indexOf,
   isEnding,
+  isPinned,
   isSkipped,
   newProgress,
   positionOfIndex,
@@ -64,6 +68,8 @@ export class JobArrays implements Reconciler {
   readonly #marks = new Collection<ElementMarks>('array-marks');
   readonly #numbers = new Collection<number>('array-numbers');
   readonly #due = new Set<string>();
+  /** The elements without a task, by array id. `#progress` has that only after the new tasks are placed. */
+  readonly #backlogs = new Map<string, number>();
   /**
    * Ids of ended arrays to report in the next tick, so that tasks that depend on them can proceed.
    */
@@ -98,7 +104,19 @@ export class JobArrays implements Reconciler {
   }
 
   termsOf(id: string): ArrayTerms | undefined {
-    return this.find(id);
+    const array = this.find(id);
+    if (array === undefined) return undefined;
+    const { maxRunning, failFast, spec, repeats: generation } = array;
+    return {
+      id,
+      maxRunning,
+      failFast,
+      spec,
+      generation,
+      isPinned: isPinned(array),
+      backlog: () => this.#backlogs.get(id) ?? 0,
+      tallies: () => this.progressOf(array).nodes ?? {},
+    };
   }
 
   /** Finds an array by the idempotency key of its submission. */
@@ -294,6 +312,9 @@ export class JobArrays implements Reconciler {
         request: array.request,
       });
     }
+    const backlog = array.count - turn.progress.next + turn.progress.again;
+    if (backlog > 0 && !isEnding(array, turn.progress)) this.#backlogs.set(id, backlog);
+    else this.#backlogs.delete(id);
     turn.settle(at.wallMs);
     out.steps.push(...this.#stepsOf(array, turn));
   }
@@ -327,8 +348,9 @@ export class JobArrays implements Reconciler {
   /**
    * Counts ended tasks in the same commit that stores them, so that each is counted exactly once.
    */
-  stepsForBatch(at: Moment, { inserts, updates }: Batch): readonly Step[] {
+  stepsForBatch(at: Moment, { inserts, updates, attempts }: Batch): readonly Step[] {
     const turns = new Map<string, ArrayTurn>();
+    const failed = Map.groupBy(attempts.filter(isFailedAttempt), ({ taskId }) => taskId);
     for (const record of [...inserts, ...updates]) {
       const { group, state, spec } = record;
       if (state === 'pending') {
@@ -336,12 +358,14 @@ export class JobArrays implements Reconciler {
         // of such an array again, so that the task does not wait forever.
         for (const id of Object.keys(spec.after ?? {})) if (isArrayId(id)) this.#ended.add(id);
       }
-      if (group?.index === undefined || !isTerminal(state)) continue;
+      if (group?.index === undefined || !(isTerminal(state) || failed.has(record.id))) continue;
       const array = this.find(group.id);
       if (array === undefined) continue;
       const turn = turns.get(array.id) ?? this.#turnOf(array);
       turns.set(array.id, turn);
-      record.rank = turn.end(group.index, record);
+      for (const attempt of failed.get(record.id) ?? [])
+        turn.countFailure(attempt.nodeId, errorOf(attempt, record));
+      if (isTerminal(state)) record.rank = turn.end(group.index, record);
     }
     return [...turns].flatMap(([id, turn]) => {
       const array = this.find(id);
@@ -352,6 +376,17 @@ export class JobArrays implements Reconciler {
       return this.#stepsOf(array, turn);
     });
   }
+}
+
+function isFailedAttempt({ state, outcome }: AttemptRecord): boolean {
+  const fault = faultOf(state, outcome);
+  return fault === 'task' || fault === 'start';
+}
+
+function errorOf({ attempt, reason, outcome, state }: AttemptRecord, task: TaskRecord): string {
+  // Only the task has the output of its final attempt.
+  const complete = isTerminal(task.state) && task.attempt === attempt ? task.outcome : outcome;
+  return reason ?? (complete ? describeExit(complete) : state);
 }
 
 /**

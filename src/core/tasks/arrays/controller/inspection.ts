@@ -24,7 +24,7 @@ import { groupFailures } from '../model/failures.ts';
 
 interface InspectionDeps {
   readonly store: Pick<Store, 'elements' | 'tasks' | 'attempts'>;
-  readonly tasks: Pick<TaskOperations, 'view'>;
+  readonly tasks: Pick<TaskOperations, 'view' | 'nameOfNode'>;
   readonly queue: { readonly dispatcher: DispatcherView };
   readonly clock: Clock;
 }
@@ -96,7 +96,7 @@ async function readTimeline(
       const attempts: readonly Attempt[] = hasLast ? history : [...history, task];
       return attempts.flatMap(({ nodeId, state, startedAt, endedAt }) => {
         if (nodeId === null || startedAt === null) return [];
-        const node = tasks.view({ ...task, nodeId }).node ?? nodeId;
+        const node = tasks.nameOfNode(nodeId);
         const endedMs = isTerminal(state) ? (endedAt ?? startedAt) : clock.wallNow();
         const times = { started_ms: Math.round(startedAt), ended_ms: Math.round(endedMs) };
         return { index: indexOfTask(task), node, state, ...times };

@@ -50,6 +50,7 @@ import {
   positionOfIndex,
 } from '../model/array.ts';
 import { indexesOf } from '../model/index-ranges.ts';
+import { nodeSharesOf } from '../model/node-shares.ts';
 import { hasPlaceholder } from '../model/placeholders.ts';
 import { filledLengthMax, itemLength, pathTemplatesOf } from '../model/template.ts';
 import { type ArchiveReader, noOutput, writeArrayArchive } from './archive.ts';
@@ -493,6 +494,9 @@ export class ArrayOperations {
       failed,
       cancelled,
       running,
+      ...(progress.nodes && {
+        nodes: nodeSharesOf(progress.nodes, (id) => this.#deps.tasks.nameOfNode(id)),
+      }),
       max_running: array.maxRunning,
       remaining_ms: this.#remainingMs(array, progress),
       outputs_keyed_by: filesBy(array),
@@ -515,13 +519,15 @@ export class ArrayOperations {
     if (endedAt === null) {
       if (running > 0) return { state: 'running', reason: why };
       const { queue, clock } = this.#deps;
-      const [rank] = array.spec.nodes === undefined ? [] : queue.dispatcher.tasksInGroup(array.id);
+      const active = queue.dispatcher.tasksInGroup(array.id);
+      const [rank] = array.spec.nodes === undefined ? [] : active;
       if (rank?.record.state === 'pending')
         return { state: 'queued', reason: why ?? rank.record.reason ?? 'waiting to retry' };
+      const { record } = rank ?? active.find(({ isReady }) => isReady) ?? {};
       const { summary } = queue.dispatcher.explain(
         clock.wallNow(),
-        elementSpec(array, Math.min(next, array.count - 1)),
-        rank?.record ?? { owner: array.owner },
+        record?.spec ?? elementSpec(array, Math.min(next, array.count - 1)),
+        record ?? { owner: array.owner },
       );
       return { state: 'queued', reason: why ?? summary };
     }

@@ -13,6 +13,8 @@ import type { TaskRecord } from '../../../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../../../domain/tasks/spec.ts';
 import type { Owned } from '../../../../lib/principals.ts';
 import type { RequestContext } from '../../../../lib/request-context.ts';
+import type { NodeTallies, NodeTally } from '../../../scheduler/array-results.ts';
+import { talliedErrorLengthMax, talliedNodesMax } from '../limits.ts';
 import { hasPlaceholder } from './placeholders.ts';
 import { type ArrayItem, specOf } from './template.ts';
 
@@ -72,6 +74,8 @@ export interface ArrayProgress {
   /** Time of the submission or latest retry, and the value of `ended` at that time. */
   readonly since: { readonly at: number; readonly ended: number };
   readonly endedAt: number | null;
+  /** The results on the first `talliedNodesMax` nodes, over all retries. Absent unless nodes share the elements. */
+  readonly nodes?: NodeTallies;
 }
 
 /** Returns the owner's newest job array with this name. Other users can give theirs any name. */
@@ -173,7 +177,8 @@ export function isSkipped({ skipped }: ArrayRecord, index: number): boolean {
 
 export type ElementResult = 'completed' | 'failed' | 'unknown';
 
-type EndedElement = Pick<TaskRecord, 'state' | 'attempt' | 'reason'>;
+type EndedElement = Pick<TaskRecord, 'state' | 'attempt' | 'reason'> &
+  Partial<Pick<TaskRecord, 'nodeId' | 'outcome'>>;
 
 /**
  * Accumulates the changes to one array during one scheduler tick. The caller stores `progress` and
@@ -309,7 +314,7 @@ export class ArrayTurn {
   /**
    * Records that an element's task has ended. Returns its rank in order of ending, starting at 1.
    */
-  end(index: number, { state, attempt, reason }: EndedElement): number {
+  end(index: number, { state, attempt, reason, nodeId, outcome }: EndedElement): number {
     const position = positionOfIndex(this.#array, index);
     const { done, failed, cancelled, ended } = this.progress;
     const isFirst =
@@ -327,7 +332,27 @@ export class ArrayTurn {
         ? { ...counted, cancelled: cancelled + 1 }
         : { ...counted, failed: failed + 1 };
     }
+    if (state === 'completed' && nodeId && !outcome?.reused_from)
+      this.#tally(nodeId, (before) => ({ done: before.done + 1, failed: before.failed }));
     return ended + 1;
+  }
+
+  /** Records an attempt that has failed or could not start, whether or not its element runs again. */
+  countFailure(nodeId: string, error: string): void {
+    this.#tally(nodeId, (before) => ({
+      ...(before.done === 0 && { error: error.slice(0, talliedErrorLengthMax) }),
+      ...before,
+      failed: before.failed + 1,
+    }));
+  }
+
+  #tally(nodeId: string, change: (before: NodeTally) => NodeTally): void {
+    if (this.#array.spec.nodes !== undefined || isPinned(this.#array)) return;
+    const { nodes = {} } = this.progress;
+    const before = nodes[nodeId];
+    if (before === undefined && Object.keys(nodes).length >= talliedNodesMax) return;
+    const tally = change(before ?? { done: 0, failed: 0 });
+    this.progress = { ...this.progress, nodes: { ...nodes, [nodeId]: tally } };
   }
 
   /**
@@ -400,9 +425,14 @@ function union(left: string, right: string): string {
   return digits.join('');
 }
 
-export function filesBy({ items, spec }: ArrayRecord): 'rank' | 'node' | 'name' | 'index' {
-  const { outputs = [], nodes } = spec;
+/** Whether the array has one element for each node. */
+export function isPinned({ items }: ArrayRecord): boolean {
+  return items?.[0]?.node !== undefined;
+}
+
+export function filesBy(array: ArrayRecord): 'rank' | 'node' | 'name' | 'index' {
+  const { outputs = [], nodes } = array.spec;
   if (nodes !== undefined) return 'rank';
-  if (items?.[0]?.node !== undefined) return 'node';
+  if (isPinned(array)) return 'node';
   return outputs.length > 0 && outputs.every(hasPlaceholder) ? 'name' : 'index';
 }

@@ -1,0 +1,138 @@
+/**
+ * How the items of one job array have ended on each node, and which nodes the array therefore avoids.
+ *
+ * A node is *suspect* if items have failed there, none has succeeded, and the failures on the other nodes do not
+ * explain that. The items may be at fault, so a suspect node still gets a few *probes*. One success clears it.
+ */
+import type { Fault } from './fault.ts';
+
+/**
+ * The successes elsewhere, since the node's last failure, that each probe waits for. Two follow at once,
+ * because bad items at the start of an array all go to the fastest node. The others wait for good items.
+ */
+const successesBeforeProbe = [0, 0, 1, 16];
+/** Failures are no evidence against a node if the rate on the working nodes makes them this likely. */
+const chanceMax = 0.01;
+
+/** The stored counts for one node. */
+export interface NodeTally {
+  /** The items that have completed. */
+  readonly done: number;
+  /** The attempts that have failed or could not start, including those of items that ran again. */
+  readonly failed: number;
+  /** Why the first of them failed. Absent once an item has completed. */
+  readonly error?: string;
+}
+
+/** Tallies by node id. */
+export type NodeTallies = Readonly<Record<string, NodeTally>>;
+
+/** The failures on a node without a success. Times are on the controller's wall clock. */
+export interface NodeFailures {
+  count: number;
+  probes: number;
+  readonly firstAt: number;
+  /** The longest time from the assignment of an item to its failure. */
+  longestMs: number;
+  /** The array's number of successes at the last failure. */
+  successesThen: number;
+  /** Why the last item could not start, if that was its fault. */
+  startError: string | null;
+}
+
+export class ArrayResults {
+  readonly #working = new Set<string>();
+  readonly #failing = new Map<string, NodeFailures>();
+  /** The nodes on which items had only failed before the array was retried or restored. */
+  readonly #failedEarlier = new Set<string>();
+  #successes = 0;
+  /** The failures on nodes that had already had a success. */
+  #ordinaryFailures = 0;
+  /** The longest successful run, scaled to the fastest node. Null if this controller has seen none. */
+  longestMs: number | null = null;
+
+  /** @param earlier The results from before a retry of the array, or a restart of the controller. */
+  constructor(earlier: NodeTallies = {}) {
+    for (const [nodeId, { done }] of Object.entries(earlier))
+      (done > 0 ? this.#working : this.#failedEarlier).add(nodeId);
+    // Without any success, the fault was probably in the program, and the user has corrected it.
+    if (!this.hasSuccess) return;
+    for (const nodeId of this.#failedEarlier) {
+      const probes = successesBeforeProbe.length - 1;
+      this.#failing.set(nodeId, { ...noFailures(0), count: earlier[nodeId]?.failed ?? 1, probes });
+    }
+  }
+
+  get hasSuccess(): boolean {
+    return this.#working.size > 0;
+  }
+
+  hasSucceededOn(nodeId: string): boolean {
+    return this.#working.has(nodeId);
+  }
+
+  hasFailedEarlierOn(nodeId: string): boolean {
+    return this.#failedEarlier.has(nodeId);
+  }
+
+  /** Records that an item has got a slot on the node. */
+  assigned(nodeId: string): void {
+    const failures = this.#failing.get(nodeId);
+    // Without a better node, a suspect one gets items that are not due. They must not use up the later probes.
+    if (failures && (!this.suspicionOf(nodeId) || this.#isNextProbeDue(failures)))
+      failures.probes += 1;
+  }
+
+  succeeded(nodeId: string, scaledMs: number): void {
+    this.#working.add(nodeId);
+    this.#failing.delete(nodeId);
+    this.#successes += 1;
+    this.longestMs = Math.max(this.longestMs ?? 0, scaledMs);
+  }
+
+  failed(
+    nodeId: string,
+    { fault, reason }: { readonly fault: Fault; readonly reason: string },
+    { assignedAt, endedAt }: { readonly assignedAt: number; readonly endedAt: number },
+  ): void {
+    if (fault === 'node') return;
+    if (this.#working.has(nodeId)) {
+      this.#ordinaryFailures += 1;
+      return;
+    }
+    const failures = this.#failing.get(nodeId) ?? noFailures(endedAt);
+    this.#failing.set(nodeId, failures);
+    failures.count += 1;
+    failures.longestMs = Math.max(failures.longestMs, endedAt - assignedAt);
+    failures.successesThen = this.#successes;
+    failures.startError = fault === 'start' ? reason : null;
+  }
+
+  /** The nodes on which another item could not start for the same reason, so that this one need not try. */
+  nodesWithStartError(reason: string): readonly string[] {
+    return [...this.#failing].flatMap(([id, { startError }]) => (startError === reason ? id : []));
+  }
+
+  /** Returns the failures of a suspect node, or null for any other node. */
+  suspicionOf(nodeId: string): Readonly<NodeFailures> | null {
+    const failures = this.#failing.get(nodeId);
+    if (failures === undefined) return null;
+    const rate = this.#ordinaryFailures / Math.max(1, this.#ordinaryFailures + this.#successes);
+    return rate ** failures.count < chanceMax ? failures : null;
+  }
+
+  /** @param isBusy Whether the node is running items, whose results the later probes wait for. */
+  isProbeDue(failures: Readonly<NodeFailures>, isBusy: boolean): boolean {
+    return (
+      this.#isNextProbeDue(failures) && (!isBusy || successesBeforeProbe[failures.probes] === 0)
+    );
+  }
+
+  #isNextProbeDue({ probes, successesThen }: Readonly<NodeFailures>): boolean {
+    return this.#successes - successesThen >= (successesBeforeProbe[probes] ?? Infinity);
+  }
+}
+
+function noFailures(firstAt: number): NodeFailures {
+  return { count: 0, probes: 0, firstAt, longestMs: 0, successesThen: 0, startError: null };
+}

@@ -1,0 +1,183 @@
+/**
+ * Decides when a task waits for another node although one has room for it: its program has failed on that node,
+ * or faster nodes will finish it sooner.
+ *
+ * Invariants: a task avoids a node only while another node could run it, so it never avoids all nodes. What
+ * one task or array has experienced never affects another.
+ */
+import type { ActiveTask, Contender } from './active-task.ts';
+import type { ArrayRun, Bundles } from './bundles.ts';
+import type { Experience } from './experience.ts';
+import { itemsFinishedSooner } from './hold-back.ts';
+import type { NodeSet } from './node-set.ts';
+import { fitsWithout } from './placement/fits-without.ts';
+import { firstFailedRule } from './placement/place.ts';
+import { type SlownessTable, slownessOf } from './placement/speeds.ts';
+import { waitingRules } from './reservation.ts';
+import type { SchedulerNode } from './scheduler-node.ts';
+import { jobsOn } from './vacancies.ts';
+
+/** How long an array without any success waits for a node that is busy with other work. */
+const unprovenWaitMs = 60_000;
+/**
+ * An attempt is overdue, and no longer holds other items back, once the slow node would have finished the
+ * array's longest item. The first items to finish are the smallest, so that time has a lower limit.
+ */
+const overdueMsMin = 60_000;
+/** Applies until an item has finished. It exceeds the time of most items, such as the encoding of a film. */
+const overdueMsDefault = 2 * 3_600_000;
+
+const sleeperRules = waitingRules.filter(({ name }) => name !== 'online');
+
+export type Avoidance =
+  /** The task could not start on the node. */
+  | { readonly rule: 'not started'; readonly reason: string }
+  /** An earlier attempt has failed on the node, and another node has room. */
+  | { readonly rule: 'failed here' }
+  /** The node is suspect. See array-results.ts. */
+  | { readonly rule: 'array failed here'; readonly count: number }
+  /** The array's faster slots will finish its waiting items sooner. See hold-back.ts. */
+  | { readonly rule: 'slower'; readonly slowness: number };
+
+export interface AvoidanceSources {
+  readonly nodeSet: Pick<NodeSet, 'values'>;
+  readonly bundles: Bundles;
+  readonly experience: Pick<Experience, 'slownessFor'>;
+  taskOf(this: void, id: string): ActiveTask | undefined;
+}
+
+/** The nodes that could run the task once their jobs have ended, except those where it could not start. */
+export function* untriedNodes(
+  { nodeSet, taskOf }: Pick<AvoidanceSources, 'nodeSet' | 'taskOf'>,
+  task: Contender,
+): Generator<SchedulerNode> {
+  for (const node of nodeSet.values()) {
+    // Work that waits for a sleeping node wakes it.
+    if (!suits(task, node, node.isAsleep ? sleeperRules : waitingRules)) continue;
+    if (fitsWithout(node, jobsOn(node, taskOf), [task.demand])) yield node;
+  }
+}
+
+function suits(
+  { failures, demand }: Contender,
+  node: SchedulerNode,
+  among = waitingRules,
+): boolean {
+  return failures.get(node.id)?.fault !== 'start' && firstFailedRule(node, demand, among) === null;
+}
+
+/** The avoided nodes at one moment. It caches sums, so create an instance for each placement pass or query. */
+export class Avoidances {
+  readonly #sources: AvoidanceSources;
+  readonly #wallMs: number;
+  readonly #isFree: (task: Contender, node: SchedulerNode) => boolean;
+  /**
+   * The results of `itemsFinishedSooner`, by the key of a task and the slowness of a node. A pass fills the
+   * faster nodes first, so a result stays valid.
+   */
+  readonly #finishedSooner = new Map<string, number>();
+
+  /** @param isFree Whether no other task has a right to the node's free resources. */
+  constructor(
+    sources: AvoidanceSources,
+    wallMs: number,
+    isFree: (task: Contender, node: SchedulerNode) => boolean,
+  ) {
+    this.#sources = sources;
+    this.#wallMs = wallMs;
+    this.#isFree = isFree;
+  }
+
+  /** Returns why the task avoids the node, or null if it does not. */
+  of(task: Contender, node: SchedulerNode): Avoidance | null {
+    const run = this.#sources.bundles.runOf(task);
+    const failure = task.failures.get(node.id);
+    if (failure?.fault === 'start' && !untriedNodes(this.#sources, task).next().done)
+      return { rule: 'not started', reason: failure.reason };
+    const exclusion = run && this.#exclusionOf(task, run, node);
+    if (exclusion) return exclusion;
+    if (hasFailedOn(task, run, node) && this.#hasRoomElsewhere(task, run))
+      return { rule: 'failed here' };
+    return run && this.#holdOf(task, run, node);
+  }
+
+  #hasRoomElsewhere(task: Contender, run: ArrayRun | null): boolean {
+    return this.#sources.nodeSet
+      .values()
+      .some(
+        (other) =>
+          !hasFailedOn(task, run, other) &&
+          !run?.results.suspicionOf(other.id) &&
+          this.#hasRoom(task, other),
+      );
+  }
+
+  #hasRoom(task: Contender, node: SchedulerNode): boolean {
+    return (
+      firstFailedRule(node, task.demand) === null && suits(task, node) && this.#isFree(task, node)
+    );
+  }
+
+  #exclusionOf(task: Contender, run: ArrayRun, node: SchedulerNode): Avoidance | null {
+    const { results, slots } = run;
+    const failures = results.suspicionOf(node.id);
+    if (failures === null) return null;
+    // An item that has failed before may have no retry left for a probe.
+    if (task.failures.size === 0 && results.isProbeDue(failures, slots.has(node))) return null;
+    // Even on a suspect node, an item that has outlived all failures there will probably succeed.
+    const isPromising = slots.entries().some(([other, running]) => {
+      const failedAfterMs = results.suspicionOf(other.id)?.longestMs ?? -Infinity;
+      const hasOutlived = running.values().some((slot) => this.#ageOf(slot) >= failedAfterMs);
+      return other !== node && hasOutlived && suits(task, other);
+    });
+    const isWorthWaiting = results.hasSuccess || this.#wallMs - failures.firstAt < unprovenWaitMs;
+    const hasBetterNode =
+      isPromising ||
+      untriedNodes(this.#sources, task).some(
+        (other) => !results.suspicionOf(other.id) && (isWorthWaiting || this.#hasRoom(task, other)),
+      );
+    return hasBetterNode ? { rule: 'array failed here', count: failures.count } : null;
+  }
+
+  #holdOf(task: Contender, run: ArrayRun, node: SchedulerNode): Avoidance | null {
+    const table = this.#sources.experience.slownessFor(task);
+    const slowness = slownessOf(node, table);
+    if (table === null || slowness === 1) return null;
+    const waitingCount = this.#sources.bundles.waitingCountOf(task);
+    // Until the array's end, even slots of the highest speed cannot finish the waiting items sooner.
+    if (waitingCount > run.slotCount * slowness) return null;
+    const key = `${slowness} ${task.demandKey}`;
+    const sooner =
+      this.#finishedSooner.get(key) ??
+      itemsFinishedSooner(slowness, this.#busySlots(task, run, table, slowness));
+    this.#finishedSooner.set(key, sooner);
+    return waitingCount <= sooner ? { rule: 'slower', slowness } : null;
+  }
+
+  /** The slowness of each of the array's slots that the task could get, unless its attempt is overdue. */
+  *#busySlots(task: Contender, run: ArrayRun, table: SlownessTable, slowness: number) {
+    const { longestMs } = run.results;
+    const overdueMs =
+      longestMs === null ? overdueMsDefault : Math.max(overdueMsMin, longestMs * slowness);
+    for (const [node, running] of run.slots) {
+      if (hasFailedOn(task, run, node) || !suits(task, node)) continue;
+      for (const slot of running) if (this.#ageOf(slot) < overdueMs) yield slownessOf(node, table);
+    }
+  }
+
+  #ageOf({ assignedAt }: { readonly assignedAt: number }): number {
+    return this.#wallMs - assignedAt;
+  }
+}
+
+/** A failure says nothing about a node on which other items of the array have succeeded. */
+function hasFailedOn(
+  { failures }: Contender,
+  run: ArrayRun | null,
+  { id }: SchedulerNode,
+): boolean {
+  if (run === null) return failures.has(id);
+  return (
+    (failures.has(id) || run.results.hasFailedEarlierOn(id)) && !run.results.hasSucceededOn(id)
+  );
+}

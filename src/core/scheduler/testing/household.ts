@@ -1,0 +1,138 @@
+/** Runs job arrays on the real dispatcher and on simulated machines of unequal speed and equipment. */
+import assert from 'node:assert/strict';
+import type { AttemptOutcome } from '../../../domain/tasks/outcome.ts';
+import type { TaskSpec } from '../../../domain/tasks/spec.ts';
+import { isTerminal } from '../../../domain/tasks/states.ts';
+import type { ArrayTerms } from '../active-task.ts';
+import { TestCluster } from './cluster.ts';
+
+export interface Machine {
+  readonly id: string;
+  readonly cpus: number;
+  /** How many times longer than its size an item really takes. Default: 1. */
+  readonly slowness?: number;
+  /** The speed that the machine reports. Default: the true one. */
+  readonly speed?: number;
+  /** With `missing`, no command starts. With `broken`, every command fails at once. */
+  readonly program?: 'missing' | 'broken';
+}
+
+/** The machines of the scheduling guide's example. */
+export const desktop: Machine = { id: 'desktop', cpus: 4 };
+export const laptop: Machine = { id: 'laptop', cpus: 2, slowness: 2.5 };
+export const pi: Machine = { id: 'pi', cpus: 4, slowness: 8 };
+
+/** An item's time on a machine of slowness 1, in seconds. A bad item fails on every machine. */
+export type Item = number | 'bad';
+
+export interface BatchResult {
+  readonly ids: readonly string[];
+  readonly seconds: number;
+  readonly failed: number;
+  /** The number of completed items, by machine. */
+  readonly done: Readonly<Record<string, number>>;
+}
+
+export const notStarted: AttemptOutcome = {
+  exit_code: 127,
+  execution_ms: 0,
+  reason: 'command not found: encode',
+  reason_code: 'not_started',
+};
+
+const failureMs = 50;
+const heartbeatMs = 5000;
+
+interface Running {
+  readonly taskId: string;
+  readonly endMs: number;
+  readonly outcome: AttemptOutcome;
+}
+
+export class Household extends TestCluster {
+  readonly #machines: ReadonlyMap<string, Machine>;
+  readonly #items = new Map<string, Item>();
+  /** The current attempts, by task id. */
+  readonly #running = new Map<string, Running>();
+  #heartbeatMs = this.nowMs + heartbeatMs;
+
+  constructor(machines: readonly Machine[]) {
+    super();
+    this.#machines = new Map(machines.map((machine) => [machine.id, machine]));
+    for (const { id, cpus, slowness = 1, speed = 1 / slowness } of machines)
+      this.join(id, { cpus, speed });
+  }
+
+  /** Submits a job array, whose items `runUntil` then runs. */
+  submitBatch(
+    items: readonly Item[],
+    spec: Partial<TaskSpec> = {},
+    terms: Partial<ArrayTerms> = {},
+  ) {
+    const ids = this.addArray(items.length, spec, terms);
+    for (const [index, id] of ids.entries()) this.#items.set(id, items[index] ?? 0);
+    return ids;
+  }
+
+  /** Submits a job array, and runs it to its end. */
+  runBatch(...batch: Parameters<Household['submitBatch']>): BatchResult {
+    const startMs = this.nowMs;
+    const ids = this.submitBatch(...batch);
+    const limitMs = startMs + 48 * 3_600_000;
+    const left = [...ids];
+    this.runUntil(() => {
+      assert.ok(this.nowMs < limitMs, 'the job array never ends');
+      while (left.length > 0 && isTerminal(this.state(left.at(-1) ?? ''))) left.pop();
+      return left.length === 0;
+    });
+    const completed = ids.map((id) => this.task(id)).filter(({ state }) => state === 'completed');
+    const byNode = Map.groupBy(completed, ({ nodeId }) => nodeId ?? '');
+    return {
+      ids,
+      seconds: (this.nowMs - startMs) / 1000,
+      failed: ids.length - completed.length,
+      done: Object.fromEntries(byNode.entries().map(([nodeId, { length }]) => [nodeId, length])),
+    };
+  }
+
+  runUntil(isDone: () => boolean): void {
+    for (this.#startAssigned(); !isDone(); this.#startAssigned()) {
+      const ends = this.#running.values().map(({ endMs }) => endMs);
+      const wakeMs = this.dispatcher.wakeAt() ?? Infinity;
+      this.advance(Math.max(0, Math.min(this.#heartbeatMs, wakeMs, ...ends) - this.nowMs));
+      if (this.#heartbeatMs <= this.nowMs) {
+        this.#heartbeatMs = this.nowMs + heartbeatMs;
+        for (const id of this.#machines.keys()) this.heartbeat(id);
+      }
+      for (const { taskId, endMs, outcome } of [...this.#running.values()]) {
+        if (endMs > this.nowMs) continue;
+        this.#running.delete(taskId);
+        this.end(taskId, outcome.exit_code === 0 ? 'completed' : 'failed', outcome);
+      }
+    }
+  }
+
+  #startAssigned(): void {
+    for (const { id: nodeId, allocation } of this.dispatcher.view.nodes()) {
+      for (const taskId of allocation.tasks.keys()) {
+        const item = this.#items.get(taskId);
+        if (item === undefined || this.#running.has(taskId) || allocation.waiting.has(taskId))
+          continue;
+        const outcome = outcomeOf(item, this.#machines.get(nodeId));
+        const endMs = this.nowMs + Math.max(failureMs, outcome.execution_ms);
+        this.#running.set(taskId, { taskId, endMs, outcome });
+        this.start(taskId);
+      }
+    }
+  }
+}
+
+function outcomeOf(item: Item, { program, slowness = 1 }: Partial<Machine> = {}): AttemptOutcome {
+  if (program === 'missing') return notStarted;
+  if (program === 'broken' || item === 'bad') return { exit_code: 1, execution_ms: failureMs };
+  return { exit_code: 0, execution_ms: Math.round(1000 * item * slowness) };
+}
+
+export function repeated(count: number, item: Item): readonly Item[] {
+  return Array.from({ length: count }, () => item);
+}

@@ -1,0 +1,20 @@
+/** Tests the line that reports how the elements of a job array were shared between nodes. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { NodeTallies } from '../../../scheduler/array-results.ts';
+import { describeNodeShares, nodeSharesOf } from './node-shares.ts';
+
+const describe = (tallies: NodeTallies) => describeNodeShares(nodeSharesOf(tallies, (id) => id));
+const failing = { done: 0, failed: 6, error: 'no plugin' };
+
+test('the line names each node, and the error of a node that was avoided', () => {
+  assert.equal(
+    describe({ pi: failing, laptop: { done: 8, failed: 1 }, desktop: { done: 26, failed: 0 } }),
+    '26 completed on desktop, 8 on laptop; pi was avoided: no plugin',
+  );
+});
+
+test('there is no line for one node, or if the tasks have failed everywhere', () => {
+  assert.equal(describe({ desktop: { done: 4, failed: 0 } }), null);
+  assert.equal(describe({ desktop: failing, pi: failing }), null);
+});

@@ -1,0 +1,45 @@
+/** How the elements of a job array were shared between the nodes. The CLI and the console use the same text. */
+import type { NodeTallies } from '../../../scheduler/array-results.ts';
+
+/** One node's part of a job array, in the form of the API. */
+export interface NodeShare {
+  readonly node: string;
+  readonly done: number;
+  readonly failed_attempts: number;
+  /** Present if tasks have only failed on this node, and have completed on another. */
+  readonly avoided_because?: string;
+}
+
+/** The number of nodes that a text lists by name. */
+const listedNodesMax = 6;
+
+/** Returns the shares, largest first. */
+export function nodeSharesOf(
+  tallies: NodeTallies,
+  nameOf: (nodeId: string) => string,
+): readonly NodeShare[] {
+  const hasSuccess = Object.values(tallies).some(({ done }) => done > 0);
+  return Object.entries(tallies)
+    .map(([nodeId, { done, failed, error }]) => ({
+      node: nameOf(nodeId),
+      done,
+      failed_attempts: failed,
+      ...(hasSuccess && error !== undefined && { avoided_because: error }),
+    }))
+    .sort((a, b) => b.done - a.done);
+}
+
+/** Returns a text such as `30 completed on desktop, 8 on laptop`, or null unless several nodes took part. */
+export function describeNodeShares(shares: readonly NodeShare[] = []): string | null {
+  const working = shares.filter(({ done }) => done > 0);
+  if (shares.length < 2 || working.length === 0) return null;
+  const counts = working
+    .slice(0, listedNodesMax)
+    .map(({ node, done }, at) => `${done} ${at === 0 ? 'completed ' : ''}on ${node}`);
+  if (working.length > listedNodesMax) counts.push('the rest on other nodes');
+  const avoided = shares
+    .filter((share) => share.avoided_because !== undefined)
+    .slice(0, listedNodesMax)
+    .map(({ node, avoided_because: error }) => `${node} was avoided: ${error}`);
+  return [counts.join(', '), ...avoided].join('; ');
+}
