@@ -420,6 +420,7 @@ components:
           - needs_option
           - not_listening
           - not_signed_in
+          - not_started
           - path_missing
           - preparing
           - proxy_failed
@@ -890,6 +891,9 @@ components:
         architecture: {type: [string, "null"]}
         hostname: {type: [string, "null"]}
         cpus: {type: number}
+        speed:
+          type: number
+          description: speed of one CPU, measured or set by `worker.speed`; 2 is twice as fast as 1; absent if the node has reported none
         memory_bytes: {type: integer, minimum: 0}
         cpus_reserved: {type: number}
         memory_reserved_bytes: {type: integer, minimum: 0}
@@ -1011,6 +1015,19 @@ components:
         failed: {type: integer, minimum: 0}
         cancelled: {type: integer, minimum: 0}
         running: {type: integer, minimum: 0}
+        nodes:
+          type: array
+          items:
+            type: object
+            required: [node, done, failed_attempts]
+            properties:
+              node: {type: string}
+              done: {type: integer, minimum: 0, description: number of elements that have completed on it}
+              failed_attempts: {type: integer, minimum: 0}
+              avoided_because:
+                type: string
+                description: the first error, if tasks have only failed on the node and completed on another
+          description: the results on the first 64 nodes that had any, largest share first
         max_running: {type: [integer, "null"], minimum: 0}
         remaining_ms: {type: [integer, "null"], description: estimated time to completion at the current rate}
         outputs_keyed_by:
@@ -1902,6 +1919,9 @@ components:
         architecture: {type: [string, "null"]}
         hostname: {type: [string, "null"]}
         cpus: {type: number}
+        speed:
+          type: number
+          description: speed of one CPU, measured or set by `worker.speed`; 2 is twice as fast as 1; absent if the node has reported none
         memory_bytes: {type: integer, minimum: 0}
         cpus_reserved: {type: number}
         memory_reserved_bytes: {type: integer, minimum: 0}
@@ -2136,6 +2156,9 @@ components:
         architecture: {type: [string, "null"]}
         hostname: {type: [string, "null"]}
         cpus: {type: number}
+        speed:
+          type: number
+          description: speed of one CPU, measured or set by `worker.speed`; 2 is twice as fast as 1; absent if the node has reported none
         memory_bytes: {type: integer, minimum: 0}
         cpus_reserved: {type: number}
         memory_reserved_bytes: {type: integer, minimum: 0}

@@ -3,6 +3,7 @@
 import { useSignal } from '@preact/signals';
 import type { JoinRequestView, ListedNodeView } from '../../../src/client/client.ts';
 import { nodeListColumns } from '../../../src/core/nodes/inventory/model/node-columns.ts';
+import { formatSpeed } from '../../../src/domain/nodes/speed.ts';
 import { request as apiRequest } from '../../api/api.ts';
 import { isAdmin } from '../../api/identity.ts';
 import { useEndpoint } from '../../api/live.ts';
@@ -204,6 +205,14 @@ const definitions: readonly ServerColumn<ListedNodeView, typeof nodeListColumns.
     isNumber: true,
     cell: ({ cpus, cpus_reserved: reserved }) => `${reserved} / ${cpus}`,
     share: ({ cpus, cpus_reserved: reserved }) => (cpus === 0 ? null : (100 * reserved) / cpus),
+  },
+  {
+    key: 'speed',
+    title: 'Speed',
+    tooltip:
+      'Speed of one CPU: 2× is twice as fast as 1×. Jobs go to the fastest node that has room.',
+    isNumber: true,
+    cell: ({ speed }) => (speed === undefined ? '–' : formatSpeed(speed)),
   },
   {
     key: 'memory',

@@ -6,6 +6,7 @@ import type {
   JobArrayElementView,
   JobArrayView,
 } from '../../../src/client/client.ts';
+import { describeNodeShares } from '../../../src/core/tasks/arrays/model/node-shares.ts';
 import { commandText } from '../../../src/lib/command-text.ts';
 import { request } from '../../api/api.ts';
 import { mayManage } from '../../api/identity.ts';
@@ -115,6 +116,7 @@ function Progress({ array }: ArrayProps) {
     ['waiting', notStarted, endedAt === null ? 'waiting' : 'not started'],
   ] as const;
   const shown = parts.filter(([, amount]) => amount > 0);
+  const shares = describeNodeShares(array.nodes);
   const tookMs = Date.parse(endedAt ?? '') - Date.parse(array.created_at);
   return (
     <section class="card array-progress" aria-label="Progress">
@@ -137,6 +139,7 @@ function Progress({ array }: ArrayProps) {
           </li>
         ))}
       </ul>
+      {shares !== null && <p>{sanitise(shares)}</p>}
       {array.state !== 'failed' && array.reason !== null && <p>{sanitise(array.reason)}</p>}
       <p class="muted">
         {array.is_multi_node

@@ -10,6 +10,7 @@ import type { OutputStreamName } from '../../core/tasks/api/logs.ts';
 import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import type { JobArrayResultView, JobArrayView } from '../../core/tasks/arrays/api.ts';
 import { resultsMax } from '../../core/tasks/arrays/limits.ts';
+import { describeNodeShares } from '../../core/tasks/arrays/model/node-shares.ts';
 import { isRegularFile } from '../../domain/tasks/file-tree.ts';
 import { shellWords } from '../../lib/command-text.ts';
 import { errorText, MusterError, toMusterError } from '../../lib/errors.ts';
@@ -39,6 +40,8 @@ import { keepReplaced } from './replaced-files.ts';
 
 /** Long-poll timeout for the next result. */
 const waitMs = 20_000;
+/** The same until the CLI has explained a wait, so that it notices promptly if no task is running. */
+const explainAfterMs = 1000;
 /** The pause between pages while results keep arriving. A request costs about as much as a short task. */
 const pageIntervalMs = 100;
 const unpacedResults = 16;
@@ -96,9 +99,10 @@ export async function readArray(
   let bar: { readonly count: ReturnType<typeof showProgress>; shown: number } | undefined;
   let resultCount = 0;
   let noticesLeft = reportedFailuresMax;
+  let hasExplained = isSilent;
   try {
     for (;;) {
-      const timeout_ms = isOnce ? 0 : waitMs;
+      const timeout_ms = isOnce ? 0 : hasExplained ? waitMs : explainAfterMs;
       const response = await client
         .request('GET /arrays/:id/results', {
           id,
@@ -132,6 +136,11 @@ export async function readArray(
         const isReported =
           ['failed', 'timeout'].includes(result.task.state) && !array.is_multi_node;
         if (isReported && noticesLeft-- > 0) await cli.note(failureNotice(result.task, options));
+      }
+      if (!hasExplained && !isOnce && results.length === 0 && array.state === 'queued') {
+        hasExplained = true;
+        await bar.count.end();
+        await cli.note(`muster: waiting: ${printable(array.reason ?? array.state)}`);
       }
       const ended = array.done + array.failed + array.cancelled;
       bar.count.add(ended - bar.shown);
@@ -211,6 +220,8 @@ export async function followArray(
     if (reusedCount > 0) await cli.note(`muster: reused ${reusedCount} of ${array.count} results`);
     if (options.files && outputCount > 0) await noteResults(cli, array, options.files.directory);
     if (undeclared) await cli.note(undeclared);
+    const shares = describeNodeShares(array.nodes);
+    if (shares !== null) await cli.note(`muster: ${printable(shares)}`);
     const culprit = decisiveRank(ranks);
     if (culprit) await cli.note(rankNotice(id, culprit));
     else await printSummary(cli, array);

@@ -4,6 +4,7 @@ import type { JoinRequestView } from '../../cluster/membership/enrolment/api.ts'
 import type { GpuView, LendingView, NodeDetailView, NodeView } from '../../core/nodes/api/nodes.ts';
 import { speedLabel } from '../../core/nodes/inventory/model/network-link.ts';
 import { asleepCause, type NodeState } from '../../domain/nodes/liveness.ts';
+import { formatSpeed } from '../../domain/nodes/speed.ts';
 import { gpuFailures } from '../../domain/runtimes/gpu-runtimes.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import { formatSize } from '../../lib/size.ts';
@@ -56,6 +57,11 @@ const adminLogins = ({ admin_logins: users = [] }: NodeView) =>
 
 const oneDecimal = (value: number): string => String(Math.round(value * 10) / 10);
 
+const speedField = {
+  value: ({ speed }: NodeView) => speed ?? null,
+  text: ({ speed }: NodeView) => (speed === undefined ? '-' : formatSpeed(speed)),
+};
+
 export const nodeListView: View<NodeView> = {
   id: (node) => node.name,
   columns: columnsOf<NodeView>({
@@ -67,6 +73,7 @@ export const nodeListView: View<NodeView> = {
       text: (node) => `${oneDecimal(node.cpus_reserved)}/${oneDecimal(node.cpus)}`,
       align: 'right',
     },
+    speed: { ...speedField, align: 'right', isDroppable: true },
     memory_bytes: {
       title: 'memory',
       text: (node) => `${formatSize(node.memory_reserved_bytes)}/${formatSize(node.memory_bytes)}`,
@@ -119,6 +126,7 @@ const nodeFields: Fields<NodeView> = {
   version_problem: [],
   cpus: {},
   cpus_reserved: {},
+  speed: speedField,
   memory_bytes: { title: 'memory', as: formatSize },
   memory_reserved_bytes: { title: 'memory reserved', as: formatSize },
   tasks_running: { title: 'tasks', align: 'right' },

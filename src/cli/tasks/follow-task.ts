@@ -77,7 +77,7 @@ export class TaskFollower {
     const explainTimer = setTimeout(() => void this.#explainWaiting(id), explainAfterMs);
     stdin?.done.catch((error: unknown) => this.#onStdinFailure(error));
     try {
-      const end = await this.#print(id);
+      const end = await this.#print(id, () => explainTimer.refresh());
       await Promise.race([this.#attachment, delay(drainMs, undefined, { ref: false })]);
       return end;
     } catch (error) {
@@ -97,7 +97,8 @@ export class TaskFollower {
     }
   }
 
-  async #print(id: string): Promise<TaskView> {
+  /** @param onRequeued Called when the task waits for a node again. */
+  async #print(id: string, onRequeued: () => void): Promise<TaskView> {
     const signal = this.#detached.signal;
     const show = disconnectReporter(this.#cli);
     const onDisconnect = (error: MusterError) => {
@@ -107,6 +108,7 @@ export class TaskFollower {
     for await (const event of this.#client.followLog(id, { signal, onDisconnect })) {
       this.#clearResponseTimer();
       if (event.type === 'end') return event.task;
+      if (event.type === 'state' && event.state === 'queued' && event.attempt > 0) onRequeued();
       await this.#show(event);
     }
     throw new MusterError('INTERNAL', 'the log stream closed before the task ended');

@@ -95,6 +95,12 @@ export const Node = namedObject('Node', {
   architecture: nullable(Type.String()),
   hostname: nullable(Type.String()),
   cpus: Type.Number(),
+  speed: Type.Optional(
+    Type.Number({
+      description:
+        'speed of one CPU, measured or set by `worker.speed`; 2 is twice as fast as 1; absent if the node has reported none',
+    }),
+  ),
   memory_bytes: Count,
   cpus_reserved: Type.Number(),
   memory_reserved_bytes: Count,

@@ -44,6 +44,7 @@ export interface NodeTracker {
     node(nodeId: string): Readonly<SchedulerNode> | undefined;
     nodes(): Iterable<Readonly<SchedulerNode>>;
     evictedAttempts(nodeId: string): readonly AttemptRef[];
+    speedOf(nodeId: string): number | undefined;
   };
   track(input: NodeInput): void;
   /** After a controller stall, extends heartbeat deadlines so that healthy nodes do not appear silent. */
@@ -106,9 +107,16 @@ export class NodeDirectory implements LinkPeers {
   list(): readonly NodeStatus[] {
     this.#deps.tracker().compensateForStall();
     const nowMs = this.#deps.clock.now();
-    return this.records().map((record) =>
-      nodeStatus(record, this.live(record.id), this.addressOf(record.id) ?? null, nowMs),
-    );
+    return this.records().map((record) => {
+      const status = nodeStatus(
+        record,
+        this.live(record.id),
+        this.addressOf(record.id) ?? null,
+        nowMs,
+      );
+      const speed = this.#deps.tracker().dispatcher.speedOf(record.id);
+      return speed === undefined ? status : { ...status, speed };
+    });
   }
 
   /** Returns the node with this name or id. Throws NOT_FOUND. */

@@ -329,6 +329,7 @@ export function nodeView(node: NodeStatus): NodeView {
     architecture: node.profile?.architecture ?? null,
     hostname: node.profile?.hostname ?? null,
     cpus: node.capacity.milliCpus / 1000,
+    ...(node.speed !== undefined && { speed: node.speed }),
     memory_bytes: node.capacity.memoryBytes,
     cpus_reserved: node.reserved.milliCpus / 1000,
     memory_reserved_bytes: node.reserved.memoryBytes,

@@ -22,6 +22,7 @@ export type ListedNode = Facts<'id' | 'name' | 'state' | 'cause', string> &
   Facts<'nic_mbps' | 'nic_max_mbps' | 'clock_drift_s' | 'network_bytes_per_s', number | null> &
   Facts<'roles' | 'tags', readonly string[]> & {
     readonly draining: boolean;
+    readonly speed?: number;
     readonly lending: { readonly is_open: boolean } | null;
     readonly labels: Readonly<Record<string, string>>;
     readonly trend?: Trend;
@@ -67,6 +68,7 @@ export const nodeListColumns = {
     labels: ({ node }) => labelsOf(node).join(' '),
     address: ({ node }) => node.address,
     cpus: ({ node }) => node.cpus,
+    speed: ({ node }) => node.speed ?? null,
     gpus: ({ node }) => node.gpu_count,
     used: ({ node }) => node.memory_usage,
     tasks: ({ node }) => node.tasks_running,
