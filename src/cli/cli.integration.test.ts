@@ -36,6 +36,7 @@ const nas = {
   memory_usage: null,
   nic_mbps: null,
   nic_max_mbps: null,
+  speed: 0.4,
   clock_drift_s: null,
   network_bytes_per_s: null,
   tasks_running: 2,
@@ -62,9 +63,9 @@ test('nodes list prints a table, and the same data as JSON, CSV and TSV', async 
   assert.equal(
     table.stdout,
     [
-      'NAME                     STATE    ROLES   ADDRESS        CPUS       MEMORY  GPUS  TASKS  ADMIN LOGIN  VERSION  ID',
-      'nas                      online   worker  192.168.1.10  1.5/4  1 GiB/8 GiB     -      2  -            0.1.0    n1',
-      '=cmd|\\x1b[31m\\n\\u{202e}  offline  worker  -             1.5/4  1 GiB/8 GiB     -      2  -            0.1.0    n2',
+      'NAME                     STATE    ROLES   ADDRESS        CPUS  SPEED       MEMORY  GPUS  TASKS  ADMIN LOGIN  VERSION  ID',
+      'nas                      online   worker  192.168.1.10  1.5/4   0.4×  1 GiB/8 GiB     -      2  -            0.1.0    n1',
+      '=cmd|\\x1b[31m\\n\\u{202e}  offline  worker  -             1.5/4   0.4×  1 GiB/8 GiB     -      2  -            0.1.0    n2',
       '',
     ].join('\n'),
   );
@@ -75,16 +76,16 @@ test('nodes list prints a table, and the same data as JSON, CSV and TSV', async 
   assert.equal(
     csv.stdout,
     [
-      'name,state,roles,address,cpus,memory_bytes,gpu_count,tasks_running,admin_logins,version,id',
-      'nas,online,worker,192.168.1.10,4,8589934592,0,2,,0.1.0,n1',
-      "'=cmd|\\x1b[31m\\n\\u{202e},offline,worker,,4,8589934592,0,2,,0.1.0,n2",
+      'name,state,roles,address,cpus,speed,memory_bytes,gpu_count,tasks_running,admin_logins,version,id',
+      'nas,online,worker,192.168.1.10,4,0.4,8589934592,0,2,,0.1.0,n1',
+      "'=cmd|\\x1b[31m\\n\\u{202e},offline,worker,,4,0.4,8589934592,0,2,,0.1.0,n2",
       '',
     ].join('\n'),
   );
   const tsv = await runCli(['nodes', 'list', '--format', 'tsv', '--state', 'online'], { home });
   assert.equal(
     tsv.stdout.split('\n')[1],
-    'nas\tonline\tworker\t192.168.1.10\t4\t8589934592\t0\t2\t\t0.1.0\tn1',
+    'nas\tonline\tworker\t192.168.1.10\t4\t0.4\t8589934592\t0\t2\t\t0.1.0\tn1',
   );
   const quiet = await runCli(['nodes', 'list', '-q'], { home });
   assert.equal(quiet.stdout.split('\n')[0], 'nas');

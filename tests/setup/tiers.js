@@ -44,7 +44,7 @@ export const endToEndPaths = {
   pools: ['e2e/nodes/pools'],
   privileged: ['e2e/security/privileges'],
   recovery: ['e2e/services/service-recovery'],
-  scheduler: ['e2e/tasks/arrays', 'e2e/tasks/bundles'],
+  scheduler: ['e2e/tasks/arrays', 'e2e/tasks/bundles', 'e2e/tasks/unequal-machines'],
   secrets: ['e2e/services/secrets'],
   services: ['e2e/services/services'],
   shares: ['e2e/shares/shares'],
