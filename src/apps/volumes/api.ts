@@ -130,7 +130,7 @@ export const Replication = namedObject('VolumeReplication', {
 export type ReplicationView = Wire<typeof Replication>;
 
 /** What a volume shows of a backup that covers it. */
-export const BackupSummary = Type.Object({
+export const BackupSummary = namedObject('VolumeBackupSummary', {
   name: Type.String(),
   data: Type.Array(Type.String(), { description: 'the volumes and host paths that it covers' }),
   to: Type.String({ description: 'the repository' }),
@@ -164,13 +164,11 @@ export const Volume = namedObject('Volume', {
   size_bytes: nullable(
     Type.Integer({ description: 'disk space at the last measurement; null for a cache' }),
   ),
-  backup: nullable(
-    Type.Object(BackupSummary.properties, {
-      description: 'of several, one that needs attention, or else the newest',
-    }),
-  ),
+  backup: Type.Union([refTo(BackupSummary), Type.Null()], {
+    description: 'of several, one that needs attention, or else the newest',
+  }),
   ...optional({
-    replication: Type.Object(Replication.properties),
+    replication: refTo(Replication),
     offered_by: Type.String({
       description:
         'for a volume of a removed node, a node that has files of this name; a move there adopts them',
@@ -183,9 +181,9 @@ export const Volume = namedObject('Volume', {
         'the volume or path that had these files until a copy, which may be older, replaced them',
     }),
   }),
-  operation: nullable(
-    Type.Object(VolumeOperation.properties, { description: 'the running or the last operation' }),
-  ),
+  operation: Type.Union([refTo(VolumeOperation), Type.Null()], {
+    description: 'the running or the last operation',
+  }),
   created_at: Time,
 });
 export type VolumeView = Wire<typeof Volume>;

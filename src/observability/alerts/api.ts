@@ -21,7 +21,10 @@ const nullableText = nullable(Type.String());
 const RuleName = Type.Enum([...alertRuleNames]);
 const Note = Type.Optional(Type.String({ maxLength: observabilityLimits.alertNoteLengthMax }));
 
-export const Alert = named('Alert', AlertSchema);
+export const Alert = namedObject('Alert', {
+  ...AlertSchema.properties,
+  rule: refTo(named('AlertKind', RuleName)),
+});
 
 export const AlertRule = namedObject('AlertRule', {
   name: RuleName,

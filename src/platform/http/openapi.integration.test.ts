@@ -32,7 +32,7 @@ interface Document {
   readonly info: { readonly title: string; readonly version: string };
   readonly paths: Record<string, Record<string, Operation>>;
   readonly components: {
-    readonly schemas: Record<string, object>;
+    readonly schemas: Record<string, { readonly properties?: Record<string, object> }>;
     readonly securitySchemes: object;
   };
 }
@@ -64,6 +64,19 @@ test('the document is OpenAPI 3.1 and has the Muster version', () => {
   assert.equal(document.openapi, '3.1.0');
   assert.deepEqual([document.info.title, document.info.version], ['Muster', '1.2.3']);
   assert.ok(Object.keys(document.paths).length > 25);
+});
+
+test('no inline schema would get the name of another schema in a generated client', () => {
+  const { schemas } = document.components;
+  const titleCase = (field: string) =>
+    field.replace(/(?:^|_)(.)/g, (_, first: string) => first.toUpperCase());
+  const collisions = Object.entries(schemas).flatMap(([name, { properties = {} }]) =>
+    Object.entries(properties)
+      .filter(([, schema]) => 'properties' in schema || 'enum' in schema)
+      .map(([field]) => name + titleCase(field))
+      .filter((derived) => derived in schemas),
+  );
+  assert.deepEqual(collisions, []);
 });
 
 test('every $ref resolves', () => {
