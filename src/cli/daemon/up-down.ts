@@ -261,9 +261,10 @@ interface DownOptions {
 }
 
 export async function down(cli: Cli, _: Arguments, options: DownOptions): Promise<void> {
+  const wasRunning = (await daemonOf(joinPath(cli.home, lockName))) !== undefined;
   const summary = await stopDaemon(cli, options).catch((error: unknown) => {
     if (toMusterError(error).code !== 'UNAVAILABLE') throw error;
-    return stopSurvivors(cli, options, error);
+    return stopSurvivors(cli, options, error, wasRunning);
   });
   await cli.note(['the node is down', ...summary].join('; '));
 }
@@ -297,16 +298,19 @@ async function stopDaemon(cli: Cli, options: DownOptions): Promise<readonly stri
  * Handles `down` for a node without a daemon. Only a daemon can stop containers in order and release their
  * mounts, so either flag starts one for that purpose.
  * @param error Why the daemon could not be reached.
+ * @param wasRunning Whether a daemon ran when the command began. It can exit before its response arrives.
  */
 async function stopSurvivors(
   cli: Cli,
   options: DownOptions,
   error: unknown,
+  wasRunning: boolean,
 ): Promise<readonly string[]> {
   if ((await daemonOf(joinPath(cli.home, lockName))) !== undefined)
     throw reworded(error, { suggestion: 'the node is starting or stopping; try again shortly' });
   const survivors = await findSurvivors(cli);
   if (survivors.length === 0) {
+    if (wasRunning) return [];
     const suggestion = 'there is nothing to stop; if a node should be running, check MUSTER_HOME';
     throw reworded(error, { suggestion });
   }
