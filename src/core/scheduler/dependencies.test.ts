@@ -2,7 +2,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
-import { resolveDependencyNames, topologicalOrder } from './dependencies.ts';
+import {
+  isUnsatisfiedDependency,
+  resolveDependencyNames,
+  topologicalOrder,
+} from './dependencies.ts';
 import { newRecord, TestCluster } from './testing/cluster.ts';
 
 const task = (name: string, after?: TaskSpec['after']): TaskSpec => ({
@@ -85,4 +89,9 @@ test('a failed dependency cancels a chain of dependents of any length', () => {
     /dependency .*:ok is not satisfied: .* ended as cancelled/,
   );
   assert.equal(cluster.state('rescue'), 'queued');
+});
+
+test('a stored cancellation by a dependency keeps its meaning', () => {
+  assert.ok(isUnsatisfiedDependency('dependency a:ok is not satisfied: a ended as failed'));
+  assert.ok(!isUnsatisfiedDependency('cancelled by user:ann'));
 });

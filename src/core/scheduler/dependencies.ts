@@ -14,9 +14,10 @@ function isSatisfied(required: DependencyCondition, state: TaskState): boolean {
   return required === 'ok' ? state === 'completed' : state === 'failed' || state === 'timeout';
 }
 
+/** Part of the stored format: a task without an attempt has no field for a code. */
 const unsatisfiedPrefix = 'dependency ';
 
-/** Whether `Dependents` gave this reason for a cancellation. A task without an attempt stores no code. */
+/** Whether `Dependents` gave this reason for a cancellation. */
 export function isUnsatisfiedDependency(reason: string | null): boolean {
   return reason?.startsWith(unsatisfiedPrefix) ?? false;
 }
