@@ -45,32 +45,7 @@ components:
       - is_silenced
       properties:
         id: {type: string}
-        rule:
-          enum:
-          - node_offline
-          - gpu_hot
-          - gpu_lost
-          - disk_full
-          - memory_full
-          - clock_drift
-          - tasks_failed
-          - schedule_failed
-          - service_down
-          - service_short
-          - service_degraded
-          - certificate_ends
-          - controller_copied
-          - controller_unreachable
-          - backup_stale
-          - leader_changed
-          - failover_at_risk
-          - volume_backup
-          - volume_replication
-          - data_loss
-          - wrong_result
-          - pool_paused
-          - node_fault
-          - virtual_ip_lost
+        rule: {$ref: "#/components/schemas/AlertKind"}
         state:
           enum: [pending, firing, resolved]
           description: "pending: the condition is met, but the hold time has not passed yet"
@@ -100,6 +75,32 @@ components:
         last_sent_at: {type: [string, "null"], description: "ISO 8601, UTC"}
         last_failed_at: {type: [string, "null"], description: "ISO 8601, UTC"}
         error: {type: [string, "null"]}
+    AlertKind:
+      enum:
+      - node_offline
+      - gpu_hot
+      - gpu_lost
+      - disk_full
+      - memory_full
+      - clock_drift
+      - tasks_failed
+      - schedule_failed
+      - service_down
+      - service_short
+      - service_degraded
+      - certificate_ends
+      - controller_copied
+      - controller_unreachable
+      - backup_stale
+      - leader_changed
+      - failover_at_risk
+      - volume_backup
+      - volume_replication
+      - data_loss
+      - wrong_result
+      - pool_paused
+      - node_fault
+      - virtual_ip_lost
     AlertRule:
       type: object
       required: [name, description, enabled, threshold, unit, hold_ms, is_modified]
@@ -5061,73 +5062,9 @@ components:
           description: services and active tasks that use the volume; at most 10
         size_bytes: {type: [integer, "null"], description: disk space at the last measurement; null for a cache}
         backup:
-          type: [object, "null"]
-          required: [name, data, to, schedule, state, error, warnings, succeeded_at, next_at]
-          properties:
-            name: {type: string}
-            data: {type: array, items: {type: string}, description: the volumes and host paths that it covers}
-            to: {type: string, description: the repository}
-            schedule: {type: [string, "null"], description: cron expression}
-            state: {enum: [pending, ok, degraded, failed, stale, unreachable]}
-            error: {type: [string, "null"]}
-            warnings: {type: array, items: {type: string}, description: what the last complete backup omitted}
-            succeeded_at: {type: [string, "null"], description: "ISO 8601, UTC"}
-            next_at: {type: [string, "null"], description: "ISO 8601, UTC"}
+          anyOf: [{$ref: "#/components/schemas/VolumeBackupSummary"}, {type: "null"}]
           description: of several, one that needs attention, or else the newest
-        replication:
-          type: object
-          required:
-          - name
-          - from
-          - owner
-          - is_source_online
-          - to
-          - services
-          - volumes
-          - paths
-          - is_away
-          - live
-          - max_pause_ms
-          - losses
-          - every_ms
-          - failover
-          - state
-          - error
-          - copied_at
-          - age_ms
-          - age_ms_max
-          - pause_ms
-          - last_promotion
-          properties:
-            name: {type: string, description: "the volume, project or service for which it was set up"}
-            from: {type: [string, "null"], description: node that runs the application; null if it was removed}
-            owner: {type: string}
-            is_source_online: {type: boolean}
-            to: {type: [string, "null"], description: node that receives the copies; null if it was removed}
-            services: {type: array, items: {type: string}}
-            volumes: {type: array, items: {type: string}}
-            paths:
-              type: array
-              items: {type: string}
-              description: host paths, for which volumes stand in on the other node
-            is_away: {type: boolean, description: whether a promotion would return the files to their host paths}
-            live: {type: array, items: {type: string}}
-            max_pause_ms: {type: integer}
-            losses:
-              type: array
-              items: {type: string}
-              description: possible losses of data, which raise an alert until they are acknowledged
-            every_ms: {type: integer}
-            failover:
-              enum: [manual, auto]
-              description: "`auto` needs three controllers, and stops the services while their node has no controller"
-            state: {enum: [pending, ok, late, unreachable, failed, held]}
-            error: {type: [string, "null"]}
-            copied_at: {type: [string, "null"], description: "ISO 8601, UTC"}
-            age_ms: {type: [integer, "null"], description: age of the copy; a failover loses all later writes}
-            age_ms_max: {type: integer, description: "an older copy is late, and is not promoted automatically"}
-            pause_ms: {type: [integer, "null"], description: how long the last copy paused the writers}
-            last_promotion: {type: [string, "null"], description: what the last promotion moved and lost}
+        replication: {$ref: "#/components/schemas/VolumeReplication"}
         offered_by:
           type: string
           description: for a volume of a removed node, a node that has files of this name; a move there adopts them
@@ -5136,88 +5073,7 @@ components:
           type: string
           description: the volume or path that had these files until a copy, which may be older, replaced them
         operation:
-          type: [object, "null"]
-          required:
-          - id
-          - kind
-          - name
-          - owner
-          - services
-          - volumes
-          - state
-          - is_committed
-          - progress
-          - error
-          - warnings
-          - undo
-          - started_at
-          - ended_at
-          properties:
-            id: {type: string}
-            kind:
-              enum:
-              - export
-              - import
-              - move
-              - backup
-              - restore
-              - replication
-              - promotion
-              - update
-              - rollback
-              - removal
-            undoes:
-              enum:
-              - export
-              - import
-              - move
-              - backup
-              - restore
-              - replication
-              - promotion
-              - update
-              - rollback
-              - removal
-              description: for a restore that is an undo
-            name: {type: string, description: "the project, service or volume"}
-            owner: {type: string, description: "the account that may cancel it, besides admins"}
-            services: {type: array, items: {type: string}}
-            volumes: {type: array, items: {type: string}}
-            state: {enum: [running, succeeded, failed, cancelled]}
-            is_committed: {type: boolean, description: "it has taken effect, and cannot be cancelled"}
-            progress:
-              type: [object, "null"]
-              required: [step, bytes, total_bytes, bytes_per_second, remaining_ms]
-              properties:
-                step: {type: string}
-                bytes: {type: [integer, "null"]}
-                total_bytes: {type: [integer, "null"], description: an estimate}
-                bytes_per_second: {type: [integer, "null"]}
-                remaining_ms: {type: [integer, "null"]}
-              description: the current step of a running operation
-            error: {type: [string, "null"]}
-            warnings:
-              type: array
-              items: {type: string}
-              description: the files that a successful operation omitted, or that changed meanwhile
-            undo:
-              type: [object, "null"]
-              required: [id]
-              properties:
-                id: {type: string}
-                snapshot: {type: string}
-                from: {type: string}
-                include: {type: array, items: {type: string}}
-                skip_live: {type: boolean}
-                undo: {type: boolean}
-              description: the request for the restore that undoes it, until a later change prevents that
-            oversized:
-              type: object
-              required: [to, data]
-              properties: {to: {type: string}, data: {type: array, items: {type: string}}}
-              description: the repository and the data for which a failed backup needs `live` or `stop`
-            started_at: {type: string, description: "ISO 8601, UTC"}
-            ended_at: {type: [string, "null"], description: "ISO 8601, UTC"}
+          anyOf: [{$ref: "#/components/schemas/VolumeOperation"}, {type: "null"}]
           description: the running or the last operation
         created_at: {type: string, description: "ISO 8601, UTC"}
     VolumeBackup:
@@ -5299,6 +5155,19 @@ components:
         repository_bytes: {type: [integer, "null"], description: null for a server}
         checked_at: {type: [string, "null"], description: "ISO 8601, UTC"}
         data_read_at: {type: [string, "null"], description: "ISO 8601, UTC"}
+    VolumeBackupSummary:
+      type: object
+      required: [name, data, to, schedule, state, error, warnings, succeeded_at, next_at]
+      properties:
+        name: {type: string}
+        data: {type: array, items: {type: string}, description: the volumes and host paths that it covers}
+        to: {type: string, description: the repository}
+        schedule: {type: [string, "null"], description: cron expression}
+        state: {enum: [pending, ok, degraded, failed, stale, unreachable]}
+        error: {type: [string, "null"]}
+        warnings: {type: array, items: {type: string}, description: what the last complete backup omitted}
+        succeeded_at: {type: [string, "null"], description: "ISO 8601, UTC"}
+        next_at: {type: [string, "null"], description: "ISO 8601, UTC"}
     VolumeOperation:
       type: object
       required:
@@ -9271,6 +9140,13 @@ paths:
                         type: array
                         items: {type: string}
                         description: "why features are missing, as `TOPIC: REASON`"
+                      limitations:
+                        type: array
+                        items:
+                          type: object
+                          required: [reason]
+                          properties: {topic: {type: string}, reason: {type: string}}
+                        description: the same as data
                   request_id: {type: string}
                 description: Successful response
         4XX:

@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { selfTestOf } from '../core/worker/node/local-replicas.ts';
 import type { SelfTest } from '../domain/runtimes/self-test.ts';
+import type { DriverCapabilities } from '../execution/ports.ts';
 import { findEngine } from '../execution/runtimes/engine/engine.ts';
 import { testStorage } from '../execution/volumes/storage-test.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
@@ -32,10 +33,15 @@ export async function runSelfTest(): Promise<SelfTest> {
   });
   cleanup.defer(() => driver.stop());
   const capabilities = await driver.start({ started() {}, exited() {} });
-  const found = { ...selfTestOf(capabilities), storage: await testStorage() };
-  const engine = found.has_own_uids ? await findEngine(userEnvironment(), home) : null;
+  const storage = await testStorage();
+  const engine = capabilities.ownUid ? await findEngine(userEnvironment(), home) : null;
+  return { ...selfTestOf(withEngine(capabilities, engine)), storage };
+}
+
+/** @param engine The engine, why there is none, or null if the node would not look for one. */
+function withEngine(found: DriverCapabilities, engine: object | string | null): DriverCapabilities {
   if (engine === null) return found;
   return typeof engine === 'string'
-    ? { ...found, notes: [...found.notes, `container: ${engine}`] }
-    : { ...found, isolation_levels: [...found.isolation_levels, 'container'] };
+    ? { ...found, limitations: [...found.limitations, { topic: 'container', reason: engine }] }
+    : { ...found, isolationLevels: [...found.isolationLevels, 'container'] };
 }

@@ -8,6 +8,7 @@ import type { ContainerOptions } from '../domain/runtimes/container-options.ts';
 import type { GatewayHosts } from '../domain/runtimes/gateway-hosts.ts';
 import type { ImageCheck } from '../domain/runtimes/image-check.ts';
 import type { IsolationLevel } from '../domain/runtimes/isolation.ts';
+import type { Limitation } from '../domain/runtimes/limitation.ts';
 import type { MicrovmMode } from '../domain/runtimes/microvm.ts';
 import type { NetworkFeature, NetworkMode } from '../domain/runtimes/network-mode.ts';
 import type { OciFeature } from '../domain/runtimes/oci-features.ts';
@@ -65,9 +66,14 @@ export interface DriverCapabilities {
   readonly microvm?: MicrovmMode;
   /** Why an installed runtime fails its test. The driver repeats that test with backoff. */
   readonly fault?: string;
-  /** Human-readable reasons for missing levels, e.g. `sandbox: bubblewrap is not installed`. */
-  readonly notes: readonly string[];
+  readonly limitations: readonly Limitation[];
 }
+
+/**
+ * Receives the progress of an image pull, as text for people.
+ * @param isWarning The text stays relevant after the pull, such as a list of omitted files.
+ */
+export type OnPullProgress = (progress: string, isWarning?: boolean) => void;
 
 /** An image that is identified by its digest. */
 export interface ImageContent {
@@ -152,7 +158,7 @@ export type TagRenewal = 'machine' | 'registry' | { readonly digest: string };
 /** Resolves image names, downloads images for the driver, and serves them to other nodes. */
 export interface NodeImages {
   /** See `RuntimeImages.pullImage`. */
-  pull(request: ImageRequest, onProgress: (progress: string) => void): Promise<string>;
+  pull(request: ImageRequest, onProgress: OnPullProgress): Promise<string>;
   /** Returns the image that a tag means for a service on this machine, without using a registry. */
   resolveTag(service: string, name: string): Promise<TaggedImage | null>;
   /** Makes the service's next replica resolve the tag again, if it has no digest. */
@@ -607,9 +613,8 @@ export interface RuntimeImages {
    * Prepares an image for launch, which may take minutes. Resolves with the id for `Launch.image`,
    * and rejects if the image is unusable.
    *
-   * @param onProgress Receives human-readable progress messages.
    */
-  pullImage(image: ImageSource, onProgress: (progress: string) => void): Promise<string>;
+  pullImage(image: ImageSource, onProgress: OnPullProgress): Promise<string>;
   /** Looks up an image in the container engine, and returns the digest of its config. */
   findImage?(name: string): Promise<HeldImage | null>;
   /** Streams that image in `docker save` format. Rejects with NOT_FOUND. */

@@ -475,7 +475,9 @@ export const daemonOperations = {
   'driver.changed': operation(trusted<DriverCapabilities>()).returns<void>(),
 
   // `ImageSource`
-  'image.progress': operation(trusted<{ pull: number; progress: string }>()).returns<void>(),
+  'image.progress': operation(
+    trusted<{ pull: number; progress: string; isWarning?: boolean | undefined }>(),
+  ).returns<void>(),
   'image.archive': operation(trusted<{ pull: number }>()).returns<WithBody>(),
 };
 

@@ -16,6 +16,7 @@ import {
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import test, { type TestContext } from 'node:test';
+import { limitationText } from '../../src/domain/runtimes/limitation.ts';
 import { ExecDriver, type ExecDriverOptions } from '../../src/execution/exec-driver/exec-driver.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { until } from '../support/until.ts';
@@ -57,7 +58,10 @@ test('the sandbox is unavailable, with a note, until bubblewrap is installed', a
   const programs = await directoryOf(t, ['sh', 'env', 'mkfifo', 'setsid', 'setpriv', 'unshare']);
   const world = await startedWorld(t, await makeDirectory(t), { programDirectories: [programs] });
   assert.deepEqual(world.capabilities?.isolationLevels, ['none', 'limits']);
-  assert.match(world.capabilities?.notes.join() ?? '', /bubblewrap is not installed/);
+  assert.match(
+    world.capabilities?.limitations.map(limitationText).join() ?? '',
+    /bubblewrap is not installed/,
+  );
   await assert.rejects(world.launch(['true'], { isolationLevel: 'sandbox' }), {
     code: 'UNSATISFIABLE',
   });
@@ -65,7 +69,10 @@ test('the sandbox is unavailable, with a note, until bubblewrap is installed', a
   await until('the driver finds bubblewrap', () =>
     world.capabilities?.isolationLevels.includes('sandbox'),
   );
-  assert.doesNotMatch(world.capabilities?.notes.join() ?? '', /bubblewrap is not installed/);
+  assert.doesNotMatch(
+    world.capabilities?.limitations.map(limitationText).join() ?? '',
+    /bubblewrap is not installed/,
+  );
   assert.equal((await world.run(['true'], { isolationLevel: 'sandbox' })).exit.exitCode, 0);
 });
 
@@ -78,7 +85,10 @@ test('a broken sandbox is not advertised until it works, and a note includes its
   await chmod(join(programs, 'bwrap'), 0o755);
   const world = await startedWorld(t, await makeDirectory(t), { programDirectories: [programs] });
   assert.deepEqual(world.capabilities?.isolationLevels, ['none', 'limits']);
-  assert.match(world.capabilities?.notes.join() ?? '', /does not work here: .*no user namespaces/);
+  assert.match(
+    world.capabilities?.limitations.map(limitationText).join() ?? '',
+    /does not work here: .*no user namespaces/,
+  );
   await rm(join(programs, 'bwrap'));
   await symlink(join(await directoryOf(t, ['bwrap']), 'bwrap'), join(programs, 'bwrap'));
   await until('the self-test passes', () =>
@@ -94,13 +104,19 @@ test('a sandbox that does not isolate is not advertised', async (t) => {
   await chmod(join(programs, 'bwrap'), 0o755);
   const world = await startedWorld(t, await makeDirectory(t), { programDirectories: [programs] });
   assert.deepEqual(world.capabilities?.isolationLevels, ['none', 'limits']);
-  assert.match(world.capabilities?.notes.join() ?? '', /isolation check failed/);
+  assert.match(
+    world.capabilities?.limitations.map(limitationText).join() ?? '',
+    /isolation check failed/,
+  );
 });
 
 test('without a shell, the driver starts but supports no isolation level', async (t) => {
   const world = await startedWorld(t, await makeDirectory(t), { programDirectories: ['/nowhere'] });
   assert.deepEqual(world.capabilities?.isolationLevels, []);
-  assert.match(world.capabilities?.notes.join() ?? '', /sh is not installed/);
+  assert.match(
+    world.capabilities?.limitations.map(limitationText).join() ?? '',
+    /sh is not installed/,
+  );
   await assert.rejects(world.launch(['true']), { code: 'UNSATISFIABLE' });
 });
 

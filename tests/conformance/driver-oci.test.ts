@@ -6,6 +6,7 @@ import { chmod, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, type TestContext, test } from 'node:test';
+import { limitationText } from '../../src/domain/runtimes/limitation.ts';
 import type { Launch } from '../../src/execution/ports.ts';
 import { processUid, readProcessStat } from '../../src/lib/system/process-table.ts';
 import { makeImage, needsBusybox, type TestImage } from '../support/images.ts';
@@ -32,7 +33,7 @@ async function worldOf(t: TestContext, createWorld = sharedWorld) {
   if (!needsBusybox(t)) return undefined;
   const world = await createWorld(t, subject);
   if (world.capabilities?.ociFeatures) return world;
-  t.skip(world.capabilities?.notes.join('; '));
+  t.skip(world.capabilities?.limitations.map(limitationText).join('; '));
   return undefined;
 }
 

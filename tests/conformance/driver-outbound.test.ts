@@ -1,4 +1,5 @@
 /** Tests that a sandbox with outbound access cannot reach the host's private sockets. */
+
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { createSocket } from 'node:dgram';
@@ -8,6 +9,7 @@ import { readFile, writeFile } from 'node:fs/promises';
 import { type AddressInfo, createServer, type ListenOptions } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import { after, type TestContext, test } from 'node:test';
+import { limitationText } from '../../src/domain/runtimes/limitation.ts';
 import { readProcessTable } from '../../src/lib/system/process-table.ts';
 import { until } from '../support/until.ts';
 import { execDriver } from './driver-exec.ts';
@@ -36,7 +38,7 @@ function needsOutbound(t: TestContext, world: DriverWorld): boolean {
   }
   assert.ok(
     world.capabilities?.networkFeatures?.includes('outbound'),
-    world.capabilities?.notes.join(),
+    world.capabilities?.limitations.map(limitationText).join(),
   );
   return true;
 }

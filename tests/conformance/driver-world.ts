@@ -10,6 +10,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import type { IsolationLevel } from '../../src/domain/runtimes/isolation.ts';
+import { limitationText } from '../../src/domain/runtimes/limitation.ts';
 import type {
   AttemptKey,
   Driver,
@@ -257,7 +258,10 @@ export function launchAt(level: IsolationLevel): Partial<Launch> {
  */
 export function needsLevel(t: TestContext, world: DriverWorld, level: IsolationLevel): boolean {
   if (world.capabilities?.isolationLevels.includes(level)) return true;
-  t.skip(world.capabilities?.notes.join('; ') || `isolation level ${level} is not available`);
+  t.skip(
+    world.capabilities?.limitations.map(limitationText).join('; ') ||
+      `isolation level ${level} is not available`,
+  );
   return false;
 }
 

@@ -14,5 +14,10 @@ export const SelfTest = Type.Object({
   gpus: Type.Optional(Type.Array(Type.Object({ name: Type.String(), tests: Type.Array(GpuTest) }))),
   storage: Type.Optional(Type.Array(StorageTest)),
   notes: Type.Array(Type.String(), { description: 'why features are missing, as `TOPIC: REASON`' }),
+  limitations: Type.Optional(
+    Type.Array(Type.Object({ topic: Type.Optional(Type.String()), reason: Type.String() }), {
+      description: 'the same as data',
+    }),
+  ),
 });
 export type SelfTest = Wire<typeof SelfTest>;

@@ -221,17 +221,16 @@ export class ExecDriver implements Driver, RuntimeImages {
   }
 
   /**
-   * The capabilities to report when a prerequisite is missing: no isolation levels, and a note with
-   * the reason.
+   * The capabilities to report when a prerequisite is missing: no isolation levels, and the reason.
    */
   #unavailableCapabilities({ message, details, suggestion }: MusterError): DriverCapabilities {
-    const note = [message, details, suggestion].filter(Boolean).join('; ');
+    const reason = [message, details, suggestion].filter(Boolean).join('; ');
     return {
       driver: this.name,
       isolationLevels: [],
       ownUid: false,
       limits: 'rlimit',
-      notes: [note],
+      limitations: [{ reason }],
     };
   }
 

@@ -7,7 +7,7 @@ import { errorText, MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { HelperProcess } from '../../lib/system/confined-process.ts';
-import type { ImageContent, ImageSource } from '../ports.ts';
+import type { ImageContent, ImageSource, OnPullProgress } from '../ports.ts';
 import { ImageBounds } from './image-bounds.ts';
 import { ImageParts, type imageOperations, packedFile, validResult } from './protocol.ts';
 
@@ -15,7 +15,7 @@ export interface DownloadContext {
   /** An empty, private directory for the image's files. */
   readonly directory: Directory;
   /** Receives human-readable progress messages. */
-  readonly onProgress: (progress: string) => void;
+  readonly onProgress: OnPullProgress;
   /** Aborted when no attempt is waiting for the image any more. */
   readonly stop: AbortSignal | undefined;
   readonly clock: Clock;

@@ -3,7 +3,7 @@ import { randomUUID } from 'node:crypto';
 import { basename, join } from 'node:path';
 import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
-import type { ImageSource } from '../ports.ts';
+import type { ImageSource, OnPullProgress } from '../ports.ts';
 import { type AttemptImage, type AttemptRequest, prepareAttemptImage } from './attempt-image.ts';
 import { type Download, type DownloadContext, downloadOf } from './download.ts';
 import { isNearlyFull, unusedRetentionMs } from './image-bounds.ts';
@@ -55,7 +55,7 @@ export class ImageStore {
   }
 
   /** See `RuntimeImages.pullImage`. */
-  async pullImage(source: ImageSource, onProgress: (progress: string) => void): Promise<string> {
+  async pullImage(source: ImageSource, onProgress: OnPullProgress): Promise<string> {
     const { name, isOffline, keptIds = [], abort: stop } = source;
     const { id: hash, download } = downloadOf(source) ?? throwImageNotFound(name);
     const id = this.#format === 'container' ? hash + containerSuffix : hash;

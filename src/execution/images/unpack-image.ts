@@ -8,7 +8,7 @@ import { startConfinedHelper } from '../../lib/system/confined-process.ts';
 import { serviceUids } from '../../lib/system/service-users.ts';
 import type { Download, DownloadContext, ImageProcess } from './download.ts';
 import { type AttributeTable, decodeAttributes } from './model/file-attributes.ts';
-import { imageMountPoints, imageNetworkFiles, omittedPrefix } from './model/image-paths.ts';
+import { imageMountPoints, imageNetworkFiles } from './model/image-paths.ts';
 import {
   attributesFile,
   ContainerDocuments,
@@ -50,7 +50,7 @@ export async function unpackImage(
     const valid = isSandbox
       ? validResult(UnpackResult, unpacked)
       : validResult(ContainerDocuments, unpacked);
-    if (valid.omitted) context.onProgress(omittedPrefix + valid.omitted);
+    if (valid.omitted) context.onProgress(`omitted from the image: ${valid.omitted}`, true);
     return {
       parts,
       documents: isSandbox && 'passwd' in valid ? valid.passwd : JSON.stringify(valid),

@@ -33,7 +33,7 @@ test('a success of an earlier boot counts only if its writes were flushed', asyn
         isolationLevels: [],
         ownUid: true,
         limits: 'rlimit',
-        notes: [],
+        limitations: [],
       } as const;
     };
     await flushStep(new VolumeDirectories(directory)).start?.(driver, {

@@ -1,14 +1,14 @@
 /** The daemon's proxy for the images of the runtimes in the privileged process. */
 
 import type { Readable } from 'node:stream';
-import type { ImageSource, RuntimeImages } from '../../execution/ports.ts';
+import type { ImageSource, OnPullProgress, RuntimeImages } from '../../execution/ports.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { HeldImage } from '../../platform/link/ports.ts';
 import type { PrivilegedConnection } from './connection.ts';
 
 interface Pull {
   readonly image: ImageSource;
-  readonly onProgress: (progress: string) => void;
+  readonly onProgress: OnPullProgress;
 }
 
 export class RemoteImages implements RuntimeImages {
@@ -19,7 +19,8 @@ export class RemoteImages implements RuntimeImages {
   constructor(connection: PrivilegedConnection) {
     this.#connection = connection;
     connection.handle({
-      'image.progress': ({ pull, progress }) => this.#pulls.get(pull)?.onProgress(progress),
+      'image.progress': ({ pull, progress, isWarning }) =>
+        this.#pulls.get(pull)?.onProgress(progress, isWarning),
       'image.archive': async ({ pull }) => {
         const { archive, content } = this.#pulls.get(pull)?.image ?? {};
         return { body: await ((archive ?? content)?.fetch() ?? noPull()) };
@@ -27,7 +28,7 @@ export class RemoteImages implements RuntimeImages {
     });
   }
 
-  async pullImage(image: ImageSource, onProgress: (progress: string) => void): Promise<string> {
+  async pullImage(image: ImageSource, onProgress: OnPullProgress): Promise<string> {
     const { name, isolationLevel, content, archive, build, abort } = image;
     const pull = ++this.#lastPull;
     const request = {

@@ -99,8 +99,8 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
         ...(sha256 !== undefined && { archive: { sha256, fetch } }),
         ...(content && { content: { ...content, fetch } }),
       };
-      return await runtimeImages.pullImage(source, (progress) =>
-        notify('image.progress', { pull, progress }),
+      return await runtimeImages.pullImage(source, (progress, isWarning) =>
+        notify('image.progress', { pull, progress, isWarning }),
       );
     },
     'driver.findImage': ({ name }) => runtimeImages.findImage?.(name) ?? null,

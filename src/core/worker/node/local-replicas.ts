@@ -1,5 +1,6 @@
 /** Handlers for the endpoints of the replicas on this node. */
 
+import { limitationText } from '../../../domain/runtimes/limitation.ts';
 import type { SelfTest, StorageTest } from '../../../domain/runtimes/self-test.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import type { DriverCapabilities } from '../../../execution/ports.ts';
@@ -26,7 +27,8 @@ export function selfTestOf(found: DriverCapabilities): SelfTest {
       ...(found.hasEngineNetworks ? ['engine'] : []),
     ],
     oci_features: [...(found.ociFeatures ?? [])],
-    notes: [...found.notes],
+    notes: found.limitations.map(limitationText),
+    limitations: [...found.limitations],
   };
 }
 

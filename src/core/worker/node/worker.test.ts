@@ -67,7 +67,7 @@ async function startWorker(
           isolationLevels: ['none'],
           ownUid: false,
           limits: 'none',
-          notes: [],
+          limitations: [],
         };
       },
       stop: ignore,

@@ -9,6 +9,7 @@
 
 import { Readable } from 'node:stream';
 import type { IsolationLevel } from '../../../domain/runtimes/isolation.ts';
+import { limitationText } from '../../../domain/runtimes/limitation.ts';
 import type { Assignment } from '../../../domain/tasks/assignment.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import type { LogName } from '../../../domain/tasks/log-times.ts';
@@ -161,7 +162,7 @@ export class Worker {
         this.#deps.register();
       },
     });
-    for (const note of this.#capabilities.notes)
+    for (const note of this.#capabilities.limitations.map(limitationText))
       log.warn('driver capabilities are limited', { note });
     this.#executor = new Executor(this.#deps.lend(this.#capabilities));
     await this.#saved.load();

@@ -17,8 +17,10 @@ test('a node without separate uids offers only the sandbox, unless configured ot
 });
 
 test('warns when tasks run without a sandbox, unless the owner has set a minimum level', () => {
-  const notes = ['sandbox: bubblewrap is not installed; apt install bubblewrap'];
-  const machine = { driver: 'exec', limits: 'rlimit', notes } as const;
+  const limitations = [
+    { topic: 'sandbox', reason: 'bubblewrap is not installed; apt install bubblewrap' },
+  ] as const;
+  const machine = { driver: 'exec', limits: 'rlimit', limitations } as const;
   const exposed = { ...machine, ownUid: false, isolationLevels: ['none', 'limits'] } as const;
   const notice = exposureOf(exposed, null, false) ?? '';
   assert.match(notice, /read the keys .* \(bubblewrap is not installed.*only the work of admins/);

@@ -164,12 +164,12 @@ export function policyOf(
  * `worker.isolation_min` needs none.
  */
 export function exposureOf(
-  { isolationLevels: levels, ownUid, notes }: DriverCapabilities,
+  { isolationLevels: levels, ownUid, limitations }: DriverCapabilities,
   configuredMin: string | null,
   isLent: boolean,
 ): string | null {
   if (levels.length === 0 || levels.includes('sandbox') || configuredMin !== null) return null;
-  const why = notes.find((note) => note.startsWith('sandbox: '))?.slice('sandbox: '.length);
+  const why = limitations.find(({ topic }) => topic === 'sandbox')?.reason;
   const reason = why === undefined ? '' : ` (${why})`;
   const exposed = ownUid ? 'reach the files and network' : 'read the keys';
   const portable =

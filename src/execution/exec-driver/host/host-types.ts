@@ -1,5 +1,6 @@
 /** Describes the machine's capabilities as the exec driver detected them. */
 
+import type { Limitation } from '../../../domain/runtimes/limitation.ts';
 import type { Cgroups } from '../../../lib/linux/cgroups.ts';
 import type { ImageStore } from '../../images/image-store.ts';
 import type { LoginHost } from '../../runtimes/bubblewrap/login.ts';
@@ -57,8 +58,7 @@ export interface ExecHost {
   readonly sandbox: SandboxHost | undefined;
   /** Undefined if images run in the sandbox and not as OCI containers. */
   readonly oci: OciPrograms | undefined;
-  /** Descriptions of missing features and how to enable them. */
-  readonly notes: readonly string[];
+  readonly limitations: readonly Limitation[];
 }
 
 export const programNames = [

@@ -3,6 +3,7 @@
 import { chmod, mkdir, readFile, realpath, rm, writeFile } from 'node:fs/promises';
 import { release } from 'node:os';
 import { dirname, join } from 'node:path';
+import type { Limitation } from '../../../domain/runtimes/limitation.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { groupsOption } from '../../../lib/linux/credentials.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
@@ -130,9 +131,9 @@ export async function addNewPrograms(host: ExecHost, settings: HostSettings): Pr
 async function findRuntimes(
   settings: HostSettings,
   host: Pick<ExecHost, 'programs' | 'visibleDirectory'> & Partial<ExecHost>,
-): Promise<Pick<ExecHost, 'sandbox' | 'oci' | 'images' | 'notes'>> {
+): Promise<Pick<ExecHost, 'sandbox' | 'oci' | 'images' | 'limitations'>> {
   const { attemptsDirectory, usesOciRuntime, clock } = settings;
-  const { sandbox, notes = [] } = host.sandbox
+  const { sandbox, limitations = [] } = host.sandbox
     ? host
     : await prepareSandbox(settings, host.programs, host.visibleDirectory);
   const directory = join(attemptsDirectory, driverDirectoryName);
@@ -144,12 +145,13 @@ async function findRuntimes(
   const images =
     (oci === host.oci ? host.images : undefined) ??
     new ImageStore(join(attemptsDirectory, imagesDirectory), clock, oci ? 'container' : 'sandbox');
-  const others = notes.filter((note) => !note.startsWith('images: '));
+  const others = limitations.filter(({ topic }) => topic !== 'images');
   return {
     sandbox,
     oci,
     images,
-    notes: typeof found === 'string' ? [...others, `images: ${found}`] : others,
+    limitations:
+      typeof found === 'string' ? [...others, { topic: 'images', reason: found }] : others,
   };
 }
 
@@ -220,16 +222,19 @@ async function prepareSandbox(
   settings: HostSettings,
   programs: Programs,
   visibleDirectory: string,
-): Promise<{ sandbox: SandboxHost | undefined; notes: string[] }> {
+): Promise<{ sandbox: SandboxHost | undefined; limitations: readonly Limitation[] }> {
   const { attemptsDirectory, hiddenDirectories, optDirectories, allowsUserNamespaces } = settings;
-  const none = (note: string) => ({ sandbox: undefined, notes: [note] });
+  const none = (reason: string) => ({
+    sandbox: undefined,
+    limitations: [{ topic: 'sandbox', reason } as const],
+  });
   const { bwrap } = programs;
   if (bwrap === undefined) {
-    return none('sandbox: bubblewrap is not installed');
+    return none('bubblewrap is not installed');
   }
   const architecture = process.arch;
   if (!isSeccompArchitecture(architecture)) {
-    return none(`sandbox: there is no system call filter for ${architecture}`);
+    return none(`there is no system call filter for ${architecture}`);
   }
   const driverDirectory = join(attemptsDirectory, driverDirectoryName);
   const filter = (options: Parameters<typeof seccompFilter>[2]) =>
@@ -280,12 +285,10 @@ async function prepareSandbox(
       processCountWrapper,
       supportsTmpfsSize,
     },
-    notes: [
-      ...(isUncounted ? [`limits: ${noProcessLimitNote}`] : []),
-      ...(supportsTmpfsSize
-        ? []
-        : ['limits: before bubblewrap 0.7, /dev/shm may take half of the memory']),
-    ],
+    limitations: [
+      ...(isUncounted ? [noProcessLimitNote] : []),
+      ...(supportsTmpfsSize ? [] : ['before bubblewrap 0.7, /dev/shm may take half of the memory']),
+    ].map((reason) => ({ topic: 'limits', reason })),
   };
 }
 

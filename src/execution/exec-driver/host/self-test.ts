@@ -8,6 +8,7 @@ import {
   isSandboxed,
   levelNumber,
 } from '../../../domain/runtimes/isolation.ts';
+import { type Limitation, limitationText } from '../../../domain/runtimes/limitation.ts';
 import type { NetworkMode } from '../../../domain/runtimes/network-mode.ts';
 import { toMusterError } from '../../../lib/errors.ts';
 import { Directory } from '../../../lib/linux/directory.ts';
@@ -53,8 +54,7 @@ export interface DriverUnderTest extends Pick<Driver, 'signal'> {
 /** What a runtime's test has found to work on this machine. */
 export interface Support {
   readonly levels: readonly IsolationLevel[];
-  /** See `DriverCapabilities.notes`. */
-  readonly notes: readonly string[];
+  readonly limitations: readonly Limitation[];
   readonly features?: Partial<
     Pick<DriverCapabilities, 'limits' | 'networkFeatures' | 'ociFeatures' | 'microvm'>
   >;
@@ -62,28 +62,28 @@ export interface Support {
   readonly hasFailed?: boolean;
 }
 
-export const noSupport: Support = { levels: [], notes: [] };
+export const noSupport: Support = { levels: [], limitations: [] };
 
 /** Combines the results of the runtimes. Without the level `none`, the machine cannot run any command. */
 export function mergeSupport(
   results: readonly Support[],
-  { notes }: Pick<ExecHost, 'notes'>,
+  { limitations }: Pick<ExecHost, 'limitations'>,
   levelMax: IsolationLevel,
 ): Omit<DriverCapabilities, 'driver' | 'ownUid'> {
   const isolationLevels = isolationNames.filter((level) =>
     results.some(({ levels }) => levels.includes(level)),
   );
-  const [fault] = results.find(({ hasFailed }) => hasFailed)?.notes ?? [];
+  const [fault] = results.find(({ hasFailed }) => hasFailed)?.limitations.map(limitationText) ?? [];
   if (!isolationLevels.includes('none'))
     return {
       ...(fault && { fault }),
       isolationLevels: [],
       limits: 'rlimit',
-      notes: results[0]?.notes ?? [],
+      limitations: results[0]?.limitations ?? [],
     };
   const general = isSandboxed(levelMax)
-    ? notes
-    : [`levels above ${levelNumber(levelMax)} are disabled by the owner`];
+    ? limitations
+    : [{ reason: `levels above ${levelNumber(levelMax)} are disabled by the owner` }];
   let features: Support['features'] = {};
   for (const result of results) features = { ...features, ...result.features };
   return {
@@ -91,7 +91,7 @@ export function mergeSupport(
     limits: 'rlimit',
     ...features,
     ...(fault && { fault }),
-    notes: [...general, ...results.flatMap((result) => result.notes)],
+    limitations: [...general, ...results.flatMap((result) => result.limitations)],
   };
 }
 

@@ -1,4 +1,5 @@
 /** Downloads layers and archives into the cache. It hashes their bytes, but does not parse them. */
+
 import { createHash, type Hash, randomUUID } from 'node:crypto';
 import { createReadStream } from 'node:fs';
 import { open, rename, rm } from 'node:fs/promises';
@@ -10,6 +11,7 @@ import { KeyedSlots } from '../../../lib/slots.ts';
 import { pause } from '../../../lib/system/clock.ts';
 import type { TransferCap } from '../../../lib/transfer-cap.ts';
 import type { SentImage } from '../../../platform/link/ports.ts';
+import type { OnPullProgress } from '../../ports.ts';
 import { abortable, hashOf } from '../download.ts';
 import { unreachableRegistry } from '../model/registry-errors.ts';
 import type { ImageParts, RegistryImage } from '../protocol.ts';
@@ -37,7 +39,7 @@ export interface DownloadDeps {
 export interface Transfer {
   /** Aborted when no attempt is waiting for the image any more. */
   readonly stop: AbortSignal;
-  readonly onProgress: (progress: string) => void;
+  readonly onProgress: OnPullProgress;
   /** Receives the pins of the downloaded files. */
   readonly pins: DisposableStack;
 }

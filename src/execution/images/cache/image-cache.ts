@@ -168,7 +168,8 @@ export class ImageCache implements NodeImages {
     if (build) return await driver.pullImage(request, onProgress);
     const waiter = {
       ...request,
-      onProgress: (progress: string) => onProgress(`fetching ${name}: ${progress}`),
+      onProgress: (progress: string, isWarning?: boolean) =>
+        onProgress(`fetching ${name}: ${progress}`, isWarning),
     };
     if (archive)
       return await this.#pulls.join(

@@ -1,10 +1,10 @@
 /** Lets concurrent attempts wait for one pull, which ends when the last of them is cancelled. */
 
-type OnProgress = (progress: string) => void;
+import type { OnPullProgress } from '../../ports.ts';
 
 export interface Waiter {
   readonly abort?: AbortSignal | undefined;
-  readonly onProgress: OnProgress;
+  readonly onProgress: OnPullProgress;
 }
 
 interface Pull {
@@ -24,15 +24,15 @@ export class SharedPulls {
   async join(
     key: string,
     waiter: Waiter,
-    start: (stop: AbortSignal, onProgress: OnProgress) => Promise<string>,
+    start: (stop: AbortSignal, onProgress: OnPullProgress) => Promise<string>,
   ): Promise<string> {
     waiter.abort?.throwIfAborted();
     let pull = this.#pulls.get(key);
     if (!pull || pull.stop.signal.aborted) {
       const all = new Set<Waiter>();
       const controller = new AbortController();
-      const notifyAll = (progress: string) => {
-        for (const each of all) each.onProgress(progress);
+      const notifyAll: OnPullProgress = (...progress) => {
+        for (const each of all) each.onProgress(...progress);
       };
       pull = { done: start(controller.signal, notifyAll), waiters: all, stop: controller };
       this.#pulls.set(key, pull);

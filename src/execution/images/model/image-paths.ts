@@ -63,6 +63,3 @@ export function normalise(path: string): string {
   }
   return names.map((name) => `/${name}`).join('');
 }
-
-/** In a progress message of a pull, precedes the paths that were left out. */
-export const omittedPrefix = 'omitted from the image: ';

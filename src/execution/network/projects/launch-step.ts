@@ -157,14 +157,17 @@ async function withFeature(
   capabilities: DriverCapabilities,
   routerProblem: string | null,
 ): Promise<DriverCapabilities> {
-  const { networkFeatures = [], notes, isolationLevels } = capabilities;
-  // Project networks need outbound access. The sandbox has tested that, and `notes` has any reason.
+  const { networkFeatures = [], limitations, isolationLevels } = capabilities;
+  // Project networks need outbound access. The sandbox has tested that, and `limitations` has any reason.
   const hasOutbound = networkFeatures.includes('outbound');
   if (!hasOutbound && !isolationLevels.includes('container')) return capabilities;
   const problem = routerProblem ?? (hasOutbound ? null : await findEgressProblem(host));
   if (problem === null)
     return { ...capabilities, networkFeatures: [...networkFeatures, 'projects'] };
-  return { ...capabilities, notes: [...notes, `project networks: ${problem}`] };
+  return {
+    ...capabilities,
+    limitations: [...limitations, { topic: 'project networks', reason: problem }],
+  };
 }
 
 /** Tests the programs and kernel features that a router needs. Resolves with null if they work. */

@@ -129,10 +129,19 @@ async function testSandboxes(context: RuntimeContext): Promise<Support> {
     testSandbox(context),
     testOutbound(context),
   ]);
-  if (problem !== null) return { ...limited, notes: [problem], hasFailed: true };
+  if (problem !== null)
+    return { ...limited, limitations: [{ topic: 'sandbox', reason: problem }], hasFailed: true };
   if (outboundProblem !== null)
-    return { ...limited, levels: ['sandbox'], notes: [outboundProblem] };
-  return { levels: ['sandbox'], notes: [], features: { networkFeatures: ['outbound', ...ports] } };
+    return {
+      ...limited,
+      levels: ['sandbox'],
+      limitations: [{ topic: 'network', reason: outboundProblem }],
+    };
+  return {
+    levels: ['sandbox'],
+    limitations: [],
+    features: { networkFeatures: ['outbound', ...ports] },
+  };
 }
 
 async function testSandbox(context: RuntimeContext): Promise<string | null> {
@@ -145,9 +154,8 @@ async function testSandbox(context: RuntimeContext): Promise<string | null> {
     hostFile,
   ]);
   if (exit.exitCode === 0 && stdout === expectedSandboxOutput) return null;
-  if (exit.exitCode !== 0)
-    return `sandbox: bubblewrap does not work here: ${explain(exit, stderr)}`;
-  return `sandbox: isolation check failed: ${JSON.stringify(stdout + stderr.slice(0, stderrLengthMax))}`;
+  if (exit.exitCode !== 0) return `bubblewrap does not work here: ${explain(exit, stderr)}`;
+  return `isolation check failed: ${JSON.stringify(stdout + stderr.slice(0, stderrLengthMax))}`;
 }
 
 /** Tests that an item cannot inspect its item runner. The file in /dev/shm then ends the sandbox. */
@@ -162,5 +170,5 @@ async function testOutbound(context: RuntimeContext): Promise<string | null> {
     network: 'outbound',
   });
   if (exit.exitCode === 0 && stdout.includes('device tap0:')) return null;
-  return `network: sandboxes cannot have their own network with outbound access: ${explain(exit, stderr)}`;
+  return `sandboxes cannot have their own network with outbound access: ${explain(exit, stderr)}`;
 }

@@ -759,7 +759,7 @@ function capabilitiesOf(
   { isUsable, hasFailed, problem }: EngineStatus,
   { engine, kernel }: EngineHost,
 ): DriverCapabilities {
-  const noQuota = 'cpu quota: Docker reports that the kernel has no CFS quota';
+  const noQuota = 'Docker reports that the kernel has no CFS quota';
   return {
     driver: 'container',
     isolationLevels: isUsable ? engineTraits.levels : [],
@@ -767,9 +767,9 @@ function capabilitiesOf(
     limits: 'cgroup-v1',
     ...(hasFailed && { fault: `container: ${problem}` }),
     ...(engine?.program === 'docker' && { hasEngineNetworks: true }),
-    notes: [
-      ...(problem === undefined ? [] : [`container: ${problem}`]),
-      ...(kernel.cpusWithoutQuota ? [noQuota] : []),
+    limitations: [
+      ...(problem === undefined ? [] : [{ topic: 'container', reason: problem } as const]),
+      ...(kernel.cpusWithoutQuota ? [{ topic: 'cpu quota', reason: noQuota } as const] : []),
     ],
   };
 }

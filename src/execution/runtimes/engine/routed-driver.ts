@@ -58,7 +58,7 @@ export function routedDriver(exec: Driver, container: ContainerDriver): Driver {
           isolationLevels: [...ofExec.isolationLevels, ...ofContainer.isolationLevels].toSorted(
             (a, b) => levelNumber(a) - levelNumber(b),
           ),
-          notes: [...ofExec.notes, ...ofContainer.notes],
+          limitations: [...ofExec.limitations, ...ofContainer.limitations],
         };
       };
       const start = async (driver: Driver) => {

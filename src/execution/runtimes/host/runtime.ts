@@ -74,7 +74,8 @@ async function testCommands(context: RuntimeContext): Promise<Support> {
   ]);
   if (exit.exitCode === 7 && stdout === 'muster\n')
     return { ...limited, levels: ['none', ...limited.levels] };
-  return { levels: [], notes: [`commands do not run: ${explain(exit, stderr)}`], hasFailed: true };
+  const reason = `commands do not run: ${explain(exit, stderr)}`;
+  return { levels: [], limitations: [{ reason }], hasFailed: true };
 }
 
 async function testLimits(context: RuntimeContext): Promise<Support> {
@@ -87,13 +88,19 @@ async function testLimits(context: RuntimeContext): Promise<Support> {
   const lacks = (name: string) => host.cgroups?.controllers?.includes(name) === false;
   const wasKilled = exit.usage.oom_kills !== undefined && !exit.interrupted;
   if (host.cgroups && (lacks('memory') ? isEnforced : wasKilled)) {
-    const notes = Object.entries({
+    const limitations = Object.entries({
       memory: 'memory is limited per process only',
       cpu: 'CPU is not limited',
     })
       .filter(([name]) => lacks(name))
-      .map(([name, result]) => `limits: the ${name} controller is disabled, so ${result}`);
-    return { levels: ['limits'], notes, features: { limits: host.cgroups.kind } };
+      .map(
+        ([name, result]) =>
+          ({
+            topic: 'limits',
+            reason: `the ${name} controller is disabled, so ${result}`,
+          }) as const,
+      );
+    return { levels: ['limits'], limitations, features: { limits: host.cgroups.kind } };
   }
   const cause = host.cgroups
     ? `cgroups do not work (${explain(exit, stderr)})`
@@ -103,7 +110,10 @@ async function testLimits(context: RuntimeContext): Promise<Support> {
   const effect = isEnforced
     ? 'memory is limited per process only, and CPU is not limited'
     : 'limits are not enforced';
-  return { levels: isEnforced ? ['limits'] : [], notes: [`limits: ${cause}; ${effect}`] };
+  return {
+    levels: isEnforced ? ['limits'] : [],
+    limitations: [{ topic: 'limits', reason: `${cause}; ${effect}` }],
+  };
 }
 
 /**

@@ -118,11 +118,11 @@ export function microvmRuntime(context: RuntimeContext): Runtime {
 /** The level is offered while the test boot is still running. */
 function supportOf({ mode, problem }: Microvms): Support {
   if (problem !== undefined) return { ...failure(problem), hasFailed: true };
-  return { levels: ['microvm'], notes: [], features: { microvm: mode } };
+  return { levels: ['microvm'], limitations: [], features: { microvm: mode } };
 }
 
 function failure(problem: string): Support {
-  return { levels: [], notes: [`microvm: ${problem}`] };
+  return { levels: [], limitations: [{ topic: 'microvm', reason: problem }] };
 }
 
 /**

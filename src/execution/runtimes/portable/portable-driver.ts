@@ -60,8 +60,16 @@ export class PortableDriver implements Driver {
   async start(events: DriverEvents): Promise<DriverCapabilities> {
     await mkdir(join(this.#options.attemptsDirectory, 'sockets'), { recursive: true, mode: 0o700 });
     this.#events = events;
-    const notes = ['sandbox: Muster has none for Windows or macOS'];
-    return { driver: this.name, isolationLevels: ['none'], ownUid: false, limits: 'none', notes };
+    const limitations = [
+      { topic: 'sandbox', reason: 'Muster has none for Windows or macOS' },
+    ] as const;
+    return {
+      driver: this.name,
+      isolationLevels: ['none'],
+      ownUid: false,
+      limits: 'none',
+      limitations,
+    };
   }
 
   async stop(): Promise<void> {

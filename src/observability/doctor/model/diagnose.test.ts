@@ -140,7 +140,10 @@ test('the disk level depends on free space', () => {
 });
 
 test('a feature that fails its self-test is reported with the reason and a remedy', () => {
-  const noSandbox = { isolation_levels: ['none'], notes: ['sandbox: no namespaces'] };
+  const noSandbox = {
+    isolation_levels: ['none'],
+    limitations: [{ topic: 'sandbox', reason: 'no namespaces' }],
+  };
   const noEngine = { isolation_levels: ['none', 'sandbox'] };
   const cases: [string, Partial<SelfTest>, Partial<MachineFacts>, RegExp][] = [
     ['isolation', noSandbox, {}, /warning.*no namespaces.*muster setup/],
@@ -150,17 +153,32 @@ test('a feature that fails its self-test is reported with the reason and a remed
     ['confinement', {}, { programs: {} }, /warning.*unshare is missing/],
     ['task network', { network_features: [] }, { canOpenTun: false }, /warning.*modprobe tun/],
     ['task network', { network_features: ['outbound'] }, {}, /with ports use the host network/],
-    ['projects', { network_features: [], notes: ['project networks: no nft'] }, {}, /no nft/],
+    [
+      'projects',
+      { network_features: [], limitations: [{ topic: 'project networks', reason: 'no nft' }] },
+      {},
+      /no nft/,
+    ],
     ['containers', noSandbox, {}, /images cannot run/],
     ['containers', noEngine, {}, /"ok".*in runc containers/],
-    ['containers', { ...noEngine, notes: ['container: podman: x'] }, {}, /podman: x.*repair/],
+    [
+      'containers',
+      { ...noEngine, limitations: [{ topic: 'container', reason: 'podman: x' }] },
+      {},
+      /podman: x.*repair/,
+    ],
     [
       'replication',
       { storage: [{ feature: 'replication', problems: ['denied'] }] },
       {},
       /cannot work.*denied.*muster setup/,
     ],
-    ['microvm', { ...noEngine, notes: ['microvm: no boot'] }, {}, /note.*no boot/],
+    [
+      'microvm',
+      { ...noEngine, limitations: [{ topic: 'microvm', reason: 'no boot' }] },
+      {},
+      /note.*no boot/,
+    ],
   ];
   for (const [check, selfTest, machine, expected] of cases)
     assert.match(JSON.stringify(findingFor(check, { selfTest, machine })), expected);

@@ -2,6 +2,7 @@
 
 import { tooFewUids } from '../../../cluster/install/model/uid-map.ts';
 import { gpuFailures, gpuRuntimeText } from '../../../domain/runtimes/gpu-runtimes.ts';
+import type { Limitation } from '../../../domain/runtimes/limitation.ts';
 import type { SelfTest, StorageTest } from '../../../domain/runtimes/self-test.ts';
 import { runtimeFor } from '../../../execution/runtimes/model/runtimes.ts';
 import type { MachineFacts } from './facts.ts';
@@ -32,7 +33,7 @@ export function diagnoseFeatures(test: SelfTest | null, machine: MachineFacts): 
     projectFinding(test),
     imageFinding(test),
     ...(test.gpus ?? []).map(gpuFinding),
-    ...notesOn(test, 'cpu quota').map((reason) =>
+    ...reasonsOn(test, 'cpu quota').map((reason) =>
       issue(
         'note',
         'limits',
@@ -76,16 +77,15 @@ function virtualIpFinding({ programs }: MachineFacts): Finding {
     : issue('warning', 'virtual IP', 'virtual IP cannot work without keepalived', setup);
 }
 
-function notesOn({ notes }: SelfTest, topic: string): string[] {
-  const prefix = `${topic}: `;
-  return notes.filter((note) => note.startsWith(prefix)).map((note) => note.slice(prefix.length));
+function reasonsOn({ limitations = [] }: SelfTest, topic: Limitation['topic']): string[] {
+  return limitations.filter((one) => one.topic === topic).map(({ reason }) => reason);
 }
 
 function sandboxFinding(test: SelfTest, { sandboxSettings }: MachineFacts): Finding {
   const uid = test.has_own_uids ? 'a separate user per attempt' : 'tasks run as the daemon user';
   if (test.isolation_levels.includes('sandbox')) return ok('isolation', `sandbox, ${uid}`);
   const summary = 'tasks cannot be sandboxed';
-  const reasons = notesOn(test, 'sandbox');
+  const reasons = reasonsOn(test, 'sandbox');
   if (reasons.length === 0)
     return issue('warning', 'isolation', summary, 'raise worker.isolation_max', test.notes);
   const fix =
@@ -96,7 +96,7 @@ function sandboxFinding(test: SelfTest, { sandboxSettings }: MachineFacts): Find
 }
 
 function limitsFinding(test: SelfTest): Finding {
-  const reasons = notesOn(test, 'limits');
+  const reasons = reasonsOn(test, 'limits');
   if (test.limits.startsWith('cgroup') && !reasons.some((it) => it.includes('controller')))
     return ok('limits', `CPU and memory limits use ${test.limits}`, reasons);
   const fix = test.has_own_uids
@@ -113,7 +113,7 @@ function networkFinding(test: SelfTest, { canOpenTun }: MachineFacts): Finding {
       ? setup
       : 'run sudo modprobe tun && sudo chmod 666 /dev/net/tun, or pass that device to the container; then run muster system restart';
     return issue('warning', 'task network', '--network uses the host network', fix, [
-      ...notesOn(test, 'network'),
+      ...reasonsOn(test, 'network'),
       rule,
     ]);
   }
@@ -128,7 +128,7 @@ function projectFinding(test: SelfTest): Finding {
   if (test.network_features.includes('projects'))
     return ok('projects', 'Compose projects get their own networks');
   const [reason = 'project networks need a container engine, or a sandbox with outbound access'] =
-    notesOn(test, 'project networks');
+    reasonsOn(test, 'project networks');
   if (test.network_features.includes('engine') && test.isolation_levels.includes('container'))
     return ok('projects', 'Compose projects get their own networks from Docker', [
       `replicas, ipam and named networks are unavailable (${reason}); ${setup}`,
@@ -137,7 +137,7 @@ function projectFinding(test: SelfTest): Finding {
 }
 
 function imageFinding(test: SelfTest): Finding {
-  const engineProblems = notesOn(test, 'container');
+  const engineProblems = reasonsOn(test, 'container');
   const repair = 'start or repair the container engine';
   if (test.isolation_levels.includes('container')) {
     if (engineProblems.length > 0)
@@ -152,7 +152,7 @@ function imageFinding(test: SelfTest): Finding {
       return ok('containers', 'admins’ images run in the container engine, and others in runc');
     const summary =
       'admins’ images run in the container engine, but runc is unavailable for others';
-    return issue('note', 'containers', summary, setup, notesOn(test, 'images'));
+    return issue('note', 'containers', summary, setup, reasonsOn(test, 'images'));
   }
   if (!test.isolation_levels.includes('sandbox'))
     return issue('warning', 'containers', 'images cannot run', setup, engineProblems);
@@ -160,7 +160,7 @@ function imageFinding(test: SelfTest): Finding {
   const { summary, imageLimits } = runtimeFor('sandbox', hasRunc);
   const details = [
     ...engineProblems,
-    ...notesOn(test, 'images'),
+    ...reasonsOn(test, 'images'),
     ...(imageLimits ? [imageLimits] : []),
   ];
   if (engineProblems.length > 0)
@@ -201,7 +201,7 @@ function microvmFinding(test: SelfTest, { microvm, hasApt }: MachineFacts): Find
   }
   if (!test.isolation_levels.includes('microvm')) {
     const fix = 'they need a running node with a sandbox, and worker.isolation_max = "microvm"';
-    return issue('note', 'microvm', 'microVMs are not offered', fix, notesOn(test, 'microvm'));
+    return issue('note', 'microvm', 'microVMs are not offered', fix, reasonsOn(test, 'microvm'));
   }
   const mode = microvm.hasKvm ? 'KVM if a test boot succeeds' : 'emulation (no access to /dev/kvm)';
   return ok('microvm', `microVMs boot ${microvm.kernel} with ${mode}`);

@@ -3,7 +3,6 @@
 import { type ApiRole, hasRole } from '../../../../domain/roles.ts';
 import type { Assignment } from '../../../../domain/tasks/assignment.ts';
 import { registrySecretOf } from '../../../../domain/tasks/registry-secret.ts';
-import { omittedPrefix } from '../../../../execution/images/model/image-paths.ts';
 import { localTagUse } from '../../../../execution/images/model/local-tags.ts';
 import type { ImageRequest, NodeImages } from '../../../../execution/ports.ts';
 import { errorText, toMusterError } from '../../../../lib/errors.ts';
@@ -49,9 +48,9 @@ export function imageHook({
         login: await loginOf(link, assignment),
         ...origin,
       };
-      const onProgress = (message: string) => {
+      const onProgress = (message: string, isWarning = false) => {
         // The next status of the task replaces this message.
-        if (message.includes(omittedPrefix))
+        if (isWarning)
           log.warn('an image was unpacked with omissions', { taskId: assignment.taskId, message });
         reportProgress(message);
       };
