@@ -138,7 +138,7 @@ export async function createWorkerDeps(
         nodeId: identity.nodeId,
         hasSeveralControllers: () => context.membership().controllers.length > 1,
       }),
-    measureSpeed,
+    measureSpeed: () => measureSpeed(clock),
     async queryTimeServer(server, signal) {
       const { queryTimeServer } = await import('../core/nodes/inventory/probes/sntp-client.ts');
       return queryTimeServer({ host: server }, { clock, random, signal });

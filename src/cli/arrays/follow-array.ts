@@ -99,10 +99,10 @@ export async function readArray(
   let bar: { readonly count: ReturnType<typeof showProgress>; shown: number } | undefined;
   let resultCount = 0;
   let noticesLeft = reportedFailuresMax;
-  let hasExplained = isSilent;
+  const explainer = waitExplainer(cli, options);
   try {
     for (;;) {
-      const timeout_ms = isOnce ? 0 : hasExplained ? waitMs : explainAfterMs;
+      const timeout_ms = isOnce ? 0 : explainer.timeoutMs();
       const response = await client
         .request('GET /arrays/:id/results', {
           id,
@@ -137,11 +137,7 @@ export async function readArray(
           ['failed', 'timeout'].includes(result.task.state) && !array.is_multi_node;
         if (isReported && noticesLeft-- > 0) await cli.note(failureNotice(result.task, options));
       }
-      if (!hasExplained && !isOnce && results.length === 0 && array.state === 'queued') {
-        hasExplained = true;
-        await bar.count.end();
-        await cli.note(`muster: waiting: ${printable(array.reason ?? array.state)}`);
-      }
+      if (results.length === 0) await explainer.explain(array, bar.count);
       const ended = array.done + array.failed + array.cancelled;
       bar.count.add(ended - bar.shown);
       bar.shown = ended;
@@ -157,6 +153,20 @@ export async function readArray(
   } finally {
     await bar?.count.end().catch(() => {});
   }
+}
+
+/** Prints once why none of the array's tasks is running, as `run` does for one task. */
+function waitExplainer(cli: Cli, { isSilent, isOnce }: FollowArrayOptions) {
+  let isDue = !isSilent && !isOnce;
+  return {
+    timeoutMs: () => (isDue ? explainAfterMs : waitMs),
+    async explain({ state, reason }: JobArrayView, bar: ReturnType<typeof showProgress>) {
+      if (!isDue || state !== 'queued' || reason === null) return;
+      isDue = false;
+      await bar.end();
+      await cli.note(`muster: waiting: ${printable(reason)}`);
+    },
+  };
 }
 
 function resultsDeleted({ id, count }: JobArrayView, foundCount: number): MusterError {

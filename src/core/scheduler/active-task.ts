@@ -209,7 +209,9 @@ export class ActiveTask implements ReadyTask {
     this.demandKey = this.#demandKey();
   }
 
-  /** The task must not be queued. Replicas, ranks and verified tasks have rules of their own, and ignore this. */
+  /**
+   * The task must not be queued. Replicas, ranks and verified tasks have rules of their own, and ignore this.
+   */
   recordFailure(nodeIds: readonly string[], failure: Failure): void {
     const { lifetime, nodes, verify } = this.record.spec;
     if (lifetime === 'service' || (nodes ?? verify) !== undefined) return;

@@ -490,7 +490,10 @@ export class ActiveTasks {
           losses: record.losses,
           delayMs: 0,
         }
-      : afterAttempt(record, state, verdict?.reason ?? reason, this.#timing, crashedNodes, search);
+      : afterAttempt(record, state, verdict?.reason ?? reason, this.#timing, {
+          crashedNodes,
+          search,
+        });
     record.retries = next.retries;
     record.losses = next.losses;
     this.#transition(endedAt, task, next.state, next.reason);

@@ -33,20 +33,21 @@ export interface NodeSearch {
   readonly canContinue: boolean;
 }
 
+interface AttemptContext {
+  /** Names of the nodes that died right after the task started on them, one per incident. */
+  readonly crashedNodes?: readonly string[];
+  readonly search?: NodeSearch | undefined;
+}
+
 const noSearch: NodeSearch = { tried: [], canContinue: false };
 
-/**
- * Applies the retry policy. It is pure, so it can also be used to predict what will happen.
- * @param crashedNodes Names of the nodes that died right after the task started on them, one per
- *   incident.
- */
+/** Applies the retry policy. It is pure, so it can also be used to predict what will happen. */
 export function afterAttempt(
   record: TaskRecord,
   end: AttemptEnd,
   reason: string | null,
   timing: Timing,
-  crashedNodes: readonly string[] = [],
-  search = noSearch,
+  { crashedNodes = [], search = noSearch }: AttemptContext = {},
 ): AfterAttempt {
   const { retries, losses, spec, cancelReason } = record;
   const fault = faultOf(end, record.outcome);

@@ -1,8 +1,9 @@
 /**
  * How the items of one job array have ended on each node, and which nodes the array therefore avoids.
  *
- * A node is *suspect* if items have failed there, none has succeeded, and the failures on the other nodes do not
- * explain that. The items may be at fault, so a suspect node still gets a few *probes*. One success clears it.
+ * A node is *suspect* if items have failed there, none has succeeded, and the failures on the other nodes do
+ * not explain that. The items may be at fault, so a suspect node still gets a few *probes*. One success
+ * clears it.
  */
 import type { Fault } from './fault.ts';
 
@@ -78,7 +79,8 @@ export class ArrayResults {
   /** Records that an item has got a slot on the node. */
   assigned(nodeId: string): void {
     const failures = this.#failing.get(nodeId);
-    // Without a better node, a suspect one gets items that are not due. They must not use up the later probes.
+    // Without a better node, a suspect one gets items that are not due. They must not use up the later
+    // probes.
     if (failures && (!this.suspicionOf(nodeId) || this.#isNextProbeDue(failures)))
       failures.probes += 1;
   }

@@ -1,6 +1,6 @@
 /**
- * Decides when a task waits for another node although one has room for it: its program has failed on that node,
- * or faster nodes will finish it sooner.
+ * Decides when a task waits for another node although one has room for it: its program has failed on that
+ * node, or faster nodes will finish it sooner.
  *
  * Invariants: a task avoids a node only while another node could run it, so it never avoids all nodes. What
  * one task or array has experienced never affects another.
@@ -66,7 +66,9 @@ function suits(
   return failures.get(node.id)?.fault !== 'start' && firstFailedRule(node, demand, among) === null;
 }
 
-/** The avoided nodes at one moment. It caches sums, so create an instance for each placement pass or query. */
+/**
+ * The avoided nodes at one moment. It caches sums, so create an instance for each placement pass or query.
+ */
 export class Avoidances {
   readonly #sources: AvoidanceSources;
   readonly #wallMs: number;

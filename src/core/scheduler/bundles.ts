@@ -159,7 +159,8 @@ export class Bundles {
   #stateOf(terms: ArrayTerms): ArrayState {
     const { id, generation } = terms;
     const known = this.#arrays.get(id);
-    // A retry of an array that has ended starts from the stored results, whether or not its state is still here.
+    // A retry of an array that has ended starts from the stored results, whether or not its state is still
+    // here.
     if (known && (generation <= known.generation || known.slotCount > 0)) {
       known.generation = Math.max(known.generation, generation);
       return known;

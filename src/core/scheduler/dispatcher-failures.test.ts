@@ -47,7 +47,8 @@ test('a task fails with the cause if no node can create its container', () => {
   const cluster = clusterOf('a', 'b');
   const id = cluster.add();
   const outcome = { ...notStarted, exit_code: null, reason: 'docker failed: no such device' };
-  for (const _node of ['a', 'b']) cluster.end(id, 'lost', outcome);
+  cluster.end(id, 'lost', outcome);
+  cluster.end(id, 'lost', outcome);
   assert.equal(cluster.state(id), 'failed');
   assert.match(cluster.task(id).reason ?? '', /^docker failed: no such device/);
 });

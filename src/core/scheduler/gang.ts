@@ -51,7 +51,7 @@ const causes: readonly AttemptEnd[] = [
 /**
  * Decides the next state of every rank, once all are held. The rank that caused the end determines whether
  * the job is retried, and it is the only one that can end as `failed` or `timeout`.
- * @param crashedNodesOf Returns the value for the parameter `crashedNodes` of `afterAttempt`.
+ * @param crashedNodesOf Returns the value for `crashedNodes` of `afterAttempt`.
  */
 export function afterGangAttempt<Task extends { readonly record: Rank }>(
   ranks: readonly Task[],
@@ -67,7 +67,9 @@ export function afterGangAttempt<Task extends { readonly record: Rank }>(
   if (culprit === undefined) return [];
   const cause = culprit.record;
   const reason = cause.outcome ? (cause.outcome.reason ?? null) : cause.reason;
-  const next = afterAttempt(cause, endOf(cause), reason, timing, crashedNodesOf(culprit));
+  const next = afterAttempt(cause, endOf(cause), reason, timing, {
+    crashedNodes: crashedNodesOf(culprit),
+  });
   const stopped = cause.cancelReason ?? `stopped because rank ${rankOf(cause)} ${describe(cause)}`;
   const isRetried = next.state === 'queued' || next.state === 'pending';
   return ranks.map((task) => {

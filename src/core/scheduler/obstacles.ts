@@ -2,7 +2,8 @@
  * Decides what keeps a task waiting, apart from the placement rules. The rules compare a task with one node,
  * and their results are cached. Obstacles also depend on other tasks and on the time.
  *
- * Placement, explanations, dry runs, pools and the waking of nodes all use this file, so they cannot disagree.
+ * Placement, explanations, dry runs, pools and the waking of nodes all use this file, so they cannot
+ * disagree.
  */
 import type { ActiveTask, Contender } from './active-task.ts';
 import { type Avoidance, type AvoidanceSources, Avoidances } from './avoidance.ts';

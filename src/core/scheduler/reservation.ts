@@ -99,7 +99,9 @@ export class Reservation {
     return this.#release();
   }
 
-  /** Releases the task's reservation if it has a node that the task does not want. Returns the released nodes. */
+  /**
+   * Releases the task's reservation if it has a node that the task does not want. Returns the released nodes.
+   */
   releaseUnless(
     task: ActiveTask,
     isWanted: (node: SchedulerNode) => boolean,

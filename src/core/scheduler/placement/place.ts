@@ -49,7 +49,9 @@ function costOf(node: Candidate, demand: Demand, table: SlownessTable | null): n
   return (demand.isPacked ? 1 - load : load) + penalties + (isFar ? remoteShareCost : 0) + slow;
 }
 
-/** The cost of a node that takes twice as long. The smallest difference that counts then outweighs any load. */
+/**
+ * The cost of a node that takes twice as long. The smallest difference that counts then outweighs any load.
+ */
 const halfSpeedCost = 2;
 
 /** On unequal nodes, a node without the task's data also counts as half as fast. */

@@ -2,7 +2,8 @@
  * Compares the speeds of nodes. The nodes' own reports are the starting point, and run times correct them for
  * each kind of task (see run-series.ts).
  *
- * Invariants: a speed only reorders nodes, and no untrusted node counts as faster than the typical trusted one.
+ * Invariants: a speed only reorders nodes, and no untrusted node counts as faster than the typical trusted
+ * one.
  */
 import type { SpeedReport } from '../../../domain/nodes/speed.ts';
 

@@ -3,8 +3,8 @@ import { type SpeedReport, speedRange } from '../../../../domain/nodes/speed.ts'
 import type { Clock } from '../../../../lib/ports/clock.ts';
 
 /**
- * Other work and power saving can only make a result worse, and a machine is busiest just after it has booted.
- * The benchmark is therefore repeated, at intervals that grow to an hour.
+ * Other work and power saving can only make a result worse, and a machine is busiest just after it has
+ * booted. The benchmark is therefore repeated, at intervals that grow to an hour.
  */
 const intervalsMs = [10_000, 60_000, 600_000];
 const intervalMsMax = 3_600_000;
@@ -15,6 +15,7 @@ interface SpeedMeterDeps {
   readonly clock: Clock;
   /** The value of `worker.speed`, or null. */
   readonly setting: string | null;
+  /** Never rejects. */
   measureSpeed(): Promise<number>;
   onChange(): void;
 }
@@ -45,6 +46,7 @@ export class SpeedMeter {
     this.#cancelTimer = this.#deps.clock.after(delayMs, () => void this.#measure(count));
   }
 
+  /** Never rejects. */
   async #measure(count: number): Promise<void> {
     const measured = Number((await this.#deps.measureSpeed()).toPrecision(2));
     if (this.#cancelTimer === null) return;

@@ -74,7 +74,10 @@ export interface ArrayProgress {
   /** Time of the submission or latest retry, and the value of `ended` at that time. */
   readonly since: { readonly at: number; readonly ended: number };
   readonly endedAt: number | null;
-  /** The results on the first `talliedNodesMax` nodes, over all retries. Absent unless nodes share the elements. */
+  /**
+   * The results on the first `talliedNodesMax` nodes, over all retries. Absent unless nodes share the
+   * elements.
+   */
   readonly nodes?: NodeTallies;
 }
 

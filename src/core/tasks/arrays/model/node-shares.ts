@@ -1,4 +1,6 @@
-/** How the elements of a job array were shared between the nodes. The CLI and the console use the same text. */
+/**
+ * How the elements of a job array were shared between the nodes. The CLI and the console use the same text.
+ */
 import type { NodeTallies } from '../../../scheduler/array-results.ts';
 
 /** One node's part of a job array, in the form of the API. */
