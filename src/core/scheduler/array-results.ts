@@ -8,10 +8,16 @@
 import type { Fault } from './fault.ts';
 
 /**
- * The successes elsewhere, since the node's last failure, that each probe waits for. Two follow at once,
- * because bad items at the start of an array all go to the fastest node. The others wait for good items.
+ * What each probe waits for after the node's last failure: some successes elsewhere, or some time. Two follow
+ * at once, because bad items at the start of an array all go to the fastest node. The others wait for good
+ * items.
  */
-const successesBeforeProbe = [0, 0, 1, 16];
+const probeSchedule = [
+  { successes: 0, orMs: 0 },
+  { successes: 0, orMs: 0 },
+  { successes: 1, orMs: 60_000 },
+  { successes: 16, orMs: Number.POSITIVE_INFINITY },
+];
 /** Failures are no evidence against a node if the rate on the working nodes makes them this likely. */
 const chanceMax = 0.01;
 
@@ -33,6 +39,7 @@ export interface NodeFailures {
   count: number;
   probes: number;
   readonly firstAt: number;
+  lastAt: number;
   /** The longest time from the assignment of an item to its failure. */
   longestMs: number;
   /** The array's number of successes at the last failure. */
@@ -59,7 +66,7 @@ export class ArrayResults {
     // Without any success, the fault was probably in the program, and the user has corrected it.
     if (!this.hasSuccess) return;
     for (const nodeId of this.#failedEarlier) {
-      const probes = successesBeforeProbe.length - 1;
+      const probes = probeSchedule.length - 1;
       this.#failing.set(nodeId, { ...noFailures(0), count: earlier[nodeId]?.failed ?? 1, probes });
     }
   }
@@ -77,11 +84,11 @@ export class ArrayResults {
   }
 
   /** Records that an item has got a slot on the node. */
-  assigned(nodeId: string): void {
+  assigned(nodeId: string, wallMs: number): void {
     const failures = this.#failing.get(nodeId);
     // Without a better node, a suspect one gets items that are not due. They must not use up the later
     // probes.
-    if (failures && (!this.suspicionOf(nodeId) || this.#isNextProbeDue(failures)))
+    if (failures && (!this.suspicionOf(nodeId) || this.#isNextProbeDue(failures, wallMs)))
       failures.probes += 1;
   }
 
@@ -105,6 +112,7 @@ export class ArrayResults {
     const failures = this.#failing.get(nodeId) ?? noFailures(endedAt);
     this.#failing.set(nodeId, failures);
     failures.count += 1;
+    failures.lastAt = endedAt;
     failures.longestMs = Math.max(failures.longestMs, endedAt - assignedAt);
     failures.successesThen = this.#successes;
     failures.startError = fault === 'start' ? reason : null;
@@ -124,17 +132,29 @@ export class ArrayResults {
   }
 
   /** @param isBusy Whether the node is running items, whose results the later probes wait for. */
-  isProbeDue(failures: Readonly<NodeFailures>, isBusy: boolean): boolean {
-    return (
-      this.#isNextProbeDue(failures) && (!isBusy || successesBeforeProbe[failures.probes] === 0)
-    );
+  isProbeDue(failures: Readonly<NodeFailures>, wallMs: number, isBusy: boolean): boolean {
+    const isImmediate = probeSchedule[failures.probes]?.successes === 0;
+    return this.#isNextProbeDue(failures, wallMs) && (isImmediate || !isBusy);
   }
 
-  #isNextProbeDue({ probes, successesThen }: Readonly<NodeFailures>): boolean {
-    return this.#successes - successesThen >= (successesBeforeProbe[probes] ?? Infinity);
+  #isNextProbeDue(
+    { probes, successesThen, lastAt }: Readonly<NodeFailures>,
+    wallMs: number,
+  ): boolean {
+    const next = probeSchedule[probes];
+    if (next === undefined) return false;
+    return this.#successes - successesThen >= next.successes || wallMs - lastAt >= next.orMs;
   }
 }
 
 function noFailures(firstAt: number): NodeFailures {
-  return { count: 0, probes: 0, firstAt, longestMs: 0, successesThen: 0, startError: null };
+  return {
+    count: 0,
+    probes: 0,
+    firstAt,
+    lastAt: firstAt,
+    longestMs: 0,
+    successesThen: 0,
+    startError: null,
+  };
 }

@@ -125,7 +125,8 @@ export class Avoidances {
     const failures = results.suspicionOf(node.id);
     if (failures === null) return null;
     // An item that has failed before may have no retry left for a probe.
-    if (task.failures.size === 0 && results.isProbeDue(failures, slots.has(node))) return null;
+    if (task.failures.size === 0 && results.isProbeDue(failures, this.#wallMs, slots.has(node)))
+      return null;
     // Even on a suspect node, an item that has outlived all failures there will probably succeed.
     const isPromising = slots.entries().some(([other, running]) => {
       const failedAfterMs = results.suspicionOf(other.id)?.longestMs ?? -Infinity;

@@ -137,7 +137,7 @@ export class Bundles {
     const array = this.#stateOf(task.array);
     array.slotCount += 1;
     array.placedCount += 1;
-    array.results.assigned(node.id);
+    array.results.assigned(node.id, at.wallMs);
     const bundle = {
       id: task.record.bundle ?? `${task.id}.${task.record.attempt}`,
       array,

@@ -183,6 +183,15 @@ test('bad items at the start exclude no healthy node for long', () => {
   }
 });
 
+test('a healthy node does not wait for the first success if the good items are long', () => {
+  const household = new Household([
+    { id: 'a', cpus: 1 },
+    { id: 'b', cpus: 1 },
+  ]);
+  const { seconds } = household.runBatch([3600, ...repeated(3, 'bad'), 3600]);
+  assert.ok(seconds < 3700, `${seconds} s`);
+});
+
 test('if most items are bad, as with grep, all nodes keep working', () => {
   const items = Array.from({ length: 600 }, (_, index) => (index % 11 === 10 ? 2 : 'bad'));
   const { done } = new Household(equal([pi, laptop, desktop])).runBatch(items);
