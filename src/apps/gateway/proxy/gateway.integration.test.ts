@@ -430,18 +430,19 @@ test('HTTP/2 clients can receive responses with repeated or unusual headers', as
   assert.equal(odd[':status'], 502);
 });
 
-test('gRPC calls are proxied with their trailers', async (context) => {
+test('gRPC metadata keeps its repeated values, and loses what a client may not send', async (context) => {
   const { gateway: create, caPem } = await testGateways(context);
   const local = await create();
   const remote = await create();
   const server = createHttp2Server();
   const requestHeaders: IncomingHttpHeaders[] = [];
-  server.on('stream', (stream: ServerHttp2Stream, req) => {
+  server.on('stream', (stream: ServerHttp2Stream, req, _, raw) => {
     requestHeaders.push(req);
+    const tags = raw.filter((__, index) => raw[index - 1] === 'x-tag');
     void buffer(stream).then((body) => {
       const headers = { ':status': 200, 'content-type': 'application/grpc' };
       stream.respond(headers, { waitForTrailers: true });
-      stream.on('wantTrailers', () => stream.sendTrailers({ 'grpc-status': '5' }));
+      stream.on('wantTrailers', () => stream.sendTrailers({ 'x-tag': tags }));
       stream.end(body);
     });
   });
@@ -467,15 +468,16 @@ test('gRPC calls are proxied with their trailers', async (context) => {
     const headers = {
       'content-type': 'application/grpc+proto',
       te: 'trailers',
-      'x-real-ip': '10.0.0.1',
+      'x-real-ip': ['10.0.0.1', '10.0.0.2'],
+      'x-tag': ['one', 'two'],
       cookie: 'a=b; __Host-muster_session=secret; c=d',
     };
     const call = session.request({ ':method': 'POST', ':path': '/a.B/C', ...headers });
     const trailers = once(call, 'trailers');
     call.end('message');
     assert.equal(await text(call), 'message');
-    const [{ 'grpc-status': status }] = await trailers;
-    assert.equal(status, '5');
+    const [, , raw] = await trailers;
+    assert.deepEqual(raw, ['x-tag', 'one', 'x-tag', 'two']);
   }
   const seen = requestHeaders.map((req) => `${req.cookie} ${req['x-real-ip']}`);
   assert.deepEqual([...new Set(seen)], ['a=b; c=d 127.0.0.1']);

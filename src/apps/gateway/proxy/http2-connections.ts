@@ -23,7 +23,7 @@ import { headersOf, lastChunkWith } from '../model/upstream-request.ts';
 import type { AdmittedRequest, ConnectionContext } from './connection-context.ts';
 import { type ProxyError, proxyErrorOf, renderProxyError } from './error-response.ts';
 import type { Downstream, InterimResponse, Upstream } from './exchange.ts';
-import { Grpc } from './grpc.ts';
+import { Grpc, type RawHeaders } from './grpc.ts';
 
 /**
  * Serves connections that negotiated HTTP/2. Import this module lazily, because loading
@@ -62,7 +62,9 @@ export class Http2Connections {
       });
       session.on('error', () => {});
       this.#requests.watch(session, address);
-      session.on('stream', (stream, headers) => this.#begin(stream, headers, { address, grpc }));
+      session.on('stream', (stream, headers, _, rawHeaders) =>
+        this.#begin(stream, headers, { address, grpc, rawHeaders }),
+      );
     });
     this.#server.emit('connection', socket);
   }
@@ -75,7 +77,11 @@ export class Http2Connections {
   #begin(
     stream: ServerHttp2Stream,
     headers: IncomingHttpHeaders,
-    { address, grpc }: { readonly address: string; readonly grpc: Grpc },
+    {
+      address,
+      grpc,
+      rawHeaders,
+    }: { readonly address: string; readonly grpc: Grpc; readonly rawHeaders: RawHeaders },
   ): void {
     if (stream.destroyed) return;
     stream.on('error', () => {});
@@ -90,7 +96,7 @@ export class Http2Connections {
       result.accessRecord.status = result.response.status;
       respondWithError(stream, result.response, request.method, accept);
     } else if (/^application\/grpc(?:$|[+;])/.test(headers['content-type'] ?? '')) {
-      void grpc.proxy(stream, result);
+      void grpc.proxy(stream, { ...result, rawHeaders });
     } else new Http2Exchange(this.#gateway, stream, result).start();
   }
 }
