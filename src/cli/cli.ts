@@ -30,6 +30,8 @@ export interface GlobalOptions {
   readonly isDocker?: boolean;
   /** What the command still waits for with `-d`, if it was typed as Compose's `up`. */
   readonly upGoal?: 'ready' | 'started';
+  /** The command line without the executable name, for hints that repeat it. */
+  readonly argv?: readonly string[];
 }
 
 /** A command's environment, API client and output helpers. */
@@ -45,6 +47,7 @@ export class Cli {
   readonly isCompose: boolean;
   readonly isDocker: boolean;
   readonly upGoal: GlobalOptions['upGoal'];
+  readonly argv: readonly string[];
   /**
    * Set if the daemon runs this command on behalf of a remote client. Null if the command runs in
    * the user's own process.
@@ -69,6 +72,7 @@ export class Cli {
     this.isCompose = options.isCompose ?? false;
     this.isDocker = options.isDocker ?? false;
     this.upGoal = options.upGoal;
+    this.argv = options.argv ?? [];
     this.template = options.template;
     this.cluster = options.cluster;
     // https://no-color.org: any non-empty value disables colour.

@@ -39,7 +39,7 @@ export async function runCommandLine(words: readonly string[], given: CliContext
     async (...received) => {
       // commander passes the `Command` object as the last argument of an action.
       const command = received.at(-1) as Command;
-      cli = new Cli(context, { ...globalOptions(command), ...dialectOf(words) });
+      cli = new Cli(context, { ...globalOptions(command), ...dialectOf(words), argv });
       requireComposeFiles(variables);
       const handler = await load();
       try {

@@ -19,7 +19,7 @@ import { fetchHint, prepareDirectory } from '../tasks/outputs.ts';
 import { prepareSpec } from '../tasks/prepare-spec.ts';
 import type { RunOptions } from '../tasks/spec.ts';
 import type { TaskEnd } from '../tasks/views.ts';
-import { followArray, noteResults, readArray } from './follow-array.ts';
+import { type FollowArrayOptions, followArray, noteResults, readArray } from './follow-array.ts';
 import { decisiveRank, followRanks, printRanks, ranksOf } from './follow-ranks.ts';
 
 type Arguments = readonly string[];
@@ -94,13 +94,12 @@ export async function runMultiNode(
 
 /**
  * Submits a job array and, unless `--detach` is set, follows it. Resolves with the exit code.
- * @param tagOf Returns the prefix for the output lines of the task with an index.
  */
 export async function submit(
   cli: Cli,
   selection: Pick<ArrayRequest, 'spec' | 'array' | 'items' | 'each_node' | 'shell'>,
   options: RunOptions,
-  tagOf: (index: number) => string = () => '',
+  forItems: Pick<FollowArrayOptions, 'tagOf' | 'uploadHint'> = {},
 ): Promise<number> {
   const { output = [], outputDir: directory = '.', keepOrder = false, detach } = options;
   const hasFiles = output.length > 0;
@@ -128,7 +127,7 @@ export async function submit(
   }
   const files = hasFiles ? { files: { patterns: [], directory } } : {};
   const itemOf = (index: number) => selection.items?.[index - 1]?.values;
-  const followed = followArray(cli, client, array, { keepOrder, tagOf, itemOf, ...files });
+  const followed = followArray(cli, client, array, { keepOrder, itemOf, ...forItems, ...files });
   // Print this only after `followArray` has installed its Ctrl-C handler.
   printStatus(
     cli,

@@ -20,6 +20,7 @@ import { onInterrupt } from '../environment.ts';
 import { type Output, OutputClosed } from '../output.ts';
 import { showProgress } from '../progress.ts';
 import { canPrompt, promptLine } from '../prompt.ts';
+import { type FailureHints, failureHints, type UploadHint } from '../tasks/failure-hints.ts';
 import {
   disconnectReporter,
   printStatus,
@@ -73,6 +74,8 @@ export interface FollowArrayOptions {
   readonly tagOf?: (index: number) => string;
   /** Returns the values that `muster map` passed to the task with an index. */
   readonly itemOf?: (index: number) => readonly string[] | undefined;
+  /** Replaces the hint of `muster run` about files that were not uploaded. */
+  readonly uploadHint?: UploadHint;
   /** Do not print the tasks' output. */
   readonly isSilent?: boolean;
   /** Read only the results that exist now, without waiting. */
@@ -207,7 +210,9 @@ export async function followArray(
   let reusedCount = 0;
   let outputCount = 0;
   let undeclared: string | undefined;
+  let firstFailure: TaskView | undefined;
   const onResult = (task: TaskView) => {
+    if (task.state === 'failed') firstFailure ??= task;
     if (task.reused_from !== undefined) reusedCount += 1;
     outputCount += task.outputs.length;
     undeclared ??= undeclaredNotice(task, id);
@@ -233,8 +238,12 @@ export async function followArray(
     const shares = describeNodeShares(array.nodes);
     if (shares !== null) await cli.note(`muster: ${printable(shares)}`);
     const culprit = decisiveRank(ranks);
-    if (culprit) await cli.note(rankNotice(id, culprit));
-    else await printSummary(cli, array);
+    const hints = await hintsFor(cli, client, culprit ?? firstFailure, options);
+    // The hint is a guess, which the success of another task refutes.
+    const mayRetry = !hints?.needsChange || array.done > 0;
+    if (culprit) await cli.note(rankNotice(id, culprit, mayRetry));
+    else await printSummary(cli, array, mayRetry);
+    for (const hint of hints?.lines ?? []) await cli.note(hint);
     if (interrupted !== undefined) return signalExitCode(interrupted);
     if (culprit) return taskExitCode(culprit);
     return array.state === 'completed' ? 0 : 1;
@@ -296,23 +305,37 @@ function failureNotice(task: TaskView, { itemOf }: FollowArrayOptions): string {
   return printable(`muster: ${subject} (task ${task.id}) failed${where}: ${causeOf(task)}`);
 }
 
-function rankNotice(id: string, task: TaskView): string {
+async function hintsFor(
+  cli: Cli,
+  client: MusterClient,
+  task: TaskView | undefined,
+  { uploadHint }: FollowArrayOptions,
+): Promise<FailureHints | undefined> {
+  if (task === undefined || cli.quiet) return undefined;
+  // The task may have left the history.
+  const shown = await client.request('GET /tasks/:id', { id: task.id }).catch(() => undefined);
+  return shown?.spec && failureHints(cli, shown.spec, task, uploadHint);
+}
+
+function rankNotice(id: string, task: TaskView, mayRetry: boolean): string {
   const { index, node, state, reason } = task;
   if (state === 'cancelled') return `muster: job ${id}: ${printable(reason ?? state)}`;
-  const retry = `retry the job with: ${commandName()} tasks retry ${id}`;
-  return printable(`muster: rank ${index} failed on ${node} (${causeOf(task)}); ${retry}`);
+  const retry = mayRetry ? `; retry the job with: ${commandName()} tasks retry ${id}` : '';
+  return printable(`muster: rank ${index} failed on ${node} (${causeOf(task)})${retry}`);
 }
 
 async function printSummary(
   cli: Cli,
   { id, state, count, done, failed }: JobArrayView,
+  mayRetry: boolean,
 ): Promise<void> {
   if (state === 'completed') return;
   const rest = count - done - failed;
   const others = rest > 0 ? `, ${rest} did not finish` : '';
   const summary =
     failed > 0 ? `${failed} of ${count} failed${others}` : `${rest} of ${count} did not finish`;
-  await cli.note(`muster: ${summary}; retry them with: ${commandName()} tasks retry ${id}`);
+  const retry = mayRetry ? `; retry them with: ${commandName()} tasks retry ${id}` : '';
+  await cli.note(`muster: ${summary}${retry}`);
 }
 
 async function printResult(

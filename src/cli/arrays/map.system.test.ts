@@ -1,13 +1,14 @@
 /** Tests `muster map` on a real node, with GNU parallel as the oracle. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { promisify } from 'node:util';
 import { missingPackages } from '../../../tests/setup/system-packages.js';
-import { splitWords } from '../../lib/command-text.ts';
+import { musterCommand } from '../../../tests/support/muster-program.ts';
+import { shellWords, splitWords } from '../../lib/command-text.ts';
 import { runCli, runCliToCompletion } from '../testing.ts';
 
 const skip = missingPackages(['parallel']).length > 0 && 'GNU parallel is not installed';
@@ -242,8 +243,32 @@ test('the script of sh -c stays in one piece, and its items are not code', async
     assert.equal((await map(`-- ${command} ::: 'a; exit 1'`)).stdout, 'got a; exit 1\n');
 });
 
-test('a failure of run names --setup and srun if a virtual environment is active', async () => {
+test('a failure of run or map names --setup and srun if a virtual environment is active', async () => {
   const context = { home, env: { VIRTUAL_ENV: '/home/ann/.venv' } };
   const { stderr } = await runCliToCompletion(['run', '--no-stdin', '--', 'false'], context);
   assert.match(stderr, /\.venv; .*--setup.* srun /);
+  const mapped = await map('false ::: a b', context.env);
+  assert.equal(mapped.stderr.match(/\.venv; .*--setup.* srun /g)?.length, 1);
+  assert.match(mapped.stderr, /2 of 2 failed; retry them/);
+});
+
+test('a map over local files prints a command that works, instead of a retry', async () => {
+  const cwd = join(directory, 'films');
+  await mkdir(cwd);
+  for (const name of ['dog.mov', "Ann's cat.mov", 'title.txt'])
+    await writeFile(join(cwd, name), name);
+  const typed = ['-j', '2', 'cat title.txt {} > out/{.}.mp4', ':::', "Ann's cat.mov", 'dog.mov'];
+  const { stderr } = await runCli(['map', ...typed], { home, env, cwd });
+  assert.doesNotMatch(stderr, /retry/);
+  const [, corrected = assert.fail(stderr)] = /instead:\n {2}(.*)/.exec(stderr) ?? [];
+  const script = ['-c', `muster() { ${shellWords(musterCommand)} "$@"; }; ${corrected}`];
+  const second = await runCli(script, { home, env, cwd, program: ['bash'] });
+  assert.equal(second.code, 0, second.stderr);
+  assert.equal(await readFile(join(cwd, "out/Ann's cat.mp4"), 'utf8'), "title.txtAnn's cat.mov");
+  const failing = await runCli(['map', '--input', '{}', 'false', ':::', 'dog.mov'], {
+    home,
+    env,
+    cwd,
+  });
+  assert.doesNotMatch(failing.stderr, /hint/);
 });

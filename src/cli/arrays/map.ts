@@ -23,6 +23,7 @@ import { taskInputOf } from '../tasks/pipelines.ts';
 import { prepareSpec } from '../tasks/prepare-spec.ts';
 import { parseVariables, type RunOptions } from '../tasks/spec.ts';
 import { runJobArray, submit } from './actions.ts';
+import { correctedMap } from './corrected-map.ts';
 import { type ListOptions, readRows, splitArguments } from './lists.ts';
 import { usedExports, withFunctions } from './shell-exports.ts';
 
@@ -93,12 +94,18 @@ export async function map(cli: Cli, words: Words, mapOptions: MapOptions): Promi
   const items = rows.map((row, at) => ({ values: [...row], ...files[at] }));
   // Pass the patterns unchanged: they are not paths until their placeholders are filled in.
   const outputs = output.length > 0 && { outputs: [...output] };
-  return await submit(
-    cli,
-    { spec: { ...spec, ...outputs }, items, shell: isShell },
-    options,
+  const call = {
+    words,
+    script,
+    isTypedScript: isShell && command === typed,
+    elements,
+    hasOutputs: output.length > 0,
+    readsStdin: sources.length === 0,
+  };
+  return await submit(cli, { spec: { ...spec, ...outputs }, items, shell: isShell }, options, {
     tagOf,
-  );
+    uploadHint: (known) => correctedMap(cli, call, known),
+  });
 }
 
 /**

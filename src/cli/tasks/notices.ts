@@ -4,7 +4,6 @@ import { constants } from 'node:os';
 import { posix } from 'node:path';
 import type { StateEventView } from '../../core/tasks/api/logs.ts';
 import type { TaskView } from '../../core/tasks/api/tasks.ts';
-import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import type { TaskState } from '../../domain/tasks/states.ts';
 import { shellWords } from '../../lib/command-text.ts';
 import type { MusterError } from '../../lib/errors.ts';
@@ -98,7 +97,7 @@ export function setupHint(task: Pick<TaskView, 'reason_code'>): string | undefin
 
 /** For a failed task: explains that the caller's active Python environment did not come along. */
 export function environmentHint(
-  { setup, image, mounts }: TaskSpec,
+  { setup, image, mounts }: NonNullable<TaskView['spec']>,
   env: Environment,
 ): string | undefined {
   // Many shells activate conda's base environment at every start.

@@ -9,15 +9,12 @@ import { formatSize } from '../../lib/size.ts';
 import { type Cli, commandName } from '../cli.ts';
 import { rejectBatchScript } from '../slurm/batch-script.ts';
 import { requireTerminal, stayAttachedToTask } from '../terminals/actions.ts';
+import { failureHints } from './failure-hints.ts';
 import { isStdinShared, sendStdin, stdinSource, TaskFollower, takesStdin } from './follow-task.ts';
 import {
   endNotice,
-  environmentHint,
-  forgottenFiles,
   printPolicyWarnings,
   printStatus,
-  setupHint,
-  shellHint,
   signalExitCode,
   taskExitCode,
   undeclaredNotice,
@@ -31,7 +28,7 @@ import {
   selectOutputs,
   storedOutputs,
 } from './outputs.ts';
-import { isFile, prepareSpec } from './prepare-spec.ts';
+import { prepareSpec } from './prepare-spec.ts';
 import { localFlags, type RunOptions } from './spec.ts';
 
 /** Submits a task and, unless `--detach` is set, follows it until it ends. */
@@ -120,34 +117,10 @@ export async function runSpec(cli: Cli, spec: TaskSpec, options: RunOptions): Pr
     await cli.note(`muster: ${printable(end.reason)}`);
   if (spec.checkpoint)
     await (await import('./checkpoints.ts')).printCheckpointNotice(cli, client, end.id);
-  await printFailureHints(cli, spec, end);
+  for (const hint of failureHints(cli, spec, end).lines) await cli.note(hint);
   return following.interrupted && !end.exit_code && !end.signal
     ? signalExitCode('SIGINT')
     : taskExitCode(end);
-}
-
-async function printFailureHints(cli: Cli, spec: TaskSpec, end: TaskView): Promise<void> {
-  const { command } = spec;
-  const inactive = end.state === 'failed' && environmentHint(spec, cli.env);
-  if (inactive) await cli.note(inactive);
-  const hint = end.exit_code === 127 ? (setupHint(end) ?? shellHint(command)) : undefined;
-  if (hint) await cli.note(hint);
-  // Skip the hint about forgotten files for a remote caller, whose files are not on this machine.
-  else if (
-    end.state === 'failed' &&
-    end.exit_code &&
-    cli.remoteCaller === null &&
-    !(spec.sync ?? spec.input_directories ?? spec.task_inputs) &&
-    !spec.project_network
-  ) {
-    // The outputs have just been downloaded, so they are local files too.
-    const known = [...(spec.inputs ?? []), ...end.outputs].map(({ path }) => path);
-    const [file] = forgottenFiles(command, known, isFile);
-    if (file)
-      await cli.note(
-        `muster: hint: ${file} was not uploaded; add --input ${file}, or --sync for the whole directory`,
-      );
-  }
 }
 
 /** Warns if input that a shell loop expects may have gone to the task instead, even with `--quiet`. */
