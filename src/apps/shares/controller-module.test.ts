@@ -108,6 +108,18 @@ test('a service that writes runs beside tasks, and both get a warning', () => {
   assert.equal(cluster.state(cluster.add(writer)), 'assigned');
 });
 
+test('a share that keeps all tasks on one node is a reason for a warning', () => {
+  const warning = (cluster: TestCluster, spec: Partial<TaskSpec>) =>
+    cluster.dispatcher.view.singleNodeWarning({ command: ['true'], ...spec }, 'local') ?? '';
+  const { cluster } = clusterWith();
+  const unserved = { mounts: [{ ...mount, source: '/srv/other' }] };
+  assert.match(warning(cluster, unserved), /^all tasks run on name-nas, .*\/srv\/other.* --serve/);
+  assert.equal(warning(cluster, reader), '');
+  assert.equal(warning(cluster, { ...unserved, requirements: { node: 'name-nas' } }), '');
+  const broken = clusterWith({ obstacle: { reason: 'no nfsd', writes_only: false } }).cluster;
+  assert.match(warning(broken, reader), /^all tasks run on name-nas, .*no nfsd/);
+});
+
 test('an optional mount excludes no node', () => {
   const { refusal } = clusterWith({ obstacle: { reason: 'no nfsd', writes_only: false } });
   for (const source of ['lab', 'removed']) {

@@ -26,7 +26,7 @@ import { gapText, gapWithoutConsent } from './placement/isolation-gap.ts';
 import { networkDemandOf } from './placement/node-policy.ts';
 import { couldEverFit, explain, nodesFor, place } from './placement/place.ts';
 import { remedyFor } from './placement/remedy.ts';
-import { unlockedWriterWarning } from './placement/remote-mounts.ts';
+import { unlockedWriterWarning, unservedShareWarning } from './placement/remote-mounts.ts';
 import { permanentPolicyRefusal, policyRefusal } from './placement/rules.ts';
 import type { Estimate } from './placement/run-history.ts';
 import { isTrustedFor } from './placement/trust.ts';
@@ -236,6 +236,17 @@ export class DispatcherView {
       const warning = unlockedWriterWarning(node, demand);
       return warning !== null && couldEverFit([node], demand) ? warning : [];
     });
+  }
+
+  /** Returns a warning if a share is the only reason why all tasks with this spec run on one node. */
+  singleNodeWarning(spec: TaskSpec, owner: string): string | null {
+    if (spec.mounts === undefined) return null;
+    const demand = this.demandFor(spec, owner);
+    const others = nodesFor(this.nodes(), { ...demand, mounts: [] });
+    const [only, ...more] = nodesFor(others, demand);
+    const excluded = others.find((node) => node !== only && node.online);
+    if (only === undefined || more.length > 0 || excluded === undefined) return null;
+    return unservedShareWarning(only, excluded, demand);
   }
 
   /** Estimates a task's run time and memory from similar tasks. Null if none has completed. */

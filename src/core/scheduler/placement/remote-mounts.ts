@@ -10,6 +10,7 @@ import {
 import {
   hostPathOf,
   type MountRequest,
+  missingShare,
   overlaps,
   type Shares,
   shareNameOf,
@@ -116,6 +117,25 @@ export function unlockedWriterWarning(node: Candidate, demand: Demand): string |
   const service = node.shareWriters?.unlockedWriterOf(node, demand, 'service');
   if (service === undefined) return null;
   return `flock in ${service.source} does not exclude the service replica ${service.taskId}, which writes to this served share without NFS; do not change the files of that service`;
+}
+
+/** Explains why a share keeps tasks on the node `only` and off `excluded`. Null if no share does. */
+export function unservedShareWarning(
+  only: Candidate,
+  excluded: Candidate,
+  demand: Demand,
+): string | null {
+  for (const mount of demand.mounts) {
+    if (mount.optional || mount.project !== undefined) continue;
+    const isMissing = missingShare(excluded.shares ?? {}, mount) !== undefined;
+    const isUnserved = isMissing && serversOf(excluded, mount).length === 0;
+    const cause = isUnserved
+      ? `no other node has ${mount.source}; to use all nodes, share it again on ${only.name} with --serve, and mount it by its name`
+      : servedShareRefusal(excluded, demand, mount);
+    if (cause === null) continue;
+    return `all tasks run on ${only.name}, because ${isUnserved ? '' : `${excluded.name} is excluded: `}${cause}`;
+  }
+  return null;
 }
 
 /** Returns a node whose share the task would mount, and that is not connected. */

@@ -115,6 +115,16 @@ export class ArrayOperations {
     this.#deps = deps;
   }
 
+  #warnings(caller: AuthenticatedCaller, { spec, count }: Omit<ArrayRecord, 'id'>, isEach = false) {
+    const { tasks, queue } = this.#deps;
+    const all = tasks.policyWarnings(caller, [spec]).policy_warnings ?? [];
+    // Slurm's commands report on the shares of a job themselves.
+    const maySpread = count > 1 && !isEach && submittedCommand(spec) === spec.command;
+    const confined = maySpread && queue.dispatcher.singleNodeWarning(spec, caller.principal.actor);
+    if (confined) all.push(confined);
+    return all.length === 0 ? {} : { policy_warnings: all };
+  }
+
   readonly endpoints: Operations<typeof endpoints, Call> = {
     list: (page, { caller }) => {
       const { items, total } = pageOf(this.#deps.arrays.all.toReversed(), page);
@@ -134,7 +144,7 @@ export class ArrayOperations {
       if (key !== null && existing !== undefined) return this.#view(existing);
       const { request } = caller;
       const array = { ...(await this.#newRecord(caller, submission)), ...(request && { request }) };
-      const warnings = this.#deps.tasks.policyWarnings(caller, [array.spec]);
+      const warnings = this.#warnings(caller, array, submission.each_node);
       return { ...this.#view(await arrays.add(array, commit)), ...warnings };
     },
     wait: async ({ id, timeout_ms: timeoutMs }, { caller, abortSignal }) => {
