@@ -145,6 +145,7 @@ export function createWorkerModules(
     lending: lending.lending,
   });
   const status = statusModule(context, adapters, {
+    registerAgain: () => link.renew(),
     worker,
     measuring,
     diskBytes,

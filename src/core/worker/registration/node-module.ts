@@ -10,7 +10,7 @@ import type { MachineMode } from '../../nodes/inventory/ports.ts';
 import { allowedLevels } from '../model/isolation-settings.ts';
 import type { Worker } from '../node/worker.ts';
 import type { RegistrationAdapters } from './node.ts';
-import { exposureOf, policyOf, registration } from './node.ts';
+import { addressesOf, exposureOf, policyOf, registration } from './node.ts';
 
 interface StatusDeps {
   readonly worker: Worker;
@@ -19,6 +19,7 @@ interface StatusDeps {
   /** Free disk space at startup. Null before that. */
   diskBytes(): number | null;
   lendingState(): LendingState;
+  registerAgain(): void;
 }
 
 export function statusModule(
@@ -28,6 +29,7 @@ export function statusModule(
 ) {
   const { worker, measuring, gateway } = deps;
   const isolationMin = context.config['worker.isolation_min'].text;
+  let registeredAddresses = '';
 
   function register(): DataOf<'register'> {
     const { capabilities } = worker;
@@ -35,7 +37,7 @@ export function statusModule(
     if (diskBytes === null || !capabilities)
       throw new Error('the worker must start before its link');
     const lending = deps.lendingState();
-    return registration(context, adapters, {
+    const message = registration(context, adapters, {
       lending,
       measured: measuring.latest,
       diskBytes,
@@ -50,6 +52,8 @@ export function statusModule(
       virtualIp: gateway.virtualIp,
       gatewayPort: gateway.port,
     });
+    registeredAddresses = message.addresses.join();
+    return message;
   }
 
   function heartbeat(): DataOf<'heartbeat'> {
@@ -72,6 +76,10 @@ export function statusModule(
   }
 
   const module: NodeModule = {
+    // The link survives some changes of address. That of a controller, over loopback, survives all.
+    onHeartbeat() {
+      if (addressesOf(context).join() !== registeredAddresses) deps.registerAgain();
+    },
     linkHandlers: {
       software_request: async () => ({ changed_at_ms: await adapters.probe.softwareChangedAt() }),
     },

@@ -58,6 +58,11 @@ interface WorkerState {
   readonly virtualIp?: string | undefined;
 }
 
+/** The addresses at which other nodes can reach this node now, best first. */
+export function addressesOf(context: Pick<NodeContext, 'localAddresses' | 'membership'>): string[] {
+  return [...new Set([...joinAddressOf(context), ...context.localAddresses.advertised()])];
+}
+
 /** Builds the message that a node sends when its control link opens. */
 export function registration(
   { boot, config, ports, localAddresses, membership }: NodeContext,
@@ -116,12 +121,7 @@ export function registration(
     policy: runs.policy,
     attempts: runs.attempts,
     heartbeat_ms: timingOf(config).heartbeatMs,
-    addresses: [
-      ...new Set([
-        ...joinAddressOf({ localAddresses, membership }),
-        ...localAddresses.advertised(),
-      ]),
-    ],
+    addresses: addressesOf({ localAddresses, membership }),
     https_port: ports.https,
     ...(runs.virtualIp && { virtual_ip: runs.virtualIp }),
     ...(runs.gatewayPort > 0 && { gateway_port: runs.gatewayPort }),
