@@ -62,7 +62,7 @@ async function hostScanner(t: TestContext): Promise<readonly string[]> {
 from socket import *
 for name, family, address in [
     ('loopback', AF_INET, ('127.0.0.1', ${port})), ('any', AF_INET, ('0.0.0.0', ${port})),
-    ('router', AF_INET, ('10.0.2.2', ${port})), ('resolver', AF_INET, ('10.0.2.3', ${port})),
+    ('router', AF_INET, ('192.0.0.130', ${port})), ('resolver', AF_INET, ('192.0.0.131', ${port})),
     ('abstract', AF_UNIX, '\\0${name}'), ('lan', AF_INET, ('${lanAddress}', ${lanPort}))]:
   client = socket(family); client.settimeout(20 if name == 'lan' else 0.5)
   if client.connect_ex(address) == 0: print(name)`;
@@ -96,7 +96,7 @@ test("datagrams that are forced onto the outbound interface do not reach the hos
 from socket import *
 import struct, time
 target = ('127.0.0.1', ${port})
-bound = socket(AF_INET, SOCK_DGRAM); bound.bind(('10.0.2.100', 0))
+bound = socket(AF_INET, SOCK_DGRAM); bound.bind(('192.0.0.228', 0))
 IP_PKTINFO = 8; info = struct.pack('i8x', if_nametoindex('tap0'))
 for _ in range(5):
   bound.sendmsg([b'task'], [(IPPROTO_IP, IP_PKTINFO, info)], 0, target); time.sleep(0.05)`;

@@ -21,6 +21,7 @@ import {
 import { serviceUids } from '../../lib/system/service-users.ts';
 import type { ExecHost, Programs } from '../exec-driver/host/host-types.ts';
 import { helperRootOptions } from '../runtimes/bubblewrap/system-view.ts';
+import { type Egress, egress } from './model.ts';
 
 /** A network namespace with only a loopback device. It exists as long as it contains a process. */
 export interface EmptyNetwork {
@@ -34,9 +35,6 @@ export interface EmptyNetwork {
    */
   release(): void;
 }
-
-/** The address at which slirp4netns forwards DNS queries to the host's resolver. */
-export const egressResolver = '10.0.2.3';
 
 /**
  * A placeholder script that keeps the namespace alive until its stdin closes. It also allows
@@ -197,11 +195,12 @@ export async function openEgress(
   pid: number,
   uid: number | undefined,
   { reader }: Pick<ExitPipe, 'reader'>,
+  { range }: Egress = egress,
 ): Promise<void> {
   const { slirp4netns, nsenter, ip } = programs;
   if (!slirp4netns) throw noEgress('slirp4netns is not installed');
   if (!nsenter || !ip) throw noEgress('nsenter or ip (iproute2) is not installed');
-  const options = ['--configure', '--mtu=65520', '--disable-host-loopback'];
+  const options = ['--configure', `--cidr=${range}`, '--mtu=65520', '--disable-host-loopback'];
   const isolation = ['--enable-sandbox', '--enable-seccomp'];
   const command = [slirp4netns, ...options, ...isolation, '--ready-fd=3', '--exit-fd=4'];
   const [program, ...prefix] = withResolverFile(programs, pid, withoutRoot(programs, uid));
@@ -307,8 +306,8 @@ function withoutRoot(
 ): readonly [string, ...string[]] {
   if (!setpriv || !sh || !unshare) throw noEgress('setpriv, sh or unshare is not installed');
   if (process.getuid?.() !== 0) return [setpriv, '--'];
-  const { egress } = serviceUids;
-  const ids = [`--ruid=${realUid}`, `--euid=${egress}`, `--regid=${egress}`, '--clear-groups'];
+  const { egress: id } = serviceUids;
+  const ids = [`--ruid=${realUid}`, `--euid=${id}`, `--regid=${id}`, '--clear-groups'];
   return [
     unshare,
     '--mount',

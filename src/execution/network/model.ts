@@ -63,3 +63,16 @@ export function localRouteRequest(client: string, server: string): Uint8Array {
   message.set(body, headerBytes);
   return message;
 }
+
+/** The network between a namespace and its slirp4netns. It hides the same addresses of a LAN. */
+export interface Egress {
+  readonly range: string;
+  /** The address at which slirp4netns forwards DNS queries to the host's resolver. */
+  readonly resolver: string;
+}
+
+/** RFC 6890 reserves 192.0.0.0/24, so no LAN uses it. Its lower half contains `clientAddress`. */
+export const egress: Egress = { range: '192.0.0.128/25', resolver: '192.0.0.131' };
+
+/** The default of slirp4netns, which the routers of earlier versions have. */
+export const formerEgress: Egress = { range: '10.0.2.0/24', resolver: '10.0.2.3' };

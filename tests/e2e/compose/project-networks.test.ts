@@ -155,7 +155,7 @@ describe('project networks', () => {
     const address = bed.lan.addressOf(outsider);
     assert.match(await act('web', `tcp/${address}/7000`), /^outsider /);
     assert.equal(await act('web', 'dns/example.org'), '192.0.2.7');
-    assert.match(await act('web', 'tcp/10.0.2.2/9000'), /^failed/);
+    assert.match(await act('web', 'tcp/192.0.0.130/9000'), /^failed/);
     for (const path of [`tcp/${address}/7000`, `udp/${address}/7000`, 'dns/example.org'])
       assert.match(await act('db', path), /^failed/);
   });

@@ -169,7 +169,12 @@ describe('guides for other systems', () => {
     const remote = await controller.machine.execute('env', [...curl, `${address}:8000`]);
     assert.match(remote.stderr, /Failed to connect/);
     const run = ['run', '--on', 'worker', '--network', '--'];
-    const sandboxed = await controller.muster([...run, ...curl, '127.0.0.1:8000', '10.0.2.2:8000']);
+    const sandboxed = await controller.muster([
+      ...run,
+      ...curl,
+      '127.0.0.1:8000',
+      '192.0.0.130:8000',
+    ]);
     assert.equal(sandboxed.stderr.match(/^curl: \((7|28)\)/gm)?.length, 2, sandboxed.stderr);
     const browser = await worker.machine.execute('curl', ['-s', '127.0.0.1:8000/list']);
     assert.notEqual(browser.exitCode, 0);

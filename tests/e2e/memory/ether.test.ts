@@ -117,9 +117,9 @@ describe('programs written for Ether', () => {
   });
 
   test('a sandbox with network access cannot reach the loopback listener', async () => {
-    // 10.0.2.2 is the address at which slirp4netns could expose the host's loopback interface.
+    // 192.0.0.130 is the address at which slirp4netns could expose the host's loopback interface.
     const probe = `import socket
-print([socket.socket().connect_ex((host, 9999)) == 0 for host in ("127.0.0.1", "10.0.2.2")])`;
+print([socket.socket().connect_ex((host, 9999)) == 0 for host in ("127.0.0.1", "192.0.0.130")])`;
     const run = ['run', '--on', 'small', '--network', '--', 'python3', '-c', probe];
     assert.equal(await first.expect(...run), '[False, False]\n');
   });

@@ -75,7 +75,7 @@ describe('nodes that lack root or a program', () => {
       grep -Eq '^ *0 +[0-9]{6,} +[0-9]{5,6}$' /proc/self/uid_map ||
         grep -q '^NoNewPrivs:.1' /proc/self/status || echo can gain privileges
       grep -q '^ *0 *0 *4294967295' /proc/self/uid_map && echo has the users of the host
-      for host in 127.0.0.1 10.0.2.2; do curl -sm 2 $host:5000/v2/ && echo reaches loopback; done
+      for host in 127.0.0.1 10.0.2.2 192.0.0.130; do curl -sm 2 $host:5000/v2/ && echo reaches loopback; done
       echo checked`;
   }
 

@@ -12,7 +12,8 @@ import { readBootId } from '../../../lib/system/process-table.ts';
 import { runProgram } from '../../../lib/system/programs.ts';
 import { ImageStore } from '../../images/image-store.ts';
 import { recordedEtcMounts } from '../../mounts/etc-mounts.ts';
-import { egressResolver, makeEmptyNetwork } from '../../network/isolated-network.ts';
+import { makeEmptyNetwork } from '../../network/isolated-network.ts';
+import { egress } from '../../network/model.ts';
 import { projectResolver } from '../../network/projects/model/topology.ts';
 import itemRunnerScript from '../../runtimes/bubblewrap/item-runner.sh' with { type: 'text' };
 import { createEtc, updateEtc } from '../../runtimes/bubblewrap/sandbox-etc.ts';
@@ -246,7 +247,7 @@ async function prepareSandbox(
   await replaceFile(join(attemptsDirectory, enterFilterFile), filter({ allowSetns: true }));
   await writeFilters(join(driverDirectory, 'seccomp'), false);
   if (allowsUserNamespaces) await writeFilters(join(attemptsDirectory, namespacesFilterFile), true);
-  await replaceFile(join(driverDirectory, 'resolv.conf'), `nameserver ${egressResolver}\n`);
+  await replaceFile(join(driverDirectory, 'resolv.conf'), `nameserver ${egress.resolver}\n`);
   await replaceFile(
     join(driverDirectory, 'project-resolv.conf'),
     `nameserver ${projectResolver}\n`,

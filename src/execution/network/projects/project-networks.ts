@@ -14,8 +14,8 @@ import type { Log } from '../../../lib/ports/log.ts';
 import { pause } from '../../../lib/system/clock.ts';
 import { attemptName } from '../../exec-driver/attempt.ts';
 import type { AttemptKey, JoinedNetwork, Launch } from '../../ports.ts';
-import { egressResolver } from '../isolated-network.ts';
 import { socketsAt } from '../listening-sockets.ts';
+import { egress, formerEgress } from '../model.ts';
 import {
   clientRoutes,
   clientRules,
@@ -197,11 +197,12 @@ export class ProjectNetworks {
         ? identityOf(host, container.pid)
         : await createMemberNamespace(host, router.holder.pid, records.pathOf(id), emptyPid);
       const custom = launch.container?.dns?.filter((one) => !one.includes(':')) ?? [];
+      const { resolver } = router.egress ?? formerEgress;
       const member: MemberRecord = {
         ...common,
         address,
         holder,
-        nameservers: custom.length > 0 ? custom : network.internal ? [] : [egressResolver],
+        nameservers: custom.length > 0 ? custom : network.internal ? [] : [resolver],
         ...(container && { container: container.name }),
       };
       this.#members.set(id, member);
@@ -292,22 +293,25 @@ export class ProjectNetworks {
     if (found) {
       log.warn('slirp4netns of a project has exited; restarting it', { project });
       if (process.getuid?.() !== 0)
-        return await restartEgress(host, found.holder).then(() => found);
+        return await restartEgress(host, found.holder, found.egress ?? formerEgress).then(
+          () => found,
+        );
       stopHolder(found.holder);
       records.remove(id);
     }
-    const router = {
-      id,
-      project,
-      holder: await createRouter(host, records, id),
-    };
+    // Members that an earlier version has started still use its resolver.
+    const isFormer = this.#localsOf(project).some(
+      (member) => isHeld(member, host.bootId) && member.nameservers.includes(formerEgress.resolver),
+    );
+    const chosen = isFormer ? formerEgress : egress;
+    const holder = await createRouter(host, records, id, chosen);
+    const router = { id, project, holder, egress: chosen };
     this.#applied.delete(project);
     records.write(id, router);
     for (const member of this.#localsOf(project)) {
       if (!isHeld(member, host.bootId)) continue;
-      const { holder } = member;
-      await configure(host, holder.pid, ['link delete dev eth0']).catch(() => undefined);
-      await connectMember(host, router.holder.pid, holder.pid, member);
+      await configure(host, member.holder.pid, ['link delete dev eth0']).catch(() => undefined);
+      await connectMember(host, holder.pid, member.holder.pid, member);
     }
     return router;
   }

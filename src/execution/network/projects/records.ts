@@ -14,6 +14,7 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { isAlive, type ProcessIdentity } from '../../../lib/system/process-table.ts';
+import type { Egress } from '../model.ts';
 import type { LocalMember, NodeRoutes } from './model/topology.ts';
 
 /** The prefix of all these files in the directory of port mappings. */
@@ -25,10 +26,12 @@ export interface RouterRecord {
   readonly project: string;
   /** The process that keeps the namespace alive. */
   readonly holder: ProcessIdentity;
+  /** Default: `formerEgress`. */
+  readonly egress?: Egress;
 }
 
 /** An attempt in a project. One with `share` has the namespace and address of the attempt in `sharedId`. */
-export interface MemberRecord extends Omit<RouterRecord, 'project'>, LocalMember {
+export interface MemberRecord extends Omit<RouterRecord, 'project' | 'egress'>, LocalMember {
   readonly key: { readonly taskId: string; readonly attempt: number };
   readonly directory: string;
   /** The Docker container whose init process is the holder. */

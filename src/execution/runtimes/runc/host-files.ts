@@ -7,7 +7,7 @@ import { MusterError } from '../../../lib/errors.ts';
 import { deviceNumbers } from '../../exec-driver/host/device-numbers.ts';
 import { renderHosts } from '../../model/hosts-file.ts';
 import { hostEntriesOf, readNodeFile } from '../../network/host-names.ts';
-import { egressResolver } from '../../network/isolated-network.ts';
+import { egress } from '../../network/model.ts';
 import type { Launch } from '../../ports.ts';
 import { mountsCa } from '../engine/launch-options.ts';
 import { allCapabilities } from '../engine/model/privileges.ts';
@@ -60,7 +60,7 @@ export function networkFilesOf(launch: Launch, hostname: string): Readonly<Recor
   const ofHost: typeof readNodeFile = (path) =>
     network === 'host' ? readNodeFile(path) : undefined;
   const resolver =
-    network === 'outbound' ? `nameserver ${egressResolver}\n` : ofHost('/etc/resolv.conf');
+    network === 'outbound' ? `nameserver ${egress.resolver}\n` : ofHost('/etc/resolv.conf');
   return {
     hostname: `${hostname}\n`,
     hosts: renderHosts(hostname, hostEntriesOf(launch), ofHost('/etc/hosts')),
