@@ -1722,6 +1722,9 @@ components:
           type: object
           required: [details, suggestion]
           properties: {details: {type: string}, suggestion: {type: string}}
+        link_state:
+          enum: [connecting, registered, refused, disconnected]
+          description: "the control link of the responding node: `connecting` until its first attempt has ended, and `refused` if a controller closed it before registration"
         counters: {type: object, additionalProperties: {type: integer}}
     Node:
       type: object

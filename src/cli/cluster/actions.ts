@@ -18,6 +18,7 @@ import type { StatusView } from '../../observability/status/api.ts';
 import { readRecoveryKey } from '../backups/actions.ts';
 import { type Cli, commandName, listing } from '../cli.ts';
 import { describeDiscovery } from '../daemon/join.ts';
+import { warnIfRejected } from '../daemon/link-rejection.ts';
 import type { Tone } from '../output.ts';
 import { columnsOf, type View, viewOf } from '../render/column.ts';
 
@@ -394,6 +395,7 @@ async function showLocalReplicas(cli: Cli): Promise<void> {
 }
 
 export async function showStatus(cli: Cli): Promise<void> {
+  await warnIfRejected(cli);
   const status = await cli.request('GET /status').catch(async (error: unknown) => {
     if (['UNAVAILABLE', 'TIMEOUT', 'UNAUTHENTICATED'].includes(toMusterError(error).code))
       await showLocalReplicas(cli);

@@ -25,6 +25,7 @@ import { whileNoting } from '../progress.ts';
 import { confirm } from '../prompt.ts';
 import { fromNow } from '../render/column.ts';
 import { daemonArguments, startInBackground } from './launch.ts';
+import { linkRejection, warnIfRejected } from './link-rejection.ts';
 import { findSurvivors, type Survivor, survivorsText } from './survivors.ts';
 
 type Arguments = readonly string[];
@@ -126,6 +127,7 @@ async function succeedIfRunning(cli: Cli, error: unknown): Promise<number> {
   if (!isUp || membership === null) throw error;
   const hint = `to apply different flags, first run: ${downCommand(cli)}`;
   await cli.note(`node ${printable(membership.node.name)} is already running; ${hint}`);
+  await warnIfRejected(cli);
   return 0;
 }
 
@@ -360,6 +362,7 @@ export async function restart(
     await delay(pollMs);
   }
   await cli.note('the node has restarted');
+  await warnIfRejected(cli);
 }
 
 export async function leave(
@@ -617,7 +620,10 @@ async function showWelcome(
       : null;
   const recovery = options.isCreated && { recovery_key: shown?.recovery_key ?? null };
   const { warning } = options;
-  const problems = warning === undefined ? found.problems : [warning, ...found.problems];
+  const rejection = await linkRejection(cli);
+  // Requests through a rejected node fail for the same reason.
+  const others = rejection === undefined ? found.problems : [rejection];
+  const problems = warning === undefined ? others : [warning, ...others];
   const local = findLocalNode(cli.env, process.getuid?.());
   const worker = local?.is_controller === false && {
     cluster: local.cluster.name,

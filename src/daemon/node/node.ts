@@ -47,10 +47,11 @@ export class Node implements Host {
   /** The nodes whose beacons arrive on the local networks. */
   network(): NetworkView {
     const view = this.modules.discovery.beacon.view();
-    const { otherDaemonAt = null, versionProblem } = this.worker?.controlLink.link ?? {};
+    const { otherDaemonAt = null, versionProblem, state } = this.worker?.controlLink.link ?? {};
     return {
       ...view,
       duplicate_address: view.duplicate_address ?? otherDaemonAt,
+      ...(state && { link_state: state }),
       ...(versionProblem && { version_problem: versionProblem }),
     };
   }

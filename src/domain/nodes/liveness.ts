@@ -228,3 +228,9 @@ export const nodeTransitions: Readonly<
   },
   removed: {},
 };
+
+export const LinkState = Type.Enum(['connecting', 'registered', 'refused', 'disconnected'], {
+  description:
+    'the control link of the responding node: `connecting` until its first attempt has ended, and `refused` if a controller closed it before registration',
+});
+export type LinkState = Wire<typeof LinkState>;

@@ -8,7 +8,7 @@
  * Invariants: messages are sent only on the newest connection, and a started client that has no
  * connection is always dialling or has a retry scheduled.
  */
-import type { VersionProblem } from '../../domain/nodes/liveness.ts';
+import type { LinkState, VersionProblem } from '../../domain/nodes/liveness.ts';
 import { backoffMs, withJitter } from '../../lib/backoff.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -126,6 +126,7 @@ export class LinkClient {
   #rejection: DataOf<'error'> | null = null;
   /** Consecutive links that the controller closed before registration. */
   #unregisteredCloses = 0;
+  #state: LinkState = 'connecting';
   #otherDaemonAt: string | null = null;
   #versionProblem: VersionProblem | null = null;
   readonly #requests: PendingLinkRequests;
@@ -160,6 +161,11 @@ export class LinkClient {
   /** Set if the controller last rejected this node because of its version. */
   get versionProblem(): VersionProblem | null {
     return this.#versionProblem;
+  }
+
+  /** The outcome of the latest attempt to register. */
+  get state(): LinkState {
+    return this.#state;
   }
 
   get isConnected(): boolean {
@@ -294,6 +300,7 @@ export class LinkClient {
     try {
       const opened = await this.#connectToAny(exceptId);
       if (this.#isStopped || round !== this.#rounds) return opened?.connection.close();
+      if (!opened && !this.#connection) this.#state = 'disconnected';
       if (!opened) return this.#retry();
       if (this.#connection?.peerNodeId === opened.connection.peerNodeId)
         this.#replaced.push(this.#connection);
@@ -456,6 +463,7 @@ export class LinkClient {
     this.#requests.closed(this.#connection?.peerNodeId ?? '');
     this.#connection = null;
     this.#closeReplaced();
+    this.#state = this.#isRegistered ? 'disconnected' : 'refused';
     if (this.#isRegistered)
       this.#deps.log.info('control link closed', { problem: problem?.message });
     else {
@@ -525,6 +533,7 @@ export class LinkClient {
         handlers.lease(sentMs);
         if (confirmsRegistration(message) && this.#connection) {
           this.#isRegistered = true;
+          this.#state = 'registered';
           this.#spreadMs = reconnectSpreadOf(message);
           this.#unregisteredCloses = 0;
           this.#otherDaemonAt = null;

@@ -172,8 +172,26 @@ describe('joining a cluster', () => {
     const { exitCode, stdout } = await node.muster(['doctor']);
     assert.equal(exitCode, 1);
     assert.match(stdout, /not a member of the cluster.*muster join --new-identity/s);
+    const restarted = await node.muster(['system', 'restart']);
+    assert.match(restarted.stderr, /rejects this node.*not a member.*join --new-identity/);
     await node.powerOff();
     await first.expect('tasks', 'cancel', id);
+  });
+
+  test('up, status and restart report that the controller rejects a clone', async () => {
+    const original = bed.nodes.find(({ name }) => name === 'asking');
+    assert.ok(original);
+    const clone = await bed.node('clone');
+    await copyHome(original, clone);
+    // `--moved` keeps the identity, as the machine id on a cloned disk does.
+    await clone.up({ args: ['--moved'] });
+    const address = bed.lan.addressOf(original.machine);
+    for (const command of [['up', '--detach'], ['status'], ['system', 'restart']]) {
+      const { stderr } = await clone.muster(command);
+      assert.match(stderr, new RegExp(`rejects this node.* ${address} .*--new-identity`));
+    }
+    assert.doesNotMatch((await original.muster(['status'])).stderr, /rejects/);
+    await clone.powerOff();
   });
 
   test('a data directory copied to another machine gets a new node identity', async () => {

@@ -1,5 +1,5 @@
 /** API schemas and endpoint for peer discovery on the local network. */
-import { VersionProblem } from '../../../domain/nodes/liveness.ts';
+import { LinkState, VersionProblem } from '../../../domain/nodes/liveness.ts';
 import type { SelfTest } from '../../../domain/runtimes/self-test.ts';
 import type { MusterError } from '../../../lib/errors.ts';
 import { Count, nullable, Texts, Type, type Wire } from '../../../lib/schema.ts';
@@ -80,6 +80,7 @@ export const Network = namedObject('Network', {
   duplicate_address: nullable(IpAddress),
   /** Present if the controller rejects the version of this node. */
   version_problem: Type.Optional(VersionProblem),
+  link_state: Type.Optional(LinkState),
   /** Datagram counts by outcome. */
   counters: Type.Record(Type.String(), Type.Integer()),
 });
