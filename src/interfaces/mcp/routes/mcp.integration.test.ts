@@ -19,6 +19,7 @@ import type { Caller } from '../../../platform/http/api/caller.ts';
 import { contextForCaller } from '../../../platform/http/api/handlers.ts';
 import { TestClient } from '../../../platform/http/testing/client.ts';
 import { mcpLimits } from '../limits.ts';
+import { readableRoutes } from './readable-routes.ts';
 import { lines } from './tool.ts';
 
 const admin: Caller = {
@@ -456,4 +457,44 @@ test('an assistant edits one file of a project, and does not see its environment
   assert.match(text, /"field":"command"/);
   assert.doesNotMatch(text, /TOKEN/);
   assert.doesNotMatch(created.text, /s3cret/);
+});
+
+test('no readable endpoint shows the value of a variable', async () => {
+  const key = await cluster.key('admin');
+  const client = await assistant(key, 'auto', '?access=write');
+  const post = async (path: string, json: object): Promise<string> => {
+    const response = await http.call('POST', `/api/v1/${path}`, { key, json });
+    assert.ok(response.status < 300, response.text);
+    const { id }: { id: string } = response.json.data;
+    return id;
+  };
+  const compose = 'services: {db: {command: [serve], environment: [PASSWORD]}}';
+  const files = { 'compose.yaml': compose, '.env': 'PASSWORD=marker' };
+  assert.ok(!(await call(client, 'deploy_project', { project: 'vault', files })).isError);
+  const spec = { command: ['x'], env: { PASSWORD: 'marker' } };
+  await post('schedules', { cron: '0 3 * * *', spec });
+  const ids: Readonly<Record<string, string>> = {
+    arrays: await post('arrays', { spec, items: [{ values: ['a'] }] }),
+    nodes: 'nas',
+    projects: 'vault',
+    services: 'vault-db',
+    tasks: await post('tasks', spec),
+  };
+  const extras: Readonly<Record<string, object>> = {
+    'GET /projects/:id/one-off': { service: 'db' },
+    'GET /tasks/:id/compare': { other: await post('tasks', { ...spec, env: { PASSWORD: 'x' } }) },
+  };
+  const withVariable = new Set<string>();
+  for (const route of readableRoutes) {
+    const wait = /wait|results/.test(route) && { timeout_ms: 0 };
+    // These routes wait for a response from the node, which the test worker does not send.
+    if (/\/disk$|\/prunable$|\/memory/.test(route)) continue;
+    const id = route.includes(':id') && { id: ids[route.split('/')[1] ?? ''] ?? 'vault' };
+    const input = { ...id, ...wait, ...extras[route] };
+    const { text } = await call(client, 'read_endpoint', { route, input });
+    assert.doesNotMatch(text, /marker/, route);
+    if (text.includes('PASSWORD')) withVariable.add(route);
+  }
+  for (const route of ['/projects/:id/one-off', '/schedules/definitions', '/services/:id/debug'])
+    assert.ok(withVariable.has(`GET ${route}`), `${route} is not among ${[...withVariable]}`);
 });

@@ -1,8 +1,7 @@
 /** The MCP tools that deploy and operate services. */
 
 import { projects } from '../../../apps/compose/api.ts';
-import { type ServiceView, SkipBackup, services } from '../../../apps/services/api.ts';
-import { specWithoutSecrets } from '../../../core/tasks/controller/task-views.ts';
+import { SkipBackup, services } from '../../../apps/services/api.ts';
 import { TaskSpec, VolumeMount, VolumeName } from '../../../domain/tasks/spec.ts';
 import { toMusterError } from '../../../lib/errors.ts';
 import { pick } from '../../../lib/pick.ts';
@@ -24,10 +23,6 @@ const serviceFields = {
     }),
   ),
 };
-
-function serviceText({ spec, ...service }: ServiceView): string {
-  return json({ ...service, spec: spec && specWithoutSecrets(spec) });
-}
 
 const listServices = readOnlyTool({
   name: 'list_services',
@@ -54,7 +49,7 @@ const showService = readOnlyTool({
     const service = await callEndpoint('GET /services/:id', { id });
     const operations = await callEndpoint('GET /volume-operations', {});
     const last = operations.findLast((it) => it.services.includes(service.name));
-    return [serviceText(service), ...(last ? [json({ last_operation: last })] : [])];
+    return [json(service), ...(last ? [json({ last_operation: last })] : [])];
   },
 });
 
@@ -207,7 +202,7 @@ const scaleService = tool({
   effect: 'destroys',
   input: Type.Object({ service: serviceField, replicas }, closed),
   run: async ({ callEndpoint }, { service: id, ...scale }) => [
-    serviceText(await callEndpoint('POST /services/:id/scale', { id, ...scale })),
+    json(await callEndpoint('POST /services/:id/scale', { id, ...scale })),
   ],
 });
 
@@ -230,7 +225,7 @@ const controlService = tool({
   run: async ({ callEndpoint }, { service: id, action }) => {
     const route =
       action === 'remove' ? 'DELETE /services/:id' : (`POST /services/:id/${action}` as const);
-    return [serviceText(await callEndpoint(route, { id }))];
+    return [json(await callEndpoint(route, { id }))];
   },
 });
 

@@ -3,7 +3,6 @@
 import { addAbortSignal } from 'node:stream';
 import type { OutputStreamName } from '../../../core/tasks/api/logs.ts';
 import type { TaskView } from '../../../core/tasks/api/tasks.ts';
-import { withoutSecrets } from '../../../core/tasks/controller/task-views.ts';
 import { retryFields } from '../../../core/tasks/model/retry-changes.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { isTerminal, taskStates } from '../../../domain/tasks/states.ts';
@@ -63,7 +62,7 @@ const showTask = readOnlyTool({
   tag: 'tasks',
   input: Type.Object({ task: taskField }, closed),
   run: async ({ callEndpoint }, { task }) => [
-    json(withoutSecrets(await callEndpoint('GET /tasks/:id', { id: task }))),
+    json(await callEndpoint('GET /tasks/:id', { id: task })),
   ],
 });
 
@@ -267,7 +266,7 @@ async function outputText(
 
 /** Returns the task as JSON and, if it has finished, the tail of each output stream. */
 async function taskTexts(context: ToolContext, task: TaskView): Promise<readonly string[]> {
-  const shown = json(withoutSecrets(task));
+  const shown = json(task);
   if (!isTerminal(task.state) || task.attempt === 0) return [shown];
   const streams = (['stdout', 'stderr'] as const).filter((name) => task[`${name}_bytes`] > 0);
   const outputs = streams.map((stream) => outputText(context, task.id, { stream }));

@@ -4,6 +4,7 @@ import type { Api } from '../../../client/api.ts';
 import type { MusterClient } from '../../../client/muster-client.ts';
 import type { FileOperations } from '../../../core/tasks/controller/files.ts';
 import type { LogOperations } from '../../../core/tasks/controller/logs/logs.ts';
+import { specWithoutSecrets } from '../../../core/tasks/controller/task-views.ts';
 import type { TaskOperations } from '../../../core/tasks/controller/tasks.ts';
 import type { TerminalOperations } from '../../../core/terminals/controller.ts';
 import type { MusterError } from '../../../lib/errors.ts';
@@ -112,15 +113,23 @@ export function tool<Input extends TSchema>(definition: ToolDefinition<Input>): 
 
 /**
  * Serialises data as JSON and omits null fields. Names, causes and commands are untrusted, so
- * control characters and bidirectional overrides are escaped.
+ * control characters and bidirectional overrides are escaped. Every response passes through here, so this
+ * is also where the values of variables and the hashes of files are hidden.
  */
 export function json(data: unknown): string {
   return truncate(
-    JSON.stringify(data, (_key, value: unknown) => {
+    JSON.stringify(data, (key, value: unknown) => {
       if (value === null) return undefined;
+      if (isSpec(key, value)) return specWithoutSecrets(value);
       return typeof value === 'string' ? printable(value) : value;
     }),
   );
+}
+
+/** Some endpoints return a spec as their whole response. In a JSON Schema, `command` is not an array. */
+function isSpec(key: string, value: unknown): value is Parameters<typeof specWithoutSecrets>[0] {
+  if (typeof value !== 'object' || value === null) return false;
+  return key === 'spec' || ('command' in value && Array.isArray(value.command));
 }
 
 /** Escapes unprintable characters, except newlines and tabs, and truncates the text. */
