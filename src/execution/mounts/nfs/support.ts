@@ -1,10 +1,11 @@
 /** Predicts whether this machine can serve or mount a share, without loading a kernel module. */
 import { existsSync, readFileSync, statSync } from 'node:fs';
 import { release } from 'node:os';
-import type { Serving, ServingObstacle } from '../../../domain/nodes/shares.ts';
+import { join, relative, resolve } from 'node:path';
+import { isInside, type Serving, type ServingObstacle } from '../../../domain/nodes/shares.ts';
 import { shellWords } from '../../../lib/command-text.ts';
 import { hasAllIds } from '../../../lib/linux/credentials.ts';
-import { type Mount, mountOf, readMounts } from '../../../lib/linux/mount-table.ts';
+import { locationOf, type Mount, mountOf, readMounts } from '../../../lib/linux/mount-table.ts';
 import { findProgram } from '../../../lib/system/programs.ts';
 
 /** The file systems that can find the parent of a file handle, which `subtree_check` needs. */
@@ -58,12 +59,31 @@ export function servingFacts(directory: string): Pick<Serving, 'obstacle' | 'inn
 }
 
 /**
- * Returns the steps that mount a directory with `nosuid`, or undefined if it has that option. The NFS server
- * treats every caller as the directory's owner, so no filter on a client can prevent a setuid program.
+ * Returns the steps that give every path to a directory's files the option `nosuid`, or undefined if all have
+ * it. The NFS server treats every caller as the directory's owner, so no filter on a client can prevent a
+ * setuid program.
  */
 export function nosuidRemedy(directory: string, mounts = readMounts()): string | undefined {
+  const steps = [...new Set([directory, ...pathsInto(directory, mounts)])]
+    .filter((path) => !mountOf(mounts, path)?.isNosuid)
+    .map((path) => nosuidStep(path, mounts));
+  return steps.length === 0 ? undefined : steps.join('; also ');
+}
+
+/** Returns the visible paths of a directory, and of its subdirectories that are mounted elsewhere. */
+function pathsInto(directory: string, mounts: readonly Mount[]): readonly string[] {
+  const location = resolve(locationOf(mounts, directory));
+  return mounts.flatMap((mount) => {
+    const top = resolve(join('/', mount.device, mount.root));
+    const isAround = isInside(location, top);
+    if (!isAround && !isInside(top, location)) return [];
+    const path = isAround ? join(mount.mountPoint, relative(top, location)) : mount.mountPoint;
+    return mountOf(mounts, path) === mount ? path : [];
+  });
+}
+
+function nosuidStep(directory: string, mounts: readonly Mount[]): string {
   const mount = mountOf(mounts, directory);
-  if (mount?.isNosuid) return undefined;
   const path = shellWords([directory]);
   if (mount?.mountPoint === directory) {
     if (mount.type === 'zfs')
@@ -76,7 +96,8 @@ export function nosuidRemedy(directory: string, mounts = readMounts()): string |
     /[ \t\n\\]/g,
     (character) => `\\${character.charCodeAt(0).toString(8).padStart(3, '0')}`,
   );
-  return `run \`sudo mount --${bind} -o nosuid ${path} ${path}\`, and add this line to /etc/fstab: \`${field} ${field} none ${bind},nosuid,nofail 0 0\``;
+  // A process that is already in the directory keeps the mount below.
+  return `run \`sudo mount --${bind} -o nosuid ${path} ${path}\`, and add this line to /etc/fstab: \`${field} ${field} none ${bind},nosuid,nofail 0 0\`, then reboot`;
 }
 
 function fileSystemProblem(directory: string): string | null {
