@@ -25,3 +25,14 @@ test('failures that differ only in their item or in numbers have one cause', () 
     ],
   );
 });
+
+test('only the first values of an item are masked', () => {
+  const groupCount = (position: number) =>
+    groupFailures(
+      ['left', 'right'].map((value, index) => {
+        const values = Array<string>(1000).fill('-').with(position, value);
+        return { index, taskId: value, values, exitCode: 1, reason: '', stderr: `bad ${value}` };
+      }),
+    ).length;
+  assert.deepEqual([groupCount(7), groupCount(8)], [1, 2]);
+});

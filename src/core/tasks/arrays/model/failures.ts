@@ -5,6 +5,8 @@ import { lastErrorOf } from '../../../../domain/tasks/last-error.ts';
 const examplesMax = 8;
 /** The number of groups. More would not help to find the common cause. */
 const groupsMax = 20;
+/** Each value costs a regular expression on the controller's main thread, and an item can have 1,000. */
+const maskedValuesMax = 8;
 
 export interface Failure {
   readonly index: number;
@@ -36,7 +38,7 @@ export function groupFailures(failures: readonly Failure[]) {
 function causeOf({ values, exitCode, reason, stderr }: Failure): string {
   let error = lastErrorOf(stderr) ?? '';
   // Only a whole word is replaced, because a short value such as "a" also occurs inside others.
-  for (const value of values.filter(Boolean))
+  for (const value of values.filter(Boolean).slice(0, maskedValuesMax))
     error = error.replaceAll(new RegExp(`(?<![a-z])${RegExp.escape(value)}(?![a-z])`, 'gi'), '0');
   return `${exitCode} ${`${reason}\n${error}`.replaceAll(/\d+(\.\d+)?/g, '0')}`;
 }
