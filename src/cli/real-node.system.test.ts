@@ -262,6 +262,15 @@ test('logs --tail prints any number of lines of a long log, and reads little mor
   }
 });
 
+test('logs --tail reads only the end of a very long line, and reports that', async () => {
+  const script = 'head -c 12000000 /dev/zero | tr -c x x';
+  const id = (await runCli(['run', '-d', '--', 'sh', '-c', script], { home })).stdout.trim();
+  await muster(`wait ${id}`);
+  const { stdout, stderr } = await muster(`logs ${id} --tail 10`);
+  assert.ok(stdout.length > 1_000_000 && stdout.length < 10_000_000, `${stdout.length} bytes`);
+  assert.match(stderr, /only the last .* omit --tail/);
+});
+
 test('an open stdin does not block the command after the task ends', async () => {
   const { code } = await muster('run -- true', { stdin: { open: true } });
   assert.equal(code, 0);

@@ -18,6 +18,7 @@ import {
   parseLogLine,
 } from '../../lib/log-line.ts';
 import { printable } from '../../lib/printable.ts';
+import { formatSize } from '../../lib/size.ts';
 import type { RequestEntryView } from '../../observability/requests/api.ts';
 import { resolveArrayId } from '../arrays/find-array.ts';
 import { type Cli, commandName } from '../cli.ts';
@@ -109,6 +110,7 @@ export async function showLocalLogs(
   const show = async (query: { readonly id: string; readonly stream: OutputStreamName }) => {
     if (lines === undefined) return await copyLocalLog(cli, query, { follow });
     const { bytes, end } = await readTail(
+      cli,
       (tailBytes) => readLocalTail(cli, query, tailBytes),
       lines,
     );
@@ -141,6 +143,7 @@ async function copyTail(
 ): Promise<void> {
   const client = await cli.client();
   const { bytes, isComplete } = await readTail(
+    cli,
     async (tailBytes) => ({
       bytes: await buffer(await client.readLog(id, { ...query, tailBytes })),
     }),
@@ -153,18 +156,29 @@ async function copyTail(
   await followLogs(cli, id, { ...query, tailBytes: bytes.length + 1 }, { fromLine: true });
 }
 
+/** A tail is held in memory, and a task chooses the length of its lines. */
+const tailBytesMaxFor = (lines: number) => (8 << 20) + lines * (16 << 10);
+
 /** Reads ever longer tails until one has `lines` lines, and returns it without the earlier bytes. */
 async function readTail<Tail extends { readonly bytes: Buffer }>(
+  cli: Cli,
   read: (tailBytes: number) => Promise<Tail>,
   lines: number,
 ): Promise<Tail & { readonly isComplete: boolean }> {
+  const bytesMax = tailBytesMaxFor(lines);
   for (let tailBytes = firstTailBytes; ; ) {
     const tail = await read(tailBytes);
     const { start, found } = findLastLines(tail.bytes, lines);
     if (found === lines)
       return { ...tail, bytes: tail.bytes.subarray(start), isComplete: tail.bytes.length === 0 };
     if (tail.bytes.length < tailBytes) return { ...tail, isComplete: true };
-    tailBytes = nextTailBytes(tailBytes, found, lines);
+    if (tailBytes >= bytesMax) {
+      await cli.err.write(
+        `muster: the lines are very long, so only the last ${formatSize(bytesMax)} are shown; omit --tail for the whole log\n`,
+      );
+      return { ...tail, isComplete: false };
+    }
+    tailBytes = Math.min(bytesMax, nextTailBytes(tailBytes, found, lines));
   }
 }
 
