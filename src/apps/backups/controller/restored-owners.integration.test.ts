@@ -45,8 +45,8 @@ const ownersOf = (name: string, volume = `${name}-data`) => [
   volumes.find(volume)?.owner,
 ];
 
-async function approvalsFor(path: string): Promise<string[]> {
-  const { text } = await post(anna, path, { from });
+async function approvalsFor(path: string, repository = from): Promise<string[]> {
+  const { text } = await post(anna, path, { from: repository });
   const names = [...text.matchAll(/--allow ([^ "]+)/g)].map(([, name = '']) => name);
   const approvals: { name: string }[] = JSON.parse(text).approvals ?? [];
   assert.deepEqual(
@@ -127,4 +127,46 @@ test('a project keeps its owner, with its secrets and files', async () => {
     await complete(anna, 'volumes/blog/restore', { from: 'nas:/projects' });
   assert.deepEqual(ownersOf('blog-db', 'blog_data'), ['user:dora', 'user:dora']);
   assert.equal(cluster.modules.secrets.secrets.find('blog_key')?.owner, 'user:dora');
+});
+
+test("an admin's own backup gets new domains and links only with approval", async () => {
+  const spec = { command: ['web'], ports: { http: {} }, volumes: { 'site-data': '/data' } };
+  await complete(anna, 'services', { name: 'site', spec, domains: ['site.example.org'] });
+  const web = { image: `web@sha256:${'a'.repeat(64)}`, ports: ['80'], volumes: ['data:/data'] };
+  // A member of the project's network cannot have links.
+  const job = { image: web.image, network_mode: 'none' };
+  const files = {
+    'compose.yaml': JSON.stringify({ services: { web, job }, volumes: { data: {} } }),
+  };
+  await complete(anna, 'projects', {
+    name: 'store',
+    files,
+    gateway: { domains: ['store.example.org'] },
+  });
+  await until(
+    'the volumes exist',
+    () => volumes.findUsed('site-data') && volumes.findUsed('store_data'),
+  );
+  for (const name of ['site', 'store']) {
+    await complete(anna, `volumes/${name}/backup`, { to: `/${name}` });
+    await complete(anna, `volumes/${name}/restore`, { from: `nas:/${name}` });
+  }
+  for (const [id, text] of node.manifests) {
+    if (!text.includes('.example.org')) continue;
+    const forged = JSON.parse(text);
+    for (const member of forged.definition.running ?? []) {
+      if (member.key === 'job') member.spec.links = { site: 80 };
+    }
+    node.manifests.set(
+      id,
+      `${JSON.stringify(forged).replaceAll('.example.org', '.example.net')}\n`,
+    );
+  }
+  assert.deepEqual(await approvalsFor('volumes/site/restore', 'nas:/site'), [
+    'domain:site.example.net',
+  ]);
+  assert.deepEqual(await approvalsFor('volumes/store/restore', 'nas:/store'), [
+    'service:site',
+    'domain:store.example.net',
+  ]);
 });

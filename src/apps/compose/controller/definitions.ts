@@ -32,6 +32,7 @@ import { dataNodeOf, type ServiceRecord } from '../../services/model/service.ts'
 import type { ApplicationRef } from '../../volumes/model/application.ts';
 import { SavedProject } from '../api.ts';
 import { type AccessContext, outsideAccessOf } from '../model/access.ts';
+import { newDomainsOf } from '../model/translate/gateway.ts';
 import { Deployment } from './deployment.ts';
 import type { Restored } from './deployment-input.ts';
 import type { ImageChoice } from './images.ts';
@@ -185,17 +186,21 @@ export async function needsOf(
   if (!matches(OfService, manifest.definition)) throw damagedBackup();
   const { service } = manifest.definition;
   const spec = { ...service.spec, name: terms.name };
-  return { services: [{ spec, domains: service.domains }], access: newServiceAccess(deps, spec) };
+  return {
+    services: [{ spec, domains: service.domains }],
+    access: newServiceAccess(deps, spec, service.domains),
+  };
 }
 
 /** The access that the present service of that name lacks. */
-function newServiceAccess(deps: ProjectDeps, spec: TaskSpec) {
+function newServiceAccess(deps: ProjectDeps, spec: TaskSpec, domains?: readonly string[]) {
   const known = deps.services.find(spec.name ?? '');
   const context: AccessContext = {
     isOutside: (kind, other) => kind === 'secret' || deps[`${kind}s`].find(other) !== undefined,
   };
   const present = known ? outsideAccessOf(known.spec, context).map((it) => it.name) : [];
-  return unapproved(outsideAccessOf(spec, context), present);
+  const addresses = newDomainsOf(domains, known?.gateway?.domains);
+  return unapproved([...outsideAccessOf(spec, context), ...addresses], present);
 }
 
 export async function planDefinition(
@@ -291,7 +296,7 @@ async function planService(
         requirements: { ...requirements, node: nodeNameOf(deps, nodeId) },
       }),
   };
-  const access = unapproved(newServiceAccess(deps, spec), terms.allow);
+  const access = unapproved(newServiceAccess(deps, spec, definition.service.domains), terms.allow);
   if (access.length > 0)
     throw new MusterError('PERMISSION_DENIED', `the service ${name} in the backup needs approval`, {
       reason: needsApproval(access),

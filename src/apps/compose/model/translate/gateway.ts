@@ -52,12 +52,20 @@ export function fileDomainsOf(
   { fileDomains, options }: Draft,
   stored: readonly string[] = [],
 ): AccessItem[] {
-  const description =
-    fileDomains?.origin === 'labels'
-      ? 'a public domain, without any restrictions of Traefik’s entry points'
-      : 'a public domain, under which clients on the internet reach the service';
-  return (fileDomains?.names ?? [])
-    .filter((domain) => options.domains?.includes(domain) && !stored.includes(domain))
+  const names = (fileDomains?.names ?? []).filter((domain) => options.domains?.includes(domain));
+  const items = newDomainsOf(names, stored);
+  if (fileDomains?.origin !== 'labels') return items;
+  const description = 'a public domain, without any restrictions of Traefik’s entry points';
+  return items.map((item) => ({ ...item, description }));
+}
+
+export function newDomainsOf(
+  domains: readonly string[] = [],
+  stored: readonly string[] = [],
+): AccessItem[] {
+  const description = 'a public domain, under which clients on the internet reach the service';
+  return domains
+    .filter((domain) => !stored.includes(domain))
     .map((domain) => ({ name: `domain:${domain}`, description }));
 }
 
