@@ -103,6 +103,7 @@ export const systemPackages = /** @type {const} */ ({
   python3: 'python3',
   // See `pythonModules`.
   'python3-cloudpickle': 'cloudpickle',
+  'python3-distributed': 'distributed',
   'python3-pandas': 'pandas',
   'python3-venv': 'ensurepip',
   'pytorch-cpu': 'torchrun',
@@ -155,6 +156,7 @@ export const systemPackages = /** @type {const} */ ({
 const pythonModules = new Set([
   'libpython3.11-testsuite',
   'python3-cloudpickle',
+  'python3-distributed',
   'python3-pandas',
   'python3-pip',
   'python3-sklearn',
