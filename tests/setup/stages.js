@@ -231,6 +231,7 @@ export const stages = [
       'python3',
       'python3-cloudpickle',
       'python3-pandas',
+      'python3-partd',
       'python3-sklearn',
       'qemu-system-x86',
       'redis-server',

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import sys
 from concurrent.futures import Future
 from typing import Any, Callable, Optional
 
 from joblib.parallel import AutoBatchingMixin, ParallelBackendBase
 
-from ._api import MusterError
 from ._executor import Executor
 from ._worker import call_each
 
@@ -19,34 +17,6 @@ def with_thread_limits(spec: dict[str, Any]) -> dict[str, Any]:
     """Limits the threads of numerical libraries to a worker's CPUs, as loky does."""
     threads = str(max(1, int(spec.get("resources", {}).get("cpus", 1))))
     return {**spec, "env": {**dict.fromkeys(_THREAD_VARIABLES, threads), **spec.get("env", {})}}
-
-
-def _reject_writable_maps(arguments: list[Any]) -> None:
-    """Raises MusterError for a writable memory map or a view of one, also inside a list, tuple or dict."""
-    numpy = sys.modules.get("numpy")
-    pending, seen = [arguments], set()
-    while numpy is not None and pending:
-        value: Any = pending.pop()
-        if isinstance(value, (list, tuple, dict)) and id(value) not in seen:
-            seen.add(id(value))
-            pending.extend(value.values() if isinstance(value, dict) else value)
-        elif isinstance(value, numpy.ndarray) and value.flags.writeable:
-            if isinstance(value, numpy.memmap) and value.mode in ("r+", "w+"):
-                raise MusterError(
-                    "INVALID_ARGUMENT",
-                    f"the writable memory map of {value.filename} cannot be an argument",
-                    "each worker gets a copy, so its writes would not reach the file",
-                    'return the values instead, or open the file with mode="r" if the calls only read it',
-                )
-            pending.append(value.base)
-
-
-class _Calls(list):  # type: ignore[type-arg]
-    """Checks a batch when it is pickled. joblib also submits from callbacks, where an exception would be lost."""
-
-    def __reduce_ex__(self, _protocol: Any) -> Any:
-        _reject_writable_maps(self)
-        return list, (self[:],)
 
 
 class Backend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[misc]
@@ -78,7 +48,7 @@ class Backend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[misc]
     def submit(self, func: Any, callback: Optional[Callable[[Any], Any]] = None) -> Future[Any]:
         assert self._executor is not None
         # The batch object itself would need joblib on the workers.
-        future = self._executor.submit(call_each, _Calls(func.items))
+        future = self._executor.submit(call_each, func.items)
         # joblib 1.2 calls `get`.
         setattr(future, "get", future.result)
         if callback is not None:

@@ -17,6 +17,7 @@ from typing import Any, Iterable, NamedTuple, Optional
 from . import _data, _modules
 from . import _worker as _imported
 from ._api import MusterError
+from ._local_state import reject_local_state
 
 # Pickles refer to the worker's module by this name. Inside a worker, it is already registered.
 _worker: Any = sys.modules.setdefault(_imported.__name__, _imported)
@@ -64,6 +65,7 @@ def _pickler_class() -> Any:
                 return self._reduce_definition(value)
             if self._is_variable and _belongs_to_process(kind):
                 raise pickle.PicklingError
+            reject_local_state(value)
             if kind is types.CodeType:
                 self.code.append(value)
             elif kind is types.ModuleType:

@@ -12,6 +12,7 @@ import files from '../../../clients/python/muster/_files.py' with { type: 'text'
 import functions from '../../../clients/python/muster/_functions.py' with { type: 'text' };
 import inputs from '../../../clients/python/muster/_inputs.py' with { type: 'text' };
 import joblib from '../../../clients/python/muster/_joblib.py' with { type: 'text' };
+import localState from '../../../clients/python/muster/_local_state.py' with { type: 'text' };
 import memory from '../../../clients/python/muster/_memory.py' with { type: 'text' };
 import modules from '../../../clients/python/muster/_modules.py' with { type: 'text' };
 import options from '../../../clients/python/muster/_options.py' with { type: 'text' };
@@ -38,6 +39,7 @@ export const pythonSources: Readonly<Record<string, string>> = {
   'muster/_functions.py': functions,
   'muster/_inputs.py': inputs,
   'muster/_joblib.py': joblib,
+  'muster/_local_state.py': localState,
   'muster/_memory.py': memory,
   'muster/_modules.py': modules,
   'muster/_options.py': options,

@@ -7,13 +7,16 @@ import os
 import pathlib
 import sys
 import tempfile
+import types
 import unittest
 import uuid
 from concurrent.futures import ProcessPoolExecutor
+from multiprocessing import shared_memory
 from unittest import mock
 
 import joblib
 import numpy
+import partd
 import pool_model
 
 import muster
@@ -135,13 +138,32 @@ class SameResults(unittest.TestCase):
             remote = joblib_outcomes()
         self.assertEqual(remote, joblib_outcomes())
 
-    def test_backend_refuses_a_writable_memory_map(self):
-        with tempfile.NamedTemporaryFile() as file, self.cluster.joblib_backend():
+    def test_local_storage_is_refused(self):
+        def through_joblib(argument):
+            with self.cluster.joblib_backend():
+                return joblib.Parallel(2)([joblib.delayed(bool)([argument])])[0]
+
+        def through_executor(argument):
+            with self.cluster.executor(1) as pool:
+                return pool.submit(bool, [argument]).result()
+
+        def through_map(argument):
+            return next(self.cluster.map(bool, [[argument]]))
+
+        with tempfile.NamedTemporaryFile() as file, tempfile.TemporaryDirectory() as directory:
             writable = numpy.memmap(file.name, mode="w+", shape=4)
-            for argument in (writable, {"view": numpy.asarray(writable)[1:]}):
-                with self.assertRaisesRegex(muster.MusterError, "writable memory map"):
-                    joblib.Parallel(2)([joblib.delayed(len)(argument)])
-            self.assertEqual(joblib.Parallel(2)([joblib.delayed(len)(numpy.memmap(file.name, mode="r"))]), [4])
+            memory = shared_memory.SharedMemory(create=True, size=1)
+            self.addCleanup(memory.unlink)
+            refused = [
+                (writable, "writable memory map"),
+                (types.SimpleNamespace(view=numpy.asarray(writable)[1:]), "writable memory map"),
+                (partd.Python(partd.File(directory)), "dataframe.shuffle.method"),
+                (memory, "shared memory"),
+            ]
+            for call in (through_joblib, through_executor, through_map):
+                for argument, text in refused:
+                    self.assertRaisesRegex(muster.MusterError, text, call, argument)
+                self.assertTrue(call([numpy.memmap(file.name, mode="r"), writable.copy()]))
 
     def test_run_and_local_call(self):
         self.assertEqual(self.cluster.run(pool_model.describe), pool_model.describe())
