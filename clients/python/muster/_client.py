@@ -72,12 +72,15 @@ class Client:
     def __exit__(
         self, kind: Optional[Type[BaseException]], error: Optional[BaseException], trace: Optional[TracebackType]
     ) -> None:
-        self.close()
+        self._close(waits=kind is None)
 
     def close(self) -> None:
-        """Closes the client. This stops function workers and frees regions allocated without a lease."""
+        """Waits for the calls of executors, stops function workers, and frees regions allocated without a lease."""
+        self._close(waits=True)
+
+    def _close(self, waits: bool) -> None:
         try:
-            self._functions.close()
+            self._functions.close(waits)
         finally:
             self._memory.close()
             self._api.close()

@@ -3,24 +3,36 @@
 from __future__ import annotations
 
 import concurrent.futures
+import threading
 from concurrent.futures import Future
+from concurrent.futures.process import BrokenProcessPool
+from contextlib import suppress
 from functools import partial
 from itertools import islice
 from typing import Any, Callable, Iterable, Iterator, Optional, TypeVar
 
 from ._api import MusterError
-from ._functions import Batch, Dispatcher, Functions, Response, Worker, decode
+from ._functions import Batch, Dispatcher, Functions, RemoteError, Response, Worker, decode
 from ._pickles import Function, Scope
 from ._worker import call_each
 
 _Result = TypeVar("_Result")
 
 
-class _Submissions(Dispatcher):
-    """Sends each submitted call as a batch of its own, and starts a worker for it if all others are busy."""
+class WorkerCrashed(RemoteError, BrokenProcessPool):
+    """A call has killed its worker. Unlike a process pool, the executor remains usable."""
 
-    def __init__(self, pool: Functions, spec: dict[str, Any], scope: Scope, workers_max: int) -> None:
-        super().__init__(pool, spec)
+
+class _Submissions(Dispatcher):
+    """Sends each submitted call as a batch of its own, and starts a worker for it if all others are busy.
+
+    Every call is settled: a thread that ends requeues its call, and the last thread fails those that remain.
+    """
+
+    def __init__(
+        self, pool: Functions, spec: dict[str, Any], scope: Scope, workers_max: int, crash_class: type[RemoteError]
+    ) -> None:
+        super().__init__(pool, spec, crash_class)
         self._scope = scope
         self._workers_max = workers_max
         self._count = 0
@@ -29,6 +41,9 @@ class _Submissions(Dispatcher):
         self._calls: dict[int, tuple[Future[Any], Callable[[], Any]]] = {}
         #: The pickles of the calls that have started.
         self._functions: dict[int, Function] = {}
+        #: The threads that are running the callbacks of a future.
+        self._settling: set[int] = set()
+        pool.add_executor(self)
 
     def submit(self, call: Callable[[], Any]) -> Future[Any]:
         future: Future[Any] = Future()
@@ -36,6 +51,7 @@ class _Submissions(Dispatcher):
         with self._changed:
             if self._is_shut_down or self._stopped.is_set():
                 raise RuntimeError("cannot schedule new futures after shutdown")
+            future.add_done_callback(partial(self._forget_if_cancelled, self._count))
             self._calls[self._count] = (future, call)
             self._waiting.append(Batch(self._count, [()]))
             self._count += 1
@@ -44,37 +60,59 @@ class _Submissions(Dispatcher):
                 self._start_threads(1)
         return future
 
-    def shutdown(self, cancels_waiting: bool) -> list[Future[Any]]:
-        """Releases the workers after the last call. Returns the unfinished futures."""
+    def shutdown(self, cancels_waiting: bool) -> None:
+        """Releases the workers after the last call."""
         with self._changed:
             self._is_shut_down = True
             futures = [future for future, _ in self._calls.values()]
         for future in futures if cancels_waiting else ():
             future.cancel()
         self._stop_if_done()
-        return [future for future in futures if not future.cancelled()]
+
+    def wait(self) -> None:
+        """Waits for all calls and their callbacks. A callback itself cannot wait, because it occupies a thread."""
+        with self._changed:
+            if threading.get_ident() not in self._settling:
+                self._changed.wait_for(lambda: not self._settling and not self._calls)
+
+    def _forget_if_cancelled(self, number: int, future: Future[Any]) -> None:
+        with self._changed:
+            if future.cancelled() and not self._start(number):
+                self._stop_if_done()
+
+    def _start(self, number: int) -> bool:
+        """Marks a call as running. Returns False, and forgets the call, if it was cancelled."""
+        with self._changed:
+            future, _ = self._calls.get(number, (None, None))
+            if future is not None and (future.running() or future.set_running_or_notify_cancel()):
+                return True
+            self._calls.pop(number, None)
+            return False
 
     def _stop_if_done(self) -> None:
         with self._changed:
-            if self._is_shut_down and all(future.done() for future, _ in self._calls.values()):
-                self.stop()
+            if not self._calls:
+                self._changed.notify_all()
+                if self._is_shut_down:
+                    self.stop()
 
     def _call(self, worker: Worker, batch: Batch) -> None:
-        future, call = self._calls[batch.start]
+        if not self._start(batch.start):
+            return
         if batch.start not in self._functions:
-            if not future.set_running_or_notify_cancel():
-                return self._finish(batch.start)
+            _, call = self._calls[batch.start]
             try:
                 # Pickling this late keeps a long queue small.
                 self._functions[batch.start] = Function(call, self._scope.allows_untrusted, scope=self._scope)
-            except Exception as error:
+            except BaseException as error:
                 return self._finish(batch.start, error=error)
         self._send(worker, self._functions[batch.start], batch)
 
     def _store(self, start: int, response: Response) -> None:
         try:
             (value,), failed = decode(self._functions[start], response)
-        except Exception as error:
+        except BaseException as error:
+            # This includes SystemExit, which a module can raise when a worker imports it.
             value, failed = error, [0]
         self._finish(start, None if failed else value, value if failed else None)
 
@@ -82,11 +120,16 @@ class _Submissions(Dispatcher):
         with self._changed:
             future, _ = self._calls.pop(number)
             self._functions.pop(number, None)
-        if error is not None and not future.cancelled():
-            future.set_exception(error)
-        elif not future.cancelled():
-            future.set_result(result)
-        self._stop_if_done()
+            self._settling.add(threading.get_ident())
+        # A future logs the ordinary exceptions of its callbacks. The others must not end this thread.
+        with suppress(BaseException):
+            if error is not None:
+                future.set_exception(error)
+            else:
+                future.set_result(result)
+        with self._changed:
+            self._settling.discard(threading.get_ident())
+            self._stop_if_done()
 
     def _on_thread_exit(self) -> None:
         with self._changed:
@@ -95,10 +138,7 @@ class _Submissions(Dispatcher):
             waiting = [batch.start for batch in self._waiting]
             self._waiting.clear()
             error, self._error = self._error, None
-        for number in waiting:
-            future, _ = self._calls[number]
-            if not future.running():
-                future.set_running_or_notify_cancel()
+        for number in filter(self._start, waiting):
             self._finish(number, error=error or MusterError("CANCELLED", "the executor or the client was stopped"))
 
 
@@ -113,12 +153,19 @@ def _flatten(chunks: Iterable[list[_Result]]) -> Iterator[_Result]:
 class Executor(concurrent.futures.Executor):
     """Runs calls on the cluster. Create one with ``Client.executor``."""
 
-    def __init__(self, pool: Functions, spec: dict[str, Any], scope: Scope, max_workers: int) -> None:
+    def __init__(
+        self,
+        pool: Functions,
+        spec: dict[str, Any],
+        scope: Scope,
+        max_workers: int,
+        crash_class: type[RemoteError] = WorkerCrashed,
+    ) -> None:
         if max_workers <= 0:
             raise ValueError("max_workers must be greater than 0")
         # Libraries such as Dask read this attribute of the standard executors.
         self._max_workers = max_workers
-        self._submissions = _Submissions(pool, spec, scope, max_workers)
+        self._submissions = _Submissions(pool, spec, scope, max_workers, crash_class)
 
     def submit(self, fn: Callable[..., _Result], /, *args: Any, **kwargs: Any) -> Future[_Result]:
         """Schedules ``fn(*args, **kwargs)``. As with a process pool, it is pickled when the call starts."""
@@ -146,6 +193,6 @@ class Executor(concurrent.futures.Executor):
         self._submissions.stop()
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
-        for future in self._submissions.shutdown(cancel_futures):
-            if wait and not future.cancelled():
-                concurrent.futures.wait([future])
+        self._submissions.shutdown(cancel_futures)
+        if wait:
+            self._submissions.wait()

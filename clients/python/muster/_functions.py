@@ -11,6 +11,7 @@ import sys
 import threading
 import time
 import warnings
+import weakref
 from collections import deque
 from contextlib import closing, suppress
 from itertools import islice
@@ -308,7 +309,7 @@ class Response(NamedTuple):
     is_trusted: bool = False
     buffers: Sequence[bytearray] = ()
     #: Set instead of the content for a single call that failed outside the function.
-    error: Optional[Exception] = None
+    error: Optional[BaseException] = None
 
     @property
     def size(self) -> int:
@@ -340,6 +341,8 @@ class Functions:
         self._queue_lock = threading.Lock()
         self._queue_checked_at = float("-inf")
         self._is_work_waiting = False
+        #: The executors, whose calls finish before the client closes.
+        self._executors: weakref.WeakSet[Any] = weakref.WeakSet()
 
     def is_work_waiting(self) -> bool:
         """Returns whether any task is queued in the cluster. If that is unknown, idle workers are not kept."""
@@ -383,8 +386,6 @@ class Functions:
         # Stop idle workers with other specs, because the new worker may need their resources.
         self._stop_idle()
         worker = Worker(self.api, spec)
-        if not self._started:
-            atexit.register(self._close_at_exit)
         self._started.append(worker.path)
         return worker
 
@@ -411,17 +412,33 @@ class Functions:
     def start(self, work: Callable[[], None], count: int, stopped: threading.Event) -> None:
         threads = [threading.Thread(target=work, daemon=True, name="muster worker") for _ in range(count)]
         with self._lock:
+            if not self._threads:
+                atexit.register(self._close_at_exit)
             self._threads = [each for each in self._threads if each[0].is_alive()]
             self._threads += [(thread, stopped) for thread in threads]
             for thread in threads:
                 thread.start()
 
+    def add_executor(self, executor: Any) -> None:
+        with self._lock:
+            self._executors.add(executor)
+
     def _close_at_exit(self) -> None:
         if self._pid == os.getpid():
-            self.close()
+            # Ctrl-C also ends the processes of a local pool.
+            self.close(waits=not isinstance(getattr(sys, "last_value", None), KeyboardInterrupt))
 
-    def close(self) -> None:
-        atexit.unregister(self._close_at_exit)
+    def close(self, waits: bool = True) -> None:
+        """Stops all workers. With ``waits``, the calls that were submitted to executors finish first."""
+        with self._lock:
+            executors = list(self._executors) if waits and self._pid == os.getpid() else []
+        try:
+            for executor in executors:
+                executor.wait()
+        finally:
+            self._stop_all()
+
+    def _stop_all(self) -> None:
         # A thread that releases its worker can start the watcher, which the second pass stops.
         for _ in range(2):
             with self._lock:
@@ -429,7 +446,9 @@ class Functions:
             for _, stopped in threads:
                 stopped.set()
             for thread, _ in threads:
-                thread.join(10)
+                if thread is not threading.current_thread():
+                    thread.join(10)
+        atexit.unregister(self._close_at_exit)
         self._stop_idle()
         started, self._started = self._started, []
         with suppress(MusterError, OSError):
@@ -456,7 +475,8 @@ class Functions:
 class Dispatcher(abc.ABC):
     """Sends batches of calls to workers, with one thread for each worker. Subclasses supply and receive the batches."""
 
-    def __init__(self, pool: Functions, spec: dict[str, Any]) -> None:
+    def __init__(self, pool: Functions, spec: dict[str, Any], crash_class: type[RemoteError] = RemoteError) -> None:
+        self._crash_class = crash_class
         self._pool = pool
         self._spec = spec
         self._changed = threading.Condition()
@@ -551,7 +571,7 @@ class Dispatcher(abc.ABC):
         start, items, _ = batch
         try:
             calls = function.dump_calls(items)
-        except MusterError as error:
+        except BaseException as error:
             self._handle_failure(batch, error)
             return 0
         try:
@@ -582,9 +602,9 @@ class Dispatcher(abc.ABC):
             self._requeue([batch._replace(crashes=crashes)])
         else:
             text = f"call {batch.start} crashed its worker {_CRASHES_MAX} times: {exited}"
-            self._handle_failure(batch, RemoteError(text))
+            self._handle_failure(batch, self._crash_class(text))
 
-    def _handle_failure(self, batch: Batch, error: Exception) -> None:
+    def _handle_failure(self, batch: Batch, error: BaseException) -> None:
         """Splits a failed batch and retries the parts to isolate the cause. A single call records the error."""
         start, calls, _ = batch
         if len(calls) > 1:

@@ -28,6 +28,10 @@ _RANDOM_PACKAGES = ("random", "numpy.random")
 _UNRELATED_VARIABLE_BYTES_MAX = 1 << 20
 
 
+class UnpicklableError(MusterError, pickle.PicklingError, TypeError):
+    """A function or argument cannot be pickled. Process pools raise one of the two standard classes."""
+
+
 @functools.lru_cache
 def _pickler_class() -> Any:
     """Imports cloudpickle on first use, so that programs that call no functions do not load it."""
@@ -305,7 +309,7 @@ class Function:
             raise
         except Exception as error:
             suggestion = "create that object inside the function, or define it in a module instead of the main program"
-            raise MusterError("INVALID_ARGUMENT", f"cannot pickle {subject}", str(error), suggestion) from error
+            raise UnpicklableError("INVALID_ARGUMENT", f"cannot pickle {subject}", str(error), suggestion) from error
         self._definitions.update(pickler.definitions)
         return file.getvalue(), pickler
 

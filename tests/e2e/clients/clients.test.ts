@@ -49,7 +49,7 @@ OVERFLOW
 -15 True
 49995000 32
 [2, ValueError('5 is odd')]
-['int', 'TypeError', 'MusterError']
+['int', 'TypeError', 'UnpicklableError']
 [1, RemoteError('call 1 crashed its worker 3 times: failed, exit code 1'), 3]
 `;
 

@@ -5,12 +5,15 @@ import functools
 import multiprocessing
 import os
 import pathlib
+import subprocess
 import sys
 import tempfile
+import threading
 import types
 import unittest
 import uuid
 from concurrent.futures import ProcessPoolExecutor
+from concurrent.futures.process import BrokenProcessPool
 from multiprocessing import shared_memory
 from unittest import mock
 
@@ -70,6 +73,15 @@ def add_in_place(array):
     return array.sum()
 
 
+class ExitsWhenLoaded:
+    def __reduce__(self):
+        return sys.exit, ("config.ini is missing",)
+
+
+def is_raised(kind, future):
+    return isinstance(future.exception(), kind)
+
+
 def outcomes(create):
     with create(1, initializer=initialize, initargs=(Point(3),)) as pool:
         found = {
@@ -89,6 +101,11 @@ def outcomes(create):
         found["equal random numbers"] = pool.submit(pool_model.draw).result() == first_draw
     with create(1, initializer=int, initargs=("x",)) as pool:
         found["a failed initializer"] = pool.submit(abs, 1).exception() is not None
+    with create(1) as pool:
+        found["an unpicklable argument"] = is_raised(TypeError, pool.submit(abs, threading.Lock()))
+        found["a crash"] = is_raised(BrokenProcessPool, pool.submit(os._exit, 1))
+    with create(1) as pool:
+        found["an exit while unpickling"] = is_raised(BaseException, pool.submit(abs, ExitsWhenLoaded()))
     return found
 
 
@@ -164,6 +181,14 @@ class SameResults(unittest.TestCase):
                 for argument, text in refused:
                     self.assertRaisesRegex(muster.MusterError, text, call, argument)
                 self.assertTrue(call([numpy.memmap(file.name, mode="r"), writable.copy()]))
+
+    def test_pending_calls_and_their_callbacks_finish_before_the_program_exits(self):
+        program = """import muster
+pool = muster.connect().executor(1)
+for number in range(3):
+    pool.submit(abs, number).add_done_callback(lambda future: print(future.result()))
+"""
+        self.assertEqual(subprocess.check_output([sys.executable, "-Bc", program]), b"0\n1\n2\n")
 
     def test_run_and_local_call(self):
         self.assertEqual(self.cluster.run(pool_model.describe), pool_model.describe())

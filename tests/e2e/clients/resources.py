@@ -185,8 +185,8 @@ class Executor(unittest.TestCase):
         with cluster.executor(2) as executor:
             calls = [(int, "x"), (abs, threading.Lock()), (os._exit, 1), (abs, -1)]
             futures = [executor.submit(*call) for call in calls]
-        kinds = [type(future.exception(0)) for future in futures]
-        self.assertEqual(kinds, [ValueError, muster.MusterError, muster.RemoteError, type(None)])
+        for future, kind in zip(futures, [ValueError, muster.MusterError, muster.RemoteError, type(None)]):
+            self.assertIsInstance(future.exception(0), kind)
         self.assertRaises(RuntimeError, executor.submit, abs, 1)
 
     def test_more_workers_than_the_cluster_can_run(self):
