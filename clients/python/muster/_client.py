@@ -250,8 +250,7 @@ class Client:
         from ._joblib import Backend, with_thread_limits
 
         spec = with_thread_limits(spec_of(self._api, options))
-        create = partial(Executor, self._functions, spec, Scope(bool(spec.get("allow_untrusted")), inherits=False))
-        return joblib.parallel_backend(Backend(create, self._default_workers()))
+        return joblib.parallel_backend(Backend(self._functions, spec, self._default_workers()))
 
     def _default_workers(self) -> int:
         return max(1, min(_WORKERS_MAX, int(self._api.json("GET", "/status")["resources"]["cpus_total"])))

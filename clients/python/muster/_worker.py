@@ -84,6 +84,16 @@ def call_each(calls: list[tuple[Any, Any, Any]]) -> list[Any]:
     return [function(*args, **kwargs) for function, args, kwargs in calls]
 
 
+def call_joblib_batch(calls: list[tuple[Any, Any, Any]], nested_backend: str, nesting_level: int) -> list[Any]:
+    """Like ``call_each``, with the backend that joblib selects for a nested ``Parallel``."""
+    try:
+        import joblib
+    except ImportError:
+        return call_each(calls)
+    with joblib.parallel_backend(nested_backend, n_jobs=None, nesting_level=nesting_level):
+        return call_each(calls)
+
+
 def make_cached(function: Any, parameters: dict[str, Any]) -> Any:
     return functools.lru_cache(**parameters)(function)
 

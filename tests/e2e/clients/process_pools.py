@@ -109,6 +109,11 @@ def outcomes(create):
     return found
 
 
+def nested_backend():
+    backend, n_jobs = joblib.parallel.get_active_backend()
+    return type(backend).__name__, backend.nesting_level, n_jobs
+
+
 def joblib_outcomes():
     def run(function, *arguments):
         return joblib.Parallel(2, batch_size=1)(joblib.delayed(function)(*arguments) for _ in range(12))
@@ -119,6 +124,7 @@ def joblib_outcomes():
         "globals": run(increment),
         "environment": run(os.getenv, "SET_BY_PROGRAM"),
         "command line": run(command_line),
+        "nested backend": run(nested_backend),
         "limits threads": all(run(os.getenv, "OMP_NUM_THREADS")),
     }
 
@@ -154,6 +160,15 @@ class SameResults(unittest.TestCase):
         with self.cluster.joblib_backend():
             remote = joblib_outcomes()
         self.assertEqual(remote, joblib_outcomes())
+
+    def test_backend_runs_the_initializer_and_refuses_unknown_options(self):
+        # Only joblib 1.5 and later pass these options on, so the test calls the backend as they do.
+        with self.cluster.joblib_backend():
+            backend, _ = joblib.parallel.get_active_backend()
+        self.addCleanup(backend.terminate)
+        backend.configure(2, initializer=os.chdir, initargs=["/usr"])
+        self.assertEqual(backend.submit(types.SimpleNamespace(items=[(os.getcwd, (), {})])).result(), ["/usr"])
+        self.assertRaisesRegex(muster.MusterError, "maxtasksperchild", backend.configure, 2, maxtasksperchild=1)
 
     def test_local_storage_is_refused(self):
         def through_joblib(argument):
