@@ -472,6 +472,11 @@ class _LocalConnection(http.client.HTTPConnection):
         self.sock.connect(self._path)
 
 
+def printable(text: str) -> str:
+    """Replaces control characters, so that text from a node cannot control the terminal."""
+    return "".join(letter if letter.isprintable() else " " for letter in text)
+
+
 def segment(text: str) -> str:
     """Percent-encodes text as a single URL path segment."""
     return quote(text, safe="")

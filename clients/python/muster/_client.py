@@ -26,7 +26,8 @@ from ._credentials import find_api
 from ._executor import Executor
 from ._functions import Calls, Functions
 from ._memory import Memory, MemoryNode, Region
-from ._options import LocalPath, NamedTaskOptions, Unpack, spec_of
+from ._options import FunctionOptions, LocalPath, NamedTaskOptions, Unpack
+from ._packages import worker_spec_of
 from ._pickles import Scope
 from ._services import Services
 from ._tasks import Task, Tasks
@@ -182,7 +183,7 @@ class Client:
         workers: Optional[int] = None,
         return_exceptions: bool = False,
         progress: Optional[Callable[[int], Any]] = None,
-        **options: Unpack[NamedTaskOptions],
+        **options: Unpack[FunctionOptions],
     ) -> Iterator[_Result]:
         """Like the built-in ``map``, but runs the calls on the cluster.
 
@@ -200,7 +201,7 @@ class Client:
             self._functions,
             function,
             items[0] if len(items) == 1 else zip(*items),
-            spec_of(self._api, options),
+            worker_spec_of(self._api, options),
             workers=max(1, workers),
             is_unary=len(items) == 1,
             returns_exceptions=return_exceptions,
@@ -213,12 +214,12 @@ class Client:
         call = partial(function, *arguments, **named)
         return Calls(self._functions, call, [()], {}, workers=1).result()
 
-    def remote(self, function: Callable[..., _Result], /, **options: Unpack[NamedTaskOptions]) -> Callable[..., _Result]:
+    def remote(self, function: Callable[..., _Result], /, **options: Unpack[FunctionOptions]) -> Callable[..., _Result]:
         """Returns a function that is like ``run``, with options: ``cluster.remote(train, gpus=1)(epochs=3)``."""
 
         def call(*arguments: Any, **named: Any) -> _Result:
             bound = partial(function, *arguments, **named)
-            return Calls(self._functions, bound, [()], spec_of(self._api, options), workers=1).result()
+            return Calls(self._functions, bound, [()], worker_spec_of(self._api, options), workers=1).result()
 
         return call
 
@@ -228,19 +229,19 @@ class Client:
         *,
         initializer: Optional[Callable[..., Any]] = None,
         initargs: Iterable[Any] = (),
-        **options: Unpack[NamedTaskOptions],
+        **options: Unpack[FunctionOptions],
     ) -> Executor:
         """Returns a ``concurrent.futures.Executor``. It starts workers as it needs them, each with the options.
 
         Each worker runs ``initializer(*initargs)`` before its first call. If that fails, so do its calls.
         """
         count = self._default_workers() if max_workers is None else max_workers
-        spec = spec_of(self._api, options)
+        spec = worker_spec_of(self._api, options)
         initialize = None if initializer is None else partial(initializer, *initargs)
         scope = Scope(bool(spec.get("allow_untrusted")), inherits=True, initializer=initialize)
         return Executor(self._functions, spec, scope, count)
 
-    def joblib_backend(self, **options: Unpack[NamedTaskOptions]) -> ContextManager[Any]:
+    def joblib_backend(self, **options: Unpack[FunctionOptions]) -> ContextManager[Any]:
         """Returns a context manager in which joblib, and therefore scikit-learn's ``n_jobs``, uses the cluster.
 
         ``n_jobs`` is the number of workers, each with the options. Its default becomes -1, the cluster's CPU count.
@@ -249,7 +250,7 @@ class Client:
 
         from ._joblib import Backend, with_thread_limits
 
-        spec = with_thread_limits(spec_of(self._api, options))
+        spec = with_thread_limits(worker_spec_of(self._api, options))
         return joblib.parallel_backend(Backend(self._functions, spec, self._default_workers()))
 
     def _default_workers(self) -> int:

@@ -14,11 +14,13 @@ import warnings
 import weakref
 from collections import deque
 from contextlib import closing, suppress
+from functools import partial
 from itertools import islice
 from typing import Any, Callable, Generator, Iterable, Iterator, NamedTuple, Optional, Sequence, Union
 
-from . import _modules, _worker
-from ._api import UNREACHABLE_SECONDS, Api, MusterError, segment
+from . import _modules, _packages, _worker
+from ._api import UNREACHABLE_SECONDS, Api, MusterError, printable, segment
+from ._package_hints import Origin, add_hint
 from ._pickles import Function, PickledCalls
 from ._stream import DirectStream, ReadTimeout, Stream, connect_directly
 from ._tasks import ENDED
@@ -39,6 +41,11 @@ _LIVENESS_CHECK_SECONDS = 5.0
 _CRASHES_MAX = 3
 #: Limit on consecutive workers that exit before the client can connect.
 _START_FAILURES_MAX = 3
+#: Limits on the end of a failed worker's log that an error quotes.
+_LOG_BYTES_MAX = 4096
+_LOG_LINES_MAX = 15
+#: A setup command that takes longer than this is reported on stderr.
+_SETUP_NOTICE_SECONDS = 5.0
 #: Time allowed for a worker to stop. Abandoned calls notice their cancellation within a second.
 _SHUTDOWN_SECONDS = 3.0
 #: While a worker is idle, the client checks at this interval whether tasks are queued.
@@ -81,11 +88,10 @@ class Worker:
         self._function: Any = None
         self._scope_message = b""
         self._version = (0, 0)
+        self.origin = Origin(packages=getattr(spec, "packages", None))
         self._allows_untrusted = bool(spec.get("allow_untrusted"))
         self._is_trusted = False
         self._trust_checked_at = 0.0
-        version = f"python3.{sys.version_info[1]}"
-        same_version = f'command -v {version} >/dev/null && exec {version} -c "$MUSTER_WORKER"'
         env = {
             **spec.get("env", {}),
             "MUSTER_WORKER": _worker_source() + "\nmain()\n",
@@ -93,12 +99,13 @@ class Worker:
             "MUSTER_WORKER_MEMORY": str(spec.get("resources", {}).get("memory_bytes", 0)),
         }
         defaults = {"name": "functions", "ports": {"calls": {}}, "replace_after_ms": 5000}
-        command = ["sh", "-c", same_version + '; exec python3 -c "$MUSTER_WORKER"']
-        body = {**defaults, **spec, "env": env, "command": command}
-        self.path = "/tasks/" + segment(api.submit(body)["id"])
+        body = {**defaults, **spec, "env": env, "command": _packages.worker_command(spec)}
+        #: The worker's task, as of the last check.
+        self.task: dict[str, Any] = api.submit(body)
+        self.path = "/tasks/" + segment(self.task["id"])
 
-    def connect(self, stopped: threading.Event, attempt: int = 0) -> None:
-        """Waits until the task is running, then connects.
+    def connect(self, stopped: threading.Event, attempt: int = 0, on_poll: Callable[[], None] = lambda: None) -> None:
+        """Waits until the task is running, then connects. It calls ``on_poll`` after each update of ``task``.
 
         Raises _WorkerExited, _Stopped, _AttemptLost if ``attempt`` is no longer the running attempt, and
         MusterError if the node stays unreachable.
@@ -106,12 +113,13 @@ class Worker:
         pause, last_response = 0.02, time.monotonic()
         while self._stream is None:
             try:
-                task = self._api.json("GET", self.path)
+                task = self.task = self._api.json("GET", self.path)
                 last_response = time.monotonic()
                 if task["state"] in ENDED:
                     raise _WorkerExited(task)
                 if attempt > 0 and (task["state"] != "running" or task["attempt"] != attempt):
                     raise _AttemptLost
+                on_poll()
                 if task["state"] == "running":
                     self._open_stream(task["attempt"])
                     return
@@ -123,6 +131,18 @@ class Worker:
             if stopped.wait(pause):
                 raise _Stopped
             pause = min(1.0, pause * 1.5)
+
+    def start_error(self, exited: _WorkerExited) -> MusterError:
+        """Describes a worker that has exited before the first connection, with the end of its log."""
+        log = b""
+        with suppress(MusterError):
+            query, accept = {"stream": "stderr", "tail_bytes": _LOG_BYTES_MAX}, {"accept": "application/octet-stream"}
+            log = self._api.call("GET", self.path + "/logs", query=query, headers=accept)
+        lines = [printable(line) for line in log.decode(errors="replace").splitlines() if line.strip()]
+        where = f' on node "{self.task["node"]}"' if self.task.get("node") else ""
+        details = f"`muster logs {self.task['id']}` " + ("ends with:" if lines else "shows no error")
+        quoted = "".join(f"\n    {line}" for line in lines[-_LOG_LINES_MAX:])
+        return MusterError("UNAVAILABLE", f"a function worker failed to start{where}: {exited}", details + quoted)
 
     def _open_stream(self, attempt: int) -> None:
         """Connects through the controller, and then directly if the node is trusted and reachable."""
@@ -139,8 +159,12 @@ class Worker:
 
     def _greet(self, stream: _AnyStream) -> None:
         stream.send(self._token.encode())
-        major, minor = stream.read(_LENGTH.size + 2, 10.0)[_LENGTH.size :]
-        self._version = (major, minor)
+        (size,) = _LENGTH.unpack(stream.read(_LENGTH.size, 10.0))
+        if not 2 <= size <= _worker.GREETING_BYTES_MAX:
+            raise ConnectionError("malformed greeting from a worker")
+        greeting = stream.read(size, 10.0)
+        self._version = (greeting[0], greeting[1])
+        self.origin = self.origin._replace(node=self.task["node"] or "", versions=bytes(greeting[2:]))
 
     def _check_trust(self) -> None:
         """Determines whether the connection leads to a trusted node. The controller decides this, not the worker."""
@@ -205,7 +229,7 @@ class Worker:
         if buffer_count > 0 and not is_trusted:
             raise _malformed()
         buffers = [self._receive(stream, stopped) for _ in range(buffer_count)]
-        return Response(call_count, memoryview(message)[head.size :], is_trusted, buffers)
+        return Response(call_count, memoryview(message)[head.size :], is_trusted, buffers, origin=self.origin)
 
     def _receive(self, stream: _AnyStream, stopped: threading.Event) -> bytearray:
         size: Optional[int] = None
@@ -299,7 +323,7 @@ def _check_version(version: tuple[int, int]) -> None:
         raise MusterError(
             "FAILED_PRECONDITION",
             f"the function requires Python {local[0]}.{local[1]}, but a worker runs {version[0]}.{version[1]}",
-            suggestion="move it to a module, which is sent as source, or install this version on the node",
+            suggestion="pass packages=[...] to install this version, or move the function to a module, which is sent as source",
         )
 
 
@@ -310,6 +334,7 @@ class Response(NamedTuple):
     buffers: Sequence[bytearray] = ()
     #: Set instead of the content for a single call that failed outside the function.
     error: Optional[BaseException] = None
+    origin: Origin = Origin()
 
     @property
     def size(self) -> int:
@@ -485,6 +510,8 @@ class Dispatcher(abc.ABC):
         self._live_threads = 0
         #: The last error that ended a thread.
         self._error: Optional[BaseException] = None
+        #: The nodes whose slow setup command has been reported.
+        self._reported_nodes: set[str] = set()
 
     def stop(self) -> None:
         """Returns the idle workers to the pool, and stops those that are running calls."""
@@ -516,7 +543,7 @@ class Dispatcher(abc.ABC):
             while True:
                 worker = worker or self._pool.acquire(self._spec)
                 try:
-                    worker.connect(self._stopped)
+                    worker.connect(self._stopped, on_poll=partial(self._report_slow_setup, worker, time.monotonic()))
                     start_failures = 0
                     batch = self._next_batch()
                     if batch is not None:
@@ -536,12 +563,10 @@ class Dispatcher(abc.ABC):
                 except _AttemptLost:
                     continue
                 except _WorkerExited as exited:
-                    worker = None
+                    failed, worker = worker, None
                     start_failures += exited.is_fault
-                    if start_failures == _START_FAILURES_MAX:
-                        raise MusterError(
-                            "UNAVAILABLE", "function workers failed to start", str(exited), "see `muster tasks list`"
-                        ) from exited
+                    if start_failures == _START_FAILURES_MAX or failed.task.get("reason_code") == "setup_failed":
+                        raise failed.start_error(exited) from None
         except _Stopped:
             if worker is not None:
                 worker.stop()
@@ -556,6 +581,15 @@ class Dispatcher(abc.ABC):
                 self._live_threads -= 1
                 self._changed.notify_all()
             self._on_thread_exit()
+
+    def _report_slow_setup(self, worker: Worker, since: float) -> None:
+        node = worker.task["node"]
+        if "setup" not in self._spec or worker.task["state"] != "running" or node in self._reported_nodes:
+            return
+        if time.monotonic() - since > _SETUP_NOTICE_SECONDS:
+            self._reported_nodes.add(node)
+            command = f"muster logs --follow {worker.task['id']}"
+            print(f'muster: waiting for the environment on node "{node}"; to watch its build, run: {command}', file=sys.stderr)
 
     def _has_batch_or_stopped(self) -> bool:
         return bool(self._waiting) or self._stopped.is_set()
@@ -728,26 +762,33 @@ def decode(function: Function, response: Response) -> tuple[list[Any], list[int]
     """Returns the result or exception of each call, and the sorted indexes of the calls that failed."""
     if response.error is not None:
         return [response.error], [0]
-    outcome, batch_error = function.load(response.content, response.is_trusted, response.buffers)
+    try:
+        outcome, batch_error = function.load(response.content, response.is_trusted, response.buffers)
+    except Exception as error:
+        add_hint(error, response.origin, list(function.modules), is_unpickling=True)
+        raise
     if batch_error is not None:
-        raise _exception(function, batch_error, response.is_trusted)
+        raise _exception(function, batch_error, response, is_unpickling=True)
     values, errors = outcome
     if type(values) is not list or type(errors) is not dict or len(values) != response.call_count:
         raise _malformed()
     for index, error in errors.items():
         if type(index) is not int or not 0 <= index < len(values):
             raise _malformed()
-        values[index] = _exception(function, error, response.is_trusted)
+        values[index] = _exception(function, error, response, is_unpickling=False)
     return values, sorted(errors)
 
 
-def _exception(function: Function, encoded: tuple[list[bytes], str, str], is_trusted: bool) -> BaseException:
-    """Rebuilds an exception and its causes. The last cause carries the remote traceback."""
+def _exception(
+    function: Function, encoded: tuple[list[bytes], str, str], response: Response, is_unpickling: bool
+) -> BaseException:
+    """Rebuilds an exception and its causes. The last cause carries the node's name and the remote traceback."""
     parts, text, stack = encoded
+    stack = f'raised on node "{response.origin.node}":\n{stack}'
     chain: list[BaseException] = []
     for part in parts:
         try:
-            error = function.load(part, is_trusted)
+            error = function.load(part, response.is_trusted)
         except Exception:
             break
         if not isinstance(error, BaseException):
@@ -755,7 +796,8 @@ def _exception(function: Function, encoded: tuple[list[bytes], str, str], is_tru
         chain.append(error)
     if not chain:
         return RemoteError(f"{text}\n{stack}".rstrip())
-    for error, cause in zip(chain, [*chain[1:], RemoteError(f"\n{stack}")]):
+    for error, cause in zip(chain, [*chain[1:], RemoteError(stack)]):
         # The class of an exception can be a frozen dataclass.
         object.__setattr__(error, "__cause__", cause)
+    add_hint(chain[0], response.origin, list(function.modules), is_unpickling)
     return chain[0]

@@ -14,6 +14,7 @@ from joblib.parallel import AutoBatchingMixin, ParallelBackendBase, SequentialBa
 from ._api import MusterError
 from ._executor import Executor
 from ._functions import Functions, RemoteError
+from ._packages import with_worker_variables
 from ._pickles import Scope
 from ._worker import call_joblib_batch
 
@@ -25,7 +26,7 @@ _THREAD_VARIABLES = [f"{library}_NUM_THREADS" for library in ("OMP", "OPENBLAS",
 def with_thread_limits(spec: dict[str, Any]) -> dict[str, Any]:
     """Limits the threads of numerical libraries to a worker's CPUs, as loky does."""
     threads = str(max(1, int(spec.get("resources", {}).get("cpus", 1))))
-    return {**spec, "env": {**dict.fromkeys(_THREAD_VARIABLES, threads), **spec.get("env", {})}}
+    return with_worker_variables(spec, {name: threads for name in _THREAD_VARIABLES if name not in spec.get("env", {})})
 
 
 class WorkerTerminated(RemoteError, TerminatedWorkerError):  # type: ignore[misc]

@@ -97,6 +97,21 @@ def is_program_module(name: str) -> bool:
     return name == "__main__" or (isinstance(spec, ModuleSpec) and not _is_sent(name) and _is_program_spec(spec))
 
 
+def is_installed_package(name: str) -> bool:
+    """Returns whether this process can import a module that belongs neither to the program nor to Python."""
+    spec = _find_spec(name)
+    places = [spec.origin] if spec and spec.origin else getattr(spec, "submodule_search_locations", None) or ()
+    return any("-packages" in place and _is_installed(place) for place in places)
+
+
+def installed_imports(names: Iterable[str]) -> set[str]:
+    """Returns the installed modules among ``names``, and those that the program's modules among them import."""
+    found = set(names)
+    for name, (_, is_package, source, _) in collect(list(found), None).items():
+        found.update(_imports_in_source(source, name if is_package else name.rpartition(".")[0]))
+    return {name for name in found if (top := name.partition(".")[0]).isidentifier() and is_installed_package(top)}
+
+
 def imports_in(code: types.CodeType, package: str = "") -> Iterator[str]:
     """Yields every name that an import statement in ``code`` could load as a module."""
     for each in _nested(code):

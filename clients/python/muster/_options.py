@@ -84,6 +84,12 @@ class NamedTaskOptions(TaskOptions, total=False):
     name: str
 
 
+class FunctionOptions(NamedTaskOptions, total=False):
+    #: The packages that each node installs for the workers: the path of a ``uv.lock``, ``requirements.txt`` or
+    #: ``environment.yml``, or a list of requirements, in which a bare name means the version of this program.
+    packages: Union[LocalPath, Iterable[str]]
+
+
 def _bytes_of(size: str) -> int:
     match = re.fullmatch(r"(\d+(?:\.\d+)?)([kmgtp])(i?b)?", str(size).lower())
     if match is None:

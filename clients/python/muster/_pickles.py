@@ -270,6 +270,8 @@ class Function:
         if not callable(function):
             raise TypeError(f"{type(function).__name__} object is not callable")
         self.scope = scope
+        #: The modules that the function and its arguments refer to.
+        self.modules: set[str] = set()
         self._definitions: dict[int, Any] = {}
         self._sent: Optional[dict[int, Any]] = None
         content, pickler = self._dump(function, "the function or a value that it uses")
@@ -279,6 +281,7 @@ class Function:
         self.buffers = [bytes(buffer) for buffer in pickler.buffers]
         self.has_code = bool(pickler.code)
         names = pickler.modules.union(*map(_modules.imports_in, pickler.code))
+        self.modules.update(names)
         if scope is not None:
             scope.include(names)
             scope.classes.update({key: each for key, each in self._sent.items() if isinstance(each, type)})
@@ -311,6 +314,7 @@ class Function:
             suggestion = "create that object inside the function, or define it in a module instead of the main program"
             raise UnpicklableError("INVALID_ARGUMENT", f"cannot pickle {subject}", str(error), suggestion) from error
         self._definitions.update(pickler.definitions)
+        self.modules.update(pickler.modules)
         return file.getvalue(), pickler
 
     def load(self, data: Any, is_trusted: bool, buffers: Iterable[Any] = ()) -> Any:

@@ -1,10 +1,10 @@
 """The worker program for ``map`` and ``run``. Its source is sent with the task, and it needs only Python.
 
-A client connects to the worker's port and sends its token, and the worker responds with its Python version.
-Each message is a length (u64) followed by its content. The first byte of a request is its type: ``p`` holds the
-packages that all functions need, ``f`` sets the function, ``c`` and ``d`` are batches of calls with pickled and
-data-only results, ``b`` is an out-of-band buffer (PEP 574) of the next pickle, and ``e`` ends the worker. A response
-starts with ``RESPONSE_HEAD``, and each of its out-of-band buffers follows as a message of its own.
+A client connects to the worker's port and sends its token, and the worker responds with the versions of its Python
+and its packages. Each message is a length (u64) followed by its content. The first byte of a request is its type:
+``p`` holds the packages that all functions need, ``f`` sets the function, ``c`` and ``d`` are batches of calls with
+pickled and data-only results, ``b`` is an out-of-band buffer (PEP 574) of the next pickle, and ``e`` ends the worker. A
+response starts with ``RESPONSE_HEAD``, and each of its out-of-band buffers follows as a message of its own.
 
 An executor sends ``s``, its scope, and then ``g`` instead of ``f``, which keeps the state of earlier functions. ``r``
 replaces ``b`` with the index of an equal buffer of the previous function.
@@ -22,6 +22,7 @@ import io
 import os
 import pickle
 import queue
+import re
 import socket
 import struct
 import sys
@@ -36,6 +37,7 @@ from typing import Any, Callable, Iterable, Iterator, Optional, Sequence
 __name__ = "muster_worker"
 
 TOKEN_BYTES = 32
+GREETING_BYTES_MAX = 256 << 10
 PROTOCOL = 5
 _LENGTH = struct.Struct(">Q")
 #: The number of calls that a response covers, or 0 if the whole batch failed, and its number of buffers.
@@ -49,6 +51,17 @@ IDLE_SECONDS = 60.0
 _MEMORY_FRACTION_MAX = 0.8
 #: Limit on the exceptions in a chain of causes that are returned to the client.
 _CAUSES_MAX = 10
+
+
+def installed_versions() -> dict[str, str]:
+    """Returns the version of each distribution. It reads only directory names, so that a worker starts quickly."""
+    found: dict[str, str] = {}
+    for directory in sys.path:
+        with contextlib.suppress(OSError):
+            for entry in os.listdir(directory or "."):
+                if match := re.fullmatch(r"([\w.]+)-([\w.!]+)([-+].*)?\.(dist|egg)-info", entry, re.A):
+                    found.setdefault(re.sub(r"[_.]+", "-", match[1]).lower(), match[2])
+    return found
 
 
 def definition(key: int) -> Any:
@@ -402,6 +415,8 @@ class _Worker:
         self._session: Optional[_Session] = None
         #: The content of the last ``s`` request, or None for a function without a scope.
         self._scope: Any = None
+        versions = "".join(f"{name} {version}\n" for name, version in installed_versions().items())
+        self._greeting = (bytes(sys.version_info[:2]) + versions.encode())[:GREETING_BYTES_MAX]
         self._initial = (os.getcwd(), dict(os.environ), list(sys.path))
 
     def serve(self, listener: socket.socket) -> None:
@@ -434,7 +449,7 @@ class _Worker:
         client = _Client(connection)
         if self._authenticate(client):
             self._clients.add(client)
-            client.send(bytes(sys.version_info[:2]))
+            client.send(self._greeting)
             try:
                 while True:
                     kind, content = client.read()

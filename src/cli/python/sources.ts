@@ -7,6 +7,7 @@ import client from '../../../clients/python/muster/_client.py' with { type: 'tex
 import cluster from '../../../clients/python/muster/_cluster.py' with { type: 'text' };
 import credentials from '../../../clients/python/muster/_credentials.py' with { type: 'text' };
 import data from '../../../clients/python/muster/_data.py' with { type: 'text' };
+import distributions from '../../../clients/python/muster/_distributions.py' with { type: 'text' };
 import executor from '../../../clients/python/muster/_executor.py' with { type: 'text' };
 import files from '../../../clients/python/muster/_files.py' with { type: 'text' };
 import functions from '../../../clients/python/muster/_functions.py' with { type: 'text' };
@@ -16,7 +17,10 @@ import localState from '../../../clients/python/muster/_local_state.py' with { t
 import memory from '../../../clients/python/muster/_memory.py' with { type: 'text' };
 import modules from '../../../clients/python/muster/_modules.py' with { type: 'text' };
 import options from '../../../clients/python/muster/_options.py' with { type: 'text' };
+import packageHints from '../../../clients/python/muster/_package_hints.py' with { type: 'text' };
+import packages from '../../../clients/python/muster/_packages.py' with { type: 'text' };
 import pickles from '../../../clients/python/muster/_pickles.py' with { type: 'text' };
+import requirements from '../../../clients/python/muster/_requirements.py' with { type: 'text' };
 import scan from '../../../clients/python/muster/_scan.py' with { type: 'text' };
 import services from '../../../clients/python/muster/_services.py' with { type: 'text' };
 import stream from '../../../clients/python/muster/_stream.py' with { type: 'text' };
@@ -34,6 +38,7 @@ export const pythonSources: Readonly<Record<string, string>> = {
   'muster/_cluster.py': cluster,
   'muster/_credentials.py': credentials,
   'muster/_data.py': data,
+  'muster/_distributions.py': distributions,
   'muster/_executor.py': executor,
   'muster/_files.py': files,
   'muster/_functions.py': functions,
@@ -43,7 +48,10 @@ export const pythonSources: Readonly<Record<string, string>> = {
   'muster/_memory.py': memory,
   'muster/_modules.py': modules,
   'muster/_options.py': options,
+  'muster/_package_hints.py': packageHints,
+  'muster/_packages.py': packages,
   'muster/_pickles.py': pickles,
+  'muster/_requirements.py': requirements,
   'muster/_scan.py': scan,
   'muster/_services.py': services,
   'muster/_stream.py': stream,

@@ -216,6 +216,14 @@ class Functions(unittest.TestCase):
         self.assertIs(type(raised.exception.__cause__), KeyError)
         self.assertIn("in throw", str(raised.exception.__cause__.__cause__))
 
+    def test_workers_use_the_interpreter_that_setup_has_built(self):
+        setup = "python3 -m venv --without-pip .venv"
+        self.assertEqual(cluster.remote(lambda: sys.prefix, setup=setup, network=False)(), "/work/.venv")
+
+    def test_a_failed_setup_quotes_its_log(self):
+        call = cluster.remote(int, setup="no-such-installer sync", network=False)
+        self.assertRaisesRegex(muster.MusterError, r"(?s)on node .*muster logs \w+.*no-such-installer: not found", call)
+
     def test_results_can_be_any_object(self):
         import pandas
 

@@ -1,0 +1,91 @@
+"""Explains the errors that arise because a node has other packages than this process."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import sys
+from pathlib import Path
+from typing import Any, Iterable, Iterator, NamedTuple, Optional
+
+from . import _modules, _worker
+from ._distributions import NAME, dependencies_of, normalised, providers_of
+
+_DEPENDENCY_FILES = ("uv.lock", "requirements.txt", "environment.yml")
+_DIFFERENCES_MAX = 10
+
+
+class Origin(NamedTuple):
+    """The worker that has sent a response."""
+
+    node: str = ""
+    #: The result of ``installed_versions`` there, as it was received.
+    versions: bytes = b""
+    #: The ``packages`` option.
+    packages: Any = None
+
+
+def add_hint(error: BaseException, origin: Origin, modules: Iterable[str], is_unpickling: bool) -> None:
+    """Adds the remedy to an error that a local call would not have raised. ``modules`` are those of the function."""
+    missing = error.name if isinstance(error, ModuleNotFoundError) and isinstance(error.name, str) else ""
+    top = missing.partition(".")[0]
+    is_installed_here = top.isidentifier() and _modules.is_installed_package(top)
+    if not is_unpickling and not is_installed_here:
+        return
+    needed = {*providers_of(_modules.installed_imports([*modules, missing]))} - {"cloudpickle", "muster-client"}
+    remote = dict(re.findall(r"^([a-z0-9-]+) ([\w.!+]+)$", origin.versions.decode("ascii", "replace"), re.M))
+    local, relevant = _worker.installed_versions(), needed | dependencies_of(needed)
+    differing = [name for name in sorted(relevant & remote.keys() & local.keys()) if remote[name] != local[name]]
+    absent = [name for name in providers_of([missing]) or [top] if name not in remote] if is_installed_here else []
+    if absent:
+        problem = f'node "{origin.node}" lacks this package'
+    elif differing:
+        versions = (f"{name} {remote[name]} instead of {local[name]}" for name in differing[:_DIFFERENCES_MAX])
+        problem = f'node "{origin.node}" has {", ".join(versions)}'
+    else:
+        return
+    _append(error, f"{problem}; {_remedy(absent or differing, needed, origin.packages)}")
+
+
+def _append(error: BaseException, text: str) -> None:
+    if isinstance(error, ImportError):
+        error.msg = f"{error.msg}: {text}"
+        error.args = (error.msg,)
+    elif len(error.args) == 1 and type(error.args[0]) is str:
+        error.args = (f"{error.args[0]}: {text}",)
+    else:
+        # Python prints notes since 3.11. The class of an exception can be a frozen dataclass.
+        object.__setattr__(error, "__notes__", [*getattr(error, "__notes__", ()), text])
+
+
+def _remedy(names: list[str], needed: set[str], packages: Any) -> str:
+    if isinstance(packages, (str, os.PathLike)):
+        return f"make sure that {os.fspath(packages)} lists this program's version of {', '.join(names)}"
+    if packages is None and (file := _dependency_file(names[0])):
+        return f"pass packages={json.dumps(file)}, or install it with setup="
+    # The environment has no other packages, so the list must cover the whole function.
+    by_name = {normalised(name[1]) if (name := NAME.match(it)) else it: it for it in map(os.fspath, packages or ())}
+    wanted = needed.union(names)
+    kept = [line for name, line in by_name.items() if name not in names]
+    added = wanted - dependencies_of(wanted) or wanted
+    listed = kept + sorted(name for name in added if name in names or name not in by_name)
+    return f"pass packages={json.dumps(listed)}" + (", or install it with setup=" if packages is None else "")
+
+
+def _dependency_file(name: str) -> Optional[str]:
+    """Returns the project's dependency file if it names the distribution."""
+    for path in (directory / file for directory in _project_directories() for file in _DEPENDENCY_FILES):
+        if os.path.isfile(path) and os.access(path, os.R_OK):
+            if name in map(normalised, re.findall(r"[\w.-]+", path.read_text(errors="replace"))):
+                return os.path.relpath(path)
+    return None
+
+
+def _project_directories() -> Iterator[Path]:
+    script = getattr(sys.modules["__main__"], "__file__", None)
+    for start in (Path.cwd(), *([Path(script).absolute().parent] if script else [])):
+        for directory in (start, *start.parents):
+            yield directory
+            if os.path.exists(directory / ".git") or directory == Path.home():
+                break

@@ -1,0 +1,175 @@
+"""Prepares a project's dependency files for a node: it adds the local files that they name, and omits this client.
+
+A node gets each file at its absolute path below ``_FILES``, so that relative references stay valid.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+from pathlib import Path
+from typing import Iterable, Optional
+from urllib.parse import quote, unquote, urlsplit
+
+from ._distributions import NAME, dependencies_of, normalised, version_of
+from ._scan import scan
+
+#: The directory in a worker's working directory that holds the dependency files and the environment.
+DIRECTORY = ".muster-packages"
+ROOT = f"/work/{DIRECTORY}"
+_FILES = f"{ROOT}/files"
+
+#: Workers receive this client as source, and no index has it.
+_CLIENT = re.compile(r"(^|[/=])muster[-_]client(?![\w.-])|(^|/)muster_client-[^/]*\.whl", re.I)
+_ARCHIVES = (".whl", ".tar.gz", ".zip")
+_PROJECT_FILES = ("pyproject.toml", "setup.py")
+#: A line of a requirements file that may refer to a path: its option or package name, the path, and the remainder.
+_REFERENCE = re.compile(
+    r"(?P<head>(?P<option>-[rcefi]|--[a-z-]+)[\s=]*|[\w.-]+\s*(\[[^\]]*\])?\s*@\s*|)"
+    r"""(?P<path>"[^"]+"|'[^']+'|[^\s;\[]+)(?P<tail>.*)"""
+)
+_INDEX_OPTION = re.compile(r"-[if]|--(index-url|extra-index-url|find-links|no-index|trusted-host)")
+
+
+def remote_path(path: Path) -> str:
+    return "/".join((_FILES, *path.parts[1:]))
+
+
+def _local_path(text: str, base: Path) -> Optional[Path]:
+    """Returns the existing file or directory that a path or a ``file:`` URL refers to."""
+    if text.startswith("file:"):
+        text = unquote(urlsplit(text).path)
+    path = Path(os.path.abspath(base / text))
+    return path if "://" not in text and os.path.exists(path) else None
+
+
+class DependencyFiles:
+    """Collects the files that an installer needs, by their paths on the node."""
+
+    def __init__(self) -> None:
+        self.copies: dict[str, Path] = {}
+        self.texts: dict[str, str] = {}
+        #: The options with which pip would use the project's index.
+        self.index_options: list[str] = []
+        #: The editable projects of which only the dependencies are installed. None if the installer cannot do that.
+        self.manifests: Optional[list[str]] = []
+
+    def add_list(self, requirements: Iterable[str]) -> str:
+        """Pins each bare name and its dependencies to the installed versions. Returns the path of the new file."""
+        lines, bare, explicit = [], [], set()
+        for line in requirements:
+            match = NAME.match(line := line.strip())
+            if match and match[0] == line and not _CLIENT.search(line) and (version := version_of(match[1])):
+                bare.append(line)
+                line += f"=={version}"
+            elif match:
+                explicit.add(normalised(match[1]))
+            lines.append(self._requirement(line, Path.cwd()))
+        constraints = [f"{name}=={version_of(name)}\n" for name in sorted(dependencies_of(bare) - explicit)]
+        self.texts[f"{ROOT}/constraints.txt"] = "".join(constraints)
+        self.texts[f"{ROOT}/requirements.txt"] = "\n".join([*lines, "-c constraints.txt\n"])
+        return f"{ROOT}/requirements.txt"
+
+    def add_requirements(self, path: Path, base: Optional[Path] = None) -> None:
+        """``base`` is the directory in which the installer runs. By default it is that of the file."""
+        if remote_path(path) in self.texts:
+            return
+        self.texts[remote_path(path)] = ""
+        content = path.read_bytes()
+        # PowerShell redirects the output of `pip freeze` as UTF-16.
+        text = content.decode("utf-16" if content[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig")
+        lines = re.sub(r"\\\r?\n", " ", text).splitlines()
+        self.texts[remote_path(path)] = "".join(
+            self._requirement(line, base or path.parent, path.parent) + "\n" for line in lines
+        )
+
+    def add_conda_environment(self, path: Path) -> None:
+        """Channels, packages and pip's requirements are all items of lists, and can all be paths."""
+
+        def rewrite(item: re.Match[str]) -> str:
+            line = self._requirement(item[3], path.parent)
+            # Removing an item could leave its list empty.
+            return item[0] if line == item[3] else f"{item[1]}{item[2]}{line or 'pip'}{item[2]}"
+
+        self.manifests = None
+        item = re.compile(r"""^([ \t]*- +)(["']?)(.+?)\2[ \t]*(?: #.*)?$""", re.M)
+        self.texts[remote_path(path)] = item.sub(rewrite, path.read_text("utf-8"))
+
+    def add_lock(self, path: Path) -> list[str]:
+        """Returns the packages that must not be installed, because workers receive their modules as source."""
+        lock, base, omitted = path.read_text("utf-8"), path.parent, ["muster-client"]
+        sources = re.findall(r'^name = "(.+)"\n(?:version = .*\n)?source = \{ (\w+) = "([^"]+)"', lock, re.M)
+        settings = {each: each.read_text("utf-8") for each in (base / "pyproject.toml", base / "uv.toml") if each.exists()}
+        links = re.findall(r"^find-links\s*=\s*\[(.*?)\]", "\n".join(settings.values()), re.M | re.S)
+        sources += [("", "registry", text) for text in re.findall(r"""["']([^"']+)["']""", " ".join(links))]
+        urls = [text for _, kind, text in sources if kind == "registry" and text.startswith("http")]
+        self.index_options += [f"--index-url {url}" for url in urls[:1]]
+        absolute = {}
+        for name, kind, text in dict.fromkeys(sources):
+            local = _local_path(text, base)
+            if kind == "editable":
+                omitted.append(name)
+            if local is None or kind in ("editable", "virtual") or name == "muster-client":
+                continue
+            if kind == "registry":
+                self._add_archives(local, lock)
+                self.index_options.append(f"--find-links file://{quote(remote_path(local))}")
+            else:
+                self._add(local)
+            if os.path.isabs(text):
+                absolute[text] = remote_path(local)
+        for each, text in {**settings, path: lock}.items():
+            for old, new in absolute.items():
+                text = re.sub(f'(?<="){re.escape(old)}(?=["/])', lambda _: new, text)
+            self.texts[remote_path(each)] = text
+        return omitted
+
+    def _requirement(self, line: str, base: Path, file_base: Optional[Path] = None) -> str:
+        """Returns the line as the node needs it. ``file_base`` is the directory of its file."""
+        line = re.sub(r"(^|\s)#.*", "", line).strip()
+        match = _REFERENCE.fullmatch(line)
+        if match is None or _CLIENT.search(line):
+            return ""
+        option, text = match["option"], match["path"].strip("\"'")
+        is_nested = option in ("-r", "--requirement", "-c", "--constraint")
+        is_links = option in ("-f", "--find-links")
+        # As with pip, a bare name is a package even if a directory has the same name.
+        is_path = match["head"] or "/" in text or text.startswith(".") or text.endswith(_ARCHIVES)
+        local = _local_path(text, (file_base or base) if is_nested or is_links else base) if is_path else None
+        if local is not None and option in ("-e", "--editable") and (local / "pyproject.toml").exists():
+            manifest = (local / "pyproject.toml").read_text("utf-8")
+            if re.search(r'^name = "muster-client"', manifest, re.M):
+                return ""
+            # Workers receive its modules as source, so an edit need not rebuild the environment.
+            if self.manifests is not None and not match["tail"] and re.search(r"^dependencies\s*=\s*\[", manifest, re.M):
+                self.manifests.append(remote_path(local / "pyproject.toml"))
+                self.texts[self.manifests[-1]] = manifest
+                return ""
+        if local is not None:
+            if is_nested:
+                self.add_requirements(local, base)
+            elif is_links:
+                self._add_archives(local)
+            else:
+                self._add(local)
+            url = shlex.quote(remote_path(local)) if is_nested else "file://" + quote(remote_path(local))
+            line = match["head"] + url + match["tail"]
+        if _INDEX_OPTION.match(line):
+            self.index_options.append(line)
+        return line
+
+    def _add_archives(self, directory: Path, lock: Optional[str] = None) -> None:
+        """Adds a directory of packages. With a lock, it omits those that neither the lock nor the node needs."""
+        self.texts[remote_path(directory / ".keep")] = ""
+        for path in sorted(directory.rglob("*") if (directory / "index.html").exists() else directory.iterdir()):
+            is_needed = lock is None or path.name in lock or path.name.startswith("uv-")
+            if path.name.endswith(_ARCHIVES) and is_needed and not _CLIENT.search(path.name):
+                self._add(path)
+
+    def _add(self, path: Path) -> None:
+        if not any((path / name).exists() for name in _PROJECT_FILES):
+            self.copies[remote_path(path)] = path
+            return
+        root = path.resolve()
+        self.copies.update({remote_path(path / it.relative_to(root)): it for it in scan(root) if it.is_file()})
