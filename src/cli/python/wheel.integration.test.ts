@@ -1,7 +1,8 @@
 /** Tests the wheel of `muster python-client`. tests/package installs it with pip. */
 import assert from 'node:assert/strict';
-import { readdirSync, readFileSync, rmSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join, relative } from 'node:path';
 import { test } from 'node:test';
 import { unzipped } from '../../lib/testing/unzip.ts';
 import { runCliToCompletion } from '../testing.ts';
@@ -24,4 +25,12 @@ test('the wheel has every file of the Python client, and names its dependency', 
   const metadata = files[`${name}.dist-info/METADATA`] ?? '';
   assert.match(metadata, /^Requires-Dist: cloudpickle/m);
   assert.doesNotMatch(metadata, /undefined/);
+});
+
+test('a relative directory gives a relative path, which a lock file can keep', async (t) => {
+  const directory = mkdtempSync(join(tmpdir(), 'muster-wheel-'));
+  t.after(() => rmSync(directory, { recursive: true }));
+  const { stdout } = await runCliToCompletion(['python-client', relative('.', directory)]);
+  assert.match(stdout, /^\.\/.*\.whl\n$/);
+  assert.ok(existsSync(stdout.trim()));
 });

@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto';
 import { mkdtemp, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { join, resolve } from 'node:path';
+import { basename, isAbsolute, join, resolve, sep } from 'node:path';
 import { crc32 } from 'node:zlib';
 import { parse } from 'smol-toml';
 import manifest from '../../../clients/python/pyproject.toml' with { type: 'text' };
@@ -33,7 +33,9 @@ export async function writeWheel(cli: Cli, [given]: readonly string[]): Promise<
       suggestion: 'name a writable directory, or omit it to use a temporary one',
     });
   });
-  await (cli.format === 'json' ? cli.writeJson({ path }) : cli.out.write(`${path}\n`));
+  // Installers record the path as it is given, and an absolute one would not exist on a node.
+  const printed = isAbsolute(directory) ? path : `.${sep}${join(directory, basename(path))}`;
+  await (cli.format === 'json' ? cli.writeJson({ path }) : cli.out.write(`${printed}\n`));
 }
 
 function wheelFiles(): Readonly<Record<string, string>> {
