@@ -9,6 +9,7 @@ import { packageChanges } from './setup-machine.ts';
 const common = {
   bubblewrap: 'bwrap',
   nftables: 'nft',
+  'python3-pip': 'pip3',
   rclone: 'rclone',
   rsync: 'rsync',
   runc: 'runc',
@@ -21,10 +22,11 @@ const others = { ...common, restic: 'restic', iproute2: 'ip' };
 /** The programs in each package, by the command that installs it without a prompt. */
 const repositories = {
   'dnf install -y': { ...enterprise, restic: 'restic' },
-  'pacman -S --needed --noconfirm': { ...others, catatonit: 'catatonit' },
+  'pacman -S --needed --noconfirm': { ...others, 'python-pip': 'pip3', catatonit: 'catatonit' },
   'zypper --non-interactive install': { ...others, catatonit: 'catatonit' },
   'apk add --no-cache': {
     ...others,
+    'py3-pip': 'pip3',
     'util-linux': 'unshare',
     setpriv: 'setpriv',
     'tini-static': 'tini-static',

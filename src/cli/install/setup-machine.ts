@@ -1,8 +1,8 @@
 /** Plans the changes of `muster setup` to the operating system: packages, AppArmor and the firewall. */
-import { existsSync, readFileSync, realpathSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, realpathSync } from 'node:fs';
 import { mkdir, readdir, writeFile } from 'node:fs/promises';
 import { networkInterfaces } from 'node:os';
-import { basename, dirname } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import {
   type ApprovedNetwork,
@@ -46,6 +46,16 @@ function hasProgram(program: string, directories: string): boolean {
   return path !== undefined && basename(realpathSync(path)) !== 'busybox';
 }
 
+/** Debian's python3-venv has no program. It installs pip as a wheel, for new virtual environments. */
+function hasPipWheel(directories: string): boolean {
+  return directories
+    .split(':')
+    .map((directory) => join(directory, '../share/python-wheels'))
+    .some(
+      (wheels) => existsSync(wheels) && readdirSync(wheels).some((it) => it.startsWith('pip-')),
+    );
+}
+
 /** After dpkg was killed, apt refuses to run, and programs may exist whose packages are not configured. */
 export async function packageRepairs({ env }: Cli): Promise<readonly Change[]> {
   if ((await readdir('/var/lib/dpkg/updates').catch(() => [])).every((name) => /\D/.test(name)))
@@ -71,7 +81,9 @@ export async function packageChanges(
 ): Promise<readonly Change[]> {
   // The package of keepalived adds a system service, so only a node that needs it gets it.
   const isInstalled = (program: string) =>
-    (program === 'keepalived' && !hasVirtualIp) || hasProgram(program, PATH);
+    (program === 'keepalived' && !hasVirtualIp) ||
+    hasProgram(program, PATH) ||
+    (program === 'pip3' && hasPipWheel(PATH));
   const manager = packageManagers.find(({ program }) => findProgram(program, PATH));
   const packages = missingPackages(manager, isInstalled);
   if (packages.length === 0) return [];

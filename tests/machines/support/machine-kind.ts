@@ -23,6 +23,7 @@ export const helperPackages = [
   'bubblewrap',
   'iproute2',
   'nftables',
+  'python3-venv',
   'rclone',
   'restic',
   'rsync',

@@ -30,6 +30,7 @@ export const packageManagers: readonly PackageManager[] = [
     install: ['install', '-y'],
     packages: {
       ip: 'iproute',
+      pip3: 'python3-pip',
       'tini-static': 'catatonit',
     },
   },
@@ -37,17 +38,17 @@ export const packageManagers: readonly PackageManager[] = [
   {
     program: 'pacman',
     install: ['-S', '--needed', '--noconfirm'],
-    packages: { 'tini-static': 'catatonit' },
+    packages: { pip3: 'python-pip', 'tini-static': 'catatonit' },
   },
   {
     program: 'apk',
     install: ['add', '--no-cache'],
-    packages: { setpriv: 'setpriv', 'tini-static': 'tini-static' },
+    packages: { pip3: 'py3-pip', setpriv: 'setpriv', 'tini-static': 'tini-static' },
   },
   {
     program: 'zypper',
     install: ['--non-interactive', 'install'],
-    packages: { 'tini-static': 'catatonit' },
+    packages: { pip3: 'python3-pip', 'tini-static': 'catatonit' },
   },
 ];
 
@@ -57,6 +58,8 @@ const helpers = [
   ['iproute2', 'ip'],
   ['keepalived', 'keepalived'],
   ['nftables', 'nft'],
+  // The `packages` option of the Python client needs uv, or pip to get it.
+  ['python3-venv', 'pip3', 'uv'],
   ['rclone', 'rclone'],
   ['restic', 'restic'],
   ['rsync', 'rsync'],
@@ -79,6 +82,7 @@ export function missingPackages(
 /** A NixOS module that does the work of `muster setup`. It opens the ports only on the given interfaces. */
 export function nixosModule(interfaces: readonly string[], ports: readonly string[]): string {
   const names: Readonly<Record<string, string>> = {
+    'python3-venv': 'uv',
     tar: 'gnutar',
     tini: 'catatonit',
   };
