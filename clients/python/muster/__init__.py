@@ -13,8 +13,8 @@ from ._api import MusterError
 from ._arrays import JobArray
 from ._client import Client, connect
 from ._cluster import Event, Node
+from ._dispatch import RemoteError
 from ._executor import Executor
-from ._functions import RemoteError
 from ._memory import MemoryNode, Region, RemoteMemoryError
 from ._options import TaskOptions
 from ._services import Service

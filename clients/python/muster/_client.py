@@ -23,8 +23,9 @@ from ._api import Api, MusterError
 from ._arrays import JobArrays
 from ._cluster import Events, Nodes
 from ._credentials import find_api
+from ._dispatch import Calls
 from ._executor import Executor
-from ._functions import Calls, Functions
+from ._functions import Functions
 from ._memory import Memory, MemoryNode, Region
 from ._options import FunctionOptions, LocalPath, NamedTaskOptions, Unpack
 from ._packages import worker_spec_of

@@ -12,7 +12,8 @@ from itertools import islice
 from typing import Any, Callable, Iterable, Iterator, Optional, TypeVar
 
 from ._api import MusterError
-from ._functions import Batch, Dispatcher, Functions, RemoteError, Response, Worker, decode
+from ._dispatch import Batch, Dispatcher, RemoteError, decode
+from ._functions import Functions, Response, Worker
 from ._pickles import Function, Scope
 from ._worker import call_each
 

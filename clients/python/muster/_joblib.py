@@ -12,8 +12,9 @@ from joblib.externals.loky.process_executor import TerminatedWorkerError
 from joblib.parallel import AutoBatchingMixin, ParallelBackendBase, SequentialBackend
 
 from ._api import MusterError
+from ._dispatch import RemoteError
 from ._executor import Executor
-from ._functions import Functions, RemoteError
+from ._functions import Functions
 from ._packages import with_worker_variables
 from ._pickles import Scope
 from ._worker import call_joblib_batch

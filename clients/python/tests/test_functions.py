@@ -7,7 +7,8 @@ from itertools import count
 from typing import Any
 
 from muster import MusterError, _data
-from muster._functions import Calls, Functions, Response, decode
+from muster._dispatch import Calls, decode
+from muster._functions import Functions, Response
 from muster._pickles import Function
 
 
