@@ -13,6 +13,7 @@ from itertools import islice
 from typing import Any, Callable, Generator, Iterable, Iterator, NamedTuple, Optional
 
 from ._api import MusterError
+from ._avoided_nodes import AvoidedNodes
 from ._functions import QUEUE_CHECK_SECONDS, AttemptLost, Functions, Response, Stopped, Worker, WorkerExited, malformed
 from ._package_hints import add_hint
 from ._pickles import Function
@@ -30,6 +31,8 @@ _BUFFERED_BATCHES_MAX = 1000
 _CRASHES_MAX = 3
 #: Limit on consecutive workers that exit before the client can connect.
 _START_FAILURES_MAX = 3
+#: How long a call that has failed to load waits for room on another node, before it fails.
+_ALTERNATIVE_SECONDS = 30.0
 #: A setup command that takes longer than this is reported on stderr.
 _SETUP_NOTICE_SECONDS = 5.0
 
@@ -46,6 +49,27 @@ class Batch(NamedTuple):
     crashes: int = 0
 
 
+class Slot:
+    """The state of one dispatcher thread."""
+
+    def __init__(self) -> None:
+        self.worker: Optional[Worker] = None
+
+    @property
+    def node(self) -> Optional[str]:
+        worker = self.worker
+        return None if worker is None else worker.node
+
+    def stop_worker(self) -> None:
+        worker, self.worker = self.worker, None
+        if worker is not None:
+            worker.stop()
+
+
+class _Misplaced(Exception):
+    """The worker must be replaced, because the set of avoided nodes has changed."""
+
+
 class Dispatcher(abc.ABC):
     """Sends batches of calls to workers, with one thread for each worker. Subclasses supply and receive the batches."""
 
@@ -56,7 +80,11 @@ class Dispatcher(abc.ABC):
         self._changed = threading.Condition()
         self._stopped = threading.Event()
         self._waiting: deque[Batch] = deque()
-        self._live_threads = 0
+        #: One slot for each live thread.
+        self._slots: list[Slot] = []
+        self._avoided = AvoidedNodes(pool.api, spec)
+        #: The nodes on which no worker starts, so that other workers need not repeat a long installation.
+        self._start_errors: dict[str, MusterError] = {}
         #: The last error that ended a thread.
         self._error: Optional[BaseException] = None
         #: The nodes whose slow setup command has been reported.
@@ -69,7 +97,7 @@ class Dispatcher(abc.ABC):
             self._changed.notify_all()
 
     @abc.abstractmethod
-    def _call(self, worker: Worker, batch: Batch) -> None:
+    def _call(self, slot: Slot, worker: Worker, batch: Batch) -> None:
         """Runs a batch, by calling ``_send``."""
 
     @abc.abstractmethod
@@ -80,56 +108,99 @@ class Dispatcher(abc.ABC):
         pass
 
     def _start_threads(self, count: int) -> None:
+        slots = [Slot() for _ in range(count)]
         with self._changed:
-            self._live_threads += count
-        self._pool.start(self._work, count, self._stopped)
+            self._slots += slots
+        for slot in slots:
+            self._pool.start(partial(self._work, slot), 1, self._stopped)
 
-    def _work(self) -> None:
-        """Thread body: sends batches to one worker, and replaces the worker when it exits."""
-        worker: Optional[Worker] = None
-        start_failures = 0
+    def _work(self, slot: Slot) -> None:
+        """Thread body: sends batches to one worker, and replaces the worker when it exits or its node is avoided."""
         try:
-            while True:
-                worker = worker or self._pool.acquire(self._spec)
-                try:
-                    worker.connect(self._stopped, on_poll=partial(self._report_slow_setup, worker, time.monotonic()))
-                    start_failures = 0
-                    batch = self._next_batch()
-                    if batch is not None:
-                        self._call(worker, batch)
-                    elif self._stopped.is_set():
-                        self._pool.release(self._spec, worker)
-                        return
-                    elif self._pool.is_work_waiting():
-                        worker.stop()
-                        worker = None
-                        with self._changed:
-                            # `Functions.close` stops the calls without a notification.
-                            while not self._changed.wait_for(self._has_batch_or_stopped, QUEUE_CHECK_SECONDS):
-                                pass
-                        if self._stopped.is_set():
-                            return
-                except AttemptLost:
-                    continue
-                except WorkerExited as exited:
-                    failed, worker = worker, None
-                    start_failures += exited.is_fault
-                    if start_failures == _START_FAILURES_MAX or failed.task.get("reason_code") == "setup_failed":
-                        raise failed.start_error(exited) from None
+            while not self._stopped.is_set() or slot.worker is not None:
+                worker = self._connect(slot)
+                batch = self._next_batch(slot)
+                if batch is not None:
+                    try:
+                        self._call(slot, worker, batch)
+                    except AttemptLost:
+                        continue
+                    except WorkerExited:
+                        slot.worker = None
+                elif self._stopped.is_set():
+                    slot.worker = None
+                    self._pool.release(self._spec, worker)
+                elif self._pool.is_work_waiting():
+                    slot.stop_worker()
+                    with self._changed:
+                        # `Functions.close` stops the calls without a notification.
+                        while not self._changed.wait_for(partial(self._can_proceed, slot), QUEUE_CHECK_SECONDS):
+                            pass
         except Stopped:
-            if worker is not None:
-                worker.stop()
+            pass
         except BaseException as error:
             with self._changed:
                 self._error = error
-            if worker is not None:
-                # Otherwise the worker would hold its resources until its one-minute idle timeout.
-                worker.stop()
         finally:
+            # Otherwise the worker would hold its resources until its one-minute idle timeout.
+            slot.stop_worker()
             with self._changed:
-                self._live_threads -= 1
+                self._slots.remove(slot)
+                if not self._slots:
+                    self._start_errors.clear()
                 self._changed.notify_all()
             self._on_thread_exit()
+
+    def _connect(self, slot: Slot) -> Worker:
+        """Returns a connected worker on a node that is not avoided. Raises Stopped and MusterError."""
+        failures = 0
+        while True:
+            if slot.node in self._avoided.names:
+                slot.stop_worker()
+            worker = slot.worker = slot.worker or self._acquire()
+            try:
+                worker.connect(self._stopped, on_poll=partial(self._check_start, worker, time.monotonic()))
+                return worker
+            except _Misplaced:
+                slot.stop_worker()
+            except WorkerExited as exited:
+                slot.worker = None
+                if not exited.is_fault:
+                    continue
+                failures += 1
+                error, node = worker.start_error(exited), worker.task.get("node")
+                is_final = failures >= _START_FAILURES_MAX or worker.task.get("reason_code") == "setup_failed"
+                if is_final and node and worker.task["state"] == "failed":
+                    failures, self._start_errors[node] = 0, error
+                    is_final = not self._avoided.add(node, error)
+                if is_final:
+                    raise error from None
+
+    def _acquire(self) -> Worker:
+        if self._stopped.is_set():
+            raise Stopped
+        try:
+            return self._pool.acquire(self._spec, self._avoided.names)
+        except MusterError as error:
+            if error.is_transient or not self._avoided.suspects:
+                raise
+        # The other nodes can never run such a worker.
+        self._avoided.give_up()
+        return self._pool.acquire(self._spec, self._avoided.names)
+
+    def _check_start(self, worker: Worker, since: float) -> None:
+        """Raises _Misplaced or MusterError if waiting for a worker is futile."""
+        avoided = self._avoided
+        if worker.node is None and avoided.suspects and time.monotonic() - since > _ALTERNATIVE_SECONDS:
+            if all(slot.node is None or slot.node in avoided.names for slot in list(self._slots)):
+                avoided.give_up()
+        if worker.node in avoided.names or (worker.node is None and not worker.excluded <= avoided.names):
+            raise _Misplaced
+        if worker.node in self._start_errors:
+            if avoided.add(worker.node, self._start_errors[worker.node]):
+                raise _Misplaced
+            raise self._start_errors[worker.node]
+        self._report_slow_setup(worker, since)
 
     def _report_slow_setup(self, worker: Worker, since: float) -> None:
         node = worker.task["node"]
@@ -138,16 +209,19 @@ class Dispatcher(abc.ABC):
         if time.monotonic() - since > _SETUP_NOTICE_SECONDS:
             self._reported_nodes.add(node)
             command = f"muster logs --follow {worker.task['id']}"
-            print(f'muster: waiting for the environment on node "{node}"; to watch its build, run: {command}', file=sys.stderr)
+            notice = f'muster: waiting for the environment on node "{node}"; to watch its build, run: {command}'
+            print(notice, file=sys.stderr)
 
-    def _has_batch_or_stopped(self) -> bool:
+    def _can_proceed(self, slot: Slot) -> bool:
         return bool(self._waiting) or self._stopped.is_set()
 
-    def _next_batch(self) -> Optional[Batch]:
-        """Returns None if the calls have stopped, or if no batch arrives before the next check of the queue."""
+    def _next_batch(self, slot: Slot) -> Optional[Batch]:
+        """Returns None if the calls have stopped, or if the slot gets no batch before the next check of the queue."""
         with self._changed:
-            self._changed.wait_for(self._has_batch_or_stopped, QUEUE_CHECK_SECONDS)
-            return self._waiting.popleft() if self._waiting and not self._stopped.is_set() else None
+            can_proceed = self._changed.wait_for(partial(self._can_proceed, slot), QUEUE_CHECK_SECONDS)
+            if not can_proceed or self._stopped.is_set() or slot.node in self._avoided.names:
+                return None
+            return self._waiting.popleft()
 
     def _send(self, worker: Worker, function: Function, batch: Batch) -> int:
         """Returns the number of calls that the worker has finished."""
@@ -162,6 +236,11 @@ class Dispatcher(abc.ABC):
             done = response.call_count or len(items)
             if done > len(items):
                 raise malformed()
+            if not response.is_load_failure:
+                self._avoided.confirm(response.origin.node, range(start, start + done))
+            elif self._avoided.add(response.origin.node, _load_error(function, response), start):
+                self._requeue([batch])
+                return 0
         except WorkerExited as exited:
             self._handle_crash(batch, exited)
             raise
@@ -252,7 +331,7 @@ class Calls(Dispatcher):
                 self._feed()
                 with self._changed:
                     while next_index not in self._responses and not self._needs_input:
-                        if self._live_threads == 0:
+                        if not self._slots:
                             raise self._error or MusterError("CANCELLED", "the client was closed")
                         if self._input_exhausted and next_index == self._input_count:
                             return
@@ -292,7 +371,7 @@ class Calls(Dispatcher):
                 self._input_count += len(calls)
                 self._changed.notify_all()
 
-    def _call(self, worker: Worker, batch: Batch) -> None:
+    def _call(self, slot: Slot, worker: Worker, batch: Batch) -> None:
         started = time.monotonic()
         done = self._send(worker, self._function, batch)
         if done > 0 and (done >= self._batch_calls or done < len(batch.calls)):
@@ -309,15 +388,15 @@ class Calls(Dispatcher):
 
 def decode(function: Function, response: Response) -> tuple[list[Any], list[int]]:
     """Returns the result or exception of each call, and the sorted indexes of the calls that failed."""
+    if response.is_load_failure:
+        raise _load_error(function, response)
     if response.error is not None:
         return [response.error], [0]
     try:
-        outcome, batch_error = function.load(response.content, response.is_trusted, response.buffers)
+        outcome, _ = function.load(response.content, response.is_trusted, response.buffers)
     except Exception as error:
         add_hint(error, response.origin, list(function.modules), is_unpickling=True)
         raise
-    if batch_error is not None:
-        raise _exception(function, batch_error, response, is_unpickling=True)
     values, errors = outcome
     if type(values) is not list or type(errors) is not dict or len(values) != response.call_count:
         raise malformed()
@@ -326,6 +405,13 @@ def decode(function: Function, response: Response) -> tuple[list[Any], list[int]
             raise malformed()
         values[index] = _exception(function, error, response, is_unpickling=False)
     return values, sorted(errors)
+
+
+def _load_error(function: Function, response: Response) -> BaseException:
+    if response.error is not None:
+        return response.error
+    _, encoded = function.load(response.content, response.is_trusted)
+    return _exception(function, encoded, response, is_unpickling=True)
 
 
 def _exception(

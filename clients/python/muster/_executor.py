@@ -12,7 +12,7 @@ from itertools import islice
 from typing import Any, Callable, Iterable, Iterator, Optional, TypeVar
 
 from ._api import MusterError
-from ._dispatch import Batch, Dispatcher, RemoteError, decode
+from ._dispatch import Batch, Dispatcher, RemoteError, Slot, decode
 from ._functions import Functions, Response, Worker
 from ._pickles import Function, Scope
 from ._worker import call_each
@@ -57,7 +57,7 @@ class _Submissions(Dispatcher):
             self._waiting.append(Batch(self._count, [()]))
             self._count += 1
             self._changed.notify_all()
-            if self._live_threads < min(self._workers_max, len(self._calls)):
+            if len(self._slots) < min(self._workers_max, len(self._calls)):
                 self._start_threads(1)
         return future
 
@@ -97,7 +97,7 @@ class _Submissions(Dispatcher):
                 if self._is_shut_down:
                     self.stop()
 
-    def _call(self, worker: Worker, batch: Batch) -> None:
+    def _call(self, slot: Slot, worker: Worker, batch: Batch) -> None:
         if not self._start(batch.start):
             return
         if batch.start not in self._functions:
@@ -134,7 +134,7 @@ class _Submissions(Dispatcher):
 
     def _on_thread_exit(self) -> None:
         with self._changed:
-            if self._live_threads > 0:
+            if self._slots:
                 return
             waiting = [batch.start for batch in self._waiting]
             self._waiting.clear()

@@ -16,6 +16,7 @@ from typing import Any, Callable, NamedTuple, Optional, Sequence, Union
 
 from . import _modules, _packages, _worker
 from ._api import UNREACHABLE_SECONDS, Api, MusterError, printable, segment
+from ._avoided_nodes import excluding
 from ._package_hints import Origin
 from ._pickles import Function, PickledCalls
 from ._stream import DirectStream, ReadTimeout, Stream, connect_directly
@@ -57,8 +58,10 @@ class Stopped(Exception):
 class Worker:
     """A task that executes function calls. Not thread-safe."""
 
-    def __init__(self, api: Api, spec: dict[str, Any]) -> None:
+    def __init__(self, api: Api, spec: dict[str, Any], excluded: frozenset[str]) -> None:
         self._api = api
+        #: The nodes on which the task may not run.
+        self.excluded = excluded
         self._token = secrets.token_hex(_worker.TOKEN_BYTES // 2)
         self._attempt = 0
         self._stream: Optional[_AnyStream] = None
@@ -76,10 +79,15 @@ class Worker:
             "MUSTER_WORKER_MEMORY": str(spec.get("resources", {}).get("memory_bytes", 0)),
         }
         defaults = {"name": "functions", "ports": {"calls": {}}, "replace_after_ms": 5000}
-        body = {**defaults, **spec, "env": env, "command": _packages.worker_command(spec)}
+        body = {**defaults, **spec, **excluding(spec, excluded), "env": env, "command": _packages.worker_command(spec)}
         #: The worker's task, as of the last check.
         self.task: dict[str, Any] = api.submit(body)
         self.path = "/tasks/" + segment(self.task["id"])
+
+    @property
+    def node(self) -> Optional[str]:
+        """The node on which the task is starting or running."""
+        return self.task["node"] if self.task["state"] in ("assigned", "running") else None
 
     def connect(self, stopped: threading.Event, attempt: int = 0, on_poll: Callable[[], None] = lambda: None) -> None:
         """Waits until the task is running, then connects. It calls ``on_poll`` after each update of ``task``.
@@ -165,8 +173,8 @@ class Worker:
             try:
                 if stream is None:
                     raise ConnectionError
-                if calls.has_code or function.has_code:
-                    _check_version(self._version)
+                if (calls.has_code or function.has_code) and self._version != sys.version_info[:2]:
+                    return Response(0, error=self._version_error(), origin=self.origin, is_load_failure=True)
                 if self._function is None:
                     _send(stream, b"p", _modules.pickled_packages())
                 if self._function is not function:
@@ -183,6 +191,14 @@ class Worker:
             except OSError:
                 self.disconnect()
             self.connect(stopped, attempt)
+
+    def _version_error(self) -> MusterError:
+        local, remote = ("{}.{}".format(*each) for each in (sys.version_info, self._version))
+        return MusterError(
+            "FAILED_PRECONDITION",
+            f'the function requires Python {local}, but node "{self.origin.node}" runs {remote}',
+            suggestion="pass packages=[...] to install this version, or move the function to a module",
+        )
 
     def _send_function(self, stream: _AnyStream, function: Function) -> None:
         previous, self._function, scope = self._function, function, function.scope
@@ -206,7 +222,8 @@ class Worker:
         if buffer_count > 0 and not is_trusted:
             raise malformed()
         buffers = [self._receive(stream, stopped) for _ in range(buffer_count)]
-        return Response(call_count, memoryview(message)[head.size :], is_trusted, buffers, origin=self.origin)
+        content = memoryview(message)[head.size :]
+        return Response(call_count, content, is_trusted, buffers, origin=self.origin, is_load_failure=call_count == 0)
 
     def _receive(self, stream: _AnyStream, stopped: threading.Event) -> bytearray:
         size: Optional[int] = None
@@ -294,16 +311,6 @@ def _send(stream: _AnyStream, kind: bytes, *parts: Any, buffers: Sequence[Any] =
         stream.send(head, *parts)
 
 
-def _check_version(version: tuple[int, int]) -> None:
-    local = sys.version_info[:2]
-    if version != local:
-        raise MusterError(
-            "FAILED_PRECONDITION",
-            f"the function requires Python {local[0]}.{local[1]}, but a worker runs {version[0]}.{version[1]}",
-            suggestion="pass packages=[...] to install this version, or move the function to a module, which is sent as source",
-        )
-
-
 class Response(NamedTuple):
     call_count: int
     content: Any = b""
@@ -312,6 +319,8 @@ class Response(NamedTuple):
     #: Set instead of the content for a single call that failed outside the function.
     error: Optional[BaseException] = None
     origin: Origin = Origin()
+    #: Whether the worker could not load the function or the batch, so that no call has started.
+    is_load_failure: bool = False
 
     @property
     def size(self) -> int:
@@ -366,30 +375,30 @@ class Functions:
         for _, worker in idle:
             worker.stop()
 
-    def acquire(self, spec: dict[str, Any]) -> Worker:
-        found = self._find(spec)
+    def acquire(self, spec: dict[str, Any], excluded: frozenset[str] = frozenset()) -> Worker:
+        found = self._find(spec, excluded)
         if found is not None:
             return found
         for thread, stopped in list(self._threads):
             # This thread's calls have just finished, so its worker is about to be released or stopped.
             if stopped.is_set() and thread is not threading.current_thread():
                 thread.join(_SHUTDOWN_SECONDS)
-        found = self._find(spec)
+        found = self._find(spec, excluded)
         if found is not None:
             return found
         # Stop idle workers with other specs, because the new worker may need their resources.
         self._stop_idle()
-        worker = Worker(self.api, spec)
+        worker = Worker(self.api, spec, excluded)
         self._started.append(worker.path)
         return worker
 
-    def _find(self, spec: dict[str, Any]) -> Optional[Worker]:
+    def _find(self, spec: dict[str, Any], excluded: frozenset[str]) -> Optional[Worker]:
         with self._lock:
             if self._pid != os.getpid():
                 # After a fork, the child must not use the connections that it inherited.
                 self._idle, self._started, self._is_watching, self._pid = [], [], False, os.getpid()
             for index, (known, worker) in enumerate(self._idle):
-                if known == repr(spec):
+                if known == repr(spec) and worker.node not in excluded:
                     del self._idle[index]
                     return worker
         return None

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import json
 import os
 import re
@@ -31,21 +32,31 @@ def add_hint(error: BaseException, origin: Origin, modules: Iterable[str], is_un
     missing = error.name if isinstance(error, ModuleNotFoundError) and isinstance(error.name, str) else ""
     top = missing.partition(".")[0]
     is_installed_here = top.isidentifier() and _modules.is_installed_package(top)
-    if not is_unpickling and not is_installed_here:
-        return
+    if is_unpickling or is_installed_here:
+        packages = origin.packages
+        hashable = origin._replace(packages=tuple(packages) if isinstance(packages, list) else packages)
+        local = frozenset(_worker.installed_versions().items())
+        if hint := _hint(missing if is_installed_here else "", hashable, frozenset(modules), local):
+            _append(error, hint)
+
+
+# Many calls can fail in the same way, and this function reads the metadata of all distributions.
+@functools.lru_cache(maxsize=64)
+def _hint(missing: str, origin: Origin, modules: frozenset[str], installed: frozenset[tuple[str, str]]) -> Optional[str]:
     needed = {*providers_of(_modules.installed_imports([*modules, missing]))} - {"cloudpickle", "muster-client"}
     remote = dict(re.findall(r"^([a-z0-9-]+) ([\w.!+]+)$", origin.versions.decode("ascii", "replace"), re.M))
-    local, relevant = _worker.installed_versions(), needed | dependencies_of(needed)
+    local, relevant = dict(installed), needed | dependencies_of(needed)
     differing = [name for name in sorted(relevant & remote.keys() & local.keys()) if remote[name] != local[name]]
-    absent = [name for name in providers_of([missing]) or [top] if name not in remote] if is_installed_here else []
+    providers = providers_of([missing]) or [missing.partition(".")[0]]
+    absent = [name for name in providers if name and name not in remote]
     if absent:
         problem = f'node "{origin.node}" lacks this package'
     elif differing:
         versions = (f"{name} {remote[name]} instead of {local[name]}" for name in differing[:_DIFFERENCES_MAX])
         problem = f'node "{origin.node}" has {", ".join(versions)}'
     else:
-        return
-    _append(error, f"{problem}; {_remedy(absent or differing, needed, origin.packages)}")
+        return None
+    return f"{problem}; {_remedy(absent or differing, needed, origin.packages)}"
 
 
 def _append(error: BaseException, text: str) -> None:

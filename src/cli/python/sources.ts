@@ -3,6 +3,7 @@ import ether from '../../../clients/python/ether/__init__.py' with { type: 'text
 import muster from '../../../clients/python/muster/__init__.py' with { type: 'text' };
 import api from '../../../clients/python/muster/_api.py' with { type: 'text' };
 import arrays from '../../../clients/python/muster/_arrays.py' with { type: 'text' };
+import avoidedNodes from '../../../clients/python/muster/_avoided_nodes.py' with { type: 'text' };
 import client from '../../../clients/python/muster/_client.py' with { type: 'text' };
 import cluster from '../../../clients/python/muster/_cluster.py' with { type: 'text' };
 import credentials from '../../../clients/python/muster/_credentials.py' with { type: 'text' };
@@ -35,6 +36,7 @@ export const pythonSources: Readonly<Record<string, string>> = {
   'muster/__init__.py': muster,
   'muster/_api.py': api,
   'muster/_arrays.py': arrays,
+  'muster/_avoided_nodes.py': avoidedNodes,
   'muster/_client.py': client,
   'muster/_cluster.py': cluster,
   'muster/_credentials.py': credentials,

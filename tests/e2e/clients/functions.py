@@ -15,6 +15,7 @@ import threading
 import typing
 import unittest
 import unittest.mock
+import warnings
 import xml.etree.ElementTree
 
 import muster
@@ -223,6 +224,38 @@ class Functions(unittest.TestCase):
     def test_a_failed_setup_quotes_its_log(self):
         call = cluster.remote(int, setup="no-such-installer sync", network=False)
         self.assertRaisesRegex(muster.MusterError, r"(?s)on node .*muster logs \w+.*no-such-installer: not found", call)
+
+    def test_other_nodes_take_over_from_one_that_cannot_load_the_function(self):
+        source = """import os
+assert os.getenv("MUSTER_NODE", "") != os.getenv("BROKEN")
+def where(_): return os.environ["MUSTER_NODE"]"""
+        write("picky.py", source)
+        import picky
+
+        def in_executor(**options):
+            with cluster.executor(1, **options) as executor:
+                return list(executor.map(picky.where, range(3)))
+
+        names = {node.name for node in cluster.nodes.list()}
+        setup = {"setup": '[ "$MUSTER_NODE" != "$BROKEN" ] && touch built', "network": False}
+        for run in (
+            lambda **options: list(cluster.map(picky.where, range(3), workers=1, **options)),
+            lambda **options: list(cluster.map(lambda _: os.environ["MUSTER_NODE"], range(3), **setup, **options)),
+            in_executor,
+        ):
+            # Placement is not controlled, so each node takes its turn.
+            for broken in names:
+                with warnings.catch_warnings(record=True) as caught:
+                    warnings.simplefilter("always", RuntimeWarning)
+                    self.assertEqual(set(run(env={"BROKEN": broken})), names - {broken})
+                texts = [str(each.message) for each in caught if each.category is RuntimeWarning]
+                self.assertIn([f'node "{broken}"' in text for text in texts], ([], [True]))
+
+    def test_an_exception_names_its_node(self):
+        node = next(cluster.nodes.list()).name
+        with self.assertRaises(ValueError) as raised:
+            cluster.remote(int, on=node)("x")
+        self.assertIn(f'node "{node}"', str(raised.exception.__cause__))
 
     def test_results_can_be_any_object(self):
         import pandas
