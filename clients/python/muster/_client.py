@@ -196,14 +196,16 @@ class Client:
         that call, or is yielded as its result with ``return_exceptions``. The options apply to each worker. With
         ``allow_untrusted=True``, results from untrusted nodes must be plain data.
         """
+        sizes = [len(each) for each in items if isinstance(each, Sized)]
         if workers is None:
-            workers = min([self._default_workers(), *(len(each) for each in items if isinstance(each, Sized))])
+            workers = min([self._default_workers(), *sizes])
         calls = Calls(
             self._functions,
             function,
             items[0] if len(items) == 1 else zip(*items),
             worker_spec_of(self._api, options),
             workers=max(1, workers),
+            count=min(sizes) if sizes and len(sizes) == len(items) else None,
             is_unary=len(items) == 1,
             returns_exceptions=return_exceptions,
             progress=progress,

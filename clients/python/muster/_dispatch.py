@@ -15,6 +15,7 @@ from typing import Any, Callable, Generator, Iterable, Iterator, NamedTuple, Opt
 from ._api import MusterError
 from ._avoided_nodes import AvoidedNodes
 from ._functions import QUEUE_CHECK_SECONDS, AttemptLost, Functions, Response, Stopped, Worker, WorkerExited, malformed
+from ._pace import Pace, items_finished_sooner
 from ._package_hints import add_hint
 from ._pickles import Function
 
@@ -24,6 +25,12 @@ _BATCH_CALLS_MAX = 50_000
 _BATCH_GROWTH_MAX = 16.0
 #: If the input iterator is slow, a partial batch is sent after this time.
 _GATHER_SECONDS = 0.05
+#: How long a slow worker counts on faster ones that have no node yet, and on those that are still starting.
+_PLACEMENT_SECONDS = 2.0
+_STARTUP_SECONDS = 5.0
+#: Bounds on how long a slow worker stays idle for faster ones. The upper one applies until calls have been measured.
+_HOLD_SECONDS_MIN = 60.0
+_HOLD_SECONDS_MAX = 1800.0
 #: Limits on buffered out-of-order results.
 _BUFFERED_BYTES_MAX = 64 << 20
 _BUFFERED_BATCHES_MAX = 1000
@@ -54,6 +61,11 @@ class Slot:
 
     def __init__(self) -> None:
         self.worker: Optional[Worker] = None
+        #: The node of the last connected worker, which may have stopped since.
+        self.last_node: Optional[str] = None
+        self.batch_calls = 1
+        #: Since when the slot has left the waiting calls to faster ones.
+        self.held_since: Optional[float] = None
 
     @property
     def node(self) -> Optional[str]:
@@ -160,6 +172,7 @@ class Dispatcher(abc.ABC):
             worker = slot.worker = slot.worker or self._acquire()
             try:
                 worker.connect(self._stopped, on_poll=partial(self._check_start, worker, time.monotonic()))
+                slot.last_node = worker.node
                 return worker
             except _Misplaced:
                 slot.stop_worker()
@@ -221,16 +234,19 @@ class Dispatcher(abc.ABC):
             can_proceed = self._changed.wait_for(partial(self._can_proceed, slot), QUEUE_CHECK_SECONDS)
             if not can_proceed or self._stopped.is_set() or slot.node in self._avoided.names:
                 return None
-            return self._waiting.popleft()
+            return self._take(slot)
 
-    def _send(self, worker: Worker, function: Function, batch: Batch) -> int:
-        """Returns the number of calls that the worker has finished."""
+    def _take(self, slot: Slot) -> Batch:
+        return self._waiting.popleft()
+
+    def _send(self, worker: Worker, function: Function, batch: Batch) -> Response:
+        """Returns the stored response. Its ``call_count`` is 0 if the worker has finished no call."""
         start, items, _ = batch
         try:
             calls = function.dump_calls(items)
         except BaseException as error:
             self._handle_failure(batch, error)
-            return 0
+            return Response(0)
         try:
             response = worker.call(function, calls, self._stopped)
             done = response.call_count or len(items)
@@ -240,7 +256,7 @@ class Dispatcher(abc.ABC):
                 self._avoided.confirm(response.origin.node, range(start, start + done))
             elif self._avoided.add(response.origin.node, _load_error(function, response), start):
                 self._requeue([batch])
-                return 0
+                return Response(0)
         except WorkerExited as exited:
             self._handle_crash(batch, exited)
             raise
@@ -251,7 +267,7 @@ class Dispatcher(abc.ABC):
             # The batch ran longer than expected. Requeue the rest so that other workers can take it.
             self._requeue([Batch(start + done, items[done:])])
         self._store(start, response._replace(call_count=done))
-        return done
+        return response
 
     def _requeue(self, batches: list[Batch]) -> None:
         with self._changed:
@@ -287,11 +303,15 @@ class Calls(Dispatcher):
         spec: dict[str, Any],
         *,
         workers: int,
+        count: Optional[int] = None,
         is_unary: bool = False,
         returns_exceptions: bool = False,
         progress: Optional[Callable[[int], Any]] = None,
     ) -> None:
+        """``count`` is the number of calls, if it is known in advance."""
         super().__init__(pool, spec)
+        self._count = count
+        self._pace = Pace({})
         self._function = Function(function, bool(spec.get("allow_untrusted")), is_unary)
         self._source = iter(calls)
         #: Reading from these types cannot block, so it needs no deadline.
@@ -302,7 +322,6 @@ class Calls(Dispatcher):
         #: Undecoded responses, keyed by the index of the batch's first call.
         self._responses: dict[int, Response] = {}
         self._buffered_bytes = 0
-        self._batch_calls = 1
         self._input_count = 0
         self._input_exhausted = False
         self._finished = 0
@@ -324,6 +343,11 @@ class Calls(Dispatcher):
 
     def _batches(self) -> Generator[tuple[list[Any], list[int]], None, None]:
         """Yields batches in order, as ``decode`` returns them."""
+        resources = self._spec.get("resources", {})
+        # The benchmark says nothing about calls that wait for a GPU or for I/O.
+        is_cpu_bound = resources.get("cpus", 1) >= 1 and not (resources.get("gpus") or resources.get("gpu_memory_bytes"))
+        if self._workers > 1 and is_cpu_bound:
+            self._pace = Pace(self._pool.node_speeds())
         self._start_threads(self._workers)
         next_index, reported = 0, 0
         try:
@@ -356,8 +380,8 @@ class Calls(Dispatcher):
     def _feed(self) -> None:
         while self._needs_input:
             deadline = time.monotonic() + _GATHER_SECONDS
-            # Worker threads change the batch size at any time.
-            size = self._batch_calls
+            # Worker threads change their batch sizes at any time. A slower worker takes a part of a batch.
+            size = max((slot.batch_calls for slot in list(self._slots)), default=1)
             calls = list(islice(self._source, size)) if self._is_in_memory else []
             for call in islice(self._source, size - len(calls)):
                 calls.append(call)
@@ -371,12 +395,55 @@ class Calls(Dispatcher):
                 self._input_count += len(calls)
                 self._changed.notify_all()
 
+    def _can_proceed(self, slot: Slot) -> bool:
+        return self._stopped.is_set() or (bool(self._waiting) and not self._holds_back(slot))
+
+    def _holds_back(self, slot: Slot) -> bool:
+        """Whether faster workers will finish all remaining calls before this slot could finish one."""
+        count = self._input_count if self._input_exhausted else self._count
+        if count is None or count < self._input_count or slot.last_node is None:
+            return False
+        now, seconds = time.monotonic(), self._pace.seconds_on(slot.last_node)
+        held_seconds = 0.0 if slot.held_since is None else now - slot.held_since
+        patience = max(_HOLD_SECONDS_MIN, 2 * seconds) if self._pace.is_measured else _HOLD_SECONDS_MAX
+        others = []
+        for other in self._slots:
+            worker, node = other.worker, other.node
+            if worker is not None and worker.is_connected:
+                limit = patience
+            elif node is not None:
+                limit = min(_STARTUP_SECONDS, seconds) if self._pace.is_measured else _STARTUP_SECONDS
+            else:
+                limit = 0.0 if other.last_node or self._finished else _PLACEMENT_SECONDS
+            if held_seconds < limit and node not in self._avoided.names:
+                others.append(self._pace.seconds_on(node))
+        sooner = items_finished_sooner(seconds, others)
+        if sooner == 0 or count - self._input_count + sum(len(batch.calls) for batch in self._waiting) > sooner:
+            return False
+        slot.held_since = now - held_seconds
+        return True
+
+    def _take(self, slot: Slot) -> Batch:
+        slot.held_since, batch, size = None, self._waiting.popleft(), slot.batch_calls
+        # Splitting for a small difference in speed would only add round trips.
+        if len(batch.calls) < 2 * size:
+            return batch
+        self._requeue([Batch(batch.start + size, batch.calls[size:])])
+        return Batch(batch.start, batch.calls[:size])
+
     def _call(self, slot: Slot, worker: Worker, batch: Batch) -> None:
         started = time.monotonic()
-        done = self._send(worker, self._function, batch)
-        if done > 0 and (done >= self._batch_calls or done < len(batch.calls)):
-            target = int(done * min(_BATCH_GROWTH_MAX, _BATCH_SECONDS / max(time.monotonic() - started, 1e-6)))
-            self._batch_calls = max(1, min(_BATCH_CALLS_MAX, target))
+        response = self._send(worker, self._function, batch)
+        done, seconds = response.call_count, max(time.monotonic() - started - response.load_seconds, 1e-6)
+        if done == 0:
+            return
+        if done >= slot.batch_calls or done < len(batch.calls):
+            target = int(done * min(_BATCH_GROWTH_MAX, _BATCH_SECONDS / seconds))
+            slot.batch_calls = max(1, min(_BATCH_CALLS_MAX, target))
+        # The time of a short batch is mostly that of the round trip.
+        if seconds >= _BATCH_SECONDS / 2:
+            with self._changed:
+                self._pace.record(response.origin.node, seconds / done)
 
     def _store(self, start: int, response: Response) -> None:
         with self._changed:

@@ -12,12 +12,14 @@ import time
 import warnings
 import weakref
 from contextlib import suppress
+from itertools import islice
 from typing import Any, Callable, NamedTuple, Optional, Sequence, Union
 
 from . import _modules, _packages, _worker
 from ._api import UNREACHABLE_SECONDS, Api, MusterError, printable, segment
 from ._avoided_nodes import excluding
 from ._package_hints import Origin
+from ._pace import speeds_of
 from ._pickles import Function, PickledCalls
 from ._stream import DirectStream, ReadTimeout, Stream, connect_directly
 from ._tasks import ENDED
@@ -32,6 +34,9 @@ _LOG_LINES_MAX = 15
 _SHUTDOWN_SECONDS = 3.0
 #: While a worker is idle, the client checks at this interval whether tasks are queued.
 QUEUE_CHECK_SECONDS = 0.5
+#: How long the client remembers the speeds of the nodes, and of how many. Further nodes count as typical.
+_SPEEDS_SECONDS = 60.0
+_SPEEDS_MAX = 200
 #: How long the client relies on a node's trust before it checks again.
 _TRUST_CHECK_SECONDS = 1.0
 
@@ -88,6 +93,10 @@ class Worker:
     def node(self) -> Optional[str]:
         """The node on which the task is starting or running."""
         return self.task["node"] if self.task["state"] in ("assigned", "running") else None
+
+    @property
+    def is_connected(self) -> bool:
+        return self._stream is not None
 
     def connect(self, stopped: threading.Event, attempt: int = 0, on_poll: Callable[[], None] = lambda: None) -> None:
         """Waits until the task is running, then connects. It calls ``on_poll`` after each update of ``task``.
@@ -218,12 +227,12 @@ class Worker:
 
     def _receive_response(self, stream: _AnyStream, is_trusted: bool, stopped: threading.Event) -> Response:
         message, head = self._receive(stream, stopped), _worker.RESPONSE_HEAD
-        call_count, buffer_count = head.unpack_from(message)
+        call_count, buffer_count, load_seconds = head.unpack_from(message)
         if buffer_count > 0 and not is_trusted:
             raise malformed()
         buffers = [self._receive(stream, stopped) for _ in range(buffer_count)]
-        content = memoryview(message)[head.size :]
-        return Response(call_count, content, is_trusted, buffers, origin=self.origin, is_load_failure=call_count == 0)
+        response = Response(call_count, memoryview(message)[head.size :], is_trusted, buffers, origin=self.origin)
+        return response._replace(is_load_failure=call_count == 0, load_seconds=load_seconds if is_trusted else 0.0)
 
     def _receive(self, stream: _AnyStream, stopped: threading.Event) -> bytearray:
         size: Optional[int] = None
@@ -321,6 +330,8 @@ class Response(NamedTuple):
     origin: Origin = Origin()
     #: Whether the worker could not load the function or the batch, so that no call has started.
     is_load_failure: bool = False
+    #: The part of the response time that later batches will not need again.
+    load_seconds: float = 0.0
 
     @property
     def size(self) -> int:
@@ -344,6 +355,7 @@ class Functions:
         self._queue_lock = threading.Lock()
         self._queue_checked_at = float("-inf")
         self._is_work_waiting = False
+        self._speeds: tuple[float, dict[str, float]] = (float("-inf"), {})
         #: The executors, whose calls finish before the client closes.
         self._executors: weakref.WeakSet[Any] = weakref.WeakSet()
 
@@ -357,6 +369,12 @@ class Functions:
                 except MusterError:
                     self._is_work_waiting = True
             return self._is_work_waiting
+
+    def node_speeds(self) -> dict[str, float]:
+        if time.monotonic() - self._speeds[0] > _SPEEDS_SECONDS:
+            with suppress(MusterError):
+                self._speeds = (time.monotonic(), speeds_of(islice(self.api.pages("/nodes"), _SPEEDS_MAX)))
+        return self._speeds[1]
 
     def _watch_queue(self, closed: threading.Event) -> None:
         """Thread body: stops the idle workers when other work is waiting. Ends when no worker is idle."""

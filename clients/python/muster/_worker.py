@@ -40,8 +40,9 @@ TOKEN_BYTES = 32
 GREETING_BYTES_MAX = 256 << 10
 PROTOCOL = 5
 _LENGTH = struct.Struct(">Q")
-#: The number of calls that a response covers, or 0 if the whole batch failed, and its number of buffers.
-RESPONSE_HEAD = struct.Struct(">II")
+#: The number of calls that a response covers, or 0 if the whole batch failed, its number of buffers, and the seconds
+#: that loading the function took.
+RESPONSE_HEAD = struct.Struct(">IIf")
 #: Smaller data is cheaper to copy than to send separately.
 LARGE_BYTES = 64 << 10
 _BATCH_SECONDS_MAX = 0.2
@@ -375,8 +376,8 @@ class _Client:
         #: The out-of-band buffers of the next request.
         self.buffers: list[bytearray] = []
 
-    def respond(self, call_count: int, content: bytes, buffers: Sequence[memoryview] = ()) -> None:
-        self.send(RESPONSE_HEAD.pack(call_count, len(buffers)), content)
+    def respond(self, call_count: int, content: bytes, buffers: Sequence[memoryview] = (), load_seconds: float = 0) -> None:
+        self.send(RESPONSE_HEAD.pack(call_count, len(buffers), load_seconds), content)
         for buffer in buffers:
             self.send(b"", buffer)
 
@@ -496,7 +497,9 @@ class _Worker:
             return
         is_data_only = kind == b"d"
         try:
+            started = time.monotonic()
             session = self._load_function()
+            load_seconds = time.monotonic() - started
             calls, is_unary = session.load(content, buffers)
         except BaseException as error:
             dump: Callable[[Any], bytes] = functools.partial(_dump_data, keys={}) if is_data_only else pickle.dumps
@@ -509,7 +512,7 @@ class _Worker:
         except Exception:
             _fail_unsendable(results, errors, dump, is_data_only)
             response = session.dump_response(((results, errors), None), is_data_only)
-        client.respond(len(results), *response)
+        client.respond(len(results), *response, load_seconds)
         if self._memory_bytes > 0 and _memory_used() > _MEMORY_FRACTION_MAX * self._memory_bytes:
             os._exit(0)
 

@@ -7,7 +7,7 @@ from itertools import count
 from typing import Any
 
 from muster import MusterError, _data
-from muster._dispatch import Calls, decode
+from muster._dispatch import Calls, Slot, decode
 from muster._functions import Functions, Response
 from muster._pickles import Function
 
@@ -75,10 +75,11 @@ class Workers(unittest.TestCase):
         def items() -> Any:
             for number in count():
                 # Worker threads do this when a batch finishes quickly.
-                calls._batch_calls = 4
+                slot.batch_calls = 4
                 yield (number,)
 
-        calls = Calls(self.pool, abs, items(), {}, workers=1)
+        calls, slot = Calls(self.pool, abs, items(), {}, workers=1), Slot()
+        calls._slots.append(slot)
         calls._feed()
         self.assertFalse(calls._input_exhausted)
 

@@ -19,6 +19,7 @@ import localState from '../../../clients/python/muster/_local_state.py' with { t
 import memory from '../../../clients/python/muster/_memory.py' with { type: 'text' };
 import modules from '../../../clients/python/muster/_modules.py' with { type: 'text' };
 import options from '../../../clients/python/muster/_options.py' with { type: 'text' };
+import pace from '../../../clients/python/muster/_pace.py' with { type: 'text' };
 import packageHints from '../../../clients/python/muster/_package_hints.py' with { type: 'text' };
 import packages from '../../../clients/python/muster/_packages.py' with { type: 'text' };
 import pickles from '../../../clients/python/muster/_pickles.py' with { type: 'text' };
@@ -52,6 +53,7 @@ export const pythonSources: Readonly<Record<string, string>> = {
   'muster/_memory.py': memory,
   'muster/_modules.py': modules,
   'muster/_options.py': options,
+  'muster/_pace.py': pace,
   'muster/_package_hints.py': packageHints,
   'muster/_packages.py': packages,
   'muster/_pickles.py': pickles,
