@@ -10,8 +10,10 @@ import { delimiter, join } from 'node:path';
 import { describe, test } from 'node:test';
 import { writeTree } from '../../src/core/tasks/testing.ts';
 import { shellWords } from '../../src/lib/command-text.ts';
+import type { Machine } from '../e2e/support/machine.ts';
 import type { MusterNode } from '../e2e/support/muster-node.ts';
 import { useTestBed } from '../e2e/support/test-bed.ts';
+import { codeBlocks, followTutorial } from '../e2e/support/tutorial.ts';
 import { missingPackages, systemPath } from '../setup/system-packages.js';
 import { musterCommand } from '../support/muster-program.ts';
 import { until } from '../support/until.ts';
@@ -88,6 +90,7 @@ const cases = [
 
 describe('packages for Python functions', { skip }, () => {
   let node: MusterNode;
+  let laptop: Machine;
   let env: Readonly<Record<string, string>> = {};
   let count = 0;
 
@@ -110,10 +113,13 @@ describe('packages for Python functions', { skip }, () => {
       muster: `#!/bin/sh\nexec ${shellWords(musterCommand)} "$@"\n`,
       uv: `#!/bin/sh\nexec ${uv} "$@"\n`,
     });
-    [node] = await bed.cluster(['one', 'two', 'three'], {}, async ({ machine }) => {
+    const prepare = async (machine: Machine) => {
       const scratch = join(machine.directory, 'local-bin');
       await machine.expect('sh', '-ec', prepareNode, 'sh', micromamba, scratch);
-    });
+    };
+    [node] = await bed.cluster(['one', 'two'], {}, ({ machine }) => prepare(machine));
+    laptop = await bed.machine('laptop');
+    await prepare(laptop);
     env = {
       PATH: `${bin}:/usr/bin:/bin`,
       INDEX: url,
@@ -145,6 +151,29 @@ describe('packages for Python functions', { skip }, () => {
       assert.match(local, /\(1, 1\), 'local'/);
       assert.deepEqual(remote, [local, local]);
     });
+
+  test("the README's example works", async () => {
+    const example = (await codeBlocks('README.md')).find(({ language }) => language === 'python');
+    const prepare = 'uv venv -q; uv pip install -q numpy "$(muster python-client)"';
+    assert.match(await runInProject(prepare, example?.code ?? ''), /^0\.50\d+$/m);
+  });
+
+  test('the tutorial works in the lab', async () => {
+    const options = { env: { ...env, HOME: laptop.directory }, isLongRunning: true };
+    const lab = laptop.start('muster', ['lab'], options);
+    const home = await until(
+      'the lab is ready',
+      () => /export MUSTER_HOME=(\S+)/.exec(lab.stderr)?.[1],
+    );
+    const index = {
+      PIP_INDEX_URL: `${env['INDEX']}/simple`,
+      PIP_TRUSTED_HOST: new URL(`${env['INDEX']}`).host,
+    };
+    await followTutorial(laptop, 'python-project', { home, env: index }).finally(() =>
+      lab.signal('SIGINT'),
+    );
+    await lab.ended;
+  });
 
   test('errors name the node, and the option or the cause', async () => {
     const source = `

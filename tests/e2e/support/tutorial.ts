@@ -23,6 +23,7 @@ interface Block {
 interface TutorialOptions {
   /** Data directory of a running node. Without it, the reader is a user without root and has no node. */
   readonly home?: string;
+  readonly env?: Readonly<Record<string, string>>;
   /** Performs a step that the reader does outside the shell, such as a notebook cell. */
   readonly runPython?: (code: string) => Promise<void>;
 }
@@ -65,7 +66,7 @@ function expectedLines(text: string): RegExp {
 export async function followTutorial(
   machine: Machine,
   name: string,
-  { home, runPython }: TutorialOptions = {},
+  { home, env: extra, runPython }: TutorialOptions = {},
 ): Promise<void> {
   const clone = join(machine.directory, name);
   await createClone(clone);
@@ -76,6 +77,7 @@ export async function followTutorial(
     // Probing container engines is slow, and no tutorial uses an image.
     MUSTER_WORKER_ISOLATION_MAX: 'sandbox',
     no_proxy: '*',
+    ...extra,
     ...(home === undefined ? { PATH: system } : { PATH: `${clone}:${system}`, MUSTER_HOME: home }),
   };
   const user = home === undefined ? ['--reuid=65534', '--regid=65534', '--clear-groups'] : [];
