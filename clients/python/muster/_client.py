@@ -29,7 +29,7 @@ from ._functions import Functions
 from ._memory import Memory, MemoryNode, Region
 from ._options import FunctionOptions, LocalPath, NamedTaskOptions, Unpack
 from ._packages import worker_spec_of
-from ._pickles import Scope
+from ._pickles import Scope, UnpicklableError
 from ._services import Services
 from ._tasks import Task, Tasks
 
@@ -67,6 +67,10 @@ class Client:
         self.services = Services(api)
         self.nodes = Nodes(api)
         self.events = Events(api)
+
+    def __reduce__(self) -> Any:
+        suggestion = 'call muster.connect() inside the function; see "Large results" in the README of the client'
+        raise UnpicklableError("INVALID_ARGUMENT", "a client cannot be sent to another process", None, suggestion)
 
     def __enter__(self) -> "Client":
         return self

@@ -251,6 +251,9 @@ def where(_): return os.environ["MUSTER_NODE"]"""
                 texts = [str(each.message) for each in caught if each.category is RuntimeWarning]
                 self.assertIn([f'node "{broken}"' in text for text in texts], ([], [True]))
 
+    def test_a_function_that_uses_the_client_is_refused_with_advice(self):
+        self.assertRaisesRegex(muster.MusterError, "muster.connect", cluster.run, lambda: cluster.nodes)
+
     def test_an_exception_names_its_node(self):
         node = next(cluster.nodes.list()).name
         with self.assertRaises(ValueError) as raised:
