@@ -190,16 +190,14 @@ class Dispatcher(abc.ABC):
                     raise error from None
 
     def _acquire(self) -> Worker:
-        if self._stopped.is_set():
-            raise Stopped
         try:
-            return self._pool.acquire(self._spec, self._avoided.names)
+            return self._pool.acquire(self._spec, self._avoided.names, self._stopped)
         except MusterError as error:
             if error.is_transient or not self._avoided.suspects:
                 raise
         # The other nodes can never run such a worker.
         self._avoided.give_up()
-        return self._pool.acquire(self._spec, self._avoided.names)
+        return self._acquire()
 
     def _check_start(self, worker: Worker, since: float) -> None:
         """Raises _Misplaced or MusterError if waiting for a worker is futile."""

@@ -32,6 +32,8 @@ _LOG_BYTES_MAX = 4096
 _LOG_LINES_MAX = 15
 #: Time allowed for a worker to stop. Abandoned calls notice their cancellation within a second.
 _SHUTDOWN_SECONDS = 3.0
+#: While other calls are ending, the client looks for a released worker at this interval.
+_RELEASE_CHECK_SECONDS = 0.05
 #: While a worker is idle, the client checks at this interval whether tasks are queued.
 QUEUE_CHECK_SECONDS = 0.5
 #: How long the client remembers the speeds of the nodes, and of how many. Further nodes count as typical.
@@ -343,7 +345,8 @@ class Functions:
 
     def __init__(self, api: Api) -> None:
         self.api = api
-        self._lock = threading.Lock()
+        # The garbage collector can run the cleanup of an abandoned joblib loop in a thread that holds the lock.
+        self._lock = threading.RLock()
         self._idle: list[tuple[str, Worker]] = []
         #: The API paths of the tasks of all workers.
         self._started: list[str] = []
@@ -393,17 +396,22 @@ class Functions:
         for _, worker in idle:
             worker.stop()
 
-    def acquire(self, spec: dict[str, Any], excluded: frozenset[str] = frozenset()) -> Worker:
-        found = self._find(spec, excluded)
-        if found is not None:
-            return found
-        for thread, stopped in list(self._threads):
-            # This thread's calls have just finished, so its worker is about to be released or stopped.
-            if stopped.is_set() and thread is not threading.current_thread():
-                thread.join(_SHUTDOWN_SECONDS)
-        found = self._find(spec, excluded)
-        if found is not None:
-            return found
+    def acquire(
+        self, spec: dict[str, Any], excluded: frozenset[str] = frozenset(), stopped: Optional[threading.Event] = None
+    ) -> Worker:
+        """Returns an idle worker on a node that is not excluded, or a new one. Raises Stopped and MusterError."""
+        deadline = time.monotonic() + _SHUTDOWN_SECONDS
+        while True:
+            if stopped is not None and stopped.is_set():
+                raise Stopped
+            # The calls of these threads have just finished, so their workers are about to be released or stopped.
+            ending = [thread for thread, event in list(self._threads) if event.is_set() and thread.is_alive()]
+            found = self._find(spec, excluded)
+            if found is not None:
+                return found
+            if not ending or time.monotonic() > deadline:
+                break
+            ending[0].join(_RELEASE_CHECK_SECONDS)
         # Stop idle workers with other specs, because the new worker may need their resources.
         self._stop_idle()
         worker = Worker(self.api, spec, excluded)

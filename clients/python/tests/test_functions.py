@@ -5,10 +5,11 @@ import threading
 import unittest
 from itertools import count
 from typing import Any
+from unittest import mock
 
 from muster import MusterError, _data
 from muster._dispatch import Calls, Slot, decode
-from muster._functions import Functions, Response
+from muster._functions import Functions, Response, Stopped
 from muster._pickles import Function
 
 
@@ -70,6 +71,15 @@ class Workers(unittest.TestCase):
         stopped.set()
         threading.Timer(0.05, is_awaited.set).start()
         self.assertIs(self.pool.acquire({}), worker)
+
+    def test_acquire_starts_no_worker_for_calls_that_stop_while_it_waits(self) -> None:
+        ending, stopped, has_returned = threading.Event(), threading.Event(), threading.Event()
+        ending.set()
+        self.addCleanup(has_returned.set)
+        self.pool.start(has_returned.wait, 1, ending)
+        with mock.patch.object(threading.Thread, "join", side_effect=lambda _: stopped.set()):
+            self.assertRaises(Stopped, self.pool.acquire, {}, stopped=stopped)
+        self.assertEqual(self.api.requests, [])
 
     def test_input_continues_if_the_batch_size_grows_while_a_batch_is_read(self) -> None:
         def items() -> Any:
