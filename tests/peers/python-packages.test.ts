@@ -32,12 +32,12 @@ const skip =
 /** Debian 12 and 13 have other versions. */
 const otherVersion = '3.12';
 
-/** Leaves only micromamba in /usr/local/bin, and opens the TUN device. Arguments: micromamba, a scratch path. */
+/** Empties /usr/local/bin but for micromamba, and opens TUN. Arguments: micromamba, a scratch path. */
 const prepareNode = `
 mkdir -m 755 "$2"; cp "$1" "$2"; mount --bind "$2" /usr/local/bin
 mkdir -p /dev/net; mount -t tmpfs -o mode=755 tun /dev/net; mknod -m 666 /dev/net/tun c 10 200`;
 
-/** Prints the result of a local call, and then those of a map and an executor, which must share an environment. */
+/** Prints the results of a local call, a map and an executor. The last two must share an environment. */
 const program = `
 import ast, os, sys, muster, shop
 packages = ast.literal_eval(sys.argv[1])

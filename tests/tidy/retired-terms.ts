@@ -34,7 +34,7 @@ const identifiers: readonly (readonly [pattern: RegExp, replacement: string])[] 
 
 /** Names that other projects define, or that stored data and old URLs contain. */
 const fixedNames =
-  /\bnew Visitor\b|\bVisitor\b(?=.*'oxc-parser')|\/fleet\b(?![-.])|\bFleet line\b/g;
+  /\bnew Visitor\b|\bVisitor\b(?=.*'oxc-parser')|\/fleet\b(?![-.])|\bFleet line\b|\btemp_folder\b/g;
 
 /** Files that must quote retired words. */
 const exemptFiles = /^package-lock\.json$|retired-terms|\.txt$|\/fixtures\//;

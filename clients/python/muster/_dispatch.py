@@ -343,8 +343,8 @@ class Calls(Dispatcher):
         """Yields batches in order, as ``decode`` returns them."""
         resources = self._spec.get("resources", {})
         # The benchmark says nothing about calls that wait for a GPU or for I/O.
-        is_cpu_bound = resources.get("cpus", 1) >= 1 and not (resources.get("gpus") or resources.get("gpu_memory_bytes"))
-        if self._workers > 1 and is_cpu_bound:
+        has_gpu = resources.get("gpus") or resources.get("gpu_memory_bytes")
+        if self._workers > 1 and resources.get("cpus", 1) >= 1 and not has_gpu:
             self._pace = Pace(self._pool.node_speeds())
         self._start_threads(self._workers)
         next_index, reported = 0, 0
@@ -403,12 +403,12 @@ class Calls(Dispatcher):
             return False
         now, seconds = time.monotonic(), self._pace.seconds_on(slot.last_node)
         held_seconds = 0.0 if slot.held_since is None else now - slot.held_since
-        patience = max(_HOLD_SECONDS_MIN, 2 * seconds) if self._pace.is_measured else _HOLD_SECONDS_MAX
+        timeout = max(_HOLD_SECONDS_MIN, 2 * seconds) if self._pace.is_measured else _HOLD_SECONDS_MAX
         others = []
         for other in self._slots:
             worker, node = other.worker, other.node
             if worker is not None and worker.is_connected:
-                limit = patience
+                limit = timeout
             elif node is not None:
                 limit = min(_STARTUP_SECONDS, seconds) if self._pace.is_measured else _STARTUP_SECONDS
             else:

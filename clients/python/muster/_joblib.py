@@ -20,7 +20,9 @@ from ._pickles import Scope
 from ._worker import call_joblib_batch
 
 #: The options of ``Parallel`` that concern only local processes, or that joblib itself applies.
-_IGNORED_OPTIONS = frozenset("context idle_worker_timeout max_nbytes mmap_mode prefer require temp_folder verbose".split())
+_IGNORED_OPTIONS = frozenset(
+    "context idle_worker_timeout max_nbytes mmap_mode prefer require temp_folder verbose".split()
+)
 _THREAD_VARIABLES = [f"{library}_NUM_THREADS" for library in ("OMP", "OPENBLAS", "MKL", "BLIS", "NUMBA", "NUMEXPR")]
 
 
