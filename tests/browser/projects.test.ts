@@ -367,7 +367,7 @@ test('a listed repository selects its own secrets, and large data gets a choice'
 test('a loss can be accepted, and the question of a restore has no default', async () => {
   const [saved] = JSON.parse(await muster.muster('backup', '--format', 'json'));
   const sizes = [{ source: 'shop_data', bytes: 1 << 30, excluded: [], shrunkBytes: 0 }];
-  const error = lossText({ sizes }, 'shop', saved.to);
+  const error = lossText({ sizes }, 'shop', saved.to, []);
   const data = [{ ...saved, state: 'degraded', error, has_loss: true }];
   await page.route('**/volume-backups', (route) =>
     route.fulfill({ json: { status: 'success', data } }),

@@ -48,6 +48,8 @@ export interface BackupSystem {
   /** Returns the state afterwards. */
   backUp(acceptsLoss: boolean): Promise<string>;
   lose(what: 'repository' | 'snapshots'): Promise<void>;
+  /** Leaves the repository room for only so many snapshots. */
+  limit?(snapshotsMax: number): Promise<void>;
   restore(options: RestoreOptions): Promise<RestoreOutcome>;
   undo?(): Promise<void>;
   observe(): Promise<{ readonly files: Files; readonly release: Release }>;
@@ -85,6 +87,7 @@ const step = fc.oneof(
   },
   fc.record({ kind: kind('lose the disk') }),
   fc.record({ kind: kind('return the disk') }),
+  fc.record({ kind: kind('fill the repository') }),
   fc.record({ kind: kind('lose'), what: fc.constantFrom('repository', 'snapshots') }),
   {
     weight: 4,
@@ -124,9 +127,13 @@ class Model {
   /** The paths that the words of the settings meant. */
   readonly meant = { exclude: new Array<string>(), live: new Array<string>() };
   snapshots: Snapshot[] = [];
+  snapshotsMax = Infinity;
   /** Whether the film was in the last accepted backup. */
   hadFilm = false;
-  lost: 'repository' | 'reported repository' | 'snapshots' | undefined;
+  /** The losses that have happened, and that the owner has not accepted. */
+  readonly lost = new Set<'repository' | 'newest snapshot'>();
+  /** The losses that the owner has been shown. An acceptance covers only these. */
+  readonly shown = new Set<'repository' | 'newest snapshot' | 'older snapshot' | 'film'>();
   readonly #history: History;
   readonly #system: BackupSystem;
   #count = 0;
@@ -181,10 +188,13 @@ class Model {
       case 'return the disk':
         return await this.#write(film, version);
       case 'lose':
-        if (this.lost?.endsWith('repository')) return;
-        this.lost = next.what;
+        if (this.lost.has('repository')) return;
+        this.lost.add(next.what === 'repository' ? next.what : 'newest snapshot');
         this.snapshots = [];
         return await system.lose(next.what);
+      case 'fill the repository':
+        if (system.limit) this.snapshotsMax = 2;
+        return await system.limit?.(this.snapshotsMax);
       case 'restore':
         return await this.#restore(next);
     }
@@ -211,18 +221,37 @@ class Model {
     return isTemporary || this.meant[field].some((top) => isIn(path, top));
   }
 
+  /** Shows what a listing of the repository reveals. Only one lost snapshot is shown at a time. */
+  #list(): void {
+    const { lost, shown } = this;
+    if (lost.has('repository')) shown.add('repository');
+    else if (lost.has('newest snapshot') && !shown.has('older snapshot'))
+      shown.add('newest snapshot');
+  }
+
+  #accept(): void {
+    const { lost, shown } = this;
+    if (shown.has('repository') || shown.has('newest snapshot')) lost.clear();
+    if (shown.has('film')) this.hadFilm = false;
+    shown.clear();
+  }
+
   async #backUp(acceptsLoss: boolean): Promise<void> {
+    const { lost, shown } = this;
     const state = await this.#system.backUp(acceptsLoss);
-    if (this.lost === 'repository' || (this.lost === 'reported repository' && !acceptsLoss)) {
-      this.lost = 'reported repository';
+    if (acceptsLoss && lost.has('repository') === shown.has('repository')) this.#accept();
+    this.#list();
+    if (shown.size === 0) this.snapshots = this.snapshots.slice(-1);
+    if (lost.has('repository') || this.snapshots.length >= this.snapshotsMax)
       return assert.equal(state, 'failed');
-    }
-    if (acceptsLoss) this.lost = undefined;
+    lost.clear();
+    if (shown.delete('newest snapshot')) shown.add('older snapshot');
     const saved = this.release.mounted.filter((part) => !this.#isMeant('exclude', part));
     const isWatched = saved.includes('./photos');
-    const isShrunk = isWatched && this.hadFilm && !this.files.has(film) && !acceptsLoss;
+    const isShrunk = isWatched && this.hadFilm && !this.files.has(film);
     this.hadFilm = isWatched && (isShrunk || this.files.has(film));
-    const isOk = !isShrunk && this.lost === undefined;
+    shown[isShrunk ? 'add' : 'delete']('film');
+    const isOk = shown.size === 0;
     const snapshot = { files: new Map(this.files), release: this.release, parts: saved, isShrunk };
     this.snapshots = [...(isOk ? [] : this.snapshots), snapshot];
     assert.equal(state, isOk ? 'ok' : 'degraded');
@@ -243,7 +272,7 @@ class Model {
     const { skipsLive, includesLibraries, file, answer } = request;
     let options: RestoreOptions = skipsLive ? { skip_live: true } : {};
     const newest = this.snapshots.at(-1);
-    if (this.lost === 'repository') this.lost = 'reported repository';
+    this.#list();
     if (newest === undefined) return assert.equal(await this.#system.restore(options), 'refused');
     let snapshot = newest;
     if (newest.isShrunk) {

@@ -1,5 +1,6 @@
 /** The list of application backups. */
 
+import { useSignal } from '@preact/signals';
 import type { JSX } from 'preact';
 import { sharingNotesOf } from '../../../src/apps/backups/model/backup-text.ts';
 import type { OutputOf } from '../../../src/client/client.ts';
@@ -8,7 +9,13 @@ import { request } from '../../api/api.ts';
 import type { Backup } from '../../api/backups.ts';
 import { mayManage, maySubmit } from '../../api/identity.ts';
 import { useEndpoint, useLive } from '../../api/live.ts';
-import { ConfirmButton, Dialog, DialogButton, RemoveButton } from '../../components/dialog.tsx';
+import {
+  Confirm,
+  ConfirmButton,
+  Dialog,
+  DialogButton,
+  RemoveButton,
+} from '../../components/dialog.tsx';
 import { LoadingOrError } from '../../components/feedback.tsx';
 import { Message } from '../../components/message.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
@@ -41,6 +48,29 @@ const withNote = (text: JSX.Element | string, note: string | false) => (
     {text} <div class="muted note">{note}</div>
   </div>
 );
+
+type Row = OutputOf<'GET /volume-backups'>[number];
+
+function AcceptLoss({ backup, onClose }: { readonly backup: Row; readonly onClose: () => void }) {
+  // The row is refreshed while the dialog is open.
+  const { name: id, to, error, loss_id } = useSignal(backup).value;
+  return (
+    <Confirm
+      title={`Accept the loss in the backup of ${id}?`}
+      action="Accept and back up"
+      onClose={onClose}
+      onConfirm={() => request('POST /volumes/:id/backup', { id, to, accept_loss: true, loss_id })}
+    >
+      <p>
+        <Message text={error ?? ''} />
+      </p>
+      <p>
+        First check that no disk is missing. This backup accepts that loss, creates the repository
+        if it is gone, and deletes the snapshots that the retention does not keep.
+      </p>
+    </Confirm>
+  );
+}
 
 /** @param children Shown if there is no backup. */
 export function BackupTable({
@@ -100,25 +130,9 @@ export function BackupTable({
               {(onClose) => <BackUpNow backup={backup} onClose={onClose} />}
             </DialogButton>
             {backup.has_loss && (
-              <ConfirmButton
-                label="Accept the loss…"
-                title={`Accept the loss in the backup of ${backup.name}?`}
-                action="Accept and back up"
-                onClosed={onChanged}
-                onConfirm={() =>
-                  request('POST /volumes/:id/backup', {
-                    id: backup.name,
-                    to: backup.to,
-                    accept_loss: true,
-                  })
-                }
-              >
-                <p>
-                  First check that no disk is missing. This backup accepts the present data, creates
-                  the repository if it is gone, and deletes the snapshots that the retention does
-                  not keep.
-                </p>
-              </ConfirmButton>
+              <DialogButton label="Accept the loss…" onClosed={onChanged}>
+                {(onClose) => <AcceptLoss backup={backup} onClose={onClose} />}
+              </DialogButton>
             )}
             <DialogButton label="Restore…" onClosed={onChanged}>
               {(onClose) => <RestoreDialog name={backup.name} backup={backup} onClose={onClose} />}

@@ -72,6 +72,7 @@ const Backup = namedObject('VolumeBackup', {
     }),
   ),
   has_loss: Type.Boolean({ description: 'whether `error` is a loss that `accept_loss` accepts' }),
+  loss_id: Type.Optional(Type.String({ description: 'identifies that loss' })),
   shares: Type.Union([Type.Enum(['disk', 'node']), Type.Null()], {
     description: 'what the repository has in common with the data',
   }),
@@ -169,8 +170,9 @@ const BackupRequest = Type.Object({
     schedule: nullable(textField('cron expression; null ends the schedule', 256)),
     accept_loss: Type.Boolean({
       description:
-        'accept smaller data, a lost snapshot, or the loss of the repository that the last backup has reported',
+        'accept the smaller data, lost snapshot or missing repository that has been reported; a further loss is reported again',
     }),
+    loss_id: textField('`accept_loss` applies only if the backup still has this `loss_id`', 64),
     create_only: Type.Boolean({ description: 'fail if the repository already has settings' }),
     origin_node_id: textField('the caller’s machine, which a `/DIRECTORY` could also mean', 256),
     default_time_zone: textField('time zone for a schedule that has none yet', 64),

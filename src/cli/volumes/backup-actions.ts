@@ -69,6 +69,7 @@ interface BackupFlags extends RepositoryFlags {
   readonly stop?: boolean;
   readonly off?: boolean;
   readonly acceptLoss?: boolean;
+  readonly lossId?: string;
   readonly yes?: boolean;
 }
 
@@ -126,6 +127,7 @@ export async function backUpVolume(
         origin_node_id: originOf(cli),
         ...settings,
         ...(acceptLoss && { accept_loss: true }),
+        loss_id: flags.lossId,
         ...consent,
       }),
     );

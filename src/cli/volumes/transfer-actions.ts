@@ -203,6 +203,7 @@ export const backupView = viewOf<DataBackupView>('name', {
   next_at: [],
   options: [],
   has_loss: [],
+  loss_id: [],
   shares: [],
   data_read_at: [],
 });

@@ -162,8 +162,9 @@ export function defineVolumeTransfers(volumes: MusterCommand, run: Run): void {
       .option('--no-include', 'save no such path')
       .option(
         '--accept-loss',
-        'accept that data has shrunk, or that a snapshot or the repository is gone',
+        'accept the reported loss: data has shrunk, or a snapshot or the repository is gone',
       )
+      .option('--loss-id <id>', 'accept it only if it is still the one that an alert has named')
       .option('--off', 'delete the settings for --to, or for all repositories; the snapshots stay')
       .option('-y, --yes', 'confirm that a shorter retention deletes snapshots'),
   ).remoteAction(run(async () => (await backups()).backUpVolume));

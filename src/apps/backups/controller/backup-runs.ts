@@ -33,10 +33,11 @@ import {
   tagsOf,
 } from '../model/backup-format.ts';
 import {
+  acceptedSizes,
   type History,
   hasLoss,
-  lossText,
   shrunkPartsOf,
+  withAcceptance,
   withListing,
   withSizes,
 } from '../model/history.ts';
@@ -54,7 +55,7 @@ const cheapStageBytesMax = 10 * 2 ** 30;
 interface Run extends Pick<BackupSet, 'id' | 'before'> {
   readonly record: BackupRecord;
   readonly tracker: Tracker;
-  /** The owner has accepted the losses that history.ts would report. */
+  /** The owner has accepted the losses that the record reports. */
   readonly acceptsLoss: boolean;
   /** From the last backup of the application, to any repository. */
   readonly lastSizes: History['sizes'];
@@ -196,15 +197,19 @@ export class BackupRuns {
         if (!mustExist || !hasReason(error, 'repository_missing')) throw error;
         const history = { ...known, isMissing: true };
         await update({ history });
-        throw new MusterError('CONFLICT', lossText(history, record.name, to) ?? errorText(error));
+        throw new MusterError(
+          'CONFLICT',
+          findingOf({ ...record, history }, to) ?? errorText(error),
+        );
       });
     const earlier = record.recorded
       ? recordedSets(await this.ownSnapshots(place, tracker.signal), record.recorded)
       : [];
     run.onOpened();
-    const history = withListing(acceptsLoss ? { sizes: known.sizes } : known, earlier);
+    const history = (acceptsLoss ? withAcceptance : withListing)(known, earlier);
     if (hasLoss(history) || hasLoss(known)) await update({ history });
-    const sizes = known.sizes ?? run.lastSizes ?? (await this.#savedSizes(run, place));
+    const lastSizes = acceptsLoss ? acceptedSizes(run.lastSizes) : run.lastSizes;
+    const sizes = history.sizes ?? lastSizes ?? (await this.#savedSizes(run, place));
     return { peer, earlier, history: { ...history, sizes } };
   }
 
@@ -270,7 +275,7 @@ export class BackupRuns {
   }
 
   async #saveData(
-    { record, tracker, id, before, acceptsLoss }: Run,
+    { record, tracker, id, before }: Run,
     place: BackupPlace,
     { peer, last, listed }: { peer: string; last: BackupSet | undefined; listed: History },
   ) {
@@ -348,7 +353,7 @@ export class BackupRuns {
     const live = pathsOf(parts, 'live').map((path) => hash('sha256', path).slice(0, 8));
     // A write through a mapping can leave the times of a file as restic saw them while it was live.
     const parent = last?.live.every((it) => live.includes(it)) ? last.data : undefined;
-    const history = withSizes(acceptsLoss ? {} : listed, parts);
+    const history = withSizes(listed, parts);
     const setPlace = {
       ...place,
       host: this.#host,

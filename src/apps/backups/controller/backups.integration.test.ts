@@ -498,7 +498,10 @@ test('data that has shrunk raises the alert and stops the pruning, but no update
   assert.match(await backUp(49), /film_data has shrunk from 100 MiB to 49 MiB/);
   await backUp(49, ' --exclude *.tmp');
   assert.deepEqual(state(), ['degraded', 3]);
-  assert.match(statusOf('film').summary, /muster backup film --to nas:.film --accept-loss$/);
+  assert.match(
+    statusOf('film').summary,
+    /--exclude '\*.tmp' --exclude film_data; .* muster backup film --to nas:.film --accept-loss/,
+  );
   assert.match(await muster('snapshots film'), /100 MiB.*49 MiB +- +shrunk/s);
   const { json } = await post('volumes/film/restore/plan');
   assert.partialDeepStrictEqual(json, {
@@ -513,6 +516,44 @@ test('data that has shrunk raises the alert and stops the pruning, but no update
   assert.deepEqual(state(), ['ok', 2]);
   await backUp(1, ' --exclude /data/cache');
   assert.deepEqual(state(), ['ok', 2]);
+});
+
+/** The command with which the alert of a backup offers to accept its loss. */
+const acceptanceOf = (name: string) => statusOf(name).summary.replace(/.* muster /, '');
+
+test('an acceptance covers only the loss that was shown', async () => {
+  await deploy('seen');
+  const backUp = (mebibytes: number, line = 'backup seen') => {
+    node.facts.set('seen-data', { bytes: mebibytes << 20, free_bytes: 2 ** 40 });
+    return muster(line);
+  };
+  await backUp(1000, `backup seen --to /seen --keep-last 1 ${noPeriods}`);
+  await backUp(400);
+  const shown = snapshotsIn('/seen').at(-1) ?? '';
+  assert.match(await backUp(100, acceptanceOf('seen')), /not accepted.* 400 MiB to 100 MiB/);
+  const outdated = acceptanceOf('seen');
+  await backUp(20);
+  assert.match(await backUp(20, outdated), /not accepted.* 400 MiB to 20 MiB/);
+  assert.ok(snapshotsIn('/seen').includes(shown));
+  const current = acceptanceOf('seen');
+  await backUp(21);
+  await backUp(21, current);
+  assert.deepEqual([statusOf('seen').state, snapshotsIn('/seen').length], ['ok', 1]);
+});
+
+test('a loss that has filled the repository is shown with the error, and can be accepted', async () => {
+  node.intercept = (job) => {
+    if (job.action === 'backup' && job.data && snapshotsIn('/seen').length >= 2)
+      throw new MusterError('CONFLICT', 'no space', { reason: { code: 'repository_full' } });
+  };
+  await muster('backup seen');
+  const both = /no space.*has shrunk.*--accept-loss/s;
+  assert.match(await muster('backup seen', 1), both);
+  assert.match(statusOf('seen').summary, both);
+  assert.match(await muster('backup -o json'), both);
+  await muster(acceptanceOf('seen'));
+  assert.equal(statusOf('seen').state, 'ok');
+  await muster('services remove seen --yes');
 });
 
 test('only --accept-loss ends the alert for a lost repository or snapshot, unless they return', async () => {

@@ -46,6 +46,7 @@ import {
   keyOf,
   LastingFailure,
   optionsOf,
+  problemText,
   type RepositoryRef,
   regularOf,
   secretsOf,
@@ -56,7 +57,7 @@ import {
   setsOwnedBy,
   snapshotsOf,
 } from '../model/backup-format.ts';
-import { type History, hasLoss, withListing } from '../model/history.ts';
+import { type History, hasLoss, lossIdOf, withListing } from '../model/history.ts';
 import { expiredSets, isShorter, retentionOf, retentionRules } from '../model/retention.ts';
 import { resolveWords, wordsOf } from '../model/selection.ts';
 import { BackupRuns } from './backup-runs.ts';
@@ -74,6 +75,8 @@ interface TakeOptions {
   /** The repository or its credentials are new, so any failure to open it makes the settings unusable. */
   readonly isUntried?: boolean;
   readonly acceptsLoss?: boolean;
+  /** Limits `acceptsLoss` to the losses with this id. */
+  readonly lossId?: string | undefined;
 }
 
 export class VolumeBackups {
@@ -210,6 +213,7 @@ export class VolumeBackups {
     const data = this.subjects.dataOf(record);
     const to = this.#repositoryOf(record);
     const { nodeId } = record.repository;
+    const { history = {} } = record;
     const sharesNode =
       nodeId !== undefined && this.#deps.applications.nodesOf(data).includes(nodeId);
     const shared = record.sharedDiskNodeId === nodeId ? 'disk' : 'node';
@@ -221,10 +225,11 @@ export class VolumeBackups {
       to,
       schedule: record.schedule?.cron ?? null,
       state: this.#statusOf(record).state,
-      error: record.error ?? findingOf(record, to) ?? null,
+      error: problemText(record.error, findingOf(record, to)) || null,
       warnings: record.warnings ?? [],
       snapshot: record.snapshot ?? null,
-      has_loss: hasLoss(record.history ?? {}),
+      has_loss: hasLoss(history),
+      ...(hasLoss(history) && { loss_id: lossIdOf(history) }),
       shares: sharesNode ? shared : null,
       size_bytes: record.sizes?.data ?? null,
       added_bytes: record.sizes?.added ?? null,
@@ -254,10 +259,13 @@ export class VolumeBackups {
       confirm_losses: isConfirmed,
       create_only: isNew,
       accept_loss: acceptsLoss = false,
+      loss_id: lossId,
       origin_node_id: originId,
       default_time_zone: zone = 'UTC',
       ...changes
     } = request;
+    if (lossId !== undefined && !acceptsLoss)
+      throw new MusterError('INVALID_ARGUMENT', '--loss-id requires --accept-loss');
     const ref = this.#refOf(caller, name);
     const owned = this.subjects.ownerOf(ref);
     if (owned) access.require(caller, 'volume.manage', owned);
@@ -275,7 +283,7 @@ export class VolumeBackups {
       const saved = this.#saved(caller, name);
       const records = named ? [named] : regularOf(saved);
       for (const record of records) applications.authorise(caller, this.subjects.dataOf(record));
-      return this.#start(saved[0], records, { acceptsLoss });
+      return this.#start(saved[0], records, { acceptsLoss, lossId });
     }
     const to = changes.to ?? this.#onlyRepository(caller, name);
     const known = this.#knownAt(name, to);
@@ -298,7 +306,7 @@ export class VolumeBackups {
       );
     const isUntried =
       !known || !isDeepStrictEqual(optionsOf(known.repository), optionsOf(record.repository));
-    return this.#start(record, [record], { undo, isUntried, acceptsLoss });
+    return this.#start(record, [record], { undo, isUntried, acceptsLoss, lossId });
   }
 
   /** Throws if a directory without a node could be on the caller's machine, or on that of the data. */
@@ -672,7 +680,8 @@ export class VolumeBackups {
 
   /** Takes one backup, within an operation. One from before a repair does not count as the last backup. */
   async take(record: BackupRecord, tracker: OperationContext, options: TakeOptions) {
-    const { before, undo, isUntried, acceptsLoss = false } = options;
+    const { before, undo, isUntried, acceptsLoss = false, lossId } = options;
+    const isOutdated = lossId !== undefined && lossId !== lossIdOf(record.history ?? {});
     const key = `${record.repository.nodeId} ${record.repository.location}`;
     const set = randomUUID().slice(0, 8);
     const { signal, begin } = tracker;
@@ -688,7 +697,7 @@ export class VolumeBackups {
         tracker,
         id: set,
         before: before ?? null,
-        acceptsLoss,
+        acceptsLoss: acceptsLoss && !isOutdated,
         lastSizes: this.active
           .filter((it) => it.name === record.name)
           .toSorted((a, b) => (b.checkedAt ?? 0) - (a.checkedAt ?? 0))[0]?.history?.sizes,
@@ -701,7 +710,9 @@ export class VolumeBackups {
         },
       });
       if (before !== 'repair') await this.#recordEnd(record, { snapshot: set, warnings });
-      return { set, warnings: finding ? [...warnings, finding] : warnings };
+      if (!finding) return { set, warnings };
+      const note = acceptsLoss && !record.isDamaged ? 'a later loss was not accepted: ' : '';
+      return { set, warnings: [...warnings, note + finding] };
     } catch (error) {
       // This includes a cancellation, which is how a user ends the retries for a mistyped address.
       const isUnopened = isUntried && !repository.isOpen && !this.#deps.stopping.aborted;
@@ -724,6 +735,15 @@ export class VolumeBackups {
       // A cancelled backup has not failed, and is not repeated until it is due again.
       if (!this.#deps.stopping.aborted && before !== 'repair')
         await this.#recordEnd(record, signal.aborted ? {} : failure);
+      // A pending loss is why the retention has not freed the disk.
+      const current = this.#records.get(keyOf(record)) ?? record;
+      if (hasReason(error, 'repository_full'))
+        throw reworded(error, {
+          details: problemText(
+            toMusterError(error).details,
+            findingOf(current, this.#repositoryOf(record)),
+          ),
+        });
       throw error;
     }
   }

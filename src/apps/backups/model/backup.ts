@@ -12,7 +12,7 @@ import type { backupStates } from '../../volumes/model/backup-states.ts';
 import { withoutDetails } from '../../volumes/model/progress.ts';
 import { type History, lossText } from './history.ts';
 import type { Retention } from './retention.ts';
-import type { SelectionSettings } from './selection.ts';
+import { below, type SelectionSettings } from './selection.ts';
 
 export type Destination =
   | { readonly kind: 's3' | 'rest' | 'sftp'; readonly url: string }
@@ -200,11 +200,19 @@ export function dueAt(record: BackupRecord): number | null {
 }
 
 /** What the history of a backup reveals, with the next step. */
-export function findingOf({ name, history = {}, isDamaged }: BackupRecord, to: string) {
+export function findingOf({ name, history = {}, isDamaged, exclude }: BackupRecord, to: string) {
   const command = shellWords(['muster', 'backup', name, '--to', to]);
   const damage = `${to} is damaged; back up to a new repository, or repair it with restic and check it with ${command}`;
-  return isDamaged && !history.isMissing ? damage : lossText(history, name, to);
+  // A word can come to name other data, but its part cannot.
+  const excluded = exclude.map(({ word, part, subpath }) =>
+    part === '*' ? word : below(part, subpath),
+  );
+  return isDamaged && !history.isMissing ? damage : lossText(history, name, to, excluded);
 }
+
+/** Joins the error of the last backup and the finding. A missing repository is both. */
+export const problemText = (error: string | undefined, finding: string | undefined): string =>
+  [...new Set([error, finding])].filter(Boolean).join('; in addition, ');
 
 /**
  * @param to Describes the repository.
@@ -225,8 +233,10 @@ export function backupStatus(
   });
   if (!isReachable) return status('unreachable', 'is on a node that is offline or was removed');
   const finding = findingOf(record, to);
-  if (error !== undefined)
-    return status('failed', `failed: ${finding ?? `${withoutDetails(error)}; see muster backup`}`);
+  if (error !== undefined) {
+    const cause = error === finding ? error : `${withoutDetails(error)}; see muster backup`;
+    return status('failed', `failed: ${problemText(cause, finding)}`);
+  }
   if (finding) return status('degraded', `is degraded: ${finding}`);
   if (wallMs - (dueAt(record) ?? wallMs) > staleAfterMs)
     return status('stale', `is overdue and ${last}`);

@@ -20,7 +20,14 @@ import type { ServiceRecord } from '../../services/model/service.ts';
 import { ownDataOf, partsOf } from '../../volumes/model/application.ts';
 import { partNamesIn } from '../../volumes/model/part-names.ts';
 import type { BackupSet, Manifest } from './backup-format.ts';
-import { type History, hasLoss, shrunkPartsOf, withListing, withSizes } from './history.ts';
+import {
+  type History,
+  hasLoss,
+  shrunkPartsOf,
+  withAcceptance,
+  withListing,
+  withSizes,
+} from './history.ts';
 import { latestSet, namedBy, withScopes } from './restore-choices.ts';
 import { namesIn } from './restore-plan.ts';
 import type { RestoreFields } from './restore-text.ts';
@@ -48,6 +55,7 @@ function plannedSystem(): BackupSystem {
   let history: History = {};
   let sets: StoredSet[] | undefined = [];
   let count = 0;
+  let setsMax = Infinity;
 
   function present() {
     const mounts = release.mounted
@@ -68,11 +76,19 @@ function plannedSystem(): BackupSystem {
   const pathsIn = (source: string, all: Files) =>
     [...all.keys()].filter((path) => sourceOf(partOf(path)) === source);
 
+  function prune(): void {
+    const expired = hasLoss(history) ? [] : expiredSets(sets ?? [], retention);
+    sets = sets?.filter((it) => !expired.includes(it));
+  }
+
   function backUp(acceptsLoss: boolean): string {
     if (sets === undefined && !(acceptsLoss && history.isMissing)) {
       history = { ...history, isMissing: true };
       return 'failed';
     }
+    history = (acceptsLoss ? withAcceptance : withListing)(history, sets ?? []);
+    prune();
+    if ((sets?.length ?? 0) >= setsMax) return 'failed';
     const { application, names } = present();
     const { data, liveIn, excludedIn } = selectionOf(application, names, settings);
     const saved = new Map<string, string>();
@@ -83,7 +99,7 @@ function plannedSystem(): BackupSystem {
       const bytes = paths.includes(film) ? filmBytes : paths.length;
       return { name: source, source, aliases: [], bytes, excluded, live: liveIn(source) };
     });
-    history = withSizes(withListing(acceptsLoss ? {} : history, sets ?? []), parts);
+    history = withSizes(history, parts);
     const id = String(++count);
     const set = {
       id,
@@ -101,15 +117,14 @@ function plannedSystem(): BackupSystem {
       files: saved,
       release,
     };
-    const all = [...(sets ?? []), set];
+    sets = [...(sets ?? []), set];
     history = { ...history, newest: id };
-    const expired = hasLoss(history) ? [] : expiredSets(all, retention);
-    sets = all.filter((it) => !expired.includes(it));
+    prune();
     return hasLoss(history) ? 'degraded' : 'ok';
   }
 
   function restore(request: RestoreFields): boolean {
-    if (sets === undefined) history = { ...history, isMissing: true };
+    history = sets ? withListing(history, sets) : { ...history, isMissing: true };
     const id = request.snapshot ?? latestSet(request, sets ?? [])?.id;
     const set = sets?.find((it) => it.id === id);
     if (set === undefined) return false;
@@ -141,6 +156,7 @@ function plannedSystem(): BackupSystem {
       void (settings = resolveWords({ ...words, include: [] }, present().names)),
     backUp: async (acceptsLoss) => backUp(acceptsLoss),
     lose: async (what) => void (sets = what === 'snapshots' ? [] : undefined),
+    limit: async (max) => void (setsMax = max),
     async restore(options) {
       try {
         return restore({ id: 'shop', ...options }) ? 'restored' : 'refused';

@@ -3,8 +3,9 @@
  * without complaint, so only the history shows such a loss.
  *
  * Invariant: while a loss is pending, no snapshot is pruned. It ends when the data or the snapshot returns,
- * or when the owner accepts it.
+ * or when the owner accepts it. An acceptance covers only the losses that have been reported.
  */
+import { crc32 } from 'node:zlib';
 import { shellWords } from '../../../lib/command-text.ts';
 import { formatSize } from '../../../lib/size.ts';
 import { serviceLimits } from '../../services/limits.ts';
@@ -33,6 +34,19 @@ export function withListing(history: History, sets: readonly Pick<BackupSet, 'id
   return { ...history, lost, isMissing: false };
 }
 
+/** Like `withListing`, if the owner has accepted the losses that the history reports. */
+export function withAcceptance(history: History, sets: readonly Pick<BackupSet, 'id'>[]): History {
+  const { newest, lost, isMissing = false, sizes } = history;
+  const coversNewest = newest === lost || (isMissing && sets.length === 0);
+  return withListing(
+    { newest: coversNewest ? undefined : newest, sizes: acceptedSizes(sizes) },
+    sets,
+  );
+}
+
+export const acceptedSizes = (sizes: History['sizes']): History['sizes'] =>
+  sizes?.map(({ shrunkBytes, ...part }) => ({ ...part, bytes: shrunkBytes ?? part.bytes }));
+
 /** The history after the parts have been measured. */
 export function withSizes(history: History, parts: readonly AcceptedSize[]): History {
   const sizes = parts.map(({ source, bytes, excluded }): AcceptedSize => {
@@ -44,7 +58,7 @@ export function withSizes(history: History, parts: readonly AcceptedSize[]): His
     const hasShrunk =
       accepted && accepted.bytes >= serviceLimits.watchedPartBytesMin && bytes < accepted.bytes / 2;
     return hasShrunk && isComparable
-      ? { ...accepted, shrunkBytes: bytes }
+      ? { ...accepted, excluded, shrunkBytes: bytes }
       : { source, bytes, excluded };
   });
   return { ...history, sizes };
@@ -57,25 +71,53 @@ export const hasLoss = (history: History): boolean =>
   history.isMissing === true || history.lost !== undefined || shrunkPartsOf(history).length > 0;
 
 /**
- * Describes the pending loss and the next step, if there is one.
- * @param to Describes the repository.
+ * Identifies the pending losses, so that the command in an old alert accepts no later one. It ignores
+ * the daily changes of a part that has shrunk, but changes before that part has halved again.
  */
-export function lossText(history: History, name: string, to: string): string | undefined {
-  const accept = shellWords(['muster', 'backup', name, '--to', to, '--accept-loss']);
+export function lossIdOf(history: History): string {
+  const parts = shrunkPartsOf(history).map(({ source, shrunkBytes = 0 }) => [
+    source,
+    Math.floor(Math.log2(Math.max(shrunkBytes, serviceLimits.watchedPartBytesMin / 2))),
+  ]);
+  const losses = [history.isMissing === true, history.lost, parts];
+  return crc32(JSON.stringify(losses)).toString(16).padStart(8, '0');
+}
+
+/**
+ * Describes the pending losses and the next step, if there are any.
+ * @param to Describes the repository.
+ * @param excluded The saved words of `--exclude`, which a command must repeat.
+ */
+export function lossText(
+  history: History,
+  name: string,
+  to: string,
+  excluded: readonly string[],
+): string | undefined {
+  if (!hasLoss(history)) return undefined;
+  const backUp = (...flags: string[]) =>
+    shellWords(['muster', 'backup', name, '--to', to, ...flags]);
+  const accept = backUp('--accept-loss', '--loss-id', lossIdOf(history));
+  const shrunk = shrunkPartsOf(history);
+  const sizes = shrunk.map(
+    ({ source, bytes, shrunkBytes = 0 }) =>
+      `${source} has shrunk from ${formatSize(bytes)} to ${formatSize(shrunkBytes)}`,
+  );
   if (history.isMissing)
-    return `there is no repository in ${to} any more; mount its disk, or start a new one with ${accept}`;
+    return `${[`there is no repository in ${to} any more`, ...sizes].join(', and ')}; mount its disk, or start a new one with ${accept}`;
   const losses = [
     ...(history.lost ? [`the snapshot ${history.lost} is gone from ${to}`] : []),
-    ...shrunkPartsOf(history).map(
-      ({ source, bytes, shrunkBytes = 0 }) =>
-        `${source} has shrunk from ${formatSize(bytes)} to ${formatSize(shrunkBytes)}`,
-    ),
+    ...sizes,
   ];
-  if (losses.length === 0) return undefined;
-  const paths = shrunkPartsOf(history).flatMap(({ source }) => ['--path', source]);
+  const sources = shrunk.map(({ source }) => source);
+  const paths = sources.flatMap((it) => ['--path', it]);
   const restore = shellWords(['muster', 'restore', name, '--from', to, ...paths]);
-  const recovery = paths.length > 0 ? `, or recover the files with \`${restore}\`,` : '';
-  return `${losses.join(', and ')}, so no snapshot is pruned; mount any missing disk${recovery} and repeat the backup; or accept the loss with ${accept}`;
+  const exclusions = shellWords([...excluded, ...sources].flatMap((it) => ['--exclude', it]));
+  const steps =
+    shrunk.length > 0
+      ? `mount any missing disk, or recover the files with \`${restore}\`, and repeat the backup; or omit a mere cache with ${exclusions}`
+      : 'mount any missing disk and repeat the backup';
+  return `${losses.join(', and ')}, so no snapshot is pruned; ${steps}; or accept the loss with ${accept}`;
 }
 
 /** Why a restore does not use a snapshot unless it is named. */
