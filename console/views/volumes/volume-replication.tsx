@@ -151,11 +151,14 @@ function Replicate({ replication, onClose }: Partial<DialogProps> & Pick<DialogP
   );
 }
 
-function Promote({ replication, onClose }: DialogProps) {
-  const { name: id, is_source_online: isOnline } = replication;
+function Promote({ replication: current, onClose }: DialogProps) {
+  // A failover must not reverse the direction of a dialog that is open.
+  const replication = useSignal(current).value;
+  const { name: id, is_source_online: isOnline, to } = replication;
   const skipsFinalCopy = useSignal(false);
   const usesLastCopy = skipsFinalCopy.value || !isOnline;
-  const send = () => request('POST /volumes/:id/promote', { id, last_copy: usesLastCopy });
+  const send = () =>
+    request('POST /volumes/:id/promote', { id, last_copy: usesLastCopy, to: to ?? undefined });
   return (
     <Confirm
       title={`Promote the copy of ${id}?`}

@@ -334,6 +334,7 @@ export const volumes = defineEndpoints('services', {
             'take no final copy, and lose the writes since the last one; required if the source is offline, which must then be switched off',
         }),
       ),
+      to: Type.Optional(textField('fail unless the copy is on the node with this name', 256)),
     },
     output: refTo(VolumeOperation),
     audit: ({ id }) => ({ action: 'volume.promote', subject: id }),

@@ -275,7 +275,8 @@ export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndp
       await replications.acknowledge(id, call);
       return {};
     },
-    promote: ({ id, last_copy }, { caller }) => replications.promote(caller, id, last_copy).view,
+    promote: ({ id, last_copy, to }, { caller }) =>
+      replications.promote(caller, id, last_copy, to).view,
     operations: (_request, { caller }) => operations.list(caller),
     operation: ({ id }, { caller }) => operations.showTo(caller, id),
     waitForOperation: async ({ id, timeout_ms: timeoutMs = 30_000 }, call) =>

@@ -334,6 +334,7 @@ export async function promoteVolume(
   const started = await cli.request('POST /volumes/:id/promote', {
     id,
     last_copy: usesLastCopy,
+    to: before.to ?? undefined,
   });
   await untilSucceeded(
     cli,

@@ -126,6 +126,12 @@ describe('a replicated project', () => {
       await volumes(true, 'promote', 'shop_data', '--yes'),
       /the writes after \S+ were lost/,
     );
+    // Another user had confirmed the same promotion, which must not reverse it.
+    const again = { id: 'shop_data', last_copy: true, to: 'main' };
+    await assert.rejects(
+      (await main.client()).request('POST /volumes/:id/promote', again),
+      /the copy of shop_data is not on main/,
+    );
     assert.ok((await untilShop(main)).found >= acknowledged);
     assert.match(
       await main.expect('events', '--format=json'),

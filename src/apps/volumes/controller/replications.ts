@@ -545,9 +545,14 @@ export class VolumeReplications {
     return warnings;
   }
 
-  promote(caller: AuthenticatedCaller, name: string, usesLastCopy = false): Operation {
+  /** @param to The node that the caller was shown. Another promotion reverses the direction. */
+  promote(caller: AuthenticatedCaller, name: string, usesLastCopy = false, to?: string): Operation {
     const record = this.#require(name);
     this.#authorise(caller, record);
+    if (to !== undefined && to !== this.#node(record.toId)?.name)
+      throw new MusterError('CONFLICT', `the copy of ${name} is not on ${to}`, {
+        suggestion: 'it may have been promoted meanwhile; see: muster volumes replicate',
+      });
     this.#assertNotStranded(record);
     this.#assertNotPromoting(record);
     if (!usesLastCopy && !this.#node(record.fromId)?.online) {
