@@ -95,12 +95,11 @@ export async function prune(
     throw new MusterError('INVALID_ARGUMENT', '--unused applies to the whole cluster', {
       suggestion: 'omit --on or --unused',
     });
+  const preview =
+    selection && !options.yes ? await cli.request('GET /files/prunable', selection) : undefined;
   if (!options.yes) {
     await cli.note(pruneEffects);
-    if (selection)
-      await cli.note(
-        `Because of --unused, it does delete ${filesText(await cli.request('GET /files/prunable', selection))}.`,
-      );
+    if (preview) await cli.note(`Because of --unused, it does delete ${filesText(preview)}.`);
     if (!(await requireConfirmation(cli, 'nothing was deleted'))) return 1;
   }
   const { results, status } = await onEachNode(cli, options.node, async (id) => {
@@ -110,8 +109,10 @@ export async function prune(
   });
   const freed = results.map(({ node, freed_bytes: bytes }) => `${formatSize(bytes)} on ${node}`);
   await cli.showChanges(prunedView, results, `freed ${freed.join(', ') || 'no space'}`);
-  if (selection)
-    await cli.note(`deleted ${filesText(await cli.request('POST /files/prune', selection))}`);
+  if (selection) {
+    const request = { ...selection, as_of_ms: preview?.as_of_ms };
+    await cli.note(`deleted ${filesText(await cli.request('POST /files/prune', request))}`);
+  }
   await noteUnusedVolumes(cli, results);
   return status;
 }

@@ -477,6 +477,7 @@ function combineFailures(failures: ReadonlyMap<string, MusterError>): MusterErro
 const prunedView = viewOf<PrunableView>('bytes', {
   files: { title: 'deleted files' },
   bytes: { title: 'freed', as: formatSize },
+  as_of_ms: [],
 });
 
 export async function prune(
@@ -485,13 +486,17 @@ export async function prune(
   { unused, yes = false }: { readonly unused?: number; readonly yes?: boolean },
 ): Promise<number> {
   const selection = { unused_ms: unused };
-  if (!yes) {
-    const { files, bytes } = await cli.request('GET /files/prunable', selection);
+  const preview = yes ? undefined : await cli.request('GET /files/prunable', selection);
+  if (preview) {
+    const { files, bytes } = preview;
     const question = `Delete ${files} files (${formatSize(bytes)}) of finished tasks?`;
     if (files > 0 && !canPrompt(cli)) throw confirmationRequired(question);
     if (files > 0 && !(await confirm(cli, question, false))) return 1;
   }
-  const pruned = await cli.request('POST /files/prune', selection);
+  const pruned = await cli.request('POST /files/prune', {
+    ...selection,
+    as_of_ms: preview?.as_of_ms,
+  });
   await cli.showChange(
     prunedView,
     pruned,

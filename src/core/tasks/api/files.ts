@@ -14,6 +14,7 @@ import {
 export const Prunable = namedObject('Prunable', {
   files: Count,
   bytes: Type.Integer({ minimum: 0, description: 'disk space used by the files' }),
+  as_of_ms: Type.Optional(Type.Integer({ description: 'the Unix time of a preview' })),
 });
 export type PrunableView = Wire<typeof Prunable>;
 
@@ -73,7 +74,15 @@ export const files = defineEndpoints('files', {
     description:
       'Files needed by waiting or running tasks are kept. Returns the number and size of the deleted files.',
     role: 'admin',
-    input: pruneInput,
+    input: {
+      ...pruneInput,
+      as_of_ms: Type.Optional(
+        Type.Integer({
+          minimum: 0,
+          description: 'from a preview; keeps the files that have become old enough since',
+        }),
+      ),
+    },
     output: refTo(Prunable),
     audit: () => ({ action: 'files.prune', subject: 'files of ended tasks' }),
   }),

@@ -94,16 +94,15 @@ export class FileOperations {
   }
 
   readonly endpoints: Operations<typeof endpoints, Call> = {
-    prunable: async ({ unused_ms: unusedMs }) =>
-      sizeOfFiles(await this.#deps.retention.prunable(unusedMs)),
+    prunable: ({ unused_ms: unusedMs }) => this.#deps.retention.preview(unusedMs),
     kept: async ({ id }, { caller }) => {
       const task = await this.#deps.tasks.findAuthorised(caller, id);
       const { files, files_total } = await this.#queryRetained(task, { path: '*', packed: true });
       return { node: this.#deps.tasks.view(task).node ?? '', files, files_total };
     },
     checkpoint: ({ id }, { caller }) => this.#checkpointOf(caller, id),
-    prune: async ({ unused_ms: unusedMs }) =>
-      sizeOfFiles(await this.#deps.retention.prune(unusedMs)),
+    prune: async ({ unused_ms: unusedMs, as_of_ms: asOfMs }) =>
+      sizeOfFiles(await this.#deps.retention.prune(unusedMs, asOfMs)),
   };
 
   /** Resolves with the blob's size in bytes. Rejects with NOT_FOUND. */

@@ -167,10 +167,11 @@ export class Retention {
   /**
    * The files that no active task needs and that have been unused for `unusedMs`. By default, these
    * are inputs of any age, and outputs that are old enough to have been downloaded.
+   * @param asOfMs The wall-clock time at which the ages are taken, unless it is in the future.
    */
-  async prunable(unusedMs?: number): Promise<readonly BlobInfo[]> {
+  async prunable(unusedMs?: number, asOfMs = Infinity): Promise<readonly BlobInfo[]> {
     const { blobs, clock, neededFiles, uploads } = this.#deps;
-    const now = clock.wallNow();
+    const now = Math.min(clock.wallNow(), asOfMs);
     const files = await blobs.list();
     const referenced = await this.#referencedFiles();
     await this.#deps.refreshNeededFiles?.();
@@ -186,10 +187,15 @@ export class Retention {
     });
   }
 
+  async preview(unusedMs?: number) {
+    const asOfMs = this.#deps.clock.wallNow();
+    return { ...sizeOfFiles(await this.prunable(unusedMs, asOfMs)), as_of_ms: asOfMs };
+  }
+
   /** Deletes the files that `prunable` selects, and resolves with them. */
-  async prune(unusedMs?: number): Promise<readonly BlobInfo[]> {
+  async prune(unusedMs?: number, asOfMs?: number): Promise<readonly BlobInfo[]> {
     const usedBefore = this.#deps.clock.wallNow() - (unusedMs ?? 0);
-    const toDelete = new Set((await this.prunable(unusedMs)).map(({ sha256 }) => sha256));
+    const toDelete = new Set((await this.prunable(unusedMs, asOfMs)).map(({ sha256 }) => sha256));
     return await this.#sweep(usedBefore, (sha256) => !toDelete.has(sha256));
   }
 

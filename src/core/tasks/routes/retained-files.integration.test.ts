@@ -122,9 +122,17 @@ test('pruning can be previewed, and keeps files that are in use or were just upl
   const { files, bytes }: { files: number; bytes: number } = preview.json.data;
   assert.ok(files >= 1 && bytes > 0, preview.text);
   const none = await call('GET', 'files/prunable?unused_ms=3600000', admin);
-  assert.deepEqual(none.json.data, { files: 0, bytes: 0 });
+  assert.partialDeepStrictEqual(none.json.data, { files: 0, bytes: 0 });
   assert.equal((await call('GET', 'files/prunable?unused_ms=-1', admin)).status, 400);
-  const pruned = await call('POST', 'files/prune', admin);
+  const prune = (asOfMs: number) =>
+    client.call('POST', '/api/v1/files/prune', { key: admin, json: { as_of_ms: asOfMs } });
+  const asOfMs: number = preview.json.data['as_of_ms'];
+  assert.equal(
+    (await prune(asOfMs - 3_600_000)).json.data['files'],
+    0,
+    'an older preview had none',
+  );
+  const pruned = await prune(asOfMs);
   assert.deepEqual(pruned.json.data, { files, bytes });
   assert.deepEqual(
     [await isStored(needed), await isStored(done), await isStored(fresh)],
