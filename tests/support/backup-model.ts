@@ -87,6 +87,7 @@ const step = fc.oneof(
   },
   fc.record({ kind: kind('lose the disk') }),
   fc.record({ kind: kind('return the disk') }),
+  fc.record({ kind: kind('empty'), part: fc.constantFrom(...parts) }),
   fc.record({ kind: kind('fill the repository') }),
   fc.record({ kind: kind('lose'), what: fc.constantFrom('repository', 'snapshots') }),
   {
@@ -128,12 +129,14 @@ class Model {
   readonly meant = { exclude: new Array<string>(), live: new Array<string>() };
   snapshots: Snapshot[] = [];
   snapshotsMax = Infinity;
-  /** Whether the film was in the last accepted backup. */
-  hadFilm = false;
+  /** What the accepted backups had of each part. */
+  accepted = new Map<Part, { readonly hadFilm: boolean; readonly hasBeenEmpty: boolean }>();
   /** The losses that have happened, and that the owner has not accepted. */
   readonly lost = new Set<'repository' | 'newest snapshot'>();
   /** The losses that the owner has been shown. An acceptance covers only these. */
-  readonly shown = new Set<'repository' | 'newest snapshot' | 'older snapshot' | 'film'>();
+  readonly shown = new Set<'repository' | 'newest snapshot' | 'older snapshot'>();
+  /** Likewise, the parts that were shown as shrunk, and whether each was empty. */
+  readonly shrunk = new Map<Part, boolean>();
   readonly #history: History;
   readonly #system: BackupSystem;
   #count = 0;
@@ -183,8 +186,9 @@ class Model {
       case 'back up':
         return await this.#backUp(next.acceptsLoss);
       case 'lose the disk':
-        for (const path of allPaths) if (isIn(path, './photos')) await this.#write(path, undefined);
-        return;
+        return await this.#empty('./photos');
+      case 'empty':
+        return await this.#empty(next.part);
       case 'return the disk':
         return await this.#write(film, version);
       case 'lose':
@@ -216,6 +220,10 @@ class Model {
     await this.#system.write(path, content);
   }
 
+  async #empty(part: Part): Promise<void> {
+    for (const path of allPaths) if (isIn(path, part)) await this.#write(path, undefined);
+  }
+
   #isMeant(field: 'exclude' | 'live', path: string): boolean {
     const isTemporary = field === 'exclude' && this.#history.excludesTmp && path.endsWith('.tmp');
     return isTemporary || this.meant[field].some((top) => isIn(path, top));
@@ -232,8 +240,32 @@ class Model {
   #accept(): void {
     const { lost, shown } = this;
     if (shown.has('repository') || shown.has('newest snapshot')) lost.clear();
-    if (shown.has('film')) this.hadFilm = false;
+    for (const [part, isEmpty] of this.shrunk) {
+      const hasBeenEmpty = isEmpty || this.accepted.get(part)?.hasBeenEmpty === true;
+      this.accepted.set(part, { hadFilm: false, hasBeenEmpty });
+    }
     shown.clear();
+    this.shrunk.clear();
+  }
+
+  #measure(saved: readonly Part[]): void {
+    const earlier = this.accepted;
+    this.accepted = new Map();
+    this.shrunk.clear();
+    for (const part of saved) {
+      const own = [...this.files.keys()].filter((path) => isIn(path, part));
+      const isEmpty = own.every((path) => this.#isMeant('exclude', path));
+      const hasFilm = own.includes(film);
+      const known = earlier.get(part);
+      if (known && ((known.hadFilm && !hasFilm) || (isEmpty && !known.hasBeenEmpty))) {
+        this.shrunk.set(part, isEmpty);
+        this.accepted.set(part, known);
+      } else
+        this.accepted.set(part, {
+          hadFilm: hasFilm,
+          hasBeenEmpty: isEmpty || known?.hasBeenEmpty === true,
+        });
+    }
   }
 
   async #backUp(acceptsLoss: boolean): Promise<void> {
@@ -241,17 +273,15 @@ class Model {
     const state = await this.#system.backUp(acceptsLoss);
     if (acceptsLoss && lost.has('repository') === shown.has('repository')) this.#accept();
     this.#list();
-    if (shown.size === 0) this.snapshots = this.snapshots.slice(-1);
+    if (shown.size + this.shrunk.size === 0) this.snapshots = this.snapshots.slice(-1);
     if (lost.has('repository') || this.snapshots.length >= this.snapshotsMax)
       return assert.equal(state, 'failed');
     lost.clear();
     if (shown.delete('newest snapshot')) shown.add('older snapshot');
     const saved = this.release.mounted.filter((part) => !this.#isMeant('exclude', part));
-    const isWatched = saved.includes('./photos');
-    const isShrunk = isWatched && this.hadFilm && !this.files.has(film);
-    this.hadFilm = isWatched && (isShrunk || this.files.has(film));
-    shown[isShrunk ? 'add' : 'delete']('film');
-    const isOk = shown.size === 0;
+    this.#measure(saved);
+    const isShrunk = this.shrunk.size > 0;
+    const isOk = shown.size === 0 && !isShrunk;
     const snapshot = { files: new Map(this.files), release: this.release, parts: saved, isShrunk };
     this.snapshots = [...(isOk ? [] : this.snapshots), snapshot];
     assert.equal(state, isOk ? 'ok' : 'degraded');

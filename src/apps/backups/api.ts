@@ -30,7 +30,7 @@ const Snapshot = namedObject('VolumeSnapshot', {
   doubt: Type.Optional(
     Type.Enum(['shrunk', 'unrecorded'], {
       description:
-        'a part has less than half of its earlier size, or the backup settings did not take and check it',
+        'a part has become empty or has less than half of its earlier size, or the backup settings did not take and check it',
     }),
   ),
 });

@@ -71,7 +71,7 @@ export const serviceLimits = {
   restorePlanMsMax: 1_800_000,
   /** How long a backup that has stopped services may make no progress. Then it fails, and starts them. */
   stoppedBackupStallMsMax: 300_000,
-  /** A smaller volume or bind mount can lose more than half of its size without an alert from its backup. */
+  /** A smaller volume or bind mount can lose more than half of its size without an alert, unless it becomes empty. */
   watchedPartBytesMin: 10 << 20,
   /** How long a pre-backup command waits for a ready replica. Then the backup fails. */
   preBackupWaitMsMax: 120_000,

@@ -159,12 +159,13 @@ export class VolumeCopies {
       const open = () =>
         path ? openHostDirectory(path.source) : Directory.open(volumes.filesOf(name));
       using top = mounts && !isFile ? open() : undefined;
-      const size = { bytes: 0, linked_bytes: 0 };
+      const size = { bytes: 0, linked_bytes: 0, has_files: false };
       for (const measured of job.measured) {
         if (!mounts || partOf(measured) !== name) continue;
         const tree = await measureTree({ mounts, patterns: job.omitted }, measured, streams);
         size.bytes += tree.bytes;
         size.linked_bytes += tree.linkedBytes;
+        size.has_files ||= tree.hasFiles;
       }
       const isEmpty = top ? isEmptyTree(top) : !isFile;
       parts.push({

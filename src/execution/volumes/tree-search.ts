@@ -31,18 +31,20 @@ function inRecords(take: (records: readonly string[]) => unknown) {
 
 /**
  * Returns the disk space of a path without the matches, and how much of it also has hard links elsewhere.
- * Reports sockets, which restic skips.
+ * Reports sockets, which restic skips. `hasFiles` is false if the path is missing, or has only directories.
  */
 export async function measureTree(
   search: Search,
   path: string,
   { warn, meter, signal }: JobStreams,
-): Promise<{ readonly bytes: number; readonly linkedBytes: number }> {
+) {
   const expression = String.raw`\( -name '${workspacePrefix}*' -o -regex "$matches" \) -prune -o \
-    -type s -printf './%P\0' -o -type f -links +1 -printf '%k %n %i\0' -o -printf '%k\0'`;
+    -type s -printf './%P\0' -o -type f -links +1 -printf '%k %n %i\0' -o \
+    -type d -printf '%k d\0' -o -printf '%k\0'`;
   /** For the record of each file with several names, the number of names that have not been seen. */
   const unseen = new Map<string, number>();
   let kibibytes = 0;
+  const found = { hasFiles: false, hasDirectories: false };
   const output = inRecords((records) => {
     meter?.touch();
     for (const record of records) {
@@ -50,6 +52,7 @@ export async function measureTree(
         warn?.(`${path}${record.slice(1)}: socket ignored`);
         continue;
       }
+      found[record.endsWith('d') ? 'hasDirectories' : 'hasFiles'] = true;
       const [size = 0, names] = record.split(' ').map(Number);
       if (!unseen.has(record)) kibibytes += size;
       if (names) unseen.set(record, (unseen.get(record) ?? names) - 1);
@@ -59,7 +62,7 @@ export async function measureTree(
   let linkedBytes = 0;
   for (const [record, names] of unseen)
     if (names > 0) linkedBytes += Number.parseInt(record, 10) * 1024;
-  return { bytes: kibibytes * 1024, linkedBytes };
+  return { bytes: kibibytes * 1024, linkedBytes, ...found };
 }
 
 /** Visits the outermost matches. Their relative paths have one character per byte. */

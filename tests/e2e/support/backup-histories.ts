@@ -54,19 +54,22 @@ export const knownHistories: Readonly<Record<string, History>> = {
       { ...restore, skipsLive: true, isUndone: true },
     ],
   },
-  'a missing disk, and then a missing repository': {
-    mounted: ['./photos'],
-    words: [],
-    excludesTmp: false,
-    steps: [
-      { kind: 'lose the disk' },
-      backUp,
-      restore,
-      { kind: 'lose', what: 'repository' },
-      backUp,
-      { ...backUp, acceptsLoss: true },
-    ],
-  },
+  'an emptied volume, a missing disk that its acceptance does not cover, and a missing repository':
+    {
+      mounted: ['./photos'],
+      words: [],
+      excludesTmp: false,
+      steps: [
+        { kind: 'empty', part: 'db' },
+        backUp,
+        { kind: 'lose the disk' },
+        { ...backUp, acceptsLoss: true },
+        restore,
+        { kind: 'lose', what: 'repository' },
+        backUp,
+        { ...backUp, acceptsLoss: true },
+      ],
+    },
 };
 
 let projectCount = 0;

@@ -302,7 +302,7 @@ export class BackupRuns {
     const isIdle = !mayChange();
     const content = applications.contentOf(record, data, place.nodeId);
     const warnings = [...omitted, ...omissionsOf(selection)];
-    const { parts, consistent, disks } = await this.#measure(
+    const { parts, sizes, consistent, disks } = await this.#measure(
       record,
       selection,
       content,
@@ -353,7 +353,7 @@ export class BackupRuns {
     const live = pathsOf(parts, 'live').map((path) => hash('sha256', path).slice(0, 8));
     // A write through a mapping can leave the times of a file as restic saw them while it was live.
     const parent = last?.live.every((it) => live.includes(it)) ? last.data : undefined;
-    const history = withSizes(listed, parts);
+    const history = withSizes(listed, sizes);
     const setPlace = {
       ...place,
       host: this.#host,
@@ -432,7 +432,12 @@ export class BackupRuns {
       const { method, disk, direct } = factsOf(name);
       return (method === 'copy between disks' ? direct?.disk : disk) || [];
     });
-    return { parts, consistent, disks };
+    const sizes = parts.map((part) => {
+      // An older node does not report `has_files`.
+      const { is_empty, has_files = !is_empty } = factsOf(part.name);
+      return { ...part, isEmpty: !has_files && !liveFactsOf?.(part.name).has_files };
+    });
+    return { parts, sizes, consistent, disks };
   }
 
   #tooLarge(record: BackupRecord, problem: string, oversized: readonly string[] = []) {

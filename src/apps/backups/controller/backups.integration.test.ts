@@ -556,6 +556,21 @@ test('a loss that has filled the repository is shown with the error, and can be 
   await muster('services remove seen --yes');
 });
 
+test('a new database does not end the loss of a small directory that was emptied', async () => {
+  await deploy('tiny');
+  const stateWith = async (bytes: number, flags = '') => {
+    node.facts.set('tiny-data', { bytes, has_files: bytes > 4096 });
+    await muster(`backup tiny --to /tiny${flags}`);
+    return statusOf('tiny').state;
+  };
+  assert.equal(await stateWith(4 << 20), 'ok');
+  assert.equal(await stateWith(4096), 'degraded');
+  assert.match(statusOf('tiny').summary, /tiny-data has shrunk from 4 MiB and is empty/);
+  assert.equal(await stateWith(100_000), 'degraded');
+  assert.equal(await stateWith(100_000, ' --accept-loss'), 'ok');
+  await muster('services remove tiny --yes');
+});
+
 test('only --accept-loss ends the alert for a lost repository or snapshot, unless they return', async () => {
   await deploy('void');
   const location = 'http://host/void';

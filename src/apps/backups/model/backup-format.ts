@@ -192,7 +192,7 @@ export interface BackupSet {
   readonly live: readonly string[];
   /** The disk space of the data. */
   readonly bytes: number;
-  /** A part had less than half of its accepted size. See history.ts. */
+  /** A part had become empty, or had less than half of its accepted size. See history.ts. */
   readonly isShrunk: boolean;
   /** See `ownerTagOf`. */
   readonly owner: string;

@@ -97,7 +97,15 @@ function plannedSystem(): BackupSystem {
       const paths = pathsIn(source, files).filter((path) => !isMatched(excluded, path));
       for (const path of paths) saved.set(path, files.get(path) ?? '');
       const bytes = paths.includes(film) ? filmBytes : paths.length;
-      return { name: source, source, aliases: [], bytes, excluded, live: liveIn(source) };
+      return {
+        name: source,
+        source,
+        aliases: [],
+        bytes,
+        excluded,
+        live: liveIn(source),
+        isEmpty: bytes === 0,
+      };
     });
     history = withSizes(history, parts);
     const id = String(++count);

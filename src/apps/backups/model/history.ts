@@ -11,9 +11,17 @@ import { formatSize } from '../../../lib/size.ts';
 import { serviceLimits } from '../../services/limits.ts';
 import type { BackupSet, SavedPart } from './backup-format.ts';
 
-interface AcceptedSize extends Pick<SavedPart, 'source' | 'bytes' | 'excluded'> {
-  /** The size in the last backup, if it was less than half of `bytes`. */
+interface MeasuredPart extends Pick<SavedPart, 'source' | 'bytes' | 'excluded'> {
+  /** It has no file that the backup would save. A manifest does not record this. */
+  readonly isEmpty?: boolean;
+}
+
+/** `isEmpty` describes the last backup, and the other fields the last accepted one. */
+interface AcceptedSize extends MeasuredPart {
+  /** The size in the last backup, if the part had become empty, or had less than half of `bytes`. */
   readonly shrunkBytes?: number;
+  /** Absent if unknown. It is normal for such a part, like a spool directory, to become empty again. */
+  readonly hasBeenEmpty?: boolean | undefined;
 }
 
 export interface History {
@@ -45,21 +53,37 @@ export function withAcceptance(history: History, sets: readonly Pick<BackupSet, 
 }
 
 export const acceptedSizes = (sizes: History['sizes']): History['sizes'] =>
-  sizes?.map(({ shrunkBytes, ...part }) => ({ ...part, bytes: shrunkBytes ?? part.bytes }));
+  sizes?.map(({ shrunkBytes, ...part }) => ({
+    ...part,
+    bytes: shrunkBytes ?? part.bytes,
+    hasBeenEmpty: part.isEmpty === true || part.hasBeenEmpty,
+  }));
+
+/** Below this size, the blocks of directories and small files make the sizes incomparable. */
+const comparableBytesMin = 1 << 20;
+
+function hasShrunk(accepted: AcceptedSize, { bytes, excluded, isEmpty }: MeasuredPart): boolean {
+  const isPending = accepted.shrunkBytes !== undefined;
+  // A new exclusion explains a smaller size, but not one that was reported before it.
+  if (!isPending && !excluded.every((it) => accepted.excluded.includes(it))) return false;
+  const alwaysHadFiles =
+    accepted.hasBeenEmpty === undefined ? bytes < accepted.bytes : !accepted.hasBeenEmpty;
+  if (isEmpty && alwaysHadFiles) return true;
+  // A program that creates a new database in an emptied directory must not end the loss.
+  const bytesMin = isPending ? comparableBytesMin : serviceLimits.watchedPartBytesMin;
+  return accepted.bytes >= bytesMin && bytes < accepted.bytes / 2;
+}
 
 /** The history after the parts have been measured. */
-export function withSizes(history: History, parts: readonly AcceptedSize[]): History {
-  const sizes = parts.map(({ source, bytes, excluded }): AcceptedSize => {
+export function withSizes(history: History, parts: readonly MeasuredPart[]): History {
+  const sizes = parts.map((part): AcceptedSize => {
+    const { source, bytes, excluded, isEmpty } = part;
     const accepted = history.sizes?.find((it) => it.source === source);
-    // A new exclusion explains a smaller size, but not one that was reported before it.
-    const isComparable =
-      accepted?.shrunkBytes !== undefined ||
-      excluded.every((it) => accepted?.excluded.includes(it));
-    const hasShrunk =
-      accepted && accepted.bytes >= serviceLimits.watchedPartBytesMin && bytes < accepted.bytes / 2;
-    return hasShrunk && isComparable
-      ? { ...accepted, excluded, shrunkBytes: bytes }
-      : { source, bytes, excluded };
+    const measured = { source, excluded, ...(isEmpty && { isEmpty }) };
+    const { hasBeenEmpty } = accepted ?? {};
+    return accepted && hasShrunk(accepted, part)
+      ? { ...measured, bytes: accepted.bytes, shrunkBytes: bytes, hasBeenEmpty }
+      : { ...measured, bytes, hasBeenEmpty: hasBeenEmpty === true || isEmpty };
   });
   return { ...history, sizes };
 }
@@ -75,8 +99,9 @@ export const hasLoss = (history: History): boolean =>
  * the daily changes of a part that has shrunk, but changes before that part has halved again.
  */
 export function lossIdOf(history: History): string {
-  const parts = shrunkPartsOf(history).map(({ source, shrunkBytes = 0 }) => [
+  const parts = shrunkPartsOf(history).map(({ source, shrunkBytes = 0, isEmpty }) => [
     source,
+    isEmpty,
     Math.floor(Math.log2(Math.max(shrunkBytes, serviceLimits.watchedPartBytesMin / 2))),
   ]);
   const losses = [history.isMissing === true, history.lost, parts];
@@ -100,8 +125,8 @@ export function lossText(
   const accept = backUp('--accept-loss', '--loss-id', lossIdOf(history));
   const shrunk = shrunkPartsOf(history);
   const sizes = shrunk.map(
-    ({ source, bytes, shrunkBytes = 0 }) =>
-      `${source} has shrunk from ${formatSize(bytes)} to ${formatSize(shrunkBytes)}`,
+    ({ source, bytes, shrunkBytes = 0, isEmpty }) =>
+      `${source} has shrunk from ${formatSize(bytes)} ${isEmpty ? 'and is empty' : `to ${formatSize(shrunkBytes)}`}`,
   );
   if (history.isMissing)
     return `${[`there is no repository in ${to} any more`, ...sizes].join(', and ')}; mount its disk, or start a new one with ${accept}`;
@@ -122,7 +147,7 @@ export function lossText(
 
 /** Why a restore does not use a snapshot unless it is named. */
 export const doubts = {
-  shrunk: 'a part of it has less than half of its earlier size',
+  shrunk: 'a part of it has become empty, or has less than half of its earlier size',
   unrecorded: 'this cluster has no record that it has taken and checked it',
 } as const;
 

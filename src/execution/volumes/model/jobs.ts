@@ -171,6 +171,8 @@ const PartFacts = Type.Object({
   is_file: Type.Boolean(),
   /** Also true if the part is missing. */
   is_empty: Type.Boolean(),
+  /** Whether the measured paths contain anything but directories. */
+  has_files: Type.Optional(Type.Boolean()),
   /** The directory that would have its workspace. Empty for the node's data directory. */
   workspace: Text,
   ...DiskSpace.properties,
