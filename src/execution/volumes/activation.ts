@@ -19,6 +19,7 @@ import { isConfined } from '../mounts/share-identity.ts';
 import { type CopyDirectory, copyStep } from './copy-directory.ts';
 import { type JobStreams, runSandboxed } from './job-sandbox.ts';
 import type { PathTarget, VolumeJob, VolumeTarget } from './model/jobs.ts';
+import { isLogAmong } from './model/sqlite-files.ts';
 import { stageForReading, stageUnmapped } from './stage-path.ts';
 import { filesDirectory, type VolumeDirectories } from './volumes.ts';
 import { statOf, type Workspaces } from './workspaces.ts';
@@ -309,7 +310,18 @@ async function runOverwrite(
   const confinedTo = isConfined(owner) ? owner : undefined;
   // Without capabilities, rsync can read only a copy that belongs to its user.
   if (confinedTo) await parent.entries.chownTree(entry, owner.uid);
-  await withMounted(target, '/target', context, (mounts) => {
+  const runner = {
+    setsOwners,
+    confinedTo,
+    ...(!project && { user: owner, dropsPrivileges: true }),
+  };
+  // rsync 3.2.7 rejects its own file list with --delete-missing-args.
+  const logs = (name === 'overwrite' ? (subpaths ?? []) : [])
+    .filter((path, _, all) => isLogAmong(all, path) && !parent.entries.stat(join(entry, path)))
+    .map((path) => join('/target', path));
+  await withMounted(target, '/target', context, async (mounts) => {
+    if (logs.length > 0)
+      await runSandboxed({ command: ['rm', '-f', ...logs], mounts, ...runner }, { signal });
     const args = [project ? 'project' : 'share', suffixOf(target), ...options];
     // A sandbox owns the files of a stand-in, but writes to a host path as the owner of that path.
     const range = `${attemptUids.first}-${attemptUids.last}`;
@@ -325,14 +337,6 @@ async function runOverwrite(
       [...mounts, '--ro-bind', parent.pathOf(entry), '/source'],
       target.kept,
     );
-    return runSandboxed(
-      {
-        ...step,
-        setsOwners,
-        confinedTo,
-        ...(!project && { user: owner, dropsPrivileges: true }),
-      },
-      { input, warn, signal },
-    );
+    await runSandboxed({ ...step, ...runner }, { input, warn, signal });
   });
 }

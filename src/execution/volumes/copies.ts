@@ -159,13 +159,14 @@ export class VolumeCopies {
       const open = () =>
         path ? openHostDirectory(path.source) : Directory.open(volumes.filesOf(name));
       using top = mounts && !isFile ? open() : undefined;
-      const size = { bytes: 0, linked_bytes: 0, has_files: false };
+      const size = { bytes: 0, linked_bytes: 0, has_files: false, files: new Array<string>() };
       for (const measured of job.measured) {
         if (!mounts || partOf(measured) !== name) continue;
         const tree = await measureTree({ mounts, patterns: job.omitted }, measured, streams);
         size.bytes += tree.bytes;
         size.linked_bytes += tree.linkedBytes;
         size.has_files ||= tree.hasFiles;
+        if (tree.hasFiles && !tree.hasDirectories) size.files.push(measured.slice(name.length + 1));
       }
       const isEmpty = top ? isEmptyTree(top) : !isFile;
       parts.push({

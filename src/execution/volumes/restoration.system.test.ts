@@ -211,6 +211,19 @@ for (const kind of ['volume', 'directory', 'mount point', "grantee's share"] as 
     assert.doesNotMatch(shell('ls -A', disk), /muster/);
   });
 
+for (const kind of ['volume', 'directory', "grantee's share"] as const)
+  test(`in a ${kind}, a restored database never meets the present log`, async (t) => {
+    const { source, restore } = await setUp(t, kind);
+    shell('echo now >db/table-wal; chown 1234:1234 db/table-wal', source);
+    const before = contentOf(source);
+    await assert.rejects(restore('alone', { subpaths: ['db/table'] }), /present \S+table-wal/);
+    const subpaths = ['db/table', 'db/table-wal'];
+    const from = await restore('both', { subpaths });
+    assert.equal(contentOf(source), present.replace('table:now', 'table:then'));
+    await restore('undo', { subpaths, from });
+    assert.equal(contentOf(source), before);
+  });
+
 for (const kind of ['volume', 'mount point'] as const)
   test(`a ${kind} that is restored in place first loses all but its excluded files`, async (t) => {
     const { source, restore } = await setUp(t, kind);

@@ -29,6 +29,7 @@ import { assertClearable, clearDirectory, fillDirectory } from './direct-restore
 import { runSandboxed } from './job-sandbox.ts';
 import { type PathTarget, snapshotPaths, type VolumeJob, type VolumeTarget } from './model/jobs.ts';
 import { workspacePrefix } from './model/patterns.ts';
+import { isLogAmong, logsOf } from './model/sqlite-files.ts';
 import { entriesOf, isBlocked, moveEntry, rawPath } from './renames.ts';
 import { deleteOthers, forEachMatch } from './tree-search.ts';
 import { filesDirectory } from './volumes.ts';
@@ -219,6 +220,18 @@ class PartRestore {
           details: 'restore that parent instead',
         },
       );
+    // The plan has all logs that existed while the services still ran.
+    const { subpaths } = target;
+    const log = subpaths
+      .filter((path) => !present.stat(path)?.isDirectory())
+      .flatMap(logsOf)
+      .find((path) => !subpaths.includes(path) && present.stat(path)?.isFile());
+    if (log !== undefined)
+      throw new MusterError(
+        'CONFLICT',
+        `SQLite would apply the present ${join(this.#label, log)} to the restored database`,
+        { details: 'repeat the restore; if the backup excludes that file, first move it away' },
+      );
   }
 
   async clear(): Promise<void> {
@@ -310,7 +323,10 @@ class PartRestore {
     const entry = from ? filesDirectory : join(fetchedDirectory, part);
     const stat = (path: string) => parent.entries.stat(join(entry, path));
     // An undo also removes the paths that its restore has added.
-    const required = from || this.#isDone('finding the new files') ? [] : subpaths;
+    const required =
+      from || this.#isDone('finding the new files')
+        ? []
+        : subpaths.filter((path) => !isLogAmong(subpaths, path));
     const lacksFile = 'source' in target && target.is_file && !stat('file')?.isFile();
     if (!stat('')?.isDirectory() || lacksFile || !required.every(stat))
       throw missing(`the copy of ${part}`);

@@ -133,6 +133,38 @@ describe('volume transfers and backups', () => {
     assert.equal(listing(filesOf(nas, 'copy')), expected);
   });
 
+  test('a SQLite database is restored, and its restore undone, with the log of its time', {
+    skip,
+  }, async () => {
+    await volumes('create', 'lite', '--on', 'nas');
+    const files = filesOf(nas, 'lite');
+    // As in a service that is running or was killed, the changes stay in the log.
+    const sql = (text: string) =>
+      shell(`sqlite3 app.db '.dbconfig no_ckpt_on_close on' '${text}' | tail -1`, files).trim();
+    const rows = () => sql('select group_concat(n) from t');
+    const restore = (...flags: string[]) => volumes('restore', 'lite', '--yes', ...flags);
+    shell(
+      "sqlite3 app.db 'pragma journal_mode=wal; create table t(n); insert into t values (1)'",
+      files,
+    );
+    await volumes('backup', 'lite', '--to', 'nas');
+    sql('insert into t values (2)');
+    await restore('--path', 'lite/app.db');
+    assert.equal(rows(), '1');
+
+    sql('insert into t values (3)');
+    await volumes('backup', 'lite');
+    sql('delete from t');
+    await restore('--path', 'lite/app.db');
+    assert.equal(rows(), '1,3');
+    await restore('--undo');
+    assert.equal(sql('select count(*) from t'), '0');
+
+    await volumes('backup', 'lite', '--off');
+    for (const { name } of await controller.json<VolumeView[]>('volumes', 'list'))
+      if (name.startsWith('lite')) await volumes('remove', name, '--yes');
+  });
+
   test('only the users of a restricted share reach it with backups and replication', {
     skip,
   }, async () => {

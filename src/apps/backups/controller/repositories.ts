@@ -32,7 +32,8 @@ import {
 } from '../model/backup.ts';
 import {
   type BackupSet,
-  listedBytes,
+  type ListedPath,
+  listedPath,
   Manifest,
   parseSnapshots,
   type ResticSnapshots,
@@ -458,17 +459,17 @@ export class Repositories {
     return parts;
   }
 
-  /** Returns the size of the files at a path of a snapshot, or undefined if it has no such path. */
-  sizeOf(
+  /** Describes a path of a snapshot. Undefined if it has no such path. */
+  find(
     place: BackupPlace,
     snapshot: string,
     path: string,
     signal: AbortSignal,
-  ): Promise<number | undefined> {
+  ): Promise<ListedPath | undefined> {
     return this.#deps.jobs.consume(
       this.#placed(place, { action: 'list-files', snapshot, path }),
       signal,
-      (output) => listedBytes(output, path),
+      (output) => listedPath(output, path),
     );
   }
 

@@ -3,6 +3,7 @@
 import { isInside, overlaps } from '../../../domain/nodes/shares.ts';
 import type { HostMount, TaskSpec } from '../../../domain/tasks/spec.ts';
 import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
+import { databaseOf, isLogAmong, logsOf } from '../../../execution/volumes/model/sqlite-files.ts';
 import { shellWords } from '../../../lib/command-text.ts';
 import { hasReason, MusterError, reworded, toMusterError } from '../../../lib/errors.ts';
 import { type Ownership, ownedBy } from '../../../lib/principals.ts';
@@ -19,6 +20,7 @@ import {
   ownDataOf,
 } from '../../volumes/model/application.ts';
 import { parseJson } from '../../volumes/model/parse-json.ts';
+import { sum } from '../../volumes/model/sum.ts';
 import {
   type RepositoryOptions,
   type RestorePlanView,
@@ -30,6 +32,7 @@ import { type BackupPlace, optionsOf, parseDestination } from '../model/backup.t
 import {
   type BackupSet,
   damagedBackup,
+  type ListedPath,
   Manifest,
   type ResticSnapshots,
   type RestoreTarget,
@@ -299,7 +302,11 @@ export class RestorePlans {
     const paths = parts.flatMap(({ target, saved, subpaths, facts, isInPlace }) => {
       const entry =
         (action: RestorePlanView['paths'][number]['action'], reason: string | null = null) =>
-        (path: string) => ({ path: below(sourceOf(target), path), action, reason });
+        (path: string) => ({
+          path: below(sourceOf(target), path),
+          action,
+          reason: isLogAmong(subpaths, path) ? 'a database and its log belong together' : reason,
+        });
       if (facts.is_empty) return subpaths.map(entry('create'));
       return [
         ...subpaths.map(entry(isInPlace ? 'overwrite' : 'replace')),
@@ -452,25 +459,43 @@ export class RestorePlans {
       const { saved, target, facts, subpaths, skipped } = part;
       left.push(...part.left.map((it) => ({ ...it, path: below(sourceOf(target), it.path) })));
       if (subpaths.length === 0) continue;
-      const bytes =
-        skipped.length > 0
-          ? saved.consistent_bytes
-          : await this.#sizeOf(draft, part, subpaths).catch(this.onDamage(draft));
-      parts.push({ saved, target, facts, subpaths, skipped, bytes, from: undone(part)?.aside });
+      const scope = { saved, target, facts, subpaths, skipped, from: undone(part)?.aside };
+      const wholeBytes = skipped.length > 0 ? saved.consistent_bytes : saved.bytes;
+      parts.push(
+        subpaths.includes('')
+          ? { ...scope, bytes: undo ? 0 : wholeBytes }
+          : await this.#withLogs(draft, { ...scope, bytes: 0 }).catch(this.onDamage(draft)),
+      );
     }
     this.authorise(draft, parts);
     return { parts, left };
   }
 
-  /** Rejects if a path is not in the snapshot, or if the rest of its volume would stay behind. */
-  async #sizeOf(
-    { backup, nodeId, signal }: Draft,
-    { saved, target }: Targeted,
-    subpaths: readonly string[],
-  ): Promise<number> {
+  /** Measures the paths of a part, and adds the other files of each SQLite database among them. */
+  async #withLogs(draft: Draft, part: RestoredPart): Promise<RestoredPart> {
+    const listed = await this.#listPaths(draft, part);
+    const subpaths = listed ? [...listed.keys()] : part.subpaths;
+    const logs = subpaths
+      .filter((path) => (listed?.get(path)?.isFile ?? true) && !isLogAmong(subpaths, path))
+      .flatMap(logsOf)
+      .filter((path) => !subpaths.includes(path));
+    const probed = { ...part, subpaths: logs };
+    const { files = [] } =
+      logs.length === 0 || part.facts.is_empty
+        ? {}
+        : (await this.#survey(draft, [probed], [probed]))(probed);
+    const removed = logs.filter((path) => files.includes(path));
+    const bytes = sum([...(listed?.values() ?? [])].map((it) => it.bytes));
+    return { ...part, subpaths: [...subpaths, ...removed], removed, bytes };
+  }
+
+  /**
+   * Finds the paths of a part in the snapshot, with their databases and logs. Undefined for an undo. Rejects
+   * if a path is not in the snapshot, or if the rest of its volume would stay behind.
+   */
+  async #listPaths({ backup, nodeId, signal }: Draft, { saved, target, subpaths }: RestoredPart) {
     const { repositories, volumes } = this.#deps;
-    if (backup === undefined) return 0;
-    if (subpaths.includes('')) return saved.bytes;
+    if (backup === undefined) return undefined;
     if ((volumes.find(sourceOf(target))?.nodeId ?? nodeId) !== nodeId)
       throw new MusterError(
         'CONFLICT',
@@ -479,15 +504,12 @@ export class RestorePlans {
           suggestion: 'omit --on, or restore the files to a new volume with --into',
         },
       );
-    let total = 0;
+    const find = (path: string) =>
+      repositories.find(backup.place, backup.set.data, below(saved.name, path), signal);
+    const listed = new Map<string, ListedPath>();
     for (const path of subpaths) {
-      const bytes = await repositories.sizeOf(
-        backup.place,
-        backup.set.data,
-        below(saved.name, path),
-        signal,
-      );
-      if (bytes === undefined)
+      const found = await find(path);
+      if (found === undefined)
         throw new MusterError(
           'NOT_FOUND',
           `the snapshot ${backup.set.id} does not have ${below(saved.source, path)}`,
@@ -495,9 +517,15 @@ export class RestorePlans {
             suggestion: 'check the path, or select an earlier snapshot with --snapshot',
           },
         );
-      total += bytes;
+      listed.set(path, found);
+      const database = databaseOf(path);
+      for (const other of found.isFile ? [database, ...logsOf(database)] : []) {
+        const sibling = listed.get(other) ?? (await find(other));
+        if (sibling?.isFile) listed.set(other, sibling);
+        else if (other === database) break;
+      }
     }
-    return total;
+    return listed;
   }
 
   /** Returns a function that has the facts of each target, with the present size of those in `measured`. */

@@ -227,9 +227,9 @@ export class Restores {
       id,
       context,
     );
-    for (const { saved, subpaths } of deferred) {
+    for (const { saved, subpaths, removed = [] } of deferred) {
       context.begin(`verifying ${saved.source} in the snapshot`);
-      for (const path of subpaths)
+      for (const path of subpaths.filter((it) => !removed.includes(it)))
         await repositories.verify(place, snapshot, below(saved.name, path), context.signal);
     }
     return { place, fetches: fetchesOf(snapshot, manifest, deferred) };

@@ -107,24 +107,37 @@ export function parseSnapshots(text: string): ResticSnapshots {
   throw new MusterError('UNAVAILABLE', 'the node sent an invalid list of snapshots');
 }
 
-const ListedFile = Type.Object({ path: Type.String(), size: Type.Optional(ByteCount) });
+const ListedFile = Type.Object({
+  path: Type.String(),
+  type: Type.Optional(Type.String()),
+  size: Type.Optional(ByteCount),
+});
 const listedLineLengthMax = 1 << 20;
 
+export interface ListedPath {
+  readonly bytes: number;
+  readonly isFile: boolean;
+}
+
 /** Sums the sizes at a path in the output of `restic ls --json`. Undefined if it lists nothing there. */
-export async function listedBytes(
+export async function listedPath(
   output: AsyncIterable<Buffer>,
   path: string,
-): Promise<number | undefined> {
+): Promise<ListedPath | undefined> {
   let rest = '';
-  let bytes: number | undefined;
+  let found: ListedPath | undefined;
   for await (const chunk of output) {
     const lines = (rest + chunk.toString('latin1')).split('\n');
     rest = lines.pop()?.slice(-listedLineLengthMax) ?? '';
     for (const file of lines.map((line) => parseJson(String(Buffer.from(line, 'latin1')))))
       if (matches(ListedFile, file) && isInside(file.path, `${snapshotPaths.directory}/${path}`))
-        bytes = (bytes ?? 0) + (file.size ?? 0);
+        found = {
+          bytes: (found?.bytes ?? 0) + (file.size ?? 0),
+          // A directory precedes its files.
+          isFile: !found && file.type === 'file',
+        };
   }
-  return bytes;
+  return found;
 }
 
 export const damagedBackup = (): MusterError =>

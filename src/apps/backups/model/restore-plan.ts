@@ -16,6 +16,8 @@ export interface RestoredPart extends Replacement {
   readonly target: RestoreTarget;
   /** `['']` for the whole part. */
   readonly subpaths: readonly string[];
+  /** Those of `subpaths` that the snapshot lacks: the present logs of restored databases. */
+  readonly removed?: readonly string[];
   /** The live paths that stay as they are. */
   readonly skipped: readonly string[];
   /** The set-aside volume that an undo puts back. */

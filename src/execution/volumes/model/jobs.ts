@@ -173,6 +173,8 @@ const PartFacts = Type.Object({
   is_empty: Type.Boolean(),
   /** Whether the measured paths contain anything but directories. */
   has_files: Type.Optional(Type.Boolean()),
+  /** The measured paths in the part that are themselves files. */
+  files: Type.Optional(listOf(Text)),
   /** The directory that would have its workspace. Empty for the node's data directory. */
   workspace: Text,
   ...DiskSpace.properties,
