@@ -28,6 +28,7 @@ import {
   type VolumeJob,
 } from './model/jobs.ts';
 import { literalPattern } from './model/patterns.ts';
+import { headerBytes, isWalHeader } from './model/sqlite-files.ts';
 import { entriesOf } from './renames.ts';
 import { fetchDirectly, fetchParts, type PartWriter, restore } from './restoration.ts';
 import { stageForReading } from './stage-path.ts';
@@ -174,6 +175,9 @@ export class VolumeCopies {
         ...size,
         is_file: isFile,
         is_empty: isEmpty,
+        ...(mounts &&
+          isFile &&
+          size.has_files && { is_wal_database: await isWalDatabase(name, mounts, streams) }),
         ...(await placeFor(volumes, path)),
       });
     }
@@ -411,6 +415,15 @@ export class VolumeCopies {
 }
 
 const partOf = (path: string) => path.replace(/\/.*/s, '');
+
+async function isWalDatabase(part: string, mounts: readonly string[], { signal }: JobStreams) {
+  const chunks: Buffer[] = [];
+  await runSandboxed(
+    { command: ['head', `-c${headerBytes}`, `/source/${part}/file`], mounts },
+    { output: async (chunk) => void chunks.push(chunk), signal },
+  ).catch(() => signal.throwIfAborted());
+  return isWalHeader(Buffer.concat(chunks));
+}
 
 /** A node without root may be unable to list the directory of a container. */
 function isEmptyTree(top: Directory): boolean {

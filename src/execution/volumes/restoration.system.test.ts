@@ -260,6 +260,23 @@ test('a fetch that meets damage reports it and leaves no files, and a broken cac
   await assert.rejects(run({ action: 'check', repository, subset: '1/1' }), damaged);
 });
 
+test('a survey recognises a SQLite file with a write-ahead log, and a tree without files', async (t) => {
+  const disk = newDisk(t);
+  shell(
+    `mkdir -p bare/inner; python3 -c 'import sqlite3
+for mode in "wal", "delete": sqlite3.connect(mode).executescript(f"pragma journal_mode={mode}; create table t(n)")'`,
+    disk,
+  );
+  const measured = ['wal', 'delete', 'bare'];
+  const rights = { project: 'shop', identity: adminOf(disk) };
+  const paths = measured.map((name) => ({ name, source: join(disk, name), ...rights }));
+  const scope = { names: [], paths, measured, omitted: [], may_be_missing: false };
+  assert.partialDeepStrictEqual(
+    JSON.parse(String(await newNode(t).run({ action: 'survey', ...scope }))),
+    [{ is_wal_database: true }, { is_wal_database: false }, { has_files: false }],
+  );
+});
+
 test('a survey reports the files whose other hard links would keep their space', async (t) => {
   const { run, source } = await setUp(t, 'directory');
   shell('head -c 1M /dev/urandom | tee a >b; ln a inside; ln b ../outside', source);

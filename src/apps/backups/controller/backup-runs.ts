@@ -420,6 +420,11 @@ export class BackupRuns {
     });
     for (const { name, source, bytes } of parts) {
       const { method, direct, free_bytes: free } = factsOf(name);
+      const isWal = factsOf(name).is_wal_database ?? liveFactsOf?.(name).is_wal_database;
+      if (isWal && !parts.some((it) => it.source === `${source}-wal`))
+        warnings.push(
+          `${source} is a SQLite database whose newest changes are in a -wal file, which the backup lacks; mount its directory instead of the file`,
+        );
       if (method !== 'rename' && !direct && bytes > free)
         warnings.push(
           `muster restore needs room for another copy of ${source} ${method === 'copy' ? 'on its disk' : "in the node's data directory"}; without it, only plain restic can restore that path`,

@@ -571,6 +571,13 @@ test('a new database does not end the loss of a small directory that was emptied
   await muster('services remove tiny --yes');
 });
 
+test('a backup warns if it has a SQLite database without its log', async () => {
+  await deploy('lone');
+  node.facts.set('lone-data', { is_wal_database: true });
+  assert.match(await muster('backup lone --to /lone'), /-wal file.*mount its\s+directory/s);
+  await muster('services remove lone --yes');
+});
+
 test('only --accept-loss ends the alert for a lost repository or snapshot, unless they return', async () => {
   await deploy('void');
   const location = 'http://host/void';

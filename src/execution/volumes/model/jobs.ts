@@ -175,6 +175,8 @@ const PartFacts = Type.Object({
   has_files: Type.Optional(Type.Boolean()),
   /** The measured paths in the part that are themselves files. */
   files: Type.Optional(listOf(Text)),
+  /** The part is a measured single file, and a SQLite database with a write-ahead log. */
+  is_wal_database: Type.Optional(Type.Boolean()),
   /** The directory that would have its workspace. Empty for the node's data directory. */
   workspace: Text,
   ...DiskSpace.properties,
