@@ -8,6 +8,7 @@ import { errorText, hasReason, MusterError, succeeds, toMusterError } from '../.
 import { printable } from '../../../lib/printable.ts';
 import { formatSize } from '../../../lib/size.ts';
 import { serviceLimits } from '../../services/limits.ts';
+import type { ServiceRecord } from '../../services/model/service.ts';
 import type { Content } from '../../volumes/controller/copier.ts';
 import type { Tracker, Warnings } from '../../volumes/controller/operations.ts';
 import { type Application, uncopiedStorageOf } from '../../volumes/model/application.ts';
@@ -105,7 +106,7 @@ export class BackupRuns {
         signal.throwIfAborted(),
       );
     // A repair must not wait for the version that has failed.
-    await this.#runPreCommand(
+    const skipped = await this.#runPreCommand(
       record,
       run.before === 'repair' ? 0 : serviceLimits.preBackupWaitMsMax,
       tracker,
@@ -178,7 +179,10 @@ export class BackupRuns {
         `${spared.length} snapshots exceed the retention, but are not from these settings; none is deleted until you repeat the backup with --keep-last`,
       );
     const finding = findingOf({ ...record, ...results }, repositories.describe(place.repository));
-    return { warnings: [...new Set(warnings)].map((line) => printable(line)), finding };
+    return {
+      warnings: [...new Set([...skipped, ...warnings])].map((line) => printable(line)),
+      finding,
+    };
   }
 
   /** Prepares the repository, and compares its snapshots with the history. */
@@ -295,9 +299,7 @@ export class BackupRuns {
       data.volumes.some((it) => volumes.locations.usersOf(it).length > 0);
     // A service without a replica can wake or restart at any time.
     const mayChange = () =>
-      isInUse() ||
-      (!stops &&
-        applications.withUsers(data).services.some((it) => !it.isStopped && it.replicas > 0));
+      isInUse() || (!stops && applications.withUsers(data).services.some((it) => !isStopped(it)));
     // Idle data is read in place, which needs no disk space.
     const isIdle = !mayChange();
     const content = applications.contentOf(record, data, place.nodeId);
@@ -481,7 +483,7 @@ export class BackupRuns {
           service ? 'has another owner' : 'was removed',
           'choose a service with --service',
         );
-      if (service.isStopped || service.replicas === 0) throw failure('is stopped', 'start it');
+      if (isStopped(service)) throw failure('is stopped', 'start it');
       const replica = queue.dispatcher
         .tasksInGroup(service.id)
         .find(({ isServing, record }) => isServing && record.cancelReason === null)?.record;
@@ -492,12 +494,16 @@ export class BackupRuns {
   }
 
   async #runPreCommand(
-    { repository, preCommand }: BackupRecord,
+    record: BackupRecord,
     waitMs: number,
     { signal, begin }: Tracker,
-  ): Promise<void> {
-    const { services, jobs } = this.#deps;
-    if (preCommand === undefined) return;
+  ): Promise<Warnings> {
+    const { services, jobs, applications } = this.#deps;
+    const { name, repository, preCommand } = record;
+    if (preCommand === undefined) return [];
+    const { services: users } = applications.withUsers(this.#subjects.dataOf(record));
+    if (users.some((it) => it.name === preCommand.service) && users.every(isStopped))
+      return [`the pre-backup command did not run, because all services of ${name} are stopped`];
     begin(`waiting for ${preCommand.service} to be ready`);
     using _ = services.keepAwake(services.find(preCommand.service)?.id);
     const { service, replica } = await this.#replicaFor(preCommand, waitMs, signal);
@@ -508,8 +514,11 @@ export class BackupRuns {
       { nodeId, job: { action: 'exec', task_id, attempt, command: preCommand.command } },
       signal,
     );
+    return [];
   }
 }
+
+const isStopped = (service: ServiceRecord) => service.isStopped || service.replicas === 0;
 
 const pathsOf = (
   parts: readonly Pick<SavedPart, 'name' | 'live' | 'excluded'>[],

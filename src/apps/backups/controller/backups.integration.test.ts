@@ -147,13 +147,16 @@ test('the pre-backup command survives a redeployment, and fails the backup if it
   await deploy('db');
   await muster('backup db-data --to /db --pre-command pg_dump');
   await muster('services stop db');
+  assert.match(await muster('backup db-data'), /did not run, because all services/);
+  await muster('deploy writer --detach --cpus 0.1 --memory 16m --volume db-data:/data -- db');
   assert.match(await muster('backup db-data', 1), /cannot run, because db is stopped/);
+  await muster('services remove writer --yes');
   await muster('services remove db --yes');
   assert.match(await muster('backup db-data', 1), /cannot run, because db was removed/);
   await deploy('db');
   await muster('backup db-data');
   const dumps = node.jobs.filter((it) => it.action === 'exec' && it.command === 'pg_dump');
-  assert.deepEqual([dumps.length, snapshotsIn('/db').length], [2, 2]);
+  assert.deepEqual([dumps.length, snapshotsIn('/db').length], [2, 3]);
 });
 
 test('the secret of a backup cannot be removed, and is replaced only with confirmation', async () => {
