@@ -2,7 +2,7 @@
 
 import { useSignal } from '@preact/signals';
 import type { JSX } from 'preact';
-import { sharingNotesOf } from '../../../src/apps/backups/model/backup-text.ts';
+import { lastScheduleNotes, sharingNotesOf } from '../../../src/apps/backups/model/backup-text.ts';
 import type { OutputOf } from '../../../src/client/client.ts';
 import { formatSize } from '../../../src/lib/size.ts';
 import { request } from '../../api/api.ts';
@@ -150,6 +150,11 @@ export function BackupTable({
               }
             >
               <p>The existing backups are kept, and “Restore from a repository” finds them.</p>
+              {lastScheduleNotes(backup, backups).map((note) => (
+                <p key={note} class="notice">
+                  <Message text={note} />
+                </p>
+              ))}
             </ConfirmButton>
           </>
         )

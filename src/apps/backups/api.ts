@@ -260,7 +260,7 @@ export const applicationBackups = defineEndpoints('services', {
     description: 'Without `to`, for all repositories. Their snapshots are kept.',
     role: 'owner',
     input: { id: ApplicationField, to: Type.Optional(repository) },
-    output: Type.Object({}),
+    output: Type.Object({ warnings: Type.Optional(Type.Array(Type.String())) }),
     audit: ({ id }) => ({ action: 'volume.backup.off', subject: id }),
   }),
   snapshots: endpoint({

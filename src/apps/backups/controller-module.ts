@@ -41,10 +41,7 @@ export function applicationBackupsModule({ store, cluster }: ControllerContext, 
     backups: (_request, { caller }) => backups.list(caller),
     backupSettings: ({ id }, { caller }) => backups.settingsOf(caller, id),
     configureBackup: (request, { caller, commit }) => backups.configure(request, caller, commit),
-    async forgetBackup({ id, to }, { caller, commit }) {
-      await backups.forget(id, to, caller, commit);
-      return {};
-    },
+    forgetBackup: ({ id, to }, { caller, commit }) => backups.forget(id, to, caller, commit),
     snapshots: ({ id }, { caller }) => plans.snapshots(caller, { id }),
     async snapshotsIn({ id, ...source }, { caller, commit }) {
       // The audit log gets the address before a secret is sent to it, whatever the outcome.

@@ -113,10 +113,11 @@ export async function backUpVolume(
   if (off) {
     if (hasSettings)
       throw new MusterError('INVALID_ARGUMENT', '--off cannot be combined with backup settings');
-    await cli.request('DELETE /volumes/:id/backup', { id, to });
+    const { warnings = [] } = await cli.request('DELETE /volumes/:id/backup', { id, to });
     await cli.note(
       `muster: ${id} is no longer backed up${to ? ` to ${to}` : ''}; its snapshots are kept`,
     );
+    for (const warning of warnings) await cli.note(printable(`muster: warning: ${warning}`));
     return 0;
   }
   return await withPassword(cli, id, flags, async () => {

@@ -115,6 +115,12 @@ test('each repository has its own schedule, state and snapshots', async () => {
     ['@monthly', '@yearly'],
   );
   // Otherwise the retry of the failed schedule would run during a later test.
+  await muster('backup two --to /usb');
+  assert.doesNotMatch(await muster('backup two --off --to /local'), /last schedule/);
+  assert.match(
+    await muster('backup two --off --to /remote'),
+    /last schedule of two.*nas:.usb\s+--schedule\s+@yearly/s,
+  );
   await muster('backup two --off');
 });
 

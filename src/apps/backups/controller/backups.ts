@@ -57,6 +57,7 @@ import {
   setsOwnedBy,
   snapshotsOf,
 } from '../model/backup-format.ts';
+import { lastScheduleNotes } from '../model/backup-text.ts';
 import { type History, hasLoss, lossIdOf, withListing } from '../model/history.ts';
 import { expiredSets, isShorter, retentionOf, retentionRules } from '../model/retention.ts';
 import { resolveWords, wordsOf } from '../model/selection.ts';
@@ -467,7 +468,7 @@ export class VolumeBackups {
     to: string | undefined,
     caller: AuthenticatedCaller,
     commit: AuditedCommit,
-  ): Promise<void> {
+  ): Promise<{ readonly warnings: readonly string[] }> {
     const records = this.#saved(caller, name);
     const selected = records.filter((it) => to === undefined || it === this.find(name, to));
     if (selected.length === 0)
@@ -482,6 +483,8 @@ export class VolumeBackups {
     const { operations } = this.#deps;
     const running = operations.running.find((it) => it.name === name && it.kind === 'backup');
     if (running && selected.length === records.length) operations.cancel(caller, running.id);
+    const rest = records.filter((it) => !selected.includes(it)).map((it) => this.#viewOf(it));
+    return { warnings: selected.flatMap((it) => lastScheduleNotes(this.#viewOf(it), rest)) };
   }
 
   #saved(caller: AuthenticatedCaller, name: string): readonly [BackupRecord, ...BackupRecord[]] {
