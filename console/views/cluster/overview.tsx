@@ -176,7 +176,7 @@ function Attention({ totals }: Totals) {
   for (const service of services ?? [])
     problems.push([`Service ${service.name}: ${service.problems[0]?.message}`, pageOf(service)]);
   for (const { name, to, state } of backups)
-    if (state !== 'ok' && state !== 'pending')
+    if (state !== 'ok' && state !== 'pending' && state !== 'unreachable')
       problems.push([`Backup of ${name} to ${to}: ${state}`, '/backups']);
   const total = problems.length + totals.problems;
   for (const { node, gpu } of data?.rows ?? []) {

@@ -32,7 +32,7 @@ const volumeFields: Fields<VolumeView> = {
   backup: {
     value: (it) => it.backup?.state ?? null,
     tone: (it) =>
-      ['failed', 'stale', 'unreachable'].includes(it.backup?.state ?? '') ? 'danger' : 'plain',
+      ['failed', 'degraded', 'stale'].includes(it.backup?.state ?? '') ? 'danger' : 'plain',
   },
   replication: {
     title: 'copy',

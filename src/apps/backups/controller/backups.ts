@@ -43,6 +43,7 @@ import {
   backupStatus,
   dueAt,
   findingOf,
+  type KeeperState,
   keyOf,
   LastingFailure,
   optionsOf,
@@ -116,6 +117,7 @@ export class VolumeBackups {
       for (const record of this.active.toSorted((a, b) => (a.endedAt ?? 0) - (b.endedAt ?? 0))) {
         if (
           (dueAt(record) ?? Infinity) > clock.wallNow() ||
+          this.#keeperOf(record) === 'offline' ||
           operations.isBusy(record.name, this.#coveredBy(record), record)
         )
           continue;
@@ -163,15 +165,15 @@ export class VolumeBackups {
     return this.#deps.repositories.describe(repository);
   }
 
+  #keeperOf({ repository: { nodeId } }: BackupRecord): KeeperState {
+    const { nodeDirectory, applications } = this.#deps;
+    if (nodeId === undefined || nodeDirectory.live(nodeId)?.online) return 'online';
+    return applications.isMember(nodeId) ? 'offline' : 'removed';
+  }
+
   #statusOf(record: BackupRecord) {
-    const { nodeDirectory, clock } = this.#deps;
-    const { nodeId } = record.repository;
-    return backupStatus(
-      record,
-      clock.wallNow(),
-      this.#repositoryOf(record),
-      nodeId === undefined || nodeDirectory.live(nodeId)?.online === true,
-    );
+    const wallMs = this.#deps.clock.wallNow();
+    return backupStatus(record, wallMs, this.#repositoryOf(record), this.#keeperOf(record));
   }
 
   /** The newest backup of an application that the loss of its node would leave. */
@@ -195,7 +197,6 @@ export class VolumeBackups {
   get statuses() {
     return this.active.map((record) => ({
       name: `${record.name} to ${this.#repositoryOf(record)}`,
-      nodeId: record.repository.nodeId,
       ...this.#statusOf(record),
     }));
   }

@@ -2,7 +2,14 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type BackupRecord, backupStatus, dueAt, dueSubset, parseDestination } from './backup.ts';
+import {
+  type BackupRecord,
+  backupStatus,
+  dueAt,
+  dueSubset,
+  type KeeperState,
+  parseDestination,
+} from './backup.ts';
 import { retentionOf } from './retention.ts';
 
 test('a destination is a directory, a node or a server without credentials', () => {
@@ -50,14 +57,16 @@ test('a scheduled backup becomes stale when it is overdue, and stays failed unti
     },
     schedule: { cron: '0 3 * * *', zone: 'UTC' },
   };
-  const states = (at: BackupRecord) =>
-    [4, 10, 34].map((hour) => backupStatus(at, hour * hourMs, 'nas', true).state);
+  const states = (at: BackupRecord, keeper: KeeperState = 'online') =>
+    [4, 10, 34].map((hour) => backupStatus(at, hour * hourMs, 'nas', keeper).state);
   assert.equal(dueAt(record), 3 * hourMs);
   assert.deepEqual(states(record), ['pending', 'stale', 'stale']);
   const done = { ...record, endedAt: 3.5 * hourMs, succeededAt: 3.5 * hourMs };
   assert.deepEqual(states(done), ['ok', 'ok', 'stale']);
   assert.deepEqual(states({ ...done, error: 'no space' }), ['failed', 'failed', 'failed']);
-  assert.equal(backupStatus(done, 4 * hourMs, 'nas', false).state, 'unreachable');
+  assert.deepEqual(states(done, 'offline'), ['unreachable', 'unreachable', 'stale']);
+  assert.equal(states({ ...done, error: 'no space' }, 'offline')[0], 'failed');
+  assert.equal(states(done, 'removed')[0], 'degraded');
   assert.equal(dueAt({ ...done, error: 'too slow', isLasting: true }), 27 * hourMs);
   const retryMs = (failures: number) =>
     (dueAt({ ...done, error: 'no space', failures }) ?? 0) - done.endedAt;

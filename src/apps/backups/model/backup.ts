@@ -214,15 +214,18 @@ export function findingOf({ name, history = {}, isDamaged, exclude }: BackupReco
 export const problemText = (error: string | undefined, finding: string | undefined): string =>
   [...new Set([error, finding])].filter(Boolean).join('; in addition, ');
 
+export type KeeperState = 'online' | 'offline' | 'removed';
+
 /**
+ * `unreachable` is no problem, because the machine of a repository may be switched off between backups.
  * @param to Describes the repository.
- * @param isReachable Whether the node of the repository is online.
+ * @param keeper The state of the repository's node. A server counts as online.
  */
 export function backupStatus(
   record: BackupRecord,
   wallMs: number,
   to: string,
-  isReachable: boolean,
+  keeper: KeeperState,
 ) {
   const { name, error, succeededAt } = record;
   const last =
@@ -231,7 +234,11 @@ export function backupStatus(
     state,
     summary: `the backup of ${name} to ${to} ${text}`,
   });
-  if (!isReachable) return status('unreachable', 'is on a node that is offline or was removed');
+  if (keeper === 'removed')
+    return status(
+      'degraded',
+      'is lost; back up to another repository, and end this one with --off',
+    );
   const finding = findingOf(record, to);
   if (error !== undefined) {
     const cause = error === finding ? error : `${withoutDetails(error)}; see muster backup`;
@@ -239,6 +246,11 @@ export function backupStatus(
   }
   if (finding) return status('degraded', `is degraded: ${finding}`);
   if (wallMs - (dueAt(record) ?? wallMs) > staleAfterMs)
-    return status('stale', `is overdue and ${last}`);
+    return status(
+      'stale',
+      `is overdue and ${last}${keeper === 'offline' ? '; start its node' : ''}`,
+    );
+  if (keeper === 'offline')
+    return status('unreachable', `is on a node that is offline, and ${last}`);
   return status(succeededAt === undefined ? 'pending' : 'ok', last);
 }

@@ -67,9 +67,9 @@ test('the effects of an offline node fire with its alert, which delays no alert 
       tracker.evaluate(moment(at), input(readings, changes)).map(() => at),
     );
   };
-  assert.deepEqual(minutesOf(['volume_backup']), [5, 5]);
-  assert.deepEqual(minutesOf(['volume_backup', 'service_down']), [1, 1, 1]);
-  assert.deepEqual(minutesOf(['volume_backup'], { node_offline: { enabled: false } }), [0]);
+  assert.deepEqual(minutesOf([]), [5]);
+  assert.deepEqual(minutesOf(['service_down']), [1, 1]);
+  assert.deepEqual(minutesOf(['service_down'], { node_offline: { enabled: false } }), [1]);
 });
 
 test('recovery during the hold time drops the pending alert and resets the timer', () => {

@@ -61,7 +61,6 @@ export interface ReadingInputs {
     readonly name: string;
     readonly state: string;
     readonly summary: string;
-    readonly nodeId?: string | undefined;
   }[];
   readonly replications?: readonly {
     readonly name: string;
@@ -84,10 +83,7 @@ export function readingsOf(
 ): readonly Reading[] {
   const members = nodes.filter(({ state }) => state !== 'removed');
   const { wrongResults } = inputs;
-  const valueOfCopy = (state: string) =>
-    state === 'pending' || (state === 'unreachable' && inputs.isStarting)
-      ? null
-      : Number(state !== 'ok');
+  const valueOfCopy = (state: string) => (state === 'pending' ? null : Number(state !== 'ok'));
   return [
     ...members.flatMap((node) => nodeReadings(node, inputs.isStarting)),
     ...(wrongResults ? members.map((node) => wrongResultReading(node, wrongResults)) : []),
@@ -97,17 +93,10 @@ export function readingsOf(
     backupReading(inputs.backup),
     ...(inputs.failover ? [failoverReading(inputs.failover)] : []),
     redundancyReading(inputs.controllers),
-    ...(inputs.volumeBackups ?? []).map(({ name, state, summary, nodeId }): Reading => {
-      const value = valueOfCopy(state);
-      return {
-        rule: 'volume_backup',
-        subject: name,
-        node: null,
-        nodeId: null,
-        value,
-        text: summary,
-        ...(state === 'unreachable' && { offlineNodeId: nodeId }),
-      };
+    ...(inputs.volumeBackups ?? []).map(({ name, state, summary: text }): Reading => {
+      // The machine of a repository may be switched off. If it stays away, the backup becomes stale.
+      const value = state === 'unreachable' ? 0 : valueOfCopy(state);
+      return { rule: 'volume_backup', subject: name, node: null, nodeId: null, value, text };
     }),
     ...(inputs.replications ?? []).map(({ name, state, copied_at: at, error }): Reading => {
       const age = at === null ? `${name} has no copy` : `the copy of ${name} is from ${at}`;

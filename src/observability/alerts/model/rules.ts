@@ -229,8 +229,7 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleDefinition>> = 
     recoveryMs: 0,
   },
   volume_backup: {
-    about:
-      'the backup of a project, service or volume has failed, or is degraded, stale or unreachable',
+    about: 'the backup of a project, service or volume has failed, or is degraded or overdue',
     unit: null,
     threshold: 0,
     thresholdMax: 0,
