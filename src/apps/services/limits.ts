@@ -71,6 +71,8 @@ export const serviceLimits = {
   restorePlanMsMax: 1_800_000,
   /** How long a backup that has stopped services may make no progress. Then it fails, and starts them. */
   stoppedBackupStallMsMax: 300_000,
+  /** The absent repositories that a backup recognises when their disk returns. Then it forgets the oldest. */
+  rotatedRepositoriesMax: 8,
   /** A smaller volume or bind mount can lose more than half of its size without an alert, unless it becomes empty. */
   watchedPartBytesMin: 10 << 20,
   /** How long a pre-backup command waits for a ready replica. Then the backup fails. */

@@ -38,11 +38,10 @@ import {
   type History,
   hasLoss,
   shrunkPartsOf,
-  withAcceptance,
-  withListing,
   withSizes,
 } from '../model/history.ts';
 import { expiredSets } from '../model/retention.ts';
+import { afterListing } from '../model/rotation.ts';
 import { below, type Selection, wordsOf } from '../model/selection.ts';
 import { oversizedParts } from '../model/space.ts';
 import { requireCurrentRights } from './backup-rights.ts';
@@ -92,14 +91,14 @@ export class BackupRuns {
   /** Unlike the warnings, the finding can end before the next backup. See `findingOf`. */
   async run(run: Run): Promise<{ warnings: Warnings; finding: string | undefined }> {
     const { applications, repositories, clock } = this.#deps;
-    const { record, tracker, update } = run;
+    const { tracker, update } = run;
     const { signal, begin } = tracker;
-    const place = this.#subjects.placeOf(record);
+    const place = this.#subjects.placeOf(run.record);
+    const { record, peer, earlier, history: listed } = await this.#open(run, place);
     const expired = (sets: readonly BackupSet[]) =>
       expiredSets(sets, record.retention, record.schedule?.zone);
     // A change must not wait for the pruning, or fail because of it.
     const mayPrune = (history: History) => run.before === null && !hasLoss(history);
-    const { peer, earlier, history: listed } = await this.#open(run, place);
     // A shorter retention makes room in a full repository. One that refuses deletions still gets its backup.
     if (mayPrune(listed) && !record.isDamaged)
       await this.#prune(place, expired(earlier).flatMap(snapshotsOf), tracker).catch(() =>
@@ -133,7 +132,7 @@ export class BackupRuns {
     await repositories.saveManifest(setPlace, manifest, signal);
 
     // A backup that fails its check is not recorded, so it displaces no older one.
-    const { repositoryBytes, ...checked } = await this.#check(run, place);
+    const { repositoryBytes, ...checked } = await this.#check({ ...run, record }, place);
     const snapshots = await this.ownSnapshots(place, signal);
     const added = snapshots.filter((it) => setIdOf(it) === run.id);
     if (added.length !== 2 || setsOf(added).length !== 1)
@@ -185,7 +184,7 @@ export class BackupRuns {
     };
   }
 
-  /** Prepares the repository, and compares its snapshots with the history. */
+  /** Prepares the repository, and compares its snapshots with the history. Returns the record after that. */
   async #open(run: Run, place: BackupPlace) {
     const { repositories } = this.#deps;
     const { record, acceptsLoss, update, tracker } = run;
@@ -206,15 +205,16 @@ export class BackupRuns {
           findingOf({ ...record, history }, to) ?? errorText(error),
         );
       });
-    const earlier = record.recorded
-      ? recordedSets(await this.ownSnapshots(place, tracker.signal), record.recorded)
-      : [];
+    const snapshots = record.recorded ? await this.ownSnapshots(place, tracker.signal) : [];
     run.onOpened();
-    const history = (acceptsLoss ? withAcceptance : withListing)(known, earlier);
-    if (hasLoss(history) || hasLoss(known)) await update({ history });
+    const changes = afterListing(record, snapshots, acceptsLoss);
+    const { history } = changes;
+    if (hasLoss(history) || hasLoss(known) || changes.recorded) await update(changes);
+    const listed = { ...record, ...changes };
+    const earlier = recordedSets(snapshots, listed.recorded);
     const lastSizes = acceptsLoss ? acceptedSizes(run.lastSizes) : run.lastSizes;
     const sizes = history.sizes ?? lastSizes ?? (await this.#savedSizes(run, place));
-    return { peer, earlier, history: { ...history, sizes } };
+    return { record: listed, peer, earlier, history: { ...history, sizes } };
   }
 
   /** The sizes from before these settings. On a new cluster, the data may not have been restored yet. */

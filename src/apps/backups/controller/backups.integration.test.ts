@@ -13,7 +13,7 @@ import {
 import { type ErrorReason, MusterError } from '../../../lib/errors.ts';
 import { untracked } from '../../volumes/controller/operations.ts';
 import type { SnapshotView } from '../api.ts';
-import { setsOf } from '../model/backup-format.ts';
+import { type ResticSnapshots, setsOf } from '../model/backup-format.ts';
 import { type RestoreFields, restoreCommand } from '../model/restore-text.ts';
 import { repositoryDisk, storageNode } from '../testing.ts';
 
@@ -644,6 +644,44 @@ test('a lost snapshot can return after a change of the retention', async () => {
   node.repositories.set('/plug', [...stored, ...(node.repositories.get('/plug') ?? [])]);
   await muster('snapshots plug');
   assert.deepEqual([statusOf('plug').state, recordsOf('plug')[0]?.warnings], ['ok', []]);
+});
+
+test('two disks take turns at one path, each with its own snapshots and damage', async () => {
+  await deploy('turn');
+  const disks = new Map<string, ResticSnapshots>();
+  let mounted = 'a';
+  const backUpTo = async (disk: string, flags = '') => {
+    disks.set(mounted, node.repositories.get('/turn') ?? []);
+    node.repositories.set('/turn', disks.get(disk) ?? []);
+    mounted = disk;
+    await muster(`backup turn --to /turn${flags}`);
+    return `${statusOf('turn').state} ${snapshotsIn('/turn').length}`;
+  };
+  assert.equal(await backUpTo('a', ` --keep-last 2 ${noPeriods}`), 'ok 1');
+  assert.equal(await backUpTo('b'), 'degraded 1');
+  assert.equal(await backUpTo('b', ' --accept-loss'), 'ok 2');
+  for (const disk of 'abab') assert.equal(await backUpTo(disk), 'ok 2');
+  assert.deepEqual(recordsOf('turn')[0]?.warnings, []);
+
+  failAt('check', 'repository_damaged');
+  await muster('backup turn', 1);
+  node.intercept = () => undefined;
+  await backUpTo('a');
+  assert.notEqual(lastJob('check').subset, '1/1');
+  await backUpTo('b');
+  assert.equal(lastJob('check').subset, '1/1');
+
+  node.repositories.set('/turn', disks.get('a') ?? []);
+  assert.match(
+    await muster('restore turn --yes'),
+    /newer snapshot \w+ is on a disk that is absent/,
+  );
+  mounted = 'a';
+  assert.equal(await backUpTo('c'), 'degraded 1');
+  unplug('/turn');
+  assert.match(await muster('backup turn --keep-last 1', 2), /disk that is absent now/);
+  await muster('backup turn --off');
+  await muster('services remove turn --yes');
 });
 
 test('new settings are judged against the other repositories, or the snapshots in their own', async () => {

@@ -59,8 +59,9 @@ import {
   snapshotsOf,
 } from '../model/backup-format.ts';
 import { lastScheduleNotes } from '../model/backup-text.ts';
-import { type History, hasLoss, lossIdOf, withListing } from '../model/history.ts';
+import { hasLoss, lossIdOf } from '../model/history.ts';
 import { expiredSets, isShorter, retentionOf, retentionRules } from '../model/retention.ts';
+import { afterListing, type Rotation, switchTo } from '../model/rotation.ts';
 import { resolveWords, wordsOf } from '../model/selection.ts';
 import { BackupRuns } from './backup-runs.ts';
 import { type BackupDeps, BackupSubjects } from './backup-subjects.ts';
@@ -369,25 +370,37 @@ export class VolumeBackups {
       // The backup reports that loss, or starts a new repository.
       if (!hasReason(error, 'repository_missing')) throw error;
     });
-    if (snapshots === undefined) return record;
+    const switched = snapshots && switchTo(known, snapshots);
+    const { recorded = [], history, absentRepositories = [] } = switched ?? known;
+    const hasUnlisted = !snapshots || history?.lost !== undefined || absentRepositories.length > 0;
+    const unlisted =
+      hasUnlisted && isShorter(record.retention, known.retention)
+        ? 'the retention also applies to the snapshots on a disk that is absent now, once it returns'
+        : undefined;
     const next = { id: '', atMs: this.#deps.clock.wallNow(), before: null };
-    const sets = setsOwnedBy(record, snapshots);
+    const sets = setsOwnedBy(record, snapshots ?? []);
     const due = expiredSets(
-      [...recordedSets(snapshots, known.recorded), next],
+      [...recordedSets(snapshots ?? [], recorded), next],
       known.retention,
       known.schedule?.zone,
     );
     const lost = expiredSets([...sets, next], record.retention, record.schedule?.zone);
     // These may return with their disk.
-    const absent = [...new Set(known.recorded).difference(new Set(snapshots.map(({ id }) => id)))];
+    const absent = [...new Set(recorded).difference(new Set(snapshots?.map(({ id }) => id)))];
     const first = lost.at(0);
     const last = lost.at(-1);
-    if (isConfirmed || !first || !last || lost.every(({ id }) => due.some((it) => it.id === id)))
-      return { ...record, recorded: [...absent, ...sets.flatMap(snapshotsOf)] };
-    throw unconfirmedLoss(
-      `the next backup would delete ${lost.length} of the ${sets.length} snapshots of ${record.name} in ${this.#repositoryOf(record)}`,
-      `those from ${isoTime(first.atMs)} to ${isoTime(last.atMs)}`,
-    );
+    const to = this.#repositoryOf(record);
+    if (!isConfirmed && first && last && lost.some(({ id }) => !due.some((it) => it.id === id)))
+      throw unconfirmedLoss(
+        `the next backup would delete ${lost.length} of the ${sets.length} snapshots of ${record.name} in ${to}`,
+        `those from ${isoTime(first.atMs)} to ${isoTime(last.atMs)}${unlisted ? `; ${unlisted}` : ''}`,
+      );
+    if (!isConfirmed && unlisted)
+      throw unconfirmedLoss(
+        `later backups may delete snapshots of ${record.name} in ${to}`,
+        unlisted,
+      );
+    return { ...record, ...switched, recorded: [...absent, ...sets.flatMap(snapshotsOf)] };
   }
 
   /** @param known The settings that the record replaces. */
@@ -781,22 +794,22 @@ export class VolumeBackups {
   /** Lists the snapshots, and records whether the repository or the newest one is gone or has returned. */
   async snapshotsAt(place: BackupPlace, signal: AbortSignal): Promise<ResticSnapshots> {
     const record = this.at(place);
-    const revise = async (change: (known: History) => History) => {
+    const revise = async (changes: Rotation) => {
       const known = record?.history;
       if (!known) return;
-      const history = change(known);
+      const { history = {}, recorded } = changes;
       // A backup that has ended during the listing has newer findings.
-      if (history.lost !== known.lost || !history.isMissing !== !known.isMissing)
-        await this.#update(record, (it) => (it.history === known ? { ...it, history } : it));
+      if (recorded || history.lost !== known.lost || !history.isMissing !== !known.isMissing)
+        await this.#update(record, (it) => (it.history === known ? { ...it, ...changes } : it));
     };
     const snapshots = await this.#deps.repositories
       .list(place, signal)
       .catch(async (error: unknown) => {
         if (hasReason(error, 'repository_missing'))
-          await revise((known) => ({ ...known, isMissing: true }));
+          await revise({ history: { ...record?.history, isMissing: true } });
         return await this.rethrowDamage(place, error);
       });
-    await revise((known) => withListing(known, recordedSets(snapshots, record?.recorded)));
+    await revise(afterListing(record ?? {}, snapshots));
     return snapshots;
   }
 

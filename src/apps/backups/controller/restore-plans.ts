@@ -52,6 +52,7 @@ import {
   type UndoRecord,
   undoLabel,
 } from '../model/restore-plan.ts';
+import { allRecorded } from '../model/rotation.ts';
 import { below, isLibrary } from '../model/selection.ts';
 import { diskOf, isRenamed, planSpace, withDirectParts } from '../model/space.ts';
 import type { VolumeBackups } from './backups.ts';
@@ -158,7 +159,7 @@ export class RestorePlans {
     const password = secrets.find(place.repository.password.name);
     const seesAll = password !== undefined && access.may(caller, 'secret.manage', password);
     const sets = seesAll ? setsOf(snapshots) : setsOwnedBy(record ?? { ownerId: '' }, snapshots);
-    return { place, sets, recorded: record?.recorded };
+    return { place, sets, recorded: backups.at(place)?.recorded };
   }
 
   /** A listing may take longer than a client waits, so it rejects with `stillPreparing` meanwhile. */
@@ -212,7 +213,7 @@ export class RestorePlans {
           if (isLast || !hasReason(error, 'wrong_repository_password')) throw error;
         }
       }
-      const recorded = backups.all.flatMap((it) => it.recorded ?? []);
+      const recorded = backups.all.flatMap(allRecorded);
       return snapshotViews(setsOf(lists.flat()), recorded);
     });
   }
@@ -380,11 +381,18 @@ export class RestorePlans {
     const manifest = await repositories
       .loadManifest(caller, place, set, signal)
       .catch((error: unknown) => backups.rethrowDamage(place, error));
-    const { lost } = backups.at(place)?.history ?? {};
+    const {
+      history: { lost, newest } = {},
+      absentRepositories = [],
+      snapshot,
+    } = backups.at(place) ?? {};
     const notes = [
       set !== sets.at(-1) &&
         `the newer snapshot ${sets.at(-1)?.id} was not used, because it precedes a repair`,
       lost && `the snapshot ${lost} is gone from the repository`,
+      snapshot !== newest &&
+        absentRepositories.some((it) => it.newest === snapshot) &&
+        `the newer snapshot ${snapshot} is on a disk that is absent`,
     ].flatMap((note) => (wanted === 'latest' && note) || []);
     return { manifest, atMs: set.atMs, backup: { place, set }, notes };
   }

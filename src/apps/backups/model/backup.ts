@@ -10,8 +10,9 @@ import { isoTime } from '../../../lib/wall-time.ts';
 import type { ApplicationRef } from '../../volumes/model/application.ts';
 import type { backupStates } from '../../volumes/model/backup-states.ts';
 import { withoutDetails } from '../../volumes/model/progress.ts';
-import { type History, lossText } from './history.ts';
+import { lossText } from './history.ts';
 import type { Retention } from './retention.ts';
+import type { Rotation } from './rotation.ts';
 import { below, type SelectionSettings } from './selection.ts';
 
 export type Destination =
@@ -94,19 +95,11 @@ export function optionsOf({ password, s3, login, hostKey }: RepositoryRef) {
  * The backups of one application to one repository. All records of a name have the same kind and owner.
  * They outlive the application, so that a lost one can be restored.
  */
-export interface BackupRecord extends Owned, ApplicationRef, SelectionSettings {
+export interface BackupRecord extends Owned, ApplicationRef, SelectionSettings, Rotation {
   /** See `ReplicationRecord.owners`. The record itself has the owner of its application. */
   readonly owners: readonly string[];
   readonly repository: RepositoryRef;
   readonly retention: Retention;
-  /**
-   * The restic snapshots of the checked backups, oldest first. The retention counts and deletes only these,
-   * because others may be forged, or belong to a longer history that earlier settings kept.
-   */
-  readonly recorded?: readonly string[];
-  readonly history?: History;
-  /** A restore or a check has met damage, and no check has since read all data. */
-  readonly isDamaged?: boolean;
   readonly stops: boolean;
   /** The limit for a consistent copy. */
   readonly pauseMsMax: number;
@@ -133,8 +126,6 @@ export interface BackupRecord extends Owned, ApplicationRef, SelectionSettings {
     readonly repository: number | null;
   };
   readonly checkedAt?: number;
-  /** The last check that read a part of the data, and the number of that part. */
-  readonly dataCheck?: { readonly at: number; readonly subset: number };
   /** The id of the last complete backup. */
   readonly snapshot?: string;
   /** What that backup has omitted. */

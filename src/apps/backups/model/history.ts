@@ -153,7 +153,7 @@ export const doubts = {
 
 /**
  * Returns a function that has the doubt about each of the sets, if there is one.
- * @param recorded See `BackupRecord.recorded`.
+ * @param recorded See `Rotation.recorded`.
  */
 export function doubtsIn(sets: readonly BackupSet[], recorded: readonly string[] = []) {
   const ids = new Set(recorded);

@@ -27,7 +27,7 @@ function needsChoice(
 /**
  * The snapshot of a restore that names none. Throws `needs_choice` if the newest is doubtful.
  * @param sets Oldest first.
- * @param recorded See `BackupRecord.recorded`.
+ * @param recorded See `Rotation.recorded`.
  */
 export function latestSet(
   request: RestoreFields,
