@@ -488,6 +488,8 @@ export interface DriverLoad {
   readonly memoryBytes?: number;
   /** Set for a service from a failed write to its log until the log is writable again. */
   readonly outputLoss?: OutputLoss;
+  /** The mount points of a service whose host directory is no longer the one at its path. */
+  readonly replacedMounts?: readonly string[];
 }
 
 export interface DriverExit {

@@ -104,6 +104,7 @@ const loadListView = viewOf<AttemptLoad>('task_id', {
   cpu_percent: { title: 'cpu', as: percent, align: 'right' },
   cpu_ms: [],
   output_loss: [],
+  replaced_mount: [],
   memory_bytes: { title: 'memory', as: formatSize, align: 'right' },
 });
 

@@ -212,6 +212,12 @@ export const AttemptLoad = Type.Object({
         'why the node drops the output of this replica; absent once its log is writable again',
     }),
   ),
+  replaced_mount: Type.Optional(
+    Type.String({
+      maxLength: 4096,
+      description: 'a mount point of this replica whose host directory is no longer at its path',
+    }),
+  ),
 });
 export type AttemptLoad = Static<typeof AttemptLoad>;
 

@@ -49,6 +49,7 @@ export function adoptFound(
   if (uid !== undefined) pool.reserve(uid);
   if (record.cpuIds) host.cpuPins.keep(attemptName(key), record.cpuIds);
   volumes.adopt(Object.values(record.volumes ?? {}), attemptName(key), record.writable);
+  if (record.isService) volumes.mounted.adopt(directory);
   volumes.layers.adopt(record.layer, attemptName(key));
   // The cgroup of a shared sandbox belongs to its latest item.
   const recorded = record.sharedSandbox && entry?.hasSuccessor ? undefined : record.group;

@@ -885,7 +885,15 @@ export class ExecDriver implements Driver, RuntimeImages {
     if (!attempt) return {};
     const { isService, pipes } = attempt.facts.record;
     const outputLoss = isService && pipes ? this.#parts.outputs?.lossOf(pipes) : undefined;
-    return { ...currentLoad(attempt), ...(outputLoss && { outputLoss }) };
+    const replacedMounts = this.#volumes.mounted.replacedTargetsOf(
+      attemptName(key),
+      this.#clock.now(),
+    );
+    return {
+      ...currentLoad(attempt),
+      ...(outputLoss && { outputLoss }),
+      ...(replacedMounts.length > 0 && { replacedMounts }),
+    };
   }
 
   /** See `Driver.enter`. Rejects with NOT_FOUND, CONFLICT or UNSATISFIABLE. */

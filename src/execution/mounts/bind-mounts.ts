@@ -17,6 +17,7 @@ import { BindfsMounts } from './bindfs-mounts.ts';
 import { checkNestedMounts } from './check-mounts.ts';
 import { recordEtcMounts } from './etc-mounts.ts';
 import { MountStage, run, type Translation } from './mount-stage.ts';
+import { mountedDirectory } from './mounted-directories.ts';
 import { mountRemoteShares, remoteMountsOf } from './remote-mounts.ts';
 import { assertMayWrite, assertReachable, idMapsOf, isConfined } from './share-identity.ts';
 
@@ -214,6 +215,7 @@ export async function prepareBindMounts(
   const bindfs = new BindfsMounts(stageOf, launch, volumes.claims);
   const binds: BindMount[] = [];
   const checked = [];
+  const watched = [];
   let exposesPrivateFiles = false;
   for (const source of sources.toSorted(outermostWritableFirst)) {
     using opened = await openSource(source);
@@ -224,6 +226,9 @@ export async function prepareBindMounts(
     const bind = { source: staged ?? hostPathOf(source), target, isReadOnly, isFile, kind };
     exposesPrivateFiles ||= isReadAsOthers(source) && staged === undefined;
     binds.push(bind);
+    // Editors replace a single file whenever they save it.
+    if (launch.isService && kind === 'share' && !isFile)
+      watched.push(mountedDirectory(target, hostPathOf(source), opened.fd));
     checked.push({ ...bind, source: hostPathOf(source), share: source.options.share });
   }
   const remoteBinds = remote.length === 0 ? [] : await mountRemote(launch, mounter);
@@ -234,6 +239,7 @@ export async function prepareBindMounts(
     [...checked, ...remoteBinds],
     mounter.kind === 'sandbox',
   );
+  if (watched.length > 0) await volumes.mounted.record(launch.directory, watched);
   if (mounter.kind === 'sandbox') await stage?.showTo(mounter.pid);
   return { binds, writable, exposesPrivateFiles };
 }

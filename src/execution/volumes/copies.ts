@@ -175,6 +175,7 @@ export class VolumeCopies {
         ...size,
         is_file: isFile,
         is_empty: isEmpty,
+        ...(path && { is_replaced: await volumes.mounted.isReplaced(path.source) }),
         ...(mounts &&
           isFile &&
           size.has_files && { is_wal_database: await isWalDatabase(name, mounts, streams) }),

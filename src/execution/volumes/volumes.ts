@@ -7,6 +7,7 @@ import { Directory, treeDepthMax } from '../../lib/linux/directory.ts';
 import { serviceUids } from '../../lib/system/service-users.ts';
 import { ContainerLayers } from '../exec-driver/container-layers.ts';
 import { MountStage } from '../mounts/mount-stage.ts';
+import { MountedDirectories } from '../mounts/mounted-directories.ts';
 import { PathClaims } from '../mounts/path-claims.ts';
 import { CacheClaims } from './cache-claims.ts';
 import { openWorkspace, removeWorkspace, workspaceExists } from './private-workspace.ts';
@@ -58,6 +59,7 @@ export function volumeFiles(name: string): string {
  */
 export class VolumeDirectories {
   readonly claims = new PathClaims();
+  readonly mounted = new MountedDirectories();
   readonly caches: CacheClaims = new CacheClaims(this, cachePrefix);
   readonly layers: ContainerLayers;
   readonly #attemptsDirectory: string;
@@ -296,6 +298,7 @@ export class VolumeDirectories {
   async close(names: readonly string[], attemptDirectory: string): Promise<void> {
     const attempt = basename(attemptDirectory);
     this.claims.release(attempt);
+    this.mounted.release(attempt);
     this.caches.release(attempt);
     this.layers.release(attempt);
     if (process.getuid?.() === 0) MountStage.remove(attemptDirectory);

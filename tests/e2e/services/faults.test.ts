@@ -155,6 +155,19 @@ async function fill({ house }: Site, path: string): Promise<void> {
   await house.home.machine.execute('sh', ['-c', script, path]);
 }
 
+/** @param script Replaces the directory `$0`, which the service has mounted. */
+const replacing = (script: string): Fault => ({
+  inject: (site) => site.house.home.machine.expect('sh', '-ec', script, site.file('')),
+  async works(site) {
+    const news = crypto.randomUUID();
+    await writeFile(site.file('news'), news);
+    return (await site.get('/news')) === news;
+  },
+  code: 'mount_replaced',
+  cause: /site\/state on node home was replaced[^]*muster restart site-web/,
+  repair: (site) => site.succeeds('restart'),
+});
+
 const faults: Readonly<Record<string, Fault>> = {
   'another program has the port': {
     async inject(site, cause) {
@@ -309,6 +322,14 @@ const faults: Readonly<Record<string, Fault>> = {
     reports: ['df --on home', 'nodes metrics home', 'alerts'],
     repair: removing('filler'),
   },
+  'a mounted directory is moved aside and copied back': replacing(
+    'rm -rf "$0.old"; mv "$0" "$0.old"; cp -a "$0.old" "$0"',
+  ),
+  // Like a USB disk that was unplugged, it returns as another device.
+  'the disk of a bind mount is mounted again': replacing(
+    `disk=$(stat -c %m "$0"); sync -f "$0"; umount -l "$disk"
+    cp "$disk.img" "$disk.new"; mv "$disk.new" "$disk.img"; mount -o loop "$disk.img" "$disk"`,
+  ),
 };
 
 describe('everyday faults in a household', () => {

@@ -98,9 +98,10 @@ export class BackupRuns {
     const expired = (sets: readonly BackupSet[]) =>
       expiredSets(sets, record.retention, record.schedule?.zone);
     // A change must not wait for the pruning, or fail because of it.
-    const mayPrune = (history: History) => run.before === null && !hasLoss(history);
+    const mayPrune = (history: History, replaced: readonly string[] = []) =>
+      run.before === null && !hasLoss(history) && replaced.length === 0;
     // A shorter retention makes room in a full repository. One that refuses deletions still gets its backup.
-    if (mayPrune(listed) && !record.isDamaged)
+    if (mayPrune(listed, record.replacedPaths) && !record.isDamaged)
       await this.#prune(place, expired(earlier).flatMap(snapshotsOf), tracker).catch(() =>
         signal.throwIfAborted(),
       );
@@ -120,14 +121,13 @@ export class BackupRuns {
           () => whileProgressing(clock, tracker, save),
         )
       : save(tracker);
-    const { setPlace, manifest, history, disks, addedBytes, warnings } = await saving.catch(
-      async (error: unknown) => {
+    const { setPlace, manifest, history, disks, replaced, addedBytes, warnings } =
+      await saving.catch(async (error: unknown) => {
         // After other failures, the next try reuses the uploaded data. Here, it would keep the disk full.
         if (hasReason(error, 'repository_full'))
           await succeeds(repositories.dropUnused(place, signal));
         throw error;
-      },
-    );
+      });
     begin('completing the snapshot');
     await repositories.saveManifest(setPlace, manifest, signal);
 
@@ -157,10 +157,11 @@ export class BackupRuns {
         : sets.flatMap(snapshotsOf),
       history: { ...history, newest: run.id },
       repository: { ...record.repository, mustExist: true },
+      replacedPaths: replaced,
       sharedDiskNodeId: sharesDisk ? place.nodeId : null,
     };
     await update(results);
-    if (mayPrune(history))
+    if (mayPrune(history, replaced))
       await this.#prune(
         place,
         [...expired(sets).flatMap(snapshotsOf), ...incompleteSnapshots(snapshots)],
@@ -304,7 +305,7 @@ export class BackupRuns {
     const isIdle = !mayChange();
     const content = applications.contentOf(record, data, place.nodeId);
     const warnings = [...omitted, ...omissionsOf(selection)];
-    const { parts, sizes, consistent, disks } = await this.#measure(
+    const { parts, sizes, consistent, disks, replaced } = await this.#measure(
       record,
       selection,
       content,
@@ -376,7 +377,15 @@ export class BackupRuns {
       throw new MusterError('CONFLICT', `${name} was started during its backup; try again`);
     if (parts.length > 0 && consistent.length === 0 && isInUse() && !record.preCommand)
       warnings.push('a workload was using the data, so the copy of a database may be inconsistent');
-    return { ...saved, setPlace, manifest: { ...manifest, parts }, history, disks, warnings };
+    return {
+      ...saved,
+      setPlace,
+      manifest: { ...manifest, parts },
+      history,
+      disks,
+      replaced,
+      warnings,
+    };
   }
 
   /** Returns the parts for the manifest, and the facts of what is not live in them. */
@@ -444,7 +453,8 @@ export class BackupRuns {
       const { is_empty, has_files = !is_empty } = factsOf(part.name);
       return { ...part, isEmpty: !has_files && !liveFactsOf?.(part.name).has_files };
     });
-    return { parts, sizes, consistent, disks };
+    const replaced = parts.flatMap((it) => (factsOf(it.name).is_replaced ? it.source : []));
+    return { parts, sizes, consistent, disks, replaced };
   }
 
   #tooLarge(record: BackupRecord, problem: string, oversized: readonly string[] = []) {

@@ -539,10 +539,10 @@ test('an acceptance covers only the loss that was shown', async () => {
   await backUp(1000, `backup seen --to /seen --keep-last 1 ${noPeriods}`);
   await backUp(400);
   const shown = snapshotsIn('/seen').at(-1) ?? '';
-  assert.match(await backUp(100, acceptanceOf('seen')), /not accepted.* 400 MiB to 100 MiB/);
+  assert.match(await backUp(100, acceptanceOf('seen')), /not accepted.* 400 MiB to 100 MiB/s);
   const outdated = acceptanceOf('seen');
   await backUp(20);
-  assert.match(await backUp(20, outdated), /not accepted.* 400 MiB to 20 MiB/);
+  assert.match(await backUp(20, outdated), /not accepted.* 400 MiB to 20 MiB/s);
   assert.ok(snapshotsIn('/seen').includes(shown));
   const current = acceptanceOf('seen');
   await backUp(21);
@@ -585,6 +585,22 @@ test('a backup warns if it has a SQLite database without its log', async () => {
   node.facts.set('lone-data', { is_wal_database: true });
   assert.match(await muster('backup lone --to /lone'), /-wal file.*mount its\s+directory/s);
   await muster('services remove lone --yes');
+});
+
+test('a backup of a directory that its service no longer uses is degraded, and prunes nothing', async () => {
+  await deploy('stale');
+  const backUp = async (isReplaced: boolean) => {
+    node.facts.set('stale-data', { is_replaced: isReplaced });
+    await muster(`backup stale --to /stale --keep-last 1 ${noPeriods} --accept-loss`);
+    return `${statusOf('stale').state} ${snapshotsIn('/stale').length}`;
+  };
+  assert.deepEqual(await Array.fromAsync([false, true, true, false], backUp), [
+    'ok 1',
+    'degraded 2',
+    'degraded 3',
+    'ok 1',
+  ]);
+  await muster('services remove stale --yes');
 });
 
 test('only --accept-loss ends the alert for a lost repository or snapshot, unless they return', async () => {

@@ -728,8 +728,9 @@ export class VolumeBackups {
       });
       if (before !== 'repair') await this.#recordEnd(record, { snapshot: set, warnings });
       if (!finding) return { set, warnings };
-      const note = acceptsLoss && !record.isDamaged ? 'a later loss was not accepted: ' : '';
-      return { set, warnings: [...warnings, note + finding] };
+      const remains = acceptsLoss && hasLoss(this.#records.get(keyOf(record))?.history ?? {});
+      const note = remains ? ['a loss that had not been shown was not accepted'] : [];
+      return { set, warnings: [...warnings, ...note, finding] };
     } catch (error) {
       // This includes a cancellation, which is how a user ends the retries for a mistyped address.
       const isUnopened = isUntried && !repository.isOpen && !this.#deps.stopping.aborted;

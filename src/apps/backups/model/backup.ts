@@ -100,6 +100,8 @@ export interface BackupRecord extends Owned, ApplicationRef, SelectionSettings, 
   readonly owners: readonly string[];
   readonly repository: RepositoryRef;
   readonly retention: Retention;
+  /** The host paths that the last backup has saved while a replica used an earlier directory instead. */
+  readonly replacedPaths?: readonly string[];
   readonly stops: boolean;
   /** The limit for a consistent copy. */
   readonly pauseMsMax: number;
@@ -191,19 +193,25 @@ export function dueAt(record: BackupRecord): number | null {
 }
 
 /** What the history of a backup reveals, with the next step. */
-export function findingOf({ name, history = {}, isDamaged, exclude }: BackupRecord, to: string) {
+export function findingOf(record: BackupRecord, to: string) {
+  const { name, history = {}, isDamaged, exclude, replacedPaths = [] } = record;
   const command = shellWords(['muster', 'backup', name, '--to', to]);
   const damage = `${to} is damaged; back up to a new repository, or repair it with restic and check it with ${command}`;
   // A word can come to name other data, but its part cannot.
   const excluded = exclude.map(({ word, part, subpath }) =>
     part === '*' ? word : below(part, subpath),
   );
-  return isDamaged && !history.isMissing ? damage : lossText(history, name, to, excluded);
+  const replaced =
+    replacedPaths.length > 0
+      ? `${replacedPaths.join(', ')} was replaced while a service used it, so the snapshot may lack its writes, and none is pruned; see muster why ${name}, restart the service, and run ${command}`
+      : undefined;
+  const loss = isDamaged && !history.isMissing ? damage : lossText(history, name, to, excluded);
+  return problemText(replaced, loss) || undefined;
 }
 
-/** Joins the error of the last backup and the finding. A missing repository is both. */
-export const problemText = (error: string | undefined, finding: string | undefined): string =>
-  [...new Set([error, finding])].filter(Boolean).join('; in addition, ');
+/** Joins two problems, such as the error and the finding. A missing repository is both of those. */
+export const problemText = (first: string | undefined, second: string | undefined): string =>
+  [...new Set([first, second])].filter(Boolean).join('; in addition, ');
 
 export type KeeperState = 'online' | 'offline' | 'removed';
 

@@ -9,6 +9,7 @@
 import type { DispatcherView } from '../../../core/scheduler/view.ts';
 import type { ExitCause } from '../../../domain/tasks/outcome.ts';
 import { firstTcpPortName } from '../../../domain/tasks/port-spec.ts';
+import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
 import { portText, publishedPortKey, replicaId } from '../../gateway/model/routes.ts';
 import { type GatewayStatus, isPortFailure } from '../../gateway/model/status.ts';
 import { type DependencyWait, toleratedRestarts } from '../projects/model/coordination.ts';
@@ -18,6 +19,7 @@ import {
   failedAttempt,
   failureCodeOf,
   isAfterStart,
+  mountReplaced,
   nodeOffline,
   outputLost,
   type Problem,
@@ -229,7 +231,7 @@ function toleratedFailures(code: ProblemCode): number {
   return isAfterStart(code) ? toleratedRestarts : 1;
 }
 
-/** The refused connections and the lost output of a running replica. */
+/** The replaced mounts, refused connections and lost output of a running replica. */
 function runProblems(service: string, replica: Replica, { tasks, gateways }: Evidence): Problem[] {
   const { taskId, attempt, spec, hostPorts, isReady, stateMs, listening } = replica;
   const node = tasks.node(replica.nodeId ?? '');
@@ -256,7 +258,13 @@ function runProblems(service: string, replica: Replica, { tasks, gateways }: Evi
   // The last measurements of a disconnected node may no longer be true.
   const loads = node.contact.session === null ? [] : node.loads;
   const load = loads.find((it) => it.task_id === taskId && it.attempt === attempt);
-  return load?.output_loss ? [...refused, outputLost(node.name, load.output_loss)] : refused;
+  const replaced =
+    load?.replaced_mount && hostMountsOf(spec).find(({ target }) => target === load.replaced_mount);
+  return [
+    ...(replaced ? [mountReplaced(service, node.name, replaced)] : []),
+    ...refused,
+    ...(load?.output_loss ? [outputLost(node.name, load.output_loss)] : []),
+  ];
 }
 
 /** The published ports that cannot open, and a description of one that a replica's node has yet to try. */

@@ -25,6 +25,7 @@ export const problemCodes = [
   'port_unavailable',
   'connection_refused',
   'output_lost',
+  'mount_replaced',
 ] as const;
 export type ProblemCode = (typeof problemCodes)[number];
 
@@ -227,6 +228,21 @@ export function outputLost(node: string, loss: OutputLoss): Problem {
     remedy: isFull
       ? `free some space; see: muster df --on ${node}`
       : `check the disk and the kernel log of ${node}`,
+    isFatal: false,
+  };
+}
+
+export function mountReplaced(
+  service: string,
+  node: string,
+  { source, target }: { readonly source: string; readonly target: string },
+): Problem {
+  return {
+    code: 'mount_replaced',
+    values: { node, target },
+    message: `${source} on node ${node} was replaced, or its disk was unmounted, and the replica still has the earlier directory at ${target}`,
+    summary: `a directory that it mounts on node ${node} was replaced, or its disk was unmounted`,
+    remedy: `check that the path has the right files, including any that the replica has written since, and run: muster restart ${service}`,
     isFatal: false,
   };
 }

@@ -279,6 +279,7 @@ export class ContainerDriver implements Driver, RuntimeImages {
     const fresh = { pid: 0, usage: {}, leaseRenewal: Promise.resolve() };
     const attempt: Attempt = { key, directory, record, stdin: null, launched, ...fresh };
     this.#options.volumes.adopt(record.volumes ?? [], basename(directory), record.writable);
+    this.#options.volumes.mounted.adopt(directory);
     this.#options.volumes.layers.adopt(record.layer, basename(directory));
     if (record.stdin) attempt.interruptReason = stdinDisconnected;
     this.#attempts.set(basename(directory), attempt);
@@ -604,11 +605,17 @@ export class ContainerDriver implements Driver, RuntimeImages {
   load(key: AttemptKey): Promise<DriverLoad> {
     const attempt = this.#find(key);
     const outputLoss = attempt?.outputLoss;
+    const { volumes, clock } = this.#options;
+    const replacedMounts = volumes.mounted.replacedTargetsOf(
+      `${key.taskId}.${key.attempt}`,
+      clock.now(),
+    );
     const { cpuMs, memoryBytes } = attempt ? measure(attempt) : {};
     return Promise.resolve({
       ...(cpuMs !== undefined && { cpuMs }),
       ...(memoryBytes !== undefined && { memoryBytes }),
       ...(outputLoss && { outputLoss }),
+      ...(replacedMounts.length > 0 && { replacedMounts }),
     });
   }
 

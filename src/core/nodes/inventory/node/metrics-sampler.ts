@@ -144,7 +144,7 @@ export class MetricsSampler {
     const before = this.#cpuMs;
     this.#cpuMs = new Map();
     return sampled.map(({ taskId, attempt }, index) => {
-      const { cpuMs, memoryBytes, outputLoss }: DriverLoad = loads[index] ?? {};
+      const { cpuMs, memoryBytes, outputLoss, replacedMounts }: DriverLoad = loads[index] ?? {};
       const name = `${taskId}.${attempt}`;
       const last = before.get(name);
       if (cpuMs !== undefined) this.#cpuMs.set(name, { cpuMs, atMs: nowMs });
@@ -156,6 +156,7 @@ export class MetricsSampler {
         ...(cpuMs === undefined ? {} : { cpu_ms: Math.round(cpuMs) }),
         ...(memoryBytes === undefined ? {} : { memory_bytes: Math.round(memoryBytes) }),
         ...(outputLoss && { output_loss: outputLoss }),
+        ...(replacedMounts?.[0] && { replaced_mount: replacedMounts[0] }),
       };
     });
   }
