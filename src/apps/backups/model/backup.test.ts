@@ -67,6 +67,8 @@ test('a scheduled backup becomes stale when it is overdue, and stays failed unti
   assert.deepEqual(states(done, 'offline'), ['unreachable', 'unreachable', 'stale']);
   assert.equal(states({ ...done, error: 'no space' }, 'offline')[0], 'failed');
   assert.equal(states(done, 'removed')[0], 'degraded');
+  const both = { ...done, isDamaged: true, history: { lost: 'abc' } };
+  assert.match(backupStatus(both, 0, 'nas', 'online').summary, /is damaged.*abc is gone/);
   assert.equal(dueAt({ ...done, error: 'too slow', isLasting: true }), 27 * hourMs);
   const retryMs = (failures: number) =>
     (dueAt({ ...done, error: 'no space', failures }) ?? 0) - done.endedAt;

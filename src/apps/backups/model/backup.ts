@@ -205,13 +205,13 @@ export function findingOf(record: BackupRecord, to: string) {
     replacedPaths.length > 0
       ? `${replacedPaths.join(', ')} was replaced while a service used it, so the snapshot may lack its writes, and none is pruned; see muster why ${name}, restart the service, and run ${command}`
       : undefined;
-  const loss = isDamaged && !history.isMissing ? damage : lossText(history, name, to, excluded);
-  return problemText(replaced, loss) || undefined;
+  const loss = lossText(history, name, to, excluded);
+  return problemText(replaced, isDamaged && !history.isMissing ? damage : '', loss) || undefined;
 }
 
-/** Joins two problems, such as the error and the finding. A missing repository is both of those. */
-export const problemText = (first: string | undefined, second: string | undefined): string =>
-  [...new Set([first, second])].filter(Boolean).join('; in addition, ');
+/** Joins problems, such as the error and the finding. A missing repository is both of those. */
+export const problemText = (...problems: readonly (string | undefined)[]): string =>
+  [...new Set(problems)].filter(Boolean).join('; in addition, ');
 
 export type KeeperState = 'online' | 'offline' | 'removed';
 
