@@ -182,6 +182,11 @@ async function explain(cli: Cli, service: ServiceView) {
       details.push(
         `to continue from the copy on ${one.to}, run: muster volumes promote ${one.name}`,
       );
+  for (const one of await cli.request('GET /volume-backups').catch(() => []))
+    if (one.services?.includes(name) && ['degraded', 'failed', 'stale'].includes(one.state))
+      details.push(
+        `the backup of ${one.name} to ${one.to} is in the state ${one.state}${one.error ? `: ${one.error}` : ''}`,
+      );
   return { name, state, reason, problems, details };
 }
 

@@ -65,6 +65,7 @@ const Backup = namedObject('VolumeBackup', {
   ...BackupSummary.properties,
   owner: Type.String(),
   kind: Type.Enum(['project', 'service', 'volume']),
+  services: Type.Optional(Type.Array(Type.String(), { description: 'those that use the data' })),
   snapshot: nullable(Type.String({ description: 'the id of the last complete backup' })),
   options: Type.Optional(
     Type.Object(repositoryOptions, {

@@ -204,6 +204,7 @@ export const backupView = viewOf<DataBackupView>('name', {
   options: [],
   has_loss: [],
   loss_id: [],
+  services: [],
   shares: [],
   data_read_at: [],
 });

@@ -507,6 +507,7 @@ test('data that has shrunk raises the alert and stops the pruning, but no update
   assert.match(await backUp(49), /film_data has shrunk from 100 MiB to 49 MiB/);
   await backUp(49, ' --exclude *.tmp');
   assert.deepEqual(state(), ['degraded', 3]);
+  assert.match(await muster('why film'), /backup of film .* degraded: film_data has shrunk/);
   assert.match(
     statusOf('film').summary,
     /--exclude '\*.tmp' --exclude film_data; .* muster backup film --to nas:.film --accept-loss/,

@@ -225,6 +225,7 @@ export class VolumeBackups {
       owner: record.owner,
       kind: record.kind,
       data: partsOf(data),
+      services: this.#deps.applications.withUsers(data).services.map(({ name }) => name),
       to,
       schedule: record.schedule?.cron ?? null,
       state: this.#statusOf(record).state,
