@@ -186,10 +186,11 @@ function approvalOf(item: unknown) {
 }
 
 function choiceOf(item: unknown) {
-  const { description, fields }: Partial<Record<string, unknown>> =
+  const { description, at, fields }: Partial<Record<string, unknown>> =
     typeof item === 'object' ? { ...item } : {};
   return {
     description: String(description),
+    ...(typeof at === 'string' && { at }),
     fields: typeof fields === 'object' ? { ...fields } : {},
   };
 }

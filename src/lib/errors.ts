@@ -54,7 +54,14 @@ export interface ErrorReason {
   /** With `needs_approval`: the access that the request's `allow` field must name. */
   readonly approvals?: readonly { readonly name: string; readonly description: string }[];
   /** With `needs_choice`: the alternatives, each with the fields that the repeated request must have. */
-  readonly choices?: readonly { readonly description: string; readonly fields: object }[];
+  readonly choices?: readonly Choice[];
+}
+
+export interface Choice {
+  readonly description: string;
+  /** The ISO time of what it selects, which a client shows in its own time zone. */
+  readonly at?: string;
+  readonly fields: object;
 }
 
 export const reasonCodes = [

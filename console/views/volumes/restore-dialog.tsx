@@ -4,6 +4,7 @@
  */
 import { useSignal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
+import { choiceText } from '../../../src/apps/backups/model/restore-text.ts';
 import type { OutputOf } from '../../../src/client/client.ts';
 import type { AccessItem } from '../../../src/domain/changes/allow.ts';
 import { MusterError } from '../../../src/lib/errors.ts';
@@ -348,7 +349,7 @@ function Choice({
         value={answer}
         options={[
           ['', 'Choose…'],
-          ...choices.map(({ description }) => [description, sentence(description)] as const),
+          ...choices.map((it) => [it.description, sentence(choiceText(it, dateAndTime))] as const),
         ]}
       />
     </Form>

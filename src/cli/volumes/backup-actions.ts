@@ -3,10 +3,15 @@
 import { resolve } from 'node:path';
 import { type RepositoryView, type SnapshotView } from '../../apps/backups/api.ts';
 import { largeDataChoices } from '../../apps/backups/model/backup.ts';
-import { overwrittenBy, planLines } from '../../apps/backups/model/restore-text.ts';
+import {
+  choiceCommands,
+  choiceText,
+  overwrittenBy,
+  planLines,
+} from '../../apps/backups/model/restore-text.ts';
 import { describeItem, unapproved } from '../../domain/changes/allow.ts';
 import { shellWords } from '../../lib/command-text.ts';
-import { MusterError, toMusterError } from '../../lib/errors.ts';
+import { MusterError, reworded, toMusterError } from '../../lib/errors.ts';
 import { definedFields } from '../../lib/pick.ts';
 import { printable } from '../../lib/printable.ts';
 import { formatSize } from '../../lib/size.ts';
@@ -257,7 +262,11 @@ async function withApprovals<Result>(
 /** On a terminal, offers the choices that `request` leaves open, adds one to it, and sends it again. */
 async function withChoices<Result>(
   cli: Cli,
-  { request, yes }: { readonly request: object; readonly yes: boolean | undefined },
+  {
+    id,
+    request,
+    yes,
+  }: { readonly id: string; readonly request: object; readonly yes: boolean | undefined },
   send: () => Promise<Result>,
 ): Promise<Result> {
   for (;;) {
@@ -265,13 +274,17 @@ async function withChoices<Result>(
       return await send();
     } catch (error) {
       const { message, reason: { choices } = {} } = toMusterError(error);
-      if (choices === undefined || yes || !canPrompt(cli)) throw error;
+      if (choices === undefined) throw error;
+      const unanswered = reworded(error, {
+        suggestion: choiceCommands({ id, ...request }, choices, localTime),
+      });
+      if (yes || !canPrompt(cli)) throw unanswered;
       await cli.note(printable(`muster: ${message}`));
-      for (const [at, { description }] of choices.entries())
-        await cli.note(printable(`  ${at + 1}: ${description}`));
+      for (const [at, choice] of choices.entries())
+        await cli.note(printable(`  ${at + 1}: ${choiceText(choice, localTime)}`));
       const numbers = choices.map((_, at) => at + 1).join('/');
       const chosen = choices[Number(await promptLine(`Choose [${numbers}/Cancel] `)) - 1];
-      if (chosen === undefined) throw error;
+      if (chosen === undefined) throw unanswered;
       Object.assign(request, chosen.fields);
     }
   }
@@ -306,7 +319,7 @@ export async function restoreVolume(
   });
   const plan = await withPassword(cli, id, flags, () =>
     withApprovals(cli, { allow, yes }, () =>
-      withChoices(cli, { request: options, yes }, () =>
+      withChoices(cli, { id, request: options, yes }, () =>
         cli.request('POST /volumes/:id/restore/plan', { id, ...options }),
       ),
     ),

@@ -518,6 +518,7 @@ test('data that has shrunk raises the alert and stops the pruning, but no update
     reason_code: 'needs_choice',
     choices: [{ fields: { snapshot: good } }],
   });
+  assert.match(await muster('restore film --yes', 1), /MiB\)\s+from\s+[\d-]{10}\s+\d\d:/);
   assert.equal((await outcomeOf(deployProject('film', 2)))?.error, null);
   await backUp(50);
   assert.deepEqual(state(), ['ok', 2]);

@@ -2,25 +2,23 @@
 import { isInside } from '../../../domain/nodes/shares.ts';
 import { isPlainPath } from '../../../execution/volumes/model/patterns.ts';
 import { shellWords } from '../../../lib/command-text.ts';
-import { MusterError } from '../../../lib/errors.ts';
+import { type Choice, MusterError } from '../../../lib/errors.ts';
 import { formatSize } from '../../../lib/size.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
 import { type PartNames, requireLocated } from '../../volumes/model/part-names.ts';
 import type { BackupSet, Manifest, SavedPart } from './backup-format.ts';
 import { doubts, doubtsIn } from './history.ts';
-import { type RestoreFields, restoreCommand } from './restore-text.ts';
+import { choiceCommands, type RestoreFields } from './restore-text.ts';
 import { below, isLibrary, subpathsIn } from './selection.ts';
 
 function needsChoice(
   request: RestoreFields,
   message: string,
-  choices: readonly { description: string; fields: Partial<RestoreFields> }[],
+  choices: readonly (Choice & { fields: Partial<RestoreFields> })[],
 ): MusterError {
   return new MusterError('CONFLICT', message, {
     reason: { code: 'needs_choice', choices },
-    suggestion: choices
-      .map((it) => `to ${it.description}, run \`${restoreCommand({ ...request, ...it.fields })}\``)
-      .join('; '),
+    suggestion: choiceCommands(request, choices, (iso) => iso),
   });
 }
 
@@ -48,7 +46,8 @@ export function latestSet(
     request,
     `the newest snapshot of ${request.id} is doubtful, because ${doubts[doubt]}`,
     [...(other ? [other] : []), newest].map(({ id, atMs, bytes }) => ({
-      description: `restore the ${id === newest.id ? 'newest' : otherName} snapshot (${isoTime(atMs)}, ${formatSize(bytes)})`,
+      description: `restore the ${id === newest.id ? 'newest' : otherName} snapshot (${formatSize(bytes)})`,
+      at: isoTime(atMs),
       fields: { snapshot: id },
     })),
   );

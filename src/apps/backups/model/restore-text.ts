@@ -1,5 +1,6 @@
 /** Describes the request and the plan of a restore, for the CLI and the console. */
 import { shellWords } from '../../../lib/command-text.ts';
+import type { Choice } from '../../../lib/errors.ts';
 import { formatSize } from '../../../lib/size.ts';
 
 /** The fields of `RestoreRequest` that decide what is restored. */
@@ -30,6 +31,24 @@ export function restoreCommand({ id, ...fields }: RestoreFields): string {
   });
   return shellWords(['muster', 'restore', id, ...words]);
 }
+
+type FormatTime = (iso: string) => string;
+
+export const choiceText = ({ description, at }: Choice, formatTime: FormatTime): string =>
+  at === undefined ? description : `${description} from ${formatTime(at)}`;
+
+/** Names the command for each choice that a request has left open. */
+export const choiceCommands = (
+  request: RestoreFields,
+  choices: readonly Choice[],
+  formatTime: FormatTime,
+): string =>
+  choices
+    .map(
+      (it) =>
+        `to ${choiceText(it, formatTime)}, run \`${restoreCommand({ ...request, ...it.fields })}\``,
+    )
+    .join('; ');
 
 /** The fields of `RestorePlanView`. */
 interface Plan {
@@ -77,7 +96,7 @@ export const imageLinesOf = ({ images }: Plan): string[] =>
       : `${service} changes from ${shortImage(from)} to ${shortImage(to)}.`,
   );
 
-export function planLines(plan: Plan, formatTime: (iso: string) => string): readonly string[] {
+export function planLines(plan: Plan, formatTime: FormatTime): readonly string[] {
   const { snapshot, created_at: at, node, paths, disks, notes } = plan;
   const lost = overwrittenBy(plan).join(', ');
   return [

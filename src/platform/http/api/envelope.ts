@@ -42,7 +42,13 @@ export const ErrorResponse = namedObject('Error', {
   ),
   choices: Type.Optional(
     Type.Array(
-      Type.Object({ description: Type.String(), fields: Type.Unsafe<object>({ type: 'object' }) }),
+      Type.Object({
+        description: Type.String(),
+        at: Type.Optional(
+          Type.String({ description: 'the time of what it selects; ISO 8601, UTC' }),
+        ),
+        fields: Type.Unsafe<object>({ type: 'object' }),
+      }),
       {
         description: 'with `needs_choice`: repeat the request with the `fields` of one of these',
       },
