@@ -449,7 +449,10 @@ components:
           items:
             type: object
             required: [description, fields]
-            properties: {description: {type: string}, fields: {type: object}}
+            properties:
+              description: {type: string}
+              at: {type: string, description: "the time of what it selects; ISO 8601, UTC"}
+              fields: {type: object}
           description: "with `needs_choice`: repeat the request with the `fields` of one of these"
         range:
           type: object
@@ -2395,6 +2398,10 @@ components:
               output_loss:
                 enum: [disk_full, write_failed]
                 description: why the node drops the output of this replica; absent once its log is writable again
+              replaced_mount:
+                type: string
+                maxLength: 4096
+                description: a mount point of this replica whose host directory is no longer at its path
         observed:
           type: object
           required: [latency_ms, jitter_ms, loss_percent, reliability, state_verified_at]
@@ -2662,6 +2669,10 @@ components:
               output_loss:
                 enum: [disk_full, write_failed]
                 description: why the node drops the output of this replica; absent once its log is writable again
+              replaced_mount:
+                type: string
+                maxLength: 4096
+                description: a mount point of this replica whose host directory is no longer at its path
         now_ms: {type: integer, description: "the controller’s time, at which every range ends"}
         recent:
           type: object
@@ -3145,6 +3156,7 @@ components:
       properties:
         files: {type: integer, minimum: 0}
         bytes: {type: integer, minimum: 0, description: disk space used by the files}
+        as_of_ms: {type: integer, description: the Unix time of a preview}
     Receipt:
       type: object
       required:
@@ -3400,6 +3412,7 @@ components:
           - port_unavailable
           - connection_refused
           - output_lost
+          - mount_replaced
           description: the code of the first problem
         problems:
           type: array
@@ -3539,6 +3552,7 @@ components:
           - port_unavailable
           - connection_refused
           - output_lost
+          - mount_replaced
         values:
           type: object
           additionalProperties: {anyOf: [{type: string}, {type: number}]}
@@ -5113,6 +5127,7 @@ components:
         next_at: {type: [string, "null"], description: "ISO 8601, UTC"}
         owner: {type: string}
         kind: {enum: [project, service, volume]}
+        services: {type: array, items: {type: string}, description: those that use the data}
         snapshot: {type: [string, "null"], description: the id of the last complete backup}
         options:
           type: object
@@ -5150,6 +5165,7 @@ components:
               description: the public key of an SFTP server, such as `ssh-ed25519 AAAA…`
           description: the names of its secrets; only for callers who may reuse the settings
         has_loss: {type: boolean, description: whether `error` is a loss that `accept_loss` accepts}
+        loss_id: {type: string, description: identifies that loss}
         shares:
           anyOf: [{enum: [disk, node]}, {type: "null"}]
           description: what the repository has in common with the data
@@ -5328,7 +5344,7 @@ components:
           description: "the change that followed: the `update` of a working version, or a `repair`, which is a rollback, a restore or a retry"
         doubt:
           enum: [shrunk, unrecorded]
-          description: a part has less than half of its earlier size, or the backup settings did not take and check it
+          description: a part has become empty or has less than half of its earlier size, or the backup settings did not take and check it
 paths:
   /api/v1/access-log:
     get:
@@ -7294,6 +7310,10 @@ paths:
                   minimum: 0
                   maximum: 315360000000
                   description: "only files unused for at least this long; default: all inputs, and outputs unused for 30 minutes"
+                as_of_ms:
+                  type: integer
+                  minimum: 0
+                  description: from a preview; keeps the files that have become old enough since
               additionalProperties: false
       responses:
         "200":
@@ -18362,7 +18382,13 @@ paths:
                   description: stop the services that use the volume, and start them again afterwards
                 accept_loss:
                   type: boolean
-                  description: accept smaller data, a lost snapshot, or the loss of the repository that the last backup has reported
+                  description: accept the smaller data, lost snapshot or missing repository that has been reported; a further loss is reported again
+                loss_id:
+                  type: string
+                  minLength: 1
+                  maxLength: 64
+                  pattern: ^[^\u0000]*$
+                  description: "`accept_loss` applies only if the backup still has this `loss_id`"
                 create_only: {type: boolean, description: fail if the repository already has settings}
                 origin_node_id:
                   type: string
@@ -18598,7 +18624,7 @@ paths:
                 properties:
                   status: {type: string, enum: [success]}
                   timestamp: {type: string, description: "ISO 8601, UTC"}
-                  data: {type: object, properties: {}}
+                  data: {type: object, properties: {warnings: {type: array, items: {type: string}}}}
                   request_id: {type: string}
                 description: Successful response
         4XX:
@@ -18846,6 +18872,12 @@ paths:
                 last_copy:
                   type: boolean
                   description: take no final copy, and lose the writes since the last one; required if the source is offline, which must then be switched off
+                to:
+                  type: string
+                  minLength: 1
+                  maxLength: 256
+                  pattern: ^[^\u0000]*$
+                  description: fail unless the copy is on the node with this name
               additionalProperties: false
       parameters:
       - schema: {type: string, minLength: 1, maxLength: 256, pattern: "^[^\\u0000]*$"}
