@@ -32,7 +32,7 @@ export const endToEndPaths = {
     'e2e/high-availability/controllers',
     'e2e/high-availability/machine-loss-etcd',
   ],
-  install: ['package/baseline', 'package/executable', 'package/upgrade'],
+  install: ['package/baseline', 'package/executable', 'package/stored-types', 'package/upgrade'],
   mcp: ['e2e/clients/mcp'],
   membership: ['e2e/membership/joining'],
   memory: ['e2e/memory/memory'],

@@ -7,18 +7,23 @@ import { promisify } from 'node:util';
 /** The formats of 0.1.0. Never move it to make a test pass, because that abandons existing clusters. */
 const baselineCommit = 'd6a0ad018d51c64d02974b9d7bb01b74eb647f94';
 
-const root = join(import.meta.dirname, '..', '..', '..');
+export const root = join(import.meta.dirname, '..', '..', '..');
 const execute = promisify(execFile);
 
-/** Writes the baseline's unsigned executable to `path`. Rejects in a clone that lacks the commit. */
-export async function buildBaseline(path: string): Promise<void> {
-  const clone = `${path}.clone`;
+/** Rejects if this repository lacks the commit. */
+export async function checkOutBaseline(clone: string): Promise<void> {
   await execute('git', ['clone', '--quiet', '--shared', '--no-checkout', root, clone]);
   await execute('git', ['-C', clone, 'checkout', '--quiet', baselineCommit]).catch(
     (cause: unknown) => {
       throw new Error('this clone lacks the baseline commit: run git fetch --unshallow', { cause });
     },
   );
+}
+
+/** Writes the baseline's unsigned executable to `path`. */
+export async function buildBaseline(path: string): Promise<void> {
+  const clone = `${path}.clone`;
+  await checkOutBaseline(clone);
   // With another lock file, the launcher installs the baseline's own dependencies and runtime.
   const lockOf = (directory: string) => readFileSync(join(directory, 'package-lock.json'), 'utf8');
   if (lockOf(clone) === lockOf(root))

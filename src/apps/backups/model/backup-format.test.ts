@@ -4,7 +4,14 @@ import assert from 'node:assert/strict';
 import { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
-import { incompleteSnapshots, readManifest, recordedSets, targetOf } from './backup-format.ts';
+import {
+  incompleteSnapshots,
+  readManifest,
+  recordedSets,
+  setsOf,
+  tagsOf,
+  targetOf,
+} from './backup-format.ts';
 import { expiredSets, retentionOf } from './retention.ts';
 
 const snapshotsOf = (set: number, day: number, paths = ['/data', '/manifest']) =>
@@ -15,6 +22,24 @@ const snapshotsOf = (set: number, day: number, paths = ['/data', '/manifest']) =
     paths: [path],
     tags: [`set=0000000${set}`],
   }));
+
+test('the tags of a set keep the spelling that existing repositories have', () => {
+  for (const before of ['update', 'repair'] as const) {
+    const set = {
+      name: 'shop',
+      id: '00000001',
+      owner: 'YW5u',
+      bytes: 7,
+      isShrunk: true,
+      live: ['ab'],
+      before,
+    };
+    const tags =
+      `muster=shop set=00000001 owner=YW5u bytes=7 shrunk before=${before} live=ab`.split(' ');
+    assert.deepEqual(tagsOf(set), tags);
+    assert.partialDeepStrictEqual(setsOf(snapshotsOf(1, 1).map((it) => ({ ...it, tags }))), [set]);
+  }
+});
 
 test('recorded backups keep their order even if a clock was wrong', () => {
   const all = [
