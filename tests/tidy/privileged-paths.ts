@@ -32,6 +32,8 @@ export const pathExemptions: Readonly<Record<string, string>> = {
     'inspects a path in a shared directory, asynchronously because the file system may hang',
   'src/execution/mounts/mount-stage.ts':
     'creates mount points in a directory that only root can write',
+  'src/execution/mounts/mounted-directories.ts':
+    'only compares the inode of a mounted path, asynchronously because a disk may hang',
   'src/execution/mounts/nfs/exports.ts':
     'keeps a table and a socket in a directory that only root can write',
   'src/execution/mounts/nfs/support.ts':

@@ -73,7 +73,7 @@ export const serviceLimits = {
   stoppedBackupStallMsMax: 300_000,
   /** The absent repositories that a backup recognises when their disk returns. Then it forgets the oldest. */
   rotatedRepositoriesMax: 8,
-  /** A smaller volume or bind mount can lose more than half of its size without an alert, unless it becomes empty. */
+  /** A backup reports a smaller volume or bind mount only if it becomes empty, not if it halves. */
   watchedPartBytesMin: 10 << 20,
   /** How long a pre-backup command waits for a ready replica. Then the backup fails. */
   preBackupWaitMsMax: 120_000,

@@ -56,7 +56,8 @@ test('a later daemon notices a replaced directory, but not a replaced file', {
     await volumes.close([], directory);
     await rm(root, { recursive: true });
   });
-  const [data, file] = [join(root, 'data'), join(root, 'app.conf')];
+  const data = join(root, 'data');
+  const file = join(root, 'app.conf');
   for (const path of [directory, data]) await mkdir(path);
   await writeFile(file, '');
   const launch = {

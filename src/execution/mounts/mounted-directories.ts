@@ -81,7 +81,7 @@ export class MountedDirectories {
     const own = this.#attempts.get(attempt) ?? [];
     if (own.length > 0 && nowMs - this.#checkedMs >= checkMs) {
       this.#checkedMs = nowMs;
-      void checkAll([...this.#attempts.values()].flat());
+      checkAll([...this.#attempts.values()].flat()).catch(() => undefined);
     }
     return own.flatMap(({ target, isReplaced }) => (isReplaced ? target : []));
   }
@@ -109,7 +109,10 @@ async function check(watched: Watched, mount: Mount | undefined): Promise<void> 
   watched.lookup ??= lstat(watched.path, { bigint: true })
     .then(
       (stats) => inodeOf(stats) !== watched.inode,
-      ({ code }: NodeJS.ErrnoException) => code === 'ENOENT' || code === 'ENOTDIR',
+      (error: unknown) =>
+        error instanceof Error &&
+        'code' in error &&
+        (error.code === 'ENOENT' || error.code === 'ENOTDIR'),
     )
     .then((isReplaced) => void Object.assign(watched, { isReplaced, lookup: undefined }));
   await watched.lookup;

@@ -305,7 +305,7 @@ export class BackupRuns {
     const isIdle = !mayChange();
     const content = applications.contentOf(record, data, place.nodeId);
     const warnings = [...omitted, ...omissionsOf(selection)];
-    const { parts, sizes, consistent, disks, replaced } = await this.#measure(
+    const { parts, measured, consistent, disks, replaced } = await this.#measure(
       record,
       selection,
       content,
@@ -356,7 +356,7 @@ export class BackupRuns {
     const live = pathsOf(parts, 'live').map((path) => hash('sha256', path).slice(0, 8));
     // A write through a mapping can leave the times of a file as restic saw them while it was live.
     const parent = last?.live.every((it) => live.includes(it)) ? last.data : undefined;
-    const history = withSizes(listed, sizes);
+    const history = withSizes(listed, measured);
     const setPlace = {
       ...place,
       host: this.#host,
@@ -454,7 +454,7 @@ export class BackupRuns {
       return { ...part, isEmpty: !has_files && !liveFactsOf?.(part.name).has_files };
     });
     const replaced = parts.flatMap((it) => (factsOf(it.name).is_replaced ? it.source : []));
-    return { parts, sizes, consistent, disks, replaced };
+    return { parts, measured: sizes, consistent, disks, replaced };
   }
 
   #tooLarge(record: BackupRecord, problem: string, oversized: readonly string[] = []) {
