@@ -696,8 +696,9 @@ test('two disks take turns at one path, each with its own snapshots and damage',
   );
   mounted = 'a';
   assert.equal(await backUpTo('c'), 'degraded 1');
-  unplug('/turn');
   assert.match(await muster('backup turn --keep-last 1', 2), /disk that is absent now/);
+  unplug('/turn');
+  assert.match(await muster('backup turn --keep-last 1', 2), /may delete.*mount its disk/);
   await muster('backup turn --off');
   await muster('services remove turn --yes');
 });

@@ -376,7 +376,9 @@ export class VolumeBackups {
     const hasUnlisted = !snapshots || history?.lost !== undefined || absentRepositories.length > 0;
     const unlisted =
       hasUnlisted && isShorter(record.retention, known.retention)
-        ? 'the retention also applies to the snapshots on a disk that is absent now, once it returns'
+        ? snapshots
+          ? 'the retention also applies to the snapshots on a disk that is absent now, once it returns'
+          : 'there is no repository now; to see which snapshots, first mount its disk'
         : undefined;
     const next = { id: '', atMs: this.#deps.clock.wallNow(), before: null };
     const sets = setsOwnedBy(record, snapshots ?? []);
