@@ -8,7 +8,8 @@ import type { Installation } from '../installation.ts';
 const routes: Readonly<Record<string, readonly string[]>> = {
   alerts: [],
   'alerts/channels': ['last_failed_at'],
-  'alerts/rules': [],
+  // A description is wording, which any release can change.
+  'alerts/rules': ['description'],
   'alerts/silences': [],
   arrays: [],
   'arrays/g1/elements': [],
