@@ -1,11 +1,10 @@
 /** The dispatcher's state for one node: capacity, reservations, measurements and liveness. */
 
-import type { AttemptLoad, Gpu } from '../../domain/nodes/inventory.ts';
+import type { AttemptLoad, Gpu, SpeedReport } from '../../domain/nodes/inventory.ts';
 import type { LendingState } from '../../domain/nodes/lending-rules.ts';
 import type { GossipVerdict } from '../../domain/nodes/liveness.ts';
 import type { Resources } from '../../domain/nodes/resources.ts';
 import type { Shares } from '../../domain/nodes/shares.ts';
-import type { SpeedReport } from '../../domain/nodes/speed.ts';
 import type { Timing } from '../../domain/tasks/timing.ts';
 import { canonicalAddress } from '../../lib/ip-address.ts';
 import type { OutboundCause } from '../../lib/reach.ts';

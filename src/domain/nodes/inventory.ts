@@ -8,7 +8,7 @@ import { clusterLimits } from '../cluster/limits.ts';
 import { GpuTest } from '../runtimes/gpu-runtimes.ts';
 import { taskLimits } from '../tasks/limits.ts';
 import { outputLosses } from '../tasks/output-loss.ts';
-import { SpeedReport } from './speed.ts';
+import { speedRange } from './speed.ts';
 
 const text = (max: number) => Type.String({ maxLength: max });
 const Count = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
@@ -220,6 +220,13 @@ export const AttemptLoad = Type.Object({
   ),
 });
 export type AttemptLoad = Static<typeof AttemptLoad>;
+
+const SpeedReport = Type.Object({
+  value: Type.Number(speedRange),
+  /** False if the node's owner has set the value with `worker.speed`. */
+  is_measured: Type.Boolean(),
+});
+export type SpeedReport = Static<typeof SpeedReport>;
 
 /** One metrics sample of a node. */
 export const Measurement = {

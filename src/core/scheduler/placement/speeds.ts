@@ -5,7 +5,7 @@
  * Invariants: a speed only reorders nodes, and no untrusted node counts as faster than the typical trusted
  * one.
  */
-import type { SpeedReport } from '../../../domain/nodes/speed.ts';
+import type { SpeedReport } from '../../../domain/nodes/inventory.ts';
 
 /** Nodes count as equal if the fastest is at most this many times as fast as the others. */
 const equalFactor = 1.5;

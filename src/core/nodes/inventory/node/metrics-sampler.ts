@@ -1,7 +1,11 @@
 /** Collects a node's system, GPU and attempt metrics. */
 
-import type { AttemptLoad, FileSystemUsage, Gpu } from '../../../../domain/nodes/inventory.ts';
-import type { SpeedReport } from '../../../../domain/nodes/speed.ts';
+import type {
+  AttemptLoad,
+  FileSystemUsage,
+  Gpu,
+  SpeedReport,
+} from '../../../../domain/nodes/inventory.ts';
 import { taskLimits } from '../../../../domain/tasks/limits.ts';
 import type { AttemptKey, Driver, DriverLoad } from '../../../../execution/ports.ts';
 import type { Clock } from '../../../../lib/ports/clock.ts';

@@ -1,5 +1,6 @@
 /** Provides the speed that this node reports: its owner's setting, or the best result of a benchmark. */
-import { type SpeedReport, speedRange } from '../../../../domain/nodes/speed.ts';
+import type { SpeedReport } from '../../../../domain/nodes/inventory.ts';
+import { speedRange } from '../../../../domain/nodes/speed.ts';
 import type { Clock } from '../../../../lib/ports/clock.ts';
 
 /**
