@@ -200,7 +200,9 @@ export async function fetchArray(
     missing += 1;
   };
   const files = { patterns, directory, onFiles, onMissing, all };
-  const read = { files, isSilent: true, isOnce: !follow };
+  // The order by index omits the tasks that a retry has replaced, but stops at the first unfinished one.
+  const keepOrder = (await cli.request('GET /arrays/:id', { id })).ended_at !== null;
+  const read = { files, keepOrder, isSilent: true, isOnce: !follow };
   const array = await readArray(cli, await cli.client(), id, read);
   if (fetched > 0) {
     await noteResults(cli, array, directory);

@@ -240,7 +240,8 @@ export async function followArray(
     const culprit = decisiveRank(ranks);
     const hints = await hintsFor(cli, client, culprit ?? firstFailure, options);
     // The hint is a guess, which the success of another task refutes.
-    const mayRetry = !hints?.needsChange || array.done > 0;
+    const needsChange = hints?.needsChange || firstFailure?.reason_code === 'not_started';
+    const mayRetry = !needsChange || array.done > 0;
     if (culprit) await cli.note(rankNotice(id, culprit, mayRetry));
     else await printSummary(cli, array, mayRetry);
     for (const hint of hints?.lines ?? []) await cli.note(hint);

@@ -425,9 +425,12 @@ export async function retryTasks(cli: Cli, ids: Arguments, options: RetryOptions
       await cli.note(
         `muster: this retry is a separate task; to complete ${parent} and its later steps, run: muster retry ${parent}`,
       );
-    return array === null
-      ? await client.retryTask(id, changes)
-      : endOfArray(await client.request('POST /arrays/:id/retry', { id: array, ...changes }));
+    if (array === null) return await client.retryTask(id, changes);
+    const retried = await client.request('POST /arrays/:id/retry', { id: array, ...changes });
+    await cli.note(
+      `muster: when it has ended, download its files with: muster fetch ${retried.id}`,
+    );
+    return endOfArray(retried);
   };
   const { done, failure } = await forEach(await withWholeArrays(client, ids), work);
   if (cli.format === 'table') await cli.out.write(done.map(({ id }) => `${id}\n`).join(''));

@@ -89,6 +89,8 @@ describe('unequal machines', () => {
     await desktop.expect('tasks', 'retry', id);
     await desktop.expect('tasks', 'wait', id);
     assert.match(await desktop.expect('arrays', 'show', id), /12 completed on pi/);
+    const fetched = await desktop.muster(['fetch', id]);
+    assert.doesNotMatch(fetched.stderr, /failed on desktop/, 'the replaced tasks are not fetched');
   });
 
   test('the retry of a single task prefers another node', async () => {
