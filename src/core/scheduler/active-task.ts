@@ -74,6 +74,8 @@ export interface ArrayTerms {
 export interface Failure {
   readonly fault: Fault;
   readonly reason: string;
+  /** The time of the first failure on the node, on the controller's wall clock. */
+  readonly at: number;
 }
 
 /** Failures by node id. */
@@ -183,7 +185,8 @@ export class ActiveTask implements ReadyTask {
     this.slotCount = slotsOf(record.spec);
     this.isStored = isStored;
     const { failedOn } = record.origin ?? {};
-    if (failedOn !== undefined) this.recordFailure([failedOn], { fault: 'task', reason: '' });
+    if (failedOn !== undefined)
+      this.recordFailure([failedOn], { fault: 'task', reason: '', at: record.createdAt });
   }
 
   extendTimeout(timeoutMs: number, policy: ClusterPolicy | null): void {
@@ -209,13 +212,16 @@ export class ActiveTask implements ReadyTask {
     this.demandKey = this.#demandKey();
   }
 
-  /**
-   * The task must not be queued. Replicas, ranks and verified tasks have rules of their own, and ignore this.
-   */
+  /** The task must not be queued. Replicas and ranks have rules of their own, and ignore this. */
   recordFailure(nodeIds: readonly string[], failure: Failure): void {
     const { lifetime, nodes, verify } = this.record.spec;
-    if (lifetime === 'service' || (nodes ?? verify) !== undefined) return;
-    this.failures = new Map([...this.failures, ...nodeIds.map((id) => [id, failure] as const)]);
+    if (lifetime === 'service' || nodes !== undefined) return;
+    // Any other failure of a verified task is a vote, which already excludes its node.
+    if (verify !== undefined && failure.fault !== 'start') return;
+    const failures = new Map(this.failures);
+    for (const id of nodeIds)
+      failures.set(id, { ...failure, at: failures.get(id)?.at ?? failure.at });
+    this.failures = failures;
     this.demandKey = this.#demandKey();
   }
 

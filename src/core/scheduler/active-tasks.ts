@@ -172,7 +172,8 @@ export class ActiveTasks {
     const { nodeId, outcome, retries, losses, reason } = record;
     // The record shows only the last failure. For the earlier ones, the task may try a node once more.
     const fault = outcome && retries + losses > 0 ? faultOf('failed', outcome) : null;
-    if (fault && nodeId !== null) task.recordFailure([nodeId], { fault, reason: reason ?? '' });
+    if (fault && nodeId !== null)
+      task.recordFailure([nodeId], { fault, reason: reason ?? '', at: at.wallMs });
     // The store does not record when a retried, dependent or delayed task entered the queue, so use the
     // current time.
     if (record.attempt > 0 || record.spec.after || record.spec.start_at) task.queuedAt = at.wallMs;

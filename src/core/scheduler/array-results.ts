@@ -18,6 +18,8 @@ const probeSchedule = [
   { successes: 1, orMs: 60_000 },
   { successes: 16, orMs: Number.POSITIVE_INFINITY },
 ];
+/** While the array runs nowhere, further probes follow after this time, which doubles with each of them. */
+const idleProbeMs = 60_000;
 /** Failures are no evidence against a node if the rate on the working nodes makes them this likely. */
 const chanceMax = 0.01;
 
@@ -38,7 +40,6 @@ export type NodeTallies = Readonly<Record<string, NodeTally>>;
 export interface NodeFailures {
   count: number;
   probes: number;
-  readonly firstAt: number;
   lastAt: number;
   /** The longest time from the assignment of an item to its failure. */
   longestMs: number;
@@ -53,30 +54,39 @@ export class ArrayResults {
   readonly #failing = new Map<string, NodeFailures>();
   /** The nodes on which items had only failed before the array was retried or restored. */
   readonly #failedEarlier = new Set<string>();
+  /** The nodes that have had an item. */
+  readonly #used = new Set<string>();
   #successes = 0;
   /** The failures on nodes that had already had a success. */
   #ordinaryFailures = 0;
   /** The longest successful run, scaled to the fastest node. Null if this controller has seen none. */
   longestMs: number | null = null;
+  /** Since when only absent nodes could have run its items, on the wall clock. See avoidance.ts. */
+  absentSince: number | null = null;
 
   /** @param earlier The results from before a retry of the array, or a restart of the controller. */
   constructor(earlier: NodeTallies = {}) {
     for (const [nodeId, { done }] of Object.entries(earlier))
       (done > 0 ? this.#working : this.#failedEarlier).add(nodeId);
     // Without any success, the fault was probably in the program, and the user has corrected it.
-    if (!this.hasSuccess) return;
+    if (this.#working.size === 0) return;
     for (const nodeId of this.#failedEarlier) {
       const probes = probeSchedule.length - 1;
-      this.#failing.set(nodeId, { ...noFailures(0), count: earlier[nodeId]?.failed ?? 1, probes });
+      this.#failing.set(nodeId, {
+        ...noFailures(Number.POSITIVE_INFINITY),
+        count: earlier[nodeId]?.failed ?? 1,
+        probes,
+      });
     }
-  }
-
-  get hasSuccess(): boolean {
-    return this.#working.size > 0;
   }
 
   hasSucceededOn(nodeId: string): boolean {
     return this.#working.has(nodeId);
+  }
+
+  /** Whether the node has had items, and nothing speaks against it. */
+  reliesOn(nodeId: string): boolean {
+    return (this.#working.has(nodeId) || this.#used.has(nodeId)) && !this.suspicionOf(nodeId);
   }
 
   hasFailedEarlierOn(nodeId: string): boolean {
@@ -85,10 +95,16 @@ export class ArrayResults {
 
   /** Records that an item has got a slot on the node. */
   assigned(nodeId: string, wallMs: number): void {
+    this.#used.add(nodeId);
     const failures = this.#failing.get(nodeId);
     // Without a better node, a suspect one gets items that are not due. They must not use up the later
     // probes.
-    if (failures && (!this.suspicionOf(nodeId) || this.#isNextProbeDue(failures, wallMs)))
+    if (
+      failures &&
+      (!this.suspicionOf(nodeId) ||
+        this.#isNextProbeDue(failures, wallMs) ||
+        isIdleProbeDue(failures, wallMs))
+    )
       failures.probes += 1;
   }
 
@@ -147,12 +163,19 @@ export class ArrayResults {
   }
 }
 
-function noFailures(firstAt: number): NodeFailures {
+/** Whether the node gets one more item, if the array runs nowhere and no other node has room for it. */
+export function isIdleProbeDue(
+  { probes, lastAt }: Readonly<NodeFailures>,
+  wallMs: number,
+): boolean {
+  return wallMs - lastAt >= idleProbeMs * 2 ** Math.max(0, probes - probeSchedule.length + 2);
+}
+
+function noFailures(lastAt: number): NodeFailures {
   return {
     count: 0,
     probes: 0,
-    firstAt,
-    lastAt: firstAt,
+    lastAt,
     longestMs: 0,
     successesThen: 0,
     startError: null,

@@ -6,19 +6,20 @@
  * one task or array has experienced never affects another.
  */
 import type { ActiveTask, Contender } from './active-task.ts';
+import { isIdleProbeDue } from './array-results.ts';
 import type { ArrayRun, Bundles } from './bundles.ts';
 import type { Experience } from './experience.ts';
 import { itemsFinishedSooner } from './hold-back.ts';
 import type { NodeSet } from './node-set.ts';
 import { fitsWithout } from './placement/fits-without.ts';
-import { firstFailedRule } from './placement/place.ts';
+import { couldEverFit, firstFailedRule } from './placement/place.ts';
 import { type SlownessTable, slownessOf } from './placement/speeds.ts';
 import { waitingRules } from './reservation.ts';
 import type { SchedulerNode } from './scheduler-node.ts';
 import { jobsOn } from './vacancies.ts';
 
-/** How long an array without any success waits for a node that is busy with other work. */
-const unprovenWaitMs = 60_000;
+/** How long a task waits for a node that is asleep, or that has worked for its array and is now absent. */
+const absenceWaitMs = 120_000;
 /**
  * An attempt is overdue, and no longer holds other items back, once the slow node would have finished the
  * array's longest item. The first items to finish are the smallest, so that time has a lower limit.
@@ -27,15 +28,17 @@ const overdueMsMin = 60_000;
 /** Applies until an item has finished. It exceeds the time of most items, such as the encoding of a film. */
 const overdueMsDefault = 2 * 3_600_000;
 
-const sleeperRules = waitingRules.filter(({ name }) => name !== 'online');
-
 export type Avoidance =
   /** The task could not start on the node. */
   | { readonly rule: 'not started'; readonly reason: string }
   /** An earlier attempt has failed on the node, and another node has room. */
   | { readonly rule: 'failed here' }
   /** The node is suspect. See array-results.ts. */
-  | { readonly rule: 'array failed here'; readonly count: number }
+  | {
+      readonly rule: 'array failed here';
+      readonly count: number;
+      readonly startError: string | null;
+    }
   /** The array's faster slots will finish its waiting items sooner. See hold-back.ts. */
   | { readonly rule: 'slower'; readonly slowness: number };
 
@@ -46,24 +49,11 @@ export interface AvoidanceSources {
   taskOf(this: void, id: string): ActiveTask | undefined;
 }
 
-/** The nodes that could run the task once their jobs have ended, except those where it could not start. */
-export function* untriedNodes(
-  { nodeSet, taskOf }: Pick<AvoidanceSources, 'nodeSet' | 'taskOf'>,
-  task: Contender,
-): Generator<SchedulerNode> {
-  for (const node of nodeSet.values()) {
-    // Work that waits for a sleeping node wakes it.
-    if (!suits(task, node, node.isAsleep ? sleeperRules : waitingRules)) continue;
-    if (fitsWithout(node, jobsOn(node, taskOf), [task.demand])) yield node;
-  }
-}
-
-function suits(
-  { failures, demand }: Contender,
-  node: SchedulerNode,
-  among = waitingRules,
-): boolean {
-  return failures.get(node.id)?.fault !== 'start' && firstFailedRule(node, demand, among) === null;
+/** Whether the node could run the task as soon as it has room. */
+function suits({ failures, demand }: Contender, node: SchedulerNode): boolean {
+  return (
+    failures.get(node.id)?.fault !== 'start' && firstFailedRule(node, demand, waitingRules) === null
+  );
 }
 
 /**
@@ -94,13 +84,48 @@ export class Avoidances {
   of(task: Contender, node: SchedulerNode): Avoidance | null {
     const run = this.#sources.bundles.runOf(task);
     const failure = task.failures.get(node.id);
-    if (failure?.fault === 'start' && !untriedNodes(this.#sources, task).next().done)
+    if (failure?.fault === 'start' && this.hasUntriedNode(task))
       return { rule: 'not started', reason: failure.reason };
     const exclusion = run && this.#exclusionOf(task, run, node);
     if (exclusion) return exclusion;
     if (hasFailedOn(task, run, node) && this.#hasRoomElsewhere(task, run))
       return { rule: 'failed here' };
     return run && this.#holdOf(task, run, node);
+  }
+
+  /** Whether the task could still run on a node where it has not failed to start. */
+  hasUntriedNode(task: Contender): boolean {
+    return this.#isWorthWaiting(task, this.#sources.bundles.runOf(task), () => true);
+  }
+
+  /** Whether one of these nodes could run the task once its jobs have ended, or once it has returned. */
+  #isWorthWaiting(
+    task: Contender,
+    run: ArrayRun | null,
+    isWanted: (node: SchedulerNode) => boolean,
+  ): boolean {
+    const { nodeSet, taskOf } = this.#sources;
+    const wanted = () =>
+      nodeSet
+        .values()
+        .filter((node) => task.failures.get(node.id)?.fault !== 'start' && isWanted(node));
+    const isPresent = wanted().some(
+      (node) => suits(task, node) && fitsWithout(node, jobsOn(node, taskOf), [task.demand]),
+    );
+    // Waiting work wakes a sleeping node. A restart, a drain or a bad connection usually passes too.
+    const mayReturn = (node: SchedulerNode) =>
+      !node.removed &&
+      (node.isAsleep || run?.results.reliesOn(node.id) === true) &&
+      (!node.hasRegistered || couldEverFit([node], task.demand));
+    if (isPresent || wanted().some((node) => run?.slots.has(node) && mayReturn(node))) {
+      if (run) run.results.absentSince = null;
+      return true;
+    }
+    if (!wanted().some(mayReturn)) return false;
+    const since = run
+      ? (run.results.absentSince ??= this.#wallMs)
+      : Math.min(...task.failures.values().map(({ at }) => at));
+    return this.#wallMs - since < absenceWaitMs;
   }
 
   #hasRoomElsewhere(task: Contender, run: ArrayRun | null): boolean {
@@ -124,22 +149,22 @@ export class Avoidances {
     const { results, slots } = run;
     const failures = results.suspicionOf(node.id);
     if (failures === null) return null;
+    const isIdle = () => run.slotCount === 0 && !this.#hasRoomElsewhere(task, run);
+    const isProbeDue =
+      results.isProbeDue(failures, this.#wallMs, slots.has(node)) ||
+      (isIdleProbeDue(failures, this.#wallMs) && isIdle());
     // An item that has failed before may have no retry left for a probe.
-    if (task.failures.size === 0 && results.isProbeDue(failures, this.#wallMs, slots.has(node)))
-      return null;
+    if (isProbeDue && task.failures.size === 0) return null;
     // Even on a suspect node, an item that has outlived all failures there will probably succeed.
     const isPromising = slots.entries().some(([other, running]) => {
       const failedAfterMs = results.suspicionOf(other.id)?.longestMs ?? -Infinity;
       const hasOutlived = running.values().some((slot) => this.#ageOf(slot) >= failedAfterMs);
       return other !== node && hasOutlived && suits(task, other);
     });
-    const isWorthWaiting = results.hasSuccess || this.#wallMs - failures.firstAt < unprovenWaitMs;
     const hasBetterNode =
-      isPromising ||
-      untriedNodes(this.#sources, task).some(
-        (other) => !results.suspicionOf(other.id) && (isWorthWaiting || this.#hasRoom(task, other)),
-      );
-    return hasBetterNode ? { rule: 'array failed here', count: failures.count } : null;
+      isPromising || this.#isWorthWaiting(task, run, ({ id }) => !results.suspicionOf(id));
+    const { count, startError } = failures;
+    return hasBetterNode ? { rule: 'array failed here', count, startError } : null;
   }
 
   #holdOf(task: Contender, run: ArrayRun, node: SchedulerNode): Avoidance | null {

@@ -198,11 +198,61 @@ test('if most items are bad, as with grep, all nodes keep working', () => {
   assert.equal(Object.keys(done).length, 3);
 });
 
-test('an array without a success waits only a minute for a node that is busy with other work', () => {
+test('a broken node gets no more items while the good one is busy with another array', () => {
+  const household = new Household([broken(pi), desktop]);
+  household.submitBatch(repeated(60, 10));
+  const { failed } = household.runBatch(repeated(200, 2));
+  assert.ok(failed <= 8, `${failed} items failed`);
+});
+
+test('a healthy node resumes after bad items although the other node stays busy', () => {
   const household = new Household([pi, desktop]);
   household.add({ resources: { cpus: 4 } });
-  const { failed, seconds } = household.runBatch(repeated(40, 'bad'));
-  assert.ok(failed === 40 && seconds > 59 && seconds < 65, `${seconds} s`);
+  const { failed, seconds } = household.runBatch([...repeated(8, 'bad'), ...repeated(20, 1)]);
+  assert.ok(
+    failed === 8 && seconds < 600,
+    `${failed} items failed, and the array took ${seconds} s`,
+  );
+});
+
+test('a short absence of the good node costs no items, and a long one ends the array', () => {
+  for (const faulty of [broken(pi), missing(pi)]) {
+    for (const absentMs of [30_000, 3_600_000]) {
+      const household = new Household([faulty, desktop]);
+      const ids = household.submitBatch(repeated(200, 2));
+      const runFor = (ms: number) => {
+        const untilMs = household.nowMs + ms;
+        household.runUntil(
+          () => household.nowMs >= untilMs || household.dispatcher.view.activeCount === 0,
+        );
+      };
+      runFor(10_000);
+      household.drain('desktop', true);
+      runFor(absentMs);
+      assert.equal(household.dispatcher.view.activeCount === 0, absentMs > 120_000);
+      const failed = ids.filter((id) => household.state(id) === 'failed').length;
+      if (absentMs < 120_000) assert.ok(failed <= 8, `${failed} items failed`);
+    }
+  }
+});
+
+test('a command that never started waits for a sleeping node, but not for ever', () => {
+  const cluster = clusterOf('a', 'b');
+  cluster.handle({ type: 'asleep', nodeId: 'b' });
+  cluster.disconnect('b');
+  const id = cluster.add();
+  cluster.end(id, 'failed', notStarted);
+  assert.equal(cluster.state(id), 'queued');
+  cluster.advanceWith(['a'], 125_000);
+  cluster.end(id, 'failed', notStarted);
+  assert.equal(cluster.state(id), 'failed');
+});
+
+test('a node that cannot start a verified task casts no vote', () => {
+  const cluster = clusterOf('a', 'b', 'c');
+  const id = cluster.add({ verify: 2 });
+  cluster.end(id, 'failed', notStarted);
+  assert.deepEqual([cluster.task(id).nodeId, cluster.dispatcher.view.votersOf(id)], ['b', []]);
 });
 
 test('the retry of an array stays away from the node on which it has only failed', () => {

@@ -34,7 +34,6 @@ import {
   type NodeSearch,
   unreachableMs,
 } from './after-attempt.ts';
-import { untriedNodes } from './avoidance.ts';
 import { Bundles } from './bundles.ts';
 import { Experience } from './experience.ts';
 import { Shares } from './fair-share.ts';
@@ -986,17 +985,18 @@ export class Dispatcher {
     const counted = vote ? countVote(this.#nodes, task, vote) : undefined;
     for (const result of counted?.wrongResults ?? [])
       this.#outbox.emit({ type: 'outvoted', ...result });
-    const search = faultOf(state, outcome) === 'start' ? this.#searchOf(task) : undefined;
+    const search = faultOf(state, outcome) === 'start' ? this.#searchOf(at, task) : undefined;
     this.#tasks.endAttempt(at, task, state, outcome, { reason, verdict: counted?.verdict, search });
     this.#stopPeers(task);
     this.#isPlacementDue = true;
   }
 
-  #searchOf(task: ActiveTask): NodeSearch {
+  #searchOf({ wallMs }: Moment, task: ActiveTask): NodeSearch {
     const tried = [...task.failures].flatMap(([id, { fault }]) =>
       fault === 'start' ? (this.#nodes.get(id)?.name ?? id) : [],
     );
-    const canContinue = tried.length > 0 && !untriedNodes(this.#sources, task).next().done;
+    const canContinue =
+      tried.length > 0 && new Obstacles(this.#sources, wallMs).hasUntriedNode(task);
     return { tried, canContinue };
   }
 

@@ -69,7 +69,7 @@ export class Experience {
     const fault = faultOf(end, outcome);
     // A node that has stopped responding gets no task anyway, and may return with this very attempt.
     if (fault === null || (end === 'lost' && outcome === null)) return;
-    const failure = { fault, reason: reason?.slice(0, reasonLengthMax) ?? '' };
+    const failure = { fault, reason: reason?.slice(0, reasonLengthMax) ?? '', at: wallMs };
     results?.failed(nodeId, failure, times);
     const others = fault === 'start' ? (results?.nodesWithStartError(failure.reason) ?? []) : [];
     task.recordFailure([nodeId, ...others], failure);

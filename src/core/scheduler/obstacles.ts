@@ -68,6 +68,11 @@ export class Obstacles {
     return this.#avoidances.of(task, node) !== null;
   }
 
+  /** See `Avoidances.hasUntriedNode`. */
+  hasUntriedNode(task: Contender): boolean {
+    return this.#avoidances.hasUntriedNode(task);
+  }
+
   /** Whether a node has room for the task, but its array holds it back for a faster one. */
   isHeldBack(task: Contender): boolean {
     if (task.array === undefined || this.#sources.experience.slownessFor(task) === null)

@@ -4,6 +4,7 @@ import { entriesOf, type StoredEntry } from '../../domain/tasks/file-tree.ts';
 import type { AttemptOutcome } from '../../domain/tasks/outcome.ts';
 import { stdoutName } from '../../domain/tasks/outcome.ts';
 import type { AttemptState } from '../../domain/tasks/states.ts';
+import { faultOf } from './fault.ts';
 
 /** The parts of a result that must be equal on all nodes. Standard error is not compared. */
 function partsOf({ exit_code, outputs = [], output_metadata, stdout, receipt }: AttemptOutcome) {
@@ -72,6 +73,8 @@ export function voteOf(
 ): Vote | null {
   if (outcome === null || ['lost', 'rejected', 'returned', 'preempted'].includes(state))
     return null;
+  // A node without the program has no result, and must not outvote the nodes that have it.
+  if (faultOf(state, outcome) === 'start') return null;
   return { nodeId, outcome: isResult(state, outcome) ? outcome : null };
 }
 

@@ -2,6 +2,7 @@
 
 import { versionProblemText } from '../../domain/nodes/liveness.ts';
 import { timedSpec } from '../../domain/tasks/assignment.ts';
+import { publicTitle } from '../../domain/tasks/records.ts';
 import { progressOf } from '../../domain/tasks/states.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import { formatSize } from '../../lib/size.ts';
@@ -76,7 +77,7 @@ function describeObstacle(obstacle: Obstacle): string {
     case 'failed here':
       return 'an earlier attempt has failed on the node, and another node has room';
     case 'array failed here':
-      return `the job array avoids the node, where ${obstacle.count} of its tasks failed and none succeeded`;
+      return `the job array avoids the node, where ${obstacle.count} attempts failed and none succeeded${obstacle.startError === null ? '' : ` (${obstacle.startError})`}`;
     case 'slower':
       return `a task takes about ${Math.round(obstacle.slowness)} times as long on the node, so faster nodes will finish the rest of the job array sooner`;
   }
@@ -230,9 +231,8 @@ function endOf({ record }: ActiveTask, wallMs: number): number {
   return Math.max(wallMs, Math.min(endsAt, byProgress));
 }
 
-function nameOf({ id, record }: ActiveTask): string {
-  const { name, command } = record.spec;
-  return `${name ?? command[0]?.slice(0, 40) ?? id} (${record.owner})`;
+function nameOf({ record }: ActiveTask): string {
+  return `${publicTitle(record.spec)} (${record.owner})`;
 }
 
 /** Counts tasks with the same name and owner, such as the elements of a job array. */
