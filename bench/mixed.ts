@@ -26,7 +26,7 @@ const machines = [
   { name: 'laptop', cpus: 1, cores: 0.2 },
   { name: 'pi', cpus: 2, cores: 0.125 },
 ] as const;
-const command = 'seq 2000000 | gzip | cksum';
+const command = 'seq 1000000 | gzip | cksum';
 const longCount = 48;
 const shortCount = 6;
 const counts = [longCount, shortCount, shortCount, shortCount];
@@ -38,7 +38,7 @@ type Machine = (typeof machines)[number] & { readonly quota: CpuQuota };
  * alone.
  */
 export async function run(): Promise<void> {
-  await ensurePackages(['bubblewrap', 'python3-distributed']);
+  await ensurePackages(['python3-distributed']);
   await using cleanup = new AsyncDisposableStack();
   const directory = mkdtempSync(join(tmpdir(), 'muster-bench-'));
   cleanup.defer(() => rmSync(directory, { recursive: true }));
@@ -75,6 +75,9 @@ async function onMuster(muster: string, used: readonly Machine[]): Promise<numbe
     const env = {
       MUSTER_NAME: name,
       MUSTER_WORKER_CPUS: String(cpus),
+      // cgroup v1 would reject a task's limit of one CPU inside a smaller quota. Dask isolates nothing
+      // either.
+      MUSTER_WORKER_ISOLATION_MAX: 'none',
       ...(invitation && { MUSTER_JOIN: invitation.code }),
     };
     const node = await quota.within(() => startNode(`127.0.76.${at + 1}`, env));

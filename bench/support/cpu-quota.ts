@@ -8,13 +8,14 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { join } from 'node:path';
+import { until } from '../../tests/support/until.ts';
 
 /** Shorter than the kernel's default, so that a throttled process pauses often but briefly. */
 const periodMicros = 20_000;
 const isLegacy = existsSync('/sys/fs/cgroup/cpu/cpu.cfs_quota_us');
 const root = isLegacy ? '/sys/fs/cgroup/cpu' : '/sys/fs/cgroup';
 
-export class CpuQuota implements Disposable {
+export class CpuQuota implements AsyncDisposable {
   readonly #directory: string;
   readonly #cores: number;
   /** Writing a pid to this file moves the process into the cgroup. */
@@ -48,17 +49,28 @@ export class CpuQuota implements Disposable {
   #limit(quotaMicros: number | null): void {
     const write = (file: string, text: string) => writeFileSync(join(this.#directory, file), text);
     if (!isLegacy) return write('cpu.max', `${quotaMicros ?? 'max'} ${periodMicros}`);
+    // cgroup v1 rejects a quota below that of a descendant, such as a node's limit for all its tasks.
+    for (const child of descendantsOf(this.#directory))
+      writeFileSync(join(child, 'cpu.cfs_quota_us'), '-1');
     write('cpu.cfs_period_us', String(periodMicros));
     write('cpu.cfs_quota_us', String(quotaMicros ?? -1));
   }
 
-  [Symbol.dispose](): void {
-    removeCgroup(this.#directory);
+  async [Symbol.asyncDispose](): Promise<void> {
+    const isEmpty = (directory: string) =>
+      readFileSync(join(directory, 'cgroup.procs'), 'utf8') === '';
+    // A node's helper processes exit shortly after its daemon.
+    await until('the cgroup is empty', () =>
+      [...descendantsOf(this.#directory), this.#directory].every(isEmpty),
+    );
+    for (const directory of [...descendantsOf(this.#directory), this.#directory])
+      rmdirSync(directory);
   }
 }
 
-function removeCgroup(directory: string): void {
-  for (const entry of readdirSync(directory, { withFileTypes: true }))
-    if (entry.isDirectory()) removeCgroup(join(directory, entry.name));
-  rmdirSync(directory);
+/** Returns the deepest first. */
+function descendantsOf(directory: string): string[] {
+  return readdirSync(directory, { withFileTypes: true })
+    .filter((entry) => entry.isDirectory())
+    .flatMap(({ name }) => [...descendantsOf(join(directory, name)), join(directory, name)]);
 }
