@@ -212,7 +212,7 @@ const definitions: readonly ServerColumn<ListedNodeView, typeof nodeListColumns.
     tooltip:
       'Speed of one CPU: 2× is twice as fast as 1×. Jobs go to the fastest node that has room.',
     isNumber: true,
-    cell: ({ speed }) => (speed === undefined ? '–' : formatSpeed(speed)),
+    cell: ({ speed }) => (speed ? formatSpeed(speed) : '–'),
   },
   {
     key: 'memory',

@@ -59,7 +59,7 @@ const oneDecimal = (value: number): string => String(Math.round(value * 10) / 10
 
 const speedField = {
   value: ({ speed }: NodeView) => speed ?? null,
-  text: ({ speed }: NodeView) => (speed === undefined ? '-' : formatSpeed(speed)),
+  text: ({ speed }: NodeView) => (speed ? formatSpeed(speed) : '-'),
 };
 
 export const nodeListView: View<NodeView> = {
