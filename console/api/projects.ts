@@ -187,8 +187,8 @@ export async function planProject(
   };
 }
 
-export const removeProject = (name: string, withData: boolean): Promise<void> =>
-  request('DELETE /projects/:id', { id: name, volumes: withData }).then(untilSucceeded);
+export const removeProject = ({ name, loss_id }: ProjectView, withData: boolean): Promise<void> =>
+  request('DELETE /projects/:id', { id: name, volumes: withData, loss_id }).then(untilSucceeded);
 
 /** Starts a one-off container of a service. An empty `line` runs the service's own command. */
 export async function runOneOff(

@@ -300,7 +300,9 @@ function NodeActions({
   onChanged,
 }: {
   readonly node: NodeView &
-    Partial<Record<'dependent_keys' | 'other_logins' | 'only_here', readonly string[]>>;
+    Partial<Record<'dependent_keys' | 'other_logins' | 'only_here', readonly string[]>> & {
+      readonly loss_id?: string;
+    };
   readonly onChanged: () => void;
 }) {
   const { id, draining, only_here: holdings = [] } = node;
@@ -359,7 +361,11 @@ function NodeActions({
             name={name}
             onClosed={onChanged}
             onConfirm={async () => {
-              await request('DELETE /nodes/:id', { id, accept_loss: holdings.length > 0 });
+              await request('DELETE /nodes/:id', {
+                id,
+                accept_loss: holdings.length > 0,
+                loss_id: node.loss_id,
+              });
               navigate('/nodes');
             }}
           >

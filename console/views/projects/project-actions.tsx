@@ -88,9 +88,10 @@ function RunOneOff({ project, onClose }: ProjectProps & { readonly onClose: () =
 }
 
 export function RemoveProject({
-  project: { name, volumes, bind_volumes: binds },
+  project,
   onClose,
 }: ProjectProps & { readonly onClose: () => void }) {
+  const { name, volumes, bind_volumes: binds } = project;
   const withData = useSignal(false);
   const data = volumes.flatMap((volume) => (volume.is_copy ? [] : volume.name));
   return (
@@ -99,7 +100,7 @@ export function RemoveProject({
       action="Remove"
       name={name}
       onClose={onClose}
-      onConfirm={() => removeProject(name, withData.value).then(() => navigate('/projects'))}
+      onConfirm={() => removeProject(project, withData.value).then(() => navigate('/projects'))}
     >
       <p>This stops and deletes the project’s services and secrets. This cannot be undone.</p>
       {data.length === 0 ? null : (

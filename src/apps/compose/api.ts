@@ -55,6 +55,9 @@ export const Project = namedObject('Project', {
     description:
       'the volumes that hold the data of bind mounts; they outlive the project, so `volumes` omits them',
   }),
+  loss_id: Type.Optional(
+    Type.String({ description: 'identifies the data that a removal with `volumes` would delete' }),
+  ),
   secrets: Texts,
   access: Type.Array(Type.String(), {
     description: 'the paths and other access that the project may use',
@@ -420,6 +423,12 @@ export const projects = defineEndpoints('services', {
       keep_secrets: Type.Optional(Type.Boolean()),
       volumes: Type.Optional(
         Type.Boolean({ description: 'also delete its volumes and their data' }),
+      ),
+      loss_id: Type.Optional(
+        Type.String({
+          maxLength: 64,
+          description: '`volumes` applies only if the project still has this `loss_id`',
+        }),
       ),
     },
     output: refTo(VolumeOperation),

@@ -250,7 +250,11 @@ export async function removeNode(
   if (!options.yes && !isRefused && !(await confirm(cli, question, true))) return 1;
   await cli.showChange(
     nodeView,
-    await cli.request('DELETE /nodes/:id', { id: node.id, accept_loss: acceptLoss }),
+    await cli.request('DELETE /nodes/:id', {
+      id: node.id,
+      accept_loss: acceptLoss,
+      loss_id: node.loss_id,
+    }),
     `removed the node ${node.name}`,
   );
   return 0;

@@ -349,6 +349,7 @@ export const machineView = viewOf<NodeDetailView>('name', {
   dependent_keys: [],
   other_logins: [],
   only_here: [],
+  loss_id: [],
   signed_state: [],
   // Hidden here, because `muster nodes metrics` shows the load of each attempt.
   loads: [],

@@ -1,6 +1,7 @@
 /** Handlers for the project endpoints. */
 
 import { randomUUID } from 'node:crypto';
+import { assertLossWasShown, lossIdFor } from '../../../domain/changes/loss-id.ts';
 import { mountedVolumesOf, volumesOf } from '../../../domain/tasks/storage-spec.ts';
 import { compareNames } from '../../../lib/compare-names.ts';
 import { MusterError } from '../../../lib/errors.ts';
@@ -142,9 +143,11 @@ export class ProjectOperations {
         this.#checkVolumesAreLocal(this.#find(id), next);
         return { ...next, isAsleep: false };
       }),
-    remove: ({ id, keep_secrets: keepsSecrets = false, volumes: withData = false }, call) => {
+    remove: (request, call) => {
+      const { id, keep_secrets: keepsSecrets = false, volumes: withData = false } = request;
       const { caller } = call;
       const { volumes } = this.#view(caller, this.#findAuthorised(caller, id));
+      if (withData) assertLossWasShown(request.loss_id, dataVolumesOf(volumes));
       const deleted = volumes.filter(({ is_copy }) => is_copy || withData);
       return this.#deps.removals.start(id, deleted, call, (commit) =>
         this.#remove(id, keepsSecrets, { caller, commit }),
@@ -243,6 +246,13 @@ export class ProjectOperations {
     );
     const specs = records.map(({ spec }) => spec);
     const binds = own.filter((volume) => !copies.includes(volume) && isBindVolume(volume, specs));
+    const volumeViews = own
+      .filter((volume) => !binds.includes(volume))
+      .map((volume) => ({
+        name: volume,
+        is_anonymous: [...ofImages, ...unnamed].includes(volume),
+        is_copy: copies.includes(volume),
+      }));
     return {
       name,
       state:
@@ -253,14 +263,9 @@ export class ProjectOperations {
         key: records[at]?.member?.key ?? service.name,
         service,
       })),
-      volumes: own
-        .filter((volume) => !binds.includes(volume))
-        .map((volume) => ({
-          name: volume,
-          is_anonymous: [...ofImages, ...unnamed].includes(volume),
-          is_copy: copies.includes(volume),
-        })),
+      volumes: volumeViews,
       bind_volumes: binds,
+      loss_id: lossIdFor(dataVolumesOf(volumeViews)),
       secrets: project.secrets.filter((secret) => secrets.find(secret) !== undefined),
       access: [
         ...Object.values(project.hosts ?? {}).flatMap(({ paths, unlocked }) => [
@@ -274,3 +279,7 @@ export class ProjectOperations {
     };
   }
 }
+
+/** Omits the copies of local files, which each deployment uploads again. */
+const dataVolumesOf = (volumes: ProjectView['volumes']): readonly string[] =>
+  volumes.flatMap(({ name, is_copy }) => (is_copy ? [] : name));

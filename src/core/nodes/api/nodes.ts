@@ -195,6 +195,7 @@ export const NodeDetail = namedObject('NodeDetail', {
       description: 'the data that exists only on this node; shown to admins',
     }),
   ),
+  loss_id: Type.Optional(Type.String({ description: 'identifies the data in `only_here`' })),
   other_logins: Type.Optional(
     Type.Array(Type.String(), {
       description:
@@ -413,6 +414,12 @@ export const nodes = defineEndpoints('nodes', {
       id: Id,
       accept_loss: Type.Optional(
         Type.Boolean({ description: 'required if the node has data that exists nowhere else' }),
+      ),
+      loss_id: Type.Optional(
+        Type.String({
+          maxLength: 64,
+          description: '`accept_loss` applies only if the node still has this `loss_id`',
+        }),
       ),
     },
     output: refTo(Node),

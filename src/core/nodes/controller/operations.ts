@@ -8,6 +8,7 @@ import {
   untrustNotes,
   withGatewayRole,
 } from '../../../cluster/membership/identity/model/trust.ts';
+import { assertLossWasShown, lossIdFor } from '../../../domain/changes/loss-id.ts';
 import { clusterLimits } from '../../../domain/cluster/limits.ts';
 import { networkRateOf } from '../../../domain/nodes/inventory.ts';
 import { lentMachineError } from '../../../domain/nodes/lending-change.ts';
@@ -119,7 +120,7 @@ export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endp
           state_verified_at: isoTimeOrNull(signedState?.verifiedAt ?? null),
         },
         ...(caller.principal.role === 'admin' && {
-          only_here: deps.holdingsOf(node.id),
+          ...holdingsView(deps.holdingsOf(node.id)),
           other_logins: identities
             .loginsOutliving(node.id, [node.name, node.profile?.hostname ?? node.name])
             .map(({ name }) => name),
@@ -188,10 +189,11 @@ export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endp
       return lendingView(await links.request(find(id).id, 'lending_request', requested));
     },
     setTrust: ({ id, trusted }, { commit }) => setTrust(deps, find(id).id, trusted, commit),
-    async remove({ id: nameOrId, accept_loss: acceptsLoss }, { commit }) {
+    async remove({ id: nameOrId, accept_loss: acceptsLoss, loss_id: lossId }, { commit }) {
       const node = find(nameOrId);
-      const holdings = acceptsLoss ? [] : deps.holdingsOf(node.id);
-      if (holdings.length > 0)
+      const holdings = deps.holdingsOf(node.id);
+      if (acceptsLoss) assertLossWasShown(lossId, holdings);
+      else if (holdings.length > 0)
         throw new MusterError('CONFLICT', `${node.name} has data that exists nowhere else`, {
           details: holdings.join('\n  '),
           suggestion: `move the data first, or run: muster nodes remove ${node.name} --accept-loss`,
@@ -201,6 +203,11 @@ export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endp
     },
   };
 }
+
+const holdingsView = (holdings: readonly string[]) => ({
+  only_here: holdings,
+  loss_id: lossIdFor(holdings),
+});
 
 async function setTrust(
   { countRequiringTrust, enrolment, identities }: NodeOperationsDeps,
