@@ -1052,6 +1052,40 @@ test('only its owner and admins see the details of a failed backup', async () =>
   for (const path of ['s', '-backups', '-operations', '-operations/leak', '-operations/leak/wait'])
     texts.push((await client.call('GET', `/api/v1/volume${path}`, viewer)).text);
   for (const text of texts) assert.match(text, /^(?!.*PASSWORD).*it failed/s);
+  await muster('backup leak --to /leak2 --pre-command env', 1);
+  await muster('backup leak', 1);
+  const { json } = await client.call('GET', '/api/v1/volume-operations/leak', viewer);
+  assert.equal(json.data['error'], 'nas:/leak: it failed; nas:/leak2: it failed');
+});
+
+test('the removal of a project or a node destroys only the data that was shown', async () => {
+  const call = (method: string, path: string) => client.call(method, `/api/v1/${path}`, { key });
+  const lossIdOf = async (path: string) => String((await call('GET', path)).json.data['loss_id']);
+  await outcomeOf(deployProject('gallery', 1));
+  await until('the volume exists', () => cluster.modules.volumes.volumes.findUsed('gallery_data'));
+  const [ofProject, ofNode] = [await lossIdOf('projects/gallery'), await lossIdOf('nodes/nas')];
+  const volumes = ['data:/data', 'photos:/photos'];
+  const db = { image: 'db:1', volumes, healthcheck: { disable: true } };
+  const project = { services: { db }, volumes: { data: {}, photos: {} } };
+  await outcomeOf(
+    deployProject('gallery', 1, { files: { 'compose.yaml': JSON.stringify(project) } }),
+  );
+  await until('the volume exists', () =>
+    cluster.modules.volumes.volumes.findUsed('gallery_photos'),
+  );
+  for (const path of [
+    `projects/gallery?volumes=true&loss_id=${ofProject}`,
+    `nodes/nas?accept_loss=true&loss_id=${ofNode}`,
+  ])
+    assert.match(
+      (await call('DELETE', path)).text,
+      /has changed since it was shown.*gallery_photos/,
+    );
+  const shown = await lossIdOf('projects/gallery');
+  assert.equal(
+    (await call('DELETE', `projects/gallery?volumes=true&loss_id=${shown}`)).status,
+    200,
+  );
 });
 
 test('the retries to write a host path end with its service', async () => {

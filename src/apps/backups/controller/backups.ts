@@ -34,7 +34,7 @@ import {
   ownerKey,
   partsOf,
 } from '../../volumes/model/application.ts';
-import { summarised } from '../../volumes/model/progress.ts';
+import { errorSummaryOf } from '../../volumes/model/progress.ts';
 import type { BackupSettings } from '../api.ts';
 import { type BackupRequest, type DataBackupView } from '../api.ts';
 import {
@@ -206,7 +206,10 @@ export class VolumeBackups {
     const { access } = this.#deps;
     return this.active.map((record) => {
       const view = this.#viewOf(record);
-      if (!access.may(caller, 'backup.manage', record)) return summarised(view);
+      if (!access.may(caller, 'backup.manage', record)) {
+        const error = problemText(errorSummaryOf(record), findingOf(record, view.to)) || null;
+        return { ...view, error, warnings: [] };
+      }
       const mayReuse = access.may(caller, 'data.entrust', record.repository.chosenBy);
       return { ...view, ...(mayReuse && { options: optionsOf(record.repository) }) };
     });
@@ -692,7 +695,9 @@ export class VolumeBackups {
           }
         }
         if (failures.length > 0)
-          throw new MusterError('CONFLICT', failures.map(errorText).join('; '));
+          throw new MusterError('CONFLICT', failures.map(({ message }) => message).join('; '), {
+            details: failures.flatMap(({ details }) => details ?? []).join('; ') || undefined,
+          });
         return [...new Set(warnings)];
       },
     );
@@ -749,6 +754,7 @@ export class VolumeBackups {
       }
       const failure = {
         error: printable(errorText(error)),
+        errorSummary: printable(toMusterError(error).message),
         ...(error instanceof LastingFailure && { isLasting: true }),
       };
       if (error instanceof LastingFailure && error.oversized.length > 0)
@@ -831,11 +837,17 @@ export class VolumeBackups {
 
   #recordEnd(
     record: BackupRecord,
-    end: Pick<BackupRecord, 'snapshot' | 'warnings' | 'error' | 'isLasting'>,
+    end: Pick<BackupRecord, 'snapshot' | 'warnings' | 'error' | 'errorSummary' | 'isLasting'>,
   ): Promise<void> {
     const endedAt = this.#deps.clock.wallNow();
     return this.#update(record, (current) => {
-      const { error: _error, isLasting: _isLasting, failures = 0, ...rest } = current;
+      const {
+        error: _error,
+        errorSummary: _summary,
+        isLasting: _isLasting,
+        failures = 0,
+        ...rest
+      } = current;
       if (end.error) return { ...rest, ...end, endedAt, failures: failures + 1 };
       if (!end.snapshot) return { ...current, endedAt };
       return { ...rest, ...end, endedAt, succeededAt: endedAt };

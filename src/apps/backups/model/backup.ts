@@ -9,7 +9,7 @@ import type { Owned } from '../../../lib/principals.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
 import type { ApplicationRef } from '../../volumes/model/application.ts';
 import type { backupStates } from '../../volumes/model/backup-states.ts';
-import { withoutDetails } from '../../volumes/model/progress.ts';
+import { errorSummaryOf } from '../../volumes/model/progress.ts';
 import { lossText } from './history.ts';
 import type { Retention } from './retention.ts';
 import type { Rotation } from './rotation.ts';
@@ -118,6 +118,8 @@ export interface BackupRecord extends Owned, ApplicationRef, SelectionSettings, 
   readonly succeededAt?: number;
   /** The error of the last backup, if it failed. */
   readonly error?: string;
+  /** That error without its details; see `StoredError`. */
+  readonly errorSummary?: string;
   /** A prompt retry would repeat that error: the data is too large, or the repository is damaged. */
   readonly isLasting?: boolean;
   /** The node on which the last backup has found data on the file system of the repository. */
@@ -240,7 +242,7 @@ export function backupStatus(
     );
   const finding = findingOf(record, to);
   if (error !== undefined) {
-    const cause = error === finding ? error : `${withoutDetails(error)}; see muster backup`;
+    const cause = error === finding ? error : `${errorSummaryOf(record)}; see muster backup`;
     return status('failed', `failed: ${problemText(cause, finding)}`);
   }
   if (finding) return status('degraded', `is degraded: ${finding}`);

@@ -25,7 +25,12 @@ import type { Store, Write } from '../../../platform/store/ports.ts';
 import { serviceLimits } from '../../services/limits.ts';
 import type { VolumeOperationView } from '../api.ts';
 import type { Application } from '../model/application.ts';
-import { progressView, type StepProgress, summarised } from '../model/progress.ts';
+import {
+  errorSummaryOf,
+  progressView,
+  type StepProgress,
+  type StoredError,
+} from '../model/progress.ts';
 
 export type Warnings = readonly string[];
 
@@ -76,7 +81,9 @@ interface Subject {
   readonly covers: Pick<Application, 'services' | 'volumes'>;
 }
 
-interface OperationRecord extends Omit<VolumeOperationView, 'progress' | 'is_committed'> {
+interface OperationRecord
+  extends Omit<VolumeOperationView, 'progress' | 'is_committed'>,
+    Pick<StoredError, 'errorSummary'> {
   readonly ownerId: string;
   /** The set-aside volumes with whose names warnings end. */
   readonly asides?: readonly string[];
@@ -162,7 +169,7 @@ export class DataOperations {
   /** @param id An id, or a name, which selects its running or else its last operation. */
   show(id: string): VolumeOperationView {
     const found = this.#find(id);
-    const { ownerId: _ownerId, remainder, asides = [], ...record } = found;
+    const { ownerId: _ownerId, errorSummary: _summary, remainder, asides = [], ...record } = found;
     const gone = asides.filter((name) => !this.#deps.asides().includes(name));
     const progress = this.#running.get(record.id)?.progress;
     return {
@@ -196,13 +203,15 @@ export class DataOperations {
 
   /** Like `show`, with only what the caller may read. */
   showTo(caller: AuthenticatedCaller, id: string): VolumeOperationView {
-    const { owner, ownerId, started_at: at } = this.#find(id);
+    const record = this.#find(id);
+    const { owner, ownerId, started_at: at } = record;
     const mayRead = this.#deps.access.may(caller, 'volume.manage', {
       owner,
       ownerId,
       createdAt: Date.parse(at),
     });
-    return mayRead ? this.show(id) : summarised(this.show(id));
+    const view = this.show(id);
+    return mayRead ? view : { ...view, error: errorSummaryOf(record) ?? null, warnings: [] };
   }
 
   #find(id: string): OperationRecord {
@@ -376,7 +385,8 @@ export class DataOperations {
         const error = printable([errorText(cause), cause.suggestion ?? []].flat().join('; '));
         if (!isCancelled)
           log.warn('a volume operation failed', { kind, volume: name, problem: error });
-        end({ state: isCancelled ? 'cancelled' : 'failed', error });
+        const errorSummary = printable(cause.message);
+        end({ state: isCancelled ? 'cancelled' : 'failed', error, errorSummary });
       },
     );
     return { view: this.show(id), ended };

@@ -71,12 +71,14 @@ export function outcomeText(operation: Described): string {
   return `${operationTitle(operation)} ${texts[operation.state]}`;
 }
 
-/** The details of an error can have the output of a command, or the names of files. */
-export const withoutDetails = (error: string): string => error.replace(/: .*/s, '');
-
-/** An operation or a backup, as those see it who may not read its data. */
-export function summarised<
-  View extends { readonly error: string | null; readonly warnings: readonly string[] },
->(view: View): View {
-  return { ...view, error: view.error && withoutDetails(view.error), warnings: [] };
+/** How an operation or a backup stores its error. */
+export interface StoredError {
+  /** Includes the details, which can have the output of a command, or the names of files. */
+  readonly error?: string | null;
+  /** The error's message alone, for users who may not read the data. Older records lack it. */
+  readonly errorSummary?: string;
 }
+
+/** Older records have only the whole text, in which a colon precedes the details. */
+export const errorSummaryOf = ({ error, errorSummary }: StoredError): string | undefined =>
+  error ? (errorSummary ?? error.replace(/: .*/s, '')) : undefined;
