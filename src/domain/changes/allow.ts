@@ -9,6 +9,9 @@ export const AccessItem = Type.Object({
     description: 'the value for `allow`, such as `write:/srv/media`',
   }),
   description: Type.String({ maxLength: 8192 }),
+  path: Type.Optional(
+    Type.String({ maxLength: 8192, description: 'if the item is a path of a node' }),
+  ),
 });
 export type AccessItem = Wire<typeof AccessItem>;
 

@@ -813,14 +813,9 @@ function snapshotNoteOf(part: RestoredPart): readonly string[] {
 /** The paths that need approval may be those of another machine or account. */
 function offeringDirectory({ directories: [original] }: Manifest, request: RestoreRequest) {
   return (error: unknown): never => {
-    const { code, details } = toMusterError(error);
-    if (
-      code !== 'PERMISSION_DENIED' ||
-      request.node_directory ||
-      !original ||
-      !details?.includes(original)
-    )
-      throw error;
+    const approvals = toMusterError(error).reason?.approvals ?? [];
+    if (!original || request.node_directory) throw error;
+    if (!approvals.some(({ path }) => path !== undefined && isInside(path, original))) throw error;
     throw reworded(error, {
       suggestion: `approve that, or restore to another directory than ${original} with --node-directory`,
     });
