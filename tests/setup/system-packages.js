@@ -20,6 +20,16 @@ export const condaPrefix = fileURLToPath(
 export const currentRestic = join(condaPrefix, 'bin/restic');
 
 /**
+ * The directories of the packages that are unpacked and not installed. An installed kernel would change how
+ * the machine boots, and every test node would boot a guest. chrony would replace the machine's time service.
+ */
+const unpackedRoots = {
+  'linux-image-amd64': fileURLToPath(new URL('../../node_modules/.cache/kernel', import.meta.url)),
+  chrony: fileURLToPath(new URL('../../node_modules/.cache/chrony', import.meta.url)),
+};
+export const chronyd = join(unpackedRoots.chrony, 'usr/sbin/chronyd');
+
+/**
  * Package names, each with a program that shows it is installed. Checking for the program
  * also works on distributions that name the package differently.
  */
@@ -29,6 +39,7 @@ export const systemPackages = /** @type {const} */ ({
   age: 'age',
   apptainer: 'apptainer',
   attr: 'setfattr',
+  'avahi-daemon': 'avahi-daemon',
   bindfs: 'bindfs',
   binutils: 'ld',
   bubblewrap: 'bwrap',
@@ -38,6 +49,7 @@ export const systemPackages = /** @type {const} */ ({
   cargo: 'cargo',
   chromium: 'chromium',
   'chromium-headless-shell': 'chromium-headless-shell',
+  chrony: chronyd,
   clinfo: 'clinfo',
   containerd: 'containerd',
   'containernetworking-plugins': '/usr/lib/cni/ptp',
@@ -102,6 +114,7 @@ export const systemPackages = /** @type {const} */ ({
   pyflakes3: 'pyflakes3',
   python3: 'python3',
   // See `pythonModules`.
+  'python3-aiosmtpd': 'aiosmtpd',
   'python3-cloudpickle': 'cloudpickle',
   'python3-distributed': 'distributed',
   'python3-pandas': 'pandas',
@@ -156,6 +169,7 @@ export const systemPackages = /** @type {const} */ ({
 /** The packages that contain no program. Their entry in `systemPackages` is a Python module. */
 const pythonModules = new Set([
   'libpython3.11-testsuite',
+  'python3-aiosmtpd',
   'python3-cloudpickle',
   'python3-distributed',
   'python3-pandas',
@@ -190,14 +204,10 @@ export const condaPackages = new Set([
 ]);
 
 const kernelPackage = 'linux-image-amd64';
-const kernelRoot = fileURLToPath(new URL('../../node_modules/.cache/kernel', import.meta.url));
 
-/**
- * Returns the path of the kernel for microVMs, if it is present. Its package is unpacked and not installed,
- * because an installed kernel would change how the machine boots, and every test node would boot a guest.
- */
+/** Returns the path of the kernel for microVMs, if it is present. */
 export function testKernel() {
-  const boot = join(kernelRoot, 'boot');
+  const boot = join(unpackedRoots[kernelPackage], 'boot');
   const name = (existsSync(boot) ? readdirSync(boot) : []).find((it) => it.startsWith('vmlinuz-'));
   return name === undefined ? undefined : join(boot, name);
 }
@@ -278,17 +288,25 @@ export function whyNotInstallable(names) {
  */
 export async function installPackages(names) {
   const fromConda = names.filter((name) => condaPackages.has(name));
-  const fromDebian = names.filter((name) => !condaPackages.has(name) && name !== kernelPackage);
+  const fromDebian = names.filter((name) => !condaPackages.has(name) && !(name in unpackedRoots));
   const condaError = fromConda.length > 0 ? await installFromConda(fromConda) : undefined;
   const debianError = fromDebian.length > 0 ? await installFromDebian(fromDebian) : undefined;
-  const kernelError = names.includes(kernelPackage) ? await unpackKernel() : undefined;
-  return debianError ?? condaError ?? kernelError;
+  let unpackError;
+  for (const [name, root] of Object.entries(unpackedRoots))
+    if (names.some((it) => it === name)) unpackError ??= await unpack(name, root);
+  return debianError ?? condaError ?? unpackError;
 }
 
-async function unpackKernel() {
-  const cwd = `${kernelRoot}.new`;
-  const script = `name=$(apt-cache depends ${kernelPackage} | sed -n 's/^ *Depends: //p') &&
-    apt-get -q download "$name" && dpkg-deb -x ./*.deb root`;
+/**
+ * @param {string} name
+ * @param {string} root
+ */
+async function unpack(name, root) {
+  const cwd = `${root}.new`;
+  // The kernel's package only depends on that of the current version.
+  const files =
+    name === kernelPackage ? `"$(apt-cache depends ${name} | sed -n 's/^ *Depends: //p')"` : name;
+  const script = `apt-get -q download ${files} && dpkg-deb -x ./*.deb root`;
   const download = () => {
     rmSync(cwd, { recursive: true, force: true });
     mkdirSync(cwd, { recursive: true });
@@ -301,11 +319,11 @@ async function unpackKernel() {
     ({ exitCode } = await download());
   }
   if (exitCode === 0) {
-    rmSync(kernelRoot, { recursive: true, force: true });
-    renameSync(join(cwd, 'root'), kernelRoot);
+    rmSync(root, { recursive: true, force: true });
+    renameSync(join(cwd, 'root'), root);
   }
   rmSync(cwd, { recursive: true, force: true });
-  return exitCode === 0 ? undefined : `downloading ${kernelPackage} failed with status ${exitCode}`;
+  return exitCode === 0 ? undefined : `downloading ${name} failed with status ${exitCode}`;
 }
 
 /** @param {readonly PackageName[]} names */
