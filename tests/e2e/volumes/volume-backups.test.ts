@@ -503,6 +503,30 @@ describe('a disk that is 80% full', { skip }, () => {
     await node.machine.expect('umount', '--lazy', join(cwd, 'data'));
   });
 
+  test('a loss that has filled the repository can be accepted, which frees it', async () => {
+    const repository = await node.machine.addDisk('stick', '100M');
+    await chown(repository, 12_345, 12_345);
+    const write = (script: string) =>
+      node.expect('run', '--volume', 'pictures:/v', '--', 'sh', '-ec', script);
+    const backUp = (...flags: readonly string[]) => node.muster(['backup', 'pictures', ...flags]);
+    await write('head -c 40M /dev/urandom >/v/album');
+    const retention = ['daily', 'weekly', 'monthly'].map((period) => `--keep-${period}=0`);
+    await node.expect('backup', 'pictures', '--to', repository, '--keep-last=1', ...retention);
+    await write('rm /v/album');
+    // While the loss is pending, no snapshot is pruned.
+    let error = '';
+    for (let count = 0; count < 8 && error === ''; count++) {
+      await write('head -c 12M /dev/urandom >/v/recent');
+      const { exitCode, stderr } = await backUp();
+      if (exitCode !== 0) error = stderr;
+    }
+    assert.match(error, /no space|is full/i);
+    const [, lossId = ''] = /--accept-loss\s+--loss-id\s+(\w+)/.exec(error) ?? assert.fail(error);
+    await node.expect('backup', 'pictures', '--accept-loss', '--loss-id', lossId);
+    assert.equal((await node.expect('snapshots', 'pictures', '-q')).trim().split('\n').length, 1);
+    await node.expect('backup', 'pictures', '--off');
+  });
+
   test('a staged and a stopped backup have a second write to a mapped page', async () => {
     const program = `import mmap, os, time
 file = os.open('/v/map', os.O_CREAT | os.O_RDWR)
