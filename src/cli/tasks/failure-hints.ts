@@ -1,4 +1,5 @@
 /** Chooses the hints for a failed task, which `run` and job arrays share. */
+import { readFileSync } from 'node:fs';
 import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import { shellWords } from '../../lib/command-text.ts';
 import { printable } from '../../lib/printable.ts';
@@ -37,11 +38,24 @@ export function failureHints(
   // The outputs have just been downloaded, so they are local files too.
   const known = [...(spec.inputs ?? []), ...end.outputs].map(({ path }) => path);
   const mistake = notFound ?? (mayLackFiles ? uploadHint(known) : undefined);
+  const isSetup = end.reason_code === 'setup_failed';
+  const frozen = isSetup && cli.remoteCaller === null ? frozenClientHint(spec) : undefined;
   return {
-    lines: [inactive, mistake].filter((line) => line !== undefined),
+    lines: [inactive, frozen ?? mistake].filter((line) => line !== undefined),
     // A retry works once the nodes have the program of a setup command.
-    needsChange: mistake !== undefined && end.reason_code !== 'setup_failed',
+    needsChange: frozen !== undefined || (mistake !== undefined && !isSetup),
   };
+}
+
+/** `pip freeze` lists Muster's Python client with the path of its wheel on this machine. */
+function frozenClientHint({ setup = '' }: NonNullable<TaskView['spec']>) {
+  const file = forgottenFiles([setup], [], isFile).find(
+    (path) => path.endsWith('.txt') && /^muster[-_]client @/m.test(readFileSync(path, 'utf8')),
+  );
+  if (file === undefined) return undefined;
+  return printable(
+    `muster: hint: nodes cannot install the muster-client in ${file}; omit it with: pip freeze --exclude muster-client > ${shellWords([file])}`,
+  );
 }
 
 function firstForgottenFile(command: readonly string[], known: readonly string[]) {

@@ -186,6 +186,22 @@ test('a failed setup command fails the task, and nothing of it is reused', sandb
 });
 
 test(
+  'a frozen Python client in the requirements is named, with the remedy',
+  sandboxed,
+  async () => {
+    const hintFor = async (requirements: string) => {
+      const root = project({ 'requirements.txt': requirements });
+      return (await muster(root, ...withSetup('false -r requirements.txt'), 'true')).stderr;
+    };
+    assert.match(
+      await hintFor('numpy==2\nmuster-client @ file:///tmp/muster_client-0.1.0-py3-none-any.whl\n'),
+      /hint: .* pip freeze --exclude muster-client > requirements.txt/,
+    );
+    assert.doesNotMatch(await hintFor('numpy==2\n'), /hint/);
+  },
+);
+
+test(
   'a setup command that is stopped is not reused, even if it exits with 0',
   sandboxed,
   async (t) => {
