@@ -179,18 +179,20 @@ describe('packages for Python functions', { skip }, () => {
     const source = `
 import muster, dep, shop
 with muster.connect() as cluster:
-    for packages, function in [
-        (None, lambda: shop.versions),
-        (["dep==2"], dep.Version1),
-        (["no-such-package"], int),
+    for packages, function, env in [
+        (None, lambda: shop.versions, {}),
+        (["dep==2"], dep.Version1, {}),
+        (["no-such-package"], int, {}),
+        (["dep"], int, {"UV_DEFAULT_INDEX": "http://127.0.0.1:9/simple"}),
     ]:
         try:
-            cluster.remote(function, packages=packages, on="two")()
+            cluster.remote(function, packages=packages, env=env, on="two")()
         except Exception as error:
             print(type(error).__name__, error, *getattr(error, "__notes__", ()))`;
     const output = await runInProject(withPip, source);
     assert.match(output, /^ModuleNotFoundError .*node "two".*packages=\["shop-lib"\]/m);
     assert.match(output, /^AttributeError .*node "two".*dep 2 instead of 1/m);
     assert.match(output, /^MusterError .*node "two".*muster logs \w+[^]*no-such-package/m);
+    assert.match(output, /cannot get uv from the package index.*UV_DEFAULT_INDEX/);
   });
 });

@@ -56,8 +56,11 @@ if ! command -v uv >/dev/null; then
     echo 'this node has neither uv nor pip; run `sudo muster setup` on it, or install uv in /usr/local/bin'
     exit 127
   }}
-  get_uv() {{ $python -m pip install --quiet --disable-pip-version-check --only-binary uv --target $tools/uv "$@" uv; }}
-  {{ [ -s index.txt ] && get_uv -r index.txt; }} || get_uv
+  get_uv() {{ $python -m pip install --quiet --disable-pip-version-check --retries 2 --only-binary uv --target $tools/uv "$@" uv; }}
+  {{ [ -s index.txt ] && get_uv -r index.txt; }} || get_uv || {{
+    echo 'this node cannot get uv from the package index; to choose another index, pass env={{"UV_DEFAULT_INDEX": url}}'
+    exit 1
+  }}
   PATH=$tools/uv/bin:$PATH
 fi
 export UV_PYTHON_INSTALL_DIR={ROOT}/python UV_PROJECT_ENVIRONMENT={_ENVIRONMENT} UV_COMPILE_BYTECODE=1
