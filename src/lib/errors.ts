@@ -52,7 +52,11 @@ export interface ErrorReason {
   /** With `image_volumes`: the `VOLUME` paths of the image that have no storage. */
   readonly paths?: readonly string[];
   /** With `needs_approval`: the access that the request's `allow` field must name. */
-  readonly approvals?: readonly { readonly name: string; readonly description: string }[];
+  readonly approvals?: readonly {
+    readonly name: string;
+    readonly description: string;
+    readonly path?: string;
+  }[];
   /** With `needs_choice`: the alternatives, each with the fields that the repeated request must have. */
   readonly choices?: readonly Choice[];
 }
