@@ -88,7 +88,8 @@ describe('a node among the servers of a LAN', { skip }, () => {
     for (const machine of [printer, nas.machine])
       serve(machine, 'sh', '-c', startAvahi, 'sh', path('avahi.conf'));
 
-    const [certificate, key] = [path('mail.pem'), path('mail.key')];
+    const certificate = path('mail.pem');
+    const key = path('mail.key');
     await printer.expect(
       ...([
         'openssl',

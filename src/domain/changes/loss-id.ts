@@ -1,10 +1,10 @@
 /** Binds the confirmation of a deletion to the list of data that the user was shown. */
-import { hash } from 'node:crypto';
+import { crc32 } from 'node:zlib';
 import { MusterError } from '../../lib/errors.ts';
 
-/** Identifies the data, in any order. A client returns the id unchanged with its request. */
-export const lossIdFor = (data: readonly string[]): string =>
-  hash('sha256', JSON.stringify(data.toSorted())).slice(0, 16);
+/** Identifies a description of data. A client returns the id unchanged with its request. */
+export const lossIdFor = (data: readonly unknown[]): string =>
+  crc32(JSON.stringify(data)).toString(16).padStart(8, '0');
 
 /** Throws CONFLICT if the request has the id of other data than it would now destroy. */
 export function assertLossWasShown(lossId: string | undefined, data: readonly string[]): void {

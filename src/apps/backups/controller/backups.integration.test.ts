@@ -1063,7 +1063,8 @@ test('the removal of a project or a node destroys only the data that was shown',
   const lossIdOf = async (path: string) => String((await call('GET', path)).json.data['loss_id']);
   await outcomeOf(deployProject('gallery', 1));
   await until('the volume exists', () => cluster.modules.volumes.volumes.findUsed('gallery_data'));
-  const [ofProject, ofNode] = [await lossIdOf('projects/gallery'), await lossIdOf('nodes/nas')];
+  const ofProject = await lossIdOf('projects/gallery');
+  const ofNode = await lossIdOf('nodes/nas');
   const volumes = ['data:/data', 'photos:/photos'];
   const db = { image: 'db:1', volumes, healthcheck: { disable: true } };
   const project = { services: { db }, volumes: { data: {}, photos: {} } };

@@ -5,7 +5,7 @@
  * Invariant: while a loss is pending, no snapshot is pruned. It ends when the data or the snapshot returns,
  * or when the owner accepts it. An acceptance covers only the losses that have been reported.
  */
-import { crc32 } from 'node:zlib';
+import { lossIdFor } from '../../../domain/changes/loss-id.ts';
 import { shellWords } from '../../../lib/command-text.ts';
 import { formatSize } from '../../../lib/size.ts';
 import { serviceLimits } from '../../services/limits.ts';
@@ -104,8 +104,7 @@ export function lossIdOf(history: History): string {
     isEmpty,
     Math.floor(Math.log2(Math.max(shrunkBytes, serviceLimits.watchedPartBytesMin / 2))),
   ]);
-  const losses = [history.isMissing === true, history.lost, parts];
-  return crc32(JSON.stringify(losses)).toString(16).padStart(8, '0');
+  return lossIdFor([history.isMissing === true, history.lost, parts]);
 }
 
 /**
