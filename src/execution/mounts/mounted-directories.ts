@@ -1,11 +1,11 @@
 /**
- * Notices that a host directory which a replica has mounted is no longer the one at its path: it was moved
- * or deleted, or its disk was mounted again. A bind mount stays with the earlier directory.
+ * Notices that a host directory or volume which a replica has mounted is no longer the one at its path: it
+ * was moved or deleted, or its disk was mounted again. A bind mount stays with the earlier directory.
  *
  * The check wakes no disk, and no caller waits for it. The mount table reveals another file system. Only
  * on a local one is the inode compared too, whose path the bind mount keeps in the kernel's cache.
  */
-import { constants, fstatSync, readFileSync } from 'node:fs';
+import { constants, fstatSync, readFileSync, readlinkSync } from 'node:fs';
 import { lstat } from 'node:fs/promises';
 import { basename } from 'node:path';
 import { overlaps } from '../../domain/nodes/shares.ts';
@@ -28,6 +28,7 @@ const MountedDirectory = Type.Object({
   device: Type.String(),
   /** `DEVICE:INODE`. Neither number is reused while the directory is mounted. */
   inode: Type.String(),
+  volume: Type.Optional(Type.String()),
 });
 type MountedDirectory = Static<typeof MountedDirectory>;
 const MountedList = Type.Array(MountedDirectory);
@@ -40,13 +41,13 @@ interface Watched extends MountedDirectory {
 
 const inodeOf = ({ dev, ino }: { readonly dev: bigint; readonly ino: bigint }) => `${dev}:${ino}`;
 
-/** @param fd The open directory at `path`, which contains no link. */
-export const mountedDirectory = (target: string, path: string, fd: number): MountedDirectory => ({
-  target,
-  path,
-  device: mountOf(readMounts(), path)?.device ?? '',
-  inode: inodeOf(fstatSync(fd, { bigint: true })),
-});
+/** Records the real path of the open directory, because a link may lead to the disk of the volumes. */
+export function mountedDirectory(target: string, fd: number, volume?: string): MountedDirectory {
+  const path = readlinkSync(`/proc/self/fd/${fd}`);
+  const device = mountOf(readMounts(), path)?.device ?? '';
+  const inode = inodeOf(fstatSync(fd, { bigint: true }));
+  return { target, path, device, inode, ...(volume !== undefined && { volume }) };
+}
 
 export class MountedDirectories {
   /** By the name of the attempt. */
@@ -68,7 +69,7 @@ export class MountedDirectories {
       const mounted: unknown = JSON.parse(readFileSync(file.fd, 'utf8'));
       if (matches(MountedList, mounted)) this.#attempts.set(basename(attemptDirectory), mounted);
     } catch {
-      // The attempt has mounted no host directory.
+      // The attempt has mounted no directory.
     }
   }
 
@@ -87,8 +88,17 @@ export class MountedDirectories {
   }
 
   /** Checks now whether a replica has a replaced directory at, in or around the path. */
-  async isReplaced(path: string): Promise<boolean> {
-    const near = [...this.#attempts.values()].flat().filter((it) => overlaps(it.path, path));
+  isReplaced(path: string): Promise<boolean> {
+    return this.#isAnyReplaced((it) => overlaps(it.path, path));
+  }
+
+  /** Like `isReplaced`, for the directories of a volume. */
+  isVolumeReplaced(name: string): Promise<boolean> {
+    return this.#isAnyReplaced((it) => it.volume === name);
+  }
+
+  async #isAnyReplaced(isNear: (watched: Watched) => boolean): Promise<boolean> {
+    const near = [...this.#attempts.values()].flat().filter(isNear);
     if (near.length > 0) await checkAll(near);
     return near.some(({ isReplaced }) => isReplaced);
   }

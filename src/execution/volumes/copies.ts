@@ -175,7 +175,9 @@ export class VolumeCopies {
         ...size,
         is_file: isFile,
         is_empty: isEmpty,
-        ...(path && { is_replaced: await volumes.mounted.isReplaced(path.source) }),
+        is_replaced: await (path
+          ? volumes.mounted.isReplaced(path.source)
+          : volumes.mounted.isVolumeReplaced(name)),
         ...(mounts &&
           isFile &&
           size.has_files && { is_wal_database: await isWalDatabase(name, mounts, streams) }),

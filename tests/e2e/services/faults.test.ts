@@ -3,7 +3,7 @@
  * Muster names the cause, and that both recover after the repair.
  */
 import assert from 'node:assert/strict';
-import { mkdir, rm, writeFile } from 'node:fs/promises';
+import { mkdir, rm, symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { before, describe, test } from 'node:test';
 import type { ServiceView } from '../../../src/apps/services/api.ts';
@@ -11,6 +11,8 @@ import type { ProblemCode } from '../../../src/apps/services/model/problems.ts';
 import { until } from '../../support/until.ts';
 import type { Ended, Running } from '../support/execute.ts';
 import { type Household, useHousehold } from '../support/household.ts';
+import type { MusterNode } from '../support/muster-node.ts';
+import { useTestBed } from '../support/test-bed.ts';
 
 /** A web server that logs each request. Files in `/state` make it misbehave. */
 const server = `
@@ -154,6 +156,10 @@ async function fill({ house }: Site, path: string): Promise<void> {
   const script = 'fallocate -l 4G "$0"; cat /dev/zero >>"$0"; sync -f "$0"; cat /dev/zero >>"$0"';
   await house.home.machine.execute('sh', ['-c', script, path]);
 }
+
+/** Mounts the disk of `$0` again. Like a USB disk that was unplugged, it returns as another device. */
+const remount = `disk=$(stat -c %m "$0"); sync -f "$0"; umount -l "$disk"
+cp "$disk.img" "$disk.new"; mv "$disk.new" "$disk.img"; mount -o loop "$disk.img" "$disk"`;
 
 /** @param script Replaces the directory `$0`, which the service has mounted. */
 const replacing = (script: string): Fault => ({
@@ -325,11 +331,7 @@ const faults: Readonly<Record<string, Fault>> = {
   'a mounted directory is moved aside and copied back': replacing(
     'rm -rf "$0.old"; mv "$0" "$0.old"; cp -a "$0.old" "$0"',
   ),
-  // Like a USB disk that was unplugged, it returns as another device.
-  'the disk of a bind mount is mounted again': replacing(
-    `disk=$(stat -c %m "$0"); sync -f "$0"; umount -l "$disk"
-    cp "$disk.img" "$disk.new"; mv "$disk.new" "$disk.img"; mount -o loop "$disk.img" "$disk"`,
-  ),
+  'the disk of a bind mount is mounted again': replacing(remount),
 };
 
 describe('everyday faults in a household', () => {
@@ -483,5 +485,38 @@ describe('everyday faults in a household', () => {
       /^1 [^]*have an admin run: muster start notes/,
     );
     await main.expect('start', 'notes');
+  });
+});
+
+describe('volumes on a disk of their own', () => {
+  let node: MusterNode;
+  let disk: string;
+
+  useTestBed(async (bed) => {
+    node = await bed.node('nas');
+    disk = await node.machine.addDisk('volumes', '512M');
+    await mkdir(join(node.home, 'attempts'), { recursive: true });
+    await symlink(disk, join(node.home, 'attempts', 'volumes'));
+    await node.up();
+    await node.muster(['secrets', 'set', 'RESTIC_PASSWORD'], { stdin: 'a password' });
+  });
+
+  test('a service and its backup report that the disk of a volume was mounted again', async () => {
+    const service = ['sh', '-c', 'date >/data/started; exec sleep 9999'];
+    await node.expect('deploy', 'notes', '--volume', 'notes:/data', '--', ...service);
+    const output = async (...args: readonly string[]) => {
+      const { stdout, stderr } = await node.muster(args);
+      return stdout + stderr;
+    };
+    const backUp = () => output('backup', 'notes', '--to', `nas:${node.machine.directory}/backups`);
+    const cause = /the volume notes on node nas was replaced[^]*muster restart notes/;
+    for (const _ of ['first', 'second']) {
+      assert.doesNotMatch(await backUp(), /replaced|ERROR/);
+      assert.doesNotMatch(await output('why', 'notes'), cause);
+      await node.machine.expect('sh', '-ec', remount, disk);
+      await until('why names the cause', async () => cause.test(await output('why', 'notes')));
+      assert.match(await backUp(), /notes was replaced while a service used it/);
+      await node.expect('restart', 'notes');
+    }
   });
 });

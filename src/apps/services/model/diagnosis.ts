@@ -9,7 +9,7 @@
 import type { DispatcherView } from '../../../core/scheduler/view.ts';
 import type { ExitCause } from '../../../domain/tasks/outcome.ts';
 import { firstTcpPortName } from '../../../domain/tasks/port-spec.ts';
-import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
+import { hostMountsOf, volumesOf } from '../../../domain/tasks/storage-spec.ts';
 import { portText, publishedPortKey, replicaId } from '../../gateway/model/routes.ts';
 import { type GatewayStatus, isPortFailure } from '../../gateway/model/status.ts';
 import { type DependencyWait, toleratedRestarts } from '../projects/model/coordination.ts';
@@ -259,7 +259,11 @@ function runProblems(service: string, replica: Replica, { tasks, gateways }: Evi
   const loads = node.contact.session === null ? [] : node.loads;
   const load = loads.find((it) => it.task_id === taskId && it.attempt === attempt);
   const replaced =
-    load?.replaced_mount && hostMountsOf(spec).find(({ target }) => target === load.replaced_mount);
+    load?.replaced_mount &&
+    [
+      ...hostMountsOf(spec),
+      ...volumesOf(spec).map(({ name, target }) => ({ source: `the volume ${name}`, target })),
+    ].find(({ target }) => target === load.replaced_mount);
   return [
     ...(replaced ? [mountReplaced(service, node.name, replaced)] : []),
     ...refused,

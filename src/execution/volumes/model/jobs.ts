@@ -177,7 +177,7 @@ const PartFacts = Type.Object({
   files: Type.Optional(listOf(Text)),
   /** The part is a measured single file, and a SQLite database with a write-ahead log. */
   is_wal_database: Type.Optional(Type.Boolean()),
-  /** A replica has mounted an earlier directory, which this host path no longer leads to. */
+  /** A replica has mounted an earlier directory, which the path of this part no longer leads to. */
   is_replaced: Type.Optional(Type.Boolean()),
   /** The directory that would have its workspace. Empty for the node's data directory. */
   workspace: Text,
