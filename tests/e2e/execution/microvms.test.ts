@@ -12,6 +12,7 @@ import { makeImage } from '../../support/images.ts';
 import { musterCommand } from '../../support/muster-program.ts';
 import { until } from '../../support/until.ts';
 import type { MusterNode } from '../support/muster-node.ts';
+import { serveOnSlirpRange } from '../support/slirp-range.ts';
 import { useTestBed } from '../support/test-bed.ts';
 
 const missing = missingPackages(['busybox', 'linux-image-amd64', 'qemu-system-x86']);
@@ -106,6 +107,11 @@ describe('microVMs', { skip }, () => {
     assert.equal(readFileSync(join(directory, 'out.txt'), 'utf8'), 'input\n');
     const inSandbox = ['run', '--volume', 'data:/data', '--', 'cat', '/data/new'];
     assert.equal(await node.expect(...inSandbox), 'kept\n');
+  });
+
+  test('a guest reaches a LAN in the default range of QEMU', async () => {
+    await using lan = await serveOnSlirpRange(node.machine);
+    assert.equal((await run(['--network'], lan.script)).stdout, lan.expected);
   });
 
   test('nodes show and doctor report how microVMs run', async () => {

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { until } from '../../support/until.ts';
 import type { MusterNode } from '../support/muster-node.ts';
+import { serveOnSlirpRange } from '../support/slirp-range.ts';
 import { type TestBed, untilOnline, useTestBed } from '../support/test-bed.ts';
 
 const lend = { env: { MUSTER_MEMORY_LEND: '50m' } };
@@ -52,19 +53,9 @@ describe('the addresses of nodes', () => {
   });
 
   test('a task reaches every address of a LAN at 10.0.2.0/24', async () => {
-    // These are the addresses that slirp4netns uses by default, and one that it does not.
-    const addresses = ['10.0.2.2', '10.0.2.3', '10.0.2.100', '10.0.2.9'];
-    for (const address of addresses) await ip(home, `address add ${address}/24 dev eth0`);
-    await ip(laptop, 'address add 10.0.2.15/24 dev eth0');
-    const server = home.machine.start('python3', ['-m', 'http.server', '8099'], {
-      isLongRunning: true,
-    });
-    await until('the server listens', () => laptop.machine.expect('curl', '-f', '10.0.2.9:8099'));
-    for (const address of addresses) {
-      const { exitCode, stderr } = await curlInTask(`http://${address}:8099`);
-      assert.equal(exitCode, 0, `${address}: ${stderr}`);
-    }
-    server.signal('SIGKILL');
-    await server.ended;
+    await using lan = await serveOnSlirpRange(home.machine);
+    await ip(laptop, 'address add 10.0.2.16/24 dev eth0');
+    const flags = ['--on', 'laptop', '--network'];
+    assert.equal(await home.expect('run', ...flags, '--', 'sh', '-c', lan.script), lan.expected);
   });
 });

@@ -8,6 +8,7 @@ import { createProject, image } from '../support/compose-suite.ts';
 import { serveImage } from '../support/image-registry.ts';
 import type { MusterNode } from '../support/muster-node.ts';
 import { runtimeSkipReason, runtimes } from '../support/runtimes.ts';
+import { serveOnSlirpRange } from '../support/slirp-range.ts';
 import { untilOnline, useTestBed } from '../support/test-bed.ts';
 
 const probe = '-- cat /proc/self/uid_map';
@@ -51,6 +52,12 @@ for (const runtime of ['dockerd', 'podman']) {
       await writeFile(join(cwd, 'compose.yaml'), JSON.stringify({ services: { db } }));
       const deployed = await as('submitter', 'deploy --yes');
       assert.match(deployed + (await as('submitter', `exec shop-db ${probe}`)), mappedRoot);
+    });
+
+    test('a container reaches a LAN in the default range of slirp4netns', async () => {
+      await using lan = await serveOnSlirpRange(node.machine);
+      const flags = ['--image', image, '--isolation', 'container', '--network'];
+      assert.equal(await node.expect('run', ...flags, '--', 'sh', '-c', lan.script), lan.expected);
     });
   });
 }

@@ -101,7 +101,7 @@ prepare_root() {
   printf %s "$hosts" >$root/etc/hosts
   printf %s "$cluster_ca" >$root/etc/muster-ca.pem
   echo "$host_name" >$root/etc/hostname
-  echo 'nameserver 10.0.2.3' >$root/etc/resolv.conf
+  echo 'nameserver 192.0.0.131' >$root/etc/resolv.conf
   if [ -d /host/secrets ]; then
     resolve /run/secrets
     mkdir -p "$resolved" && cp -R /host/secrets/. "$resolved" && chmod 755 "$resolved"
@@ -389,11 +389,12 @@ boot() {
   ip link set lo up
   if [ "$has_interface" ]; then
     load_modules network
-    ip address add 10.0.2.15/24 dev eth0
+    # QEMU derives these addresses from the range in guest-settings.ts.
+    ip address add 192.0.0.143/25 dev eth0
     ip link set eth0 up
     # Clients of the ports have this address; see network/model.ts.
-    ip route add 192.0.0.8 via 10.0.2.2
-    [ "$has_route" ] && ip route add default via 10.0.2.2
+    ip route add 192.0.0.8 via 192.0.0.130
+    [ "$has_route" ] && ip route add default via 192.0.0.130
   fi
   until [ -e /dev/hvc3 ]; do sleep 0.05; done
   set -- /dev/vport*p1

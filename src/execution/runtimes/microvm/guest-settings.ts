@@ -6,6 +6,7 @@ import { shellQuote } from '../../exec-driver/runner/runner.ts';
 import { systemDirectories } from '../../images/workdir-files.ts';
 import { renderHosts } from '../../model/hosts-file.ts';
 import { hostEntriesOf } from '../../network/host-names.ts';
+import { egress } from '../../network/model.ts';
 import { hostsOf } from '../../network/network-namespaces.ts';
 import type { Launch } from '../../ports.ts';
 
@@ -65,7 +66,7 @@ function portsOf({ listeners = [] }: Launch, protocol: 'tcp' | 'udp'): number[] 
 /** Each linked service, with its address in the sandbox and in the guest. */
 function linksOf({ links = {} }: Launch) {
   return hostsOf(links).map(([name, outer], index) => {
-    return { name, outer, inner: `10.0.2.${100 + index}`, port: links[name] };
+    return { name, outer, inner: `192.0.0.${200 + index}`, port: links[name] };
   });
 }
 
@@ -112,7 +113,8 @@ function qemuArguments({ launch, busybox, usesKvm, memoryBytes }: Guest): string
     ...['-device', `virtconsole,chardev=terminal-${slot},nr=${5 + slot}`],
   ]);
   const network = [
-    `user,id=net,ipv6=off,restrict=${launch.network === 'none' ? 'on' : 'off'}`,
+    // A guest never addresses the network of its sandbox, so both can have the same range.
+    `user,id=net,net=${egress.range},ipv6=off,restrict=${launch.network === 'none' ? 'on' : 'off'}`,
     ...portsOf(launch, 'udp').map((port) => `hostfwd=udp:127.0.0.1:${port}-:${port}`),
     ...linksOf(launch).map(
       ({ inner, outer, port }) =>

@@ -135,7 +135,7 @@ function assertSupported(launch: Launch): void {
     ...Object.keys(container).filter((name) => !microvmContainerSettings.includes(name)),
     ...(privileged ? ['privileges'] : []),
     ...(project ? ['a project network'] : []),
-    // QEMU forwards the guest's connections to 10.0.2.2 to loopback, and listens on the task's ports.
+    // QEMU forwards the guest's connections to its router to loopback, and listens on the task's ports.
     ...(network === 'host' ? ['the host network'] : []),
     ...devices,
   ];
