@@ -23,6 +23,11 @@ export const memoryLimits = {
   memoryBufferedBytesMax: 64 << 20,
   /** Seconds after which a memory connection that stalls during a request or response is closed. */
   memoryStalledSeconds: 30,
+  /**
+   * Seconds after which the memory connection of an unreachable client is closed. This frees its regions
+   * that have no lease.
+   */
+  memorySilentSeconds: 540,
   /** Size of one remote memory region. */
   memoryRegionBytesMax: 4 * 2 ** 30,
   /** Remote memory regions per node. Further allocations fail with QUOTA. */

@@ -90,6 +90,8 @@ export const gpuLostText =
   'the GPU that held this region was reset or removed, and the content is lost: free the region';
 export const regionsLostText =
   'the region is lost, unless it was freed earlier: this node lost its regions in a reboot, a crash or a disk failure';
+export const regionFreedText =
+  'this region was freed, its lease has expired, or its connection was lost: to keep a region while its client is asleep or offline, allocate it with a timed lease';
 export const regionCorruptText =
   'the region is corrupt on disk and its content is lost: free the region';
 export const regionBusyText = 'the region is being loaded from disk or resized: try again shortly';

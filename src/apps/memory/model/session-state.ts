@@ -2,7 +2,7 @@
  * The state that a memory session shares with its command handlers, and the access checks on that state.
  * `session.ts` lists the states and invariants.
  */
-import { regionBusyText, regionCorruptText, regionsLostText } from './errors.ts';
+import { regionBusyText, regionCorruptText, regionFreedText, regionsLostText } from './errors.ts';
 import {
   commands,
   type ErrorPayload,
@@ -226,7 +226,7 @@ export class SessionState {
     }
     const slot = this.regions.find(head.handle, this.user, requested);
     if (slot === memoryErrors.NOTFOUND && this.regions.wasFreed(head.handle))
-      this.output.respondError(head, slot, 'this region was freed, or its lease has expired');
+      this.output.respondError(head, slot, regionFreedText);
     else if (slot === memoryErrors.BUSY) this.output.respondError(head, slot, regionBusyText);
     else if (slot === memoryErrors.CORRUPT && this.regions.slotOf(head.handle) < 0) {
       // Freeing a lost region is harmless, and a client that retries treats NOTFOUND as success.
