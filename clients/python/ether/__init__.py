@@ -17,6 +17,7 @@ from typing import Union
 from muster import MusterError as Error
 from muster import RemoteMemoryError, _memory
 from muster._api import tls_context_for
+from muster._sockets import dial
 
 __all__ = [
     "Connection",
@@ -99,8 +100,7 @@ def _dial(host: str, port: int, key: str | None) -> socket.socket:
             raise Error("UNAUTHENTICATED", problem, host, "get them with `muster keys create` and `muster ca show --pem`")
         with open(ca_file, encoding="ascii") as file:
             context = tls_context_for(file.read())
-    plain = socket.create_connection((address, port), _TIMEOUT_SECONDS)
-    plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    plain = dial((address, port), _TIMEOUT_SECONDS)
     return plain if context is None else context.wrap_socket(plain)
 
 

@@ -19,6 +19,7 @@ from itertools import count
 from typing import Any, Callable, Iterator, Mapping, Optional, Sequence
 from urllib.parse import quote, urlencode, urlsplit
 
+from ._sockets import UNREACHABLE_SECONDS, dial, is_timeout
 from ._stream import Stream, upgrade
 
 _ALPHABET = "0123456789abcdefghjkmnpqrstvwxyz"
@@ -31,19 +32,11 @@ _FAILOVER_SECONDS = 25.0
 _FAILOVER_PAUSE_SECONDS = 0.25
 #: How long a request is repeated while a request rate limit rejects it.
 _RATE_LIMIT_SECONDS = 600.0
-#: How long a client keeps waiting for work while the node or the controller is unreachable.
-UNREACHABLE_SECONDS = 600.0
 _RECONNECT_SECONDS = 1.0
 #: The longest long-poll timeout that a node accepts.
 _WAIT_MS_MAX = 60_000
-#: After one of these errors, the server may or may not have processed the request.
-_CONNECTION_LOST = (
-    ConnectionResetError,
-    ConnectionAbortedError,
-    BrokenPipeError,
-    ssl.SSLEOFError,
-    http.client.HTTPException,
-)
+#: The paths of POST requests that are safe to repeat.
+_LOOKUPS = ("/memory/access",)
 
 
 class MusterError(Exception):
@@ -149,15 +142,16 @@ class Api:
             content = json.dumps(body).encode()
             sent["content-type"] = "application/json"
         exchange = partial(self._exchange, timeout or self._timeout, method, target, content, sent)
-        is_idempotent = method in ("GET", "HEAD", "PUT") or "idempotency-key" in sent
+        is_idempotent = method in ("GET", "HEAD", "PUT") or "idempotency-key" in sent or path in _LOOKUPS
         deadline = None
         rate_limit_deadline = time.monotonic() + _RATE_LIMIT_SECONDS
         while True:
             try:
                 try:
                     response, payload = exchange()
-                except _CONNECTION_LOST:
-                    if not is_idempotent:
+                except (OSError, http.client.HTTPException) as error:
+                    # The server may have processed the request. A retry after a timeout would double the wait.
+                    if not is_idempotent or is_timeout(error):
                         raise
                     response, payload = exchange()
             except (OSError, http.client.HTTPException) as error:
@@ -265,9 +259,9 @@ class Api:
                     raise
             time.sleep(_RECONNECT_SECONDS)
 
-    def submit(self, task: Mapping[str, Any]) -> Any:
-        """Submits a task with a new idempotency key, so that a retry creates no duplicate."""
-        return self.json("POST", "/tasks", task, headers={"idempotency-key": str(uuid.uuid4())})
+    def submit(self, task: Mapping[str, Any], key: Optional[str] = None) -> Any:
+        """Submits a task with an idempotency key, by default a new one, so that a retry creates no duplicate."""
+        return self.json("POST", "/tasks", task, headers={"idempotency-key": key or str(uuid.uuid4())})
 
     def _exchange(self, timeout: float, *request: Any) -> tuple[http.client.HTTPResponse, bytes]:
         connection = self._take_idle() or self._connect(timeout)
@@ -279,6 +273,8 @@ class Api:
             payload = response.read()
         except BaseException:
             connection.close()
+            # After a change of address, the idle connections are dead too, and each would delay a request.
+            self.close()
             raise
         if connection.sock is not None:
             self._idle.append(connection)
@@ -299,8 +295,8 @@ class Api:
             connection.close()
 
     def close(self) -> None:
-        while self._idle:
-            self._idle.pop().close()
+        while connection := self._take_idle():
+            connection.close()
 
     def stream(self, path: str, query: Mapping[str, Any]) -> Stream:
         """Opens a WebSocket. Raises MusterError."""
@@ -321,7 +317,7 @@ class Api:
         return _ControllerConnection(self._addresses, timeout, self._context)
 
     def _unreachable(self, error: Exception) -> MusterError:
-        if isinstance(error, socket.timeout):
+        if is_timeout(error):
             return MusterError("TIMEOUT", "the request to the node timed out", self._address)
         suggestion = None
         if self._socket_path:
@@ -449,14 +445,13 @@ class _ControllerConnection(http.client.HTTPConnection):
                 return
 
     def _dial(self, address: tuple[str, int], timeout: Optional[float]) -> ssl.SSLSocket:
-        secure = self._tls.wrap_socket(socket.create_connection(address, timeout), server_hostname=address[0])
+        secure = self._tls.wrap_socket(dial(address, timeout), server_hostname=address[0])
         is_cluster_ca = self._tls.verify_mode == ssl.CERT_REQUIRED and not self._tls.check_hostname
         subject: Any = (secure.getpeercert() or {}).get("subject", ())
         if is_cluster_ca and (("organizationName", "controller"),) not in subject:
             secure.close()
             problem = f"the server at {address[0]} is not a controller"
             raise MusterError("UNAUTHENTICATED", problem, None, "use the address of a controller")
-        secure.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         secure.settimeout(self.timeout)
         return secure
 

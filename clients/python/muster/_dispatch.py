@@ -18,6 +18,7 @@ from ._functions import QUEUE_CHECK_SECONDS, AttemptLost, Functions, Response, S
 from ._pace import Pace, items_finished_sooner
 from ._package_hints import add_hint
 from ._pickles import Function
+from ._sockets import UNREACHABLE_SECONDS
 
 #: Target duration of a batch of calls. The batch size adapts to it.
 _BATCH_SECONDS = 0.1
@@ -101,6 +102,8 @@ class Dispatcher(abc.ABC):
         self._error: Optional[BaseException] = None
         #: The nodes whose slow setup command has been reported.
         self._reported_nodes: set[str] = set()
+        #: Once the calls have had a worker, they wait for an unreachable cluster instead of failing at once.
+        self._retry_seconds = 0.0
 
     def stop(self) -> None:
         """Returns the idle workers to the pool, and stops those that are running calls."""
@@ -191,7 +194,9 @@ class Dispatcher(abc.ABC):
 
     def _acquire(self) -> Worker:
         try:
-            return self._pool.acquire(self._spec, self._avoided.names, self._stopped)
+            worker = self._pool.acquire(self._spec, self._avoided.names, self._stopped, self._retry_seconds)
+            self._retry_seconds = UNREACHABLE_SECONDS
+            return worker
         except MusterError as error:
             if error.is_transient or not self._avoided.suspects:
                 raise

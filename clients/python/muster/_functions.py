@@ -9,18 +9,21 @@ import struct
 import sys
 import threading
 import time
+import uuid
 import warnings
 import weakref
 from contextlib import suppress
+from functools import partial
 from itertools import islice
 from typing import Any, Callable, NamedTuple, Optional, Sequence, Union
 
 from . import _modules, _packages, _worker
-from ._api import UNREACHABLE_SECONDS, Api, MusterError, printable, segment
+from ._api import Api, MusterError, printable, segment
 from ._avoided_nodes import excluding
 from ._package_hints import Origin
 from ._pace import speeds_of
 from ._pickles import Function, PickledCalls
+from ._sockets import UNREACHABLE_SECONDS
 from ._stream import DirectStream, ReadTimeout, Stream, connect_directly
 from ._tasks import ENDED
 
@@ -43,6 +46,7 @@ _SPEEDS_MAX = 200
 _TRUST_CHECK_SECONDS = 1.0
 
 _AnyStream = Union[Stream, DirectStream]
+_Submit = Callable[[dict[str, Any]], Any]
 
 
 class WorkerExited(Exception):
@@ -65,12 +69,13 @@ class Stopped(Exception):
 class Worker:
     """A task that executes function calls. Not thread-safe."""
 
-    def __init__(self, api: Api, spec: dict[str, Any], excluded: frozenset[str]) -> None:
+    def __init__(self, api: Api, spec: dict[str, Any], excluded: frozenset[str], submit: _Submit) -> None:
         self._api = api
         #: The nodes on which the task may not run.
         self.excluded = excluded
         self._token = secrets.token_hex(_worker.TOKEN_BYTES // 2)
         self._attempt = 0
+        self._batch_count = 0
         self._stream: Optional[_AnyStream] = None
         self._function: Any = None
         self._scope_message = b""
@@ -88,7 +93,7 @@ class Worker:
         defaults = {"name": "functions", "ports": {"calls": {}}, "replace_after_ms": 5000}
         body = {**defaults, **spec, **excluding(spec, excluded), "env": env, "command": _packages.worker_command(spec)}
         #: The worker's task, as of the last check.
-        self.task: dict[str, Any] = api.submit(body)
+        self.task: dict[str, Any] = submit(body)
         self.path = "/tasks/" + segment(self.task["id"])
 
     @property
@@ -178,7 +183,11 @@ class Worker:
             pass
 
     def call(self, function: Function, calls: PickledCalls, stopped: threading.Event) -> Response:
-        """Sends a batch of calls and returns the response. Raises the same exceptions as ``connect``."""
+        """Sends a batch of calls and returns the response. Raises the same exceptions as ``connect``.
+
+        After a lost connection, the calls are sent again only if the worker has not run them.
+        """
+        number, was_trusted = b"", False
         while True:
             attempt, stream = self._attempt, self._stream
             try:
@@ -186,17 +195,23 @@ class Worker:
                     raise ConnectionError
                 if (calls.has_code or function.has_code) and self._version != sys.version_info[:2]:
                     return Response(0, error=self._version_error(), origin=self.origin, is_load_failure=True)
-                if self._function is None:
-                    _send(stream, b"p", _modules.pickled_packages())
-                if self._function is not function:
-                    self._send_function(stream, function)
-                was_trusted = self._is_trusted
-                _send(stream, b"c" if was_trusted else b"d", calls.content, buffers=calls.buffers)
-                response = self._receive_response(stream, was_trusted, stopped)
+                if number:
+                    _send(stream, b"a", number)
+                if not number or not (message := self._receive(stream, stopped)):
+                    if self._function is None:
+                        _send(stream, b"p", _modules.pickled_packages())
+                    if self._function is not function:
+                        self._send_function(stream, function)
+                    self._batch_count += 1
+                    number, was_trusted = _LENGTH.pack(self._batch_count), self._is_trusted
+                    _send(stream, b"c" if was_trusted else b"d", number, calls.content, buffers=calls.buffers)
+                    message = self._receive(stream, stopped)
+                response = self._complete_response(message, stream, was_trusted, stopped)
                 if time.monotonic() - self._trust_checked_at > _TRUST_CHECK_SECONDS:
                     self._check_trust()
                 if was_trusted and not self._is_trusted:
                     # Trust was withdrawn during the calls, so the pickle must not be loaded.
+                    number = b""
                     continue
                 return response
             except OSError:
@@ -227,8 +242,11 @@ class Worker:
                 _send(stream, b"r", _LENGTH.pack(index))
         _send(stream, b"g", *function.pickles)
 
-    def _receive_response(self, stream: _AnyStream, is_trusted: bool, stopped: threading.Event) -> Response:
-        message, head = self._receive(stream, stopped), _worker.RESPONSE_HEAD
+    def _complete_response(
+        self, message: bytearray, stream: _AnyStream, is_trusted: bool, stopped: threading.Event
+    ) -> Response:
+        """Receives the buffers that follow the first message of a response."""
+        head = _worker.RESPONSE_HEAD
         call_count, buffer_count, load_seconds = head.unpack_from(message)
         if buffer_count > 0 and not is_trusted:
             raise malformed()
@@ -248,11 +266,17 @@ class Worker:
                 if stopped.is_set():
                     raise Stopped from None
             if time.monotonic() - last_response > _LIVENESS_CHECK_SECONDS:
-                # A node that loses power does not close its connections.
-                task = self._api.json("GET", self.path)
-                last_response = time.monotonic()
-                if task["state"] != "running" or task["attempt"] != self._attempt:
+                if self._has_attempt_ended():
                     raise ConnectionError
+                last_response = time.monotonic()
+
+    def _has_attempt_ended(self) -> bool:
+        """The relay of a node that has lost power stays open for a while. If the check fails, the call continues."""
+        try:
+            task = self._api.json("GET", self.path, timeout=_LIVENESS_CHECK_SECONDS)
+        except MusterError as error:
+            return error.code == "NOT_FOUND"
+        return bool(task["state"] != "running" or task["attempt"] != self._attempt)
 
     def disconnect(self) -> None:
         """Disconnects until the next use."""
@@ -397,12 +421,20 @@ class Functions:
             worker.stop()
 
     def acquire(
-        self, spec: dict[str, Any], excluded: frozenset[str] = frozenset(), stopped: Optional[threading.Event] = None
+        self,
+        spec: dict[str, Any],
+        excluded: frozenset[str] = frozenset(),
+        stopped: Optional[threading.Event] = None,
+        retry_seconds: float = 0.0,
     ) -> Worker:
-        """Returns an idle worker on a node that is not excluded, or a new one. Raises Stopped and MusterError."""
+        """Returns an idle worker on a node that is not excluded, or a new one. Raises Stopped and MusterError.
+
+        While the cluster is unreachable, it repeats the submission for ``retry_seconds``.
+        """
+        stopped = stopped or threading.Event()
         deadline = time.monotonic() + _SHUTDOWN_SECONDS
         while True:
-            if stopped is not None and stopped.is_set():
+            if stopped.is_set():
                 raise Stopped
             # The calls of these threads have just finished, so their workers are about to be released or stopped.
             ending = [thread for thread, event in list(self._threads) if event.is_set() and thread.is_alive()]
@@ -414,9 +446,20 @@ class Functions:
             ending[0].join(_RELEASE_CHECK_SECONDS)
         # Stop idle workers with other specs, because the new worker may need their resources.
         self._stop_idle()
-        worker = Worker(self.api, spec, excluded)
+        worker = Worker(self.api, spec, excluded, partial(self._submit, stopped, retry_seconds))
         self._started.append(worker.path)
         return worker
+
+    def _submit(self, stopped: threading.Event, retry_seconds: float, task: dict[str, Any]) -> Any:
+        key, deadline = str(uuid.uuid4()), time.monotonic() + retry_seconds
+        while True:
+            try:
+                return self.api.submit(task, key)
+            except MusterError as error:
+                if not error.is_transient or time.monotonic() >= deadline:
+                    raise
+            if stopped.wait(1.0):
+                raise Stopped
 
     def _find(self, spec: dict[str, Any], excluded: frozenset[str]) -> Optional[Worker]:
         with self._lock:

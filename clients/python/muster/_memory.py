@@ -9,10 +9,12 @@ import socket
 import ssl
 import struct
 import time
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Iterable, Iterator, Optional, Sequence, Union
 
 from ._api import Api, MusterError, is_readable, tls_context_for
+from ._sockets import dial, is_timeout, set_keepalive
 
 _HEADER = struct.Struct(">IBBHQII")
 _MAGIC = 0xE7E7E7E7
@@ -45,7 +47,6 @@ _KEEP_LEASE = 255
 #: The mask of the read, write and owner bits, and the flags that share their byte.
 _RIGHTS, _PERSISTENT, _REPLICATED, _DEGRADED = 7, 8, 16, 32
 
-_CONNECT_SECONDS = 10.0
 #: Circuit breaker: after this many consecutive failures, calls fail fast for 1 s, doubling each time.
 _FAILURES_MAX = 3
 _BACKOFF_SECONDS_MAX = 30.0
@@ -97,6 +98,8 @@ class _Server:
     def __init__(self, address: tuple[str, int]) -> None:
         self.address = address
         self.idle: list[_Connection] = []
+        #: Connections that are no longer used, but whose closing would free regions.
+        self.retired: list[_Connection] = []
         self._failures = 0
         self._failed_at = 0.0
         self._retry_at = 0.0
@@ -105,6 +108,16 @@ class _Server:
     def backoff_seconds(self) -> float:
         """Seconds until the circuit breaker allows another attempt. Zero or negative if it allows one now."""
         return self._retry_at - time.monotonic()
+
+    def retire_idle(self) -> None:
+        """Empties the pool. After a change of address, all its connections are dead, and each would delay a request."""
+        with suppress(IndexError):
+            while True:
+                connection = self.idle.pop()
+                if connection.holds_regions:
+                    self.retired.append(connection)
+                else:
+                    connection.close()
 
     def record_success(self) -> None:
         self._failures = 0
@@ -145,6 +158,8 @@ class Channel:
         size = sum(map(len, parts))
         self._count = (self._count + 1) & 0xFFFFFFFF
         head = _HEADER.pack(_MAGIC, _VERSION, command, 0, handle, size, self._count)
+        # An idle connection sends no probes, so that its regions survive a short outage of the network.
+        set_keepalive(self._socket, True)
         if size < 65536:
             self._socket.sendall(b"".join((head, *parts)))
         else:
@@ -154,6 +169,7 @@ class Channel:
         if magic != _MAGIC or length > _PAYLOAD_BYTES_MAX or number != self._count:
             raise ConnectionError("malformed response")
         payload = self._read(length)
+        set_keepalive(self._socket, False)
         if response == _ERROR:
             raise _decode_error(payload)
         return response_handle, payload
@@ -181,11 +197,11 @@ class _Connection(Channel):
 
     def __init__(self, server: _Server, access: dict[str, Any], timeout: float) -> None:
         self.server = server
-        plain = socket.create_connection(server.address, min(timeout, _CONNECT_SECONDS))
+        #: Whether a region without a lease may depend on this connection.
+        self.holds_regions = False
+        plain = dial(server.address, timeout)
         try:
-            plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             super().__init__(_start_tls(plain, access))
-            self._socket.settimeout(timeout)
             self.request(_AUTH, 0, access["ticket"].encode())
         except BaseException:
             plain.close()
@@ -204,8 +220,9 @@ class Memory:
 
     def close(self) -> None:
         for server in self._servers.values():
-            while server.idle:
-                server.idle.pop().close()
+            server.retire_idle()
+            while server.retired:
+                server.retired.pop().close()
 
     def allocate(
         self,
@@ -225,6 +242,7 @@ class Memory:
         untrusted = (allow_untrusted and replicas <= 1) or None
         query = _without_none(size_bytes=size, node=node, gpu=gpu or None, allow_untrusted=untrusted)
         connection = self._open({**query, "replicas": 2} if replicas == 2 else query)
+        connection.holds_regions |= seconds is None and not keep
         handle, _ = self._exchange(connection, _ALLOC, 0, lease, label.encode())
         self._addresses[handle] = connection.server.address
         return handle
@@ -314,6 +332,8 @@ class Memory:
         self, connection: _Connection, command: int, handle: int, *parts: Union[bytes, memoryview]
     ) -> tuple[int, bytearray]:
         idle = connection.server.idle
+        # A resize can replace a lease.
+        connection.holds_regions |= command == _REALLOC
         try:
             response = connection.request(command, handle, *parts)
         except RemoteMemoryError:
@@ -324,6 +344,7 @@ class Memory:
             connection.close()
             if not isinstance(error, OSError):
                 raise
+            connection.server.retire_idle()
             advice = "try again" if command in _IDEMPOTENT else "it may have succeeded; check before retrying"
             raise _network_error(error, advice) from error
         idle.append(connection)
@@ -375,9 +396,9 @@ class Memory:
     def _connect(self, server: _Server, access: dict[str, Any]) -> _Connection:
         try:
             return _Connection(server, access, self._timeout)
-        except socket.timeout:
-            raise
-        except OSError:
+        except OSError as error:
+            if is_timeout(error):
+                raise
             # No request has been sent yet, so a retry is always safe.
             return _Connection(server, access, self._timeout)
 
@@ -421,7 +442,7 @@ def _without_none(**fields: Any) -> dict[str, Any]:
 
 
 def _network_error(error: OSError, suggestion: str) -> MusterError:
-    if isinstance(error, socket.timeout):
+    if is_timeout(error):
         return MusterError("TIMEOUT", "the memory server is not responding", str(error), suggestion)
     return MusterError("NETWORK", "the memory server cannot be reached", str(error), suggestion)
 

@@ -16,6 +16,8 @@ import struct
 import time
 from typing import Callable, Optional, Union
 
+from ._sockets import allow_backpressure, dial, is_timeout
+
 _CHUNK_BYTES = 256 << 10
 #: Fits a frame's header together with a small response.
 _HEADER_READ_BYTES = 4096
@@ -76,6 +78,7 @@ class Stream:
         It reads while it sends, because the peer may stop reading until its output is taken.
         """
         deadline = None if timeout is None else time.monotonic() + timeout
+        allow_backpressure(self._socket)
         self._queued = queued = bytearray()
         for start in range(0, len(data), _MESSAGE_BYTES):
             self._frame(_BINARY, data[start : start + _MESSAGE_BYTES])
@@ -162,8 +165,8 @@ class Stream:
     def _receive(self, bytes_max: int) -> bytes:
         try:
             chunk = self._socket.recv(bytes_max)
-        except socket.timeout:
-            raise ReadTimeout from None
+        except OSError as error:
+            raise ReadTimeout if is_timeout(error) else error from None
         if not chunk:
             raise ConnectionError("connection lost")
         return chunk
@@ -200,8 +203,8 @@ class DirectStream:
                 self._keep_alive()
                 try:
                     count = self._socket.recv_into(view[self._received :])
-                except socket.timeout:
-                    raise ReadTimeout from None
+                except OSError as error:
+                    raise ReadTimeout if is_timeout(error) else error from None
                 if count == 0:
                     raise ConnectionError("connection lost")
                 self._received += count
@@ -235,8 +238,7 @@ def connect_directly(relay: Stream, greet: Callable[[DirectStream], None]) -> Op
     try:
         with contextlib.ExitStack() as opened:
             address = (offer["host"], offer["port"])
-            plain = opened.enter_context(socket.create_connection(address, _DIRECT_CONNECT_SECONDS))
-            plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            plain = opened.enter_context(dial(address, _DIRECT_CONNECT_SECONDS))
             plain.settimeout(_DIRECT_HANDSHAKE_SECONDS)
             secure = opened.enter_context(context.wrap_socket(plain))
             if hashlib.sha256(secure.getpeercert(True) or b"").hexdigest() != offer["certificate_sha256"]:

@@ -8,6 +8,9 @@ response starts with ``RESPONSE_HEAD``, and each of its out-of-band buffers foll
 
 An executor sends ``s``, its scope, and then ``g`` instead of ``f``, which keeps the state of earlier functions. ``r``
 replaces ``b`` with the index of an equal buffer of the previous function.
+
+A batch starts with its number (u64). After a lost connection, the client sends ``a`` with that number instead of
+repeating the calls. The worker responds when the batch has finished, or with an empty message if it has not run it.
 """
 
 from __future__ import annotations
@@ -31,7 +34,7 @@ import time
 import traceback
 import types
 import weakref
-from typing import Any, Callable, Iterable, Iterator, Optional, Sequence
+from typing import Any, Callable, Iterable, Iterator, Optional, Sequence, Tuple
 
 # Pickles refer to this module by name, so the client and the worker must use the same one.
 __name__ = "muster_worker"
@@ -364,6 +367,10 @@ def _result_pickler(keys: dict[int, int], client_version: tuple[int, int]) -> An
     return Pickler
 
 
+#: The number of calls, the content, the out-of-band buffers, and the seconds that loading the function took.
+_Response = Tuple[int, bytes, Sequence[memoryview], float]
+
+
 class _Client:
     """One client connection. Its requests are queued in ``_Worker._work``."""
 
@@ -376,10 +383,17 @@ class _Client:
         #: The out-of-band buffers of the next request.
         self.buffers: list[bytearray] = []
 
-    def respond(self, call_count: int, content: bytes, buffers: Sequence[memoryview] = (), load_seconds: float = 0) -> None:
+    def respond(self, response: _Response) -> None:
+        call_count, content, buffers, load_seconds = response
         self.send(RESPONSE_HEAD.pack(call_count, len(buffers), load_seconds), content)
         for buffer in buffers:
             self.send(b"", buffer)
+
+    def drop(self) -> None:
+        """Skips the queued requests, and interrupts a response that the client no longer reads."""
+        self.is_connected = False
+        with contextlib.suppress(OSError):
+            self.connection.shutdown(socket.SHUT_RDWR)
 
     def send(self, start: bytes, rest: bytes | memoryview = b"") -> None:
         head = _LENGTH.pack(len(start) + len(rest)) + start
@@ -388,7 +402,7 @@ class _Client:
             for part in (head + rest,) if len(rest) < LARGE_BYTES else (head, rest):
                 self.connection.sendall(part)
         except OSError:
-            # The client will reconnect and resend the request.
+            # The client will reconnect and request the response again.
             self.is_connected = False
 
     def read(self) -> tuple[bytes, Any]:
@@ -416,6 +430,8 @@ class _Worker:
         self._session: Optional[_Session] = None
         #: The content of the last ``s`` request, or None for a function without a scope.
         self._scope: Any = None
+        #: The response to the last batch, by its number, until the next request shows that it has arrived.
+        self._unconfirmed: dict[bytes, _Response] = {}
         versions = "".join(f"{name} {version}\n" for name, version in installed_versions().items())
         self._greeting = (bytes(sys.version_info[:2]) + versions.encode())[:GREETING_BYTES_MAX]
         self._initial = (os.getcwd(), dict(os.environ), list(sys.path))
@@ -457,12 +473,20 @@ class _Worker:
                     if kind == b"e":
                         # Exit even during a call, because the client no longer needs the result.
                         os._exit(0)
+                    if client.started_count == 1:
+                        self._drop_others(client)
                     self._work.put((client, kind, content))
             except (OSError, EOFError, struct.error):
                 client.is_connected = False
             self._idle_since = time.monotonic()
             self._clients.discard(client)
         connection.close()
+
+    def _drop_others(self, client: _Client) -> None:
+        """A client uses one connection at a time, so an earlier one is dead, even if it has not been closed."""
+        for other in list(self._clients):
+            if other is not client and other.started_count > 0:
+                other.drop()
 
     def _authenticate(self, client: _Client) -> bool:
         """Checks the client's token. Port probes connect without sending one."""
@@ -475,6 +499,9 @@ class _Worker:
         return hmac.compare_digest(token, self._token)
 
     def _handle(self, client: _Client, kind: bytes, content: Any) -> None:
+        if kind == b"a":
+            return client.respond(self._unconfirmed[content]) if content in self._unconfirmed else client.send(b"")
+        self._unconfirmed.clear()
         if kind == b"b":
             client.buffers.append(content)
             return
@@ -495,7 +522,14 @@ class _Worker:
             if self._session is not None:
                 self._session.forget_functions()
             return
-        is_data_only = kind == b"d"
+        batch = io.BytesIO(content)
+        number = batch.read(_LENGTH.size)
+        response = self._unconfirmed[number] = self._run_batch(batch, buffers, is_data_only=kind == b"d")
+        client.respond(response)
+        if response[0] > 0 and self._memory_bytes > 0 and _memory_used() > _MEMORY_FRACTION_MAX * self._memory_bytes:
+            os._exit(0)
+
+    def _run_batch(self, content: io.BytesIO, buffers: list[bytearray], is_data_only: bool) -> _Response:
         try:
             started = time.monotonic()
             session = self._load_function()
@@ -503,8 +537,7 @@ class _Worker:
             calls, is_unary = session.load(content, buffers)
         except BaseException as error:
             dump: Callable[[Any], bytes] = functools.partial(_dump_data, keys={}) if is_data_only else pickle.dumps
-            client.respond(0, dump((None, _encode_error(error, dump))))
-            return
+            return 0, dump((None, _encode_error(error, dump))), (), 0
         dump = session.dump_data if is_data_only else session.dump_pickle
         results, errors = _call_batch(session.function, calls, is_unary, dump)
         try:
@@ -512,9 +545,7 @@ class _Worker:
         except Exception:
             _fail_unsendable(results, errors, dump, is_data_only)
             response = session.dump_response(((results, errors), None), is_data_only)
-        client.respond(len(results), *response, load_seconds)
-        if self._memory_bytes > 0 and _memory_used() > _MEMORY_FRACTION_MAX * self._memory_bytes:
-            os._exit(0)
+        return (len(results), *response, load_seconds)
 
     def _enter_scope(self, scope: tuple[Any, ...]) -> None:
         key, _, modules, *_ = scope

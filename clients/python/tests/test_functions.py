@@ -30,7 +30,7 @@ class _Api:
         self.requests.append(f"{method} {path}")
         return {"id": f"task{next(self._ids)}", "state": "queued"}
 
-    def submit(self, task: object) -> dict[str, str]:
+    def submit(self, task: object, key: str) -> dict[str, str]:
         return self.json("POST", "/tasks", task)
 
 
@@ -44,6 +44,15 @@ class Workers(unittest.TestCase):
         self.pool.release({}, self.pool.acquire({}))
         self.api.queued = 1
         self.assertTrue(self.api.cancelled.wait(60))
+
+    def test_submission_is_repeated_with_one_key_while_the_cluster_is_unreachable(self) -> None:
+        outcomes = [MusterError("UNAVAILABLE", "the node cannot be reached"), {"id": "task", "state": "queued"}]
+        with mock.patch.object(self.api, "submit", side_effect=outcomes) as submit:
+            self.assertEqual(self.pool.acquire({}, retry_seconds=60).task["id"], "task")
+        first, second = submit.call_args_list
+        self.assertEqual(first, second)
+        with mock.patch.object(self.api, "submit", side_effect=outcomes), self.assertRaises(MusterError):
+            self.pool.acquire({})
 
     def test_idle_worker_with_the_same_spec_is_reused(self) -> None:
         worker = self.pool.acquire({"env": {"A": "1"}})

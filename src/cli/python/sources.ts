@@ -26,6 +26,7 @@ import pickles from '../../../clients/python/muster/_pickles.py' with { type: 't
 import requirements from '../../../clients/python/muster/_requirements.py' with { type: 'text' };
 import scan from '../../../clients/python/muster/_scan.py' with { type: 'text' };
 import services from '../../../clients/python/muster/_services.py' with { type: 'text' };
+import sockets from '../../../clients/python/muster/_sockets.py' with { type: 'text' };
 import stream from '../../../clients/python/muster/_stream.py' with { type: 'text' };
 import sync from '../../../clients/python/muster/_sync.py' with { type: 'text' };
 import tasks from '../../../clients/python/muster/_tasks.py' with { type: 'text' };
@@ -60,6 +61,7 @@ export const pythonSources: Readonly<Record<string, string>> = {
   'muster/_requirements.py': requirements,
   'muster/_scan.py': scan,
   'muster/_services.py': services,
+  'muster/_sockets.py': sockets,
   'muster/_stream.py': stream,
   'muster/_sync.py': sync,
   'muster/_tasks.py': tasks,
