@@ -230,6 +230,8 @@ enum {
   MUSTER_ARGUMENTS_MAX = 64 << 10,
   MUSTER_CONNECT_MS = 10000,
   MUSTER_TIMEOUT_MS = 60000,
+  /* A request fails when the node's kernel has acknowledged nothing for this long. A slow node is not affected. */
+  MUSTER_SILENCE_SECONDS = 30,
   /* Circuit breaker: after this many consecutive failures, calls fail fast for 1 s, doubling each time. */
   MUSTER_FAILURES_MAX = 3,
   MUSTER_BACKOFF_MS_MAX = 30000,
@@ -319,6 +321,26 @@ static int muster_transfer_all(muster_conn_t *conn, const void *bytes, size_t le
   return 0;
 }
 
+static void muster_set_option(int fd, int level, int name, int value) { setsockopt(fd, level, name, &value, sizeof value); }
+
+/* Lets the kernel detect a node that has lost power, or that a change of address has made unreachable. */
+static void muster_configure_socket(int fd) {
+  muster_set_option(fd, IPPROTO_TCP, TCP_NODELAY, 1);
+#if defined(TCP_KEEPIDLE)
+  muster_set_option(fd, IPPROTO_TCP, TCP_KEEPIDLE, MUSTER_SILENCE_SECONDS / 2);
+#elif defined(TCP_KEEPALIVE) /* macOS */
+  muster_set_option(fd, IPPROTO_TCP, TCP_KEEPALIVE, MUSTER_SILENCE_SECONDS / 2);
+#endif
+#if defined(TCP_KEEPINTVL) && defined(TCP_KEEPCNT)
+  muster_set_option(fd, IPPROTO_TCP, TCP_KEEPINTVL, MUSTER_SILENCE_SECONDS / 6);
+  muster_set_option(fd, IPPROTO_TCP, TCP_KEEPCNT, 3);
+#endif
+#ifdef TCP_USER_TIMEOUT
+  /* The kernel sends no probes while data is unacknowledged. */
+  muster_set_option(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, MUSTER_SILENCE_SECONDS * 1000);
+#endif
+}
+
 /* Sends one request and stores up to `capacity` bytes of the response payload in `response`.
  * Returns the full payload length, or a negative error code. */
 static int64_t muster_exchange(muster_conn_t *conn, int command, uint64_t *handle, const unsigned char *head, size_t head_bytes,
@@ -330,6 +352,8 @@ static int64_t muster_exchange(muster_conn_t *conn, int command, uint64_t *handl
   muster_put(frame + 16, head_bytes + data_bytes, 4);
   muster_put(frame + 20, ++conn->request, 4);
   if (head_bytes > 0) memcpy(frame + MUSTER_HEADER_BYTES, head, head_bytes);
+  /* An idle connection sends no probes, so that its regions survive a short outage of the network. */
+  muster_set_option(conn->socket, SOL_SOCKET, SO_KEEPALIVE, 1);
   if (muster_transfer_all(conn, frame, MUSTER_HEADER_BYTES + head_bytes, 1) < 0) return conn->code;
   if (data_bytes > 0 && muster_transfer_all(conn, data, data_bytes, 1) < 0) return conn->code;
 
@@ -352,6 +376,7 @@ static int64_t muster_exchange(muster_conn_t *conn, int command, uint64_t *handl
     if (muster_transfer_all(conn, to, count, 0) < 0) return conn->code;
     received += count;
   }
+  muster_set_option(conn->socket, SOL_SOCKET, SO_KEEPALIVE, 0);
   if (!is_error) return (int64_t)length;
   int code = (int)(int32_t)muster_get(error_payload, 4);
   return muster_fail(conn, code < 0 ? code : MUSTER_ERR_INVALID, (const char *)error_payload + 6);
@@ -361,7 +386,7 @@ static int64_t muster_exchange(muster_conn_t *conn, int command, uint64_t *handl
 static int muster_connect_socket(const struct addrinfo *to, int timeout_ms) {
   int fd = socket(to->ai_family, to->ai_socktype, to->ai_protocol);
   if (fd < 0) return -1;
-  int flags = fcntl(fd, F_GETFL), reason = 0, on = 1;
+  int flags = fcntl(fd, F_GETFL), reason = 0;
   socklen_t size = sizeof reason;
   struct pollfd ready = {fd, POLLOUT, 0};
   fcntl(fd, F_SETFD, FD_CLOEXEC);
@@ -377,7 +402,7 @@ static int muster_connect_socket(const struct addrinfo *to, int timeout_ms) {
     return -1;
   }
   fcntl(fd, F_SETFL, flags);
-  setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
+  muster_configure_socket(fd);
   return fd;
 }
 

@@ -30,6 +30,8 @@ type Error struct {
 	Suggestion string `json:"suggestion"`
 	// isFailover is set if a change of the cluster's leader may have caused the error.
 	isFailover bool
+	// isLost is set if the connection failed. The server may have processed the request.
+	isLost bool
 	// retryAfter is set if a request rate limit rejected the request, which then has had no effect.
 	retryAfter time.Duration
 }
@@ -114,21 +116,21 @@ func addressesOf(servers []string) (addresses []string, err error) {
 
 // transportTo opens each connection to the first of the addresses that completes a handshake.
 func transportTo(addresses []string, config *tls.Config) *http.Transport {
-	dialer := &tls.Dialer{NetDialer: &net.Dialer{Timeout: connectTimeout}, Config: config}
-	return &http.Transport{DialTLSContext: func(ctx context.Context, network, _ string) (conn net.Conn, err error) {
+	return &http.Transport{DialTLSContext: func(ctx context.Context, _, _ string) (_ net.Conn, err error) {
 		for _, address := range addresses {
-			if conn, err = dialer.DialContext(ctx, network, address); err == nil {
-				break
+			var conn *tls.Conn
+			if conn, err = dialTLS(ctx, address, config, connectTimeout); err == nil {
+				return conn, nil
 			}
 		}
-		return conn, err
+		return nil, err
 	}}
 }
 
-// call returns the raw response body. It repeats GET requests and requests with an idempotency-key header during a
-// failover. After a lost connection, net/http repeats them. It repeats any request that a rate limit rejects.
+// call returns the raw response body. It repeats lookups and requests with an idempotency-key header during a
+// failover, and once after a lost connection. It repeats any request that a rate limit rejects.
 func (a *api) call(method, path string, body any, headers ...string) ([]byte, error) {
-	isIdempotent := method == "GET"
+	isIdempotent := method == "GET" || path == "/memory/access"
 	for i := 0; i < len(headers); i += 2 {
 		isIdempotent = isIdempotent || headers[i] == "idempotency-key"
 	}
@@ -136,6 +138,11 @@ func (a *api) call(method, path string, body any, headers ...string) ([]byte, er
 	rateLimitDeadline := time.Now().Add(rateLimitTimeout)
 	for {
 		payload, err := a.callOnce(method, path, body, headers)
+		if failure, ok := err.(*Error); ok && failure.isLost && isIdempotent {
+			// After a change of address, the idle connections are dead too.
+			a.client.CloseIdleConnections()
+			payload, err = a.callOnce(method, path, body, headers)
+		}
 		apiError, ok := err.(*Error)
 		if ok && apiError.retryAfter > 0 && time.Until(rateLimitDeadline) > apiError.retryAfter {
 			time.Sleep(apiError.retryAfter)
@@ -215,7 +222,7 @@ func unreachable(err error) error {
 		return &Error{Code: "TIMEOUT", Message: "the request to the node timed out"}
 	}
 	return &Error{
-		Code: "UNAVAILABLE", Message: "the node cannot be reached", Details: err.Error(),
+		Code: "UNAVAILABLE", Message: "the node cannot be reached", Details: err.Error(), isLost: true,
 		Suggestion: "start a node with `muster up`, or set MUSTER_SERVER and MUSTER_API_KEY",
 	}
 }

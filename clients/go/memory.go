@@ -4,6 +4,7 @@ package muster
 
 import (
 	"bufio"
+	"context"
 	"crypto/sha256"
 	"crypto/tls"
 	"encoding/binary"
@@ -26,7 +27,6 @@ const (
 	// Large transfers are split into chunks. The timeout applies to each chunk.
 	chunkBytes = 4 << 20
 
-	connectTimeout = 10 * time.Second
 	// Circuit breaker: after this many consecutive failures, calls fail fast for 1 s, doubling each time.
 	failuresMax = 3
 	backoffMax  = 30 * time.Second
@@ -123,11 +123,7 @@ func dial(to access, timeout time.Duration) (*connection, error) {
 			return nil
 		}
 	}
-	dialer := &net.Dialer{Timeout: connectTimeout}
-	if timeout < connectTimeout {
-		dialer.Timeout = timeout
-	}
-	socket, err := tls.DialWithDialer(dialer, "tcp", to.address(), tlsConfig)
+	socket, err := dialTLS(context.Background(), to.address(), tlsConfig, timeout)
 	if err != nil {
 		return nil, networkError(err)
 	}
@@ -155,6 +151,9 @@ func (c *connection) call(command byte, handle Handle, parts ...[]byte) (Handle,
 	c.request++
 	request := c.request
 	c.waiting[request] = done
+	if len(c.waiting) == 1 {
+		setKeepalive(c.socket, true)
+	}
 	c.lock.Unlock()
 	timer := time.AfterFunc(c.timeout, func() { c.abort(os.ErrDeadlineExceeded) })
 	defer timer.Stop()
@@ -218,6 +217,10 @@ func (c *connection) readLoop() {
 		if pending := c.waiting[request]; pending != nil {
 			pending <- response{Handle(binary.BigEndian.Uint64(head[8:])), head[5], payload}
 			delete(c.waiting, request)
+			if len(c.waiting) == 0 {
+				// An idle connection sends no probes, so that its regions survive a short outage of the network.
+				setKeepalive(c.socket, false)
+			}
 		}
 		c.lock.Unlock()
 	}
@@ -240,11 +243,6 @@ func networkError(err error) error {
 		return &Error{Code: "TIMEOUT", Message: "the memory server is not responding"}
 	}
 	return &Error{Code: "NETWORK", Message: "the memory server cannot be reached", Details: err.Error()}
-}
-
-func isTimeout(err error) bool {
-	var netError net.Error
-	return errors.As(err, &netError) && netError.Timeout()
 }
 
 // hasCode reports whether err is an *Error with one of these codes.

@@ -16,6 +16,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 mod link;
+mod socket;
 mod ticket;
 
 use link::Link;
@@ -109,7 +110,7 @@ impl std::error::Error for Error {}
 
 impl From<io::Error> for Error {
     fn from(error: io::Error) -> Error {
-        let timed_out = matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut);
+        let timed_out = socket::is_timeout(&error);
         let code = if timed_out { Code::Timeout } else { Code::Network };
         let text = if timed_out { "timed out waiting for a response".into() } else { error.to_string() };
         Error { code, text }
@@ -501,7 +502,7 @@ impl Machine {
             return Err(Error { code: Code::Network, text: "the node is not responding; retry later".into() });
         }
         let mut dialled = self.dial_once();
-        if matches!(&dialled, Err(error) if Error::from(io::Error::from(error.kind())).code == Code::Network) {
+        if matches!(&dialled, Err(error) if !socket::is_timeout(error)) {
             // No request has been sent yet, so a retry is always safe.
             dialled = self.dial_once();
         }

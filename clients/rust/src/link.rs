@@ -6,7 +6,6 @@ const MAGIC: u32 = 0xe7e7_e7e7;
 const HEADER_BYTES: usize = 24;
 const PAYLOAD_BYTES_MAX: usize = 16 << 20;
 const ERROR: u8 = 0xff;
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A byte stream to a memory server, such as a TLS session.
 pub trait Stream: Read + Write + Send {}
@@ -26,17 +25,14 @@ impl Link {
     pub fn open(address: &str, timeout: Duration, wrap: Option<&Wrap>) -> io::Result<Link> {
         let mut failure = io::Error::new(io::ErrorKind::NotFound, "the host name did not resolve");
         for resolved in address.to_socket_addrs()? {
-            match TcpStream::connect_timeout(&resolved, timeout.min(CONNECT_TIMEOUT)) {
+            match socket::connect(&resolved, timeout) {
                 Ok(socket) => {
-                    socket.set_nodelay(true)?;
                     let plain = socket.try_clone()?;
                     let (stream, certificate) = match wrap {
                         Some(wrap) => wrap(plain).map(|(stream, certificate)| (stream, Some(certificate)))?,
                         None => (Box::new(plain) as Box<dyn Stream>, None),
                     };
-                    let link = Link { socket, stream, certificate, request: 0 };
-                    link.set_timeout(timeout)?;
-                    return Ok(link);
+                    return Ok(Link { socket, stream, certificate, request: 0 });
                 }
                 Err(error) => failure = error,
             }
@@ -45,8 +41,7 @@ impl Link {
     }
 
     pub fn set_timeout(&self, timeout: Duration) -> io::Result<()> {
-        self.socket.set_read_timeout(Some(timeout))?;
-        self.socket.set_write_timeout(Some(timeout))
+        socket::set_timeout(&self.socket, timeout)
     }
 
     /// Call only while no request is in flight: a readable socket then means that the server closed it.
@@ -68,6 +63,8 @@ impl Link {
 
     fn round_trip(&mut self, command: u8, handle: u64, parts: &[&[u8]]) -> io::Result<Result<(u64, Vec<u8>)>> {
         self.request = self.request.wrapping_add(1);
+        // An idle connection sends no probes, so that its regions survive a short outage of the network.
+        socket::set_keepalive(&self.socket, true);
         self.stream.write_all(&frame(command, handle, self.request, parts))?;
         self.stream.flush()?;
 
@@ -83,6 +80,7 @@ impl Link {
         }
         let mut payload = vec![0; length];
         self.stream.read_exact(&mut payload)?;
+        socket::set_keepalive(&self.socket, false);
         if head[5] != ERROR {
             return Ok(Ok(((word(8) as u64) << 32 | word(12) as u64, payload)));
         }
