@@ -24,7 +24,6 @@ export async function dialRelay(
 ): Promise<TLSSocket> {
   const options = { ...nodeTlsOptions(credentials, nodeId), ALPNProtocols: [relayProtocol] };
   const socket = await dialTls({ ...options, ...to }, proxy);
-  socket.setNoDelay(true).setKeepAlive(true, 15_000);
   socket.write(`${greeting}\n`);
   const reply = await readHead(socket, '\n', relayLineBytesMax, relayTimeoutMs);
   if (reply?.text !== relayConnectedLine) {

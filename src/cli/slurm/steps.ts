@@ -9,7 +9,7 @@
  */
 import { once } from 'node:events';
 import { existsSync, readFileSync } from 'node:fs';
-import { createServer, type Socket } from 'node:net';
+import { createConnection, createServer, type Socket } from 'node:net';
 import { createInterface } from 'node:readline';
 import type { Readable, Writable } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -20,6 +20,7 @@ import { isNodeVariable } from '../../apps/slurm/model/environment.ts';
 import { invalid } from '../../apps/slurm/model/values.ts';
 import { errorText, MusterError } from '../../lib/errors.ts';
 import { addressGroup, FairShare } from '../../lib/fair-share.ts';
+import { tcpOptions } from '../../lib/keepalive.ts';
 import { startProgram } from '../../lib/system/programs.ts';
 import type { Cli } from '../cli.ts';
 import { signalExitCode } from '../tasks/notices.ts';
@@ -90,9 +91,10 @@ function connect(job: Job, host: string): Promise<Client> {
   const hostVerifier = (offered: Buffer) => offered.equals(key.getPublicSSH());
   const client = new library.Client();
   return new Promise((resolve, reject) => {
-    client.on('ready', () => resolve(client.setNoDelay(true))).on('error', reject);
+    client.on('ready', () => resolve(client)).on('error', reject);
     client.on('close', () => reject(new Error('the connection was closed')));
-    client.connect({ host, port, username: 'job', privateKey, hostVerifier, algorithms });
+    const sock = createConnection({ host, port, ...tcpOptions });
+    client.connect({ sock, username: 'job', privateKey, hostVerifier, algorithms });
   });
 }
 
@@ -182,7 +184,7 @@ function serve(job: Job): Promise<void> {
       if (clients.delete(connection) && clients.size <= (job.isStopping() ? 1 : 0)) resolve();
     });
   };
-  const server = createServer({ noDelay: true }, (socket) => {
+  const server = createServer(tcpOptions, (socket) => {
     socket.on('error', () => {}).once('close', () => handshakes.release(socket));
     for (const evicted of handshakes.take(addressGroup(socket.remoteAddress ?? ''), socket))
       evicted.destroy();

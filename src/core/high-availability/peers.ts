@@ -10,6 +10,7 @@ import type { NodeIdentity, TlsCredentials } from '../../domain/cluster/credenti
 import type { ControllerAddress } from '../../domain/cluster/join-messages.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { splitHostPort } from '../../lib/ip-address.ts';
+import { withKeepalive } from '../../lib/keepalive.ts';
 import { RpcChannel } from '../../lib/rpc/channel.ts';
 import { identityProof, receiveProof } from './identity-proof.ts';
 import { type PeerProtocol, peerProtocols } from './model/peer-protocols.ts';
@@ -133,7 +134,7 @@ export class Peers {
       rejectUnauthorized: true,
       checkServerIdentity: checkNodeIdentity(nodeId),
     });
-    socket.setNoDelay(true).setTimeout(connectTimeoutMs);
+    withKeepalive(socket).setTimeout(connectTimeoutMs);
     this.#track(socket, nodeId);
     return socket;
   }

@@ -4,6 +4,7 @@ import type { Socket } from 'node:net';
 import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls';
 import { MusterError, toMusterError } from '../errors.ts';
 import { type Address, addressText } from '../ip-address.ts';
+import { withKeepalive } from '../keepalive.ts';
 import type { ProxyChoice } from '../ports/network.ts';
 import { errorsOf, raceStaggered } from '../race.ts';
 import { createSystemClock } from '../system/clock.ts';
@@ -56,8 +57,9 @@ async function handshake(options: ConnectionOptions & Address, over?: Socket): P
     over?.destroy();
     throw tlsError(error) ?? toMusterError(error);
   }
-  socket.setTimeout(0);
-  return socket.off('timeout', onTimeout).off('close', onClose);
+  // Through a proxy, the options belong to the socket of the tunnel.
+  withKeepalive(over ?? socket);
+  return socket.setTimeout(0).off('timeout', onTimeout).off('close', onClose);
 }
 
 /** Returns an agent for one server. With a proxy, its sockets have already completed their handshakes. */

@@ -5,6 +5,7 @@ import { once } from 'node:events';
 import { connect, isIP, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import { MusterError } from '../../lib/errors.ts';
+import { withKeepalive } from '../../lib/keepalive.ts';
 import type { Sink } from './export-queue.ts';
 import type { LogRecord, Sender } from './model/log-record.ts';
 import { octetCounted, syslogMessage } from './model/syslog.ts';
@@ -90,7 +91,7 @@ function streamTransport(open: () => readonly [socket: Socket, readyEvent: strin
       .on('end', () => socket.destroy())
       .resume();
     await once(socket, readyEvent, { signal });
-    return socket.setKeepAlive(true, 60_000);
+    return withKeepalive(socket);
   }
 
   return {

@@ -16,13 +16,9 @@ import { TLSSocket, type Server as TlsServer } from 'node:tls';
 import type { TlsCredentials } from '../../domain/cluster/credentials.ts';
 import { isNamedPipe } from '../../lib/data-directory.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
+import { tcpOptions } from '../../lib/keepalive.ts';
 import { listenOn } from '../../lib/net/listen-address.ts';
-import {
-  ConnectionLimit,
-  createTlsServer,
-  tcpOptions,
-  tlsServerOptions,
-} from '../../lib/net/listeners.ts';
+import { ConnectionLimit, createTlsServer, tlsServerOptions } from '../../lib/net/listeners.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import type { ChannelAcceptor } from '../../lib/ports/network.ts';

@@ -6,6 +6,7 @@ import type { WebSocket, WebSocketServer } from 'ws';
 import { checkNodeIdentity } from '../../domain/cluster/certificates.ts';
 import type { TlsCredentials } from '../../domain/cluster/credentials.ts';
 import { MusterError } from '../../lib/errors.ts';
+import { pingMs, silentPingsMax } from '../../lib/keepalive.ts';
 import { limits } from '../../lib/limits.ts';
 import { createAgent } from '../../lib/net/dial-tls.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -16,9 +17,6 @@ import type {
   ProxyChoice,
 } from '../../lib/ports/network.ts';
 
-const pingMs = 10_000;
-/** A peer that has sent nothing during this many pings is disconnected. */
-const silentPingsMax = 3;
 /** Timeout for the closing handshake. */
 const closeMs = 2000;
 

@@ -17,11 +17,11 @@ import type { NetworkAccess } from '../../../execution/network/network-namespace
 import type { ProjectAccess } from '../../../execution/network/projects/sockets.ts';
 import { toMusterError } from '../../../lib/errors.ts';
 import { type AddressRange, parseAddressRange } from '../../../lib/ip-address.ts';
+import { tcpOptions } from '../../../lib/keepalive.ts';
 import { listenOn } from '../../../lib/net/listen-address.ts';
 import {
   ConnectionLimit,
   createTlsServer,
-  tcpOptions,
   tlsServerContext,
   tlsServerOptions,
 } from '../../../lib/net/listeners.ts';

@@ -14,6 +14,7 @@ import {
   readPeerCertificate,
 } from '../../../domain/cluster/certificates.ts';
 import type { TlsCredentials } from '../../../domain/cluster/credentials.ts';
+import { withKeepalive } from '../../../lib/keepalive.ts';
 import { readHead } from '../../../lib/net/read-head.ts';
 import { splice } from '../../../lib/net/splice.ts';
 import { Notifier } from '../../../lib/notifier.ts';
@@ -213,7 +214,7 @@ async function openTunnel(
     rejectUnauthorized: false,
     checkServerIdentity: checkNodeIdentity(nodeId, 'gateway'),
   });
-  socket.setNoDelay(true);
+  withKeepalive(socket);
   await opened(socket, 'secureConnect', timeoutMs);
   if (!isNode(socket, nodeId, caPem, clock.wallNow())) {
     socket.destroy();

@@ -9,6 +9,7 @@ import { type IncomingHttpHeaders, type IncomingMessage, request } from 'node:ht
 import { createServer, type ServerHttp2Stream } from 'node:http2';
 import type { Socket } from 'node:net';
 import { errorMeanings, errorText, MusterError } from '../../../lib/errors.ts';
+import { withKeepalive } from '../../../lib/keepalive.ts';
 import { ConnectionLimit } from '../../../lib/net/listeners.ts';
 import { missingHypercoreKey } from '../../../platform/config/model/config.ts';
 
@@ -30,7 +31,7 @@ export async function openPlaintextServer(
   const limit = new ConnectionLimit(connectionsMax);
   const server = createServer({ settings: { maxConcurrentStreams: streamsPerConnectionMax } });
   server.on('connection', (socket: Socket) => {
-    limit.add(socket);
+    limit.add(withKeepalive(socket));
     sockets.add(socket.once('close', () => sockets.delete(socket)));
   });
   server.on('stream', (stream: ServerHttp2Stream, headers) =>

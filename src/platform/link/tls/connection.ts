@@ -6,6 +6,7 @@ import { checkNodeIdentity, readPeerCertificate } from '../../../domain/cluster/
 import type { TlsCredentials } from '../../../domain/cluster/credentials.ts';
 import { MusterError, reworded, toMusterError } from '../../../lib/errors.ts';
 import { addressText } from '../../../lib/ip-address.ts';
+import { withKeepalive } from '../../../lib/keepalive.ts';
 import { dialTls } from '../../../lib/net/dial-tls.ts';
 import { readHead } from '../../../lib/net/read-head.ts';
 import type {
@@ -50,8 +51,7 @@ export class TlsConnection implements LineConnection {
     this.#socket = socket;
     this.peerNodeId = peerNodeId;
     this.address = plainAddress(socket);
-    socket.setNoDelay(true);
-    socket.setKeepAlive(true, 15_000);
+    withKeepalive(socket);
   }
 
   /**
