@@ -25,8 +25,6 @@ const networkFailures: Readonly<Record<string, ErrorMapping>> = {
   CONNECT_TIMEOUT: ['TIMEOUT', 'the connection timed out', tryAgain],
   ANSWER_TIMEOUT: ['TIMEOUT', 'the server did not respond in time', tryAgain],
   PAUSE_TIMEOUT: ['TIMEOUT', 'the server stopped sending data', tryAgain],
-  ECONNRESET: connectionReset,
-  EPIPE: connectionReset,
   SERVER_ABANDONED: connectionReset,
   CLIENT_CLOSED: ['UNAVAILABLE', 'the client was closed', 'create a new client'],
   EAI_AGAIN: ['UNAVAILABLE', 'temporary failure in host name resolution', tryAgain],
@@ -63,7 +61,7 @@ function systemCode(error: unknown): string {
 export function networkFailure(error: unknown, target: string): unknown {
   if (error instanceof MusterError) return error;
   if (error instanceof Error && error.name === 'AbortError') return error;
-  const known = networkFailures[systemCode(error)];
+  const known = isLost(error) ? connectionReset : networkFailures[systemCode(error)];
   const originalMessage = error instanceof Error ? error.message : String(error);
   const { code, message, details, suggestion } = known
     ? { code: known[0], message: known[1], details: originalMessage, suggestion: known[2] }
@@ -80,7 +78,14 @@ const timeoutCodes = ['ANSWER_TIMEOUT', 'PAUSE_TIMEOUT'];
 
 /** Returns whether the connection was lost after the request was sent. */
 export function isConnectionReset(error: unknown): boolean {
-  return error instanceof MusterError && ['ECONNRESET', 'EPIPE'].includes(systemCode(error.cause));
+  return error instanceof MusterError && isLost(error.cause);
+}
+
+/** After failed keepalive probes, a read fails with ETIMEDOUT or with the last ICMP error. */
+function isLost(error: unknown): boolean {
+  const isRead = error instanceof Error && 'syscall' in error && error.syscall === 'read';
+  const silences = isRead ? ['ETIMEDOUT', 'EHOSTUNREACH', 'ENETUNREACH'] : [];
+  return ['ECONNRESET', 'EPIPE', 'PEER_SILENT', ...silences].includes(systemCode(error));
 }
 
 /** Returns whether the request was sent but no complete response arrived. */

@@ -4,7 +4,8 @@
  * Returns the worker's source code for `node -e` or `bun -e`.
  *
  * A client connects to the worker's port, sends the token, and then sends JSON lines: a function's
- * source, followed by numbered batches of calls. The line `end` makes the worker exit.
+ * source, followed by numbered batches of calls. A repeated number gets the same response, without
+ * new calls. The line `end` makes the worker exit.
  */
 export function functionWorkerText(): string {
   return `(${serve})(${JSON.stringify(`(${call})((url) => import(url))`)})`;
@@ -35,7 +36,7 @@ async function serve(caller: string): Promise<void> {
    */
   const scheduleExit = () => setTimeout(exit, 60_000);
   let idleTimer = scheduleExit();
-  let clients = 0;
+  let client: { destroy(): void } | null = null;
   let respond = (_line: string) => {};
 
   const thread = new Worker(caller, { eval: true });
@@ -60,10 +61,11 @@ async function serve(caller: string): Promise<void> {
         line.length === token.length && timingSafeEqual(Buffer.from(line), Buffer.from(token));
       if (!isAuthenticated) return void socket.destroy();
       clearTimeout(idleTimer);
-      clients += 1;
+      // The client uses one connection at a time, so an earlier one is dead, even if it has not been closed.
+      client?.destroy();
+      client = socket;
       socket.once('close', () => {
-        clients -= 1;
-        if (clients === 0) idleTimer = scheduleExit();
+        if (client === socket) idleTimer = scheduleExit();
       });
     });
   });
@@ -85,6 +87,8 @@ async function call(
   const { pathToFileURL } = await import('node:url');
   let source = '';
   let count = 0;
+  /** The latest batch. Its response is null while it runs. */
+  let latest: { readonly number: number; response: string | null } = { number: 0, response: null };
   // The function whose source the client sent, once it has been loaded.
   let remoteFunction: RemoteFunction | null = null;
 
@@ -116,6 +120,12 @@ async function call(
       remoteFunction = null;
       return;
     }
+    if (request.number === latest.number) {
+      if (latest.response !== null) parentPort?.postMessage(latest.response);
+      return;
+    }
+    latest = { number: request.number, response: null };
+    const batch = latest;
     const answers = [];
     const startMs = performance.now();
     for (const items of request.calls) {
@@ -123,7 +133,8 @@ async function call(
       // Return a partial batch; the client redistributes the remaining calls.
       if (performance.now() - startMs > 200) break;
     }
-    parentPort?.postMessage(JSON.stringify({ number: request.number, answers }));
+    batch.response = JSON.stringify({ number: request.number, answers });
+    parentPort?.postMessage(batch.response);
   };
   parentPort?.on('message', (line: string) => void handleRequest(line));
 }

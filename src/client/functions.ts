@@ -2,7 +2,7 @@
  * Runs JavaScript functions on the cluster. Calls are batched, distributed across worker tasks and
  * retried if a worker fails. Results are returned in call order.
  */
-import { randomBytes } from 'node:crypto';
+import { randomBytes, randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Script } from 'node:vm';
@@ -15,7 +15,7 @@ import { Notifier } from '../lib/notifier.ts';
 import type { StatusView } from '../observability/status/api.ts';
 import { functionWorkerText } from './function-worker.ts';
 import { apiPath, type Transport } from './transport.ts';
-import { waitUntilOpen } from './websocket.ts';
+import { keepAlive, waitUntilOpen } from './websocket.ts';
 
 /** Target duration of one batch of calls. The batch size adapts to it. */
 const batchMs = 100;
@@ -79,6 +79,11 @@ class WorkerExited extends Error {
 /** The worker's attempt was lost with its node, and the task will be rescheduled. */
 class AttemptLost extends Error {}
 
+interface StartOptions {
+  readonly signal: AbortSignal;
+  readonly retryMs: number;
+}
+
 /** A task that runs function calls. It serves one `Calls` instance at a time. */
 class Worker {
   readonly #transport: Transport;
@@ -97,7 +102,12 @@ class Worker {
     this.#token = token;
   }
 
-  static async start(transport: Transport, spec: Partial<TaskSpec>): Promise<Worker> {
+  /** While the cluster is unreachable, repeats the submission for `retryMs`. */
+  static async start(
+    transport: Transport,
+    spec: Partial<TaskSpec>,
+    { signal, retryMs }: StartOptions,
+  ): Promise<Worker> {
     const token = randomBytes(16).toString('hex');
     const run =
       'command -v node >/dev/null && exec node -e "$MUSTER_WORKER"; exec bun -e "$MUSTER_WORKER"';
@@ -114,8 +124,17 @@ class Worker {
         MUSTER_WORKER_MEMORY: String(spec.resources?.memory_bytes ?? 0),
       },
     };
-    const { id } = await transport.submit<TaskView>(apiPath('tasks'), task);
-    return new Worker(transport, id, token);
+    const key = randomUUID();
+    for (const endMs = performance.now() + retryMs; ; await delay(1000, undefined, { signal })) {
+      try {
+        const { id } = await transport.submit<TaskView>(apiPath('tasks'), task, key);
+        return new Worker(transport, id, token);
+      } catch (error) {
+        const code = error instanceof MusterError && error.code;
+        if ((code !== 'UNAVAILABLE' && code !== 'TIMEOUT') || performance.now() >= endMs)
+          throw error;
+      }
+    }
   }
 
   /**
@@ -155,10 +174,11 @@ class Worker {
     });
     socket.on('error', () => {});
     socket.on('close', () => {
-      if (this.#socket === socket) this.#socket = null;
+      if (this.#socket !== socket) return;
+      this.#socket = null;
       this.#pendingResults?.reject(new MusterError('UNAVAILABLE', 'the connection was lost'));
     });
-    await waitUntilOpen(this.#transport, socket);
+    keepAlive(await waitUntilOpen(this.#transport, socket));
     this.#socket = socket;
     this.#attempt = attempt;
     this.#source = '';
@@ -185,8 +205,12 @@ class Worker {
     }
   }
 
-  /** Runs a batch of calls, reconnecting if necessary. Rejects like `waitAndConnect`. */
+  /**
+   * Runs a batch of calls. After a lost connection, it sends the batch again with the same number, so the
+   * worker runs it only once. Rejects like `waitAndConnect`.
+   */
   async call(source: string, calls: readonly unknown[], signal: AbortSignal) {
+    this.#number += 1;
     for (;;) {
       const attempt = this.#attempt;
       try {
@@ -204,22 +228,26 @@ class Worker {
     if (this.#socket === null) throw new MusterError('UNAVAILABLE', 'the connection was lost');
     // Serialise the calls before creating the response promise. If serialising threw afterwards,
     // that promise would be left without a rejection handler.
-    const request = JSON.stringify({ number: this.#number + 1, calls });
+    const request = JSON.stringify({ number: this.#number, calls });
     const pending = Promise.withResolvers<readonly CallResult[]>();
     this.#pendingResults = pending;
     const { promise, reject } = pending;
     if (this.#source !== source) this.#send(JSON.stringify({ source }));
     this.#source = source;
-    this.#number += 1;
     this.#send(request);
     const stop = () => reject(signal.reason);
     signal.addEventListener('abort', stop, { once: true });
-    // A node that loses power does not close its connections, so poll the task's state.
-    const timer = setInterval(() => {
-      void this.#task().then(({ state, attempt }) => {
-        if (state !== 'running' || attempt !== this.#attempt) this.#socket?.terminate();
-      }, reject);
-    }, pollIntervalMs);
+    // The relay of a node that has lost power stays open for a while, so poll the task's state. If that
+    // fails, the calls continue.
+    const socket = this.#socket;
+    let isChecking = false;
+    const check = async () => {
+      isChecking = true;
+      const task = await this.#task().catch(() => null);
+      isChecking = false;
+      if (task && (task.state !== 'running' || task.attempt !== this.#attempt)) socket.terminate();
+    };
+    const timer = setInterval(() => void (isChecking || check()), pollIntervalMs);
     try {
       return await promise;
     } finally {
@@ -309,7 +337,7 @@ export class Functions {
     this.#running.add(running);
     try {
       const parts = {
-        take: () => this.#take(task),
+        take: (options: StartOptions) => this.#take(task, options),
         release: (it: Worker) => this.#keep(task, it),
       };
       yield* running.results(calls, parts);
@@ -356,13 +384,13 @@ export class Functions {
     return Math.max(1, Math.min(workersMax, Math.floor(resources.cpus_total)));
   }
 
-  async #take(task: Partial<TaskSpec>): Promise<Worker> {
+  async #take(task: Partial<TaskSpec>, options: StartOptions): Promise<Worker> {
     const at = this.#idle.findIndex(([spec]) => spec === JSON.stringify(task));
     const [found] = at < 0 ? [] : this.#idle.splice(at, 1);
     if (found) return found[1];
     // Stop idle workers with other settings, since the new worker may need their resources.
     await this.#stopIdle();
-    return await Worker.start(this.#transport, task);
+    return await Worker.start(this.#transport, task, options);
   }
 
   #keep(task: Partial<TaskSpec>, worker: Worker): void {
@@ -374,7 +402,7 @@ export class Functions {
 }
 
 interface Workers {
-  take(): Promise<Worker>;
+  take(options: StartOptions): Promise<Worker>;
   release(worker: Worker): void;
 }
 
@@ -398,6 +426,8 @@ class Calls {
   #resultCount = 0;
   #batchCalls = 1;
   #error: unknown;
+  /** Once the calls have had a worker, they wait for an unreachable cluster instead of failing at once. */
+  #retryMs = 0;
 
   constructor(source: string, workers: number, progress: (done: number) => void) {
     this.#source = source;
@@ -469,7 +499,8 @@ class Calls {
     try {
       for (;;) {
         try {
-          const worker = slot.worker ?? (await workers.take());
+          const worker = slot.worker ?? (await workers.take({ signal, retryMs: this.#retryMs }));
+          this.#retryMs = unreachableMs;
           slot.worker = worker;
           await worker.waitAndConnect(signal);
           startFailures = 0;

@@ -17,6 +17,7 @@ import {
 import { readPeerCertificate } from '../domain/cluster/certificates.ts';
 import { type ErrorCode, MusterError, toMusterError } from '../lib/errors.ts';
 import { networkFailure } from './errors.ts';
+import { PeerWatch } from './peer-watch.ts';
 
 const connectMs = 10_000;
 const answerMsDefault = 60_000;
@@ -40,6 +41,7 @@ interface PendingRequest extends Omit<PromiseWithResolvers<MemoryClientResponse>
 /** A connection to a node's memory server. Requests can be pipelined. */
 export class MemoryClient {
   readonly #socket: TLSSocket;
+  readonly #peer: PeerWatch;
   readonly #pending = new Map<number, PendingRequest>();
   readonly #responseTimeoutMs: number;
   readonly #responseBytesMax: number;
@@ -71,6 +73,8 @@ export class MemoryClient {
     }: { readonly responseTimeoutMs: number; readonly responseBytesMax: number },
   ) {
     this.#socket = socket;
+    // An idle connection sends no probes, so that its regions survive a short outage of the network.
+    this.#peer = new PeerWatch(socket, { hasKeepalive: false });
     this.#responseTimeoutMs = responseTimeoutMs;
     this.#responseBytesMax = responseBytesMax;
     socket.on('data', (bytes: Buffer) => this.#received(bytes));
@@ -144,6 +148,7 @@ export class MemoryClient {
     const { promise, resolve, reject } = Promise.withResolvers<MemoryClientResponse>();
     this.#pending.set(requestId, { resolve, reject, sinceMs: performance.now() });
     if (this.#timer === undefined) this.#scheduleTimeoutCheck(this.#responseTimeoutMs);
+    this.#peer.start();
     const frame = encodeFrame({ command, handle, requestId }, payload);
     if (frame.length > batchedBytesMax) {
       this.#flush();
@@ -186,6 +191,7 @@ export class MemoryClient {
   #failed(error: MusterError): void {
     for (const { reject } of this.#pending.values()) reject(error);
     this.#pending.clear();
+    this.#peer.stop();
   }
 
   #received(bytes: Buffer): void {
@@ -230,6 +236,7 @@ export class MemoryClient {
     const pending = this.#pending.get(requestId);
     if (pending) this.#recordProgress();
     this.#pending.delete(requestId);
+    if (this.#pending.size === 0) this.#peer.stop();
     if (command === commands.ERROR) pending?.reject(decodeError(response.payload));
     else pending?.resolve(response);
   }
