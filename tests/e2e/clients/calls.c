@@ -12,7 +12,7 @@ int main(void) {
   muster_lease_t gpu = {.seconds = 600, .gpu = 1};
   muster_conn_t *conn = muster_connect("127.0.0.1", 9999);
   if (conn == NULL || muster_auth(conn, getenv("MUSTER_API_KEY")) < 0) return 1;
-  muster_set_timeout(conn, 10000);
+  muster_set_timeout(conn, 1000 * atoi(getenv("TIMEOUT_SECONDS")));
   while (fgets(line, sizeof line, stdin) != NULL) {
     int code = 0;
     snprintf(text, sizeof text, "ok");

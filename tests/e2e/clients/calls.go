@@ -14,7 +14,8 @@ import (
 )
 
 func main() {
-	cluster, err := muster.Connect(muster.Options{Timeout: 10 * time.Second})
+	timeout, _ := time.ParseDuration(os.Getenv("TIMEOUT_SECONDS") + "s")
+	cluster, err := muster.Connect(muster.Options{Timeout: timeout})
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -1,10 +1,11 @@
 """Makes one client call per input line and prints the result. Driven by clients.test.ts."""
 
+import os
 import sys
 
 import muster
 
-with muster.connect(timeout=10) as cluster:
+with muster.connect(timeout=int(os.environ["TIMEOUT_SECONDS"])) as cluster:
     region = 0
     for line in sys.stdin:
         word, _, text = line.strip().partition(" ")

@@ -7,7 +7,8 @@ use muster::{connect, Code, Handle, Lease, Region};
 fn main() -> muster::Result<()> {
     let mut machine = connect("127.0.0.1:9999")?;
     machine.sign_in(&std::env::var("MUSTER_API_KEY").unwrap_or_default())?;
-    machine.set_timeout(Duration::from_secs(10))?;
+    let seconds = std::env::var("TIMEOUT_SECONDS").unwrap_or_default();
+    machine.set_timeout(Duration::from_secs(seconds.parse().unwrap_or(60)))?;
     let mut region = Handle(0);
     let persistent = Region {
         lease: Lease::Time(Duration::from_secs(600)),

@@ -3,7 +3,10 @@ import { createInterface } from 'node:readline';
 import { connect, MusterError } from '../../../src/client/client.ts';
 
 const [, , socketPath = ''] = process.argv;
-const cluster = await connect({ socketPath, timeoutMs: 10_000 });
+const cluster = await connect({
+  socketPath,
+  timeoutMs: 1000 * Number(process.env['TIMEOUT_SECONDS']),
+});
 const names: Readonly<Record<string, string>> = { UNAVAILABLE: 'NETWORK', NOT_FOUND: 'NOTFOUND' };
 let region = '';
 

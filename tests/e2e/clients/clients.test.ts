@@ -1,12 +1,18 @@
 /** End-to-end tests of the Python, TypeScript, Go, C and Rust client libraries. */
 import assert from 'node:assert/strict';
-import { mkdir, readdir, rm, writeFile } from 'node:fs/promises';
+import { mkdir, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { buildFakeCuda } from '../../support/cuda-stand-in.ts';
 import { rustEnvironment } from '../../support/rust-environment.ts';
 import { until } from '../../support/until.ts';
-import type { Running } from '../support/execute.ts';
+import {
+  cutConnections,
+  goEnvironment,
+  rustProgram,
+  signalMemoryServer,
+  startCallers,
+} from '../support/callers.ts';
 import { FakeGpus } from '../support/fake-gpus.ts';
 import type { MusterNode } from '../support/muster-node.ts';
 import { untilOnline, useTestBed } from '../support/test-bed.ts';
@@ -107,60 +113,6 @@ true 20971520 tour
 2 first true OVERFLOW 7 batch
 3 yes
 `;
-
-const goEnvironment = {
-  // Keep the build cache between runs, because compiling takes most of the time.
-  GOCACHE: join(clients, '../node_modules/.cache/go'),
-  GOPROXY: 'off',
-  GOFLAGS: '-mod=mod',
-};
-
-const rustProgram = (example: string) => [
-  ...['run', '--offline', '--quiet', '--example', example],
-  ...['--manifest-path', join(clients, 'rust/Cargo.toml')],
-];
-
-/** Drives a program that makes one client call per input line and prints each result. */
-class Calls {
-  readonly #program: Running;
-  #callCount = 0;
-
-  constructor(program: Running) {
-    this.#program = program;
-  }
-
-  async call(line: string): Promise<string> {
-    const program = this.#program;
-    program.child.stdin?.write(`${line}\n`);
-    const at = this.#callCount++;
-    await until(`the response to ${line} arrives`, () => {
-      if (program.child.exitCode !== null) assert.fail(program.stderr);
-      return program.stdout.split('\n').length > at + 1;
-    });
-    return program.stdout.split('\n')[at] ?? '';
-  }
-
-  async end(): Promise<void> {
-    this.#program.child.stdin?.end();
-    await this.#program.ended;
-  }
-}
-
-/**
- * Resets each open connection to a node's memory server at its next request. New connections still
- * work.
- *
- * Bare ACKs are let through. Rejecting a delayed ACK would reveal the reset before the next
- * request, and the client would correctly reconnect first.
- */
-async function cutConnections({ machine }: MusterNode): Promise<void> {
-  const open = await machine.expect('ss', '-Htn', 'state', 'established', 'sport = :9999');
-  const ports = [...open.matchAll(/:(\d+)\s*$/gm)].map(([, port]) => port);
-  const requests = `tcp dport 9999 tcp sport { ${ports.join(', ')} } tcp flags & psh == psh`;
-  const rule = `${requests} reject with tcp reset`;
-  const table = `table inet cut { chain in { type filter hook input priority 0; ${rule}; }; }`;
-  await machine.expect('nft', `add table inet cut; delete table inet cut; ${table}`);
-}
 
 /** Expected output of the Rust example. */
 const tourInRust = `hello
@@ -325,33 +277,7 @@ with muster.connect() as c:
   });
 
   test('every client survives a memory server that resets connections, hangs or restarts', async () => {
-    const key = await first.expect('keys', 'create', '--role', 'submitter', '--name', 'all', '-q');
-    const directory = join(import.meta.dirname, '.');
-    const inC = join(nas.machine.directory, 'calls');
-    const flags = ['-D_GNU_SOURCE', '-Wall', '-Wextra', '-Werror', '-o', inC];
-    await nas.machine.expect('gcc', ...flags, join(directory, 'calls.c'));
-    const start = (node: MusterNode, program: string, args: readonly string[], env = {}) =>
-      new Calls(
-        node.machine.start(program, args, {
-          cwd: directory,
-          stdin: '',
-          keepStdinOpen: true,
-          env: { ...node.env, ...env },
-        }),
-      );
-    const clusterClients = [
-      start(first, 'python3', ['-B', 'calls.py'], { PYTHONPATH: python }),
-      start(first, process.execPath, ['calls.ts', join(first.home, 'muster.sock')]),
-    ];
-    // These clients connect to a single node, which forwards their requests to other nodes.
-    const singleNodeClients = [start(nas, inC, [], { MUSTER_API_KEY: key.trim() })];
-    const hasGo = (await first.machine.execute('go', ['version'])).exitCode === 0;
-    if (hasGo) clusterClients.push(start(first, 'go', ['run', 'calls.go'], goEnvironment));
-    if ((await nas.machine.execute('cargo', ['version'])).exitCode === 0) {
-      const env = { ...rustEnvironment, MUSTER_API_KEY: key.trim() };
-      singleNodeClients.push(start(nas, 'cargo', rustProgram('calls'), env));
-    }
-    const programs = [...clusterClients, ...singleNodeClients];
+    const programs = Object.values(await startCallers(first, nas, 10));
     const all = async (line: string) => await Promise.all(programs.map((it) => it.call(line)));
     const each = (expected: string) => programs.map(() => expected);
     const untilEach = (expected: string, ...lines: readonly string[]) =>
@@ -364,12 +290,7 @@ with muster.connect() as c:
           }),
         ),
       );
-    const signal = async (name: string) => {
-      const files = (await readdir(nas.home)).filter((it) => it.startsWith('mem-'));
-      // A killed server leaves its file behind, so use the highest PID.
-      const pids = files.map((file) => Number(file.slice('mem-'.length)));
-      await nas.machine.expect('kill', name, String(Math.max(...pids)));
-    };
+    const signal = (name: string) => signalMemoryServer(nas, name);
 
     if (cudaFails !== null) {
       await rm(cudaFails, { force: true });
