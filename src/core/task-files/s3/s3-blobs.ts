@@ -168,12 +168,13 @@ export class S3Blobs implements Blobs {
       chargedBytes += bytes;
       onWrite?.(bytes);
     };
-    const { sha256, sizeBytes, created } = await stage(charge, hold);
+    const staged = await stage(charge, hold);
+    const { sha256, sizeBytes, created } = staged;
     // Also charge for the holes of a sparse file, which take no disk space but do take space in the
     // bucket.
     if (created && sizeBytes > chargedBytes) onWrite?.(sizeBytes - chargedBytes);
     const path = this.#staging.pathOf(sha256);
-    return { sha256, sizeBytes, created: await this.#upload(sha256, path, sizeBytes) };
+    return { ...staged, created: await this.#upload(sha256, path, sizeBytes) };
   }
 
   async #releaseStaged(sha256: string): Promise<void> {
