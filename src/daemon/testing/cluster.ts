@@ -16,7 +16,7 @@ import type { NodeDirectory } from '../../core/nodes/controller/directory.ts';
 import type { NodeMetrics } from '../../core/nodes/controller/metrics.ts';
 import type { Queue } from '../../core/tasks/controller/queue.ts';
 import type { TlsCredentials } from '../../domain/cluster/credentials.ts';
-import { decodeJoinCode } from '../../domain/cluster/join-code.ts';
+import { decodeJoinCode } from '../../domain/cluster/join-code-text.ts';
 import type { JoinAnswer } from '../../domain/cluster/join-messages.ts';
 import type { LendingChange } from '../../domain/nodes/lending-change.ts';
 import { unrestrictedLending } from '../../domain/nodes/lending-rules.ts';

@@ -193,6 +193,7 @@ export class TestWorker {
       | 'lending_request'
       | 'retained_list_request'
       | 'memory_access_request'
+      | 'memory_usage_request'
       | 'volume_deleted'
       | 'region_list_request',
     result: unknown,

@@ -12,6 +12,12 @@ const { cluster, client } = await startCluster();
 // The long heartbeat interval keeps the worker online even on a busy test machine.
 const worker = new TestWorker(cluster, await cluster.join('pi'), { heartbeat_ms: 600_000 });
 after(() => worker.http.close());
+// Without a response, every scrape would wait three seconds for this worker.
+void (async () => {
+  const counts = { lent_bytes: 0, used_bytes: 0, regions: 0, seconds: 0 };
+  const usage = { port: 0, ...counts, requests: {}, errors: {}, durations: [] };
+  for (;;) await worker.respond('memory_usage_request', usage);
+})();
 const key = await cluster.key('viewer');
 
 const read = async (path = '/metrics') => (await client.call('GET', path, { key })).text;

@@ -11,15 +11,18 @@ import {
   type VolumeJob,
 } from '../../../execution/volumes/model/jobs.ts';
 import { type ErrorReason, MusterError } from '../../../lib/errors.ts';
+import { SkippingClock } from '../../../lib/testing/skipping-clock.ts';
 import { untracked } from '../../volumes/controller/operations.ts';
 import type { SnapshotView } from '../api.ts';
 import { type ResticSnapshots, setsOf } from '../model/backup-format.ts';
 import { type RestoreFields, restoreCommand } from '../model/restore-text.ts';
 import { repositoryDisk, storageNode } from '../testing.ts';
 
+const clock = new SkippingClock();
 /** The image to which every tag points. */
 let digest = 'a';
 const { cluster, client } = await startCluster({
+  clock,
   imageByDigest: async (name) => (name ? `${name}@sha256:${digest.repeat(64)}` : null),
 });
 const node = await storageNode(cluster, 'nas');
@@ -31,14 +34,29 @@ afterEach(() => {
   node.facts.clear();
 });
 
+/**
+ * A replica without ports is ready after two seconds, which these tests would wait for dozens of times. The
+ * clock does not skip on its own, because some tests act on a version that is not ready yet.
+ */
+function skipReadiness(): void {
+  const startTimes = cluster.services.all
+    .flatMap(({ id }) => cluster.queue.dispatcher.tasksInGroup(id))
+    .map(({ record }) => record.startedAt ?? 0);
+  clock.skip(Math.max(0, Math.max(...startTimes) + 2000 - clock.wallNow()));
+}
+
 const post = (path: string, json: object = {}) =>
   client.call('POST', `/api/v1/${path}`, { key, json });
 await post('secrets', { name: 'RESTIC_PASSWORD', value: 'pw' });
 
 async function muster(line: string, status = 0): Promise<string> {
+  const earlierJobs = node.jobs.length;
+  // After a restore has copied its data, the command waits until the services are ready again.
+  const hasRestored = () => node.jobs.slice(earlierJobs).some(({ action }) => action === 'restore');
+  const skipping = setInterval(() => hasRestored() && skipReadiness(), 20);
   const { code, stdout, stderr } = await runCliToCompletion(line.split(' '), {
     home: cluster.home,
-  });
+  }).finally(() => clearInterval(skipping));
   assert.equal(code, status, `${line}: ${stderr}`);
   return stdout + stderr;
 }
@@ -267,7 +285,10 @@ async function outcomeOf(request: ReturnType<typeof post>) {
 async function backedUpProject(name: string) {
   await outcomeOf(deployProject(name, 1));
   const service = () => cluster.services.find(`${name}-db`);
-  await until('the first version works', () => service()?.isProven);
+  await until('the first version works', () => {
+    skipReadiness();
+    return service()?.isProven;
+  });
   await outcomeOf(
     post(`volumes/${name}/backup-settings`, {
       to: `/${name}`,
@@ -1179,5 +1200,8 @@ test('a move to the node of the only backup warns', async () => {
   await muster('restore calm --into moved --yes');
   await storageNode(cluster, 'spare');
   await muster('backup moved --to spare');
+  void (async () => {
+    for (;;) await node.worker.respond('volume_deleted', {});
+  })();
   assert.match(await muster('volumes move moved spare'), /all its backups are now on one node/);
 });
