@@ -42,12 +42,14 @@ export async function run(): Promise<void> {
   chmodSync(data, 0o755);
   const comparisons = [
     { where: 'in the sandbox', flags: [], min: 2 },
+    { where: 'without a sandbox', flags: ['--isolation', 'none'], min: 2 },
     { where: 'with a read-only mount', flags: ['--mount', `${data}:/data`], min: 1 },
   ];
   try {
     await promisify(execFile)(muster, ['shares', 'create', data], {
       env: { MUSTER_HOME: node.home },
     });
+    const medians = [];
     for (const { where, flags, min } of comparisons) {
       const ratios = Array.from({ length: rounds }, () => {
         const peerMs = timed(peer);
@@ -60,7 +62,10 @@ export async function run(): Promise<void> {
       console.log(`${spread(ratios)} × as fast as ${peerName}, median of ${rounds} rounds`);
       const name = `\`muster map\` throughput for 1,000 runs of \`true\` ${where}, relative to ${peerName}`;
       record(name, median(ratios), '×', { min });
+      medians.push(median(ratios));
     }
+    const [sandboxed = 0, unsandboxed = 0] = medians;
+    console.log(`without a sandbox: ${(unsandboxed / sandboxed).toFixed(2)} × as fast as with one`);
   } finally {
     await node.stop();
     for (const path of [directory, data]) rmSync(path, { recursive: true });
