@@ -15,8 +15,8 @@ class ReplayBuffer {
   #reader: Readable | null = null;
   readBytes = 0;
 
-  constructor(source: Readable) {
-    this.#source = source.iterator({ destroyOnReturn: false });
+  constructor(source: AsyncIterable<Buffer | string>) {
+    this.#source = source[Symbol.asyncIterator]();
   }
 
   get canReplay(): boolean {
@@ -61,7 +61,7 @@ class ReplayBuffer {
 export async function sendStdin(
   transport: Transport,
   path: string,
-  content: Readable,
+  content: AsyncIterable<Buffer | string>,
   signal: AbortSignal | undefined,
 ): Promise<number> {
   const options = signal === undefined ? {} : { signal };

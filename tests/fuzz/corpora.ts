@@ -3,7 +3,7 @@
  * `regressionInputs`.
  */
 import { formatApiKey } from '../../src/cluster/accounts/model/api-key.ts';
-import { encodeJoinCode } from '../../src/domain/cluster/join-code.ts';
+import { encodeJoinCode } from '../../src/domain/cluster/join-code-text.ts';
 import { tarEnd, tarHeader } from '../../src/lib/tar.ts';
 
 const envelope = {

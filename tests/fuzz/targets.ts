@@ -22,7 +22,7 @@ import { demandKey, demandOf } from '../../src/core/scheduler/placement/demand.t
 import { checkSpec } from '../../src/core/tasks/model/check-spec.ts';
 import { linkProtocol } from '../../src/daemon/link-messages.ts';
 import { readPeerCertificate } from '../../src/domain/cluster/certificates.ts';
-import { decodeJoinCode, encodeJoinCode } from '../../src/domain/cluster/join-code.ts';
+import { decodeJoinCode, encodeJoinCode } from '../../src/domain/cluster/join-code-text.ts';
 import { Gpu } from '../../src/domain/nodes/inventory.ts';
 import { taskLimits } from '../../src/domain/tasks/limits.ts';
 import { TaskSpec } from '../../src/domain/tasks/spec.ts';

@@ -3,7 +3,7 @@ import { hostname } from 'node:os';
 import { connect, redeemInvitation } from '../../client/connect.ts';
 import { findLocalNode } from '../../client/local-node.ts';
 import { readLogins, saveLogin, writeLogins } from '../../client/logins.ts';
-import { decodeJoinCode } from '../../domain/cluster/join-code.ts';
+import { decodeJoinCode } from '../../domain/cluster/join-code-text.ts';
 import { errorText, MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import type { Cli } from '../cli.ts';

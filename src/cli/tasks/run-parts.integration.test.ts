@@ -8,10 +8,11 @@ import { type TestContext, test } from 'node:test';
 import { withRetryChanges } from '../../core/tasks/model/retry-changes.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { MusterError } from '../../lib/errors.ts';
+import { parseVariables } from './env-file.ts';
 import { collectInputs, splitInput } from './inputs.ts';
 import { forgottenFiles, requeueNotice, taskExitCode } from './notices.ts';
 import { normalizeGlob, prepareDirectory, selectOutputs } from './outputs.ts';
-import { parseVariables, portsOf, taskEnvironment, taskSpec } from './spec.ts';
+import { portsOf, taskEnvironment, taskSpec } from './spec.ts';
 
 async function makeDirectory(t: TestContext): Promise<string> {
   const directory = await mkdtemp(join(tmpdir(), 'cli-run-'));

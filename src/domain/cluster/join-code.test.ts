@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import test from 'node:test';
 import * as fc from '../../../tests/support/properties.ts';
 import { isServerAddress } from '../../lib/ip-address.ts';
-import { decodeJoinCode, encodeJoinCode } from './join-code.ts';
+import { decodeJoinCode, encodeJoinCode } from './join-code-text.ts';
 
 const example = {
   caFingerprint: new Uint8Array(16).fill(0xca),

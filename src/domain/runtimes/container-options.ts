@@ -104,3 +104,9 @@ const Settings = Type.Object(
 );
 export type ContainerOptions = Wire<typeof Settings>;
 export const ContainerOptions = Type.Unsafe<ContainerOptions>(Settings);
+
+/**
+ * The names of environment variables in an image, such as `discovery.type`. Docker accepts these, and a
+ * shell does not. `__proto__` is unsafe as an object key, and `#` starts a comment in an `--env-file`.
+ */
+export const imageVariableName = /^(?!__proto__$|#)[^=\s\p{Cc}]+$/u;

@@ -58,6 +58,17 @@ for (const [name, run] of Object.entries(runners)) {
   });
 }
 
+test('an input stream that fails ends the input, and a program that exits ends the stream', async () => {
+  for (const error of [new Error('the disk has failed'), undefined]) {
+    const input = new Readable({ read: () => input.destroy(error) });
+    assert.equal(await runProgram('cat', [], { input }), '');
+  }
+  const endless = new Readable({ read: () => endless.push(Buffer.alloc(1 << 16)) });
+  const closed = new Promise((resolve) => endless.on('close', resolve));
+  await runProgram('true', [], { input: endless });
+  await closed;
+});
+
 test('input is text or a stream, and a program may ignore it', async () => {
   assert.equal(await runProgram('cat', []), '');
   assert.equal(await runProgram('cat', [], { input: 'text' }), 'text');

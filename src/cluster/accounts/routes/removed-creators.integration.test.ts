@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { startCluster } from '../../../daemon/testing/setup.ts';
-import { decodeJoinCode } from '../../../domain/cluster/join-code.ts';
+import { decodeJoinCode } from '../../../domain/cluster/join-code-text.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Caller } from '../../../platform/http/api/caller.ts';
 import { contextForCaller } from '../../../platform/http/api/handlers.ts';

@@ -4,7 +4,7 @@ import { hash } from 'node:crypto';
 import { afterEach, beforeEach, test } from 'node:test';
 import { redeemInvitation } from '../../../client/connect.ts';
 import { type TestCluster, testCluster } from '../../../daemon/testing/cluster.ts';
-import { decodeJoinCode } from '../../../domain/cluster/join-code.ts';
+import { decodeJoinCode } from '../../../domain/cluster/join-code-text.ts';
 import { TestClient } from '../../../platform/http/testing/client.ts';
 import { HttpsJoinClient } from '../../../platform/link/controller-client.ts';
 import type { JoinCodeView } from './api.ts';

@@ -4,7 +4,7 @@ import { after, before, test } from 'node:test';
 import type { NodeView } from '../../../core/nodes/api/nodes.ts';
 import { FileBlobs } from '../../../core/task-files/blob-store.ts';
 import { type TestCluster, testCluster } from '../../../daemon/testing/cluster.ts';
-import { decodeJoinCode } from '../../../domain/cluster/join-code.ts';
+import { decodeJoinCode } from '../../../domain/cluster/join-code-text.ts';
 import { createSystemClock } from '../../../lib/system/clock.ts';
 import { createSystemRandom } from '../../../lib/system/random.ts';
 import { TestClient } from '../../../platform/http/testing/client.ts';

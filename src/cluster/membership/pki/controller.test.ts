@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import { test } from 'node:test';
 import { caHandoverMs } from '../../../domain/cluster/ca-rotation.ts';
-import { decodeJoinCode } from '../../../domain/cluster/join-code.ts';
+import { decodeJoinCode } from '../../../domain/cluster/join-code-text.ts';
 import type { ClusterEvent } from '../../events/model/event-log.ts';
 import { readCluster } from '../enrolment/controller/create-cluster.ts';
 import { Enrolment } from '../enrolment/controller/enrolment.ts';

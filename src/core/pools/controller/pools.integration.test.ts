@@ -8,7 +8,7 @@ import { testApplicant } from '../../../cluster/membership/enrolment/testing.ts'
 import { isClientOnly } from '../../../cluster/membership/identity/node/membership.ts';
 import { testCluster } from '../../../daemon/testing/cluster.ts';
 import { TestWorker } from '../../../daemon/testing/worker.ts';
-import { decodeJoinCode } from '../../../domain/cluster/join-code.ts';
+import { decodeJoinCode } from '../../../domain/cluster/join-code-text.ts';
 import { admitted } from '../../../domain/testing.ts';
 import { toHex } from '../../../lib/bytes.ts';
 import { createSystemClock } from '../../../lib/system/clock.ts';

@@ -1,5 +1,6 @@
 /** API schema and endpoints for schedules (recurring tasks). */
 import { ChangePlan, planFields } from '../../../domain/changes/plan.ts';
+import { missedRuns, overlaps } from '../../../domain/tasks/schedule-options.ts';
 import { Count, nullable, optional, Texts, Time, Type, type Wire } from '../../../lib/schema.ts';
 import {
   actionEndpointsFor,
@@ -11,7 +12,6 @@ import {
   refTo,
 } from '../../../platform/http/api/endpoint.ts';
 import { IsSummary, PolicyWarnings, Spec } from '../api/tasks.ts';
-import { missedRuns, overlaps } from './model.ts';
 
 const Cron = Type.String({
   minLength: 1,

@@ -5,21 +5,11 @@
 
 import { Cron } from 'croner';
 import type { AdmittedSpec } from '../../../domain/tasks/admitted-spec.ts';
+import type { missedRuns, overlaps } from '../../../domain/tasks/schedule-options.ts';
 import { isTerminal, type TaskState } from '../../../domain/tasks/states.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Owned } from '../../../lib/principals.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
-
-/**
- * What to do if a run is due while the previous one is active: skip it, run both, or cancel the old
- * one.
- */
-export const overlaps = ['skip', 'allow', 'replace'] as const;
-/**
- * What to do about runs that were due while the controller was down: run once for all of them, or
- * skip.
- */
-export const missedRuns = ['run', 'skip'] as const;
 
 /** The stored definition of a recurring task. Times are wall-clock ms since 1970. */
 export interface ScheduleRecord extends Owned {

@@ -5,7 +5,7 @@ import { createPrivateKey, X509Certificate } from 'node:crypto';
 import test from 'node:test';
 import { readPeerCertificate, renewalDue } from '../../../../domain/cluster/certificates.ts';
 import { keyPurposes } from '../../../../domain/cluster/credentials.ts';
-import { decodeJoinCode } from '../../../../domain/cluster/join-code.ts';
+import { decodeJoinCode } from '../../../../domain/cluster/join-code-text.ts';
 import type { JoinAnswer } from '../../../../domain/cluster/join-messages.ts';
 import { clusterLimits } from '../../../../domain/cluster/limits.ts';
 import { MusterError } from '../../../../lib/errors.ts';

@@ -2,7 +2,8 @@
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import test from 'node:test';
-import { decodeJoinCode, type JoinCode } from '../../../../domain/cluster/join-code.ts';
+import type { JoinCode } from '../../../../domain/cluster/join-code.ts';
+import { decodeJoinCode } from '../../../../domain/cluster/join-code-text.ts';
 import { clusterLimits } from '../../../../domain/cluster/limits.ts';
 import { MusterError } from '../../../../lib/errors.ts';
 import { createMemoryStore } from '../../../../platform/store/testing/memory-store.ts';

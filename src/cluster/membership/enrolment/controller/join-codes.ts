@@ -5,7 +5,6 @@ import {
   codeAddressesMax,
   codeIdBytes,
   codeSecretBytes,
-  encodeJoinCode,
   invitationKind,
   type JoinCodeRecord,
   type JoinCodeVerdict,
@@ -13,6 +12,7 @@ import {
   joinCodeVerdict,
   type LoginGrant,
 } from '../../../../domain/cluster/join-code.ts';
+import { encodeJoinCode } from '../../../../domain/cluster/join-code-text.ts';
 import type { JoinAnswer, JoinByCode } from '../../../../domain/cluster/join-messages.ts';
 import { clusterLimits } from '../../../../domain/cluster/limits.ts';
 import { cleanNodeName, nodeIdOfKey } from '../../../../domain/nodes/node-id.ts';

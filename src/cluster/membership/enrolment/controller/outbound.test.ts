@@ -1,7 +1,7 @@
 /** Tests how the controller admits outbound-only nodes, and which addresses it dials back. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { decodeJoinCode } from '../../../../domain/cluster/join-code.ts';
+import { decodeJoinCode } from '../../../../domain/cluster/join-code-text.ts';
 import { type Applicant, joinByCode } from '../node.ts';
 import { audit, testApplicant, testController, testServer } from '../testing.ts';
 import type { JoinCodeOptions } from './join-codes.ts';
