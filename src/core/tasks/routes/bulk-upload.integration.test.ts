@@ -1,22 +1,32 @@
-/** Tests of the requests and reads with which a client uploads input files to a real controller. */
+/** Tests of the requests and reads with which a client exchanges files with a real controller. */
 import assert from 'node:assert/strict';
 import { hash, randomBytes } from 'node:crypto';
-import { mkdtemp, readFile, stat, utimes, writeFile } from 'node:fs/promises';
+import { mkdtemp, readdir, readFile, stat, utimes, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { Readable } from 'node:stream';
+import { buffer } from 'node:stream/consumers';
 import { type TestContext, test } from 'node:test';
 import { connect } from '../../../client/connect.ts';
-import { inspectFile } from '../../../client/files.ts';
+import { inspectFile, saveOutput, uploadUnhashed } from '../../../client/files.ts';
 import { readHashEntry } from '../../../client/hash-cache.ts';
 import { uploadFiles } from '../../../client/upload-files.ts';
 import { startCluster } from '../../../daemon/testing/setup.ts';
+import { TestWorker } from '../../../daemon/testing/worker.ts';
 import { writeBlobBatch } from '../../task-files/model/blob-batch.ts';
 
 const { cluster, client: http } = await startCluster();
 const key = await cluster.key('submitter');
 const largeBytes = 4 << 20;
 const later = () => Date.now() + 60_000;
-const stored = (sha256: string) =>
-  readFile(`${cluster.home}/blobs/${sha256.slice(0, 2)}/${sha256}`);
+const pathOf = (sha256: string) => `${cluster.home}/blobs/${sha256.slice(0, 2)}/${sha256}`;
+const stored = (sha256: string) => readFile(pathOf(sha256));
+const corrupted = { message: /corrupted in transit/ };
+
+function withFlippedBit(content: Buffer): Buffer {
+  const copy = Buffer.from(content);
+  copy.writeUInt8(copy.readUInt8(12_345) ^ 1, 12_345);
+  return copy;
+}
 
 async function setup(t: TestContext) {
   const directory = await mkdtemp(join(cluster.home, 'inputs-'));
@@ -111,4 +121,50 @@ test('a batch with a wrong hash, a wrong name, no archive or too much data is re
   assert.equal(await statusOf(content), 400);
   const blob = { sha256: hash('sha256', content), content };
   assert.equal(await statusOf(writeBlobBatch(Array.from({ length: 1001 }, () => blob))), 413);
+});
+
+for (const hasCrc of [true, false])
+  test(`a flipped bit in an upload is found ${hasCrc ? 'by its CRC-32' : 'with an older controller'}`, async (t) => {
+    const { directory, client, write } = await setup(t);
+    const sha256 = await write('large', largeBytes);
+    const addBlob = client.addBlob.bind(client);
+    const upload = (damage: (content: Buffer) => Buffer) => {
+      client.addBlob = async (sizeBytes, body) => {
+        const added = await addBlob(sizeBytes, Readable.from([damage(await buffer(body))]));
+        assert.notEqual(added.crc32, undefined);
+        return hasCrc ? added : { sha256: added.sha256 };
+      };
+      return uploadUnhashed(client, join(directory, 'large'), largeBytes, () => {});
+    };
+    assert.equal(await upload((content) => content), sha256);
+    await assert.rejects(upload(withFlippedBit), corrupted);
+  });
+
+test('a flipped bit in a stored output is found, with or without its CRC-32', async (t) => {
+  const { directory, client } = await setup(t);
+  const worker = new TestWorker(cluster, await cluster.join('pi'), { heartbeat_ms: 600_000 });
+  t.after(() => worker.http.close());
+  const { id } = await client.submitTask({ command: ['x'], outputs: ['out'] });
+  const attempt = await worker.run();
+  const content = randomBytes(largeBytes);
+  await worker.http.call('POST', `/api/v1/blobs?task=${id}`, { body: content });
+  const file = { path: 'out', sha256: hash('sha256', content), size_bytes: largeBytes };
+  worker.end(attempt, { outputs: [file] });
+  await client.waitTask(id, 30_000);
+  const withCrc = () => client.readOutput(id, 'out');
+  const withoutCrc = async () => Object.assign(await withCrc(), { checksums: undefined });
+  assert.equal((await withCrc()).resume().checksums?.sha256, file.sha256);
+  for (const download of [withCrc, withoutCrc])
+    assert.ok(content.equals(await readFile(await saveOutput(download, file, directory))));
+
+  const other = { ...file, path: 'other', sha256: 'a'.repeat(64) };
+  await assert.rejects(
+    saveOutput(withCrc, other, directory),
+    corrupted,
+    'the CRC of other content',
+  );
+  await writeFile(pathOf(file.sha256), withFlippedBit(content));
+  for (const download of [withCrc, withoutCrc])
+    await assert.rejects(saveOutput(download, { ...file, path: 'bad' }, directory), corrupted);
+  assert.deepEqual(await readdir(directory), ['out']);
 });
