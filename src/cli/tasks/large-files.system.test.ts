@@ -1,15 +1,21 @@
 /** Tests the transfer of large files between a command and a real node on one machine. */
 import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
 import { hash, randomBytes } from 'node:crypto';
+import { once } from 'node:events';
 import { ReadStream, readFileSync, writeFileSync } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { join } from 'node:path';
+import { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import { after, before, type TestContext, test } from 'node:test';
+import { until } from '../../../tests/support/until.ts';
 import { connect } from '../../client/client.ts';
 import { openHandover } from '../../core/task-files/handover-client.ts';
 import { handoverBytesMin, type OpenHandover } from '../../core/task-files/model/handover.ts';
 import { syncNode } from '../../core/tasks/testing.ts';
+import { lockFileName } from '../../lib/system/directory-lock.ts';
+import { findProgram } from '../../lib/system/programs.ts';
 
 const node = syncNode(61);
 const handOver: OpenHandover = async (...args) => openHandover(...args);
@@ -84,3 +90,56 @@ test('only a regular file is accepted, and only with its token', async (t) => {
     { code: 'NOT_FOUND' },
   );
 });
+
+/** Returns the daemon's system calls during `work`, in the order of their completion. */
+async function traceDaemon(work: () => Promise<unknown>) {
+  const { pid } = JSON.parse(readFileSync(join(node.home, lockFileName), 'utf8'));
+  const file = join(node.project({}), 'trace');
+  const calls = 'trace=/^(p?(read|write)(v2?|64)?|send(to|msg)|f(data)?sync|rename(at2?)?)$';
+  const options = ['-f', '-y', '--successful-only', '-e', calls, '-o', file, `-p${pid}`];
+  const tracer = spawn('strace', options, { stdio: ['ignore', 'ignore', 'pipe'] });
+  // strace reports when it has attached to all threads.
+  await once(tracer.stderr, 'data');
+  try {
+    await work();
+    await until('the response is traced', () =>
+      readFileSync(file, 'utf8').includes('HTTP/1.1 200'),
+    );
+  } finally {
+    tracer.kill();
+    await once(tracer, 'exit');
+  }
+  const lines = readFileSync(file, 'utf8').split('\n');
+  return { lines, onEventLoop: lines.filter((line) => line.startsWith(`${pid} `)) };
+}
+
+for (const how of ['passed', 'sent'])
+  test(`a large file that is ${how} is flushed before the response, and never on the event loop`, {
+    skip: findProgram('strace') === undefined && 'strace is not installed',
+  }, async (t) => {
+    const client = await clientFor(t);
+    const content = randomBytes(handoverBytesMin);
+    await using file = await open(join(node.project({}), 'large-input'), 'w+');
+    await file.writeFile(content);
+    const { lines, onEventLoop } = await traceDaemon(() =>
+      how === 'passed'
+        ? client.handOverBlob(file.fd, handOver, () => {})
+        : client.addBlob(content.length, Readable.from([content])),
+    );
+    const steps = [
+      /^\d+ +pwrite.*\/blobs\/incoming\//,
+      /^\d+ +fsync.*\/blobs\/incoming\//,
+      /^\d+ +rename.*\/blobs\/incoming\//,
+      /^\d+ +fsync.*\/blobs\/[0-9a-f]{2}>/,
+      /HTTP\/1.1 200/,
+    ];
+    const positions = steps.map((step) => lines.findLastIndex((line) => step.test(line)));
+    assert.ok(
+      positions.every((position, at) => position > (positions[at - 1] ?? -1)),
+      `the last write, its flush, the rename, its flush and the response are at ${positions.join(', ')}`,
+    );
+    assert.deepEqual(
+      onEventLoop.filter((line) => /\/blobs\/|\/large-input>/.test(line)),
+      [],
+    );
+  });

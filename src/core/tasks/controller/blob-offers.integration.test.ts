@@ -76,6 +76,17 @@ test('a node keeps nothing of an upload that fails', async (t) => {
   assert.deepEqual(await cache.list(), []);
 });
 
+test('a second upload of the same size withdraws the offer', async (t) => {
+  const { worker, files, cache, arriving, hasReceivedData } = await startNode(t, 'twin');
+  const { content, id, finish } = await startUpload('twin', worker);
+  files.takeOffer(id, sizeBytes);
+  await until('the node has a part of the file', hasReceivedData);
+  await client.addBlob(sizeBytes, Readable.from([content]), 'twin');
+  await finish();
+  await until('the download has ended', async () => (await arriving()).length === 0);
+  assert.deepEqual(await cache.list(), []);
+});
+
 test('a node that stops reading does not delay the upload', async (t) => {
   const { worker } = await startNode(t, 'stalled');
   const { content, id, finish } = await startUpload('stalled', worker);
