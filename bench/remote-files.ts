@@ -23,7 +23,7 @@ ProxyCommand unshare --mount sh -c 'mount -t tmpfs tmpfs /run && mkdir -m 755 /r
 exec /usr/sbin/sshd -i -f /dev/null -h ${directory}/key -o StrictModes=no -o AuthorizedKeysFile=${directory}/key.pub'
 `;
 
-/** Times `muster run` with a new input or output that crosses the network, in turns with rsync over SSH. It needs root. */
+/** Times `muster run` with a large remote input or output, in turns with rsync over SSH. It needs root. */
 export async function run(): Promise<void> {
   await ensurePackages(['openssh-client', 'openssh-server', 'rsync']);
   await using cleanup = new AsyncDisposableStack();

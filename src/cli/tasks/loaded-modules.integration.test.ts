@@ -1,4 +1,4 @@
-/** Checks what `muster run` loads before it has submitted its task, which is half of a short command's time. */
+/** Checks what `muster run` loads before it submits its task, because loading delays every command. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';

@@ -1,7 +1,7 @@
 /**
  * The checksums with which a client verifies a transfer. The controller computes both from the same bytes. A
  * client trusts the controller, so it only has to detect damage, which the CRC-32 does at a small fraction of
- * the cost of SHA-256. Nodes always use SHA-256, because they sign receipts and receive files from each other.
+ * the cost. Nodes always use SHA-256, because they sign receipts and receive files from each other.
  */
 export interface Checksums {
   /** In lower-case hexadecimal. */
