@@ -485,6 +485,8 @@ export interface GpuTestRequest extends Pick<Launch, 'isolationLevel' | 'image'>
 export interface DriverLoad {
   /** CPU time since the attempt started. */
   readonly cpuMs?: number;
+  /** When `cpuMs` was measured (monotonic ms). Absent if it was measured for this call. */
+  readonly cpuSampledAtMs?: number;
   readonly memoryBytes?: number;
   /** Set for a service from a failed write to its log until the log is writable again. */
   readonly outputLoss?: OutputLoss;

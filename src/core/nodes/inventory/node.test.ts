@@ -127,6 +127,34 @@ test('the CPU usage of an attempt covers the time since the previous sample', as
   assert.equal(node.measuring.latest.attempts?.[0]?.cpu_percent, 150);
 });
 
+test('the CPU usage of an attempt is steady if the driver samples less often than the node reports', async () => {
+  const node = new TestNode();
+  const startedMs = node.nowMs;
+  const percentages = [];
+  for (let second = 0; second <= 12; second += 1) {
+    const sampledMs = 5000 * Math.floor(second / 5);
+    node.nowMs = startedMs + 1000 * second;
+    node.load = { cpuMs: sampledMs / 10, cpuSampledAtMs: startedMs + sampledMs };
+    await node.measuring.measure();
+    percentages.push(node.measuring.latest.attempts?.[0]?.cpu_percent);
+  }
+  assert.deepEqual(percentages.slice(4), [undefined, 10, 10, 10, 10, 10, 10, 10, 10]);
+});
+
+test('a heartbeat just after a live update keeps the CPU usage of an attempt', async () => {
+  const node = new TestNode();
+  for (const [elapsedMs, cpuMs] of [
+    [0, 0],
+    [1000, 100],
+    [4, 110],
+  ] as const) {
+    node.nowMs += elapsedMs;
+    node.load = { cpuMs };
+    await node.measuring.measure();
+  }
+  assert.equal(node.measuring.latest.attempts?.[0]?.cpu_percent, 10);
+});
+
 test('metrics include the clock drift once it is known', async () => {
   const node = new TestNode();
   await node.measuring.measure();

@@ -135,3 +135,9 @@ export interface GpuProbe {
    */
   access(uuids: readonly string[], isSandboxed: boolean): GpuAccess;
 }
+
+/**
+ * The kernel counts CPU time in steps of 10 ms, so a shorter interval gives a false rate. Such intervals
+ * occur when a heartbeat closely follows a live update. The previous rate is then reported again.
+ */
+export const rateIntervalMsMin = 500;

@@ -12,7 +12,7 @@ import type { Clock } from '../../../../lib/ports/clock.ts';
 import type { Log } from '../../../../lib/ports/log.ts';
 import type { DroppedRecords } from '../../../../lib/telemetry.ts';
 import type { DataOf, OutgoingMessage } from '../../../../platform/link/model/messages.ts';
-import type { GpuProbe, Probe } from '../ports.ts';
+import { type GpuProbe, type Probe, rateIntervalMsMin } from '../ports.ts';
 
 interface MeasuringDeps {
   readonly probe: Probe;
@@ -38,6 +38,13 @@ interface MeasuringDeps {
 
 type Measurement = DataOf<'metrics'>;
 
+interface CpuSample {
+  readonly cpuMs: number;
+  readonly atMs: number;
+  /** Usage since the previous sample, in percent of one CPU. */
+  readonly percent?: number;
+}
+
 /**
  * Samples this node's metrics once per heartbeat, and more often while a controller requests live
  * updates. Nothing is persisted.
@@ -47,8 +54,8 @@ export class MetricsSampler {
   #latest: Measurement = { system_metrics: {} };
   #sampling: Promise<void> | null = null;
   #reporting: Promise<void> | null = null;
-  /** CPU time of each attempt at the previous sample. */
-  #cpuMs = new Map<string, { readonly cpuMs: number; readonly atMs: number }>();
+  /** The latest sample of each attempt. */
+  #cpuSamples = new Map<string, CpuSample>();
   #watchedUntilMs = Number.NEGATIVE_INFINITY;
   #intervalMs = 0;
   #cancelTimer: (() => void) | null = null;
@@ -142,17 +149,18 @@ export class MetricsSampler {
   }
 
   async #loads(keys: readonly AttemptKey[]): Promise<AttemptLoad[]> {
-    const nowMs = this.#deps.clock.now();
     const sampled = keys.slice(0, taskLimits.attemptsPerNodeMax);
     const loads = await Promise.all(sampled.map((key) => this.#deps.driver.load(key)));
-    const before = this.#cpuMs;
-    this.#cpuMs = new Map();
+    const nowMs = this.#deps.clock.now();
+    const before = this.#cpuSamples;
+    this.#cpuSamples = new Map();
     return sampled.map(({ taskId, attempt }, index) => {
-      const { cpuMs, memoryBytes, outputLoss, replacedMounts }: DriverLoad = loads[index] ?? {};
+      const load: DriverLoad = loads[index] ?? {};
+      const { cpuMs, cpuSampledAtMs: atMs = nowMs, memoryBytes, outputLoss, replacedMounts } = load;
       const name = `${taskId}.${attempt}`;
-      const last = before.get(name);
-      if (cpuMs !== undefined) this.#cpuMs.set(name, { cpuMs, atMs: nowMs });
-      const share = cpuMs === undefined || !last ? undefined : cpuPercent(last, cpuMs, nowMs);
+      if (cpuMs !== undefined)
+        this.#cpuSamples.set(name, nextCpuSample(before.get(name), cpuMs, atMs));
+      const share = this.#cpuSamples.get(name)?.percent;
       return {
         task_id: taskId,
         attempt,
@@ -177,16 +185,10 @@ export class MetricsSampler {
   }
 }
 
-/**
- * Returns CPU usage since the previous sample, in percent of one core. Undefined if no time has
- * passed.
- */
-function cpuPercent(
-  last: { readonly cpuMs: number; readonly atMs: number },
-  cpuMs: number,
-  nowMs: number,
-): number | undefined {
-  const elapsedMs = nowMs - last.atMs;
-  if (elapsedMs <= 0 || cpuMs < last.cpuMs) return undefined;
-  return Math.round((1000 * (cpuMs - last.cpuMs)) / elapsedMs) / 10;
+/** Returns `last`, and so keeps its rate, until the driver has a sufficiently newer measurement. */
+function nextCpuSample(last: CpuSample | undefined, cpuMs: number, atMs: number): CpuSample {
+  if (last === undefined || cpuMs < last.cpuMs) return { cpuMs, atMs };
+  const elapsedMs = atMs - last.atMs;
+  if (elapsedMs < rateIntervalMsMin) return last;
+  return { cpuMs, atMs, percent: Math.round((1000 * (cpuMs - last.cpuMs)) / elapsedMs) / 10 };
 }

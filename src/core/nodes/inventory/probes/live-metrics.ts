@@ -2,6 +2,7 @@
  * Samples the host's CPU, memory, disk, network and sensor metrics, and the daemon's own resource
  * usage.
  */
+
 import type { StatsFs } from 'node:fs';
 import { access, constants, statfs } from 'node:fs/promises';
 import { loadavg } from 'node:os';
@@ -26,6 +27,7 @@ import {
   ratePerSecond,
   trafficPerSecond,
 } from '../model/procfs.ts';
+import { rateIntervalMsMin } from '../ports.ts';
 import { CpuPower } from './cpu-power.ts';
 import { physicalInterfaces } from './interfaces.ts';
 import type { SensorFiles } from './sensor-files.ts';
@@ -54,6 +56,7 @@ export class LiveMetrics {
   readonly #daemonUsage: DaemonUsage;
   readonly #cpuPower: CpuPower;
   #before: Counters | null = null;
+  #latestRates: SystemMetrics = {};
   #temperature: SystemMetrics['temperature'];
   #power: Pick<SystemMetrics, 'battery' | 'mains'> = {};
   #physicalInterfaces: ReadonlySet<string> = new Set();
@@ -73,10 +76,17 @@ export class LiveMetrics {
 
   async sample(): Promise<SystemMetrics> {
     const nowMs = this.#clock.now();
-    const cpuWatts = await this.#cpuPower.sample(nowMs);
+    const isTooSoon = nowMs - (this.#before?.atMs ?? 0) < rateIntervalMsMin;
+    if (!isTooSoon || this.#latestRates.cpu_usage === undefined) {
+      this.#latestRates = {
+        ...this.#rates(nowMs),
+        muster: this.#daemonUsage.sample(nowMs),
+        ...some('cpu_power_watts', await this.#cpuPower.sample(nowMs)),
+      };
+    }
     await this.#readSensors(nowMs);
     return {
-      ...this.#rates(nowMs),
+      ...this.#latestRates,
       ...this.#memory(),
       ...(await this.#disk()),
       load_average: parseLoadAverage(this.#files.readPolled('proc/loadavg') ?? '') ?? loadavg(),
@@ -84,8 +94,6 @@ export class LiveMetrics {
       ...this.#pressure(),
       ...(this.#temperature === undefined ? {} : { temperature: this.#temperature }),
       ...this.#power,
-      ...(cpuWatts !== undefined && { cpu_power_watts: cpuWatts }),
-      muster: this.#daemonUsage.sample(nowMs),
     };
   }
 
