@@ -12,7 +12,7 @@ const root = join(import.meta.dirname, '..', '..');
 
 /**
  * Builds the site into dist/docs. The previous build stays in place until the new one is complete.
- * @throws If a link is broken, or docs/README.md omits a page.
+ * @throws If a link is broken, or docs/contents.md omits a page.
  */
 export async function buildSite(): Promise<void> {
   const directory = join(root, 'dist', 'docs');

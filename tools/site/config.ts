@@ -37,7 +37,7 @@ export const config: UserConfig<DefaultTheme.Config> = {
       { text: 'API reference', link: '/api/', target: '_self' },
       { text: 'Console', link: '/../', target: '_self' },
     ],
-    sidebar: sidebarOf(readFileSync(join(docs, 'README.md'), 'utf8'), pages),
+    sidebar: sidebarOf(readFileSync(join(docs, 'contents.md'), 'utf8'), pages),
     search: { provider: 'local' },
     outline: [2, 3],
   },

@@ -6,11 +6,11 @@ import { brokenLinks } from './broken-links.ts';
 import { sidebarOf } from './sidebar.ts';
 
 test('the sidebar follows the index, which must list every page', () => {
-  const index = '# Index\n\n## Guides\n\n| [Tasks](guides/tasks.md) | Inputs |\n';
+  const index = '# Index\n\n## Guides\n\n- [Tasks](guides/tasks.md)\n';
   assert.deepEqual(sidebarOf(index, ['README.md', 'guides/tasks.md']), [
     { text: 'Guides', collapsed: false, items: [{ text: 'Tasks', link: '/guides/tasks.md' }] },
   ]);
-  assert.throws(() => sidebarOf(index, ['guides/new.md']), /README\.md: guides\/new\.md/);
+  assert.throws(() => sidebarOf(index, ['guides/new.md']), /contents\.md: guides\/new\.md/);
 });
 
 test('missing pages, missing anchors and resources on other hosts are reported', () => {
