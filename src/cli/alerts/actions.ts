@@ -127,6 +127,7 @@ const alertListView = { id: ({ id }: AlertView) => id, columns: columnsOf<AlertV
 /** Detailed view of one alert. */
 const alertView = viewOf<AlertView>('id', {
   ...listFields,
+  remedy: { value: ({ state, remedy }) => (state === 'resolved' ? null : (remedy ?? null)) },
   resolution: {},
   acknowledged_by: { title: 'acknowledged by' },
   note: {},
@@ -137,6 +138,7 @@ const alertView = viewOf<AlertView>('id', {
   fired_at: [],
   value: [],
   node_id: [],
+  service: [],
 });
 
 const alertRuleView = viewOf<AlertRuleView>('name', {

@@ -6,6 +6,7 @@
 import { nullable, Time, Type, type Wire } from '../../../lib/schema.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
 import type { Reading } from './readings.ts';
+import { remedyOf } from './remedies.ts';
 import { type AlertRuleName, alertRuleNames, isServiceRule } from './rules.ts';
 
 /** The alert state transitions. `docs/reference/states.md` is generated from this table. */
@@ -119,10 +120,14 @@ export const AlertSchema = Type.Object({
   }),
   node: nullableText,
   node_id: nullableText,
+  service: Type.Optional(Type.String({ description: 'only for the rules about services' })),
   text: Type.String({
     description:
       'description of the condition; updated with the latest reading while the alert fires',
   }),
+  remedy: Type.Optional(
+    Type.String({ description: 'the next step, for rules whose `text` lacks one' }),
+  ),
   value: nullable(Type.Number()),
   since: Time,
   fired_at: nullable(Time),
@@ -165,8 +170,19 @@ export function alertView(alert: AlertRecord, silenced: boolean): AlertView {
   };
 }
 
-function commonFields({ number, rule, node, nodeId, text, value, since }: PendingAlert) {
-  return { id: String(number), rule, node, node_id: nodeId, text, value, since: isoTime(since) };
+function commonFields({ number, rule, subject, node, nodeId, text, value, since }: PendingAlert) {
+  const remedy = remedyOf(rule, node ?? '');
+  return {
+    id: String(number),
+    rule,
+    node,
+    node_id: nodeId,
+    ...(isServiceRule(rule) && { service: subject }),
+    text,
+    ...(remedy !== undefined && { remedy }),
+    value,
+    since: isoTime(since),
+  };
 }
 
 /** A notification about one or more alerts that fired or resolved. */
