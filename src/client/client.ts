@@ -68,6 +68,8 @@ export type {
 export type {
   AttemptView,
   ExplanationView,
+  LiveJobTotals,
+  LiveJobView,
   LiveTaskTotals,
   LiveTaskView,
   TaskView,

@@ -84,6 +84,9 @@ interface StartOptions {
   readonly retryMs: number;
 }
 
+/** The console shows the workers that have the same id in one row. */
+const programId = randomBytes(8).toString('hex');
+
 /** A task that runs function calls. It serves one `Calls` instance at a time. */
 class Worker {
   readonly #transport: Transport;
@@ -119,6 +122,7 @@ class Worker {
       ports: { calls: {} },
       env: {
         ...spec.env,
+        MUSTER_PROGRAM: programId,
         MUSTER_WORKER: functionWorkerText(),
         MUSTER_WORKER_TOKEN: token,
         MUSTER_WORKER_MEMORY: String(spec.resources?.memory_bytes ?? 0),

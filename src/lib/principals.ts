@@ -28,3 +28,8 @@ export function principalId(name: string, since: number): string {
 
 /** The owner of resources that belong to no user or key, such as shares. No caller has this identity. */
 export const ownedByCluster: Ownership = { owner: 'cluster', ownerId: principalId('cluster', 0) };
+
+/** Returns a principal's name for people: `user:anna` becomes `anna`. A key keeps its prefix (`key:ci`). */
+export function displayName(actor: string): string {
+  return actor.replace(/^(user|session):/, '');
+}

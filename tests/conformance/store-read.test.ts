@@ -111,6 +111,19 @@ storeTest('the runs of a schedule are found by its id', async (store) => {
   assert.deepEqual(found, { items: [runs[2], runs[0]] });
 });
 
+storeTest('replicas are found separately from all other tasks', async (store) => {
+  const replica = newTask(0, { group: { kind: 'service', id: 'a1', generation: 1 } });
+  const others = [
+    newTask(1, { group: { kind: 'schedule', id: 's1', generation: 1 } }),
+    newTask(2, { group: { kind: 'array', id: 'g1', generation: 0, index: 1 } }),
+    newTask(3),
+  ];
+  await store.commit([replica, ...others].map(insert));
+  const page = { offset: 0, limit: 5, order: 'oldest' } as const;
+  assert.deepEqual(await store.tasks({ isReplica: true }, page), { items: [replica] });
+  assert.deepEqual(await store.tasks({ isReplica: false }, page), { items: others });
+});
+
 storeTest('consecutive pages cover the list without gaps or duplicates', async (store) => {
   await store.commit(tasks.map(insert));
   const ids: string[] = [];

@@ -41,6 +41,8 @@ _RELEASE_CHECK_SECONDS = 0.05
 QUEUE_CHECK_SECONDS = 0.5
 #: How long the client remembers the speeds of the nodes, and of how many. Further nodes count as typical.
 _SPEEDS_SECONDS = 60.0
+#: The console shows the workers that have the same id in one row.
+_PROGRAM_ID = secrets.token_hex(8)
 _SPEEDS_MAX = 200
 #: How long the client relies on a node's trust before it checks again.
 _TRUST_CHECK_SECONDS = 1.0
@@ -87,6 +89,7 @@ class Worker:
         env = {
             **spec.get("env", {}),
             "MUSTER_WORKER": _worker_source() + "\nmain()\n",
+            "MUSTER_PROGRAM": _PROGRAM_ID,
             "MUSTER_WORKER_TOKEN": self._token,
             "MUSTER_WORKER_MEMORY": str(spec.get("resources", {}).get("memory_bytes", 0)),
         }

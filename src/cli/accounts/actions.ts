@@ -10,12 +10,13 @@ import {
   type WorkOfRemovedUser,
   workOfRemovedUser,
 } from '../../domain/roles.ts';
+import { counted } from '../../lib/counted-names.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import { formatSize } from '../../lib/size.ts';
 import { type Cli, changing, listing } from '../cli.ts';
 import { canPrompt, promptLine, readNewPassword, readOwnPassword } from '../prompt.ts';
-import { counted, type Fields, fieldsText, fromNow, viewOf, yesNo } from '../render/column.ts';
+import { type Fields, fieldsText, fromNow, viewOf, yesNo } from '../render/column.ts';
 
 type Arguments = readonly string[];
 const auditLimit = 50;

@@ -9,7 +9,7 @@ import { needsAttention } from '../../core/high-availability/backups/model/statu
 import type { BackupView } from '../../core/nodes/api/local-node.ts';
 import type { LocalReplicaView } from '../../core/worker/api.ts';
 import type { MigratedStore } from '../../daemon/model/store-migration.ts';
-import { countedNames } from '../../lib/counted-names.ts';
+import { counted, countedNames } from '../../lib/counted-names.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
@@ -208,7 +208,7 @@ function nodesText({ nodes }: StatusView): string {
   return `${nodes.online} of ${nodes.total} online${notOnline.join('')}`;
 }
 
-function tasksText({ tasks }: StatusView): string {
+function tasksText({ tasks, jobs }: StatusView): string {
   const states = [
     'running',
     'assigned',
@@ -220,7 +220,9 @@ function tasksText({ tasks }: StatusView): string {
     'cancelled',
   ] as const;
   const parts = states.filter((state) => tasks[state] > 0);
-  return parts.map((state) => `${tasks[state]} ${state}`).join(', ') || 'none yet';
+  const text = parts.map((state) => `${tasks[state]} ${state}`).join(', ') || 'none yet';
+  const replicas = jobs?.replicas_running ?? 0;
+  return replicas === 0 ? text : `${text} (including ${counted(replicas, 'running replica')})`;
 }
 
 function servicesText({ services: { total, up, down, degraded, problems } }: StatusView): string {

@@ -3,6 +3,7 @@
 import type { GpuView, NodeView } from '../../core/nodes/api/nodes.ts';
 import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import { compareNames } from '../../lib/compare-names.ts';
+import { counted } from '../../lib/counted-names.ts';
 import { printable } from '../../lib/printable.ts';
 import { formatSize } from '../../lib/size.ts';
 import type { StatusView } from '../../observability/status/api.ts';
@@ -181,12 +182,17 @@ function headline({ status, at, problem }: TopData, columns: number, paint: Pain
     return paint('danger', truncateText(text, Math.max(1, columns)));
   }
   const { cluster, nodes, tasks, resources, alerts } = status;
+  // An older controller does not count replicas separately.
+  const { running, waiting } = status.jobs ?? {
+    running: tasks.running + tasks.assigned,
+    waiting: tasks.queued + tasks.pending,
+  };
   const parts = [
     printable(cluster.name),
     `${nodes.online} of ${nodes.total} nodes online`,
-    ...(resources.gpus_total === 0 ? [] : [`${resources.gpus_total} GPUs`]),
-    `${tasks.running + tasks.assigned} tasks running, ${tasks.queued + tasks.pending} queued`,
-    ...(alerts.open === 0 ? [] : [`▲ ${alerts.open} ${alerts.open === 1 ? 'alert' : 'alerts'}`]),
+    ...(resources.gpus_total === 0 ? [] : [counted(resources.gpus_total, 'GPU')]),
+    `${counted(running, 'task')} running, ${waiting} queued`,
+    ...(alerts.open === 0 ? [] : [`▲ ${counted(alerts.open, 'alert')}`]),
   ];
   const text = truncateText(parts.join(' · '), Math.max(1, columns));
   const time = clockTime(at);

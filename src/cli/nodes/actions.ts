@@ -7,11 +7,12 @@ import { clusterLimits } from '../../domain/cluster/limits.ts';
 import type { NodeState } from '../../domain/nodes/liveness.ts';
 import type { NodeRole } from '../../domain/nodes/node-roles.ts';
 import { compareNames } from '../../lib/compare-names.ts';
+import { counted } from '../../lib/counted-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import { type Cli, listing, showing } from '../cli.ts';
 import { canPrompt, confirm, promptLine } from '../prompt.ts';
-import { counted, viewOf, yesNo } from '../render/column.ts';
+import { viewOf, yesNo } from '../render/column.ts';
 import { renderJsonLine } from '../render/json.ts';
 import { digitsText, joinRequestView, machineView, nodeListView, nodeView } from './views.ts';
 

@@ -150,6 +150,7 @@ const nodeFields: Fields<NodeView> = {
   os: [],
   gpu_count: [],
   gpus_reserved: [],
+  replicas_running: { title: 'of which replicas', value: (node) => node.replicas_running || null },
   cpu_usage: [],
   memory_usage: [],
   disk_usage: [],

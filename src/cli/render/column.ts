@@ -140,10 +140,6 @@ export function fieldsText<Row>({ columns }: View<Row>, row: Row, keys: readonly
     .join(', ');
 }
 
-/** Formats a count, such as `1 task` or `2 tasks`. */
-export const counted = (count: number, noun: string): string =>
-  `${count} ${noun}${count === 1 ? '' : 's'}`;
-
 export const yesNo = (value: boolean): string => (value ? 'yes' : 'no');
 
 /** Formats an age, such as `12.3s ago`, or `-` for null. */

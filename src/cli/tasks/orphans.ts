@@ -1,10 +1,11 @@
 /** Handlers for `tasks orphans` and `tasks stop-orphans`. */
 
 import type { OrphanView } from '../../core/tasks/api/orphans.ts';
+import { counted } from '../../lib/counted-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Cli } from '../cli.ts';
 import { confirm } from '../prompt.ts';
-import { columnsOf, counted, type View } from '../render/column.ts';
+import { columnsOf, type View } from '../render/column.ts';
 import { forEach } from './actions.ts';
 
 const orphanView: View<OrphanView> = {

@@ -113,7 +113,7 @@ test("no operation reveals an account's specs or output to another account", asy
     'services/web',
     'events',
   ];
-  for (const path of [...parts.map((part) => `/api/v1/${part}`), '/stream/tasks'])
+  for (const path of [...parts.map((part) => `/api/v1/${part}`), '/stream/tasks', '/stream/jobs'])
     assert.ok(own.includes(path), `${path} is not in ${own.join(' ')}`);
 });
 

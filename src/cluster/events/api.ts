@@ -16,6 +16,9 @@ export const Event = namedObject('Event', {
   task_name: nullable(
     Type.String({ description: 'name of the task, or its command if it has no name' }),
   ),
+  is_replica: Type.Optional(
+    Type.Boolean({ description: 'true if the task is a replica of a service' }),
+  ),
   cause: nullable(Type.String()),
   request_id: nullable(
     Type.String({ description: 'the API request that created, cancelled or deleted the task' }),

@@ -208,6 +208,7 @@ export class EventOperations {
       node_id: nodeId,
       task_id: taskId,
       task_name: isPrivate ? work.publicName : taskName,
+      ...(event.isReplica && { is_replica: true }),
       cause: isPrivate ? null : cause,
       request_id: event.requestId ?? null,
     };

@@ -73,6 +73,7 @@ function usageOf(live: Readonly<SchedulerNode> | undefined) {
     loads: live?.loads ?? [],
     holdersOf: (uuid: string) => live?.gpus.reservations.holdersOf(uuid) ?? [],
     attemptCount: live?.attemptCount ?? 0,
+    replicaCount: live?.allocation.replicas.size ?? 0,
   };
 }
 

@@ -535,6 +535,7 @@ export class Dispatcher {
     task.meteredCpuMs = sentMs === null ? null : 0;
     if (sentMs === null) this.#bundles.rejoin(task);
     node.hold(task.id, task.demand, sentMs);
+    if (task.record.group?.kind === 'service') node.allocation.replicas.add(task.id);
     if (node.allocation.waiting.has(task.id)) return;
     this.#bundles.open(at, task, node);
     this.#shares.hold(task.account, task.demand);

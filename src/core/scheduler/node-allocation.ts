@@ -15,6 +15,8 @@ export class NodeAllocation {
   readonly tasks = new Map<string, number | null>();
   /** The tasks that wait for the reservation of another task in their bundle. */
   readonly waiting = new Set<string>();
+  /** The tasks that are replicas of a service. */
+  readonly replicas = new Set<string>();
   reserved: Resources = noResources;
   /** Whether a task has been assigned to the node since this controller started. */
   hasHadTask = false;
@@ -43,6 +45,7 @@ export class NodeAllocation {
   /** Returns false if the node did not hold the task. */
   release(taskId: string, demand: Demand): boolean {
     if (!this.tasks.delete(taskId)) return false;
+    this.replicas.delete(taskId);
     this.#memoryBytes.delete(taskId);
     this.#countGroup(demand, -1);
     if (!this.waiting.delete(taskId))

@@ -69,6 +69,8 @@ export interface NodeStatus {
   holdersOf(gpuUuid: string): readonly GpuHolder[];
   /** Number of attempts currently assigned to the node. */
   readonly attemptCount: number;
+  /** How many of these attempts are replicas. */
+  readonly replicaCount: number;
   /** When the node was last seen, in wall-clock ms, or null if it has never connected. */
   readonly lastSeenAt: number | null;
   /** When the node joined the cluster, in wall-clock ms. */

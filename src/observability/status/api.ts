@@ -34,6 +34,15 @@ export const Status = namedObject('Status', {
     cancelled: Count,
     timeout: Count,
   }),
+  jobs: Type.Optional(
+    Type.Object(
+      { running: Count, waiting: Count, replicas_running: Count },
+      {
+        description:
+          'the unfinished tasks; unlike in `tasks`, replicas are separate, and an element of a job array waits until its node starts it',
+      },
+    ),
+  ),
   services: Type.Object({
     total: Count,
     up: Type.Integer({ minimum: 0, description: 'services with a ready replica and no problem' }),

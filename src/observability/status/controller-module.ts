@@ -14,7 +14,8 @@ import type { Alerts } from '../alerts/controller/alerts.ts';
 import { cluster as clusterEndpoints, type StatusView } from './api.ts';
 import { type ClusterOperationsDeps, clusterOperations, type TaskSummary } from './controller.ts';
 
-interface ClusterDeps extends Pick<ClusterOperationsDeps, 'services' | 'schedules' | 'arrays'> {
+interface ClusterDeps
+  extends Pick<ClusterOperationsDeps, 'services' | 'schedules' | 'arrays' | 'jobCounts'> {
   readonly ca: ClusterCa;
   readonly alerts: Alerts;
   readonly events: Events;

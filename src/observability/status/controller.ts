@@ -44,6 +44,7 @@ export interface ClusterOperationsDeps {
   readonly uploads: Pick<Uploads, 'accountBytesMax'>;
   readonly cluster: ClusterRecord;
   readonly ca: Pick<Authority, 'fingerprint'>;
+  jobCounts(): NonNullable<StatusView['jobs']>;
   services(): readonly ServiceHealth[];
   schedules(): readonly ScheduleHealth[];
   node(): ThisNode;
@@ -83,6 +84,7 @@ export function clusterOperations(
         controllers: controllerCounts(deps.controllerStates()),
         nodes: nodeCounts(nodes),
         tasks: { ...counts, queued: counts.queued + deps.arrays.backlog },
+        jobs: deps.jobCounts(),
         services: serviceSummary(deps.services()),
         schedules: scheduleSummary(deps.schedules()),
         orphans: tasks.orphans().length,

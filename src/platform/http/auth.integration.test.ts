@@ -276,6 +276,7 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['GET', '/stream/nodes?limit=0', 'viewer'],
   ['GET', '/stream/node-list?limit=0', 'viewer'],
   ['GET', '/stream/tasks?limit=0', 'viewer'],
+  ['GET', '/stream/jobs?limit=0', 'viewer'],
   ['GET', '/api/v1/alerts', 'viewer'],
   ['POST', '/api/v1/alerts/1/acknowledge', 'admin', {}],
   ['GET', '/api/v1/alerts/rules', 'viewer'],

@@ -42,6 +42,8 @@ export interface TaskFilter {
    * Matches the elements of this job array. Null matches only tasks that are not in a job array.
    */
   readonly group?: string | null;
+  /** Matches only the replicas of services, or only the other tasks. */
+  readonly isReplica?: boolean;
   /** Matches the runs of this schedule. */
   readonly scheduleId?: string;
   /** Matches tasks created at or after this time, in wall-clock milliseconds. */

@@ -256,6 +256,12 @@ function groupOf(id: string, generation: number, element: number | null): TaskGr
   return { kind: id.startsWith('s') ? 'schedule' : 'service', id, generation };
 }
 
+/** Returns an SQL condition that tests whether `groupOf` gives a row of `table` the kind `service`. */
+export function replicaCondition(table: string, isReplica: boolean): string {
+  const isService = `${table}.element is null and substr(coalesce(${table}.group_id, 's'), 1, 1) <> 's'`;
+  return isReplica ? isService : `not (${isService})`;
+}
+
 type AttemptRow = readonly [
   taskId: string,
   attempt: number,

@@ -20,7 +20,7 @@ import {
   writtenVolumesOf,
 } from '../../../domain/tasks/storage-spec.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import { ownedBy } from '../../../lib/principals.ts';
+import { displayName, ownedBy } from '../../../lib/principals.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import type { Input } from '../../../platform/http/api/endpoint.ts';
 import {
@@ -288,7 +288,8 @@ export class ServiceValidation {
     const [last] = known.earlier;
     const isLast = version === undefined || version === last?.generation;
     if (!known.isProven && last !== undefined && isLast) {
-      return () => rolledBack(known, `rolled back by ${caller.principal.actor}`, clock.wallNow());
+      return () =>
+        rolledBack(known, `rolled back by ${displayName(caller.principal.actor)}`, clock.wallNow());
     }
     const { spec, image = null } = versionOf(known, version);
     // Validate the old version again, because its input files or secrets may have been deleted.

@@ -1,5 +1,7 @@
 /** Cancels, requeues and signals jobs by their numbers. */
+
 import { MusterError } from '../../../lib/errors.ts';
+import { displayName } from '../../../lib/principals.ts';
 import type { Call } from '../../../platform/controller.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import type { Input } from '../../../platform/http/api/endpoint.ts';
@@ -43,7 +45,7 @@ export async function cancelJob(deps: SlurmDeps, { id, indexes }: InputOf<'cance
   if (job.id !== Number(id)) throw noSuchJob();
   const result = { work_id: array?.id ?? job.key };
   if (!deps.numbers.isActive(job)) return result;
-  const reason = `cancelled by ${caller.principal.actor}`;
+  const reason = `cancelled by ${displayName(caller.principal.actor)}`;
   if (!array) await deps.queue.cancel(job.key, reason, undefined, caller.request?.id);
   else if (indexes && !array.spec.nodes) await deps.arrays.skip(array, indexes, call.commit);
   else await deps.arrayOperations().endpoints.cancel({ id: array.id }, call);

@@ -40,6 +40,7 @@ export interface ClusterEvent {
   readonly taskId: string | null;
   /** The task's display name. */
   readonly taskName?: string;
+  readonly isReplica?: true;
   /** Present for a task. Callers who may not read the task receive only its `publicName`, and no cause. */
   readonly work?: Owned & { readonly publicName: string };
   /** The cause as shown to users, or null if it is unknown. */
@@ -200,6 +201,7 @@ export function taskEvent(
     nodeId,
     taskId,
     taskName: taskTitle(spec),
+    ...(task.group?.kind === 'service' && { isReplica: true }),
     work: { owner, ownerId, createdAt, publicName: publicTitle(spec) },
     cause,
     at,

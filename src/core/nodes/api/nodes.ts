@@ -120,6 +120,12 @@ export const Node = namedObject('Node', {
     Type.Number({ description: 'received and sent by the network adapters of the whole machine' }),
   ),
   tasks_running: Count,
+  replicas_running: Type.Optional(
+    Type.Integer({
+      minimum: 0,
+      description: 'how many of `tasks_running` are replicas of services',
+    }),
+  ),
   tags: Texts,
   drivers: Texts,
   isolation_levels: Type.Array(Type.Integer()),

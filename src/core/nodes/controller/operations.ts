@@ -351,6 +351,7 @@ export function nodeView(node: NodeStatus): NodeView {
     clock_drift_s: node.metrics.clock_drift_s ?? null,
     network_bytes_per_s: networkRateOf(node.metrics),
     tasks_running: node.attemptCount,
+    replicas_running: node.replicaCount,
     tags: node.profile?.tags ?? [],
     drivers: node.profile?.drivers ?? [],
     isolation_levels: node.profile?.isolationLevels.map(levelNumber) ?? [],

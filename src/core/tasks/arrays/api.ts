@@ -54,6 +54,12 @@ export const JobArray = namedObject('JobArray', {
   remaining_ms: nullable(
     Type.Integer({ description: 'estimated time to completion at the current rate' }),
   ),
+  elapsed_ms: Type.Optional(
+    Type.Integer({
+      description:
+        'time from the submission to the end or to now, without the waits before retries',
+    }),
+  ),
   outputs_keyed_by: Type.Enum(['name', 'index', 'node', 'rank'], {
     description: 'how the output files of different elements are distinguished',
   }),
@@ -106,6 +112,10 @@ export type JobArrayElementView = Wire<typeof JobArrayElement>;
 
 const TimelineAttempt = Type.Object({
   index: Count,
+  ...optional({
+    task_id: Type.String(),
+    item: Type.String({ description: 'the start of the values of its item, if it has one' }),
+  }),
   node: Type.String(),
   state: Type.String({ description: 'state of the attempt' }),
   is_retry: Type.Boolean({ description: 'whether the element has an earlier attempt' }),

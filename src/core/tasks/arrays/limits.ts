@@ -4,6 +4,9 @@
 export const resultsMax = 100;
 /** The timeline has the attempts of this many running tasks, and as many of the latest finished ones. */
 export const timelineTasksMax = 500;
+/** The timeline reads at most this many finished tasks to find those that have started. */
+export const timelineScannedTasksMax = 10_000;
+export const timelineItemLengthMax = 80;
 /** Each retried task on the timeline needs a query for its earlier attempts. */
 export const timelineHistoriesMax = 100;
 /** The latest failed tasks that are grouped by cause. */

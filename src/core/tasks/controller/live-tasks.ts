@@ -1,8 +1,7 @@
-/** Live feeds of the task list, which send a page and then its changes. */
+/** Live feeds of the task list and the job list, which send a page and then its changes. */
 
 import type { Actor } from '../../../cluster/access/controller.ts';
 import type { Events } from '../../../cluster/events/controller.ts';
-import { endedStates, type TaskState } from '../../../domain/tasks/states.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import {
   type FeedTable,
@@ -11,16 +10,23 @@ import {
 } from '../../../platform/http/controller/live-feed.ts';
 import { SharedFeeds } from '../../../platform/http/controller/shared-feeds.ts';
 import { LiveTable } from '../../../platform/http/model/live-table.ts';
-import type { Page, Paged, TaskFilter } from '../../../platform/store/ports.ts';
-import type { LiveTaskTotals, LiveTaskView, TaskView } from '../api/tasks.ts';
+import type { Page, Paged } from '../../../platform/store/ports.ts';
+import type {
+  LiveJobTotals,
+  LiveJobView,
+  LiveTaskTotals,
+  LiveTaskView,
+  TaskView,
+} from '../api/tasks.ts';
+import { countFailed, type JobFilter, type JobListDeps, readJobs } from './job-list.ts';
+import { sections, truncateCommand } from './job-rows.ts';
 
-export interface LiveTaskOperationsDeps {
+export interface LiveTaskOperationsDeps extends JobListDeps {
   readonly clock: Clock;
   readonly events: Events;
-  read(reader: Actor, filter: TaskFilter, page: Page): Promise<Paged<TaskView>>;
 }
 
-const columns: readonly (keyof LiveTaskView)[] = [
+const taskColumns: readonly (keyof LiveTaskView)[] = [
   'position',
   'id',
   'name',
@@ -46,17 +52,37 @@ const columns: readonly (keyof LiveTaskView)[] = [
   'is_replica',
 ];
 
-/** Maximum number of characters of a command to send. */
-const commandLengthMax = 1000;
+const jobColumns: readonly (keyof LiveJobView)[] = [
+  'position',
+  'kind',
+  'id',
+  'name',
+  'state',
+  'reason',
+  'owner',
+  'priority',
+  'command',
+  'nodes',
+  'attempt',
+  'exit_code',
+  'signal',
+  'created_at',
+  'started_at',
+  'execution_ms',
+  'index',
+  'counts',
+  'remaining_ms',
+];
 
 interface Selection {
+  readonly list: 'tasks' | 'jobs';
   /** The rows depend on the principal, so only its own clients share a feed. */
   readonly reader: Actor;
-  readonly filter: TaskFilter;
+  readonly filter: JobFilter;
   readonly page: Page;
 }
 
-/** Serves live pages of the task list. */
+/** Serves live pages of both lists. */
 export class LiveTaskOperations extends SharedFeeds<Selection> {
   readonly counts: LiveCounts;
 
@@ -68,55 +94,64 @@ export class LiveTaskOperations extends SharedFeeds<Selection> {
       updateEvent: 'task_update',
       noun: 'task',
       counts,
-      tablesFor: (selection) => {
-        const { tasks, totals } = new TaskList(deps, selection);
-        return { tasks, totals };
-      },
+      tablesFor: (selection) =>
+        (selection.list === 'jobs' ? jobTables : taskTables)(deps, selection),
     });
     this.counts = counts;
   }
 }
 
-/** One page of the task list. It is read again only after a new cluster event. */
-class TaskList {
-  readonly tasks: FeedTable;
-  readonly totals: FeedTable;
-  readonly #deps: LiveTaskOperationsDeps;
-  readonly #selection: Selection;
-  #lastEvent = -1;
-  #rows: readonly LiveTaskView[] = [];
-  #total = 0;
-
-  constructor(deps: LiveTaskOperationsDeps, selection: Selection) {
-    this.#deps = deps;
-    this.#selection = selection;
-    const rows = new LiveTable<LiveTaskView>(columns, ({ id }) => id);
-    const totals = new LiveTable<LiveTaskTotals>(['total_items'], () => '');
-    this.tasks = feedTable(rows, () => this.#read());
-    this.totals = feedTable(totals, () => [{ total_items: this.#total }]);
-  }
-
-  async #read(): Promise<readonly LiveTaskView[]> {
-    const { last } = this.#deps.events;
-    if (last === this.#lastEvent) return this.#rows;
-    const { items, total } = await readRunningFirst(this.#deps, this.#selection);
-    this.#lastEvent = last;
-    this.#total = total;
-    this.#rows = items.map((task, position) => ({
-      ...task,
-      position,
-      command: truncateCommand(task.command),
-    }));
-    return this.#rows;
-  }
+function taskTables(deps: LiveTaskOperationsDeps, selection: Selection): Record<string, FeedTable> {
+  const read = cachedUntilChange(
+    () => String(deps.events.last),
+    () => readRunningFirst(deps, selection),
+  );
+  const rows = new LiveTable<LiveTaskView>(taskColumns, ({ id }) => id);
+  const totals = new LiveTable<LiveTaskTotals>(['total_items'], () => '');
+  return {
+    tasks: feedTable(rows, async () => positioned((await read.refresh()).items)),
+    totals: feedTable(totals, () => [{ total_items: read.latest?.total ?? 0 }]),
+  };
 }
 
-/** The sections of the list, in order. Within a section, the newest task comes first. */
-const sections: readonly (readonly TaskState[])[] = [
-  ['assigned', 'running'],
-  ['pending', 'queued'],
-  endedStates,
-];
+function jobTables(
+  deps: LiveTaskOperationsDeps,
+  { reader, filter, page }: Selection,
+): Record<string, FeedTable> {
+  // A job array can end without an event, if it is cancelled while it has no task.
+  const versionOf = () => `${deps.events.last} ${deps.arrays.unfinished().length}`;
+  const read = cachedUntilChange(versionOf, async () => ({
+    ...(await readJobs(deps, reader, filter, page)),
+    failed: await countFailed(deps),
+  }));
+  const rows = new LiveTable<LiveJobView>(jobColumns, ({ id, owner }) => `${owner} ${id}`);
+  const totals = new LiveTable<LiveJobTotals>(['total_items', 'tasks_failed'], () => '');
+  return {
+    jobs: feedTable(rows, async () => positioned((await read.refresh()).items)),
+    totals: feedTable(totals, () => [
+      { total_items: read.latest?.total ?? 0, tasks_failed: read.latest?.failed ?? 0 },
+    ]),
+  };
+}
+
+/** `refresh` reads the value again only if the version has changed. */
+function cachedUntilChange<Value>(versionOf: () => string, read: () => Promise<Value>) {
+  let cached: { readonly version: string; readonly value: Value } | undefined;
+  return {
+    get latest() {
+      return cached?.value;
+    },
+    async refresh(): Promise<Value> {
+      const version = versionOf();
+      if (cached?.version !== version) cached = { version, value: await read() };
+      return cached.value;
+    },
+  };
+}
+
+function positioned<Row extends Pick<TaskView, 'command'>>(rows: readonly Row[]) {
+  return rows.map((row, position) => ({ ...row, position, command: truncateCommand(row.command) }));
+}
 
 /** Reads one page of the list. Each section has its own query, so that the store need not sort. */
 async function readRunningFirst(
@@ -132,21 +167,9 @@ async function readRunningFirst(
     const states = section.filter((state) => wanted.length === 0 || wanted.includes(state));
     if (states.length === 0) continue;
     const rest = { offset: Math.max(0, offset - total), limit: limit - tasks.size };
-    const found = await deps.read(reader, { ...filter, states }, rest);
-    for (const task of found.items) tasks.set(task.id, task);
+    const found = await deps.tasks.records({ ...filter, states }, rest);
+    for (const task of found.items) tasks.set(task.id, deps.tasks.viewFor(reader, task));
     total += found.total;
   }
   return { items: [...tasks.values()], total };
-}
-
-/** Truncates a command for display in a list. A full command can be 512 KiB long. */
-function truncateCommand(command: readonly string[]): readonly string[] {
-  let left = commandLengthMax;
-  const shown: string[] = [];
-  for (const word of command) {
-    if (left <= 0) return [...shown, '…'];
-    shown.push(word.length > left ? `${word.slice(0, left)}…` : word);
-    left -= word.length + 1;
-  }
-  return shown;
 }

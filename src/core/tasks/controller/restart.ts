@@ -2,6 +2,7 @@
 
 import type { TaskRecord } from '../../../domain/tasks/records.ts';
 import { MusterError } from '../../../lib/errors.ts';
+import { displayName } from '../../../lib/principals.ts';
 import type { Queue } from './queue.ts';
 
 /** Leaves the tasks alone that have not started. Rejects with CONFLICT before it stops any. */
@@ -21,5 +22,7 @@ export async function restartTasks(
       });
   }
   const running = tasks.filter(({ state }) => state === 'running');
-  await Promise.all(running.map(({ id }) => queue.requeue(id, `restarted by ${actor}`)));
+  await Promise.all(
+    running.map(({ id }) => queue.requeue(id, `restarted by ${displayName(actor)}`)),
+  );
 }

@@ -21,7 +21,7 @@ import type { NumberedWork } from '../../../lib/ids.ts';
 import { isArrayId } from '../../../lib/ids.ts';
 import { sortRows } from '../../../lib/list-query.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
-import type { Owned } from '../../../lib/principals.ts';
+import { displayName, type Owned } from '../../../lib/principals.ts';
 import type { Call } from '../../../platform/controller.ts';
 import {
   type AuthenticatedCaller,
@@ -347,7 +347,7 @@ export class TaskOperations {
     },
     cancel: async ({ id, signal }, { caller }) => {
       const task = await this.findAuthorised(caller, id, activeStates);
-      const reason = `cancelled by ${caller.principal.actor}`;
+      const reason = `cancelled by ${displayName(caller.principal.actor)}`;
       return await this.#detail(
         caller,
         await this.#deps.queue.cancel(task.id, reason, signal, caller.request?.id),
@@ -371,7 +371,7 @@ export class TaskOperations {
       const attempts = await queue.attempts(task);
       const audited = commit.withAuditFields({ subject: task.id });
       await audited.commit(store, [{ kind: 'task.delete', id: task.id }]);
-      const cause = `deleted by ${caller.principal.actor}`;
+      const cause = `deleted by ${displayName(caller.principal.actor)}`;
       const node = this.#nodeName(task.nodeId ?? '');
       events.record([
         { ...taskEvent(task, node, clock.wallNow(), caller.request?.id), what: 'deleted', cause },
@@ -386,20 +386,25 @@ export class TaskOperations {
     },
   };
 
-  async read(caller: Actor, filter: TaskFilter, page: TaskPage): Promise<Paged<TaskView>> {
-    const { items, total = 0 } = await this.#readPage(caller, filter, { ...page, isCounted: true });
+  /** Reads a page of records, which only `viewFor` may show to a caller. */
+  async records(filter: TaskFilter, page: TaskPage): Promise<Paged<TaskRecord>> {
+    const { items, total = 0 } = await this.#readRecords(filter, { ...page, isCounted: true });
     return { items, total };
   }
 
   async #readPage(caller: Actor, filter: TaskFilter, page: TaskPage) {
+    const { items, total } = await this.#readRecords(filter, page);
+    return { items: items.map((task) => this.viewFor(caller, task)), total };
+  }
+
+  #readRecords(filter: TaskFilter, page: TaskPage) {
     const nodeId = filter.nodeId && this.#nodeId(filter.nodeId);
-    const { items, total } = await this.#deps.queue.tasks(
-      nodeId === undefined ? filter : { ...filter, nodeId },
-      page,
-    );
-    const viewOf = (task: TaskRecord) =>
-      this.#mayRead(caller, task) ? this.view(task) : taskSummary(this.view(task));
-    return { items: items.map(viewOf), total };
+    return this.#deps.queue.tasks(nodeId === undefined ? filter : { ...filter, nodeId }, page);
+  }
+
+  /** Returns only a summary if the caller may not read the task. */
+  viewFor(caller: Actor, task: TaskRecord): TaskView {
+    return this.#mayRead(caller, task) ? this.view(task) : taskSummary(this.view(task));
   }
 
   #mayRead(caller: Actor, task: TaskRecord): boolean {

@@ -4,14 +4,14 @@ import type { tasksModule } from '../controller-module.ts';
 import { internalTaskRoutes } from './internal.ts';
 import { logRoutes } from './logs.ts';
 import { blobRoutes, bulkUploadRoutes, outputRoutes, retainedFileRoutes } from './outputs.ts';
-import { stdinRoutes, taskRoutes, taskStream } from './tasks.ts';
+import { stdinRoutes, taskRoutes, taskStreams } from './tasks.ts';
 
 export function addTaskRoutes(
   { app, api, stopping }: RouteContext,
   { operations }: ReturnType<typeof tasksModule>,
 ): void {
   const { tasks, files, logs, liveTasks } = operations;
-  taskStream(app, liveTasks, stopping);
+  taskStreams(app, liveTasks, stopping);
   internalTaskRoutes(app, operations, stopping);
   api((scope) => {
     taskRoutes(scope, tasks);

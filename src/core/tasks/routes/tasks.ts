@@ -1,7 +1,8 @@
 /** HTTP routes that submit tasks, stream the task list and receive standard input. */
 
 import { taskLimits } from '../../../domain/tasks/limits.ts';
-import { Count, Type } from '../../../lib/schema.ts';
+import { definedFields } from '../../../lib/pick.ts';
+import { Count, optional, Type } from '../../../lib/schema.ts';
 import { authenticatedCaller } from '../../../platform/http/api/caller.ts';
 import { closed, refTo } from '../../../platform/http/api/endpoint.ts';
 import type { App } from '../../../platform/http/app-types.ts';
@@ -42,7 +43,38 @@ export const SubmitHeaders = Type.Object({
   ),
 });
 
-const FollowQuery = Type.Object({ ...taskFilter, ...pageFields, ...liveFields }, closed);
+const TasksQuery = Type.Object({ ...taskFilter, ...pageFields, ...liveFields }, closed);
+const JobsQuery = Type.Object(
+  {
+    ...TasksQuery.properties,
+    ...optional({
+      kind: Type.Enum(['array', 'replica'], {
+        description: 'list only job arrays, or only replicas',
+      }),
+      program: Type.String({ maxLength: 64, description: 'list the workers of this program' }),
+    }),
+  },
+  closed,
+);
+
+const streams = [
+  {
+    list: 'tasks',
+    summary: 'Stream one page of the task list, running tasks first',
+    description:
+      'Server-sent events as in `/stream/nodes`: one `snapshot` of the `tasks` and `totals` ' +
+      'tables, then `task_update`. For the events of all tasks, use `/stream/events`.',
+    querystring: TasksQuery,
+  },
+  {
+    list: 'jobs',
+    summary: 'Stream one page of the job list, running jobs first',
+    description:
+      'Like `/stream/tasks`, with the tables `jobs` and `totals`. A job array is one row, and so are ' +
+      'the function workers of one program. Replicas are omitted unless `kind` is `replica`.',
+    querystring: JobsQuery,
+  },
+] as const;
 
 /**
  * Registers the submission routes. A request repeated with its idempotency key creates no new task.
@@ -105,38 +137,34 @@ export function taskRoutes(app: App, tasks: TaskOperations): void {
   retryRoute(app, tasks);
 }
 
-/** Registers `/stream/tasks`, which streams changes to one page of the task list. */
-export function taskStream(app: App, live: LiveTaskOperations, stopping: AbortSignal): void {
-  app.get(
-    '/stream/tasks',
-    {
-      schema: {
-        ...routeMetadata(
-          'tasks',
-          'Stream one page of the task list, running tasks first',
-          'viewer',
-          'Server-sent events as in `/stream/nodes`: one `snapshot` of the `tasks` and `totals` ' +
-            'tables, then `task_update`. For the events of all tasks, use `/stream/events`.',
-        ),
-        querystring: FollowQuery,
-        response: contentResponses('Server-sent events', 'text/event-stream'),
-      },
-    },
-    async (request, reply) => {
+/** Registers `/stream/tasks` and `/stream/jobs`, which stream the changes to one page of a list. */
+export function taskStreams(app: App, live: LiveTaskOperations, stopping: AbortSignal): void {
+  for (const { list, summary, description, querystring } of streams) {
+    const schema = {
+      ...routeMetadata('tasks', summary, 'viewer', description),
+      // Both queries are valid values of the wider one.
+      querystring: querystring as typeof JobsQuery,
+      response: contentResponses('Server-sent events', 'text/event-stream'),
+    };
+    app.get(`/stream/${list}`, { schema }, async (request, reply) => {
       const { query } = request;
       const { page, page_size: size, limit: framesMax = Number.POSITIVE_INFINITY } = query;
       const caller = authenticatedCaller(request.caller);
       const { id, actor, role } = caller.principal;
       const selection = {
+        list,
         reader: { principal: { id, actor, role } },
-        filter: taskFilterOf(query),
+        filter: {
+          ...taskFilterOf(query),
+          ...definedFields({ kind: query.kind, program: query.program }),
+        },
         page: { offset: (page - 1) * size, limit: size },
       };
       return await sendLive({ request, reply, stopping, framesMax }, (follower, signal) =>
         live.follow(caller, selection, lastIdOf(request), follower, signal),
       );
-    },
-  );
+    });
+  }
 }
 
 function retryRoute(app: App, tasks: TaskOperations): void {

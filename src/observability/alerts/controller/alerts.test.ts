@@ -46,6 +46,7 @@ function machine(name: string): NodeStatus {
     loads: [],
     holdersOf: () => [],
     attemptCount: 0,
+    replicaCount: 0,
     lastSeenAt: null,
     joinedAt: 0,
     labels: {},

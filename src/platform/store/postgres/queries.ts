@@ -8,6 +8,7 @@ import {
   isStorable,
   outputMarker,
   type Row,
+  replicaCondition,
   taskColumns,
 } from '../rows.ts';
 
@@ -116,6 +117,7 @@ function listQuery(filter: TaskFilter, page: TaskPage): [string, readonly Cell[]
   const {
     name,
     group,
+    isReplica,
     scheduleId,
     owner,
     nodeId,
@@ -131,6 +133,7 @@ function listQuery(filter: TaskFilter, page: TaskPage): [string, readonly Cell[]
     group != null && `group_id = ${bind(group)} and element is not null`,
     group === null && 'element is null',
     states.length > 0 && `state in (${[...new Set(states)].map(bind).join(', ')})`,
+    isReplica !== undefined && replicaCondition('tasks', isReplica),
     scheduleId !== undefined && `group_id = ${bind(scheduleId)}`,
     owner !== undefined && `owner = ${bind(owner)}`,
     nodeId !== undefined && `node_id = ${bind(nodeId)}`,

@@ -29,6 +29,7 @@ test('every filter combination selects its page and total from covering indexes'
   migrate(database, bundledMigrations());
   for (const filter of [
     ...filters,
+    { group: null, isReplica: false },
     { scheduleId: 's1' },
     { scheduleId: 's1', states: ['failed'] } as const,
   ]) {

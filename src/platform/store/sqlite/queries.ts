@@ -2,7 +2,14 @@
 import type { DatabaseSync, SQLInputValue, StatementSync } from 'node:sqlite';
 import { isTerminal, type TaskState } from '../../../domain/tasks/states.ts';
 import type { AuditPage, ElementsQuery, Page, TaskFilter, TaskPage } from '../ports.ts';
-import { attemptColumns, auditColumns, outputMarker, type Row, taskColumns } from '../rows.ts';
+import {
+  attemptColumns,
+  auditColumns,
+  outputMarker,
+  type Row,
+  replicaCondition,
+  taskColumns,
+} from '../rows.ts';
 
 export interface PagedRows {
   readonly rows: readonly Row[];
@@ -196,7 +203,7 @@ export function listQueries(filter: TaskFilter, page: TaskPage): { seqs: Sql; to
  * name filter always comes first.
  */
 function matching(filter: TaskFilter): { from: string; conditions: readonly Sql[] } {
-  const { name, group, scheduleId, owner, nodeId, createdSince, outputSha256 } = filter;
+  const { name, group, isReplica, scheduleId, owner, nodeId, createdSince, outputSha256 } = filter;
   const states = [...new Set(filter.states)];
   const placeholders = states.map(() => '?').join(', ');
   const isCommon = Object.values(commonStates).some((state) => states.includes(state));
@@ -214,6 +221,7 @@ function matching(filter: TaskFilter): { from: string; conditions: readonly Sql[
     ...others.map((on) => on(listed)),
     isCommon && condition(`${listed}.state in (${placeholders})`, ...states),
     group === null && condition(`${listed}.element is null`),
+    isReplica !== undefined && condition(replicaCondition(listed, isReplica)),
     scheduleId !== undefined && condition(`${listed}.group_id = ?`, scheduleId),
     owner !== undefined && condition(`${listed}.owner = ?`, owner),
     nodeId !== undefined && condition(`${listed}.node_id = ?`, nodeId),

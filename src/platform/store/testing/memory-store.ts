@@ -292,12 +292,17 @@ function matchingTasks(tables: Tables, filter: TaskFilter): readonly Row[] {
       (filter.owner === undefined || taskCell(row, 'owner') === filter.owner) &&
       (filter.name === undefined || taskCell(row, 'name') === filter.name) &&
       (filter.group === undefined || arrayOf(row) === filter.group) &&
+      (filter.isReplica === undefined || isReplicaRow(row) === filter.isReplica) &&
       (filter.scheduleId === undefined || taskCell(row, 'group_id') === filter.scheduleId) &&
       (filter.outputSha256 === undefined ||
         String(taskCell(row, 'outcome')).includes(outputMarker(filter.outputSha256))) &&
       (filter.createdSince === undefined ||
         Number(taskCell(row, 'created_at')) >= filter.createdSince),
   );
+}
+
+function isReplicaRow(row: Row): boolean {
+  return arrayOf(row) === null && !String(taskCell(row, 'group_id') ?? 's').startsWith('s');
 }
 
 /** Returns the id of the task's job array, or null. */

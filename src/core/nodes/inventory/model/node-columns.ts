@@ -4,6 +4,7 @@
  */
 
 import { asleepCause } from '../../../../domain/nodes/liveness.ts';
+import { counted } from '../../../../lib/counted-names.ts';
 import type { Fields } from '../../../../lib/filter.ts';
 import type { ColumnValues } from '../../../../lib/list-query.ts';
 import { type SelectableNode, selectorFields } from '../../../scheduler/placement/selector.ts';
@@ -23,6 +24,7 @@ export type ListedNode = Facts<'id' | 'name' | 'state' | 'cause', string> &
   Facts<'roles' | 'tags', readonly string[]> & {
     readonly draining: boolean;
     readonly speed?: number;
+    readonly replicas_running?: number;
     readonly lending: { readonly is_open: boolean } | null;
     readonly labels: Readonly<Record<string, string>>;
     readonly trend?: Trend;
@@ -71,7 +73,8 @@ export const nodeListColumns = {
     speed: ({ node }) => node.speed ?? null,
     gpus: ({ node }) => node.gpu_count,
     used: ({ node }) => node.memory_usage,
-    tasks: ({ node }) => node.tasks_running,
+    tasks: ({ node }) => jobCountOf(node),
+    replicas: ({ node }) => node.replicas_running ?? 0,
     platform: ({ node }) => node.platform && `${node.platform} ${node.architecture ?? ''}`.trim(),
     tags: ({ node }) => node.tags.join(' '),
     version: ({ node }) => node.version,
@@ -159,9 +162,25 @@ export function gpuStatusOf({ node, gpu }: NodeRow): 'free' | 'used' | null {
   return gpu.state === 'ok' && freeCapacityOf(node) !== null ? 'free' : null;
 }
 
-/** Formats a GPU's users, or the task count of a node without GPUs. Null if idle. */
-export function usersText({ node: { tasks_running: tasks }, gpu }: NodeRow): string | null {
-  if (gpu === null) return tasks === 0 ? null : `${tasks} ${tasks === 1 ? 'task' : 'tasks'}`;
+/** The number of running tasks, without replicas. */
+function jobCountOf(node: ListedNode): number {
+  return node.tasks_running - (node.replicas_running ?? 0);
+}
+
+/** Returns a text such as `1 task, 2 replicas`, or null if the node is idle. */
+function workloadText(node: ListedNode): string | null {
+  const counts = [
+    [jobCountOf(node), 'task'],
+    [node.replicas_running ?? 0, 'replica'],
+  ] as const;
+  return (
+    counts.flatMap(([count, noun]) => (count === 0 ? [] : counted(count, noun))).join(', ') || null
+  );
+}
+
+/** Formats a GPU's users, or the workload of a node without GPUs. Null if idle. */
+export function usersText({ node, gpu }: NodeRow): string | null {
+  if (gpu === null) return workloadText(node);
   const users = gpu.used_by.map(({ name, owner }) =>
     owner === null ? name : `${name} (${owner})`,
   );
@@ -181,15 +200,25 @@ export function isLinkSlow({ nic_mbps: speed, nic_max_mbps: speedMax }: ListedNo
   return speed !== null && speedMax !== null && speed > 0 && speed < speedMax;
 }
 
-export function isDiskFull({ disk_usage: percent }: ListedNode): boolean {
+/** Whether a disk or the memory is nearly full at this usage. */
+export function isNearlyFull(percent: number | null | undefined): boolean {
   return (percent ?? 0) >= 90;
+}
+
+export function isDiskFull({ disk_usage: percent }: ListedNode): boolean {
+  return isNearlyFull(percent);
+}
+
+/** The limit is the default of the `memory_full` alert. The sample of a node that is not online is stale. */
+export function isMemoryFull({ state, memory_usage: percent }: ListedNode): boolean {
+  return state === 'online' && (percent ?? 0) > 95;
 }
 
 /** Counts a node's problems. The clock and link of a node that is down are not checked. */
 export function problemCountOf(node: ListedNode): number {
   const hasDrift = Math.abs(node.clock_drift_s ?? 0) > driftSMax;
   const count = isDown(node) ? 1 : Number(hasDrift) + Number(isLinkSlow(node));
-  return count + Number(isDiskFull(node));
+  return count + Number(isDiskFull(node)) + Number(isMemoryFull(node));
 }
 
 /** Null unless the node is online, because its last sample may be from an earlier boot. */

@@ -11,6 +11,8 @@ import {
   excerptBytesMax,
   groupedFailuresMax,
   timelineHistoriesMax,
+  timelineItemLengthMax,
+  timelineScannedTasksMax,
   timelineTasksMax,
 } from '../limits.ts';
 import {
@@ -73,14 +75,13 @@ export async function readActivity(
 
 async function readTimeline(
   { store, tasks, queue, clock }: InspectionDeps,
-  { id }: ArrayRecord,
+  array: ArrayRecord,
   { ended }: ArrayProgress,
 ): Promise<Omit<JobArrayActivityView, 'failures'>> {
   const active = queue.dispatcher
-    .tasksInGroup(id)
-    .flatMap(({ record }) => (record.attempt > 0 ? record : []));
-  const after = Math.max(0, ended - timelineTasksMax);
-  const finished = await store.elements(id, { by: 'rank', after, limit: timelineTasksMax });
+    .tasksInGroup(array.id)
+    .flatMap(({ record }) => (mayHaveStarted(record) ? record : []));
+  const { finished, isComplete } = await readLatestStarted(store, array.id, ended);
   const shown = [
     ...new Map(
       [...finished, ...active.slice(0, timelineTasksMax)].map((task) => [task.id, task]),
@@ -94,12 +95,14 @@ async function readTimeline(
       const hasLast =
         isWaitingAgain(task) || history.some(({ attempt }) => attempt === task.attempt);
       const attempts: readonly Attempt[] = hasLast ? history : [...history, task];
+      const index = indexOfTask(task);
+      const item = valuesOf(array, index).join(' ').slice(0, timelineItemLengthMax);
       return attempts.flatMap(({ nodeId, state, startedAt, endedAt }) => {
         if (nodeId === null || startedAt === null) return [];
         const node = tasks.nameOfNode(nodeId);
         const endedMs = isTerminal(state) ? (endedAt ?? startedAt) : clock.wallNow();
         const times = { started_ms: Math.round(startedAt), ended_ms: Math.round(endedMs) };
-        return { index: indexOfTask(task), node, state, ...times };
+        return { index, task_id: task.id, ...(item !== '' && { item }), node, state, ...times };
       });
     }),
   );
@@ -111,10 +114,33 @@ async function readTimeline(
       is_retry: firsts.get(attempt.index) !== attempt,
     })),
     is_partial:
-      finished.length < ended ||
-      active.length > timelineTasksMax ||
-      retried.length > withHistory.size,
+      !isComplete || active.length > timelineTasksMax || retried.length > withHistory.size,
   };
+}
+
+/**
+ * Reads the finished tasks backwards, because the tasks that a cancellation removes from the queue end last.
+ * @param ended The rank of the task that ended last.
+ */
+async function readLatestStarted(store: InspectionDeps['store'], id: string, ended: number) {
+  const started: TaskRecord[] = [];
+  let readCount = 0;
+  let rank = ended;
+  while (rank > Math.max(0, ended - timelineScannedTasksMax) && started.length < timelineTasksMax) {
+    const after = Math.max(0, rank - timelineTasksMax);
+    const found = await store.elements(id, { by: 'rank', after, limit: rank - after });
+    // If tasks have been deleted, the page reaches into the previous one.
+    const page = found.filter((task) => (task.rank ?? 0) <= rank);
+    started.unshift(...page.filter(mayHaveStarted));
+    readCount += page.length;
+    rank = after;
+  }
+  const isComplete = readCount === ended && started.length <= timelineTasksMax;
+  return { finished: started.slice(-timelineTasksMax), isComplete };
+}
+
+function mayHaveStarted(task: TaskRecord): boolean {
+  return task.startedAt !== null || task.attempt > 1 || isWaitingAgain(task);
 }
 
 type Attempt = Pick<TaskRecord | AttemptRecord, 'nodeId' | 'state' | 'startedAt' | 'endedAt'>;

@@ -3,7 +3,7 @@
  * archive.
  */
 
-import type { Authoriser } from '../../../../cluster/access/controller.ts';
+import type { Actor, Authoriser } from '../../../../cluster/access/controller.ts';
 import { taskLimits } from '../../../../domain/tasks/limits.ts';
 import type { TaskRecord } from '../../../../domain/tasks/records.ts';
 import { submittedCommand } from '../../../../domain/tasks/slurm-command.ts';
@@ -12,7 +12,7 @@ import { MusterError } from '../../../../lib/errors.ts';
 import { isArrayId } from '../../../../lib/ids.ts';
 import { pick } from '../../../../lib/pick.ts';
 import type { Clock } from '../../../../lib/ports/clock.ts';
-import { ownedBy } from '../../../../lib/principals.ts';
+import { displayName, ownedBy } from '../../../../lib/principals.ts';
 import { isoTime, isoTimeOrNull } from '../../../../lib/wall-time.ts';
 import { PortableNames } from '../../../../lib/zip.ts';
 import type { Call } from '../../../../platform/controller.ts';
@@ -42,6 +42,7 @@ import {
   type ArrayProgress,
   type ArrayRecord,
   type ArrayTemplate,
+  elapsedMsOf,
   elementSpec,
   filesBy,
   indexOf,
@@ -75,6 +76,7 @@ const summaryFields = [
   'running',
   'max_running',
   'remaining_ms',
+  'elapsed_ms',
   'outputs_keyed_by',
   'created_at',
   'ended_at',
@@ -128,14 +130,14 @@ export class ArrayOperations {
   readonly endpoints: Operations<typeof endpoints, Call> = {
     list: (page, { caller }) => {
       const { items, total } = pageOf(this.#deps.arrays.all.toReversed(), page);
-      return { items: items.map((array) => this.#viewFor(caller, array)), total };
+      return { items: items.map((array) => this.viewFor(caller, array)), total };
     },
     show: ({ id }, { caller }) => {
       const named = isArrayId(id)
         ? undefined
         : newestNamed(this.#deps.arrays.all, id, caller.principal.actor);
       const array = named ?? this.#find(id);
-      return { ...this.#viewFor(caller, array), is_owner: this.#deps.access.owns(caller, array) };
+      return { ...this.viewFor(caller, array), is_owner: this.#deps.access.owns(caller, array) };
     },
     submit: async (submission, { caller, commit }) => {
       const { arrays, access } = this.#deps;
@@ -151,7 +153,7 @@ export class ArrayOperations {
       const array = this.#find(id);
       const hasFinished = () => this.#deps.arrays.progressOf(array).endedAt !== null;
       await this.#until(id, async () => hasFinished(), timeoutMs, abortSignal());
-      return this.#viewFor(caller, this.#find(id));
+      return this.viewFor(caller, this.#find(id));
     },
     results: async (
       { id, order = 'ended', after, files = false, timeout_ms: timeoutMs = 0 },
@@ -194,7 +196,7 @@ export class ArrayOperations {
     cancel: async ({ id }, { caller, commit }) => {
       const array = this.#findForUpdate(caller, id);
       if (this.#deps.arrays.progressOf(array).endedAt !== null) throw hasEnded(array);
-      const cancelReason = `cancelled by ${caller.principal.actor}`;
+      const cancelReason = `cancelled by ${displayName(caller.principal.actor)}`;
       await this.#deps.arrays.save({ ...array, cancelReason }, commit);
       return this.#view(this.#find(id));
     },
@@ -472,7 +474,8 @@ export class ArrayOperations {
     return array;
   }
 
-  #viewFor(caller: AuthenticatedCaller, array: ArrayRecord): JobArrayView {
+  /** Returns only a summary if the caller may not read the array. */
+  viewFor(caller: Actor, array: ArrayRecord): JobArrayView {
     const view = this.#view(array);
     if (this.#deps.access.mayRead(caller, array)) return view;
     return { ...pick(view, summaryFields), reason: null, command: [], is_summary: true };
@@ -509,6 +512,7 @@ export class ArrayOperations {
       }),
       max_running: array.maxRunning,
       remaining_ms: this.#remainingMs(array, progress),
+      elapsed_ms: elapsedMsOf(array, progress, this.#deps.clock.wallNow()),
       outputs_keyed_by: filesBy(array),
       created_at: isoTime(array.createdAt),
       ended_at: isoTimeOrNull(progress.endedAt),

@@ -74,6 +74,8 @@ export interface ArrayProgress {
   /** Time of the submission or latest retry, and the value of `ended` at that time. */
   readonly since: { readonly at: number; readonly ended: number };
   readonly endedAt: number | null;
+  /** The total time between an end of the array and the retry that followed. Absent before a retry. */
+  readonly pausedMs?: number;
   /**
    * The results on the first `talliedNodesMax` nodes, over all retries. Absent unless nodes share the
    * elements.
@@ -139,6 +141,12 @@ export function isEnding(array: ArrayRecord, progress: ArrayProgress): boolean {
  */
 function awaitsDependencies({ spec }: ArrayRecord, { isOpen }: ArrayProgress): boolean {
   return spec.after !== undefined && !isOpen;
+}
+
+/** Returns the time since the submission, without the waits before retries. It stops when the array ends. */
+export function elapsedMsOf(array: ArrayRecord, progress: ArrayProgress, wallMs: number): number {
+  const { endedAt, pausedMs = 0 } = progress;
+  return Math.max(0, Math.round((endedAt ?? wallMs) - array.createdAt - pausedMs));
 }
 
 /** Returns the index (`MUSTER_INDEX`) of the element at a position. */
@@ -207,11 +215,12 @@ export class ArrayTurn {
   /** Applies a pending retry request by queueing all failed and cancelled elements again. */
   repeat(at: number): void {
     const { repeats, count } = this.#array;
-    const { ended, failed, cancelled, again } = this.progress;
+    const { ended, failed, cancelled, again, endedAt } = this.progress;
     if (repeats === this.progress.repeats) return;
+    const pausedMs = (this.progress.pausedMs ?? 0) + Math.max(0, at - (endedAt ?? at));
     if (this.#array.spec.nodes !== undefined) {
       // Restart all ranks of a multi-node job, including those that have completed.
-      this.progress = { ...newProgress(at), repeats, ended, since: { at, ended } };
+      this.progress = { ...newProgress(at), repeats, ended, since: { at, ended }, pausedMs };
       return;
     }
     for (let block = 0; block * elementsPerBlock < count; block++) {
@@ -227,6 +236,7 @@ export class ArrayTurn {
       again: again + failed + cancelled,
       since: { at, ended },
       endedAt: null,
+      pausedMs,
       isOpen: false,
       blockedBecause: null,
     };

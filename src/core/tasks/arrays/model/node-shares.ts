@@ -1,6 +1,4 @@
-/**
- * How the elements of a job array were shared between the nodes. The CLI and the console use the same text.
- */
+/** How the elements of a job array were shared between the nodes. */
 import type { NodeTallies } from '../../../scheduler/array-results.ts';
 
 /** One node's part of a job array, in the form of the API. */
