@@ -1,5 +1,5 @@
 /**
- * Live cluster data for the views. Pages of the node and task lists are mirrored from server-sent
+ * Live cluster data for the views. Pages of the node and job lists are mirrored from server-sent
  * event streams (a snapshot followed by updates). The cluster status is polled.
  */
 
@@ -8,11 +8,10 @@ import { useEffect } from 'preact/hooks';
 import type {
   ListedGpuView,
   ListedNodeView,
+  LiveJobTotals,
+  LiveJobView,
   LiveListEvent,
-  LiveTaskTotals,
-  LiveTaskView,
   NodeListTotals,
-  PaginationView,
   StatusView,
   TableSnapshot,
   TableUpdate,
@@ -237,45 +236,25 @@ function byPosition(left: { readonly position: number }, right: { readonly posit
   return left.position - right.position;
 }
 
-/** The current contents of one page of the task list. */
-interface LiveTaskPage {
-  readonly items: readonly LiveTaskView[];
-  readonly pagination: Required<PaginationView>;
+/** The current contents of one page of the job list. */
+export interface LiveJobPage {
+  readonly jobs: readonly LiveJobView[];
+  readonly totals: LiveJobTotals;
 }
 
-/** Subscribes to one page of the task list. `data` is null until the first snapshot arrives. */
-export function useTaskPage(
+/** Subscribes to one page of the job list. `data` is null until the first snapshot arrives. */
+export function useJobPage(
   filter: Readonly<Record<string, string>>,
   { page, pageSize }: { readonly page: number; readonly pageSize: number },
-): { readonly data: LiveTaskPage | null; readonly error: ApiError | null } {
-  const query = new URLSearchParams({
-    ...filter,
-    page: String(page),
-    page_size: String(pageSize),
-  });
-  const { tables, error } = useTables(`/stream/tasks?${query}`);
-  if (tables.value === null) return { data: null, error: error.value };
-  const { rows } = tables.value;
+): { readonly data: LiveJobPage | null; readonly error: ApiError | null } {
+  const query = new URLSearchParams({ ...filter, page: String(page), page_size: String(pageSize) });
+  const { tables, error } = useTables(`/stream/jobs?${query}`);
   // The stream's schema defines the row type of each table.
-  const tasks = (rows['tasks'] ?? []) as readonly LiveTaskView[];
-  // The API schema defines the rows of this table.
-  const [totals] = (rows['totals'] ?? []) as readonly LiveTaskTotals[];
-  const total = totals?.total_items ?? tasks.length;
-  const pages = Math.ceil(total / pageSize);
-  return {
-    data: {
-      items: tasks.toSorted(byPosition),
-      pagination: {
-        page,
-        page_size: pageSize,
-        total_items: total,
-        total_pages: pages,
-        has_next: page < pages,
-        has_previous: page > 1,
-      },
-    },
-    error: error.value,
+  const { jobs = [], totals: [totals] = [] } = (tables.value?.rows ?? {}) as {
+    readonly jobs?: readonly LiveJobView[];
+    readonly totals?: readonly LiveJobTotals[];
   };
+  return { data: totals ? { jobs: jobs.toSorted(byPosition), totals } : null, error: error.value };
 }
 
 /** The latest cluster status; null until the first response. */

@@ -11,6 +11,7 @@ function currentUrl(): URL {
     .replace(/^\/fleet(?=\/|$)/, '/hardware')
     .replace(/^\/hardware\/(?=.)/, '/nodes/')
     .replace(/^\/settings\/controllers$/, '/controllers');
+  if (current.pathname === '/arrays') current.href = new URL('/tasks?q=kind:array', current).href;
   if (current.href !== window.location.href) history.replaceState(null, '', current);
   return current;
 }

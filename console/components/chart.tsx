@@ -2,7 +2,7 @@
 import { useSignal } from '@preact/signals';
 import { useEffect, useRef } from 'preact/hooks';
 import { isLight } from '../api/theme.ts';
-import { celsius, percent, size } from '../model/format.ts';
+import { byteRate, celsius, percent, size, timestamp } from '../model/format.ts';
 import { sparklinePath } from '../model/sparkline.ts';
 import type { ChartLine, ChartPoint, ChartTimes, ChartUnit, Plot } from './plot.ts';
 import './chart.css';
@@ -13,7 +13,7 @@ export const chartUnits = {
   /** 100 % is one core. */
   cores: { format: percent },
   bytes: { format: size, isBinary: true },
-  rate: { format: (bytes) => `${size(bytes)}/s`, isBinary: true },
+  rate: { format: byteRate, isBinary: true },
   temperature: { format: celsius },
 } as const satisfies Record<string, ChartUnit>;
 
@@ -63,9 +63,7 @@ export function Chart({
     <figure class="chart">
       <figcaption>
         {title}{' '}
-        {hovered === null ? null : (
-          <span class="muted">{new Date(hovered.atMs).toLocaleString()}</span>
-        )}
+        {hovered === null ? null : <span class="muted">{timestamp(hovered.atMs, Date.now())}</span>}
       </figcaption>
       <div ref={container} class="plot" role="img" aria-label={`Line chart: ${title}`} />
       <ul class="chart-legend">

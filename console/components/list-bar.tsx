@@ -12,7 +12,7 @@ import { parseViews, type SavedView, withView } from '../model/saved-views.ts';
 import type { Column } from './table.tsx';
 import type { ViewState } from './view-state.ts';
 
-/** A list's toolbar: filter, page-specific actions, saved views, column picker and CSV export. */
+/** A list's toolbar: quick filters, filter, saved views, column picker and CSV export. */
 export function ListBar<Row>({
   name,
   view,
@@ -35,13 +35,13 @@ export function ListBar<Row>({
 }) {
   return (
     <div class="list-bar">
+      {children}
       <FilterBox
         text={view.filter}
         onInput={(text) => view.setFilter(text)}
         example={example}
         problem={problem}
       />
-      {children}
       <ViewsMenu key={name} list={name} view={view} />
       <ColumnMenu view={view} columns={columns} />
       <button
@@ -206,14 +206,15 @@ export function QuickFilters({
   readonly chosen: string;
 }) {
   return (
-    <nav class="quick" aria-label={label}>
+    <nav class="segmented" aria-label={label}>
       {filters.map(({ filter, label: name, found }) => (
         <a
           key={name}
           href={`/${list}${search({ q: filter, page: null })}`}
           aria-current={chosen === filter}
         >
-          {name} <span class="muted">{found === null ? '' : count(found)}</span>
+          {name}
+          {found !== null && <span class="muted"> {count(found)}</span>}
         </a>
       ))}
     </nav>

@@ -2,7 +2,9 @@
  * A wrapper around uPlot. It is a separate module so that the library is loaded only when a chart
  * is shown.
  */
+
 import UPlot from 'uplot';
+import { dayAndMonth, hourAndMinute, timeOfDay } from '../model/format.ts';
 import 'uplot/dist/uPlot.min.css';
 import { averaged, roundTicks, withGaps } from '../model/chart-scale.ts';
 
@@ -141,13 +143,6 @@ export function plot(container: HTMLElement, { unit, styles, onHover }: PlotOpti
 
 /** Formats a tick with the precision that the distance between ticks requires. */
 function timeLabel(atMs: number, stepMs: number): string {
-  const date = new Date(atMs);
-  if (stepMs >= 86_400_000) return date.toLocaleDateString([], { month: 'short', day: 'numeric' });
-  const seconds = stepMs < 60_000 ? { second: '2-digit' as const } : {};
-  return date.toLocaleTimeString([], {
-    hour: '2-digit',
-    minute: '2-digit',
-    hourCycle: 'h23',
-    ...seconds,
-  });
+  if (stepMs >= 86_400_000) return dayAndMonth(atMs);
+  return stepMs < 60_000 ? timeOfDay(atMs) : hourAndMinute(atMs);
 }

@@ -111,3 +111,8 @@ export function Verdict({
     </span>
   );
 }
+
+/** The state of a task. A replica does not get cancelled: its service stops it, for example to sleep. */
+export function shownState(state: string, isReplica: boolean | undefined): string {
+  return isReplica && state === 'cancelled' ? 'stopped' : state;
+}

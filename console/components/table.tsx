@@ -1,15 +1,15 @@
 /** The main data table, with sorting, row selection and virtual scrolling. */
 
 import { type Signal, signal, useSignal } from '@preact/signals';
-import { ArrowDown, ArrowUp } from 'lucide-preact';
+import { ArrowDown, ArrowUp, TriangleAlert } from 'lucide-preact';
 import type { ComponentChildren, RefObject } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
 import { navigate } from '../api/location.ts';
-import { sanitise } from '../model/format.ts';
+import { count, sanitise } from '../model/format.ts';
 import type { Level } from './state.tsx';
 import type { ViewState } from './view-state.ts';
 
-const rowHeight = 28;
+const rowHeight = 32;
 /** Text up to this length is never truncated. */
 const untruncatedLengthMax = 14;
 /**
@@ -87,7 +87,7 @@ export function Table<Row>(props: TableProps<Row>) {
       </table>
       {isNarrow.value && rows.length > cardsMax ? (
         <p class="muted">
-          {rows.length - cardsMax} more not shown. Use the filter to narrow the list.
+          {count(rows.length - cardsMax)} more not shown. Use the filter to narrow the list.
         </p>
       ) : null}
     </div>
@@ -249,21 +249,25 @@ function Cell<Row>({
   const value = column.value(row);
   const content = column.cell?.(row) ?? (value === null ? '–' : sanitise(String(value)));
   const share = isRepeated ? null : (column.share?.(row) ?? null);
+  const level = column.level?.(row);
   const classes = [
     column.isNumber ? 'number' : '',
     column.isLong && String(value).length > untruncatedLengthMax ? 'long' : '',
-    column.level?.(row) ?? '',
+    level ?? '',
     isRepeated ? 'repeated' : '',
     value === null || value === '' ? 'unknown' : '',
   ];
   return (
     <td class={classes.join(' ')} data-title={column.title} onMouseEnter={titleIfTruncated}>
       {share === null ? null : (
-        <span class="bar" style={{ width: `${Math.min(100, Math.max(0, share))}%` }} />
+        <span class="bar" style={{ '--share': `${Math.min(100, Math.max(0, share))}%` }} />
       )}
       {children}
       {href === undefined ? (
         <span class="value" key={String(value)}>
+          {level === 'warning' || level === 'danger' ? (
+            <TriangleAlert class="level" role="img" aria-label="Warning" />
+          ) : null}
           {content}
         </span>
       ) : (

@@ -4,9 +4,10 @@ import { test } from 'node:test';
 import * as fc from '../../tests/support/properties.ts';
 import {
   ago,
+  bitRate,
+  dateAndTime,
   duration,
   escapeInvisible,
-  kilobits,
   linkSpeed,
   plural,
   sanitise,
@@ -23,13 +24,19 @@ test('link speeds use the same labels as CoreLink', () => {
 test('formats sizes, durations and counts compactly', () => {
   assert.deepEqual([0, 1536, 8 * 2 ** 30, null].map(size), ['0 B', '1.5 KiB', '8 GiB', '–']);
   assert.deepEqual([3, 4200, 61_000, 3_661_000, 90_061_000].map(duration), [
-    '3 ms',
-    '4.2 s',
+    '3ms',
+    '4.2s',
     '1m 1s',
     '1h 1m',
     '1d 1h',
   ]);
-  assert.equal(kilobits(1000), '8.00');
+  assert.deepEqual([0, 1000, 124_990, 954_140, 1.25e9].map(bitRate), [
+    '0 kbit/s',
+    '8 kbit/s',
+    '1 Mbit/s',
+    '7.6 Mbit/s',
+    '10 Gbit/s',
+  ]);
   assert.deepEqual([plural(1, 'node'), plural(1902, 'task')], ['1 node', '1,902 tasks']);
 });
 
@@ -38,15 +45,15 @@ test('formats past times and clamps future times to now', () => {
   assert.equal(ago('2026-01-01T00:00:18Z', now), '42s ago');
   assert.equal(ago('2026-01-01T00:00:55Z', now), '5s ago');
   assert.equal(ago('2026-01-01T00:05:00Z', now), 'now');
+  assert.equal(ago('2025-12-31T23:42:39Z', now), '18m ago');
   assert.equal(ago(null, now), 'never');
 });
 
 test('a timestamp includes the date unless it is today', () => {
   const now = new Date(2026, 0, 2, 12).getTime();
   const at = (day: number) => timestamp(new Date(2026, 0, day, 9, 30).toISOString(), now);
-  assert.match(at(1), /2026/);
-  assert.doesNotMatch(at(2), /2026/);
-  assert.match(at(2), /30/);
+  assert.deepEqual([at(1), at(2)], ['1 Jan 2026, 09:30:00', '09:30:00']);
+  assert.equal(dateAndTime(new Date(2026, 0, 2, 17, 25).getTime()), '2 Jan 2026, 17:25');
 });
 
 test('escapes invisible characters and keeps newlines and tabs', () => {

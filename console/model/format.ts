@@ -1,7 +1,11 @@
 /** Formats numbers and times for display, and sanitises untrusted strings. */
 
+import { formatDuration } from '../../src/lib/duration.ts';
+import { displayName } from '../../src/lib/principals.ts';
+
 const dash = '–';
 const textLengthMax = 200;
+const bitRateUnits = ['kbit/s', 'Mbit/s', 'Gbit/s'] as const;
 const sizeUnits = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'] as const;
 
 /** Control characters, zero-width characters and bidirectional text controls. */
@@ -28,12 +32,9 @@ export function escapeInvisible(text: string): string {
   );
 }
 
-/**
- * Returns an owner's display name: `user:anna` becomes `anna`. API keys keep their prefix
- * (`key:ci`).
- */
+/** Returns an owner's sanitised display name. */
 export function ownerName(owner: string): string {
-  return owner.replace(/^(user|session):/, '');
+  return sanitise(displayName(owner));
 }
 
 /** Formats bytes, for example as `7.8 GiB`. */
@@ -61,38 +62,24 @@ export function celsius(value: number | null | undefined): string {
   return value === null || value === undefined ? dash : `${Math.round(value)} °C`;
 }
 
-/** Formats a duration with at most two units: `1d 2h`, `3m 20s`, `4.2 s`, `300 ms`. */
+/** Formats a duration as the CLI does, but in whole seconds from 10 s: `1d 2h`, `3m 20s`, `4.2s`, `300ms`. */
 export function duration(ms: number | null | undefined): string {
   if (ms === null || ms === undefined) return dash;
-  if (ms < 1000) return `${Math.max(0, Math.round(ms))} ms`;
-  if (ms < 10_000) return `${(ms / 1000).toFixed(1)} s`;
-  const seconds = Math.floor(ms / 1000);
-  const parts = [
-    [Math.floor(seconds / 86_400), 'd'],
-    [Math.floor(seconds / 3600) % 24, 'h'],
-    [Math.floor(seconds / 60) % 60, 'm'],
-    [seconds % 60, 's'],
-  ] as const;
-  const first = parts.findIndex(([amount]) => amount > 0);
-  const shown = parts.slice(first, first + 2).filter(([amount]) => amount > 0);
-  return shown.map(([amount, unit]) => `${amount}${unit}`).join(' ');
+  return formatDuration(ms < 10_000 ? ms : ms - (ms % 1000));
 }
 
-/**
- * Formats a past ISO 8601 time, for example as `12s ago`. Future times (clock skew) become `now`.
- */
+/** Formats a past ISO 8601 time with one unit, such as `12m ago`. Future times (clock skew) become `now`. */
 export function ago(time: string | null | undefined, nowMs: number): string {
   if (time === null || time === undefined) return 'never';
-  const seconds = Math.max(0, Math.floor((nowMs - Date.parse(time)) / 1000));
-  return seconds === 0 ? 'now' : `${duration(seconds * 1000).replace('.0 s', 's')} ago`;
+  const ms = nowMs - Date.parse(time);
+  const unitMs = [86_400_000, 3_600_000, 60_000, 1000].find((unit) => ms >= unit);
+  return unitMs === undefined ? 'now' : `${duration(ms - (ms % unitMs))} ago`;
 }
 
 /** Formats a future ISO 8601 time, for example as `in 9m 58s`. Past times become `expired`. */
 export function until(time: string, nowMs: number): string {
   const leftMs = Date.parse(time) - nowMs;
-  return leftMs <= 0
-    ? 'expired'
-    : `in ${duration(Math.ceil(leftMs / 1000) * 1000).replace('.0 s', 's')}`;
+  return leftMs <= 0 ? 'expired' : `in ${duration(Math.ceil(leftMs / 1000) * 1000)}`;
 }
 
 /**
@@ -104,10 +91,17 @@ export function linkSpeed(mbps: number | null | undefined): string {
   return mbps < 1000 ? `${mbps}M` : `${rounded(mbps / 1000)}G`;
 }
 
-/** Converts bytes per second to kilobits per second, without the unit. */
-export function kilobits(bytesPerSecond: number | null | undefined): string {
+/** Formats network traffic, for example as `7.6 Mbit/s`. */
+export function bitRate(bytesPerSecond: number | null | undefined): string {
   if (bytesPerSecond === null || bytesPerSecond === undefined) return dash;
-  return ((bytesPerSecond * 8) / 1000).toFixed(2);
+  const kilobits = (bytesPerSecond * 8) / 1000;
+  const unit = kilobits < 999.5 ? 0 : kilobits < 999_500 ? 1 : 2;
+  return `${rounded(kilobits / 1000 ** unit)} ${bitRateUnits[unit]}`;
+}
+
+/** Formats the rate of a disk or a transfer, for example as `12 MiB/s`. */
+export function byteRate(bytesPerSecond: number): string {
+  return `${size(bytesPerSecond)}/s`;
 }
 
 /** Formats a count with thousands separators, for example as `1,902`. */
@@ -132,21 +126,30 @@ function rounded(value: number): string {
   return value >= 100 ? value.toFixed(0) : value.toFixed(1).replace(/\.0$/, '');
 }
 
-/** Formats a timestamp in the local time zone. The date is omitted if it is today. */
-export function timestamp(iso: string, nowMs: number): string {
-  const at = new Date(iso);
-  const isToday = at.toDateString() === new Date(nowMs).toDateString();
-  return isToday ? at.toLocaleTimeString() : at.toLocaleString();
+/** Times have the browser's time zone, but one notation, because the text around them is English. */
+const formatOf = (options: Intl.DateTimeFormatOptions) => {
+  const format = new Intl.DateTimeFormat('en-GB', { hourCycle: 'h23', ...options });
+  return (time: string | number): string => format.format(new Date(time));
+};
+const dayFields = { day: 'numeric', month: 'short' } as const;
+const minuteFields = { hour: '2-digit', minute: '2-digit' } as const;
+
+/** `20:21` */
+export const hourAndMinute = formatOf(minuteFields);
+/** `20:21:05` */
+export const timeOfDay = formatOf({ ...minuteFields, second: '2-digit' });
+/** `1 Jan` */
+export const dayAndMonth = formatOf(dayFields);
+/** `1 Jan 2027` */
+export const calendarDate = formatOf({ ...dayFields, year: 'numeric' });
+
+/** `1 Jan 2027, 20:21` */
+export function dateAndTime(time: string | number): string {
+  return `${calendarDate(time)}, ${hourAndMinute(time)}`;
 }
 
-/** Formats a timestamp in the local time zone, for example as `Fri, 1 Jan 2027, 20:21`. */
-export function dateAndTime(iso: string): string {
-  return new Date(iso).toLocaleString(undefined, {
-    weekday: 'short',
-    day: 'numeric',
-    month: 'short',
-    year: 'numeric',
-    hour: '2-digit',
-    minute: '2-digit',
-  });
+/** Formats a time to the second. The date is omitted if it is today. */
+export function timestamp(time: string | number, nowMs: number): string {
+  const date = calendarDate(time);
+  return date === calendarDate(nowMs) ? timeOfDay(time) : `${date}, ${timeOfDay(time)}`;
 }

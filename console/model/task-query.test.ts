@@ -6,8 +6,7 @@ import { taskQuery } from './task-query.ts';
 function queryOf(text: string): Readonly<Record<string, string>> {
   const parsed = taskQuery(text);
   assert.ok(parsed.ok, `${text}: ${parsed.ok ? '' : parsed.problem}`);
-  const { array, ...query } = parsed.query;
-  return array === 'none' ? query : parsed.query;
+  return parsed.query;
 }
 
 function problemOf(text: string): string {
@@ -25,8 +24,9 @@ test('filters by name, node and owner, and treats a bare word as a name', () => 
   });
 });
 
-test('the tasks of a job array are listed only when the filter names the array', () => {
-  assert.deepEqual(taskQuery(''), { ok: true, query: { array: 'none' } });
+test('filters by job array and kind, and accepts a user as the list shows it', () => {
+  assert.deepEqual(queryOf('kind:replica owner:anna'), { kind: 'replica', owner: 'user:anna' });
+  assert.match(problemOf('kind:pod'), /valid kinds/);
   assert.deepEqual(queryOf('array:g12 state:bad'), { array: 'g12', state: 'failed,timeout' });
 });
 

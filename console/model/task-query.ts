@@ -17,12 +17,14 @@ export const taskStates = [
 /** The terminal states. */
 export const endStates: readonly string[] = taskStates.slice(taskStates.indexOf('completed'));
 
-const fields = ['state', 'node', 'owner', 'name', 'array'] as const;
+const fields = ['state', 'node', 'owner', 'name', 'kind', 'array', 'program'] as const;
+const kinds = ['array', 'replica'];
 
 /** Aliases that match several states. */
 const stateAliases: Readonly<Record<string, readonly string[]>> = {
   waiting: ['pending', 'queued'],
   active: ['assigned', 'running'],
+  stopped: ['cancelled'],
   bad: ['failed', 'timeout'],
 };
 
@@ -59,12 +61,22 @@ export function taskQuery(text: string): TaskQuery {
   }
   if (states.length === 0)
     return invalid(`no state matches; valid states are ${taskStates.join(', ')}`);
+  const { kind, owner } = query;
+  if (kind !== undefined && !kinds.includes(kind))
+    return invalid(`valid kinds are ${kinds.join(', ')}`);
   return {
     ok: true,
-    // Hide the tasks of job arrays unless the filter names an array, because each array has its own
-    // row.
-    query: { array: 'none', ...query, ...(states !== taskStates && { state: states.join(',') }) },
+    query: {
+      ...query,
+      ...(owner && { owner: ownerOf(owner) }),
+      ...(states !== taskStates && { state: states.join(',') }),
+    },
   };
+}
+
+/** The list shows users without their prefix, so the filter accepts that form too. */
+function ownerOf(name: string): string {
+  return ['local', 'cluster'].includes(name) || name.includes(':') ? name : `user:${name}`;
 }
 
 /** Tests a state against a term with comma-separated states or aliases. */

@@ -2,7 +2,6 @@
 
 import { useSignal } from '@preact/signals';
 import { needsAttention } from '../../src/core/high-availability/backups/model/status.ts';
-import { formatSize } from '../../src/lib/size.ts';
 import { request } from '../api/api.ts';
 import { isAdmin } from '../api/identity.ts';
 import { useEndpoint } from '../api/live.ts';
@@ -10,7 +9,7 @@ import { useAction } from '../api/use-action.ts';
 import { ErrorMessage, LoadingOrError } from '../components/feedback.tsx';
 import { PropertyList } from '../components/panel.tsx';
 import { CopyText } from '../components/share.tsx';
-import { ago, sanitise } from '../model/format.ts';
+import { ago, sanitise, size } from '../model/format.ts';
 import { Operations } from './volumes/operations.tsx';
 import { ApplicationBackups } from './volumes/volume-backups.tsx';
 
@@ -53,7 +52,7 @@ function ClusterBackups() {
           facts={[
             ['Location', sanitise(newest.location)],
             ['Created', ago(newest.created_at, Date.now())],
-            ['Size', formatSize(newest.size_bytes)],
+            ['Size', size(newest.size_bytes)],
             ['Omitted inputs', String(newest.omitted_files)],
             ['Last error', problem === null ? '–' : sanitise(problem)],
           ]}

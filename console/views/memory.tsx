@@ -176,5 +176,5 @@ function regionsText({ regions, persistent, replicated, degraded }: Allocation):
 }
 
 function nameOf(owner: string | null): string {
-  return owner === null ? 'local process' : sanitise(ownerName(owner));
+  return owner === null ? 'local process' : ownerName(owner);
 }

@@ -77,7 +77,7 @@ const secondaryPages = new Map<string, readonly [title: string, parent: string]>
   ['members', ['Members', 'nodes']],
   ['pools', ['Pools', 'nodes']],
   ['controllers', ['Controllers', 'nodes']],
-  ['arrays', ['Job arrays', 'tasks']],
+  ['arrays', ['Job array', 'tasks']],
   ['schedules', ['Schedules', 'tasks']],
   ['requests', ['Request logs', 'events']],
   ['trust', ['Trust this cluster', 'settings']],
@@ -92,25 +92,22 @@ export function pageTitle(page: string): string {
   return entry?.[1] ?? secondaryPages.get(page)?.[0] ?? 'Console';
 }
 
-/** The pages that share a navigation entry, with the labels of their tabs. */
-const sections: readonly Readonly<Record<string, string>>[] = [
-  { tasks: 'Queue', arrays: 'Job arrays', schedules: 'Schedules' },
-  {
-    nodes: 'Allocation',
-    hardware: 'Hardware',
-    compare: 'Compare',
-    pools: 'Pools',
-    controllers: 'Controllers',
-    members: 'Gossip',
-  },
-];
+/** The pages under Nodes, with the labels of their tabs. */
+const nodeTabs = {
+  nodes: 'Allocation',
+  hardware: 'Hardware',
+  compare: 'Compare',
+  pools: 'Pools',
+  controllers: 'Controllers',
+  members: 'Gossip',
+};
 
-/** The tabs of the section that has the current page. */
+/** The tabs of the pages under Nodes. */
 export function SectionTabs() {
   const [current = ''] = segments.value;
   return (
     <nav class="tabs" aria-label="Section">
-      {Object.entries(sections.find((tabs) => current in tabs) ?? {}).map(([page, label]) => (
+      {Object.entries(nodeTabs).map(([page, label]) => (
         <a key={page} href={`/${page}`} aria-current={page === current}>
           {label}
         </a>

@@ -38,7 +38,7 @@ export function Shares() {
       <div class="title">
         <h1>Shares</h1>
         {isAdmin() && (
-          <DialogButton label="Share directory…" onClosed={refresh}>
+          <DialogButton label="Share directory…" class="primary" onClosed={refresh}>
             {(onClose) => <ShareDialog onClose={onClose} />}
           </DialogButton>
         )}

@@ -22,17 +22,16 @@ import { Dialog } from '../components/dialog.tsx';
 import { Empty } from '../components/feedback.tsx';
 import { lazy } from '../components/lazy.tsx';
 import { SignOutButton } from '../components/sign-out.tsx';
-import { count, ownerName, percent, plural, sanitise } from '../model/format.ts';
-import { Alerts } from './alerts/alerts.tsx';
+import { count, ownerName, percent, plural, sanitise, timeOfDay } from '../model/format.ts';
 import { Events } from './cluster/events.tsx';
 import { Overview } from './cluster/overview.tsx';
 import { Navigation, pageTitle } from './navigation.tsx';
 import { Hardware } from './nodes/hardware.tsx';
 import { AddNodeDialog } from './nodes/invite.tsx';
 import { Nodes } from './nodes/nodes.tsx';
-import { JobArrays } from './tasks/arrays.tsx';
 import { Tasks } from './tasks/tasks.tsx';
 
+const Alerts = lazy(async () => (await import('./alerts/alerts.tsx')).Alerts);
 const ArrayPage = lazy(async () => (await import('./tasks/array-page.tsx')).ArrayPage);
 const NodePage = lazy(async () => (await import('./nodes/node-page.tsx')).NodePage);
 const Controllers = lazy(async () => (await import('./nodes/controllers.tsx')).Controllers);
@@ -137,7 +136,7 @@ function View({ view, id }: { readonly view: string; readonly id: string | undef
     case 'nodes':
       return id === undefined ? <Nodes /> : <NodePage key={id} id={id} />;
     case 'arrays':
-      return id === undefined ? <JobArrays /> : <ArrayPage key={id} id={id} />;
+      return <ArrayPage key={id} id={id ?? ''} />;
     case 'tasks':
       return <Tasks taskId={id} />;
     case 'requests':
@@ -185,7 +184,7 @@ function Help({ onClose }: { readonly onClose: () => void }) {
 function ConnectionBanner() {
   const nodes = useNodeTotals();
   if (lostSince.value === null) return null;
-  const since = new Date(lostSince.value).toLocaleTimeString();
+  const since = timeOfDay(lostSince.value);
   const knownBy = nodes?.knownBy ?? null;
   return (
     <div class="lost" role="alert">
@@ -265,7 +264,8 @@ function NodeSummary({ totals }: { readonly totals: NodeListTotals }) {
         <b>
           {count(online)} of {count(nodes)}
         </b>{' '}
-        nodes<span class="wide"> online</span>
+        {nodes === 1 ? 'node' : 'nodes'}
+        <span class="wide"> online</span>
       </a>
       {gpus === 0 ? null : (
         <a href="/hardware" class="wide">
@@ -276,17 +276,17 @@ function NodeSummary({ totals }: { readonly totals: NodeListTotals }) {
   );
 }
 
-function TaskSummary({ status: { tasks, alerts, store } }: { readonly status: StatusView }) {
-  const waiting = tasks.queued + tasks.pending;
+function TaskSummary({ status: { jobs, alerts, store } }: { readonly status: StatusView }) {
+  const { running = 0, waiting = 0 } = jobs ?? {};
   return (
     <>
       <a href="/tasks?q=state:active">
-        <b>{plural(tasks.running + tasks.assigned, 'task')}</b>
+        <b>{plural(running, 'task')}</b>
         <span class="wide"> running</span>
       </a>
       {waiting === 0 ? null : (
-        <a href="/tasks?q=state:waiting">
-          <b>{count(waiting)}</b> queued
+        <a href="/tasks?q=state:waiting" class="wide">
+          <b>{count(waiting)}</b> waiting
         </a>
       )}
       {alerts.open === 0 ? null : (

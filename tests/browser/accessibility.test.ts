@@ -1,6 +1,7 @@
 /** Checks pages, panels and dialogs for serious axe-core findings, overflow and unusable controls. */
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
+import { TestWorker } from '../../src/daemon/testing/worker.ts';
 import { addWorkloads, startDemoCluster } from './demo-cluster.ts';
 import {
   axeFindings,
@@ -62,7 +63,10 @@ test('a laptop screen shows the whole navigation and the machines, and only the 
   assert.ok(map && map.y + map.height < 800);
   assert.equal(await page.locator('.rail').evaluate((it) => it.scrollHeight - it.clientHeight), 0);
   const problems = await page.getByRole('region', { name: 'Needs attention' }).innerText();
-  assert.match(problems, /^Needs attention\s+Service wiki: .*does not match nowhere$/);
+  assert.match(
+    problems,
+    /^Needs attention\s+Service wiki: .*does not match nowhere\s+.*muster why \w+$/,
+  );
 });
 
 test('the overview orders the machines by name, and shows the GPUs without scrolling', async () => {
@@ -85,7 +89,7 @@ test('a viewer is offered no action that changes the cluster', async () => {
   await viewer.locator('.account').getByText('viewer', { exact: true }).waitFor();
   const paths = [
     ...['overview', 'projects', 'services', 'services/photos', 'tasks', `tasks/${running}`],
-    ...['arrays', `arrays/${sweep}`, 'schedules', 'volumes', 'shares', 'secrets', 'backups'],
+    ...[`arrays/${sweep}`, 'schedules', 'volumes', 'shares', 'secrets', 'backups'],
     ...['nodes', 'nodes/rig', 'pools', 'controllers', 'alerts', 'policies'],
   ];
   const changes =
@@ -119,7 +123,7 @@ test('pages without a navigation entry are accessible and fit the screen', async
       '/pools',
       '/controllers',
       '/nodes/rig',
-      '/arrays',
+      '/tasks?q=kind:replica',
       `/arrays/${sweep}`,
       '/members',
       '/schedules',
@@ -159,4 +163,27 @@ test('dialogs are accessible and fit the screen', async () => {
     await page.keyboard.press('Escape');
     await page.locator('dialog').waitFor({ state: 'detached' });
   }
+});
+
+test('an alert is shown once with its remedy, and only a full disk or memory has a warning', async () => {
+  const worker = new TestWorker(demo.cluster, await demo.cluster.join('full'), {
+    heartbeat_ms: 600_000,
+  });
+  worker.reportMetrics({ system_metrics: { cpu_usage: 100, memory_usage: 50, disk_usage: 96 } });
+  await demo.post('/alerts/rules/disk_full', { hold_ms: 0 });
+  await showPath(page, '/overview');
+  await page.getByRole('link', { name: '1 alert' }).waitFor();
+  const problem = page
+    .getByRole('region', { name: 'Needs attention' })
+    .getByRole('listitem')
+    .filter({ hasText: 'disk on full is 96 % full' });
+  await problem.getByRole('img', { name: 'Error' }).waitFor();
+  assert.match(await problem.innerText(), /muster df --verbose --on full/);
+  const tile = page.getByRole('listitem').filter({ has: page.getByTitle('full', { exact: true }) });
+  assert.deepEqual(
+    await tile.locator('span.warning:has([aria-label="Nearly full"])').allTextContents(),
+    [' 96 %'],
+  );
+  assert.deepEqual(await scan('#content'), []);
+  assert.deepEqual(await scanPaths('#content', ['/alerts', '/nodes', '/nodes/full']), []);
 });

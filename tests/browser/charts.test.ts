@@ -19,7 +19,7 @@ test('a node’s charts have legends, and the time range is part of the URL', as
   await page.getByLabel('Time range').selectOption('7d');
   await page.waitForURL(/range=7d/);
   await page.reload();
-  await page.getByRole('heading', { name: 'Last 7 days' }).waitFor();
+  assert.equal(await page.getByLabel('Time range').inputValue(), '7d');
   await chart.locator('canvas').waitFor();
   await chart.getByText(/^Memory \d+ %$/).waitFor();
   assert.match(

@@ -82,7 +82,8 @@ test('filters the list and opens and closes rows by keyboard', async () => {
   await page.keyboard.press('/');
   await page.keyboard.type('state:cancelled');
   await page.keyboard.press('Enter');
-  await page.getByRole('main').getByText('1 task', { exact: true }).waitFor();
+  await page.locator('[aria-current="true"]', { hasText: 'All' }).waitFor({ state: 'detached' });
+  await page.locator('table[aria-rowcount="2"]').getByText('cancelled', { exact: true }).waitFor();
   await page.keyboard.press('j');
   await page.keyboard.press('Enter');
   await page.waitForURL(/\/tasks\/\w+\?q=state%3Acancelled/);
@@ -120,7 +121,7 @@ test('the node page shows charts, drains the node and requires its name for remo
   await page.getByText('No nodes match the filter').waitFor();
   await filter.fill('os:linux -rack:2');
   await page.getByRole('row').nth(1).getByRole('link').click();
-  await page.getByRole('heading', { name: 'Last 15 minutes' }).waitFor();
+  await page.getByRole('heading', { name: 'Metrics' }).waitFor();
   await page.locator('.chart canvas').nth(1).waitFor();
   await page
     .locator('.chart .u-over')
@@ -266,10 +267,10 @@ test('makes a node untrusted and explains the effects', async () => {
 });
 
 test('removes a node after its name is typed', async () => {
-  await page.getByRole('heading', { name: 'Last 15 minutes' }).waitFor();
+  await page.getByRole('heading', { name: 'Metrics' }).waitFor();
   const otherTab = await page.context().newPage();
   await otherTab.goto(page.url());
-  await otherTab.getByRole('heading', { name: 'Last 15 minutes' }).waitFor();
+  await otherTab.getByRole('heading', { name: 'Metrics' }).waitFor();
   await page.getByRole('button', { name: 'Remove…' }).click();
   const name = (await page.getByRole('dialog').locator('label code').textContent()) ?? '';
   await page.getByRole('textbox', { name: 'to confirm' }).fill(name);

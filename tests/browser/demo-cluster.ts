@@ -12,6 +12,7 @@ interface DemoNode {
   readonly name: string;
   readonly cpus: number;
   readonly memoryGib: number;
+  readonly speed: number;
   readonly gpus?: readonly DemoGpu[];
   /** CPU, memory and disk usage in percent, and the temperature in °C. */
   readonly usage: readonly [cpu: number, memory: number, disk: number, temperature: number];
@@ -42,6 +43,7 @@ const machines: readonly DemoNode[] = [
   {
     name: 'nas',
     cpus: 4,
+    speed: 0.6,
     memoryGib: 16,
     usage: [52, 31, 78, 44],
     services: ['photos'],
@@ -50,6 +52,7 @@ const machines: readonly DemoNode[] = [
   {
     name: 'rig',
     cpus: 32,
+    speed: 1.8,
     memoryGib: 128,
     gpus: [
       { ...rtx4090, usedGib: 21, utilization: 98, temperature: 71 },
@@ -61,13 +64,28 @@ const machines: readonly DemoNode[] = [
   {
     name: 'desktop',
     cpus: 16,
+    speed: 1.3,
     memoryGib: 64,
     gpus: [{ ...rtx3060, usedGib: 9, utilization: 86, temperature: 66 }],
     usage: [41, 37, 52, 61],
     task: { name: 'render shots', owner: 'ben', cpus: 6, memoryGib: 16, gpus: 1 },
   },
-  { name: 'old-laptop', cpus: 4, memoryGib: 8, usage: [3, 22, 64, 49], services: ['recipes'] },
-  { name: 'raspberrypi', cpus: 4, memoryGib: 4, usage: [8, 35, 41, 52], services: ['home'] },
+  {
+    name: 'old-laptop',
+    cpus: 4,
+    speed: 0.5,
+    memoryGib: 8,
+    usage: [3, 22, 64, 49],
+    services: ['recipes'],
+  },
+  {
+    name: 'raspberrypi',
+    cpus: 4,
+    speed: 0.25,
+    memoryGib: 4,
+    usage: [8, 35, 41, 52],
+    services: ['home'],
+  },
 ];
 
 /** Starts a real controller, and runs three tasks and three services. */
@@ -81,7 +99,7 @@ export async function startDemoCluster() {
     return response.json.data;
   };
   const apps: { key: string } = await post('/keys', { name: 'apps', role: 'admin' });
-  for (const { name, cpus, memoryGib, gpus = [], usage, task, services = [] } of machines) {
+  for (const { name, cpus, speed, memoryGib, gpus = [], usage, task, services = [] } of machines) {
     const gpuMetrics = gpus.map((gpu, id) => ({
       id,
       model: gpu.model,
@@ -132,7 +150,7 @@ export async function startDemoCluster() {
     }
     const [cpu_usage, memory_usage, disk_usage, temperature] = usage;
     const system_metrics = { cpu_usage, memory_usage, disk_usage, temperature };
-    const sample = { system_metrics, gpus: gpuMetrics };
+    const sample = { system_metrics, gpus: gpuMetrics, speed: { value: speed, is_measured: true } };
     worker.reportMetrics(sample);
     cluster.metrics.record(joined.nodeId, sample);
   }

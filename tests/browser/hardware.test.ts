@@ -61,10 +61,11 @@ after(async () => {
 
 const origin = () => `https://127.0.0.1:${cluster.apiServer.port}`;
 
-test('the overview shows capacity, problems, GPU users and the workloads of each node', async () => {
+test('the overview shows problems, GPU users and the workloads of each node', async () => {
   const region = (name: string) => page.getByRole('region', { name });
-  await region('Capacity').getByText('1 / 2', { exact: true }).last().waitFor();
-  await region('Needs attention').getByText('rig: clock drift 12 s').waitFor();
+  await region('Needs attention').getByText('the clock on rig is off by 12 s').waitFor();
+  await region('Needs attention').getByText('Turn on time synchronisation').waitFor();
+  assert.equal(await region('Capacity').count(), 0, 'a small cluster shows totals');
   await region('Running now').getByRole('link', { name: 'train llama' }).waitFor();
   await region('GPUs')
     .getByRole('link', { name: /^train llama \(key:submitter/ })
@@ -103,7 +104,7 @@ test('on a phone, each node is a card with one line per GPU', async () => {
   assert.equal(await rig.getByText('GeForce RTX 4090').count(), 2);
   assert.equal(await page.evaluate('document.documentElement.scrollWidth'), 390);
   await rig.getByRole('link', { name: 'rig' }).click();
-  await page.getByRole('heading', { name: 'Running tasks' }).waitFor();
+  await page.getByRole('heading', { name: 'Running now' }).waitFor();
   assert.deepEqual(pageErrors, []);
 });
 
@@ -122,6 +123,8 @@ test('a large cluster is paged, filtered and sorted across all pages', async () 
   await page.goto(`${origin()}/nodes?q=spare&sort=-name&page=9`);
   await page.getByText('Page 4 of 4').waitFor();
   await page.locator('a[data-row]').first().getByText('spare-49').waitFor();
+  await page.goto(`${origin()}/overview`);
+  await page.getByRole('region', { name: 'Capacity' }).getByText('Free GPUs').waitFor();
   assert.deepEqual(pageErrors, []);
 });
 

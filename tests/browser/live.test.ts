@@ -52,7 +52,7 @@ test('the task list updates live', async () => {
   const row = page.getByRole('row', { name: /slow/ });
   await row.getByText('running').waitFor();
   await controller.muster('tasks', 'cancel', id);
-  await row.getByText('cancelled').waitFor();
+  await row.getByText('cancelled', { exact: true }).waitFor();
   assert.ok(!requestedPaths.includes('/api/v1/tasks'));
 });
 

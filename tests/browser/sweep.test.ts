@@ -53,7 +53,7 @@ test('a submitter runs a sweep over a share, reruns its failed items and downloa
   await failures.getByRole('button', { name: 'Run 2 failed again' }).click();
   await progress.getByText('4 of 4 done').waitFor();
   await failures.waitFor({ state: 'detached' });
-  await page.getByRole('img', { name: /6 attempts, 2 repeated$/ }).waitFor();
+  await page.getByRole('group', { name: /6 attempts, 2 repeated$/ }).waitFor();
 
   const rows = page.getByRole('table', { name: 'Elements' }).locator('tbody tr');
   await rows.getByText('converted b.txt').waitFor();

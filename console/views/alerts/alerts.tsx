@@ -11,7 +11,7 @@ import { Empty, ErrorMessage, Loading } from '../../components/feedback.tsx';
 import { SelectField, TextField } from '../../components/form.tsx';
 import { Message } from '../../components/message.tsx';
 import { State } from '../../components/state.tsx';
-import { ago, escapeInvisible, sanitise } from '../../model/format.ts';
+import { ago, dateAndTime, ownerName, sanitise } from '../../model/format.ts';
 import { AlertRules, useAlertRules } from './alert-rules.tsx';
 import { AlertChannels } from './channels.tsx';
 
@@ -69,10 +69,12 @@ function AlertList({
       {alerts[0]?.state === 'pending' ? (
         <p class="muted">These alerts fire if their condition persists.</p>
       ) : null}
-      <ol class="events">
+      <ol class="plain alert-list">
         {alerts.map((alert) => (
-          <li key={alert.id}>
-            <Alert alert={alert} />
+          <li key={alert.id} class={alert.state}>
+            <div>
+              <Alert alert={alert} />
+            </div>
             {alert.state === 'firing' ? <AlertActions alert={alert} onChanged={onChanged} /> : null}
           </li>
         ))}
@@ -81,27 +83,33 @@ function AlertList({
   );
 }
 
-const textOf = ({ text }: AlertView) => escapeInvisible(text);
-
 function Alert({ alert }: { readonly alert: AlertView }) {
   const nowMs = Date.now();
   const { state, resolution, rule, node, since } = alert;
-  const text = textOf(alert);
   return (
     <>
       <b>
         <State state={state} />
       </b>{' '}
-      {node === null ? null : <a href={`/nodes/${alert.node_id ?? ''}`}>{sanitise(node)}</a>}{' '}
-      {node !== null && text.startsWith(`${node} `) ? text.slice(node.length + 1) : text}
+      <Message text={alert.text} />
+      {state !== 'resolved' && alert.remedy !== undefined && (
+        <div>
+          <Message text={alert.remedy} />
+        </div>
+      )}
       <div class="muted">
+        {node === null ? null : (
+          <>
+            <a href={`/nodes/${alert.node_id ?? ''}`}>{sanitise(node)}</a>,{' '}
+          </>
+        )}
         {rule}, <time dateTime={since}>{ago(since, nowMs)}</time>
         {resolution === null
           ? ''
           : `; resolved ${ago(alert.resolved_at, nowMs)}: ${sanitise(resolution)}`}
         {alert.acknowledged_by === null
           ? ''
-          : `; acknowledged by ${sanitise(alert.acknowledged_by)}${noteText(alert.note)}`}
+          : `; acknowledged by ${ownerName(alert.acknowledged_by)}${noteText(alert.note)}`}
         {alert.is_silenced ? '; silenced' : ''}
       </div>
     </>
@@ -135,7 +143,7 @@ function Silences({ silences }: { readonly silences: Live<readonly SilenceView[]
           <li key={id} class="request">
             <span>
               {rule ?? 'All rules'} on {node === null ? 'all nodes' : sanitise(node)} until{' '}
-              {new Date(until).toLocaleString()}, by {sanitise(by)}
+              {dateAndTime(until)}, by {ownerName(by)}
               {note === null ? '' : `: ${sanitise(note)}`}
             </span>
             {isAdmin() && (

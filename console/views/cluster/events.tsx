@@ -2,15 +2,20 @@
 import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import type { EventView } from '../../../src/client/client.ts';
-import { foldedEvents } from '../../../src/cluster/events/model/notable-events.ts';
+import {
+  type FoldedEvent,
+  foldedEvents,
+} from '../../../src/cluster/events/model/notable-events.ts';
 import { type ApiError, request } from '../../api/api.ts';
 import { followStream } from '../../api/follow-stream.ts';
 import { Empty, ErrorMessage, Loading } from '../../components/feedback.tsx';
-import { State } from '../../components/state.tsx';
-import { count, sanitise, timestamp } from '../../model/format.ts';
+import { State, shownState } from '../../components/state.tsx';
+import { count, dateAndTime, sanitise, timestamp } from '../../model/format.ts';
 
 /** Number of events retained per kind. */
 const perKindMax = 200;
+/** A job array can cause thousands of events per second, so the list is updated only at this interval. */
+const renderMs = 500;
 const kinds = ['', 'node', 'task', 'alert', 'cluster'] as const;
 type Kind = (typeof kinds)[number];
 const labels: Readonly<Record<Kind, string>> = {
@@ -29,7 +34,12 @@ export function Events() {
     <main>
       <div class="title">
         <h1>Events</h1>
-        <nav class="quick" aria-label="Event type">
+        <a class="button" href="/requests">
+          Find a request
+        </a>
+      </div>
+      <div class="list-bar">
+        <nav class="segmented" aria-label="Event type">
           {kinds.map((each) => (
             <button
               key={each}
@@ -43,36 +53,48 @@ export function Events() {
             </button>
           ))}
         </nav>
-        <a href="/requests">Find a request</a>
       </div>
       <ErrorMessage error={error.value} />
       {events.value === null && error.value === null ? <Loading /> : null}
       {events.value?.length === 0 ? <Empty title="No events since the controller started" /> : null}
-      <ol class="events">
+      <ol class="plain events">
         {foldedEvents(events.value ?? []).map(({ event, times }) => (
-          <li key={event.id}>
-            <time dateTime={event.at} title={new Date(event.at).toLocaleString()}>
-              {timestamp(event.at, Date.now())}
-            </time>{' '}
-            <b>
-              {event.task_id === null ? sanitise(event.type.split('.')[0] ?? '') : null}{' '}
-              <State state={event.type.split('.').slice(1).join('.')} />
-            </b>{' '}
-            {event.task_id === null ? null : (
-              <a href={`/tasks/${event.task_id}`}>
-                task {sanitise(event.task_name ?? event.task_id.slice(0, 8))}
-              </a>
-            )}{' '}
-            {times === 1 ? null : <span class="muted">{count(times)} times</span>}
-            {times === 1 && event.task_id !== null && event.node !== null ? 'on ' : null}
-            {event.node === null || times > 1 ? null : (
-              <a href={`/nodes/${event.node_id ?? ''}`}>{sanitise(event.node)}</a>
-            )}{' '}
-            <span class="muted">{event.cause === null ? '' : sanitise(event.cause)}</span>
-          </li>
+          <EventLine key={event.id} event={event} times={times} />
         ))}
       </ol>
     </main>
+  );
+}
+
+function EventLine({ event, times }: FoldedEvent<EventView>) {
+  const { at, task_id: taskId, task_name: taskName, node, is_replica: isReplica } = event;
+  const [kind = '', ...what] = event.type.split('.');
+  return (
+    <li>
+      <time dateTime={at} title={dateAndTime(at)}>
+        {timestamp(at, Date.now())}
+      </time>{' '}
+      <State state={shownState(what.join('.'), isReplica)} />{' '}
+      <span>
+        {taskId === null && `${sanitise(kind)} `}
+        {taskId !== null && (
+          <>
+            <a href={`/tasks/${taskId}`}>
+              <span class="kind">{isReplica ? 'replica' : 'task'}</span>{' '}
+              {sanitise(taskName ?? taskId.slice(0, 8))}
+            </a>{' '}
+          </>
+        )}
+        {times > 1 && `${count(times)} times`}
+        {times === 1 && node !== null && (
+          <>
+            {kind === 'node' ? '' : 'on '}
+            <a href={`/nodes/${event.node_id ?? ''}`}>{sanitise(node)}</a>
+          </>
+        )}
+        {event.cause !== null && <span class="muted"> · {sanitise(event.cause)}</span>}
+      </span>
+    </li>
   );
 }
 
@@ -114,7 +136,16 @@ function useEvents(kind: Kind) {
     const showError = (cause: ApiError | null) => {
       error.value = cause;
     };
-    return followStream({
+    let arrived: EventView[] = [];
+    const timer = window.setInterval(() => {
+      if (arrived.length === 0) return;
+      // Events that occurred during the initial load may already be in the list.
+      const known = new Set(events.value?.map(({ id }) => id));
+      const added = arrived.filter(({ id }) => !known.has(id)).reverse();
+      arrived = [];
+      events.value = limitPerKind([...added, ...(events.value ?? [])]);
+    }, renderMs);
+    const unsubscribe = followStream({
       url: async (abort) => {
         if (events.value === null) {
           const [last] = await request('GET /events', { ...ofKind, limit: 1 }, { signal: abort });
@@ -131,14 +162,16 @@ function useEvents(kind: Kind) {
           // Event payloads follow the API schema.
           const event = JSON.parse(String(data)) as EventView;
           since = event.id;
-          // Events that occurred during the initial load may already be in the list.
-          if (events.value?.some(({ id }) => id === event.id)) return;
-          events.value = limitPerKind([event, ...(events.value ?? [])]);
+          arrived.push(event);
         });
       },
       onInterrupted: showError,
       onFailed: showError,
     });
+    return () => {
+      window.clearInterval(timer);
+      unsubscribe();
+    };
   }, [kind]);
   return { events, error };
 }

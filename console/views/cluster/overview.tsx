@@ -1,39 +1,45 @@
-/** The Overview page: any problems, the machines, applications, running work, total usage and GPU users. */
+/** The Overview page: any problems, the machines, applications, running work and GPU users. */
 
-import { TriangleAlert } from 'lucide-preact';
-import type { NodeView, ServiceView } from '../../../src/client/client.ts';
-import { isDiskFull, isDown } from '../../../src/core/nodes/inventory/model/node-columns.ts';
+import { Globe, Play } from 'lucide-preact';
+import type { LiveJobView, NodeView, ServiceView } from '../../../src/client/client.ts';
+import { isDown } from '../../../src/core/nodes/inventory/model/node-columns.ts';
 import { request } from '../../api/api.ts';
 import { isAdmin, maySubmit } from '../../api/identity.ts';
 import { useEndpoint, useLive } from '../../api/live.ts';
-import { type LiveNodePage, status, useNodePage, useTaskPage } from '../../api/live-tables.ts';
+import {
+  type LiveJobPage,
+  type LiveNodePage,
+  useJobPage,
+  useNodePage,
+} from '../../api/live-tables.ts';
 import { LoadingOrError } from '../../components/feedback.tsx';
 import { Message } from '../../components/message.tsx';
+import { FullnessMeter, FullnessText } from '../../components/meter.tsx';
 import { Card } from '../../components/panel.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
 import { NodeState, State, Verdict } from '../../components/state.tsx';
-import { count, duration, ownerName, percent, plural, sanitise, size } from '../../model/format.ts';
+import { ago, count, ownerName, percent, sanitise, size } from '../../model/format.ts';
 import { GpuUsers, modelOf } from '../nodes/hardware-columns.tsx';
-import { warningsOf } from '../nodes/hardware-row.ts';
 import { AddNodeButton } from '../nodes/invite.tsx';
-import { ServiceAddresses } from '../services/service-links.tsx';
-import { ArrayProgress, arrayHref } from '../tasks/arrays.tsx';
-import { runtimeMs, titleOf } from '../tasks/task-columns.tsx';
+import { ServiceAddresses, serviceHref } from '../services/service-links.tsx';
+import { JobProgress, jobHref, nodesText, timeText, titleOf } from '../tasks/task-columns.tsx';
+import { Attention } from './attention.tsx';
 
 /** Limits that keep the page short in a large cluster. Each section links to its full list. */
 const listRowsMax = 6;
 const mapNodesMax = 24;
-const mapTasksMax = 100;
-const tasksPerNodeMax = 3;
+const runningPage = { page: 1, pageSize: 100 };
+const jobsPerNodeMax = 4;
+const tilesPerRowMax = 5;
+/** Up to this many machines, their tiles are quicker to read than totals. */
+const smallClusterNodesMax = 2 * tilesPerRowMax;
 
 const slowRefreshMs = 15_000;
 
-const isReplica = ({ is_replica: isTrue }: { readonly is_replica?: boolean }) => isTrue === true;
-
-const problemFilter = 'problems>0';
-
 export function Overview() {
   const { data, error } = useNodePage({ sort: 'name', page_size: mapNodesMax });
+  const services = useEndpoint('GET /services').data.value?.items ?? null;
+  const running = useJobPage({ state: 'assigned,running' }, runningPage).data;
   if (data === null)
     return (
       <main>
@@ -55,15 +61,15 @@ export function Overview() {
           </a>
         )}
       </div>
-      <Attention totals={data.totals} />
-      <ClusterMap {...data} />
+      <Attention services={services} />
+      {data.totals.nodes > smallClusterNodesMax && <Capacity totals={data.totals} />}
+      <ClusterMap {...data} jobs={running?.jobs ?? []} />
       {data.totals.nodes <= 1 && isAdmin() ? <AddNodePrompt /> : null}
       {data.totals.gpus === 0 ? null : <Gpus totals={data.totals} />}
       <div class="cards">
-        <Applications />
-        <RunningNow rowsMax={listRowsMax} />
+        <Applications services={services ?? []} />
+        {running && <RunningNow {...running} />}
       </div>
-      <Capacity totals={data.totals} />
       <Survival />
     </main>
   );
@@ -92,6 +98,10 @@ function Capacity({ totals }: Totals) {
     ['Fullest disk', totals.disk_usage_max, 100, percent(totals.disk_usage_max), 'used'],
     ['Free GPUs', totals.gpus_free, gpus, count(totals.gpus_free), `/ ${count(gpus)}`],
   ] as const;
+  const fullness = new Map<(typeof figures)[number][0], number>([
+    ['RAM usage', (100 * totals.memory_used_bytes) / (memory || 1)],
+    ['Fullest disk', totals.disk_usage_max],
+  ]);
   return (
     <section class="figures" aria-label="Capacity">
       {figures.map(([label, value, total, figure, note]) =>
@@ -99,9 +109,16 @@ function Capacity({ totals }: Totals) {
           <div key={label} class="card">
             <span class="muted">{label}</span>
             <p>
-              <b>{figure}</b> <span class="muted">{note}</span>
+              <FullnessText usage={fullness.get(label) ?? null}>
+                <b>{figure}</b>
+              </FullnessText>{' '}
+              <span class="muted">{note}</span>
             </p>
-            <meter value={value} max={total} aria-label={label} />
+            {fullness.has(label) ? (
+              <FullnessMeter label={label} usage={(100 * value) / total} />
+            ) : (
+              <meter value={value} max={total} aria-label={label} />
+            )}
           </div>
         ),
       )}
@@ -109,13 +126,9 @@ function Capacity({ totals }: Totals) {
   );
 }
 
-const pageOf = ({ name, project }: ServiceView) =>
-  project === null ? `/services/${name}` : `/projects/${project}`;
-
 /** Each project and each single service, with its addresses and its ready replicas. */
-function Applications() {
-  const services = useEndpoint('GET /services').data.value?.items ?? [];
-  const applications = [...Map.groupBy(services, pageOf)];
+function Applications({ services }: { readonly services: readonly ServiceView[] }) {
+  const applications = [...Map.groupBy(services, serviceHref)];
   if (applications.length === 0) return null;
   return (
     <Card title="Applications">
@@ -147,62 +160,6 @@ function Applications() {
   );
 }
 
-type Problem = readonly [text: string, href: string];
-
-function problemsOf(node: NodeView): readonly Problem[] {
-  return [
-    ...(isDown(node) ? [node.state] : warningsOf(node)),
-    ...(isDiskFull(node) ? [`disk ${percent(node.disk_usage)} full`] : []),
-  ].map((text) => [`${node.name}: ${text}`, `/nodes/${node.id}`]);
-}
-
-/** Renders nothing unless there is a problem. */
-function Attention({ totals }: Totals) {
-  const { data } = useNodePage({ list: 'hardware', filter: problemFilter, page_size: listRowsMax });
-  const services = useLive('failing services', async (abort) => {
-    const { items } = await request('GET /services', {}, { signal: abort });
-    return items.filter(({ problems }) => problems.length > 0);
-  }).data.value;
-  const requests = useEndpoint('GET /nodes/requests').data.value ?? [];
-  const backups = useEndpoint('GET /volume-backups', {}, slowRefreshMs).data.value ?? [];
-  const alerts = status.value?.alerts.open ?? 0;
-  const problems: Problem[] = [];
-  if (status.value?.store.healthy === false)
-    problems.push(['The database is not writable', '/controllers']);
-  if (alerts > 0) problems.push([`Unacknowledged alerts: ${count(alerts)}`, '/alerts']);
-  for (const { name, state } of requests)
-    if (state === 'opened' || state === 'revealed')
-      problems.push([`${name} is waiting for approval to join`, '/nodes']);
-  for (const service of services ?? [])
-    problems.push([`Service ${service.name}: ${service.problems[0]?.message}`, pageOf(service)]);
-  for (const { name, to, state } of backups)
-    if (state !== 'ok' && state !== 'pending' && state !== 'unreachable')
-      problems.push([`Backup of ${name} to ${to}: ${state}`, '/backups']);
-  const total = problems.length + totals.problems;
-  for (const { node, gpu } of data?.rows ?? []) {
-    if (gpu === null || gpu.state === 'ok') continue;
-    problems.push([`${node.name}: GPU ${gpu.id} ${gpu.state}`, `/nodes/${node.id}`]);
-  }
-  problems.push(...(data?.nodes ?? []).flatMap(problemsOf));
-  if (problems.length === 0) return null;
-  return (
-    <Card title="Needs attention">
-      <ul class="plain problems">
-        {problems.slice(0, listRowsMax).map(([text, href]) => (
-          <li key={text} class="warning">
-            <TriangleAlert aria-hidden="true" /> <a href={href}>{sanitise(text)}</a>
-          </li>
-        ))}
-      </ul>
-      <More
-        total={total}
-        shown={listRowsMax}
-        href={`/hardware?q=${encodeURIComponent(problemFilter)}`}
-      />
-    </Card>
-  );
-}
-
 const survivalLevels = { yes: 'ok', manual: 'warning', no: 'off' } as const;
 
 function Survival() {
@@ -225,7 +182,7 @@ function Survival() {
           {
             title: 'Next step',
             isLong: true,
-            cell: ({ command }) => <Message text={command ?? '–'} />,
+            cell: ({ command }) => command && <Message text={command} />,
           },
         ]}
         empty={null}
@@ -263,58 +220,41 @@ function Gpus({ totals }: Totals) {
   );
 }
 
-/** One tile per node, with its usage and its tasks. Replicas are listed under their application. */
-function ClusterMap({ nodes, totals }: LiveNodePage) {
-  const { data } = useTaskPage({ state: 'assigned,running' }, { page: 1, pageSize: mapTasksMax });
-  const tasksByNode = Map.groupBy(data?.items ?? [], ({ node }) => node);
+/** One tile per node, with its usage and its work. The rows of tiles are equally long, and fill the width. */
+function ClusterMap({ nodes, totals, jobs }: LiveNodePage & Pick<LiveJobPage, 'jobs'>) {
+  const replicas =
+    useJobPage({ kind: 'replica', state: 'assigned,running' }, runningPage).data?.jobs ?? [];
+  const columns = Math.ceil(nodes.length / Math.ceil(nodes.length / tilesPerRowMax));
   return (
     <section aria-label="Cluster map">
       <h2>
-        Cluster map{' '}
-        <small class="muted">Bars show measured usage, and marks show reservations.</small>
+        Machines <small class="muted">Bars show measured usage, and marks show reservations.</small>
       </h2>
-      <ul class="plain tiles">
+      <ul class="plain machine-tiles" style={{ '--columns': columns }}>
         {nodes.map((node) => {
-          const all = tasksByNode.get(node.name) ?? [];
-          const replicas = all.filter(isReplica).length;
-          const tasks = all.filter((task) => !isReplica(task)).slice(0, tasksPerNodeMax);
           // The last sample of another node is out of date.
           const isOnline = node.state === 'online';
+          const memoryUsage = isOnline ? node.memory_usage : null;
           return (
-            <li key={node.id} class="card">
+            <li key={node.id} class={isDown(node) ? `card ${node.state}` : 'card'}>
               <div class="line-of">
-                <a href={`/nodes/${node.id}`} data-row>
+                <a href={`/nodes/${node.id}`} title={sanitise(node.name)} data-row>
                   {sanitise(node.name)}
                 </a>
                 <NodeState node={node} />
               </div>
-              <Usage
+              <Gauge
                 label="CPU"
                 used={isOnline ? node.cpu_usage : null}
                 reserved={(100 * node.cpus_reserved) / node.cpus}
               />
-              <Usage
+              <Gauge
                 label="RAM"
-                used={isOnline ? node.memory_usage : null}
+                used={memoryUsage}
                 reserved={(100 * node.memory_reserved_bytes) / node.memory_bytes}
               />
-              <Usage label="Disk" used={node.disk_usage} />
-              <div class="chips">
-                {tasks.map((task) => (
-                  <a key={task.id} href={`/tasks/${task.id}`}>
-                    {titleOf(task)}
-                  </a>
-                ))}
-                <More
-                  total={node.tasks_running - replicas}
-                  shown={tasks.length}
-                  href={`/nodes/${node.id}`}
-                />
-                {replicas > 0 && <span class="muted">{plural(replicas, 'replica')}</span>}
-                {node.tasks_running + tasks.length === 0 ? (
-                  <span class="muted">No workloads</span>
-                ) : null}
-              </div>
+              <Gauge label="Disk" used={node.disk_usage} />
+              <NodeWork node={node} jobs={[...jobs, ...replicas]} />
             </li>
           );
         })}
@@ -324,13 +264,54 @@ function ClusterMap({ nodes, totals }: LiveNodePage) {
   );
 }
 
+/** The jobs and services that run on a node, each with its number of tasks there. */
+function NodeWork({ node, jobs }: { readonly node: NodeView } & Pick<LiveJobPage, 'jobs'>) {
+  const countOf = (job: LiveJobView) =>
+    job.nodes.find(({ name }) => name === node.name)?.running ?? 0;
+  const own = Map.groupBy(jobs.filter(countOf), ({ kind, name, id }) =>
+    kind === 'replica' ? `service ${name}` : id,
+  );
+  const shown = [...own.values()].slice(0, jobsPerNodeMax);
+  const sumOf = (some: readonly LiveJobView[]) => some.reduce((sum, job) => sum + countOf(job), 0);
+  if (node.tasks_running + shown.length === 0)
+    return (
+      <div class="chips muted">
+        {node.state === 'online' ? 'Idle' : `Last seen ${ago(node.last_seen_at, Date.now())}`}
+      </div>
+    );
+  return (
+    <div class="chips">
+      {shown.map((group) => {
+        const [job] = group;
+        const isReplica = job?.kind === 'replica';
+        const Icon = isReplica ? Globe : Play;
+        return (
+          job && (
+            <a
+              key={job.id}
+              class={isReplica ? 'replica' : ''}
+              href={isReplica ? `/services/${job.name}` : jobHref(job)}
+              title={titleOf(job)}
+            >
+              <Icon role="img" aria-label={isReplica ? 'Service' : 'Task'} />
+              <span>{titleOf(job)}</span>
+              {sumOf(group) > 1 && <b>× {count(sumOf(group))}</b>}
+            </a>
+          )
+        );
+      })}
+      <More total={node.tasks_running} shown={sumOf(shown.flat())} href={`/nodes/${node.id}`} />
+    </div>
+  );
+}
+
 /** Both values are percentages. */
-function Usage({
+function Gauge({
   label,
   used,
   reserved = 0,
 }: {
-  readonly label: string;
+  readonly label: 'CPU' | 'RAM' | 'Disk';
   readonly used: number | null;
   readonly reserved?: number;
 }) {
@@ -339,14 +320,18 @@ function Usage({
     <div class="gauge muted">
       {label}
       <div>
-        <meter value={used ?? 0} max={100} aria-label={`${label} usage`} />
-        {reserved > 0 ? (
+        {label === 'CPU' ? (
+          <meter value={used ?? 0} max={100} aria-label="CPU usage" />
+        ) : (
+          <FullnessMeter label={`${label} usage`} usage={used} />
+        )}
+        {reserved >= 1 ? (
           <svg role="img" aria-label={`${percent(reserved)} reserved`}>
-            <line x1={mark} x2={mark} y1="0" y2="100%" />
+            <line x1={mark} x2={mark} y1="15%" y2="85%" />
           </svg>
         ) : null}
       </div>
-      <span>{percent(used)}</span>
+      <FullnessText usage={label === 'CPU' ? null : used}>{percent(used)}</FullnessText>
     </div>
   );
 }
@@ -377,55 +362,34 @@ function AddNodePrompt() {
   );
 }
 
-/** Running job arrays with their progress, followed by the newest running tasks. */
-function RunningNow({ rowsMax }: { readonly rowsMax: number }) {
-  const arrays = useLive('running arrays', async (abort) => {
-    const { items } = await request('GET /arrays', { page_size: 20 }, { signal: abort });
-    return items.filter(({ running }) => running > 0);
-  }).data.value;
-  const { data } = useTaskPage(
-    { state: 'assigned,running', array: 'none' },
-    { page: 1, pageSize: mapTasksMax },
-  );
-  if (arrays === null || data === null) return null;
-  const shownArrays = arrays.slice(0, rowsMax);
-  const jobs = data.items.filter((task) => !isReplica(task));
-  const tasks = jobs.slice(0, rowsMax - shownArrays.length);
-  const hidden = arrays.length - shownArrays.length + jobs.length - tasks.length;
+/** The newest running jobs. */
+function RunningNow({ jobs, totals }: LiveJobPage) {
   return (
     <section class="rows card" aria-labelledby="runs-now">
       <h2 id="runs-now">Running now</h2>
-      {arrays.length + jobs.length === 0 ? (
+      {jobs.length === 0 && (
         <p class="muted">
           No running tasks. {maySubmit() && <a href="/tasks/new">Submit a task</a>}
         </p>
-      ) : null}
+      )}
       <ul>
-        {shownArrays.map((array) => (
-          <li key={array.id}>
-            <a href={arrayHref(array.id)}>{sanitise(array.name ?? array.id)}</a>
+        {jobs.slice(0, listRowsMax).map((job) => (
+          <li key={job.id}>
+            <a href={jobHref(job)}>{titleOf(job)}</a>
             <span>
-              <ArrayProgress array={array} />
+              {job.counts === null && (
+                <>
+                  on {sanitise(nodesText(job) ?? '')}{' '}
+                  <span class="muted">by {ownerName(job.owner)}</span>{' '}
+                </>
+              )}
+              <JobProgress job={job} />
             </span>
-            <span class="muted">
-              {array.remaining_ms === null ? '' : `${duration(array.remaining_ms)} left`}
-            </span>
-          </li>
-        ))}
-        {tasks.map((task) => (
-          <li key={task.id}>
-            <a href={`/tasks/${task.id}`}>{titleOf(task)}</a>
-            <span>
-              {task.state === 'running' ? null : <State state={task.state} />}{' '}
-              {task.node === null ? null : `on ${sanitise(task.node)}`}{' '}
-              <span class="muted">by {sanitise(ownerName(task.owner))}</span>{' '}
-              {task.reason === null ? null : sanitise(task.reason)}
-            </span>
-            <span class="muted">{duration(runtimeMs(task))}</span>
+            <span class="muted">{timeText(job)}</span>
           </li>
         ))}
       </ul>
-      {hidden === 0 ? null : <a href="/tasks?q=state:active">{count(hidden)} more</a>}
+      <More total={totals.total_items} shown={listRowsMax} href="/tasks?q=state:active" />
     </section>
   );
 }

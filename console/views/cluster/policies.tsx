@@ -11,7 +11,14 @@ import { Empty, ErrorMessage, LoadingOrError } from '../../components/feedback.t
 import { TextField } from '../../components/form.tsx';
 import { currentPage, Pages, pageSize } from '../../components/pages.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
-import { count, escapeInvisible, ownerName, plural, sanitise } from '../../model/format.ts';
+import {
+  count,
+  dateAndTime,
+  escapeInvisible,
+  ownerName,
+  plural,
+  sanitise,
+} from '../../model/format.ts';
 
 const example = `[[rule]]
 name = "gpu-time-limit"
@@ -83,7 +90,7 @@ function Policy({
         )}
       </div>
       <p class="muted">
-        Applied by {sanitise(ownerName(appliedBy))} on {new Date(appliedAt).toLocaleString()}.{' '}
+        Applied by {ownerName(appliedBy)} on {dateAndTime(appliedAt)}.{' '}
         {notes.map(sanitise).join('. ')}
       </p>
       <PlainTable

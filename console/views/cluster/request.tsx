@@ -6,13 +6,13 @@ import { useEndpoint } from '../../api/live.ts';
 import { navigate } from '../../api/location.ts';
 import { Empty, LoadingOrError } from '../../components/feedback.tsx';
 import { type PlainColumn, PlainTable } from '../../components/plain-table.tsx';
-import { sanitise } from '../../model/format.ts';
+import { sanitise, timestamp } from '../../model/format.ts';
 
 /** A search reads the log of every node, so it is not repeated in the background. */
 const refreshMs = 24 * 3600 * 1000;
 
 const columns: readonly PlainColumn<RequestEntryView>[] = [
-  { title: 'Time', cell: ({ time }) => new Date(time).toLocaleString() },
+  { title: 'Time', cell: ({ time }) => timestamp(time, Date.now()) },
   { title: 'Source', cell: ({ source }) => source },
   { title: 'Node', cell: ({ node }) => sanitise(node ?? '–') },
   { title: 'Level', cell: ({ level }) => level },

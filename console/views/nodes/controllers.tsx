@@ -37,17 +37,15 @@ export function Controllers() {
   return (
     <main class="stacked">
       <div class="title">
-        <h1>Controllers</h1>
-      </div>
-      <SectionTabs />
-      <Summary view={view} />
-      {isAdmin() && (
-        <div class="buttons">
+        <h1>Nodes</h1>
+        {isAdmin() && (
           <DialogButton label="Add controller…" class="primary" onClosed={refresh}>
             {(onClose) => <AddController view={view} onClose={onClose} />}
           </DialogButton>
-        </div>
-      )}
+        )}
+      </div>
+      <SectionTabs />
+      <Summary view={view} />
       <PlainTable
         label="Controllers"
         columns={columns}

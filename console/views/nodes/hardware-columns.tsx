@@ -7,14 +7,14 @@ import {
   usersText,
 } from '../../../src/core/nodes/inventory/model/node-columns.ts';
 import type { HardwareRow } from '../../api/live-tables.ts';
-import { search } from '../../api/location.ts';
 import { Sparkline } from '../../components/chart.tsx';
-import { NodeState, Verdict } from '../../components/state.tsx';
+import { NodeState } from '../../components/state.tsx';
 import type { Column, ServerColumn } from '../../components/table.tsx';
-import { ago, duration, gibibytes, kilobits, linkSpeed, sanitise } from '../../model/format.ts';
+import { ago, bitRate, duration, gibibytes, linkSpeed, sanitise } from '../../model/format.ts';
 import {
   driftLevel,
   freeCapacityText,
+  fullnessLevel,
   linkLevel,
   memoryShare,
   temperatureLevel,
@@ -62,7 +62,7 @@ const definitions: readonly ServerColumn<HardwareRow, typeof nodeListColumns.har
     isLong: true,
     title: 'Used by',
     tooltip:
-      'Tasks that use the GPU, with their owners, and processes that Muster did not start. For nodes without a GPU, the number of running tasks.',
+      'Tasks that use the GPU, with their owners, and processes that Muster did not start. For nodes without a GPU, the running tasks and replicas.',
     cell: (row) => <GpuUsers {...row} />,
   },
   {
@@ -98,6 +98,7 @@ const definitions: readonly ServerColumn<HardwareRow, typeof nodeListColumns.har
     isHiddenByDefault: true,
     cell: ({ node }) => memoryText({ node, gpu: null }),
     share: ({ node }) => node.memory_usage,
+    level: ({ node }) => fullnessLevel(node.memory_usage),
   },
   {
     key: 'cputemp',
@@ -117,7 +118,7 @@ const definitions: readonly ServerColumn<HardwareRow, typeof nodeListColumns.har
     isGroupLevel: true,
     cell: ({ node }) => integer(node.disk_usage),
     share: ({ node }) => node.disk_usage,
-    level: ({ node }) => ((node.disk_usage ?? 0) < 90 ? undefined : 'warning'),
+    level: ({ node }) => fullnessLevel(node.disk_usage),
   },
   {
     key: 'trend',
@@ -178,11 +179,11 @@ const definitions: readonly ServerColumn<HardwareRow, typeof nodeListColumns.har
   },
   {
     key: 'io',
-    title: 'Net kbit/s',
+    title: 'Traffic',
     tooltip: 'Traffic of the whole machine: bytes received and sent on its network adapters.',
     isNumber: true,
     isGroupLevel: true,
-    cell: ({ node }) => kilobits(node.network_bytes_per_s),
+    cell: ({ node }) => bitRate(node.network_bytes_per_s),
   },
   {
     key: 'uptime',
@@ -256,15 +257,13 @@ function PcieLink({ gpu }: Pick<HardwareRow, 'gpu'>) {
 }
 
 /**
- * A GPU's users, with links to their tasks. For a node without GPUs, the number of running tasks.
+ * A GPU's users, with links to their tasks. For a node without GPUs, the running tasks and replicas.
  */
 export function GpuUsers({ node, gpu }: HardwareRow) {
   if (gpu === null) {
     const text = usersText({ node, gpu });
     if (text === null) return <span class="muted">–</span>;
-    return (
-      <a href={`/tasks${search({ q: `state:active node:${node.id}`, page: null })}`}>{text}</a>
-    );
+    return <a href={`/nodes/${node.id}`}>{text}</a>;
   }
   if (gpu.used_by.length === 0) {
     const use = gpuStatusOf({ node, gpu });
@@ -308,7 +307,7 @@ function integer(value: number | null | undefined): string {
 
 function drift(seconds: number | null | undefined) {
   if (seconds === null || seconds === undefined) return '–';
-  return <Verdict level={driftLevel(seconds) ?? 'off'}>{seconds.toFixed(1)}</Verdict>;
+  return seconds.toFixed(1);
 }
 
 /** Columns that are hidden when the cluster has no GPUs. */

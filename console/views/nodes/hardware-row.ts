@@ -4,6 +4,7 @@ import {
   driftSMax,
   freeCapacityOf,
   isLinkSlow,
+  isNearlyFull,
 } from '../../../src/core/nodes/inventory/model/node-columns.ts';
 import type { QuickFilter } from '../../components/list-bar.tsx';
 import type { Level } from '../../components/state.tsx';
@@ -77,4 +78,9 @@ export function driftLevel(driftS: number | null | undefined): Level | undefined
 export function temperatureLevel(temperature: number | null | undefined): Level | undefined {
   if (temperature === null || temperature === undefined || temperature < 80) return undefined;
   return temperature < 90 ? 'warning' : 'danger';
+}
+
+/** Rates the usage of a disk or of memory, in percent. A busy CPU or GPU is not a fault. */
+export function fullnessLevel(usage: number | null | undefined): Level | undefined {
+  return isNearlyFull(usage) ? 'warning' : undefined;
 }

@@ -5,7 +5,7 @@ import { ListBar, QuickFilters } from '../../components/list-bar.tsx';
 import { Pages } from '../../components/pages.tsx';
 import { isNarrow, Table } from '../../components/table.tsx';
 import { viewState } from '../../components/view-state.ts';
-import { kilobits, plural } from '../../model/format.ts';
+import { bitRate, plural } from '../../model/format.ts';
 import { SectionTabs } from '../navigation.tsx';
 import { columnsWithoutGpus, hardwareColumns } from './hardware-columns.tsx';
 import { hardwareQuickFilters } from './hardware-row.ts';
@@ -39,8 +39,9 @@ export function Hardware() {
           class="muted"
           title="Received and sent by all online machines. Traffic between two of them counts at both ends."
         >
-          Machines’ network traffic: {kilobits(totals.network_bytes_per_s)} kbit/s
+          Network traffic: {bitRate(totals.network_bytes_per_s)}
         </span>
+        <AddNodeButton isPrimary />
       </div>
       <SectionTabs />
       <ListBar
@@ -51,16 +52,15 @@ export function Hardware() {
         rows={rows}
         problem={problem}
       >
-        <AddNodeButton />
+        {quickFilters.length === 0 ? null : (
+          <QuickFilters
+            list="hardware"
+            label="Quick filters"
+            filters={quickFilters}
+            chosen={view.filter}
+          />
+        )}
       </ListBar>
-      {quickFilters.length === 0 ? null : (
-        <QuickFilters
-          list="hardware"
-          label="Quick filters"
-          filters={quickFilters}
-          chosen={view.filter}
-        />
-      )}
       <ErrorMessage error={error} />
       {rows.length === 0 && view.filter !== '' ? (
         <Empty title="No nodes match the filter" />

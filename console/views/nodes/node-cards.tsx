@@ -1,9 +1,10 @@
 /** The phone layout of the Nodes page. */
 
-import { TriangleAlert } from 'lucide-preact';
 import type { ComponentChildren } from 'preact';
 import { isDiskFull } from '../../../src/core/nodes/inventory/model/node-columns.ts';
+import { formatSpeed } from '../../../src/domain/nodes/speed.ts';
 import type { HardwareRow } from '../../api/live-tables.ts';
+import { FullnessMeter, FullnessText } from '../../components/meter.tsx';
 import { celsius, percent, sanitise } from '../../model/format.ts';
 import { GpuUsers, memoryText, modelOf, NodeStateWithWarnings } from './hardware-columns.tsx';
 import { freeCapacityText, memoryShare, temperatureLevel } from './hardware-row.ts';
@@ -31,15 +32,19 @@ export function NodeCards({
               </a>{' '}
               <NodeStateWithWarnings node={node} />
             </h2>
-            <p class="muted">
-              Available: {freeCapacityText(node)}
-              {!isDiskFull(node) ? null : (
-                <span class="warning">
-                  {' '}
-                  <TriangleAlert aria-hidden="true" /> disk {percent(node.disk_usage)} full
-                </span>
-              )}
-            </p>
+            {node.state === 'online' && (
+              <p class="muted">
+                Available: {freeCapacityText(node)}
+                {node.speed ? ` · speed ${formatSpeed(node.speed)}` : null}
+              </p>
+            )}
+            {isDiskFull(node) && (
+              <p>
+                <FullnessText usage={node.disk_usage}>
+                  disk {percent(node.disk_usage)} full
+                </FullnessText>
+              </p>
+            )}
             {first.gpu === null ? null : <Processor row={{ node, gpu: null }} />}
             {[first, ...others].map((row) => (
               <Processor key={row.gpu?.id} row={row} />
@@ -69,12 +74,16 @@ function Processor({ row }: { readonly row: HardwareRow }) {
   return (
     <div class="processor">
       <Line left={gpu === null ? 'RAM' : modelOf(gpu)}>
-        {memoryText(row)} GiB
+        <FullnessText usage={gpu === null ? share : null}>{memoryText(row)} GiB</FullnessText>
         {temperature === null ? null : (
           <span class={temperatureLevel(temperature) ?? ''}> · {celsius(temperature)}</span>
         )}
       </Line>
-      <meter min={0} max={100} value={share ?? 0} aria-label="Memory usage" />
+      {gpu === null ? (
+        <FullnessMeter label="Memory usage" usage={share} />
+      ) : (
+        <meter max={100} value={share ?? 0} aria-label="GPU memory usage" />
+      )}
       {gpu === null && node.tasks_running === 0 ? null : <GpuUsers {...row} />}
     </div>
   );

@@ -82,7 +82,7 @@ export function RangeHeading() {
   const { range } = selectedRange();
   return (
     <div class="chart-heading">
-      <h2>{rangeLabels[range ?? '15m']}</h2>
+      <h2>Metrics</h2>
       <select
         aria-label="Time range"
         value={range ?? '15m'}

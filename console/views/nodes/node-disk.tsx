@@ -1,4 +1,5 @@
 /** The section of a node's page that shows its disks, and what fills them. */
+
 import { useSignal } from '@preact/signals';
 import type { NodeDetailView } from '../../../src/client/client.ts';
 import { pruneEffects } from '../../../src/observability/disks/model/kinds.ts';
@@ -7,6 +8,7 @@ import { isAdmin } from '../../api/identity.ts';
 import { useLive } from '../../api/live.ts';
 import { ConfirmButton } from '../../components/dialog.tsx';
 import { LoadingOrError } from '../../components/feedback.tsx';
+import { FullnessMeter, FullnessText } from '../../components/meter.tsx';
 import { Card } from '../../components/panel.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
 import { Summary } from '../../components/summary.tsx';
@@ -24,14 +26,11 @@ export function NodeDisks({ node: { id, metrics } }: { readonly node: NodeDetail
       {[...own, ...others].map((disk) => (
         <div key={disk.mount_point} class="device">
           <b>{sanitise(disk.mount_point)}</b>{' '}
-          <span class="muted">
-            {percent(disk.usage)} used, {size(disk.free_bytes)} free
-          </span>
-          <meter
-            value={disk.usage}
-            max={100}
-            aria-label={`Usage of ${sanitise(disk.mount_point)}`}
-          />
+          <FullnessText usage={disk.usage}>
+            {percent(disk.usage)} used
+            {disk.free_bytes === undefined ? '' : `, ${size(disk.free_bytes)} free`}
+          </FullnessText>
+          <FullnessMeter label={`Usage of ${sanitise(disk.mount_point)}`} usage={disk.usage} />
         </div>
       ))}
       {isAdmin() && (

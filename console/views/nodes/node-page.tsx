@@ -2,23 +2,26 @@
 
 import { useSignal } from '@preact/signals';
 import { ChevronDown } from 'lucide-preact';
-import type { GpuView, NodeDetailView, NodeView, TaskView } from '../../../src/client/client.ts';
+import type { GpuView, LiveJobView, NodeDetailView, NodeView } from '../../../src/client/client.ts';
+import { isDown } from '../../../src/core/nodes/inventory/model/node-columns.ts';
 import { gpuFailures } from '../../../src/domain/runtimes/gpu-runtimes.ts';
-import { formatSize } from '../../../src/lib/size.ts';
 import { request } from '../../api/api.ts';
 import { isAdmin } from '../../api/identity.ts';
-import { useEndpoint, useLive } from '../../api/live.ts';
-import { useNodePage } from '../../api/live-tables.ts';
+import { useEndpoint } from '../../api/live.ts';
+import { useJobPage, useNodePage } from '../../api/live-tables.ts';
 import { navigate } from '../../api/location.ts';
 import { Confirm, ConfirmButton, DialogButton } from '../../components/dialog.tsx';
 import { LoadingOrError } from '../../components/feedback.tsx';
 import { TextField } from '../../components/form.tsx';
 import { Message } from '../../components/message.tsx';
+import { pageSize } from '../../components/pages.tsx';
 import { Card, PropertyList } from '../../components/panel.tsx';
-import { NodeState, State, Verdict } from '../../components/state.tsx';
+import { NodeState, Verdict } from '../../components/state.tsx';
 import {
   ago,
+  byteRate,
   celsius,
+  dateAndTime,
   duration,
   labelsText,
   linkSpeed,
@@ -27,8 +30,8 @@ import {
   sanitise,
   size,
 } from '../../model/format.ts';
-import { arrayHref } from '../tasks/arrays.tsx';
-import { titleOf } from '../tasks/task-columns.tsx';
+import { NodeAttention } from '../cluster/attention.tsx';
+import { jobHref, titleOf } from '../tasks/task-columns.tsx';
 import { userText } from './hardware-row.ts';
 import { NodeCharts } from './node-charts.tsx';
 import { NodeDisks } from './node-disk.tsx';
@@ -72,7 +75,8 @@ function Content({
   return (
     <>
       <div class="quick muted">{sanitise(summary.filter(Boolean).join(' · '))}</div>
-      {node.state !== 'online' && (
+      <NodeAttention node={node} />
+      {node.state !== 'online' && !isDown(node) && (
         <p class="notice warning-edge">
           <Message text={node.cause} />
         </p>
@@ -81,7 +85,7 @@ function Content({
       <div class="cards">
         {node.gpus.length > 0 && <NodeGpus nodeId={node.id} gpus={node.gpus} />}
         <NodeDisks node={node} />
-        <NodeTasks nodeId={node.id} loads={node.loads} />
+        <NodeTasks node={node} />
       </div>
       {node.lending && (
         <div class="card">
@@ -145,7 +149,7 @@ function machineFacts(node: NodeDetailView): readonly (readonly [string, string]
       'Muster usage',
       metrics.muster === undefined
         ? null
-        : `${metrics.muster.cpu_percent.toFixed(1)} % of a core, ${size(metrics.muster.memory_bytes)}`,
+        : `${metrics.muster.cpu_percent.toFixed(1)} % of a CPU, ${size(metrics.muster.memory_bytes)}`,
     ],
     ['Mode', node.mode],
     ['Trust', node.trusted ? 'trusted' : 'untrusted: runs only work that allows it'],
@@ -158,16 +162,14 @@ function machineFacts(node: NodeDetailView): readonly (readonly [string, string]
     ['MicroVMs', node.microvm ?? 'not available'],
     [
       'Transfer cap',
-      node.transfer_bytes_per_second === null
-        ? 'none'
-        : `${formatSize(node.transfer_bytes_per_second)}/s`,
+      node.transfer_bytes_per_second === null ? 'none' : byteRate(node.transfer_bytes_per_second),
     ],
     ['Tags', node.tags.join(' ')],
     ['Tools', machine?.tools.join(' ')],
     ['Address', node.address],
     ['Version', node.version],
     ['Last seen', ago(node.last_seen_at, Date.now())],
-    ['Joined', new Date(node.joined_at).toLocaleString()],
+    ['Joined', dateAndTime(node.joined_at)],
     ['ID', node.id],
   ];
   return facts.flatMap(([name, value]) =>
@@ -175,52 +177,37 @@ function machineFacts(node: NodeDetailView): readonly (readonly [string, string]
   );
 }
 
-/** The tasks running on a node, with their resource usage. */
-function NodeTasks({
-  nodeId,
-  loads,
-}: {
-  readonly nodeId: string;
-  readonly loads: NodeDetailView['loads'];
-}) {
-  const { data, error } = useLive(`tasks of ${nodeId}`, async (abort) => {
-    const filter = { node: nodeId, state: 'running,assigned', page_size: 50 };
-    return (await request('GET /tasks', filter, { signal: abort })).items;
-  });
-  const tasks = data.value ?? [];
+/** The jobs and replicas that run on a node, with their resource usage. */
+function NodeTasks({ node: { id, name, loads } }: { readonly node: NodeDetailView }) {
+  const filter = { node: id, state: 'assigned,running' };
+  const page = { page: 1, pageSize };
+  const { data, error } = useJobPage(filter, page);
+  const replicas = useJobPage({ ...filter, kind: 'replica' }, page).data?.jobs ?? [];
+  const countOf = (job: LiveJobView) => job.nodes.find((it) => it.name === name)?.running ?? 0;
+  const jobs = [...(data?.jobs ?? []), ...replicas].filter(countOf);
   return (
-    <Card title="Running tasks">
-      {data.value === null ? <LoadingOrError error={error.value} /> : null}
-      {data.value?.length === 0 ? <p class="muted">No running tasks.</p> : null}
+    <Card title="Running now">
+      {data === null ? <LoadingOrError error={error} /> : null}
+      {data !== null && jobs.length === 0 ? <p class="muted">No running tasks.</p> : null}
       <ul class="plain">
-        {[...Map.groupBy(tasks, ({ id, array }) => array ?? id)].map(([id, [task, ...others]]) => {
-          if (task === undefined) return null;
-          if (others.length > 0) return <li key={id}>{jobArrayLine(task, others.length + 1)}</li>;
-          const load = loads.find((entry) => entry.task_id === task.id);
+        {jobs.map((job) => {
+          const load = loads.find((entry) => entry.task_id === job.id);
           return (
-            <li key={id}>
-              <State state={task.state} /> <a href={`/tasks/${task.id}`}>{titleOf(task)}</a>{' '}
-              {load === undefined ? null : (
-                <span class="muted">
-                  {percent(load.cpu_percent)} CPU, {size(load.memory_bytes)}
-                </span>
-              )}
+            <li key={job.id} class="line-of">
+              <span>
+                <a href={jobHref(job)}>{titleOf(job)}</a>
+                {job.kind === 'replica' && <span class="muted"> replica</span>}
+              </span>
+              <span class="muted">
+                {job.counts && plural(countOf(job), job.kind === 'program' ? 'worker' : 'task')}
+                {load && `${percent(load.cpu_percent)} CPU, ${size(load.memory_bytes)}`}
+              </span>
             </li>
           );
         })}
       </ul>
-      <NodeFailure nodeId={nodeId} />
+      <NodeFailure nodeId={id} />
     </Card>
-  );
-}
-
-/** Summarises the tasks of one job array on a single line. */
-function jobArrayLine(task: TaskView, count: number) {
-  return (
-    <>
-      <State state={task.state} /> <a href={arrayHref(task.array ?? '')}>{titleOf(task)}</a>{' '}
-      <span class="muted">{count} tasks</span>
-    </>
   );
 }
 

@@ -17,6 +17,7 @@ import { type Column, isNarrow, type ServerColumn, Table } from '../../component
 import { viewState } from '../../components/view-state.ts';
 import { ago, gibibytes, plural, sanitise } from '../../model/format.ts';
 import { SectionTabs } from '../navigation.tsx';
+import { fullnessLevel } from './hardware-row.ts';
 import { AddNodeButton } from './invite.tsx';
 import { NodeCards } from './node-cards.tsx';
 import { useNodeList } from './node-list.ts';
@@ -34,6 +35,12 @@ export function Nodes() {
       <div class="title">
         <h1>Nodes</h1>
         <span class="muted">{plural(totals.total_items, 'node')}</span>
+        {totals.nodes < 2 || !isAdmin() ? null : (
+          <DialogButton label="Upgrade…">
+            {(onClose) => <UpgradeNodes onClose={onClose} />}
+          </DialogButton>
+        )}
+        <AddNodeButton isPrimary />
       </div>
       <SectionTabs />
       <ListBar
@@ -43,14 +50,7 @@ export function Nodes() {
         rows={nodes}
         view={view}
         problem={problem}
-      >
-        {totals.nodes < 2 || !isAdmin() ? null : (
-          <DialogButton label="Upgrade…">
-            {(onClose) => <UpgradeNodes onClose={onClose} />}
-          </DialogButton>
-        )}
-        <AddNodeButton />
-      </ListBar>
+      />
       <JoinRequests />
       <ErrorMessage error={error} />
       {nodes.length === 0 ? (
@@ -169,7 +169,14 @@ const definitions: readonly ServerColumn<ListedNodeView, typeof nodeListColumns.
     title: 'State',
     tooltip:
       'Suspect: the control link is closed or silent, so the node gets no new tasks. Offline: the node is considered lost until it reconnects.',
-    cell: (node) => <NodeState node={node} />,
+    cell: (node) => (
+      <>
+        <NodeState node={node} />
+        {node.state === 'offline' && (
+          <span class="muted"> (seen {ago(node.last_seen_at, Date.now())})</span>
+        )}
+      </>
+    ),
   },
   {
     key: 'lent',
@@ -210,13 +217,13 @@ const definitions: readonly ServerColumn<ListedNodeView, typeof nodeListColumns.
     key: 'speed',
     title: 'Speed',
     tooltip:
-      'Speed of one CPU: 2× is twice as fast as 1×. Jobs go to the fastest node that has room.',
+      'Speed of one CPU, relative to a desktop CPU of about 2020. Nearly equal nodes show the same speed. Jobs go to the fastest node that has room.',
     isNumber: true,
     cell: ({ speed }) => (speed ? formatSpeed(speed) : '–'),
   },
   {
     key: 'memory',
-    title: 'RAM reserved GiB',
+    title: 'GiB reserved',
     tooltip: 'Memory reserved by tasks, and total memory.',
     isNumber: true,
     cell: (node) => `${gibibytes(node.memory_reserved_bytes)} / ${gibibytes(node.memory_bytes)}`,
@@ -251,17 +258,25 @@ const definitions: readonly ServerColumn<ListedNodeView, typeof nodeListColumns.
     isNumber: true,
     cell: (node) => node.memory_usage?.toFixed(0) ?? '–',
     share: (node) => node.memory_usage,
+    level: (node) => fullnessLevel(node.memory_usage),
   },
   {
     key: 'tasks',
     title: 'Tasks',
-    tooltip: 'Number of running tasks.',
+    tooltip: 'Number of running tasks, without replicas.',
+    isNumber: true,
+  },
+  {
+    key: 'replicas',
+    title: 'Replicas',
+    tooltip: 'Number of running replicas of services.',
     isNumber: true,
   },
   {
     key: 'seen',
     title: 'Last seen',
     tooltip: 'When the node last reported.',
+    isHiddenByDefault: true,
     cell: (node) => ago(node.last_seen_at, Date.now()),
   },
   {

@@ -2,7 +2,6 @@
 
 import { useSignal } from '@preact/signals';
 import type { PoolView } from '../../../src/client/client.ts';
-import { formatDuration } from '../../../src/lib/duration.ts';
 import { request } from '../../api/api.ts';
 import { isAdmin } from '../../api/identity.ts';
 import { useLive } from '../../api/live.ts';
@@ -12,7 +11,14 @@ import { Empty, ErrorMessage, LoadingOrError } from '../../components/feedback.t
 import { Checkbox, TextField } from '../../components/form.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
 import { Summary } from '../../components/summary.tsx';
-import { escapeInvisible, plural, sanitise, size } from '../../model/format.ts';
+import {
+  dateAndTime,
+  duration,
+  escapeInvisible,
+  plural,
+  sanitise,
+  size,
+} from '../../model/format.ts';
 import { SectionTabs } from '../navigation.tsx';
 
 export function Pools() {
@@ -22,7 +28,7 @@ export function Pools() {
   return (
     <main class="pools">
       <div class="title">
-        <h1>Pools</h1>
+        <h1>Nodes</h1>
         {isAdmin() && (
           <DialogButton label="Add pool…" class="primary" onClosed={refresh}>
             {(onClose) => <AddPool onClose={onClose} />}
@@ -54,7 +60,7 @@ function Pool({ pool, refresh }: { readonly pool: PoolView; readonly refresh: ()
     plural(pool.cpus, 'CPU'),
     size(pool.memory_bytes),
     ...(pool.gpus > 0 ? [plural(pool.gpus, 'GPU')] : []),
-    ...(wallTimeMs === null ? [] : [`a wall time of ${formatDuration(wallTimeMs)}`]),
+    ...(wallTimeMs === null ? [] : [`a wall time of ${duration(wallTimeMs)}`]),
   ];
   return (
     <section aria-label={`Pool ${name}`}>
@@ -93,15 +99,14 @@ function Pool({ pool, refresh }: { readonly pool: PoolView; readonly refresh: ()
             { title: 'Worker', cell: ({ id }) => id },
             { title: 'State', cell: (worker) => worker.state },
             { title: 'Tasks', cell: (worker) => worker.tasks_running },
-            { title: 'Created', cell: (worker) => new Date(worker.created_at).toLocaleString() },
+            { title: 'Created', cell: (worker) => dateAndTime(worker.created_at) },
           ]}
         />
       )}
       {failure === null ? null : (
         <details class="more" open={pool.failures > 0}>
           <Summary>
-            Last failure: {failure.worker} on {new Date(failure.at).toLocaleString()}:{' '}
-            {sanitise(failure.reason)}
+            Last failure: {failure.worker} on {dateAndTime(failure.at)}: {sanitise(failure.reason)}
           </Summary>
           <pre tabIndex={0}>{failure.output?.split('\n').map(escapeInvisible).join('\n')}</pre>
         </details>

@@ -140,7 +140,7 @@ function Content({ project }: ProjectProps) {
       {tab === 'details' && (
         <PropertyList
           facts={[
-            ['Owner', sanitise(ownerName(project.owner))],
+            ['Owner', ownerName(project.owner)],
             ['Created', dateAndTime(project.created_at)],
             ['Secrets', project.secrets.join(', ') || '–'],
             ['Access', escapeInvisible(project.access.join(', ')) || '–'],

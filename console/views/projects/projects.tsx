@@ -8,7 +8,7 @@ import { ListBar } from '../../components/list-bar.tsx';
 import { State } from '../../components/state.tsx';
 import { type Column, Table } from '../../components/table.tsx';
 import { shownRows, viewState } from '../../components/view-state.ts';
-import { ago, sanitise } from '../../model/format.ts';
+import { ago, ownerName } from '../../model/format.ts';
 import { ServiceLink } from '../services/service-links.tsx';
 import { ProjectEditor } from './project-form.tsx';
 import { ProjectPage } from './project-page.tsx';
@@ -65,7 +65,7 @@ const columns: readonly Column<ProjectView>[] = [
     title: 'Owner',
     tooltip: 'The user who first deployed the project.',
     isHiddenByDefault: true,
-    value: ({ owner }) => sanitise(owner),
+    value: ({ owner }) => ownerName(owner),
   },
 ];
 

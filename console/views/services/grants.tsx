@@ -15,7 +15,7 @@ import { Dialog, DialogButton } from '../../components/dialog.tsx';
 import { ErrorMessage } from '../../components/feedback.tsx';
 import { Form, SelectField, TextField } from '../../components/form.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
-import { escapeInvisible, sanitise } from '../../model/format.ts';
+import { escapeInvisible, ownerName, sanitise } from '../../model/format.ts';
 
 interface Props {
   readonly kind: GrantKind;
@@ -82,10 +82,10 @@ function Grants({ kind, name, mayGrant, onClose }: Props & { readonly onClose: (
         rows={data.value ?? []}
         keyOf={(row) => row.grantee}
         columns={[
-          { title: 'Grantee', cell: (row) => sanitise(row.grantee) },
+          { title: 'Grantee', cell: (row) => ownerName(row.grantee) },
           { title: 'Access', cell: (row) => row.access },
           { title: 'State', cell: (row) => row.state },
-          { title: 'Owner', cell: (row) => sanitise(row.owner) },
+          { title: 'Owner', cell: (row) => ownerName(row.owner) },
         ]}
         actions={(row) => (
           <>

@@ -11,7 +11,7 @@ import { Empty, LoadingOrError } from '../../components/feedback.tsx';
 import { TextField } from '../../components/form.tsx';
 import { useLossConsent } from '../../components/loss-consent.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
-import { sanitise } from '../../model/format.ts';
+import { ownerName } from '../../model/format.ts';
 import { GrantsButton } from './grants.tsx';
 
 const usedBy = {
@@ -28,7 +28,7 @@ export function Secrets() {
       <div class="title">
         <h1>Secrets</h1>
         {maySubmit() && (
-          <DialogButton label="Set secret…" onClosed={refresh}>
+          <DialogButton label="Set secret…" class="primary" onClosed={refresh}>
             {(onClose) => <NewSecret onClose={onClose} />}
           </DialogButton>
         )}
@@ -40,7 +40,7 @@ export function Secrets() {
         columns={[
           { title: 'Name', cell: ({ name }) => name },
           usedBy,
-          { title: 'Owner', cell: ({ owner }) => sanitise(owner) },
+          { title: 'Owner', cell: ({ owner }) => ownerName(owner) },
         ]}
         actions={({ name, owner }) => (
           <>

@@ -16,8 +16,15 @@ import { Dialog, DialogButton, RemoveButton } from '../../components/dialog.tsx'
 import { ErrorMessage, LoadingOrError } from '../../components/feedback.tsx';
 import { Panel, PropertyList } from '../../components/panel.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
-import { State } from '../../components/state.tsx';
-import { duration, escapeInvisible, sanitise, size, timestamp } from '../../model/format.ts';
+import { State, shownState } from '../../components/state.tsx';
+import {
+  duration,
+  escapeInvisible,
+  ownerName,
+  sanitise,
+  size,
+  timestamp,
+} from '../../model/format.ts';
 import { TaskLog } from '../tasks/task-log.tsx';
 import { CurrentOperations } from '../volumes/operations.tsx';
 import { History, type PlannedChange, PlannedForm } from './changes.tsx';
@@ -103,7 +110,7 @@ export function ServicePanel({ name }: { readonly name: string }) {
           ...(service.idle_ms === null
             ? []
             : [['Idle timeout', duration(service.idle_ms)] as const]),
-          ['Owner', sanitise(service.owner)],
+          ['Owner', ownerName(service.owner)],
         ]}
       />
       <nav class="tabs" aria-label="Service details">
@@ -163,7 +170,10 @@ function Replicas({ tasks, hasShell }: { readonly tasks: Replicas; readonly hasS
           title: 'State',
           cell: ({ id, state: now, is_ready: isReady }) => (
             <a href={`/tasks/${id}`}>
-              <State state={now} {...(!isReady && now === 'running' && { note: 'not ready' })} />
+              <State
+                state={shownState(now, true)}
+                {...(!isReady && now === 'running' && { note: 'not ready' })}
+              />
             </a>
           ),
         },

@@ -14,7 +14,7 @@ export function ServiceProblems({
   return (
     <>
       {service.problems.map(({ message, remedy }) => (
-        <p key={message} class="notice">
+        <p key={message} class="notice warning-edge">
           {label === undefined ? null : <b>{label}: </b>}
           {sanitise(message)}
           {remedy === null ? null : (

@@ -9,7 +9,7 @@ import { ListBar } from '../../components/list-bar.tsx';
 import { State } from '../../components/state.tsx';
 import { type Column, Table } from '../../components/table.tsx';
 import { shownRows, viewState } from '../../components/view-state.ts';
-import { percent, sanitise, size } from '../../model/format.ts';
+import { ownerName, percent, sanitise, size } from '../../model/format.ts';
 import { Certificates } from './certificates.tsx';
 import { ImageUpdates } from './image-updates.tsx';
 import { DeployPanel } from './service-form.tsx';
@@ -89,7 +89,7 @@ const columns: readonly Column<ServiceView>[] = [
     title: 'Owner',
     tooltip: 'The user who created the service.',
     isHiddenByDefault: true,
-    value: ({ owner }) => owner,
+    value: ({ owner }) => ownerName(owner),
   },
 ];
 

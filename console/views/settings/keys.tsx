@@ -8,7 +8,7 @@ import { Empty, LoadingOrError } from '../../components/feedback.tsx';
 import { SelectField, TextField } from '../../components/form.tsx';
 import { type PlainColumn, PlainTable } from '../../components/plain-table.tsx';
 import { CopyText } from '../../components/share.tsx';
-import { count, sanitise, until } from '../../model/format.ts';
+import { calendarDate, count, sanitise, until } from '../../model/format.ts';
 import { RateLimitField } from './rate-limit-field.tsx';
 import { roleOptions } from './role-options.ts';
 
@@ -24,7 +24,7 @@ const columns: readonly PlainColumn<KeyView>[] = [
     title: 'Requests/min',
     cell: (key) => (key.requests_per_minute === null ? '–' : count(key.requests_per_minute)),
   },
-  { title: 'Created', cell: (key) => new Date(key.created_at).toLocaleDateString() },
+  { title: 'Created', cell: (key) => calendarDate(key.created_at) },
   {
     title: 'Expires',
     cell: (key) => (key.expires_at === null ? 'never' : until(key.expires_at, Date.now())),

@@ -10,7 +10,14 @@ import { Empty, ErrorMessage, LoadingOrError } from '../../components/feedback.t
 import { PropertyList } from '../../components/panel.tsx';
 import { type PlainColumn, PlainTable } from '../../components/plain-table.tsx';
 import { SignOutButton } from '../../components/sign-out.tsx';
-import { ago, escapeInvisible, ownerName, sanitise, until } from '../../model/format.ts';
+import {
+  ago,
+  dateAndTime,
+  escapeInvisible,
+  ownerName,
+  sanitise,
+  until,
+} from '../../model/format.ts';
 import { TrustGuide } from '../trust-guide.tsx';
 import { InviteUser } from './invitations.tsx';
 import { JoinCodes } from './join-codes.tsx';
@@ -160,9 +167,9 @@ const linesMax = 100;
 const columns: readonly PlainColumn<AuditView>[] = [
   {
     title: 'Time',
-    cell: ({ at }) => <time title={new Date(at).toLocaleString()}>{ago(at, Date.now())}</time>,
+    cell: ({ at }) => <time title={dateAndTime(at)}>{ago(at, Date.now())}</time>,
   },
-  { title: 'Actor', cell: ({ actor }) => <b>{sanitise(ownerName(actor))}</b> },
+  { title: 'Actor', cell: ({ actor }) => <b>{ownerName(actor)}</b> },
   { title: 'Action', cell: ({ action }) => sanitise(action) },
   { title: 'Target', isLong: true, cell: ({ subject }) => sanitise(subject) },
   { title: 'Source', cell: ({ source }) => sanitise(source) },

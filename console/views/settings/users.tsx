@@ -12,7 +12,7 @@ import { Checkbox, SelectField, TextField } from '../../components/form.tsx';
 import { type PlainColumn, PlainTable } from '../../components/plain-table.tsx';
 import { State } from '../../components/state.tsx';
 import { sizeUnits, withUnit } from '../../model/amounts.ts';
-import { ago, count, sanitise } from '../../model/format.ts';
+import { ago, calendarDate, count, sanitise } from '../../model/format.ts';
 import { InvitationTable, InviteUser } from './invitations.tsx';
 import { RateLimitField } from './rate-limit-field.tsx';
 import { roleOptions } from './role-options.ts';
@@ -131,7 +131,7 @@ function columnsFor(
       title: 'Password changed',
       cell: ({ password_changed_at: time }) => (time === null ? '–' : ago(time, Date.now())),
     },
-    { title: 'Created', cell: (user) => new Date(user.created_at).toLocaleDateString() },
+    { title: 'Created', cell: (user) => calendarDate(user.created_at) },
   ];
 }
 

@@ -1,4 +1,5 @@
 /** The page of a job array: its progress, timeline, failures and elements. */
+
 import { Download } from 'lucide-preact';
 import { useEffect } from 'preact/hooks';
 import type {
@@ -6,7 +7,6 @@ import type {
   JobArrayElementView,
   JobArrayView,
 } from '../../../src/client/client.ts';
-import { describeNodeShares } from '../../../src/core/tasks/arrays/model/node-shares.ts';
 import { commandText } from '../../../src/lib/command-text.ts';
 import { request } from '../../api/api.ts';
 import { mayManage } from '../../api/identity.ts';
@@ -15,15 +15,17 @@ import { withProof } from '../../api/session-proof.ts';
 import { useAction } from '../../api/use-action.ts';
 import { ConfirmButton } from '../../components/dialog.tsx';
 import { ErrorMessage, LoadingOrError } from '../../components/feedback.tsx';
+import { Message } from '../../components/message.tsx';
 import { currentPage, Pages, pageSize } from '../../components/pages.tsx';
 import { type PlainColumn, PlainTable } from '../../components/plain-table.tsx';
-import { State } from '../../components/state.tsx';
+import { State, Verdict } from '../../components/state.tsx';
 import {
   ago,
   count,
   duration,
   escapeInvisible,
   ownerName,
+  percent,
   plural,
   sanitise,
 } from '../../model/format.ts';
@@ -35,6 +37,7 @@ const endedPollMs = 60_000;
 const runningPollMs = 3000;
 /** A row lists this many files, and links to its task for the others. */
 const filesPerRowMax = 4;
+const sharesMax = 8;
 
 interface ArrayProps {
   readonly array: JobArrayView;
@@ -47,8 +50,7 @@ export function ArrayPage({ id }: { readonly id: string }) {
     <main class="stacked detail-page">
       <div class="title">
         <h1>
-          <a href="/arrays">Job arrays</a> <span class="muted">/</span>{' '}
-          {sanitise(array?.name ?? id)}
+          <a href="/tasks">Tasks</a> <span class="muted">/</span> {sanitise(array?.name ?? id)}
         </h1>
         {array && <State state={array.state} />}
         {array && <Actions array={array} onChanged={refresh} />}
@@ -116,8 +118,6 @@ function Progress({ array }: ArrayProps) {
     ['waiting', notStarted, endedAt === null ? 'waiting' : 'not started'],
   ] as const;
   const shown = parts.filter(([, amount]) => amount > 0);
-  const shares = describeNodeShares(array.nodes);
-  const tookMs = Date.parse(endedAt ?? '') - Date.parse(array.created_at);
   return (
     <section class="card array-progress" aria-label="Progress">
       <div class="line-of">
@@ -125,7 +125,7 @@ function Progress({ array }: ArrayProps) {
           {count(done)} of {count(array.count)} done
         </h2>
         {remainingMs !== null && <span>About {duration(remainingMs)} left</span>}
-        {endedAt !== null && <span class="muted">Took {duration(tookMs)}</span>}
+        {endedAt !== null && <span class="muted">Took {duration(array.elapsed_ms)}</span>}
       </div>
       <div class="segments" aria-hidden="true">
         {shown.map(([name, amount]) => (
@@ -139,13 +139,17 @@ function Progress({ array }: ArrayProps) {
           </li>
         ))}
       </ul>
-      {shares !== null && <p>{sanitise(shares)}</p>}
-      {array.state !== 'failed' && array.reason !== null && <p>{sanitise(array.reason)}</p>}
+      <NodeShares array={array} />
+      {array.state !== 'failed' && array.reason !== null && (
+        <p>
+          <Message text={array.reason} />
+        </p>
+      )}
       <p class="muted">
         {array.is_multi_node
           ? `Multi-node job ${array.id} with ${plural(array.count, 'rank')}`
           : `Job array ${array.id}`}
-        , submitted {ago(array.created_at, Date.now())} by {sanitise(ownerName(array.owner))}
+        , submitted {ago(array.created_at, Date.now())} by {ownerName(array.owner)}
         {array.command.length > 0 && (
           <>
             : <code>{escapeInvisible(commandText(array.command))}</code>
@@ -153,6 +157,38 @@ function Progress({ array }: ArrayProps) {
         )}
       </p>
     </section>
+  );
+}
+
+/** Each node's share of the completed elements, and the nodes that were avoided. */
+function NodeShares({ array: { nodes = [], done: total } }: ArrayProps) {
+  if (nodes.length < 2 || total === 0) return null;
+  const working = nodes.filter(({ done }) => done > 0);
+  return (
+    <div class="node-shares">
+      <ul class="plain" aria-label="Completed tasks by node">
+        {working.slice(0, sharesMax).map(({ node, done }) => (
+          <li key={node}>
+            <b>{sanitise(node)}</b> {count(done)} completed{' '}
+            <span class="muted">({percent((100 * done) / total)})</span>
+          </li>
+        ))}
+        {working.length > sharesMax && (
+          <li class="muted">and {plural(working.length - sharesMax, 'more node')}</li>
+        )}
+      </ul>
+      {nodes
+        .filter((share) => share.avoided_because !== undefined)
+        .slice(0, sharesMax)
+        .map(({ node, avoided_because: error = '' }) => (
+          <p key={node}>
+            <Verdict level="warning">
+              <b>{sanitise(node)}</b> was avoided:
+            </Verdict>{' '}
+            {sanitise(error)}
+          </p>
+        ))}
+    </div>
   );
 }
 
@@ -238,7 +274,7 @@ function Failures({
   );
 }
 
-/** Omits the columns for values and files if no element on the page has any. */
+/** Omits the columns for values, output and files if no element on the page has any. */
 function columnsOf(
   array: JobArrayView,
   elements: readonly JobArrayElementView[],
@@ -267,7 +303,7 @@ function columnsOf(
     },
     { title: 'Node', cell: ({ task }) => task?.node && sanitise(task.node) },
     { title: 'Time', cell: ({ task }) => task?.ended_at && duration(task.execution_ms) },
-    { title: 'Output', isLong: true, cell: outputOf },
+    ...(elements.some(outputOf) ? [{ title: 'Output', isLong: true, cell: outputOf }] : []),
     ...(elements.some(({ task }) => task?.outputs.length) ? [files] : []),
   ];
 }

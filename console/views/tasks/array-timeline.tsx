@@ -1,95 +1,128 @@
 /** The timeline of a job array: one lane for each node, and one bar for each attempt. */
 import type { JobArrayActivityView } from '../../../src/client/client.ts';
-import { count, duration, plural, sanitise } from '../../model/format.ts';
-import { type Bar, lanesOf } from '../../model/timeline.ts';
+import { count, duration, plural, sanitise, timestamp } from '../../model/format.ts';
+import { axisOf, type Bar, type Lane, lanesOf, type TimeAxis } from '../../model/timeline.ts';
 
-const rowPx = 16;
+const rowPx = 22;
+/** A lower row has no room for the names of its bars. */
+const labelledRowPxMin = 16;
 /** A node with many concurrent attempts gets thinner rows instead of a higher lane. */
-const lanePxMax = 96;
-/** Keeps the shortest attempts visible. In percent of the width. */
-const barWidthMin = 0.25;
-const ticks = [0.25, 0.5, 0.75, 1];
+const lanePxMax = 132;
 
 const legend = [
   ['completed', 'Completed'],
   ['running', 'Running'],
   ['failed', 'Failed'],
   ['stopped', 'Stopped'],
-  ['retry', 'Retry'],
+  ['retry', 'Repeated'],
 ] as const;
 
-function classOf({ state }: Bar): string {
-  if (state === 'completed' || state === 'running') return state;
-  return ['failed', 'timeout', 'lost'].includes(state) ? 'failed' : 'stopped';
+function classesOf({ state, is_retry: isRetry }: Bar): readonly string[] {
+  const ending = ['failed', 'timeout', 'lost'].includes(state) ? 'failed' : 'stopped';
+  return [
+    state === 'completed' || state === 'running' ? state : ending,
+    ...(isRetry ? ['retry'] : []),
+  ];
 }
 
 export function ArrayTimeline({ activity }: { readonly activity: JobArrayActivityView }) {
   const { attempts, is_partial: isPartial } = activity;
   const fromMs = attempts[0]?.started_ms;
   if (fromMs === undefined) return null;
-  const spanMs = Math.max(1, ...attempts.map(({ ended_ms: endedMs }) => endedMs - fromMs));
-  const share = (ms: number) => (100 * ms) / spanMs;
+  const axis = axisOf(attempts);
+  const lanes = lanesOf(attempts);
+  const used = new Set(lanes.flatMap(({ bars }) => bars.flatMap(classesOf)));
+  const pausedMs = axis.pauses.reduce((sum, { ms }) => sum + ms, 0);
   return (
     <section class="card array-timeline" aria-label="Timeline">
       <div class="line-of">
         <h2>Timeline</h2>
         <ul class="plain legend">
-          {legend.map(([name, label]) => (
-            <li key={name} class={name}>
-              {label}
-            </li>
-          ))}
+          {legend
+            .filter(([name]) => used.has(name))
+            .map(([name, label]) => (
+              <li key={name} class={name}>
+                {label}
+              </li>
+            ))}
+          {pausedMs > 0 && <li class="pause">Idle for {duration(pausedMs)}, shortened</li>}
         </ul>
       </div>
       {isPartial && (
-        <p class="muted">Only the latest {count(attempts.length)} attempts are shown.</p>
+        <p class="muted">
+          The timeline shows only the latest {plural(attempts.length, 'attempt')}.
+        </p>
       )}
-      {lanesOf(attempts).map(({ node, rows, bars }) => {
-        const height = Math.min(rowPx, lanePxMax / rows);
-        const retries = bars.filter(({ is_retry: isRetry }) => isRetry).length;
-        const summary = `${sanitise(node)}: ${plural(bars.length, 'attempt')}, ${count(retries)} repeated`;
-        return (
-          <div key={node} class="lane">
-            <span>{sanitise(node)}</span>
-            <svg height={rows * height} role="img" aria-label={summary}>
-              {bars.map((bar) => {
-                const tookMs = bar.ended_ms - bar.started_ms;
-                const width = Math.max(barWidthMin, share(tookMs));
-                return (
-                  <rect
-                    key={`${bar.index} ${bar.started_ms}`}
-                    class={bar.is_retry ? `${classOf(bar)} retry` : classOf(bar)}
-                    x={`${Math.min(100 - width, share(bar.started_ms - fromMs))}%`}
-                    y={(bar.row + 0.1) * height}
-                    width={`${width}%`}
-                    height={0.8 * height}
-                    rx={2}
-                  >
-                    <title>{`#${bar.index}${bar.is_retry ? ' (retry)' : ''}: ${bar.state}, ${duration(tookMs)}`}</title>
-                  </rect>
-                );
-              })}
-            </svg>
-          </div>
-        );
-      })}
-      <div class="lane muted">
+      {lanes.map((lane) => (
+        <NodeLane key={lane.node} lane={lane} axis={axis} />
+      ))}
+      <div class="lane muted" aria-hidden="true">
         <span />
-        <svg height={rowPx} aria-hidden="true">
-          <text y="80%">{new Date(fromMs).toLocaleTimeString()}</text>
-          {ticks.map((part) => (
-            <text
-              key={part}
-              class={part < 1 ? 'wide' : ''}
-              x={`${100 * part}%`}
-              y="80%"
-              text-anchor={part < 1 ? 'middle' : 'end'}
+        <div class="ticks">
+          <span>{timestamp(fromMs, Date.now())}</span>
+          {axis.ticks.map(({ ms, place }) => (
+            <span
+              key={ms}
+              class={ms === axis.ticks.at(-1)?.ms ? '' : 'wide'}
+              style={{ left: `${place}%`, translate: place > 95 ? '-100%' : '-50%' }}
             >
-              +{duration(part * spanMs)}
-            </text>
+              +{duration(ms)}
+            </span>
           ))}
-        </svg>
+        </div>
       </div>
     </section>
+  );
+}
+
+/** The bars are not tab stops, because the table of elements has the same links. */
+function NodeLane({
+  lane: { node, rows, bars },
+  axis,
+}: {
+  readonly lane: Lane;
+  readonly axis: TimeAxis;
+}) {
+  const height = Math.min(rowPx, lanePxMax / rows);
+  const retries = bars.filter(({ is_retry: isRetry }) => isRetry).length;
+  const summary = `${sanitise(node)}: ${plural(bars.length, 'attempt')}, ${count(retries)} repeated`;
+  return (
+    <div class="lane">
+      <span>{sanitise(node)}</span>
+      <div class="bars" style={{ height: `${rows * height}px` }} role="group" aria-label={summary}>
+        {axis.pauses.map(({ ms, left, width }) => (
+          <span
+            key={left}
+            class="pause"
+            style={{ left: `${left}%`, width: `${width}%` }}
+            title={`No task ran for ${duration(ms)}`}
+          />
+        ))}
+        {bars.map((bar) => {
+          const left = axis.placeOf(bar.started_ms);
+          const name = bar.item === undefined ? `#${bar.index}` : sanitise(bar.item);
+          const title = `${name}: ${bar.state}, ${duration(bar.ended_ms - bar.started_ms)}`;
+          const style = {
+            left: `${left}%`,
+            width: `${axis.placeOf(bar.ended_ms) - left}%`,
+            top: `${(bar.row + 0.05) * height}px`,
+            height: `${0.9 * height}px`,
+          };
+          return (
+            <a
+              key={`${bar.index} ${bar.started_ms}`}
+              href={`/tasks/${bar.task_id}`}
+              class={classesOf(bar).join(' ')}
+              style={style}
+              title={title}
+              aria-label={title}
+              tabIndex={-1}
+            >
+              {height >= labelledRowPxMin && <span>{name}</span>}
+            </a>
+          );
+        })}
+      </div>
+    </div>
   );
 }

@@ -10,8 +10,7 @@ import { ConfirmButton, DialogButton } from '../../components/dialog.tsx';
 import { Empty, ErrorMessage, LoadingOrError } from '../../components/feedback.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
 import { State } from '../../components/state.tsx';
-import { plural, sanitise, until } from '../../model/format.ts';
-import { SectionTabs } from '../navigation.tsx';
+import { dateAndTime, plural, sanitise, until } from '../../model/format.ts';
 import { ScheduleForm } from './schedule-form.tsx';
 
 /** Lists the cron schedules, and creates, runs, pauses, resumes and removes them. */
@@ -34,12 +33,12 @@ export function Schedules() {
   return (
     <main>
       <div class="title">
-        <h1>Schedules</h1>
+        <h1>
+          <a href="/tasks">Tasks</a> <span class="muted">/</span> Schedules
+        </h1>
         <span class="muted">
           {plural(data.value.length, 'schedule')}
-          {next === undefined
-            ? ''
-            : `; next: ${titleOf(next)}, ${until(next.next_at ?? '', Date.now())}`}
+          {next === undefined ? '' : `, next run ${until(next.next_at ?? '', Date.now())}`}
         </span>
         {maySubmit() && (
           <DialogButton label="Create schedule…" class="primary" onClosed={refresh}>
@@ -47,7 +46,6 @@ export function Schedules() {
           </DialogButton>
         )}
       </div>
-      <SectionTabs />
       <ErrorMessage error={error} />
       <PlainTable
         label="Schedules"
@@ -80,8 +78,7 @@ export function Schedules() {
           },
           {
             title: 'Next run',
-            cell: ({ next_at: nextAt }) =>
-              nextAt === null ? 'paused' : new Date(nextAt).toLocaleString(),
+            cell: ({ next_at: nextAt }) => (nextAt === null ? 'paused' : dateAndTime(nextAt)),
           },
           {
             title: 'Last run',

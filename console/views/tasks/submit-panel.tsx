@@ -25,7 +25,7 @@ import { sanitise } from '../../model/format.ts';
 import { elementsOf, emptyForm, formOf, specOf, type TaskForm } from '../../model/task-form.ts';
 import { useNodesNamed } from '../nodes/node-list.ts';
 import { AllowUntrusted } from '../nodes/node-trust.tsx';
-import { arrayHref } from './arrays.tsx';
+import { arrayHref } from './task-columns.tsx';
 
 /**
  * The main text fields: form key, API field name, label and placeholder. A placeholder is the default, unless

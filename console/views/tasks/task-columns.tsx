@@ -1,26 +1,39 @@
-/** The columns of the task table. */
-import type { LiveTaskView, TaskView } from '../../../src/client/client.ts';
+/** The columns of the task table, whose rows are jobs. */
+import { CircleX } from 'lucide-preact';
+import type { LiveJobView, TaskView } from '../../../src/client/client.ts';
 import { commandText } from '../../../src/lib/command-text.ts';
-import { State } from '../../components/state.tsx';
+import { search } from '../../api/location.ts';
+import { State, shownState } from '../../components/state.tsx';
 import type { Column } from '../../components/table.tsx';
-import { ago, duration, sanitise } from '../../model/format.ts';
+import { ago, count, duration, ownerName, plural, sanitise } from '../../model/format.ts';
 
 /** Returns a task's display name: its name, its command without the `sh -c` wrapper, or else its id. */
 export function titleOf({ id, name, command }: Pick<TaskView, 'id' | 'name' | 'command'>): string {
   return sanitise(name ?? (commandText(command) || id.slice(0, 8)));
 }
 
-export const taskColumns: readonly Column<LiveTaskView>[] = [
+/** Returns the URL of a job array's page. */
+export function arrayHref(id: string): string {
+  return `/arrays/${id}`;
+}
+
+/** A task opens next to the current list, and a program as the list of its workers. */
+export function jobHref({ kind, id }: LiveJobView): string {
+  if (kind === 'array') return arrayHref(id);
+  return kind === 'program' ? `/tasks?q=program:${id}` : `/tasks/${id}${search({ tab: null })}`;
+}
+
+export const taskColumns: readonly Column<LiveJobView>[] = [
   {
     key: 'task',
     title: 'Task',
     tooltip: 'Task name, or the command if it has no name.',
-    value: (task) => task.name ?? commandText(task.command),
-    cell: (task) => (
+    value: (job) => job.name ?? commandText(job.command),
+    cell: (job) => (
       <>
-        {titleOf(task)}
-        {task.index === null ? null : <span class="muted"> #{task.index}</span>}
-        {task.is_replica ? <span class="muted"> (service)</span> : null}
+        {titleOf(job)}
+        {job.kind === 'array' && <span class="muted"> array {job.id}</span>}
+        {job.index !== null && <span class="muted"> #{job.index}</span>}
       </>
     ),
   },
@@ -28,22 +41,30 @@ export const taskColumns: readonly Column<LiveTaskView>[] = [
     key: 'state',
     title: 'State',
     tooltip: 'Open a pending or queued task to see why it is waiting.',
-    value: ({ state }) => state,
-    cell: ({ state, reason }) => <State state={state} {...progressNote(state, reason)} />,
+    value: stateOf,
+    cell: (job) => <State state={stateOf(job)} />,
+  },
+  {
+    key: 'progress',
+    isLong: true,
+    title: 'Progress',
+    tooltip: 'The progress that a task reports, or why it is waiting or has ended.',
+    value: (job) => (job.state === 'queued' ? job.reason : null) ?? progressText(job),
+    cell: (job) => <JobProgress job={job} />,
   },
   {
     key: 'node',
     isLong: true,
     title: 'Node',
-    tooltip: 'Node of the latest attempt.',
-    value: ({ node }) => node,
+    tooltip: 'Where the job runs, or where it ran.',
+    value: nodesText,
   },
   {
     key: 'owner',
     isLong: true,
     title: 'Owner',
     tooltip: 'The user who submitted the task.',
-    value: ({ owner }) => owner,
+    value: ({ owner }) => ownerName(owner),
   },
   {
     key: 'priority',
@@ -57,7 +78,8 @@ export const taskColumns: readonly Column<LiveTaskView>[] = [
     title: 'Exit code',
     tooltip: 'Exit code, or the signal that terminated the task.',
     isNumber: true,
-    value: (task) => task.signal ?? task.exit_code,
+    isHiddenByDefault: true,
+    value: (job) => job.signal ?? job.exit_code,
   },
   {
     key: 'attempt',
@@ -70,37 +92,74 @@ export const taskColumns: readonly Column<LiveTaskView>[] = [
   {
     key: 'took',
     title: 'Duration',
-    tooltip: 'Run time of the latest attempt.',
+    tooltip: 'Run time of the latest attempt, or the time left for a running job array.',
     isNumber: true,
-    value: runtimeMs,
-    cell: (task) => duration(runtimeMs(task)),
+    value: (job) => runtimeMs(job) ?? job.remaining_ms,
+    cell: timeText,
   },
   {
     key: 'created',
     title: 'Submitted',
     tooltip: 'When the task was submitted.',
-    value: (task) => task.created_at,
-    cell: (task) => ago(task.created_at, Date.now()),
-  },
-  {
-    key: 'reason',
-    isLong: true,
-    title: 'Reason',
-    tooltip: 'Why the task is in its current state.',
-    isHiddenByDefault: true,
-    value: ({ reason }) => reason,
+    isNumber: true,
+    value: (job) => job.created_at,
+    cell: (job) => ago(job.created_at, Date.now()),
   },
   { key: 'id', title: 'ID', tooltip: 'Task ID.', isHiddenByDefault: true, value: ({ id }) => id },
 ];
 
-/** Returns a running task's progress message as the note for its state badge. */
-function progressNote(state: string, reason: string | null): { readonly note?: string } {
-  return state === 'running' && reason !== null ? { note: sanitise(reason) } : {};
+function stateOf({ state, kind }: LiveJobView): string {
+  return shownState(state, kind === 'replica');
+}
+
+export function nodesText({ nodes }: LiveJobView): string | null {
+  if (nodes.length > 2) return plural(nodes.length, 'node');
+  return nodes.map(({ name }) => name).join(', ') || null;
+}
+
+function progressText(job: LiveJobView): string | null {
+  const { kind, counts, state, reason, signal, exit_code: exitCode } = job;
+  if (counts === null) {
+    if (state !== 'failed' || reason !== null) return reason;
+    return signal ?? (exitCode === null ? null : `exit code ${exitCode}`);
+  }
+  if (kind === 'array') return `${count(counts.done)} of ${count(counts.total)} done`;
+  return plural(counts.total, 'worker');
+}
+
+/** The progress of a job array as a bar, and that of any other job as text. */
+export function JobProgress({ job }: { readonly job: LiveJobView }) {
+  const { running = 0, failed = 0, done = 0, total = 0 } = job.counts ?? {};
+  const text = sanitise(progressText(job) ?? '');
+  if (job.counts === null) return <span class="muted">{text}</span>;
+  return (
+    <>
+      {job.kind === 'array' && <progress value={done} max={total} aria-label="Progress" />}
+      {text}
+      {running > 0 && <span class="muted">, {count(running)} running</span>}
+      {job.state === 'queued' && job.reason !== null && (
+        <span class="muted">: {sanitise(job.reason)}</span>
+      )}
+      {failed > 0 && (
+        <span class="danger failed-count">
+          {' '}
+          <CircleX aria-hidden="true" /> {count(failed)} failed
+        </span>
+      )}
+    </>
+  );
+}
+
+/** The time left if it is known, and otherwise the run time. */
+export function timeText(job: LiveJobView): string {
+  return job.remaining_ms === null
+    ? duration(runtimeMs(job))
+    : `${duration(job.remaining_ms)} left`;
 }
 
 /** Returns the run time of the latest attempt, so far if it is still running. Null if unknown. */
-export function runtimeMs(task: LiveTaskView): number | null {
-  if (task.execution_ms !== null) return task.execution_ms;
-  if (task.state !== 'running' || task.started_at === null) return null;
-  return Math.max(0, Date.now() - Date.parse(task.started_at));
+function runtimeMs(job: LiveJobView): number | null {
+  if (job.execution_ms !== null) return job.execution_ms;
+  if (job.state !== 'running' || job.started_at === null) return null;
+  return Math.max(0, Date.now() - Date.parse(job.started_at));
 }

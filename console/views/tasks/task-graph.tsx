@@ -1,11 +1,12 @@
 /** The dependency graph of a task, drawn from top to bottom. */
+
 import type { GraphNodeView, TaskView } from '../../../src/client/client.ts';
 import { useEndpoint } from '../../api/live.ts';
 import { LoadingOrError } from '../../components/feedback.tsx';
 import { State } from '../../components/state.tsx';
 import { sanitise } from '../../model/format.ts';
 import { box, layOutGraph } from '../../model/graph-layout.ts';
-import { arrayHref } from './arrays.tsx';
+import { arrayHref } from './task-columns.tsx';
 import './task-insights.css';
 
 /** The controller searches many tasks for each request. */

@@ -8,7 +8,7 @@ import { useAction } from '../../api/use-action.ts';
 import { ErrorMessage, LoadingOrError } from '../../components/feedback.tsx';
 import { PropertyList } from '../../components/panel.tsx';
 import { Verdict } from '../../components/state.tsx';
-import { sanitise } from '../../model/format.ts';
+import { dateAndTime, sanitise } from '../../model/format.ts';
 import { endStates } from '../../model/task-query.ts';
 
 /** The signed provenance of a task's result. */
@@ -26,7 +26,7 @@ export function TaskReceipt({ taskId }: { readonly taskId: string }) {
       <PropertyList
         facts={[
           ['Produced by', <a href={`/tasks/${originId}`}>task {originId}</a>],
-          ['Ended', new Date(receipt.ended_at).toLocaleString()],
+          ['Ended', dateAndTime(receipt.ended_at)],
           ['Image', image === null ? 'none' : sanitise(image)],
         ]}
       />

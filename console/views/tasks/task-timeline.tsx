@@ -3,7 +3,7 @@ import type { TaskView, UsageSampleView } from '../../../src/client/client.ts';
 import { useEndpoint } from '../../api/live.ts';
 import { Chart, chartUnits } from '../../components/chart.tsx';
 import { LoadingOrError } from '../../components/feedback.tsx';
-import { State } from '../../components/state.tsx';
+import { State, shownState } from '../../components/state.tsx';
 import { duration, sanitise, timestamp } from '../../model/format.ts';
 import './task-insights.css';
 
@@ -38,7 +38,8 @@ export function TaskTimeline({ task }: { readonly task: TaskView }) {
               <a href={`/tasks/${task.id}?tab=log&attempt=${attempt.attempt}`}>
                 Attempt {attempt.attempt}
               </a>{' '}
-              <State state={attempt.state} /> on {sanitise(attempt.node ?? attempt.node_id ?? '')}
+              <State state={shownState(attempt.state, task.is_replica)} /> on{' '}
+              {sanitise(attempt.node ?? attempt.node_id ?? '')}
               <svg width="100%" height="10" aria-hidden="true">
                 <rect class="waited" y="4" height="2" {...bar(readyMs, startMs)} />
                 {hasStarted && (

@@ -2,68 +2,37 @@
 
 import { type Signal, useSignal } from '@preact/signals';
 import { useRef, useState } from 'preact/hooks';
-import type {
-  JobArrayView,
-  LiveTaskView,
-  PaginationView,
-  TaskView,
-} from '../../../src/client/client.ts';
-import { type ApiError, call, request, toApiError } from '../../api/api.ts';
+import type { LiveJobView } from '../../../src/client/client.ts';
+import { call, request, toApiError } from '../../api/api.ts';
 import { mayManage, maySubmit } from '../../api/identity.ts';
-import { status, useTaskPage } from '../../api/live-tables.ts';
-import { search } from '../../api/location.ts';
+import { status, useJobPage } from '../../api/live-tables.ts';
 import { Confirm } from '../../components/dialog.tsx';
 import { Empty, LoadingOrError } from '../../components/feedback.tsx';
-import { ListBar, QuickFilters } from '../../components/list-bar.tsx';
+import { ListBar, type QuickFilter, QuickFilters } from '../../components/list-bar.tsx';
 import { currentPage, Pages, pageSize } from '../../components/pages.tsx';
 import { Table } from '../../components/table.tsx';
-import { viewState } from '../../components/view-state.ts';
-import { plural } from '../../model/format.ts';
-import { endStates, taskQuery, taskStates } from '../../model/task-query.ts';
-import { SectionTabs } from '../navigation.tsx';
-import { ArrayList } from './arrays.tsx';
+import { useLatest, viewState } from '../../components/view-state.ts';
+import { plural, sanitise } from '../../model/format.ts';
+import { endStates, taskQuery } from '../../model/task-query.ts';
 import { Orphans } from './orphans.tsx';
 import { SubmitPanel } from './submit-panel.tsx';
-import { taskColumns, titleOf } from './task-columns.tsx';
+import { arrayHref, jobHref, taskColumns, titleOf } from './task-columns.tsx';
 import { TaskPanel } from './task-panel.tsx';
 
-interface Tab {
-  readonly label: string;
-  readonly filter: string;
-  readonly states: readonly TaskView['state'][];
-  /** Whether a job array belongs on this tab. */
-  includesArray(array: JobArrayView): boolean;
+/** The counts are those of tasks, so a job array contributes each of its elements. */
+function quickFilters(tasksFailed: number | undefined): readonly QuickFilter[] {
+  const { running, waiting } = status.value?.jobs ?? {};
+  return [
+    { label: 'All', filter: '', found: null },
+    { label: 'Running', filter: 'state:active', found: running ?? null },
+    { label: 'Waiting', filter: 'state:waiting', found: waiting ?? null },
+    { label: 'Failed', filter: 'state:bad', found: tasksFailed ?? null },
+    { label: 'Arrays', filter: 'kind:array', found: null },
+    { label: 'Replicas', filter: 'kind:replica', found: null },
+  ];
 }
 
-const tabs: readonly Tab[] = [
-  { label: 'All', filter: '', states: taskStates, includesArray: () => true },
-  {
-    label: 'Running',
-    filter: 'state:active',
-    states: ['assigned', 'running'],
-    includesArray: ({ running }) => running > 0,
-  },
-  {
-    label: 'Waiting',
-    filter: 'state:waiting',
-    states: ['pending', 'queued'],
-    includesArray: (array) => array.ended_at === null && array.running === 0,
-  },
-  {
-    label: 'Failed',
-    filter: 'state:bad',
-    states: ['failed', 'timeout'],
-    includesArray: ({ failed }) => failed > 0,
-  },
-  {
-    label: 'Completed',
-    filter: 'state:completed',
-    states: ['completed'],
-    includesArray: ({ done }) => done > 0,
-  },
-];
-
-/** A paginated list of tasks, running ones first, with recent job arrays above it. */
+/** A paginated list of tasks, job arrays and programs, running ones first. */
 export function Tasks({ taskId }: { readonly taskId: string | undefined }) {
   const view = viewState('tasks', taskColumns);
   const parsed = taskQuery(view.filter);
@@ -71,61 +40,56 @@ export function Tasks({ taskId }: { readonly taskId: string | undefined }) {
   // Keep the last valid query, so that the list stays while the user is still typing a term.
   const lastQuery = useRef<Readonly<Record<string, string>>>({});
   if (parsed.ok) lastQuery.current = parsed.query;
-  const { data, error } = useTaskPage(lastQuery.current, { page, pageSize });
-  const rows = data?.items ?? [];
+  const { data, error } = useJobPage(lastQuery.current, { page, pageSize });
+  const rows = data?.jobs ?? [];
+  const tasksFailed = useLatest(data)?.totals.tasks_failed;
   const checkedKeys = useSignal<ReadonlySet<string>>(new Set());
-  const tab = tabs.find(({ filter }) => filter === view.filter);
-  const { array: arrayFilter = 'none' } = lastQuery.current;
-  const array = arrayFilter === 'none' ? undefined : arrayFilter;
+  const { array } = lastQuery.current;
   return (
     <>
-      <main>
+      <main class="job-list">
         <div class="title">
           <h1>Tasks</h1>
-          {/* Omit the count if a tab is selected: the tab shows its own, including job array tasks. */}
-          {data === null || tab !== undefined ? null : (
-            <span class="muted">{plural(data.pagination.total_items, 'task')}</span>
+          {array !== undefined && (
+            <a href={arrayHref(encodeURIComponent(array))}>Open job array {sanitise(array)}</a>
           )}
+          <a class="button" href="/schedules">
+            Schedules
+          </a>
           {maySubmit() && (
             <a class="button primary" href="/tasks/new">
               Submit task
             </a>
           )}
         </div>
-        <SectionTabs />
         <ListBar
           name="tasks"
           columns={taskColumns}
-          example="state:running node:nas owner:user:anna name:train"
+          example="name:train node:nas owner:anna"
           problem={parsed.ok ? null : parsed.problem}
           view={view}
           rows={rows}
-        />
-        <QuickFilters
-          list="tasks"
-          label="Tasks by state"
-          chosen={view.filter}
-          filters={tabs.map((each) => ({ ...each, found: countOf(each.states) }))}
-        />
+        >
+          <QuickFilters
+            list="tasks"
+            label="Quick filters"
+            chosen={view.filter}
+            filters={quickFilters(tasksFailed)}
+          />
+        </ListBar>
         {(status.value?.orphans ?? 0) > 0 ? <Orphans /> : null}
-        {array === undefined && tab === undefined ? null : (
-          <ArrayList only={array} includesArray={tab?.includesArray ?? (() => true)} />
-        )}
         <BulkActions
-          tasks={rows.filter(({ id }) => checkedKeys.value.has(id))}
+          jobs={rows.filter(({ id }) => checkedKeys.value.has(id))}
           onDone={() => {
             checkedKeys.value = new Set();
           }}
         />
-        <TaskList
-          rows={rows}
-          pagination={data?.pagination}
-          error={error}
-          view={view}
-          taskId={taskId}
-          checkedKeys={checkedKeys}
-        />
-        {data === null ? null : <Pages total={data.pagination.total_items} />}
+        {data === null ? (
+          <LoadingOrError error={error} />
+        ) : (
+          <TaskList rows={rows} view={view} taskId={taskId} checkedKeys={checkedKeys} />
+        )}
+        {data === null ? null : <Pages total={data.totals.total_items} />}
       </main>
       {taskId === 'new' ? <SubmitPanel /> : null}
       {taskId === undefined || taskId === 'new' ? null : <TaskPanel key={taskId} taskId={taskId} />}
@@ -135,24 +99,21 @@ export function Tasks({ taskId }: { readonly taskId: string | undefined }) {
 
 function TaskList({
   rows,
-  pagination,
-  error,
   view,
   taskId,
   checkedKeys,
 }: {
-  readonly rows: readonly LiveTaskView[];
-  readonly pagination: PaginationView | undefined;
-  readonly error: ApiError | null;
+  readonly rows: readonly LiveJobView[];
   readonly view: ReturnType<typeof viewState>;
   readonly taskId: string | undefined;
   readonly checkedKeys: Signal<ReadonlySet<string>>;
 }) {
-  if (pagination === undefined) return <LoadingOrError error={error} />;
   if (rows.length === 0 && view.filter !== '') {
     return (
       <Empty title="No tasks match the filter">
-        <p class="muted">The name, node and owner filters require an exact match.</p>
+        {quickFilters(0).some(({ filter }) => filter === view.filter) ? null : (
+          <p class="muted">The name, node and owner filters require an exact match.</p>
+        )}
       </Empty>
     );
   }
@@ -170,7 +131,7 @@ function TaskList({
       label="Tasks"
       columns={taskColumns}
       keyOf={({ id }) => id}
-      hrefOf={({ id }) => `/tasks/${id}${search({ tab: null })}`}
+      hrefOf={jobHref}
       selected={rows.find(({ id }) => taskId !== undefined && id.startsWith(taskId))?.id}
       isOrdered
       rows={rows}
@@ -180,61 +141,71 @@ function TaskList({
   );
 }
 
-/** Counts the tasks in the given states, including those in job arrays. */
-function countOf(states: readonly TaskView['state'][]): number | null {
-  const counts = status.value?.tasks;
-  if (counts === undefined) return null;
-  return states.reduce((sum, state) => sum + counts[state], 0);
-}
-
 interface Action {
   readonly label: string;
   readonly description: string;
-  /** True if the action applies to finished tasks, false if it applies to unfinished ones. */
-  readonly appliesToFinished: boolean;
+  appliesTo(job: LiveJobView): boolean;
   /** @param key Idempotency key, which stays the same across retries. */
-  run(id: string, key: string): Promise<unknown>;
+  run(job: LiveJobView, key: string): Promise<unknown>;
 }
 
+const hasEnded = ({ state }: LiveJobView) => endStates.includes(state);
+const isSingle = ({ counts }: LiveJobView) => counts === null;
+
+/** No action applies to a program, because it starts and stops its workers itself. */
 const actions: readonly Action[] = [
   {
     label: 'Cancel',
     description:
       'Waiting tasks are removed from the queue. Running tasks receive SIGTERM. Logs are kept.',
-    appliesToFinished: false,
-    run: (id) => request('POST /tasks/:id/cancel', { id }),
+    appliesTo: (job) => job.kind !== 'program' && !hasEnded(job),
+    run: ({ kind, id }) =>
+      request(kind === 'array' ? 'POST /arrays/:id/cancel' : 'POST /tasks/:id/cancel', { id }),
   },
   {
     label: 'Run again',
-    description: 'Each task is submitted again as a new task with the same spec.',
-    appliesToFinished: true,
-    run: (id, key) => call('POST', `/tasks/${id}/retry`, { body: {}, idempotencyKey: key + id }),
+    description:
+      'A task is submitted again with the same spec. A job array repeats the tasks that did not complete.',
+    appliesTo: (job) =>
+      hasEnded(job) && (isSingle(job) || (job.kind === 'array' && job.state !== 'completed')),
+    run: ({ kind, id }, key) =>
+      kind === 'array'
+        ? request('POST /arrays/:id/retry', { id })
+        : call('POST', `/tasks/${id}/retry`, { body: {}, idempotencyKey: key + id }),
   },
   {
     label: 'Delete',
     description: 'This also deletes their logs and output files.',
-    appliesToFinished: true,
-    run: (id) => request('DELETE /tasks/:id', { id }),
+    appliesTo: (job) => isSingle(job) && hasEnded(job),
+    run: ({ id }) => request('DELETE /tasks/:id', { id }),
   },
 ];
 
-/** The bulk actions for the selected tasks. */
+/** Returns a text such as `2 tasks and 1 job array`. */
+function selectionText(jobs: readonly LiveJobView[]): string {
+  const nouns = { task: 'task', array: 'job array', program: 'program', replica: 'replica' };
+  return [...Map.groupBy(jobs, ({ kind }) => nouns[kind])]
+    .map(([noun, { length }]) => plural(length, noun))
+    .join(' and ');
+}
+
+/** The bulk actions for the selected jobs. */
 function BulkActions({
-  tasks,
+  jobs,
   onDone,
 }: {
-  readonly tasks: readonly LiveTaskView[];
+  readonly jobs: readonly LiveJobView[];
   readonly onDone: () => void;
 }) {
   const pendingAction = useSignal<Action | null>(null);
-  if (tasks.length === 0 && pendingAction.value === null) return null;
-  const applicableTasks = ({ appliesToFinished }: Action) =>
-    tasks.filter(mayManage).filter(({ state }) => endStates.includes(state) === appliesToFinished);
+  if (jobs.length === 0 && pendingAction.value === null) return null;
+  const applicableJobs = (action: Action) =>
+    jobs.filter((job) => mayManage(job) && action.appliesTo(job));
   return (
     <div class="buttons bulk" role="group" aria-label="Bulk actions">
-      <b role="status">{plural(tasks.length, 'task')} selected</b>
+      <b role="status">{selectionText(jobs)} selected</b>
       {actions.map((action) => {
-        const count = applicableTasks(action).length;
+        const count = applicableJobs(action).length;
         if (count === 0) return null;
         return (
           <button
@@ -245,7 +216,7 @@ function BulkActions({
             }}
           >
             {action.label}
-            {count === tasks.length ? '' : ` ${count}`}…
+            {count === jobs.length ? '' : ` ${count}`}…
           </button>
         );
       })}
@@ -255,7 +226,7 @@ function BulkActions({
       {pendingAction.value === null ? null : (
         <BulkDialog
           action={pendingAction.value}
-          tasks={applicableTasks(pendingAction.value)}
+          jobs={applicableJobs(pendingAction.value)}
           onDone={onDone}
           onClose={() => {
             pendingAction.value = null;
@@ -268,23 +239,23 @@ function BulkActions({
 
 function BulkDialog({
   action: { label, description, run },
-  tasks: now,
+  jobs: now,
   onDone,
   onClose,
 }: {
   readonly action: Action;
-  readonly tasks: readonly LiveTaskView[];
+  readonly jobs: readonly LiveJobView[];
   readonly onDone: () => void;
   readonly onClose: () => void;
 }) {
-  // Capture the tasks when the dialog opens, so that later state changes do not alter the
+  // Capture the jobs when the dialog opens, so that later state changes do not alter the
   // selection.
-  const [tasks] = useState(now);
+  const [jobs] = useState(now);
   const [key] = useState(() => crypto.randomUUID());
   const [done] = useState(() => new Set<string>());
-  const [first, ...others] = tasks;
+  const [first, ...others] = jobs;
   if (first === undefined) return null;
-  const subject = others.length === 0 ? titleOf(first) : plural(tasks.length, 'task');
+  const subject = others.length === 0 ? titleOf(first) : selectionText(jobs);
   return (
     <Confirm
       title={`${label}: ${subject}?`}
@@ -293,13 +264,13 @@ function BulkDialog({
       onClose={onClose}
       onConfirm={async () => {
         // Run sequentially and record progress, so that a retry continues after the last success.
-        for (const { id } of tasks) {
-          if (done.has(id)) continue;
+        for (const job of jobs) {
+          if (done.has(job.id)) continue;
           // CONFLICT means that the task has ended in the meantime and needs no cancelling.
-          await run(id, key).catch((thrown: unknown) => {
+          await run(job, key).catch((thrown: unknown) => {
             if (toApiError(thrown).code !== 'CONFLICT') throw thrown;
           });
-          done.add(id);
+          done.add(job.id);
         }
         onDone();
       }}

@@ -4,7 +4,6 @@ import { useSignal } from '@preact/signals';
 import type { JSX } from 'preact';
 import { lastScheduleNotes, sharingNotesOf } from '../../../src/apps/backups/model/backup-text.ts';
 import type { OutputOf } from '../../../src/client/client.ts';
-import { formatSize } from '../../../src/lib/size.ts';
 import { request } from '../../api/api.ts';
 import type { Backup } from '../../api/backups.ts';
 import { mayManage, maySubmit } from '../../api/identity.ts';
@@ -181,7 +180,7 @@ function NodeRepositories({ onClose }: { readonly onClose: () => void }) {
           keyOf={({ id }) => id}
           columns={[
             { title: 'Name', isLong: true, cell: ({ id }) => id },
-            { title: 'Size', cell: (it) => formatSize(it.size_bytes) },
+            { title: 'Size', cell: (it) => size(it.size_bytes) },
           ]}
           actions={({ id, is_used: isUsed }) =>
             isUsed ? (
