@@ -16,7 +16,7 @@ import { LoadingOrError } from '../../components/feedback.tsx';
 import { Message } from '../../components/message.tsx';
 import { FullnessMeter, FullnessText } from '../../components/meter.tsx';
 import { Card } from '../../components/panel.tsx';
-import { PlainTable } from '../../components/plain-table.tsx';
+import { type PlainColumn, PlainTable } from '../../components/plain-table.tsx';
 import { NodeState, State, Verdict } from '../../components/state.tsx';
 import { ago, count, ownerName, percent, sanitise, size } from '../../model/format.ts';
 import { GpuUsers, modelOf } from '../nodes/hardware-columns.tsx';
@@ -162,6 +162,12 @@ function Applications({ services }: { readonly services: readonly ServiceView[] 
 
 const survivalLevels = { yes: 'ok', manual: 'warning', no: 'off' } as const;
 
+const nextStepColumn: PlainColumn<{ readonly command: string | null }> = {
+  title: 'Next step',
+  isLong: true,
+  cell: ({ command }) => command && <Message text={command} />,
+};
+
 function Survival() {
   const load = (signal: AbortSignal) => request('GET /survival', {}, { signal });
   const applications = useLive('survival', load, slowRefreshMs).data.value ?? [];
@@ -179,11 +185,7 @@ function Survival() {
             cell: ({ survives }) => <Verdict level={survivalLevels[survives]}>{survives}</Verdict>,
           },
           { title: 'Reason', isLong: true, cell: ({ reason }) => <Message text={reason} /> },
-          {
-            title: 'Next step',
-            isLong: true,
-            cell: ({ command }) => command && <Message text={command} />,
-          },
+          ...(applications.some(({ command }) => command) ? [nextStepColumn] : []),
         ]}
         empty={null}
       />
