@@ -113,8 +113,6 @@ export const lines: readonly string[] = [
   line('retained_files_request', { ...ref, path: 'a', packed: false, stream_id: 's' }),
   line('attempt_deleted', ref),
   line('attempt_list_request', {}),
-  line('blob_offer', { offer_id: 'o', size_bytes: 1 }),
-  line('blob_offer_stored', { offer_id: 'o', sha256: 'a'.repeat(64) }),
   line('blob_ticket_request', { sha256: 'a'.repeat(64), node_id: 'n' }),
   line('ping_request', {}),
   line('software_request', {}),

@@ -10,7 +10,6 @@ const confined = /\/confined[/-]/;
 
 /** Files that may use paths, each with the reason. The rule reports entries that are not needed. */
 export const pathExemptions: Readonly<Record<string, string>> = {
-  'src/core/task-files/arriving-file.ts': 'opens only a temporary file of the blob store',
   'src/core/task-files/blob-store.ts': 'only the daemon writes to the store, and names are hashes',
   'src/core/task-files/work-files.ts': 'runs in the daemon, and opens only files of its blob cache',
   'src/core/task-files/file-systems.ts':

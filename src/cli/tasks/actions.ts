@@ -1,5 +1,6 @@
 /** Handlers for listing, inspecting, cancelling, retrying, pruning and waiting for tasks. */
 
+import { basename } from 'node:path';
 import type { ServiceView } from '../../apps/services/api.ts';
 import type { InputOf, OutputOf } from '../../client/api.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
@@ -26,12 +27,12 @@ import {
 } from '../arrays/actions.ts';
 import { resolveArrayId, withWholeArrays } from '../arrays/find-array.ts';
 import type { Cli } from '../cli.ts';
+import { originOf } from '../origin.ts';
 import { showProgress } from '../progress.ts';
 import { canPrompt, confirm } from '../prompt.ts';
 import { columnsOf, viewOf, yesNo } from '../render/column.ts';
 import { taskExitCode } from './notices.ts';
-import { requestPlan } from './prepare-spec.ts';
-import type { RunOptions } from './spec.ts';
+import { imageFile, localFlags, type RunOptions, taskSpec } from './spec.ts';
 import {
   attemptColumns,
   type TaskEnd,
@@ -250,14 +251,26 @@ export async function why(cli: Cli, [id = '']: Arguments): Promise<void> {
   if (job !== null) await showFailures(cli, job);
 }
 
-/** Handles `muster plan`. */
+/** Handles `muster plan`. It reads no files: placeholders stand in for inputs and variable values. */
 export async function plan(
   cli: Cli,
   command: Arguments,
   options: RunOptions & { readonly without?: string },
 ): Promise<void> {
   if (options.without !== undefined) return await planWithout(cli, command, options.without);
-  const found = await requestPlan(cli, command, options);
+  const file = imageFile(options.image);
+  const paths = file ? [basename(file.name)] : localFlags(options.input).slice(0, 1).fill('input');
+  const inputs = paths.map((path) => ({ path, sha256: '0'.repeat(64), size_bytes: 0 }));
+  const names = (options.env ?? []).map((flag) => flag.replace(/=.*/s, ''));
+  const env = Object.fromEntries(names.map((name) => [name, '']));
+  const any = command.length === 0 ? ['true'] : command;
+  const spec = taskSpec(
+    any,
+    { ...options, ...(file && { image: file.name }) },
+    { env, inputs, stdin: options.stdin === true, origin: options.volume && originOf(cli) },
+  );
+  const sync = options.sync && { archives: [{ sha256: '0'.repeat(64), size_bytes: 0 }] };
+  const found = await cli.request('POST /tasks/plan', { ...spec, ...(sync && { sync }) });
   const chosen = found.ranks ?? (found.node === null ? [] : [found.node]);
   if (cli.quiet) return cli.out.write(chosen.map((name) => `${name}\n`).join(''));
   const where = chosen.length === 0 ? 'would be queued' : `would run on ${chosen.join(', ')}`;

@@ -44,16 +44,6 @@ describe('file transfers', () => {
     assert.ok(copies >= 1 && copies <= 1.5, `${copies} copies`);
   });
 
-  test('a node that receives an input during its upload passes it on', async () => {
-    const path = join(await bed.sharedDirectory('later'), 'data');
-    await writeFile(path, content.toReversed());
-    const before = await sentCopies();
-    for (const { name } of workers)
-      await controller.expect('run', '--on', name, '--input', path, '--', 'true');
-    const copies = (await sentCopies()) - before;
-    assert.ok(copies >= 1 && copies <= 1.5, `${copies} copies`);
-  });
-
   test('a large output arrives unchanged, and the controller sends none to itself', async () => {
     for (const node of ['controller', 'a']) {
       const directory = await bed.sharedDirectory(`output-${node}`);

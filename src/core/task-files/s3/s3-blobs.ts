@@ -19,7 +19,6 @@ import type {
   BlobStored,
   Blobs,
   BlobUsage,
-  OnArriving,
 } from '../ports/blobs.ts';
 import type { Bucket } from './bucket.ts';
 
@@ -140,14 +139,9 @@ export class S3Blobs implements Blobs {
     return { sizeBytes, created };
   }
 
-  add(
-    content: Readable,
-    bytesMax: number,
-    onWrite?: (bytes: number) => void,
-    onArriving?: OnArriving,
-  ): Promise<BlobAdded> {
+  add(content: Readable, bytesMax: number, onWrite?: (bytes: number) => void): Promise<BlobAdded> {
     return this.#store(onWrite, (charge, hold) =>
-      this.#staging.add(content, bytesMax, charge, onArriving, hold),
+      this.#staging.add(content, bytesMax, charge, hold),
     );
   }
 

@@ -29,7 +29,6 @@ import type { NodeContext } from '../../../platform/node/context.ts';
 import type { Probe } from '../../nodes/inventory/ports.ts';
 import { features } from '../../scheduler/placement/demand.ts';
 import { unisolatedSetting } from '../../scheduler/placement/isolation-gap.ts';
-import { blobOffersFeature } from '../../task-files/model/link-messages.ts';
 import { allowsUnisolated } from '../model/isolation-settings.ts';
 
 export interface RegistrationAdapters {
@@ -114,7 +113,6 @@ export function registration(
           (name !== 'links' || runs.policy.network_features.includes('ports')) &&
           (name !== 'project_network' || runs.policy.network_features.includes('projects')),
       ),
-      blobOffersFeature,
       ...(isPortable ? [] : [copiesFeature]),
       ...(runs.hasFreezer ? [freezerFeature] : []),
       ...(runs.hasRemoteMounts ? [remoteMountsFeature] : []),
