@@ -30,17 +30,25 @@ async function serve(caller: string): Promise<void> {
   const { PORT, HOST, MUSTER_WORKER_TOKEN: token = '', MUSTER_WORKER_MEMORY } = self.env;
   const memoryBytes = Number(MUSTER_WORKER_MEMORY);
   const exit = () => self.exit(0);
+  /** When the batch that is running began. */
+  let busySinceMs: number | undefined;
   /**
-   * Exits after a minute without a client, even during a call, since no client is waiting for the
-   * result.
+   * Exits without a client, even during a call. The client may have been killed, so the wait for it costs no
+   * more than a repetition would: as long as the batch has run, between one and ten minutes.
    */
-  const scheduleExit = () => setTimeout(exit, 60_000);
+  const scheduleExit = () => {
+    const busyMs = busySinceMs === undefined ? 0 : performance.now() - busySinceMs;
+    return setTimeout(exit, Math.min(Math.max(busyMs, 60_000), 600_000));
+  };
   let idleTimer = scheduleExit();
   let client: { destroy(): void } | null = null;
   let respond = (_line: string) => {};
 
   const thread = new Worker(caller, { eval: true });
-  thread.on('message', (line: string) => respond(line));
+  thread.on('message', (line: string) => {
+    busySinceMs = undefined;
+    respond(line);
+  });
   thread.on('exit', (code) => self.exit(code));
   const server = createServer((socket) => {
     let isAuthenticated = false;
@@ -54,6 +62,7 @@ async function serve(caller: string): Promise<void> {
           const isFull = memoryBytes > 0 && self.memoryUsage().rss > 0.8 * memoryBytes;
           socket.write(`${answers}\n`, isFull ? exit : undefined);
         };
+        busySinceMs ??= performance.now();
         thread.postMessage(line);
         return;
       }

@@ -51,6 +51,8 @@ LARGE_BYTES = 64 << 10
 _BATCH_SECONDS_MAX = 0.2
 #: The worker exits after this many seconds without a request.
 IDLE_SECONDS = 60.0
+#: The longest wait for a client that was lost during a batch. The client retries for the same time.
+_ABSENCE_SECONDS_MAX = 600.0
 #: The worker exits, to be replaced, when it uses this fraction of its memory limit.
 _MEMORY_FRACTION_MAX = 0.8
 #: Limit on the exceptions in a chain of causes that are returned to the client.
@@ -425,6 +427,9 @@ class _Worker:
         self._work: queue.SimpleQueue[tuple[_Client, bytes, Any]] = queue.SimpleQueue()
         self._clients: set[_Client] = set()
         self._idle_since = time.monotonic()
+        self._idle_seconds = IDLE_SECONDS
+        #: When the request that is being handled began.
+        self._busy_since: Optional[float] = None
         self._packages: dict[str, Any] = {}
         self._function: tuple[bytes, list[bytearray]] = (b"", [])
         self._session: Optional[_Session] = None
@@ -443,7 +448,9 @@ class _Worker:
         while True:
             client, kind, content = self._work.get()
             if client.is_connected:
+                self._busy_since, self._idle_seconds = time.monotonic(), IDLE_SECONDS
                 self._handle(client, kind, content)
+                self._busy_since = None
             self._idle_since = time.monotonic()
             client.handled_count += 1
 
@@ -456,7 +463,7 @@ class _Worker:
 
     def _exit_when_idle(self) -> None:
         """Exits after the idle timeout, unless a connected client is waiting for a call."""
-        while time.monotonic() - self._idle_since < IDLE_SECONDS or any(
+        while time.monotonic() - self._idle_since < self._idle_seconds or any(
             client.started_count > client.handled_count for client in list(self._clients)
         ):
             time.sleep(1)
@@ -479,6 +486,9 @@ class _Worker:
             except (OSError, EOFError, struct.error):
                 client.is_connected = False
             self._idle_since = time.monotonic()
+            if (busy_since := self._busy_since) is not None:
+                # The client may have been killed, so the wait for it costs no more than a repetition would.
+                self._idle_seconds = min(max(self._idle_since - busy_since, IDLE_SECONDS), _ABSENCE_SECONDS_MAX)
             self._clients.discard(client)
         connection.close()
 

@@ -185,6 +185,16 @@ const restart: Change = {
   },
 };
 
+/** A worker waits for its client for as long as its call has run, instead of the usual minute. */
+const slowRestart: Change = {
+  async apply(_, node) {
+    await delay(100_000);
+    await node.stop();
+    await delay(65_000);
+    await node.up(start);
+  },
+};
+
 const lateNetwork: Change = {
   async apply(home, node) {
     // A client that is running loses its address, as a laptop does when it wakes up.
@@ -248,6 +258,7 @@ const pause: Change = {
 type Row = readonly [machine: 'controller' | 'worker' | 'client', what: string, change: Change];
 
 const lanes: readonly (readonly Row[])[] = [
+  [['controller', 'restarts slowly during long calls', slowRestart]],
   [['controller', 'pauses for 90 s', pause]],
   [['worker', 'pauses for 90 s', pause]],
   [['client', 'pauses for 90 s', pause]],
