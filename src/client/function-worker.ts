@@ -32,20 +32,20 @@ async function serve(caller: string): Promise<void> {
   const exit = () => self.exit(0);
   /** When the batch that is running began. */
   let busySinceMs: number | undefined;
+  let lastBatchMs = 0;
+  const workMs = () => (busySinceMs === undefined ? lastBatchMs : performance.now() - busySinceMs);
   /**
-   * Exits without a client, even during a call. The client may have been killed, so the wait for it costs no
-   * more than a repetition would: as long as the batch has run, between one and ten minutes.
+   * Exits without a client, even during a call. The client may be dead, so the worker waits about as long as a
+   * repetition takes: at least the time of a reboot, and at most that of the client's own retries.
    */
-  const scheduleExit = () => {
-    const busyMs = busySinceMs === undefined ? 0 : performance.now() - busySinceMs;
-    return setTimeout(exit, Math.min(Math.max(busyMs, 60_000), 600_000));
-  };
+  const scheduleExit = () => setTimeout(exit, Math.min(Math.max(workMs(), 120_000), 600_000));
   let idleTimer = scheduleExit();
   let client: { destroy(): void } | null = null;
   let respond = (_line: string) => {};
 
   const thread = new Worker(caller, { eval: true });
   thread.on('message', (line: string) => {
+    lastBatchMs = workMs();
     busySinceMs = undefined;
     respond(line);
   });

@@ -260,7 +260,7 @@ class Worker {
     }
   }
 
-  /** Disconnects until the next use. The worker exits by itself after a minute without a client. */
+  /** Disconnects until the next use. The worker exits by itself if no client returns. */
   disconnect(): void {
     this.#socket?.terminate();
     this.#socket = null;

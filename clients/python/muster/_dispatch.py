@@ -19,6 +19,7 @@ from ._pace import Pace, items_finished_sooner
 from ._package_hints import add_hint
 from ._pickles import Function
 from ._sockets import UNREACHABLE_SECONDS
+from ._worker import ABSENCE_SECONDS_MIN
 
 #: Target duration of a batch of calls. The batch size adapts to it.
 _BATCH_SECONDS = 0.1
@@ -157,7 +158,7 @@ class Dispatcher(abc.ABC):
             with self._changed:
                 self._error = error
         finally:
-            # Otherwise the worker would hold its resources until its one-minute idle timeout.
+            # Otherwise the worker would hold its resources until its idle timeout.
             slot.stop_worker()
             with self._changed:
                 self._slots.remove(slot)
@@ -250,6 +251,8 @@ class Dispatcher(abc.ABC):
         except BaseException as error:
             self._handle_failure(batch, error)
             return Response(0)
+        # Unlike the monotonic clock, this one advances while the machine sleeps.
+        sent_at = time.time()
         try:
             response = worker.call(function, calls, self._stopped)
             done = response.call_count or len(items)
@@ -261,6 +264,9 @@ class Dispatcher(abc.ABC):
                 self._requeue([batch])
                 return Response(0)
         except WorkerExited as exited:
+            if not exited.is_fault and time.time() - sent_at > ABSENCE_SECONDS_MIN:
+                notice = f'the worker on node "{worker.origin.node}" exited while it could not reach this program'
+                print(f"muster: {notice}; its unfinished calls run again", file=sys.stderr)
             self._handle_crash(batch, exited)
             raise
         except BaseException:

@@ -37,6 +37,8 @@ _LOG_LINES_MAX = 15
 _SHUTDOWN_SECONDS = 3.0
 #: While other calls are ending, the client looks for a released worker at this interval.
 _RELEASE_CHECK_SECONDS = 0.05
+#: The client stops a worker that has been idle for this long.
+_IDLE_SECONDS = 60.0
 #: While a worker is idle, the client checks at this interval whether tasks are queued.
 QUEUE_CHECK_SECONDS = 0.5
 #: How long the client remembers the speeds of the nodes, and of how many. Further nodes count as typical.
@@ -414,7 +416,7 @@ class Functions:
                 if is_closed or not self._idle:
                     self._is_watching = False
                     return
-            if time.monotonic() - self._released_at > _worker.IDLE_SECONDS or self.is_work_waiting():
+            if time.monotonic() - self._released_at > _IDLE_SECONDS or self.is_work_waiting():
                 self._stop_idle()
 
     def _stop_idle(self) -> None:

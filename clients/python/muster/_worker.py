@@ -49,14 +49,17 @@ RESPONSE_HEAD = struct.Struct(">IIf")
 #: Smaller data is cheaper to copy than to send separately.
 LARGE_BYTES = 64 << 10
 _BATCH_SECONDS_MAX = 0.2
-#: The worker exits after this many seconds without a request.
-IDLE_SECONDS = 60.0
-#: The longest wait for a client that was lost during a batch. The client retries for the same time.
-_ABSENCE_SECONDS_MAX = 600.0
+#: The limits of a worker's wait for its client: the time of a reboot, and that of the client's own retries.
+ABSENCE_SECONDS_MIN, _ABSENCE_SECONDS_MAX = 120.0, 600.0
 #: The worker exits, to be replaced, when it uses this fraction of its memory limit.
 _MEMORY_FRACTION_MAX = 0.8
 #: Limit on the exceptions in a chain of causes that are returned to the client.
 _CAUSES_MAX = 10
+
+
+def absence_seconds(work_seconds: float) -> float:
+    """How long a worker waits for a request. Its client may be dead, so it waits about as long as a repetition takes."""
+    return min(max(work_seconds, ABSENCE_SECONDS_MIN), _ABSENCE_SECONDS_MAX)
 
 
 def installed_versions() -> dict[str, str]:
@@ -427,7 +430,8 @@ class _Worker:
         self._work: queue.SimpleQueue[tuple[_Client, bytes, Any]] = queue.SimpleQueue()
         self._clients: set[_Client] = set()
         self._idle_since = time.monotonic()
-        self._idle_seconds = IDLE_SECONDS
+        #: How long the last request ran while its client was connected.
+        self._work_seconds = 0.0
         #: When the request that is being handled began.
         self._busy_since: Optional[float] = None
         self._packages: dict[str, Any] = {}
@@ -448,8 +452,10 @@ class _Worker:
         while True:
             client, kind, content = self._work.get()
             if client.is_connected:
-                self._busy_since, self._idle_seconds = time.monotonic(), IDLE_SECONDS
+                self._busy_since = time.monotonic()
                 self._handle(client, kind, content)
+                if client.is_connected:
+                    self._work_seconds = time.monotonic() - self._busy_since
                 self._busy_since = None
             self._idle_since = time.monotonic()
             client.handled_count += 1
@@ -463,7 +469,7 @@ class _Worker:
 
     def _exit_when_idle(self) -> None:
         """Exits after the idle timeout, unless a connected client is waiting for a call."""
-        while time.monotonic() - self._idle_since < self._idle_seconds or any(
+        while time.monotonic() - self._idle_since < absence_seconds(self._work_seconds) or any(
             client.started_count > client.handled_count for client in list(self._clients)
         ):
             time.sleep(1)
@@ -487,8 +493,7 @@ class _Worker:
                 client.is_connected = False
             self._idle_since = time.monotonic()
             if (busy_since := self._busy_since) is not None:
-                # The client may have been killed, so the wait for it costs no more than a repetition would.
-                self._idle_seconds = min(max(self._idle_since - busy_since, IDLE_SECONDS), _ABSENCE_SECONDS_MAX)
+                self._work_seconds = self._idle_since - busy_since
             self._clients.discard(client)
         connection.close()
 

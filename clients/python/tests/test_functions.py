@@ -11,6 +11,7 @@ from muster import MusterError, _data
 from muster._dispatch import Calls, Slot, decode
 from muster._functions import Functions, Response, Stopped
 from muster._pickles import Function
+from muster._worker import absence_seconds
 
 
 class _Api:
@@ -101,6 +102,11 @@ class Workers(unittest.TestCase):
         calls._slots.append(slot)
         calls._feed()
         self.assertFalse(calls._input_exhausted)
+
+
+class Absence(unittest.TestCase):
+    def test_worker_waits_for_its_client_as_long_as_its_work_took_within_limits(self) -> None:
+        self.assertEqual([absence_seconds(it) for it in (0.01, 300, 86400)], [120, 300, 600])
 
 
 class Batches(unittest.TestCase):

@@ -10,13 +10,15 @@ import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
-import { until } from '../../support/until.ts';
+import { timeoutMs, until } from '../../support/until.ts';
 import type { Running } from '../support/execute.ts';
 import type { MusterNode } from '../support/muster-node.ts';
 import { TestBed, untilOnline } from '../support/test-bed.ts';
 
 const start = { env: { MUSTER_MEMORY_LEND: '50m', MUSTER_WORKER_CPUS: '2' } };
 const pauseMs = 90_000;
+/** How long a busy worker waits for its client. */
+const absenceMs = 120_000;
 const pythonCalls = ['map-1', 'map-2', 'run-1', 'submit-1', 'submit-2'];
 const scriptCalls = ['script-1', 'script-2'];
 const command = `echo command-1 >>"$0/calls"; echo before
@@ -185,16 +187,6 @@ const restart: Change = {
   },
 };
 
-/** A worker waits for its client for as long as its call has run, instead of the usual minute. */
-const slowRestart: Change = {
-  async apply(_, node) {
-    await delay(100_000);
-    await node.stop();
-    await delay(65_000);
-    await node.up(start);
-  },
-};
-
 const lateNetwork: Change = {
   async apply(home, node) {
     // A client that is running loses its address, as a laptop does when it wakes up.
@@ -228,10 +220,9 @@ const powerCut: Change = {
 /** Checks that the cluster releases what the libraries of a vanished client were using. */
 async function untilAbandoned({ controller, worker }: Home): Promise<void> {
   const api = await controller.client();
-  await until('the workers of the functions have exited', async () => {
-    const running = await api.all('GET /tasks', { name: 'functions', state: 'running' });
-    return running.length === 0;
-  });
+  const haveExited = async () =>
+    (await api.all('GET /tasks', { name: 'functions', state: 'running' })).length === 0;
+  await until('the workers of the functions have exited', haveExited, absenceMs + timeoutMs);
   // tests/soak/vanished-client.test.ts waits until the probes have freed the regions.
   const sockets = await worker.machine.expect(
     'ss',
@@ -258,10 +249,9 @@ const pause: Change = {
 type Row = readonly [machine: 'controller' | 'worker' | 'client', what: string, change: Change];
 
 const lanes: readonly (readonly Row[])[] = [
-  [['controller', 'restarts slowly during long calls', slowRestart]],
   [['controller', 'pauses for 90 s', pause]],
   [['worker', 'pauses for 90 s', pause]],
-  [['client', 'pauses for 90 s', pause]],
+  [['client', 'pauses for 90 s', { ...pause, repeatsCalls: false }]],
   [['client', 'loses power', { ...powerCut, endsWork: true }]],
   [
     ['controller', 'gets its network late', { ...lateNetwork, repeatsCalls: true }],
