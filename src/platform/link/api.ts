@@ -185,7 +185,7 @@ export class PendingLinkRequests {
   /** Rejects all pending requests to a peer whose link has closed. */
   closed(peerId: string): void {
     for (const pending of this.#pending.values()) {
-      if (pending.peerId === peerId) pending.reject(noResponse());
+      if (pending.peerId === peerId) pending.reject(linkLost());
     }
   }
 }
@@ -198,6 +198,12 @@ function errorFrom({ code, message, detail, hint }: DataOf<'error'>): MusterErro
 
 function isErrorCode(code: string): code is ErrorCode {
   return Object.hasOwn(errorMeanings, code);
+}
+
+function linkLost(): MusterError {
+  return new MusterError('UNAVAILABLE', 'the connection to the other node was lost', {
+    suggestion: 'retry in a few seconds',
+  });
 }
 
 function noResponse(): MusterError {
