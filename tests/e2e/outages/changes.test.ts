@@ -19,6 +19,7 @@ const start = { env: { MUSTER_MEMORY_LEND: '50m', MUSTER_WORKER_CPUS: '2' } };
 const pauseMs = 90_000;
 /** How long a busy worker waits for its client. */
 const absenceMs = 120_000;
+const onWorker = ['--on', 'worker', '--isolation', 'none', '--cpus', '0.1', '--retries', '1'];
 const pythonCalls = ['map-1', 'map-2', 'run-1', 'submit-1', 'submit-2'];
 const scriptCalls = ['script-1', 'script-2'];
 const command = `echo command-1 >>"$0/calls"; echo before
@@ -75,7 +76,7 @@ class Home {
     await (node === this.client ? this.#useHosts() : node.up(start));
   }
 
-  /** Waits until both nodes are online at their current addresses. */
+  /** Waits until both nodes are online at their current addresses, and the worker runs a task. */
   async untilHealthy(): Promise<void> {
     const expected = [this.controller, this.worker].map(
       ({ name, machine }) => `${name} online ${this.bed.lan.addressOf(machine)}`,
@@ -86,6 +87,8 @@ class Home {
       assert.deepEqual(found.toSorted(), expected);
       return true;
     });
+    // Gossip can report a restarted node just before its new control link replaces the dead one.
+    await this.controller.expect('run', ...onWorker, '--', 'true');
   }
 
   /** Starts the programs of the client, and waits until each of their workers is inside a call. */
@@ -100,12 +103,11 @@ class Home {
     };
     const options = { env, isLongRunning: true };
     const driven = { ...options, cwd: import.meta.dirname, stdin: '', keepStdinOpen: true };
-    const flags = ['--on', 'worker', '--isolation', 'none', '--cpus', '0.1', '--retries', '1'];
     const { machine } = this.client;
     const work = new Work(directory, [
       machine.start('python3', ['-B', 'work.py', directory], driven),
       machine.start(process.execPath, ['work.ts', directory], driven),
-      this.client.start(['run', ...flags, '--', 'sh', '-c', command, directory], options),
+      this.client.start(['run', ...onWorker, '--', 'sh', '-c', command, directory], options),
     ]);
     await until('the first calls are running', async () => {
       assert.equal((await work.calls()).length, 5, work.errors);
