@@ -271,3 +271,20 @@ test('the scheme and port of a server address are optional', () => {
     assert.throws(() => serverOrigin(text), { code: 'INVALID_CONFIG' }, text);
   }
 });
+
+test('if the controller is down, the error names the machine on which to start it', async (t) => {
+  const server = 'https://127.0.0.1:1';
+  const { apiKey } = await makeAuthority('home');
+  const expected = {
+    code: 'UNAVAILABLE',
+    message: 'the controller at 127.0.0.1 is not running',
+    suggestion: /`muster up` on the machine 127\.0\.0\.1; .* second cluster/,
+  };
+  await assert.rejects(connect({ server, apiKey, loginName: 'home' }), expected);
+  const proxyEnv = { HTTPS_PROXY: 'http://127.0.0.1:2' };
+  await assert.rejects(connect({ server, apiKey, proxyEnv }), { message: 'connection refused' });
+  // This is the path of a client that connected before the controller stopped.
+  const transport = new Transport({ origin: server });
+  t.after(() => transport.close());
+  await assert.rejects(transport.post('/api/v1/tasks', {}), expected);
+});

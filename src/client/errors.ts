@@ -74,6 +74,19 @@ export function networkFailure(error: unknown, target: string): unknown {
   return systemCode(error) === 'SERVER_ABANDONED' ? new FailoverError(failure) : failure;
 }
 
+/** Like `networkFailure`, for a request to the controller at `origin`. */
+export function controllerFailure(error: unknown, origin: string): unknown {
+  const { hostname, port } = new URL(origin);
+  const isFromProxy =
+    error instanceof Error && 'port' in error && error.port !== Number(port || 443);
+  if (systemCode(error) !== 'ECONNREFUSED' || isFromProxy) return networkFailure(error, origin);
+  return new MusterError('UNAVAILABLE', `the controller at ${hostname} is not running`, {
+    details: `${origin}: connection refused`,
+    suggestion: `if the address is correct, run \`muster up\` on the machine ${hostname}; on a machine without a node, that command would create a second cluster`,
+    cause: error,
+  });
+}
+
 const timeoutCodes = ['ANSWER_TIMEOUT', 'PAUSE_TIMEOUT'];
 
 /** Returns whether the connection was lost after the request was sent. */

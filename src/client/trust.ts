@@ -2,7 +2,7 @@
 import { createHash, X509Certificate } from 'node:crypto';
 import { MusterError } from '../lib/errors.ts';
 import { controllersHeader } from '../platform/http/model/failover.ts';
-import { networkFailure } from './errors.ts';
+import { controllerFailure } from './errors.ts';
 import { HttpConnections, type HttpTarget, type ProxyEnv } from './http-connections.ts';
 import { originsIn } from './servers.ts';
 
@@ -120,7 +120,7 @@ async function fetchFile(
     const controllers = originsIn(String(response.headers[controllersHeader] ?? ''));
     return { pem: response.statusCode === 200 ? pem : '', controllers };
   } catch (error) {
-    throw networkFailure(error, origin);
+    throw controllerFailure(error, origin);
   } finally {
     connections.close();
   }

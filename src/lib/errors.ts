@@ -158,7 +158,7 @@ const systemCodes: Readonly<Record<string, [ErrorCode, string, string]>> = {
   ECONNREFUSED: [
     'UNAVAILABLE',
     'connection refused',
-    'is the node running? start it with: muster up',
+    'check the address, and that the server is running there',
   ],
   ECONNRESET: ['UNAVAILABLE', 'the connection was lost', 'try again'],
   ABORT_ERR: ['UNAVAILABLE', 'the operation was aborted', 'try again'],
