@@ -113,6 +113,8 @@ export class ActiveTask implements ReadyTask {
   lastProgressMs = Number.NEGATIVE_INFINITY;
   /** Readiness of the current attempt as reported by its node, or null if none was reported. */
   readiness: Readiness | null = null;
+  /** The current attempt has been ready, or was already running when this controller started. */
+  mayHaveServed = false;
   /** How often the node restarted the current attempt while it had no controller. */
   restarts = 0;
   /** Whether the node of the current attempt is not responding. The attempt may still be running. */

@@ -169,6 +169,7 @@ export class ActiveTasks {
   restore(at: Moment, record: TaskRecord, votes?: readonly Vote[]): ActiveTask {
     const task = this.#make({ ...record }, true);
     if (votes) task.setVotes(votes);
+    task.mayHaveServed = record.state === 'running';
     const { nodeId, outcome, retries, losses, reason } = record;
     // The record shows only the last failure. For the earlier ones, the task may try a node once more.
     const fault = outcome && retries + losses > 0 ? faultOf('failed', outcome) : null;
@@ -351,6 +352,7 @@ export class ActiveTasks {
     record.startedAt = null;
     record.outcome = null;
     task.readiness = null;
+    task.mayHaveServed = false;
     task.restarts = 0;
     task.wasPreempted = false;
   }
@@ -407,6 +409,7 @@ export class ActiveTasks {
   /** Records the result of the node's health check. */
   observed(task: ActiveTask, readiness: Readiness): void {
     task.readiness = readiness;
+    task.mayHaveServed ||= readiness.is_ready;
     task.retriedAt = null;
     if (task.record.state === 'running') this.#setReason(task, task.runningNote);
     this.#groupChanged(task);

@@ -45,7 +45,7 @@ function deployed(fields: Partial<TaskSpec> = {}) {
     report(readiness: Omit<Readiness, 'ports'>) {
       const data = {
         task_id: 'one',
-        attempt: 1,
+        attempt: cluster.task('one').attempt,
         readiness: { ...readiness, ports: { http: 20_001 } },
       };
       cluster.receiveFrom('a', { message_type: 'task_progress', data });
@@ -114,6 +114,38 @@ for (const [code, tolerated, outcome] of [
     assert.deepEqual(found(), [[code, true]]);
   });
 }
+
+/** A service whose replica could not start six times, and whose next attempt is running. */
+function restarted() {
+  const service = deployed({ ports: { http: { number: 8000 } } });
+  const { cluster, fail, wait } = service;
+  fail(6, { exit_code: null, reason_code: 'not_started' });
+  while (cluster.state('one') === 'pending') wait(1000);
+  cluster.start('one');
+  return service;
+}
+
+test('the failures before a recovery are no problem after a restart of the controller', () => {
+  const { cluster, diagnosis, report } = restarted();
+  report({ is_ready: true });
+  assert.equal(diagnosis().state, 'running');
+  cluster.restart(1000);
+  const { state, reason, problems } = diagnosis();
+  assert.deepEqual([state, reason, problems], ['starting', null, []]);
+});
+
+test('earlier failures count until the replica has been ready, and again once it exits', () => {
+  const { diagnosis, fail, report } = restarted();
+  report({ is_ready: false });
+  assert.match(diagnosis().reason ?? '', /6 times in a row/);
+  report({ is_ready: true });
+  report({ is_ready: false });
+  assert.deepEqual(diagnosis().problems, []);
+  report({ is_ready: false, is_unhealthy: true });
+  assert.equal(diagnosis().problems[0]?.code, 'unhealthy');
+  fail(1, { exit_code: 1 });
+  assert.equal(diagnosis().state, 'failing');
+});
 
 test('a replica that was stopped for its health check is unhealthy, whatever its exit status', () => {
   const { diagnosis, fail } = deployed();

@@ -125,11 +125,13 @@ export function replicasOf(
     const { record } = task;
     const isReady = isUsable(task, at.wallMs);
     const failures = record.retries + Math.max(0, record.losses - toleratedLosses);
+    const hasRecovered = isRecovered(task, at.wallMs);
+    const openFailures = isReady || hasRecovered ? 0 : failures;
     const outcome = record.state === 'pending' ? record.outcome : null;
     const now = record.reason ?? (outcome && describeExit(outcome));
     // While a replica is restarting, report why its previous attempt ended.
-    const why = now ?? (isReady || failures === 0 ? null : task.previousAttemptEnd);
-    const times = failures > 1 && !isReady ? `${failures} times in a row` : null;
+    const why = now ?? (openFailures === 0 ? null : task.previousAttemptEnd);
+    const times = openFailures > 1 ? `${failures} times in a row` : null;
     const node = record.nodeId === null ? undefined : tasks.node(record.nodeId);
     const isPlaced = record.state === 'assigned' || record.state === 'running';
     const exits = times && `the replica exited ${times}`;
@@ -147,6 +149,7 @@ export function replicasOf(
       needsSubstitute: needsSubstitute(tasks, task),
       mustMove: isPlaced && node !== undefined && (node.draining || node.closedReason !== null),
       failures,
+      hasRecovered,
       reason: why && repetition ? `${why} (${repetition})` : (why ?? exits),
       slot: record.nodeId ?? pinOf(record.spec),
       ageMs: at.wallMs - record.createdAt,
@@ -201,6 +204,15 @@ function isUsable(
     isServing &&
     !isUnreachable &&
     record.cancelReason === null &&
+    remainingMinReadyMs(record, wallMs, readiness?.lacks_check) === 0
+  );
+}
+
+/** The number of retries outlasts a recovery, because it sets the next backoff. */
+function isRecovered({ record, readiness, mayHaveServed }: Readonly<ActiveTask>, wallMs: number) {
+  return (
+    record.state === 'running' &&
+    mayHaveServed &&
     remainingMinReadyMs(record, wallMs, readiness?.lacks_check) === 0
   );
 }

@@ -469,6 +469,8 @@ export interface ReplicaState {
   readonly mustMove: boolean;
   /** Number of recent unexpected exits. */
   readonly failures: number;
+  /** The current attempt has overcome these failures, so they do not explain why it is not ready. */
+  readonly hasRecovered?: boolean;
   /** Why the replica is not running or not ready. */
   readonly reason: string | null;
   /**
@@ -621,8 +623,9 @@ export function isFailing({
   isUnreachable,
   isUnhealthy = false,
   failures,
+  hasRecovered = false,
 }: ReplicaState): boolean {
-  return !isReady && !isUnreachable && (failures > 0 || isUnhealthy);
+  return !isReady && !isUnreachable && ((failures > 0 && !hasRecovered) || isUnhealthy);
 }
 
 const noSteps: Steps = {
