@@ -31,6 +31,8 @@ export interface NodeTally {
   readonly failed: number;
   /** Why the first of them failed. Absent once an item has completed. */
   readonly error?: string;
+  /** Checksums of the first few distinct causes of the failures. */
+  readonly causes?: readonly number[];
 }
 
 /** Tallies by node id. */
@@ -143,8 +145,8 @@ export class ArrayResults {
   suspicionOf(nodeId: string): Readonly<NodeFailures> | null {
     const failures = this.#failing.get(nodeId);
     if (failures === undefined) return null;
-    const rate = this.#ordinaryFailures / Math.max(1, this.#ordinaryFailures + this.#successes);
-    return rate ** failures.count < chanceMax ? failures : null;
+    const elsewhere = { done: this.#successes, failed: this.#ordinaryFailures };
+    return mayBeChance(failures.count, elsewhere) ? null : failures;
   }
 
   /** @param isBusy Whether the node is running items, whose results the later probes wait for. */
@@ -161,6 +163,11 @@ export class ArrayResults {
     if (next === undefined) return false;
     return this.#successes - successesThen >= next.successes || wallMs - lastAt >= next.orMs;
   }
+}
+
+/** Whether the results on the working nodes explain this many failures in a row on another node. */
+export function mayBeChance(count: number, { done, failed }: NodeTally): boolean {
+  return (failed / Math.max(1, failed + done)) ** count >= chanceMax;
 }
 
 /** Whether the node gets one more item, if the array runs nowhere and no other node has room for it. */

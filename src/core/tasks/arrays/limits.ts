@@ -16,3 +16,4 @@ export const excerptBytesMax = 600;
 /** The results of an array are counted for this many nodes. Its progress is stored with every commit. */
 export const talliedNodesMax = 64;
 export const talliedErrorLengthMax = 300;
+export const talliedCausesMax = 4;

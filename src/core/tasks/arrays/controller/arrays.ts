@@ -363,8 +363,10 @@ export class JobArrays implements Reconciler {
       if (array === undefined) continue;
       const turn = turns.get(array.id) ?? this.#turnOf(array);
       turns.set(array.id, turn);
-      for (const attempt of failed.get(record.id) ?? [])
-        turn.countFailure(attempt.nodeId, errorOf(attempt, record));
+      for (const attempt of failed.get(record.id) ?? []) {
+        const exitCode = attempt.outcome?.exit_code ?? null;
+        turn.countFailure(group.index, attempt.nodeId, errorOf(attempt, record), exitCode);
+      }
       if (isTerminal(state)) record.rank = turn.end(group.index, record);
     }
     return [...turns].flatMap(([id, turn]) => {

@@ -20,7 +20,7 @@ import {
   type ArrayRecord,
   indexOf,
   isSkipped,
-  positionOfIndex,
+  valuesOf,
 } from '../model/array.ts';
 import { groupFailures } from '../model/failures.ts';
 
@@ -174,11 +174,6 @@ async function readFailures(
 const indexOfTask = ({ group }: TaskRecord) => group?.index ?? 0;
 
 /** Returns the values of an element's item, or none if it has no item. */
-function valuesOf(array: ArrayRecord, index: number): readonly string[] {
-  const { text, values = [] } = array.items?.[positionOfIndex(array, index)] ?? {};
-  return text === undefined ? values : [text];
-}
-
 function excerptOf(tail: OutputTail | undefined): string {
   const bytes = Buffer.from(tail?.tail_base64 ?? '', 'base64');
   const text = bytes.subarray(-excerptBytesMax).toString();

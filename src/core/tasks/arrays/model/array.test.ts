@@ -12,6 +12,7 @@ import {
   elementsPerBlock,
   newProgress,
 } from './array.ts';
+import { nodeSharesOf } from './node-shares.ts';
 
 function array(changes: Partial<ArrayRecord> = {}): ArrayRecord {
   return {
@@ -160,4 +161,53 @@ test('skipped elements count as cancelled and take no slot', () => {
   assert.deepEqual(turn.start(idle, 1), []);
   turn.settle(7);
   assert.partialDeepStrictEqual(turn.progress, { done: 2, cancelled: 3, endedAt: 7 });
+});
+
+/** The error of an element on a node, or null if it completes. */
+type Result = readonly [nodeId: string, error: string | null, exitCode?: number];
+
+/** Returns the nodes that the array names as avoided. The item of the third element is `ccc.mov`. */
+function avoidedAfter(results: readonly Result[]): readonly string[] {
+  const items = results.map((_, at) => ({
+    values: [`${String.fromCodePoint(97 + (at % 26)).repeat(3)}.mov`],
+  }));
+  const turn = new ArrayTurn(
+    array({ count: items.length, items }),
+    newProgress(0),
+    () => undefined,
+  );
+  for (const [index, [nodeId, error, exitCode = 3]] of results.entries()) {
+    if (error === null) turn.end(index, { state: 'completed', attempt: 1, reason: null, nodeId });
+    else turn.countFailure(index, nodeId, error, exitCode);
+  }
+  return nodeSharesOf(turn.progress.nodes ?? {}, (id) => id).flatMap((share) =>
+    share.avoided_because === undefined ? [] : share.node,
+  );
+}
+
+const times = (count: number, result: Result) => Array.from({ length: count }, () => result);
+const successes = times(200, ['nas', null]);
+
+test('a node is not named as avoided if items fail similarly on a working node', () => {
+  for (const [first, second, third] of [
+    ['bad header in frame 2', 'bad header in frame 4', 'bad header in frame 10'],
+    ['cannot read aaa.mov', 'cannot read bbb.mov', 'cannot read ccc.mov'],
+  ] as const)
+    assert.deepEqual(
+      avoidedAfter([['nas', first], ['pi', second], ['pi', third], ...successes]),
+      [],
+    );
+});
+
+test('a node is not named as avoided if items often fail elsewhere, or if it has succeeded', () => {
+  const failures = times(2, ['pi', 'no audio']);
+  const half = [...times(6, ['nas', null]), ...times(4, ['nas', 'no video'])];
+  assert.deepEqual(avoidedAfter([...failures, ...half]), []);
+  assert.deepEqual(avoidedAfter([...failures, ['pi', null], ...failures, ...successes]), []);
+});
+
+test('a broken node is named as avoided although there are bad items too', () => {
+  const bad: readonly Result[] = [['pi', 'status 3'], ['nas', 'status 3'], ...successes];
+  assert.deepEqual(avoidedAfter([...bad, ...times(4, ['pi', 'no plugin'])]), ['pi']);
+  assert.deepEqual(avoidedAfter([...bad, ...times(4, ['pi', 'status 132', 132])]), ['pi']);
 });

@@ -8,13 +8,15 @@
  * done + failed + cancelled + live`.
  */
 
+import { crc32 } from 'node:zlib';
 import type { AdmittedSpec } from '../../../../domain/tasks/admitted-spec.ts';
 import type { TaskRecord } from '../../../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../../../domain/tasks/spec.ts';
 import type { Owned } from '../../../../lib/principals.ts';
 import type { RequestContext } from '../../../../lib/request-context.ts';
 import type { NodeTallies, NodeTally } from '../../../scheduler/array-results.ts';
-import { talliedErrorLengthMax, talliedNodesMax } from '../limits.ts';
+import { talliedCausesMax, talliedErrorLengthMax, talliedNodesMax } from '../limits.ts';
+import { masked } from './failures.ts';
 import { hasPlaceholder } from './placeholders.ts';
 import { type ArrayItem, specOf } from './template.ts';
 
@@ -188,6 +190,12 @@ export function isSkipped({ skipped }: ArrayRecord, index: number): boolean {
 
 export type ElementResult = 'completed' | 'failed' | 'unknown';
 
+/** The values of an element's item. */
+export function valuesOf(array: ArrayRecord, index: number): readonly string[] {
+  const { text, values = [] } = array.items?.[positionOfIndex(array, index)] ?? {};
+  return text === undefined ? values : [text];
+}
+
 type EndedElement = Pick<TaskRecord, 'state' | 'attempt' | 'reason'> &
   Partial<Pick<TaskRecord, 'nodeId' | 'outcome'>>;
 
@@ -346,17 +354,23 @@ export class ArrayTurn {
         : { ...counted, failed: failed + 1 };
     }
     if (state === 'completed' && nodeId && !outcome?.reused_from)
-      this.#tally(nodeId, (before) => ({ done: before.done + 1, failed: before.failed }));
+      this.#tally(nodeId, ({ error: _error, ...before }) => ({ ...before, done: before.done + 1 }));
     return ended + 1;
   }
 
   /** Records an attempt that has failed or could not start, whether or not its element runs again. */
-  countFailure(nodeId: string, error: string): void {
-    this.#tally(nodeId, (before) => ({
-      ...(before.done === 0 && { error: error.slice(0, talliedErrorLengthMax) }),
-      ...before,
-      failed: before.failed + 1,
-    }));
+  countFailure(index: number, nodeId: string, error: string, exitCode: number | null): void {
+    const excerpt = error.slice(0, talliedErrorLengthMax);
+    this.#tally(nodeId, (before) => {
+      const { done, failed, causes = [] } = before;
+      const cause = () => crc32(`${exitCode} ${masked(excerpt, valuesOf(this.#array, index))}`);
+      return {
+        ...(done === 0 && { error: excerpt }),
+        ...before,
+        failed: failed + 1,
+        causes: causes.length < talliedCausesMax ? [...new Set([...causes, cause()])] : causes,
+      };
+    });
   }
 
   #tally(nodeId: string, change: (before: NodeTally) => NodeTally): void {

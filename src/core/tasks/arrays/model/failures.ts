@@ -36,9 +36,14 @@ export function groupFailures(failures: readonly Failure[]) {
 }
 
 function causeOf({ values, exitCode, reason, stderr }: Failure): string {
-  let error = lastErrorOf(stderr) ?? '';
+  return `${exitCode} ${masked(reason, [])}\n${masked(lastErrorOf(stderr) ?? '', values)}`;
+}
+
+/** Replaces the numbers and the item's values in an error, so that similar errors become equal. */
+export function masked(text: string, values: readonly string[]): string {
+  let error = text;
   // Only a whole word is replaced, because a short value such as "a" also occurs inside others.
   for (const value of values.filter(Boolean).slice(0, maskedValuesMax))
     error = error.replaceAll(new RegExp(`(?<![a-z])${RegExp.escape(value)}(?![a-z])`, 'gi'), '0');
-  return `${exitCode} ${`${reason}\n${error}`.replaceAll(/\d+(\.\d+)?/g, '0')}`;
+  return error.replaceAll(/\d+(\.\d+)?/g, '0');
 }

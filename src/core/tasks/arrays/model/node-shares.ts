@@ -1,12 +1,12 @@
 /** How the elements of a job array were shared between the nodes. */
-import type { NodeTallies } from '../../../scheduler/array-results.ts';
+import { mayBeChance, type NodeTallies, type NodeTally } from '../../../scheduler/array-results.ts';
 
 /** One node's part of a job array, in the form of the API. */
 export interface NodeShare {
   readonly node: string;
   readonly done: number;
   readonly failed_attempts: number;
-  /** Present if tasks have only failed on this node, and have completed on another. */
+  /** Present if tasks have only failed here, and the failures on the working nodes do not explain that. */
   readonly avoided_because?: string;
 }
 
@@ -18,15 +18,27 @@ export function nodeSharesOf(
   tallies: NodeTallies,
   nameOf: (nodeId: string) => string,
 ): readonly NodeShare[] {
-  const hasSuccess = Object.values(tallies).some(({ done }) => done > 0);
+  const working = Object.values(tallies).filter(({ done }) => done > 0);
   return Object.entries(tallies)
-    .map(([nodeId, { done, failed, error }]) => ({
+    .map(([nodeId, tally]) => ({
       node: nameOf(nodeId),
-      done,
-      failed_attempts: failed,
-      ...(hasSuccess && error !== undefined && { avoided_because: error }),
+      done: tally.done,
+      failed_attempts: tally.failed,
+      ...(tally.error !== undefined &&
+        isAtFault(tally, working) && { avoided_because: tally.error }),
     }))
     .sort((a, b) => b.done - a.done);
+}
+
+/** The items are at fault instead if they fail on the working nodes in the same way, or often enough. */
+function isAtFault({ failed, causes }: NodeTally, working: readonly NodeTally[]): boolean {
+  if (working.length === 0) return false;
+  const occursElsewhere = (cause: number) => working.some((other) => other.causes?.includes(cause));
+  const elsewhere = working.reduce((a, b) => ({
+    done: a.done + b.done,
+    failed: a.failed + b.failed,
+  }));
+  return !causes?.every(occursElsewhere) && !mayBeChance(failed, elsewhere);
 }
 
 /** Returns a text such as `30 completed on desktop, 8 on laptop`, or null unless several nodes took part. */
