@@ -3,6 +3,7 @@
 import { effectiveRoles } from '../../cluster/membership/identity/model/trust.ts';
 import { type Liveness, versionProblemText } from '../../domain/nodes/liveness.ts';
 import type { NodeRecord } from '../../domain/nodes/node-record.ts';
+import type { Resources } from '../../domain/nodes/resources.ts';
 import { levelOfNumber } from '../../domain/runtimes/isolation.ts';
 import type { NodeStatus } from '../scheduler/node-status.ts';
 import type { SchedulerNode } from '../scheduler/scheduler-node.ts';
@@ -10,13 +11,33 @@ import type { SchedulerNode } from '../scheduler/scheduler-node.ts';
 /** The capacity of a node that has not registered. */
 const noResources = { milliCpus: 0, memoryBytes: 0 };
 
-/** Combines a node's stored record with its live state. */
+/** A node at its last contact with a controller (collection `last_seen`, by node id). */
+export interface LastSeen {
+  /** Wall-clock milliseconds. */
+  readonly at: number;
+  readonly capacity: Resources;
+  readonly gpuCount: number;
+}
+
+/** Returns undefined if the node has not registered with this controller. */
+export function lastSeenOf(live: Readonly<SchedulerNode> | undefined): LastSeen | undefined {
+  const at = live?.contact.lastContactWallMs ?? null;
+  if (!live || at === null) return undefined;
+  return { at, capacity: live.capacity, gpuCount: live.gpus.count };
+}
+
+/**
+ * Combines a node's stored record with its live state.
+ * @param stored Applies until the node registers with this controller.
+ */
 export function nodeStatus(
   record: NodeRecord,
   live: Readonly<SchedulerNode> | undefined,
   address: string | null,
   nowMs: number,
+  stored: LastSeen | undefined,
 ): NodeStatus {
+  const seen = lastSeenOf(live) ?? stored;
   const { state, cause } = stateOf(record, live, nowMs);
   const registration = live?.registration ?? null;
   return {
@@ -46,10 +67,12 @@ export function nodeStatus(
       microvm: registration.policy?.microvm,
       transferBytesPerSecond: registration.policy?.transfer_bytes_per_second,
     },
+    capacity: seen?.capacity ?? noResources,
+    gpuCount: seen?.gpuCount ?? 0,
     ...usageOf(live),
     machine: registration?.machine ?? null,
     ...(live?.fault && { fault: live.fault }),
-    lastSeenAt: live?.contact.lastContactWallMs ?? null,
+    lastSeenAt: seen?.at ?? null,
     joinedAt: record.joinedAt,
     labels: record.labels ?? {},
     price: record.price ?? null,
@@ -64,11 +87,9 @@ function versionOf(live: Readonly<SchedulerNode> | undefined) {
 
 function usageOf(live: Readonly<SchedulerNode> | undefined) {
   return {
-    capacity: live?.capacity ?? noResources,
     reserved: live?.reserved ?? noResources,
     metrics: live?.metrics ?? {},
     gpus: live?.reportedGpus ?? [],
-    gpuCount: live?.gpus.count ?? 0,
     gpusHeld: live?.gpus.heldCount ?? 0,
     loads: live?.loads ?? [],
     holdersOf: (uuid: string) => live?.gpus.reservations.holdersOf(uuid) ?? [],

@@ -43,7 +43,7 @@ export interface NodeStatus {
   readonly version: string | null;
   /** Set if the controller rejects that version. */
   readonly versionProblem?: VersionProblem | undefined;
-  /** What the node reported at registration, or null if it has never connected. */
+  /** What the node reported at registration, or null if it has not registered with this controller. */
   readonly profile: NodeProfile | null;
   /** The CPUs and memory that the node offers to tasks. */
   readonly capacity: Resources;

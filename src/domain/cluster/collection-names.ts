@@ -27,6 +27,7 @@ export const collectionNames = [
   'image-lookups',
   'join_codes',
   'journal',
+  'last_seen',
   'nodes',
   'notices',
   'notified-starts',

@@ -6,6 +6,7 @@ import type { Installation } from '../installation.ts';
 export const exemptions: Readonly<Partial<Record<CollectionName, string>>> = {
   deleted_files: 'needs several controllers; only its ids are read',
   journal: 'needs several controllers',
+  last_seen: 'is newer than the baseline',
   pool_workers: 'exists only while a worker of a pool runs',
   sleeping_nodes: 'needs a machine that can suspend',
   'stale-volumes': 'exists only until a node has deleted the outdated copy of a volume',

@@ -12,7 +12,7 @@ export function directoryModule(
     log,
   }: Pick<ControllerContext, 'clock' | 'boot' | 'log'> & Pick<NodeDirectoryDeps, 'store'>,
   protocol: LinkProtocol,
-  deps: Pick<NodeDirectoryDeps, 'tracker' | 'onEvents'>,
+  deps: Pick<NodeDirectoryDeps, 'tracker' | 'onEvents' | 'storedLastSeen'>,
 ) {
   const links: Links = new Links({
     protocol,

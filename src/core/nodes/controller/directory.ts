@@ -26,7 +26,7 @@ import type { NodeStatus } from '../../scheduler/node-status.ts';
 import { cancelDraft } from '../../scheduler/outbox.ts';
 import type { SchedulerNode } from '../../scheduler/scheduler-node.ts';
 import type { SignedState } from '../../scheduler/signed-state.ts';
-import { nodeStatus } from '../model.ts';
+import { type LastSeen, nodeStatus } from '../model.ts';
 
 /**
  * A daemon's connection can still look open after the daemon has died, for example in a power
@@ -58,6 +58,7 @@ export interface NodeDirectoryDeps {
   /** Not called during construction. */
   tracker(this: void): NodeTracker;
   onEvents(events: readonly ClusterEvent[]): void;
+  storedLastSeen(nodeId: string): LastSeen | undefined;
 }
 
 export class NodeDirectory implements LinkPeers {
@@ -113,6 +114,7 @@ export class NodeDirectory implements LinkPeers {
         this.live(record.id),
         this.addressOf(record.id) ?? null,
         nowMs,
+        this.#deps.storedLastSeen(record.id),
       );
       const speed = this.#deps.tracker().dispatcher.speedOf(record.id);
       return speed === undefined ? status : { ...status, speed };

@@ -13,7 +13,7 @@ export function createScheduler(deps: Omit<QueueDeps, 'nodeDirectory' | 'links'>
   const { nodeDirectory, links } = directoryModule(
     { store, clock, log, boot: 'test' },
     linkProtocol,
-    { tracker: (): Queue => queue, onEvents },
+    { tracker: (): Queue => queue, onEvents, storedLastSeen: () => undefined },
   );
   const queue = new Queue({ ...deps, nodeDirectory, links });
   async function start(): Promise<void> {

@@ -47,7 +47,7 @@ function machine(name: string): NodeStatus {
     holdersOf: () => [],
     attemptCount: 0,
     replicaCount: 0,
-    lastSeenAt: null,
+    lastSeenAt: 0,
     joinedAt: 0,
     labels: {},
     price: null,

@@ -138,7 +138,7 @@ function nodeReadings(node: NodeStatus, isStarting: boolean): readonly Reading[]
     {
       ...about,
       rule: 'node_offline',
-      value: isStarting && node.lastSeenAt === null ? null : Number(isUnexpectedlyOffline),
+      value: isStarting && node.profile === null ? null : Number(isUnexpectedlyOffline),
       text: printable(`${name} is ${node.state}: ${cause}`),
     },
     {

@@ -1,0 +1,76 @@
+/** Tests what a restarted controller reports about a node that has not returned. */
+import assert from 'node:assert/strict';
+import { type TestContext, test } from 'node:test';
+import { until } from '../../../tests/support/until.ts';
+import { testCluster } from '../../daemon/testing/cluster.ts';
+import { TestWorker } from '../../daemon/testing/worker.ts';
+import { createMemoryStore } from '../../platform/store/testing/memory-store.ts';
+import { nodeView } from './controller/operations.ts';
+import { spareNode } from './inventory/testing/spare-node.ts';
+
+/** Starts a controller with the worker `pi`, and waits until the store has its first contact. */
+async function withWorker(t: TestContext) {
+  const cluster = await testCluster();
+  t.after(() => cluster.stop());
+  const joined = await cluster.join('pi');
+  const worker = new TestWorker(cluster, joined);
+  t.after(() => worker.http.close());
+  const isStored = async () => (await cluster.store.documents('last_seen')).length > 0;
+  await until('the first contact is stored', isStored);
+  const record = cluster.nodeDirectory.record(joined.nodeId) ?? assert.fail('no record');
+  return { cluster, worker, record, isStored };
+}
+
+/** Starts a controller that has this record of the last contact, and to which `pi` does not connect. */
+async function restartedWith(t: TestContext, id: string, body: unknown) {
+  const store = createMemoryStore();
+  await store.open();
+  await store.commit([{ kind: 'document.put', collection: 'last_seen', id, body }]);
+  const restarted = await testCluster({ store });
+  t.after(() => restarted.stop());
+  return restarted;
+}
+
+test('an offline node keeps its capacity and its last contact after a crash of the controller', async (t) => {
+  const { cluster, record } = await withWorker(t);
+  const [stored] = await cluster.store.documents('last_seen');
+  const { nodeDirectory } = await restartedWith(t, record.id, stored?.body);
+  nodeDirectory.update(record);
+  const pi = nodeView(nodeDirectory.find('pi'));
+  assert.notEqual(pi.state, 'online');
+  assert.deepEqual(
+    [pi.cpus, pi.memory_bytes, pi.last_seen_at],
+    [4, 2 ** 32, nodeView(cluster.nodeDirectory.find('pi')).last_seen_at],
+  );
+});
+
+test('the metrics history corrects the time of a node that had long been idle at a crash', async (t) => {
+  const node = spareNode(1);
+  const seen = { at: 1000, capacity: { milliCpus: 1000, memoryBytes: 1 }, gpuCount: 0 };
+  const { nodeDirectory, metrics } = await restartedWith(t, node.id, seen);
+  metrics.record(node.id, { system_metrics: { cpu_usage: 1 } });
+  await metrics.save();
+  nodeDirectory.update(node);
+  await until('the time is later', () => (nodeDirectory.find(node.id).lastSeenAt ?? 0) > seen.at);
+});
+
+test('later contacts are stored only when the controller stops', async (t) => {
+  const { cluster, worker } = await withWorker(t);
+  const seenAt = () => cluster.nodeDirectory.find('pi').lastSeenAt;
+  const { id } = cluster.nodeDirectory.find('pi');
+  const first = seenAt();
+  await until('the node has been seen again', () => {
+    worker.connect();
+    return seenAt() !== first;
+  });
+  const { lastSeen } = cluster.modules;
+  assert.equal(lastSeen.of(id)?.at, first);
+  await lastSeen.stop?.();
+  assert.equal(lastSeen.of(id)?.at, seenAt());
+});
+
+test('the removal of a node deletes its last contact', async (t) => {
+  const { cluster, record, isStored } = await withWorker(t);
+  cluster.modules.lastSeen.onNodeChanged?.({ ...record, state: 'removed' });
+  await until('the record is deleted', async () => !(await isStored()));
+});
