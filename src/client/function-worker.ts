@@ -35,8 +35,8 @@ async function serve(caller: string): Promise<void> {
   let lastBatchMs = 0;
   const workMs = () => (busySinceMs === undefined ? lastBatchMs : performance.now() - busySinceMs);
   /**
-   * Exits without a client, even during a call. The client may be dead, so the worker waits about as long as a
-   * repetition takes: at least the time of a reboot, and at most that of the client's own retries.
+   * Exits without a client, even during a call. The client may be dead, so the worker waits about as long as
+   * a repetition takes: at least the time of a reboot, and at most that of the client's own retries.
    */
   const scheduleExit = () => setTimeout(exit, Math.min(Math.max(workMs(), 120_000), 600_000));
   let idleTimer = scheduleExit();
