@@ -72,6 +72,8 @@ export async function readJobs(
   // A task that changes state between two queries is returned twice or not at all. The event of that
   // change causes another read.
   const newest = new Map(parts.flatMap(({ head }) => head).map((task) => [task.id, task]));
+  for (const task of await otherWorkers(deps, filter, [...newest.values()]))
+    newest.set(task.id, task);
   const heads = [
     ...groupedRows(deps, reader, [...newest.values()], filter),
     ...arrayRows(deps, reader, filter),
@@ -112,19 +114,38 @@ async function readSection(
   };
 }
 
+/** A filter by state selects a program, but the row of the program counts its workers in all states. */
+async function otherWorkers(
+  deps: JobListDeps,
+  filter: JobFilter,
+  matches: readonly TaskRecord[],
+): Promise<readonly TaskRecord[]> {
+  const { states: matched, program } = filter;
+  const programs = new Set(matches.filter(programOf).map(rowKeyOf));
+  if (matched === undefined || program !== undefined || programs.size === 0) return [];
+  const states = sections.flat().filter((state) => !matched.includes(state));
+  const parts = await Promise.all(
+    sections.map((section) => readSection(deps, { ...filter, states }, section)),
+  );
+  return parts.flatMap(({ head }) => head).filter((task) => programs.has(rowKeyOf(task)));
+}
+
+/** Any user can set the id of a program, so the owner is part of the key. */
+function rowKeyOf(task: TaskRecord): string {
+  return `${task.owner} ${programOf(task) ?? task.id}`;
+}
+
 function groupedRows(
   deps: JobListDeps,
   reader: Actor,
   tasks: readonly TaskRecord[],
   filter: JobFilter,
 ): readonly JobRow[] {
-  const programIn = (task: TaskRecord) =>
-    filter.program === undefined ? programOf(task) : undefined;
-  // Any user can set the id of a program, so the owner is part of the key.
-  const groups = Map.groupBy(tasks, (task) => `${task.owner} ${programIn(task) ?? task.id}`);
+  if (filter.program !== undefined) return tasks.map((task) => rowOf(deps, reader, task));
+  const groups = Map.groupBy(tasks, rowKeyOf);
   return [...groups.values()].flatMap(([first, ...others]) => {
     if (first === undefined) return [];
-    const program = programIn(first);
+    const program = programOf(first);
     if (program === undefined) return rowOf(deps, reader, first);
     return programRow(
       program,

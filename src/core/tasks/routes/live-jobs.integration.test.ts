@@ -72,6 +72,8 @@ test('a job array and a program are one row each, and replicas are listed and co
   assert.equal((await get<NodeView>('nodes/rig')).replicas_running, 1);
   assert.deepEqual((await read('kind=replica')).lines, ['replica web running']);
   assert.deepEqual((await read('state=queued')).lines, ['array sweep queued']);
+  for (const state of ['running', 'completed'])
+    assert.deepEqual((await read(`state=${state}`)).jobs, jobs.slice(0, 1), state);
   assert.deepEqual((await read('node=rig')).lines, ['program functions running']);
   assert.equal((await read(`program=${env.MUSTER_PROGRAM}`)).total_items, 3);
 });
