@@ -128,6 +128,8 @@ const alertListView = { id: ({ id }: AlertView) => id, columns: columnsOf<AlertV
 const alertView = viewOf<AlertView>('id', {
   ...listFields,
   remedy: { value: ({ state, remedy }) => (state === 'resolved' ? null : (remedy ?? null)) },
+  mount_point: [],
+  is_recovering: [],
   resolution: {},
   acknowledged_by: { title: 'acknowledged by' },
   note: {},

@@ -154,6 +154,7 @@ const nodeFields: Fields<NodeView> = {
   cpu_usage: [],
   memory_usage: [],
   disk_usage: [],
+  file_systems: [],
   temperature: [],
   nic_mbps: [],
   nic_max_mbps: [],

@@ -112,6 +112,11 @@ export const Node = namedObject('Node', {
   disk_usage: nullable(
     Type.Number({ description: 'percent used of the disk that holds task data' }),
   ),
+  file_systems: Type.Optional(
+    Type.Array(Type.Object({ mount_point: Type.String(), usage: Type.Number() }), {
+      description: 'percent used of the other local file systems that hold data of users',
+    }),
+  ),
   temperature: nullable(Type.Number({ description: '°C, hottest sensor' })),
   nic_mbps: nullable(Type.Integer({ description: 'negotiated link speed' })),
   nic_max_mbps: nullable(Type.Integer({ description: 'maximum supported link speed' })),

@@ -345,6 +345,10 @@ export function nodeView(node: NodeStatus): NodeView {
     cpu_usage: node.metrics.cpu_usage ?? null,
     memory_usage: node.metrics.memory_usage ?? null,
     disk_usage: node.metrics.disk_usage ?? null,
+    file_systems: (node.metrics.file_systems ?? []).map(({ mount_point, usage }) => ({
+      mount_point,
+      usage: Math.round(usage),
+    })),
     temperature: node.metrics.temperature ?? null,
     nic_mbps: nic?.speed_mbps ?? null,
     nic_max_mbps: nic?.speed_max_mbps ?? null,

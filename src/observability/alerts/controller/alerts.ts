@@ -200,6 +200,10 @@ export class Alerts {
     return this.#tracker.firing;
   }
 
+  isRecovering(alert: AlertRecord): boolean {
+    return this.#tracker.isRecovering(alert);
+  }
+
   /** The resolved alerts, oldest first. */
   get resolved(): readonly AlertRecord[] {
     return this.#tracker.resolved;
@@ -484,7 +488,10 @@ export function alertOperations({
   }
   return {
     list: () => [
-      ...alerts.firing.map((alert) => alertView(alert, alerts.isSilenced(alert))).toReversed(),
+      ...alerts.firing.toReversed().map((alert) => ({
+        ...alertView(alert, alerts.isSilenced(alert)),
+        is_recovering: alerts.isRecovering(alert),
+      })),
       ...alerts.pending.map((alert) => pendingView(alert, alerts.isSilenced(alert))).toReversed(),
       ...alerts.resolved.map((alert) => alertView(alert, false)).toReversed(),
     ],

@@ -40,6 +40,15 @@ function firingTracker(): AlertTracker {
   return tracker;
 }
 
+test('a firing alert is recovering while its condition is clear', () => {
+  const tracker = firingTracker();
+  const states = [96, 50, 96, null].map((value, at) => {
+    tracker.evaluate(moment(11 + at / 10), input([disk(value)]));
+    return tracker.firing.map((alert) => tracker.isRecovering(alert));
+  });
+  assert.deepEqual(states, [[false], [true], [false], [false]]);
+});
+
 test('an alert fires once after its condition has lasted for the hold time', () => {
   const tracker = new AlertTracker();
   assert.deepEqual(tracker.evaluate(moment(0), input([disk(95)])), []);

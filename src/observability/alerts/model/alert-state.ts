@@ -81,6 +81,11 @@ export class AlertTracker {
     return this.#resolved;
   }
 
+  /** Whether the condition of a firing alert has cleared, so that only its recovery time is left. */
+  isRecovering(record: AlertRecord): boolean {
+    return (this.#firing.get(keyOf(record))?.recoveredSinceMs ?? null) !== null;
+  }
+
   find(number: number): AlertRecord | undefined {
     const matches = (record: AlertRecord) => record.number === number;
     return this.firing.find(matches) ?? this.#resolved.find(matches);
@@ -198,8 +203,7 @@ export class AlertTracker {
     firing.unknownSinceMs = null;
     if (verdict !== 'good') {
       firing.recoveredSinceMs = null;
-      const { text, value } = reading;
-      firing.record = { ...firing.record, text, value };
+      firing.record = { ...firing.record, ...reading };
       return null;
     }
     firing.recoveredSinceMs ??= nowMs;

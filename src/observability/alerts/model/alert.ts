@@ -121,6 +121,9 @@ export const AlertSchema = Type.Object({
   node: nullableText,
   node_id: nullableText,
   service: Type.Optional(Type.String({ description: 'only for the rules about services' })),
+  mount_point: Type.Optional(
+    Type.String({ description: 'only for `disk_full`; absent for the disk that holds task data' }),
+  ),
   text: Type.String({
     description:
       'description of the condition; updated with the latest reading while the alert fires',
@@ -139,6 +142,12 @@ export const AlertSchema = Type.Object({
   is_silenced: Type.Boolean({
     description: 'whether a silence suppresses notifications for this alert',
   }),
+  is_recovering: Type.Optional(
+    Type.Boolean({
+      description:
+        'only for firing alerts in the list: the condition has cleared, but the recovery time has not passed',
+    }),
+  ),
 });
 export type AlertView = Wire<typeof AlertSchema>;
 
@@ -170,14 +179,16 @@ export function alertView(alert: AlertRecord, silenced: boolean): AlertView {
   };
 }
 
-function commonFields({ number, rule, subject, node, nodeId, text, value, since }: PendingAlert) {
-  const remedy = remedyOf(rule, node ?? '');
+function commonFields(alert: PendingAlert) {
+  const { number, rule, subject, node, nodeId, mountPoint, text, value, since } = alert;
+  const remedy = remedyOf(rule, node ?? '', mountPoint);
   return {
     id: String(number),
     rule,
     node,
     node_id: nodeId,
     ...(isServiceRule(rule) && { service: subject }),
+    ...(mountPoint !== undefined && { mount_point: mountPoint }),
     text,
     ...(remedy !== undefined && { remedy }),
     value,

@@ -26,6 +26,8 @@ export interface Reading {
   readonly value: number | null;
   /** A description of the value, shown to users. */
   readonly text: string;
+  /** The file system of a `disk_full` reading. Absent for the disk that holds task data. */
+  readonly mountPoint?: string;
   /** The node whose absence causes the value. */
   readonly offlineNodeId?: string | undefined;
 }
@@ -152,6 +154,7 @@ function nodeReadings(node: NodeStatus, isStarting: boolean): readonly Reading[]
         ...about,
         subject: `${node.id} ${path}`,
         rule: 'disk_full',
+        mountPoint: path,
         value: measured(usage),
         text: printable(`the file system ${path} on ${name} is ${percent(usage)} full`),
       }),

@@ -21,7 +21,17 @@ const remedies: Readonly<Partial<Record<AlertRuleName, (node: string) => string>
     'Restart or replace the affected controller. `muster admin controllers` shows their states.',
 };
 
-/** @param node The name of the alert's node, or the empty string if it has none. */
-export function remedyOf(rule: AlertRuleName, node: string): string | undefined {
+/**
+ * @param node The name of the alert's node, or the empty string if it has none.
+ * @param mountPoint See `Reading`.
+ */
+export function remedyOf(
+  rule: AlertRuleName,
+  node: string,
+  mountPoint?: string,
+): string | undefined {
+  // `muster prune` frees space only in the data directory.
+  if (mountPoint !== undefined)
+    return `Delete or move files on that file system, or enlarge it. \`muster df --on ${node}\` shows its free space.`;
   return remedies[rule]?.(node);
 }

@@ -11,6 +11,12 @@ import { type SelectableNode, selectorFields } from '../../../scheduler/placemen
 
 type Facts<Name extends string, Value> = Readonly<Record<Name, Value>>;
 
+/** A file system that Muster uses, and the percentage used. The disk for task data has no mount point. */
+interface Disk {
+  readonly mount_point?: string;
+  readonly usage: number;
+}
+
 /** The fields of the API's `Node` that the lists use. */
 export type ListedNode = Facts<'id' | 'name' | 'state' | 'cause', string> &
   Facts<
@@ -25,6 +31,7 @@ export type ListedNode = Facts<'id' | 'name' | 'state' | 'cause', string> &
     readonly draining: boolean;
     readonly speed?: number;
     readonly replicas_running?: number;
+    readonly file_systems?: readonly Disk[];
     readonly lending: { readonly is_open: boolean } | null;
     readonly labels: Readonly<Record<string, string>>;
     readonly trend?: Trend;
@@ -90,7 +97,7 @@ export const nodeListColumns = {
     util: ({ gpu }) => gpu?.utilization ?? null,
     temp: ({ gpu }) => gpu?.temperature ?? null,
     cputemp: ({ node }) => node.temperature,
-    disk: ({ node }) => node.disk_usage,
+    disk: ({ node }) => fullestDiskUsage(node),
     use: gpuStatusOf,
     gpu: ({ gpu }) => gpu?.id ?? null,
     bottleneck: ({ gpu }) => gpu?.bottleneck ?? null,
@@ -205,8 +212,18 @@ export function isNearlyFull(percent: number | null | undefined): boolean {
   return (percent ?? 0) >= 90;
 }
 
-export function isDiskFull({ disk_usage: percent }: ListedNode): boolean {
-  return isNearlyFull(percent);
+function disksOf({ disk_usage: usage, file_systems: others = [] }: ListedNode): readonly Disk[] {
+  return usage === null ? others : [{ usage }, ...others];
+}
+
+/** In percent. Null if the node has reported no disk. */
+export function fullestDiskUsage(node: ListedNode): number | null {
+  const usages = disksOf(node).map(({ usage }) => usage);
+  return usages.length === 0 ? null : Math.max(...usages);
+}
+
+export function nearlyFullDisks(node: ListedNode): readonly Disk[] {
+  return disksOf(node).filter(({ usage }) => isNearlyFull(usage));
 }
 
 /** The limit is the default of the `memory_full` alert. The sample of a node that is not online is stale. */
@@ -218,7 +235,7 @@ export function isMemoryFull({ state, memory_usage: percent }: ListedNode): bool
 export function problemCountOf(node: ListedNode): number {
   const hasDrift = Math.abs(node.clock_drift_s ?? 0) > driftSMax;
   const count = isDown(node) ? 1 : Number(hasDrift) + Number(isLinkSlow(node));
-  return count + Number(isDiskFull(node)) + Number(isMemoryFull(node));
+  return count + nearlyFullDisks(node).length + Number(isMemoryFull(node));
 }
 
 /** Null unless the node is online, because its last sample may be from an earlier boot. */

@@ -3,6 +3,7 @@ import { type ColumnValues, compileListQuery } from '../../../../lib/list-query.
 import {
   filterFields,
   freeCapacityOf,
+  fullestDiskUsage,
   gpuStatusOf,
   type ListedGpu,
   type ListedNode,
@@ -99,7 +100,7 @@ export function nodeTotals(nodes: readonly ListedNodeWithGpus[]): NodeTotals {
       totals.memory_bytes += node.memory_bytes;
       totals.cpus_used += (node.cpus * (node.cpu_usage ?? 0)) / 100;
       totals.memory_used_bytes += (node.memory_bytes * (node.memory_usage ?? 0)) / 100;
-      totals.disk_usage_max = Math.max(totals.disk_usage_max, node.disk_usage ?? 0);
+      totals.disk_usage_max = Math.max(totals.disk_usage_max, fullestDiskUsage(node) ?? 0);
       totals.network_bytes_per_s += node.network_bytes_per_s ?? 0;
     }
     totals.nodes_available += Number(free.cpus > 0);
