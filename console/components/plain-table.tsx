@@ -77,7 +77,8 @@ function Cell<Row>({ column, row }: { readonly column: PlainColumn<Row>; readonl
   const isShort = typeof content === 'string' && content.length <= shortLengthMax;
   return (
     <td data-title={column.title} class={isShort ? 'short' : column.isLong ? 'long' : undefined}>
-      {content}
+      {/* On a phone, the cell is a flex container with two items: its title and this element. */}
+      <div>{content}</div>
     </td>
   );
 }

@@ -76,6 +76,15 @@ export function ago(time: string | null | undefined, nowMs: number): string {
   return unitMs === undefined ? 'now' : `${duration(ms - (ms % unitMs))} ago`;
 }
 
+/** Formats when a node was last seen. Null if that is unknown, as it can be after a controller restart. */
+export function lastSeen({
+  last_seen_at: time,
+}: {
+  readonly last_seen_at: string | null;
+}): string | null {
+  return time === null ? null : ago(time, Date.now());
+}
+
 /** Formats a future ISO 8601 time, for example as `in 9m 58s`. Past times become `expired`. */
 export function until(time: string, nowMs: number): string {
   const leftMs = Date.parse(time) - nowMs;

@@ -17,6 +17,7 @@ import {
   subscribeToNotifications,
   toggleNotifications,
 } from '../api/notifications.ts';
+import { clusterHealth, useClusterHealth } from '../api/problems.ts';
 import { isLight, toggleTheme } from '../api/theme.ts';
 import { Dialog } from '../components/dialog.tsx';
 import { Empty } from '../components/feedback.tsx';
@@ -82,7 +83,7 @@ export function Shell() {
           <span class="logo" />
           <span class="wide">Muster</span>
         </a>
-        <ClusterSummary />
+        <ClusterSummary isOnOverview={view === 'overview'} />
         <Account />
       </header>
       <Navigation
@@ -235,8 +236,9 @@ function SignedOut() {
 }
 
 /** The cluster summary in the top bar. Each figure links to the corresponding list. */
-function ClusterSummary() {
+function ClusterSummary({ isOnOverview }: { readonly isOnOverview: boolean }) {
   useStatus();
+  useClusterHealth(isOnOverview);
   const status = liveStatus.value;
   const nodes = useNodeTotals();
   if (nodes === null && status === null)
@@ -246,6 +248,7 @@ function ClusterSummary() {
       {status === null ? null : <b class="cluster wide">{sanitise(status.cluster.name)}</b>}
       {nodes === null ? null : <NodeSummary totals={nodes.totals} />}
       {status === null ? null : <TaskSummary status={status} />}
+      <ProblemCount />
     </div>
   );
 }
@@ -276,7 +279,7 @@ function NodeSummary({ totals }: { readonly totals: NodeListTotals }) {
   );
 }
 
-function TaskSummary({ status: { jobs, alerts, store } }: { readonly status: StatusView }) {
+function TaskSummary({ status: { jobs } }: { readonly status: StatusView }) {
   const { running = 0, waiting = 0 } = jobs ?? {};
   return (
     <>
@@ -289,18 +292,18 @@ function TaskSummary({ status: { jobs, alerts, store } }: { readonly status: Sta
           <b>{count(waiting)}</b> waiting
         </a>
       )}
-      {alerts.open === 0 ? null : (
-        <a href="/alerts" class="danger">
-          <TriangleAlert aria-hidden="true" /> <b>{plural(alerts.open, 'alert')}</b>
-        </a>
-      )}
-      {store.healthy ? null : (
-        <span class="danger">
-          <TriangleAlert aria-hidden="true" />{' '}
-          {sanitise(store.message ?? 'the database is not writable')}
-        </span>
-      )}
     </>
+  );
+}
+
+/** Counts the entries of "Needs attention" on the overview. */
+function ProblemCount() {
+  const { problems = [], hiddenNodes = 0 } = clusterHealth.value ?? {};
+  if (problems.length + hiddenNodes === 0) return null;
+  return (
+    <a href="/overview" class={problems.some(({ isSevere }) => isSevere) ? 'danger' : 'warning'}>
+      <TriangleAlert aria-hidden="true" /> <b>{plural(problems.length + hiddenNodes, 'problem')}</b>
+    </a>
   );
 }
 

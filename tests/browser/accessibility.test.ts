@@ -9,6 +9,7 @@ import {
   nextFrame,
   overflowFindings,
   showPath,
+  splitTextFindings,
 } from './page-checks.ts';
 import { launchBrowser, openPage } from './test-browser.ts';
 
@@ -42,6 +43,7 @@ async function scan(scope: string): Promise<string[]> {
       found = await axeFindings(page, scope);
     }
     found.push(...(await overflowFindings(page, scope)));
+    found.push(...(await splitTextFindings(page, scope)));
     found.push(...(await controlFindings(page, scope)));
     findings.push(...found.map((text) => `${page.url()} at ${width} px: ${text}`));
   }
@@ -57,15 +59,17 @@ async function scanPaths(scope: string, paths: readonly string[]): Promise<strin
   return findings;
 }
 
-test('a laptop screen shows the whole navigation and the machines, and only the real problem', async () => {
+test('a laptop screen shows the whole navigation and the machines, and only the real problems', async () => {
   await page.setViewportSize({ width: 1366, height: 800 });
   const map = await page.getByRole('region', { name: 'Cluster map' }).boundingBox();
   assert.ok(map && map.y + map.height < 800);
   assert.equal(await page.locator('.rail').evaluate((it) => it.scrollHeight - it.clientHeight), 0);
-  const problems = await page.getByRole('region', { name: 'Needs attention' }).innerText();
+  const attention = page.getByRole('region', { name: 'Needs attention' });
+  await attention.getByText('Job array').waitFor();
+  const problems = await attention.innerText();
   assert.match(
     problems,
-    /^Needs attention\s+Service wiki: .*does not match nowhere\s+.*muster why \w+$/,
+    /^Needs attention\s+Service wiki: .*does not match nowhere\s+.*muster why \w+\s+Job array g1 \(sweep\): 1 of 3 tasks failed\s+.*$/,
   );
 });
 
@@ -79,7 +83,7 @@ test('the overview orders the machines by name, and shows the GPUs without scrol
   await gpus.getByText('RTX 3060').waitFor();
   const box = await gpus.boundingBox();
   assert.ok(box && box.y + box.height < 800);
-  const runningNow = page.getByRole('region', { name: 'Running now' });
+  const runningNow = page.getByRole('region', { name: 'Running and waiting' });
   await runningNow.getByText('thumbnails').waitFor();
   assert.equal(await runningNow.getByText('recipes').count(), 0);
 });
@@ -172,7 +176,6 @@ test('an alert is shown once with its remedy, and only a full disk or memory has
   worker.reportMetrics({ system_metrics: { cpu_usage: 100, memory_usage: 50, disk_usage: 96 } });
   await demo.post('/alerts/rules/disk_full', { hold_ms: 0 });
   await showPath(page, '/overview');
-  await page.getByRole('link', { name: '1 alert' }).waitFor();
   const problem = page
     .getByRole('region', { name: 'Needs attention' })
     .getByRole('listitem')

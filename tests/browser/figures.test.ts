@@ -51,7 +51,10 @@ test('the header, the cards and the lists count replicas apart from tasks', asyn
     .getByRole('region', { name: 'Cluster map' })
     .getByRole('link', { name: 'Service web' })
     .waitFor();
-  await page.getByRole('region', { name: 'Running now' }).getByText('No running tasks').waitFor();
+  await page
+    .getByRole('region', { name: 'Running and waiting' })
+    .getByText('No running tasks')
+    .waitFor();
   await header.getByText('0 tasks running').waitFor();
 
   await muster.muster(
@@ -71,7 +74,7 @@ test('the header, the cards and the lists count replicas apart from tasks', asyn
   );
   await header.getByText('2 tasks running').waitFor();
   await header.getByText('1 waiting').waitFor();
-  await page.getByRole('region', { name: 'Running now' }).getByText('2 running').waitFor();
+  await page.getByRole('region', { name: 'Running and waiting' }).getByText('2 running').waitFor();
   await page.getByRole('link', { name: 'Task naps × 2' }).waitFor();
   await showPath(page, '/nodes');
   await page.locator('td[data-title="Tasks"]', { hasText: /^2$/ }).waitFor();

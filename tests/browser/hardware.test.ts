@@ -66,7 +66,7 @@ test('the overview shows problems, GPU users and the workloads of each node', as
   await region('Needs attention').getByText('the clock on rig is off by 12 s').waitFor();
   await region('Needs attention').getByText('Turn on time synchronisation').waitFor();
   assert.equal(await region('Capacity').count(), 0, 'a small cluster shows totals');
-  await region('Running now').getByRole('link', { name: 'train llama' }).waitFor();
+  await region('Running and waiting').getByRole('link', { name: 'train llama' }).waitFor();
   await region('GPUs')
     .getByRole('link', { name: /^train llama \(key:submitter/ })
     .waitFor();

@@ -51,3 +51,11 @@ export async function controlFindings(page: Page, scope: string): Promise<string
       return hits.some((hit) => it.contains(hit)) ? [] : name + ' cannot be reached';
     })`);
 }
+
+/** Returns the sentences in `scope` that a flex or grid container splits into columns. */
+export async function splitTextFindings(page: Page, scope: string): Promise<string[]> {
+  return await page.evaluate(`[...document.querySelectorAll(':has(> :is(code, a, b))')]
+    .filter((it) => it.closest('${scope}') && /flex|grid/.test(getComputedStyle(it).display))
+    .filter((it) => [...it.childNodes].some((child) => child instanceof Text && child.data.trim()))
+    .map((it) => it.outerHTML.slice(0, 200) + ' is split into columns')`);
+}

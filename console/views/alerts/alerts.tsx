@@ -111,6 +111,9 @@ function Alert({ alert }: { readonly alert: AlertView }) {
           ? ''
           : `; acknowledged by ${ownerName(alert.acknowledged_by)}${noteText(alert.note)}`}
         {alert.is_silenced ? '; silenced' : ''}
+        {alert.is_recovering
+          ? '; the condition has cleared, and the alert resolves if it stays clear'
+          : ''}
       </div>
     </>
   );

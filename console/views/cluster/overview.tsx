@@ -2,26 +2,28 @@
 
 import { Globe, Play } from 'lucide-preact';
 import type { LiveJobView, NodeView, ServiceView } from '../../../src/client/client.ts';
-import { isDown } from '../../../src/core/nodes/inventory/model/node-columns.ts';
+import { fullestDiskUsage, isDown } from '../../../src/core/nodes/inventory/model/node-columns.ts';
 import { request } from '../../api/api.ts';
 import { isAdmin, maySubmit } from '../../api/identity.ts';
-import { useEndpoint, useLive } from '../../api/live.ts';
+import { useLive } from '../../api/live.ts';
 import {
   type LiveJobPage,
   type LiveNodePage,
   useJobPage,
   useNodePage,
 } from '../../api/live-tables.ts';
+import { clusterHealth } from '../../api/problems.ts';
 import { LoadingOrError } from '../../components/feedback.tsx';
 import { Message } from '../../components/message.tsx';
 import { FullnessMeter, FullnessText } from '../../components/meter.tsx';
 import { Card } from '../../components/panel.tsx';
 import { type PlainColumn, PlainTable } from '../../components/plain-table.tsx';
 import { NodeState, State, Verdict } from '../../components/state.tsx';
-import { ago, count, ownerName, percent, sanitise, size } from '../../model/format.ts';
+import { count, lastSeen, ownerName, percent, sanitise, size } from '../../model/format.ts';
+import { serviceHref } from '../../model/service-href.ts';
 import { GpuUsers, modelOf } from '../nodes/hardware-columns.tsx';
 import { AddNodeButton } from '../nodes/invite.tsx';
-import { ServiceAddresses, serviceHref } from '../services/service-links.tsx';
+import { ServiceAddresses } from '../services/service-links.tsx';
 import { JobProgress, jobHref, nodesText, timeText, titleOf } from '../tasks/task-columns.tsx';
 import { Attention } from './attention.tsx';
 
@@ -38,8 +40,8 @@ const slowRefreshMs = 15_000;
 
 export function Overview() {
   const { data, error } = useNodePage({ sort: 'name', page_size: mapNodesMax });
-  const services = useEndpoint('GET /services').data.value?.items ?? null;
-  const running = useJobPage({ state: 'assigned,running' }, runningPage).data;
+  const services = clusterHealth.value?.services ?? [];
+  const unfinished = useJobPage({ state: 'assigned,running,pending,queued' }, runningPage).data;
   if (data === null)
     return (
       <main>
@@ -61,14 +63,14 @@ export function Overview() {
           </a>
         )}
       </div>
-      <Attention services={services} />
+      <Attention />
       {data.totals.nodes > smallClusterNodesMax && <Capacity totals={data.totals} />}
-      <ClusterMap {...data} jobs={running?.jobs ?? []} />
+      <ClusterMap {...data} jobs={unfinished?.jobs ?? []} />
       {data.totals.nodes <= 1 && isAdmin() ? <AddNodePrompt /> : null}
       {data.totals.gpus === 0 ? null : <Gpus totals={data.totals} />}
       <div class="cards">
-        <Applications services={services ?? []} />
-        {running && <RunningNow {...running} />}
+        <Applications services={services} />
+        {unfinished && <UnfinishedJobs {...unfinished} />}
       </div>
       <Survival />
     </main>
@@ -255,7 +257,7 @@ function ClusterMap({ nodes, totals, jobs }: LiveNodePage & Pick<LiveJobPage, 'j
                 used={memoryUsage}
                 reserved={(100 * node.memory_reserved_bytes) / node.memory_bytes}
               />
-              <Gauge label="Disk" used={node.disk_usage} />
+              <Gauge label="Disk" used={fullestDiskUsage(node)} />
               <NodeWork node={node} jobs={[...jobs, ...replicas]} />
             </li>
           );
@@ -278,7 +280,7 @@ function NodeWork({ node, jobs }: { readonly node: NodeView } & Pick<LiveJobPage
   if (node.tasks_running + shown.length === 0)
     return (
       <div class="chips muted">
-        {node.state === 'online' ? 'Idle' : `Last seen ${ago(node.last_seen_at, Date.now())}`}
+        {node.state === 'online' ? 'Idle' : lastSeen(node) && `Last seen ${lastSeen(node)}`}
       </div>
     );
   return (
@@ -364,11 +366,15 @@ function AddNodePrompt() {
   );
 }
 
-/** The newest running jobs. */
-function RunningNow({ jobs, totals }: LiveJobPage) {
+function isWaiting({ state }: LiveJobView): boolean {
+  return state === 'pending' || state === 'queued';
+}
+
+/** The newest jobs that run, followed by those that wait. */
+function UnfinishedJobs({ jobs, totals }: LiveJobPage) {
   return (
-    <section class="rows card" aria-labelledby="runs-now">
-      <h2 id="runs-now">Running now</h2>
+    <section class="rows card" aria-labelledby="unfinished-jobs">
+      <h2 id="unfinished-jobs">Running and waiting</h2>
       {jobs.length === 0 && (
         <p class="muted">
           No running tasks. {maySubmit() && <a href="/tasks/new">Submit a task</a>}
@@ -379,19 +385,26 @@ function RunningNow({ jobs, totals }: LiveJobPage) {
           <li key={job.id}>
             <a href={jobHref(job)}>{titleOf(job)}</a>
             <span>
-              {job.counts === null && (
+              {isWaiting(job) ? (
                 <>
-                  on {sanitise(nodesText(job) ?? '')}{' '}
-                  <span class="muted">by {ownerName(job.owner)}</span>{' '}
+                  <State state={job.state} />{' '}
                 </>
+              ) : (
+                job.counts === null && (
+                  <>
+                    on {sanitise(nodesText(job) ?? '')}{' '}
+                    <span class="muted">by {ownerName(job.owner)}</span>
+                  </>
+                )
               )}
+              {job.counts === null && job.reason !== null && <span class="muted"> · </span>}
               <JobProgress job={job} />
             </span>
             <span class="muted">{timeText(job)}</span>
           </li>
         ))}
       </ul>
-      <More total={totals.total_items} shown={listRowsMax} href="/tasks?q=state:active" />
+      <More total={totals.total_items} shown={listRowsMax} href="/tasks?q=state:active,waiting" />
     </section>
   );
 }

@@ -1,6 +1,7 @@
 /** The columns and cells of the Hardware table. */
 import { TriangleAlert } from 'lucide-preact';
 import {
+  fullestDiskUsage,
   gpuStatusOf,
   nodeListColumns,
   uptimeMsOf,
@@ -10,7 +11,7 @@ import type { HardwareRow } from '../../api/live-tables.ts';
 import { Sparkline } from '../../components/chart.tsx';
 import { NodeState } from '../../components/state.tsx';
 import type { Column, ServerColumn } from '../../components/table.tsx';
-import { ago, bitRate, duration, gibibytes, linkSpeed, sanitise } from '../../model/format.ts';
+import { bitRate, duration, gibibytes, lastSeen, linkSpeed, sanitise } from '../../model/format.ts';
 import {
   driftLevel,
   freeCapacityText,
@@ -113,12 +114,12 @@ const definitions: readonly ServerColumn<HardwareRow, typeof nodeListColumns.har
   {
     key: 'disk',
     title: 'Disk %',
-    tooltip: 'Usage of the disk that holds task data. Yellow from 90 %.',
+    tooltip: 'Usage of the fullest disk that Muster uses. Yellow from 90 %.',
     isNumber: true,
     isGroupLevel: true,
-    cell: ({ node }) => integer(node.disk_usage),
-    share: ({ node }) => node.disk_usage,
-    level: ({ node }) => fullnessLevel(node.disk_usage),
+    cell: ({ node }) => integer(fullestDiskUsage(node)),
+    share: ({ node }) => fullestDiskUsage(node),
+    level: ({ node }) => fullnessLevel(fullestDiskUsage(node)),
   },
   {
     key: 'trend',
@@ -200,7 +201,7 @@ const definitions: readonly ServerColumn<HardwareRow, typeof nodeListColumns.har
     tooltip: 'When the node last reported.',
     isHiddenByDefault: true,
     isGroupLevel: true,
-    cell: ({ node }) => ago(node.last_seen_at, Date.now()),
+    cell: ({ node }) => lastSeen(node) ?? '–',
   },
   {
     key: 'power',

@@ -1,7 +1,10 @@
 /** The phone layout of the Nodes page. */
 
 import type { ComponentChildren } from 'preact';
-import { isDiskFull } from '../../../src/core/nodes/inventory/model/node-columns.ts';
+import {
+  fullestDiskUsage,
+  isNearlyFull,
+} from '../../../src/core/nodes/inventory/model/node-columns.ts';
 import { formatSpeed } from '../../../src/domain/nodes/speed.ts';
 import type { HardwareRow } from '../../api/live-tables.ts';
 import { FullnessMeter, FullnessText } from '../../components/meter.tsx';
@@ -24,6 +27,7 @@ export function NodeCards({
       {nodes.map(([first, ...others]) => {
         if (first === undefined) return null;
         const { node } = first;
+        const diskUsage = fullestDiskUsage(node);
         return (
           <li key={node.id} class={`edge-${node.state}`}>
             <h2>
@@ -38,11 +42,9 @@ export function NodeCards({
                 {node.speed ? ` · speed ${formatSpeed(node.speed)}` : null}
               </p>
             )}
-            {isDiskFull(node) && (
+            {isNearlyFull(diskUsage) && (
               <p>
-                <FullnessText usage={node.disk_usage}>
-                  disk {percent(node.disk_usage)} full
-                </FullnessText>
+                <FullnessText usage={diskUsage}>disk {percent(diskUsage)} full</FullnessText>
               </p>
             )}
             {first.gpu === null ? null : <Processor row={{ node, gpu: null }} />}

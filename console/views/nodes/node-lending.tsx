@@ -38,6 +38,10 @@ export function NodeLending({
   return (
     <section class="lending" aria-label="Lending">
       <h2>Lending</h2>
+      <p class="muted">
+        When this machine accepts tasks, how much of it they may use, and which directories it
+        shares.
+      </p>
       <LendingLine lending={lending} />
       {summary.length === 0 ? null : <p class="muted">Rules: {sanitise(summary.join(' · '))}</p>}
       {(rules.directories ?? []).map((directory) => {

@@ -24,6 +24,7 @@ import {
   dateAndTime,
   duration,
   labelsText,
+  lastSeen,
   linkSpeed,
   percent,
   plural,
@@ -67,8 +68,8 @@ function Content({
   const { machine, metrics } = node;
   const summary = [
     machine?.os.name,
-    plural(node.cpus, 'CPU'),
-    size(node.memory_bytes),
+    node.cpus > 0 && plural(node.cpus, 'CPU'),
+    node.memory_bytes > 0 && size(node.memory_bytes),
     metrics.uptime !== undefined && `up ${duration(metrics.uptime * 1000)}`,
     labelsText(node.labels),
   ];
@@ -101,9 +102,19 @@ function Content({
   );
 }
 
+/** Joins the distinct values that are known. */
+function listOf(values: readonly (string | null | undefined)[]): string {
+  return [...new Set(values)].filter(Boolean).join(', ');
+}
+
 function machineFacts(node: NodeDetailView): readonly (readonly [string, string])[] {
   const { machine, metrics, observed } = node;
   const nic = machine?.interfaces.find(({ is_default: isDefault }) => isDefault);
+  const memory = [
+    size(node.memory_bytes),
+    metrics.memory_usage === undefined ? null : `${percent(metrics.memory_usage)} used`,
+    `${size(node.memory_reserved_bytes)} reserved`,
+  ];
   const facts: readonly (readonly [string, string | null | undefined])[] = [
     ['OS', machine === null ? node.platform : `${machine.os.name} · ${machine.kernel}`],
     ['Board', machine?.board],
@@ -114,11 +125,8 @@ function machineFacts(node: NodeDetailView): readonly (readonly [string, string]
         ? node.architecture
         : `${machine.cpu.model} · ${machine.cpu.cores} cores, ${machine.cpu.threads} threads`,
     ],
-    [
-      'Memory',
-      `${size(node.memory_bytes)}, ${percent(metrics.memory_usage)} used, ${size(node.memory_reserved_bytes)} reserved`,
-    ],
-    ['Network', nic === undefined ? null : `${nic.name}, ${linkSpeed(nic.speed_mbps)}`],
+    ['Memory', node.memory_bytes === 0 ? null : listOf(memory)],
+    ['Network', listOf([nic?.name, nic?.speed_mbps ? linkSpeed(nic.speed_mbps) : null])],
     [
       'Latency',
       observed.latency_ms === null
@@ -153,22 +161,21 @@ function machineFacts(node: NodeDetailView): readonly (readonly [string, string]
     ],
     ['Mode', node.mode],
     ['Trust', node.trusted ? 'trusted' : 'untrusted: runs only work that allows it'],
-    ['Addresses', node.addresses.join(', ')],
+    ['Addresses', listOf([node.address, ...node.addresses])],
     ['Virtual IP', node.virtual_ip],
     ['Reach', node.outbound_only ? 'outbound-only: accepts no connections' : 'direct'],
     ['Admin logins', node.admin_logins?.join(', ')],
     ['Roles', node.roles.join(', ')],
     ['Drivers', node.drivers.join(', ')],
-    ['MicroVMs', node.microvm ?? 'not available'],
+    ['MicroVMs', node.microvm ?? (machine && 'not available')],
     [
       'Transfer cap',
       node.transfer_bytes_per_second === null ? 'none' : byteRate(node.transfer_bytes_per_second),
     ],
     ['Tags', node.tags.join(' ')],
     ['Tools', machine?.tools.join(' ')],
-    ['Address', node.address],
     ['Version', node.version],
-    ['Last seen', ago(node.last_seen_at, Date.now())],
+    ['Last seen', lastSeen(node)],
     ['Joined', dateAndTime(node.joined_at)],
     ['ID', node.id],
   ];

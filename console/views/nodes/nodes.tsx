@@ -15,7 +15,7 @@ import { Pages } from '../../components/pages.tsx';
 import { NodeState } from '../../components/state.tsx';
 import { type Column, isNarrow, type ServerColumn, Table } from '../../components/table.tsx';
 import { viewState } from '../../components/view-state.ts';
-import { ago, gibibytes, plural, sanitise } from '../../model/format.ts';
+import { gibibytes, lastSeen, plural, sanitise } from '../../model/format.ts';
 import { SectionTabs } from '../navigation.tsx';
 import { fullnessLevel } from './hardware-row.ts';
 import { AddNodeButton } from './invite.tsx';
@@ -172,8 +172,8 @@ const definitions: readonly ServerColumn<ListedNodeView, typeof nodeListColumns.
     cell: (node) => (
       <>
         <NodeState node={node} />
-        {node.state === 'offline' && (
-          <span class="muted"> (seen {ago(node.last_seen_at, Date.now())})</span>
+        {node.state === 'offline' && lastSeen(node) && (
+          <span class="muted"> (seen {lastSeen(node)})</span>
         )}
       </>
     ),
@@ -210,7 +210,7 @@ const definitions: readonly ServerColumn<ListedNodeView, typeof nodeListColumns.
     title: 'CPUs reserved',
     tooltip: 'CPUs reserved by tasks, and total CPUs.',
     isNumber: true,
-    cell: ({ cpus, cpus_reserved: reserved }) => `${reserved} / ${cpus}`,
+    cell: ({ cpus, cpus_reserved: reserved }) => (cpus === 0 ? '–' : `${reserved} / ${cpus}`),
     share: ({ cpus, cpus_reserved: reserved }) => (cpus === 0 ? null : (100 * reserved) / cpus),
   },
   {
@@ -226,7 +226,10 @@ const definitions: readonly ServerColumn<ListedNodeView, typeof nodeListColumns.
     title: 'GiB reserved',
     tooltip: 'Memory reserved by tasks, and total memory.',
     isNumber: true,
-    cell: (node) => `${gibibytes(node.memory_reserved_bytes)} / ${gibibytes(node.memory_bytes)}`,
+    cell: (node) =>
+      node.memory_bytes === 0
+        ? '–'
+        : `${gibibytes(node.memory_reserved_bytes)} / ${gibibytes(node.memory_bytes)}`,
     share: (node) =>
       node.memory_bytes === 0 ? null : (100 * node.memory_reserved_bytes) / node.memory_bytes,
   },
@@ -277,7 +280,7 @@ const definitions: readonly ServerColumn<ListedNodeView, typeof nodeListColumns.
     title: 'Last seen',
     tooltip: 'When the node last reported.',
     isHiddenByDefault: true,
-    cell: (node) => ago(node.last_seen_at, Date.now()),
+    cell: (node) => lastSeen(node) ?? '–',
   },
   {
     key: 'platform',

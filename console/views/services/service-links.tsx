@@ -31,8 +31,3 @@ export function ServiceAddresses({
     </span>
   );
 }
-
-/** Returns the URL of a service's panel, or of its project's page. */
-export function serviceHref({ name, project }: ServiceView): string {
-  return project === null ? `/services/${name}` : `/projects/${project}`;
-}

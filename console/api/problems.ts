@@ -1,0 +1,52 @@
+/** Follows the problems of the cluster on every page. */
+
+import { signal } from '@preact/signals';
+import { useEffect } from 'preact/hooks';
+import type { ServiceView } from '../../src/client/client.ts';
+import { isFiring, isMuted, type Problem, problemsOf } from '../model/problems.ts';
+import { useEndpoint } from './live.ts';
+import { status, useNodePage } from './live-tables.ts';
+
+export const problemFilter = 'problems>0';
+const nodesMax = 6;
+const arraysMax = 100;
+const overviewPollMs = 2000;
+const otherPagesPollMs = 5000;
+const backupsPollMs = 15_000;
+
+interface ClusterHealth {
+  readonly problems: readonly Problem[];
+  /** The number of nodes whose problems are left out, in order to keep the list short. */
+  readonly hiddenNodes: number;
+  /** The number of firing alerts that are acknowledged or silenced. */
+  readonly mutedAlerts: number;
+  readonly services: readonly ServiceView[];
+}
+
+/** Null until the nodes, the alerts and the services have been loaded. */
+export const clusterHealth = signal<ClusterHealth | null>(null);
+
+/** Keeps `clusterHealth` current. Only the top bar calls this hook; other components read the signal. */
+export function useClusterHealth(isOnOverview: boolean): void {
+  const pollMs = isOnOverview ? overviewPollMs : otherPagesPollMs;
+  const { data } = useNodePage({ list: 'hardware', filter: problemFilter, page_size: nodesMax });
+  const alerts = useEndpoint('GET /alerts', {}, pollMs).data.value;
+  const services = useEndpoint('GET /services', {}, pollMs).data.value?.items;
+  const arrays =
+    useEndpoint('GET /arrays', { page_size: arraysMax }, pollMs).data.value?.items ?? [];
+  const joinRequests = useEndpoint('GET /nodes/requests', {}, pollMs).data.value ?? [];
+  const backups = useEndpoint('GET /volume-backups', {}, backupsPollMs).data.value ?? [];
+  const store = status.value?.store;
+  useEffect(() => {
+    if (data === null || alerts === null || services === undefined) return;
+    const { nodes, rows, totals } = data;
+    const gpus = rows.flatMap(({ gpu }) => gpu ?? []);
+    const facts = { store, alerts, services, nodes, gpus, arrays, backups, joinRequests };
+    clusterHealth.value = {
+      problems: problemsOf(facts, Date.now()),
+      hiddenNodes: totals.total_items - nodes.length,
+      mutedAlerts: alerts.filter(isFiring).filter(isMuted).length,
+      services,
+    };
+  });
+}

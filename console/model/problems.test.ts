@@ -1,0 +1,95 @@
+/** Tests which problems the top bar and the overview show. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { AlertView, JobArrayView, NodeView, ServiceView } from '../../src/client/client.ts';
+import { failuresWindowMs } from '../../src/observability/alerts/model/rules.ts';
+import { type ClusterFacts, problemsOf } from './problems.ts';
+
+const nowMs = Date.parse('2027-01-04T12:00:00Z');
+const minutesAgo = (minutes: number) => new Date(nowMs - minutes * 60_000).toISOString();
+const nothing = { alerts: [], services: [], nodes: [], gpus: [], arrays: [] };
+
+const problems = (facts: Partial<ClusterFacts>) =>
+  problemsOf({ ...nothing, store: undefined, backups: [], joinRequests: [], ...facts }, nowMs);
+const links = (facts: Partial<ClusterFacts>) => problems(facts).map(({ href }) => href);
+
+/** Builds a view that has only the fields that the test needs. */
+const view = <View>(fields: Partial<View>) => fields as View; // `problemsOf` reads no other field
+
+const alert = (fields: Partial<AlertView>) =>
+  view<AlertView>({
+    state: 'firing',
+    text: 'the alert',
+    node_id: null,
+    acknowledged_by: null,
+    is_silenced: false,
+    ...fields,
+  });
+
+const array = (fields: Partial<JobArrayView> = {}) =>
+  view<JobArrayView>({
+    id: 'g1',
+    name: 'resize',
+    owner: 'user:ann',
+    state: 'failed',
+    count: 12,
+    failed: 6,
+    created_at: minutesAgo(60),
+    ended_at: minutesAgo(2),
+    ...fields,
+  });
+
+test('each full disk is one problem, with a remedy that fits it', () => {
+  const file_systems = [
+    { mount_point: '/data', usage: 97 },
+    { mount_point: '/media', usage: 50 },
+  ];
+  const nodes = [view<NodeView>({ id: 'n', name: 'nas', disk_usage: 92, file_systems })];
+  assert.deepEqual(
+    problems({ nodes }).map(({ text, remedy }) => [text, remedy?.includes('muster prune')]),
+    [
+      ['the task disk on nas is 92 % full', true],
+      ['the file system /data on nas is 97 % full', false],
+    ],
+  );
+  const alerts = [alert({ rule: 'disk_full', node_id: 'n', mount_point: '/data' })];
+  assert.deepEqual(
+    problems({ nodes, alerts }).map(({ text }) => text),
+    ['the alert', 'the task disk on nas is 92 % full'],
+  );
+});
+
+test('a failed job array is a problem until it is old, retried or submitted again', () => {
+  assert.deepEqual(
+    problems({ arrays: [array()] }).map(({ text, href }) => [text, href]),
+    [['Job array g1 (resize): 6 of 12 tasks failed', '/arrays/g1']],
+  );
+  const windowMinutes = failuresWindowMs / 60_000;
+  assert.equal(links({ arrays: [array({ ended_at: minutesAgo(windowMinutes - 1) })] }).length, 1);
+  assert.deepEqual(links({ arrays: [array({ ended_at: minutesAgo(windowMinutes) })] }), []);
+  assert.deepEqual(links({ arrays: [array({ state: 'running', ended_at: null })] }), []);
+  assert.deepEqual(links({ arrays: [array({ state: 'cancelled' })] }), []);
+  const again = array({ id: 'g2', failed: 0, created_at: minutesAgo(1), ended_at: null });
+  assert.deepEqual(links({ arrays: [again, array()] }), []);
+  assert.deepEqual(links({ arrays: [{ ...again, owner: 'user:bob' }, array()] }), ['/arrays/g1']);
+});
+
+test('job arrays replace the alert about failed tasks if they account for all of them', () => {
+  const arrays = [array({ id: 'g2', state: 'running', ended_at: null, failed: 9 }), array()];
+  const linksWith = (fields: Partial<AlertView>) =>
+    links({ arrays, alerts: [alert({ rule: 'tasks_failed', value: 15, ...fields })] });
+  assert.deepEqual(linksWith({}), ['/arrays/g2', '/arrays/g1']);
+  assert.deepEqual(linksWith({ value: 16 }), ['/tasks?q=state:bad', '/arrays/g2', '/arrays/g1']);
+  assert.deepEqual(linksWith({ acknowledged_by: 'ann', acknowledged_at: minutesAgo(1) }), []);
+});
+
+test('a service is one problem from its first failure until it recovers or is acknowledged', () => {
+  const failure = view<ServiceView['problems'][number]>({ message: 'it exited' });
+  const services = [view<ServiceView>({ name: 'photos', project: null, problems: [failure] })];
+  const down = alert({ rule: 'service_down', service: 'photos' });
+  assert.deepEqual(links({ services }), ['/services/photos']);
+  assert.deepEqual(links({ services, alerts: [down] }), ['/services/photos']);
+  assert.deepEqual(links({ services, alerts: [{ ...down, acknowledged_by: 'ann' }] }), []);
+  assert.deepEqual(links({ alerts: [down] }), ['/alerts']);
+  assert.deepEqual(links({ alerts: [{ ...down, is_recovering: true }] }), []);
+});
