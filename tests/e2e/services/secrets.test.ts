@@ -7,7 +7,7 @@ import { promisify } from 'node:util';
 import type { SecretView } from '../../../src/apps/secrets/api.ts';
 import { until } from '../../support/until.ts';
 import type { MusterNode } from '../support/muster-node.ts';
-import { type TestBed, useTestBed } from '../support/test-bed.ts';
+import { type TestBed, untilOnline, useTestBed } from '../support/test-bed.ts';
 
 const run = promisify(execFile);
 // Built from parts, so that searching for the value does not match this file.
@@ -124,6 +124,8 @@ describe('secrets', () => {
     await rename(controller.home, `${controller.home}.lost`);
     await controller.expect('admin', 'restore', directory);
     await controller.up();
+    // The controller restarts once if the returning worker has a newer state of the services.
+    await untilOnline(controller, 2);
     const flags = ['--on', 'controller', '--secret', 'DB_PASSWORD'];
     const { stdout, stderr } = await controller.muster([
       ...['run', ...flags, ...command('printf %s "$DB_PASSWORD" | wc -c')],
