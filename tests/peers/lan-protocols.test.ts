@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
+import { fakeClock } from '../e2e/support/fake-clock.ts';
 import type { Machine } from '../e2e/support/machine.ts';
 import type { MusterNode } from '../e2e/support/muster-node.ts';
 import { type TestBed, useTestBed } from '../e2e/support/test-bed.ts';
@@ -109,8 +110,12 @@ describe('a node among the servers of a LAN', { skip }, () => {
     // With -x, chrony does not adjust the clock, which the machines share with the host.
     const chrony = [chronyd, '-d', '-x', '-u', 'root', 'local stratum 2', 'allow', 'cmdport 0'];
     const files = [`pidfile ${path('chronyd.pid')}`, 'bindcmdaddress /'];
-    serve(printer, 'faketime', '-f', `+${serverAheadSeconds}s`, ...chrony, ...files);
-    await until('chrony listens', () => printer.expect('ss', '-Huln', 'sport = 123'));
+    const clock = Object.entries((await fakeClock(`+${serverAheadSeconds}s`)) ?? {});
+    serve(printer, 'env', ...clock.map((pair) => pair.join('=')), ...chrony, ...files);
+    await until(
+      'chrony listens',
+      async () => (await printer.expect('ss', '-Huln', 'sport = 123')) !== '',
+    );
 
     await nas.up({ env: { NODE_EXTRA_CA_CERTS: certificate, MUSTER_NTP_SERVERS: printerAddress } });
   });
