@@ -330,7 +330,10 @@ async function unpack(name, root) {
 async function installFromConda(names) {
   const action = existsSync(join(condaPrefix, 'conda-meta')) ? 'install' : 'create';
   const args = [action, '--yes', '--prefix', condaPrefix, '--channel', 'conda-forge', ...names];
-  const { exitCode } = await run('micromamba', args, { env: process.env, minutesMax: 10 });
+  // micromamba omits the packages that the environment's uv lists. Until the environment has a Python of
+  // its own, uv would list those of the machine's.
+  const env = { ...process.env, UV_PYTHON: condaPrefix };
+  const { exitCode } = await run('micromamba', args, { env, minutesMax: 10 });
   return exitCode === 0 ? undefined : `micromamba exited with status ${exitCode}`;
 }
 
