@@ -288,3 +288,14 @@ test('if the controller is down, the error names the machine on which to start i
   t.after(() => transport.close());
   await assert.rejects(transport.post('/api/v1/tasks', {}), expected);
 });
+
+test('if the controller’s machine is absent, the error says which machine to check', () => {
+  const transport = new Transport({ origin: 'https://192.0.2.1:7443' });
+  for (const code of ['EHOSTUNREACH', 'CONNECT_TIMEOUT']) {
+    const failure = transport.failure(Object.assign(new Error(code), { code }));
+    assert.ok(failure instanceof MusterError);
+    assert.equal(failure.message, 'the controller at 192.0.2.1 cannot be reached');
+    assert.match(failure.suggestion ?? '', /192\.0\.2\.1 is switched on/);
+  }
+  transport.close();
+});

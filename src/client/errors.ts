@@ -74,12 +74,24 @@ export function networkFailure(error: unknown, target: string): unknown {
   return systemCode(error) === 'SERVER_ABANDONED' ? new FailoverError(failure) : failure;
 }
 
+/** How connecting fails if a machine is switched off. */
+const absentHostCodes = ['EHOSTUNREACH', 'CONNECT_TIMEOUT'];
+
 /** Like `networkFailure`, for a request to the controller at `origin`. */
 export function controllerFailure(error: unknown, origin: string): unknown {
   const { hostname, port } = new URL(origin);
+  const failure = networkFailure(error, origin);
   const isFromProxy =
     error instanceof Error && 'port' in error && error.port !== Number(port || 443);
-  if (systemCode(error) !== 'ECONNREFUSED' || isFromProxy) return networkFailure(error, origin);
+  if (isFromProxy || !(failure instanceof MusterError)) return failure;
+  if (absentHostCodes.includes(systemCode(error))) {
+    return new MusterError(failure.code, `the controller at ${hostname} cannot be reached`, {
+      details: `${origin}: ${failure.message}`,
+      suggestion: `check that the machine ${hostname} is switched on, and that both machines have a network connection`,
+      cause: error,
+    });
+  }
+  if (systemCode(error) !== 'ECONNREFUSED') return failure;
   return new MusterError('UNAVAILABLE', `the controller at ${hostname} is not running`, {
     details: `${origin}: connection refused`,
     suggestion: `if the address is correct, run \`muster up\` on the machine ${hostname}; on a machine without a node, that command would create a second cluster`,
