@@ -85,7 +85,9 @@ export function afterAttempt(
   }
   if (fault === 'task') return afterFailure(record, end, reason, timing);
   const { tried, canContinue } = search;
-  const named = canContinue || tried.length > 1 ? `${reason} (tried ${listed(tried)})` : reason;
+  // Sorted, so that the items of an array that failed on the same nodes have the same reason.
+  const nodes = listed(tried.toSorted());
+  const named = canContinue || tried.length > 1 ? `${reason} (tried ${nodes})` : reason;
   if (!canContinue || losses >= taskLimits.lostAttemptsMax)
     return afterFailure(record, end, named, timing);
   return { ...unchanged, state: 'queued', reason: named, losses: losses + 1 };

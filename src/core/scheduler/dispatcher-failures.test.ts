@@ -36,6 +36,17 @@ test('a command that never started tries each node once, uses no retry, and name
   );
 });
 
+test('the order in which nodes were tried is not a part of the reason', () => {
+  const cluster = clusterOf('b');
+  const id = cluster.add();
+  cluster.join('a', { cpus: 1 });
+  for (const node of ['b', 'a']) {
+    assert.equal(cluster.task(id).nodeId, node);
+    cluster.end(id, 'failed', notStarted);
+  }
+  assert.equal(cluster.task(id).reason, 'command not found: encode (tried name-a, name-b)');
+});
+
 test('exit status 127 alone does not move a task', () => {
   const cluster = clusterOf('a', 'b');
   const id = cluster.add();
