@@ -124,6 +124,16 @@ export class TestWorker {
     this.#cluster.nodeDirectory.disconnect(this.#joined.nodeId, this.#session);
   }
 
+  /** Announces a graceful shutdown, and disconnects. */
+  shutDown(): void {
+    const data = { system_metrics: { cpu_usage: 100, memory_usage: 50 }, active_tasks: 0 };
+    this.#send({
+      message_type: 'heartbeat',
+      data: { ...data, status: 'stopping', last_activity: null },
+    });
+    this.disconnect();
+  }
+
   /** Waits for the next message of this type from the controller. */
   async next<Kind extends OutgoingMessage['message_type']>(kind: Kind) {
     for (;;) {

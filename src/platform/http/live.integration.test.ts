@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import type { Readable } from 'node:stream';
 import { test } from 'node:test';
 import { constants, createGunzip } from 'node:zlib';
+import { until } from '../../../tests/support/until.ts';
 import { readSse } from '../../client/sse.ts';
 import { TableMirror } from '../../client/table-mirror.ts';
 import type { NodeView } from '../../core/nodes/api/nodes.ts';
@@ -183,4 +184,15 @@ test('a GPU lists the tasks and other processes that use it', async () => {
     .map((each) => each.used_by)
     .toSorted((a, b) => a.length - b.length);
   assert.deepEqual(usedBy, [[otherProcess], [user, otherProcess]]);
+});
+
+test('a node that has gone shows no load', async () => {
+  new TestWorker(cluster, await cluster.joinStandby('laptop')).shutDown();
+  const laptop = await until('the laptop has left', async () => {
+    const { next, close } = await open();
+    const { rows } = new TableMirror<NodeView>((await next()).json.tables.nodes);
+    close();
+    return rows.find(({ name, state }) => name === 'laptop' && state === 'left');
+  });
+  assert.deepEqual([laptop.cpu_usage, laptop.memory_usage], [null, null]);
 });

@@ -211,10 +211,12 @@ export function inventoryNodeView(
   userOf: (taskId: string) => GpuUserView,
 ): InventoryNodeView {
   const view = nodeView(node);
+  // The last sample of a node that has gone says nothing about its load now.
+  const isGone = node.state === 'offline' || node.state === 'left';
   return {
     ...view,
-    cpu_usage: roundToStep(view.cpu_usage, 1),
-    memory_usage: roundToStep(view.memory_usage, 1),
+    cpu_usage: isGone ? null : roundToStep(view.cpu_usage, 1),
+    memory_usage: isGone ? null : roundToStep(view.memory_usage, 1),
     disk_usage: roundToStep(view.disk_usage, 1),
     temperature: roundToStep(view.temperature, 1),
     clock_drift_s: view.clock_drift_s === null ? null : Math.round(view.clock_drift_s * 10) / 10,
