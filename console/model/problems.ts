@@ -178,8 +178,7 @@ export function nodeProblems(node: NodeView, gpus: readonly ListedGpuView[]): re
   const isUp = !isDown(node);
   const lostGpus = gpus.filter((gpu) => gpu.node_id === node.id && gpu.state !== 'ok');
   return [
-    !isUp &&
-      problem('node_offline', `${name} is ${node.state}: ${node.cause}`, node.state === 'offline'),
+    !isUp && problem('node_offline', `${name} is ${node.state}`, node.state === 'offline'),
     ...nearlyFullDisks(node).map(({ mount_point: mountPoint, usage }) => {
       const disk = mountPoint === undefined ? 'task disk' : `file system ${sanitise(mountPoint)}`;
       return {

@@ -126,7 +126,7 @@ export function readingsOf(
 }
 
 function nodeReadings(node: NodeStatus, isStarting: boolean): readonly Reading[] {
-  const { name, metrics, cause } = node;
+  const { name, metrics } = node;
   const isOnline = node.state === 'online';
   // A node that was stopped deliberately, or is draining, is not reported offline.
   const isUnexpectedlyOffline = !isOnline && node.state !== 'left' && !node.draining;
@@ -141,7 +141,7 @@ function nodeReadings(node: NodeStatus, isStarting: boolean): readonly Reading[]
       ...about,
       rule: 'node_offline',
       value: isStarting && node.profile === null ? null : Number(isUnexpectedlyOffline),
-      text: printable(`${name} is ${node.state}: ${cause}`),
+      text: printable(`${name} is ${node.state}`),
     },
     {
       ...about,
