@@ -1,6 +1,6 @@
 /** Keeps the local files that a job array's outputs replace, which may be the results of an earlier sweep. */
-import { createReadStream, existsSync, lstatSync } from 'node:fs';
-import { mkdir } from 'node:fs/promises';
+import { createReadStream, existsSync } from 'node:fs';
+import { lstat, mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { BeforeSave } from '../../client/files.ts';
 import { localPath } from '../../lib/byte-names.ts';
@@ -10,7 +10,7 @@ import type { Cli } from '../cli.ts';
 export function keepReplaced(cli: Cli, id: string, directory: string): BeforeSave {
   return async (path, downloaded) => {
     const local = localPath(directory, path);
-    const stats = lstatSync(local, { throwIfNoEntry: false });
+    const stats = await lstat(local).catch(() => undefined);
     if (!stats?.isFile()) return;
     const { hashFile, inspectFile, saveOutput } = await import('../../client/files.ts');
     if ((await hashFile(local)).sha256 === (await hashFile(downloaded)).sha256) return;

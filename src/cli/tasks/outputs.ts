@@ -1,6 +1,7 @@
 /** Selects and downloads the output files of a task. */
 
-import { accessSync, constants, existsSync, mkdirSync, statSync } from 'node:fs';
+import { existsSync } from 'node:fs';
+import { access, constants, mkdir, stat } from 'node:fs/promises';
 import { dirname, posix } from 'node:path';
 import type { Readable } from 'node:stream';
 import type { BeforeSave } from '../../client/files.ts';
@@ -81,8 +82,8 @@ export async function storedOutputs(
 /** Creates the directory if needed. Rejects with INVALID_ARGUMENT if it is not writable. */
 export async function prepareDirectory(directory: string, flag = '--output-dir'): Promise<void> {
   try {
-    makeDirectory(directory);
-    accessSync(directory, constants.W_OK | constants.X_OK);
+    await makeDirectory(directory);
+    await access(directory, constants.W_OK | constants.X_OK);
   } catch (error) {
     throw new MusterError('INVALID_ARGUMENT', 'cannot write to the output directory', {
       details: error instanceof Error ? error.message : directory,
@@ -96,17 +97,16 @@ export async function prepareDirectory(directory: string, flag = '--output-dir')
  * Like `mkdir -p`. The runtime's recursive `mkdir` hangs where directories cannot be created, as in
  * /proc.
  */
-function makeDirectory(directory: string): void {
-  const isDirectory = () => existsSync(directory) && statSync(directory).isDirectory();
-  if (isDirectory()) return;
+async function makeDirectory(directory: string): Promise<void> {
+  const isDirectory = async () =>
+    (await stat(directory).catch(() => undefined))?.isDirectory() ?? false;
+  if (await isDirectory()) return;
   const parent = dirname(directory);
-  if (parent !== directory) makeDirectory(parent);
-  try {
-    mkdirSync(directory);
-  } catch (error) {
+  if (parent !== directory) await makeDirectory(parent);
+  await mkdir(directory).catch(async (error: unknown) => {
     // Another process may have created it concurrently.
-    if (!isDirectory()) throw error;
-  }
+    if (!(await isDirectory())) throw error;
+  });
 }
 
 /** Downloads outputs of a finished task into `directory`, never outside it. */
