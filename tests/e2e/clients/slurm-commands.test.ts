@@ -178,7 +178,10 @@ describe('Slurm’s commands', () => {
 
   test('a task on another node reports its cleanup when the job is cancelled', async () => {
     const task = 'trap "echo saved; exit" TERM; (scancel $SLURM_JOB_ID; sleep 600) & wait';
-    assert.match(await job('-N 2', `srun -r 1 -n 1 sh -c '${task}'`), /CANCELLED AT.*^saved$/ms);
+    // Either node may receive the cancellation first, so the script waits, and the lines have no fixed order.
+    const output = await job('-N 2', `srun -r 1 -n 1 sh -c '${task}'; sleep 600`);
+    assert.match(output, /CANCELLED AT/);
+    assert.match(output, /^saved$/m);
   });
 
   test('a job creates user namespaces only on a node that allows them', async () => {
