@@ -6,7 +6,7 @@
  * one task or array has experienced never affects another.
  */
 import type { ActiveTask, Contender } from './active-task.ts';
-import { isIdleProbeDue } from './array-results.ts';
+import { isIdleProbeDue, type Standing, standings, type Use } from './array-results.ts';
 import type { ArrayRun, Bundles } from './bundles.ts';
 import type { Experience } from './experience.ts';
 import { itemsFinishedSooner } from './hold-back.ts';
@@ -33,7 +33,7 @@ export type Avoidance =
   | { readonly rule: 'not started'; readonly reason: string }
   /** An earlier attempt has failed on the node, and another node has room. */
   | { readonly rule: 'failed here' }
-  /** The node is suspect. See array-results.ts. */
+  /** The node's streak of failures in the job array. See array-results.ts. */
   | {
       readonly rule: 'array failed here';
       readonly count: number;
@@ -86,16 +86,48 @@ export class Avoidances {
     const failure = task.failures.get(node.id);
     if (failure?.fault === 'start' && this.hasUntriedNode(task))
       return { rule: 'not started', reason: failure.reason };
-    const exclusion = run && this.#exclusionOf(task, run, node);
-    if (exclusion) return exclusion;
-    if (hasFailedOn(task, run, node) && this.#hasRoomElsewhere(task, run))
-      return { rule: 'failed here' };
-    return run && this.#holdOf(task, run, node);
+    const use = this.#useOf(task, run, node);
+    if (use === 'as fallback' && this.#hasRoomElsewhere(task, run)) return { rule: 'failed here' };
+    const exclusion = use === 'as probe' && run && this.#exclusionOf(task, run, node);
+    return exclusion || (run && this.#holdOf(task, run, node));
   }
 
   /** Whether the task could still run on a node where it has not failed to start. */
   hasUntriedNode(task: Contender): boolean {
     return this.#isWorthWaiting(task, this.#sources.bundles.runOf(task), () => true);
+  }
+
+  /** Starts or ends the wait of the task's array for absent nodes. Call it when the task avoids a node. */
+  trackAbsence(task: Contender): void {
+    const run = this.#sources.bundles.runOf(task);
+    if (run === null) return;
+    const better = this.#untriedNodes(task).filter((node) => this.#isUsable(task, run, node));
+    const isPresent = better.some((node) => this.#canRunLater(task, node));
+    run.results.absentSince = isPresent ? null : (run.results.absentSince ?? this.#wallMs);
+  }
+
+  #standingOf({ results, slots }: ArrayRun, node: SchedulerNode): Standing {
+    return results.standingOf(node.id, slots.get(node), this.#wallMs);
+  }
+
+  #useOf({ failures }: Contender, run: ArrayRun | null, node: SchedulerNode): Use {
+    if (run === null) return failures.has(node.id) ? 'as fallback' : 'always';
+    return standings[this.#standingOf(run, node)][failures.size === 0 ? 'fresh' : 'failed'];
+  }
+
+  #isUsable(task: Contender, run: ArrayRun, node: SchedulerNode): boolean {
+    return this.#useOf(task, run, node) !== 'as probe';
+  }
+
+  #untriedNodes({ failures }: Contender): IteratorObject<SchedulerNode> {
+    return this.#sources.nodeSet.values().filter(({ id }) => failures.get(id)?.fault !== 'start');
+  }
+
+  /** Whether the node could run the task once its jobs have ended. */
+  #canRunLater(task: Contender, node: SchedulerNode): boolean {
+    return (
+      suits(task, node) && fitsWithout(node, jobsOn(node, this.#sources.taskOf), [task.demand])
+    );
   }
 
   /** Whether one of these nodes could run the task once its jobs have ended, or once it has returned. */
@@ -104,39 +136,23 @@ export class Avoidances {
     run: ArrayRun | null,
     isWanted: (node: SchedulerNode) => boolean,
   ): boolean {
-    const { nodeSet, taskOf } = this.#sources;
-    const wanted = () =>
-      nodeSet
-        .values()
-        .filter((node) => task.failures.get(node.id)?.fault !== 'start' && isWanted(node));
-    const isPresent = wanted().some(
-      (node) => suits(task, node) && fitsWithout(node, jobsOn(node, taskOf), [task.demand]),
-    );
+    const wanted = () => this.#untriedNodes(task).filter(isWanted);
+    if (wanted().some((node) => this.#canRunLater(task, node))) return true;
     // Waiting work wakes a sleeping node. A restart, a drain or a bad connection usually passes too.
     const mayReturn = (node: SchedulerNode) =>
       !node.removed &&
-      (node.isAsleep || run?.results.reliesOn(node.id) === true) &&
+      (node.isAsleep || (run !== null && standings[this.#standingOf(run, node)].isAwaited)) &&
       (!node.hasRegistered || couldEverFit([node], task.demand));
-    if (isPresent || wanted().some((node) => run?.slots.has(node) && mayReturn(node))) {
-      if (run) run.results.absentSince = null;
-      return true;
-    }
-    if (!wanted().some(mayReturn)) return false;
     const since = run
-      ? (run.results.absentSince ??= this.#wallMs)
+      ? (run.results.absentSince ?? this.#wallMs)
       : Math.min(...task.failures.values().map(({ at }) => at));
-    return this.#wallMs - since < absenceWaitMs;
+    return this.#wallMs - since < absenceWaitMs && wanted().some(mayReturn);
   }
 
   #hasRoomElsewhere(task: Contender, run: ArrayRun | null): boolean {
     return this.#sources.nodeSet
       .values()
-      .some(
-        (other) =>
-          !hasFailedOn(task, run, other) &&
-          !run?.results.suspicionOf(other.id) &&
-          this.#hasRoom(task, other),
-      );
+      .some((other) => this.#useOf(task, run, other) === 'always' && this.#hasRoom(task, other));
   }
 
   #hasRoom(task: Contender, node: SchedulerNode): boolean {
@@ -145,26 +161,28 @@ export class Avoidances {
     );
   }
 
+  /** Decides about a node that the task may use only as a probe. */
   #exclusionOf(task: Contender, run: ArrayRun, node: SchedulerNode): Avoidance | null {
     const { results, slots } = run;
-    const failures = results.suspicionOf(node.id);
-    if (failures === null) return null;
+    const streak = results.streakOf(node.id);
+    if (streak === null) return null;
     const isIdle = () => run.slotCount === 0 && !this.#hasRoomElsewhere(task, run);
     const isProbeDue =
-      results.isProbeDue(failures, this.#wallMs, slots.has(node)) ||
-      (isIdleProbeDue(failures, this.#wallMs) && isIdle());
+      results.isProbeDue(streak, this.#wallMs) ||
+      (isIdleProbeDue(streak, this.#wallMs) && isIdle());
     // An item that has failed before may have no retry left for a probe.
     if (isProbeDue && task.failures.size === 0) return null;
     // Even on a suspect node, an item that has outlived all failures there will probably succeed.
     const isPromising = slots.entries().some(([other, running]) => {
-      const failedAfterMs = results.suspicionOf(other.id)?.longestMs ?? -Infinity;
+      const failedAfterMs = results.streakOf(other.id)?.longestMs ?? -Infinity;
       const hasOutlived = running.values().some((slot) => this.#ageOf(slot) >= failedAfterMs);
       return other !== node && hasOutlived && suits(task, other);
     });
-    const hasBetterNode =
-      isPromising || this.#isWorthWaiting(task, run, ({ id }) => !results.suspicionOf(id));
-    const { count, startError } = failures;
-    return hasBetterNode ? { rule: 'array failed here', count, startError } : null;
+    const isBetter = (other: SchedulerNode) => this.#isUsable(task, run, other);
+    const { count, startError } = streak;
+    return isPromising || this.#isWorthWaiting(task, run, isBetter)
+      ? { rule: 'array failed here', count, startError }
+      : null;
   }
 
   #holdOf(task: Contender, run: ArrayRun, node: SchedulerNode): Avoidance | null {
@@ -188,7 +206,7 @@ export class Avoidances {
     const overdueMs =
       longestMs === null ? overdueMsDefault : Math.max(overdueMsMin, longestMs * slowness);
     for (const [node, running] of run.slots) {
-      if (hasFailedOn(task, run, node) || !suits(task, node)) continue;
+      if (this.#useOf(task, run, node) !== 'always' || !suits(task, node)) continue;
       for (const slot of running) if (this.#ageOf(slot) < overdueMs) yield slownessOf(node, table);
     }
   }
@@ -196,16 +214,4 @@ export class Avoidances {
   #ageOf({ assignedAt }: { readonly assignedAt: number }): number {
     return this.#wallMs - assignedAt;
   }
-}
-
-/** A failure says nothing about a node on which other items of the array have succeeded. */
-function hasFailedOn(
-  { failures }: Contender,
-  run: ArrayRun | null,
-  { id }: SchedulerNode,
-): boolean {
-  if (run === null) return failures.has(id);
-  return (
-    (failures.has(id) || run.results.hasFailedEarlierOn(id)) && !run.results.hasSucceededOn(id)
-  );
 }

@@ -12,7 +12,7 @@ import { blobsOf } from '../../domain/tasks/storage-spec.ts';
 import type { Moment } from '../../domain/tasks/timing.ts';
 import type { ActiveTask, ArrayTerms } from './active-task.ts';
 import { tieToNode } from './after-attempt.ts';
-import { ArrayResults } from './array-results.ts';
+import { ArrayResults, standings } from './array-results.ts';
 import { firstFailedRule } from './placement/place.ts';
 import { usesNfs } from './placement/remote-mounts.ts';
 import { waitingRules } from './reservation.ts';
@@ -81,7 +81,7 @@ export class Bundles {
   /** Whether `fill` may add to the bundle of a task that has just been placed. */
   mayGrow(task: ActiveTask): boolean {
     const bundle = this.#bundles.get(task);
-    return (bundle?.array.sizes.get(bundle.node.id) ?? 1) > 1;
+    return bundle !== undefined && sizeMaxOf(bundle) > 1;
   }
 
   /** How many tasks the array currently needs for one slot. */
@@ -191,7 +191,7 @@ export class Bundles {
   ): Generator<readonly [ActiveTask, SchedulerNode]> {
     const open = placed.flatMap((first) => {
       const bundle = this.#bundles.get(first);
-      const sizeMax = bundle?.array.sizes.get(bundle.node.id) ?? 1;
+      const sizeMax = bundle ? sizeMaxOf(bundle) : 1;
       return bundle && mayLead(first, bundle.node, nodes()) ? { first, bundle, sizeMax } : [];
     });
     for (const [array, turns] of Map.groupBy(open, ({ bundle }) => bundle.array)) {
@@ -272,6 +272,12 @@ export class Bundles {
       next.meteredMs = task.meteredMs;
     }
   }
+}
+
+/** A node that may be broken would fail a whole bundle at once. */
+function sizeMaxOf({ array: { results, sizes }, node, assignedAt }: Bundle): number {
+  const { fresh } = standings[results.standingOf(node.id, undefined, assignedAt)];
+  return fresh === 'as probe' ? 1 : (sizes.get(node.id) ?? 1);
 }
 
 /** Whether waiting on a node and late reports would change nothing that the task's owner relies on. */

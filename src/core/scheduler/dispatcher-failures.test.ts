@@ -5,6 +5,7 @@ import { newRecord, TestCluster } from './testing/cluster.ts';
 import {
   desktop,
   Household,
+  type Item,
   laptop,
   type Machine,
   notStarted,
@@ -176,10 +177,49 @@ test('a broken node costs at most its slots and four items, and none with a retr
   }
 });
 
+test('a node that breaks midway costs at most its slots and seven items', () => {
+  // Items of unequal size are still running, and succeed, after the first failures.
+  const items = Array.from({ length: 300 }, (_, index) => 2 + (index % 7));
+  for (const cpus of [1, 4, 16]) {
+    const machines = [{ ...broken(desktop), cpus, breaksAfter: 20 }, laptop];
+    const { failed } = new Household(machines).runBatch(items);
+    assert.ok(failed > 0 && failed <= cpus + 7, `${failed} items failed in ${cpus} slots`);
+    assert.equal(new Household(machines).runBatch(items, { max_retries: 1 }).failed, 0);
+  }
+});
+
+test('bad items in the middle cost the healthy nodes little time', () => {
+  for (const [badCount, size] of [1, 3, 4, 6, 8, 12, 50].flatMap((count) => [
+    [count, 2] as const,
+    [count, 600] as const,
+  ])) {
+    const good = Array.from({ length: 100 }, (_, index) => size * (1 + (index % 7) / 7));
+    const run = (bad: readonly Item[]) =>
+      new Household([pi, laptop, desktop]).runBatch([...good, ...bad, ...good]).seconds;
+    const ratio = run(repeated(badCount, 'bad')) / run([]);
+    assert.ok(
+      ratio < 1.15,
+      `${badCount} bad items among items of ${size} s: ${ratio} times as long`,
+    );
+  }
+});
+
+test('a probe that keeps running reopens all slots of its node', () => {
+  const household = new Household([{ id: 'a', cpus: 1 }, desktop]);
+  const { seconds } = household.runBatch([3600, ...repeated(6, 'bad'), ...repeated(4, 3600)]);
+  assert.ok(seconds < 4000, `${seconds} s`);
+});
+
+test('the retry of an item waits for another node if this one has had no success', () => {
+  const household = new Household([broken(desktop), { id: 'nas', cpus: 1, slowness: 2 }]);
+  household.submitBatch([60], { requirements: { node: 'nas' } });
+  assert.equal(household.runBatch([2], { max_retries: 1 }).failed, 0);
+});
+
 test('a broken node stays excluded while the other one has bad items too', () => {
   const household = new Household(equal([broken(pi), desktop]));
-  const { failed } = household.runBatch([2, 'bad', ...repeated(98, 2)]);
-  assert.ok(failed <= 9, `${failed} items failed`);
+  const { failed } = household.runBatch([2, ...repeated(12, 'bad'), ...repeated(98, 2)]);
+  assert.ok(failed <= 20, `${failed} items failed`);
 });
 
 test('bad items at the start exclude no healthy node for long', () => {
@@ -274,6 +314,15 @@ test('the retry of an array stays away from the node on which it has only failed
   });
 });
 
+test('the retry of an array stays away from a node that broke midway', () => {
+  const tallies = () => ({
+    desktop: { done: 20, failed: 8, streak: { count: 8, since: 5 }, succeededAt: 4 },
+    laptop: { done: 32, failed: 0, succeededAt: 9 },
+  });
+  const household = new Household([broken(desktop), laptop]);
+  assert.equal(household.runBatch(repeated(8, 2), {}, { generation: 1, tallies }).failed, 0);
+});
+
 test('the retry of an array that has failed everywhere still uses every node', () => {
   const tallies = () => ({ desktop: { done: 0, failed: 1 } });
   const { done } = new Household([desktop, laptop]).runBatch(
@@ -282,6 +331,8 @@ test('the retry of an array that has failed everywhere still uses every node', (
     { generation: 1, tallies },
   );
   assert.ok((done['desktop'] ?? 0) > 30);
+  const few = new Household([desktop, laptop]).runBatch([2], {}, { generation: 1, tallies });
+  assert.deepEqual(few.done, { laptop: 1 }, 'a short retry prefers the other node');
 });
 
 test('only successes enlarge bundles', () => {

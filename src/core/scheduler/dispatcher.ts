@@ -491,7 +491,10 @@ export class Dispatcher {
       mayPreempt(task) &&
       this.#preemptFor(task, (node) => isClear(obstacles.despitePreemption(task, node)));
     const isAvoiding = met.some(isAvoidance);
-    if (isAvoiding) this.#recheckMs = at.nowMs + avoidanceRecheckMs;
+    if (isAvoiding) {
+      this.#recheckMs = at.nowMs + avoidanceRecheckMs;
+      obstacles.trackAbsence(task);
+    }
     if (isPreempting) return 0;
     // An item that is held back has room elsewhere, so it must not keep other tasks from any node.
     const isHeldBack = met.some(({ rule }) => rule === 'slower');

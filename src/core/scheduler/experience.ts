@@ -62,7 +62,7 @@ export class Experience {
     const results = this.#bundles.runOf(task)?.results;
     if (end === 'completed' && outcome) {
       const slowness = slownessOf({ id: nodeId }, this.slownessFor(task));
-      results?.succeeded(nodeId, (wallMs - times.assignedAt) / slowness);
+      results?.succeeded(nodeId, times.assignedAt, (wallMs - times.assignedAt) / slowness);
       const isOutlasted = this.#bundles.isOutlasted(task);
       return this.#learn(task, { ...record, outcome, endedAt: wallMs }, isOutlasted);
     }

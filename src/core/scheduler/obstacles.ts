@@ -73,6 +73,11 @@ export class Obstacles {
     return this.#avoidances.hasUntriedNode(task);
   }
 
+  /** See `Avoidances.trackAbsence`. Only placement calls this. */
+  trackAbsence(task: Contender): void {
+    this.#avoidances.trackAbsence(task);
+  }
+
   /** Whether a node has room for the task, but its array holds it back for a faster one. */
   isHeldBack(task: Contender): boolean {
     if (task.array === undefined || this.#sources.experience.slownessFor(task) === null)

@@ -77,7 +77,7 @@ function describeObstacle(obstacle: Obstacle): string {
     case 'failed here':
       return 'an earlier attempt has failed on the node, and another node has room';
     case 'array failed here':
-      return `the job array avoids the node, where ${obstacle.count} attempts failed and none succeeded${obstacle.startError === null ? '' : ` (${obstacle.startError})`}`;
+      return `the job array avoids the node, where ${obstacle.count} attempts in a row have failed${obstacle.startError === null ? '' : ` (${obstacle.startError})`}`;
     case 'slower':
       return `a task takes about ${Math.round(obstacle.slowness)} times as long on the node, so faster nodes will finish the rest of the job array sooner`;
   }

@@ -15,6 +15,8 @@ export interface Machine {
   readonly speed?: number;
   /** With `missing`, no command starts. With `broken`, every command fails at once. */
   readonly program?: 'missing' | 'broken';
+  /** `program` applies only to items that start this many seconds after the household's creation. */
+  readonly breaksAfter?: number;
 }
 
 /** The machines of the scheduling guide's example. */
@@ -54,6 +56,7 @@ export class Household extends TestCluster {
   readonly #items = new Map<string, Item>();
   /** The current attempts, by task id. */
   readonly #running = new Map<string, Running>();
+  readonly #createdMs = this.nowMs;
   #heartbeatMs = this.nowMs + heartbeatMs;
 
   constructor(machines: readonly Machine[]) {
@@ -118,7 +121,11 @@ export class Household extends TestCluster {
         const item = this.#items.get(taskId);
         if (item === undefined || this.#running.has(taskId) || allocation.waiting.has(taskId))
           continue;
-        const outcome = outcomeOf(item, this.#machines.get(nodeId));
+        const outcome = outcomeOf(
+          item,
+          (this.nowMs - this.#createdMs) / 1000,
+          this.#machines.get(nodeId),
+        );
         const endMs = this.nowMs + Math.max(failureMs, outcome.execution_ms);
         this.#running.set(taskId, { taskId, endMs, outcome });
         this.start(taskId);
@@ -127,7 +134,9 @@ export class Household extends TestCluster {
   }
 }
 
-function outcomeOf(item: Item, { program, slowness = 1 }: Partial<Machine> = {}): AttemptOutcome {
+function outcomeOf(item: Item, seconds: number, machine: Partial<Machine> = {}): AttemptOutcome {
+  const { slowness = 1, breaksAfter = 0 } = machine;
+  const program = seconds >= breaksAfter ? machine.program : undefined;
   if (program === 'missing') return notStarted;
   if (program === 'broken' || item === 'bad') return { exit_code: 1, execution_ms: failureMs };
   return { exit_code: 0, execution_ms: Math.round(1000 * item * slowness) };

@@ -25,7 +25,7 @@ const NodeShare = Type.Object({
   avoided_because: Type.Optional(
     Type.String({
       description:
-        'the first error, if tasks have only failed on the node and the failures on other nodes do not explain that',
+        'the first error since the last success on the node, if the failures on other nodes do not explain its failures',
     }),
   ),
 });

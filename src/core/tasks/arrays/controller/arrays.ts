@@ -365,7 +365,7 @@ export class JobArrays implements Reconciler {
       turns.set(array.id, turn);
       for (const attempt of failed.get(record.id) ?? []) {
         const exitCode = attempt.outcome?.exit_code ?? null;
-        turn.countFailure(group.index, attempt.nodeId, errorOf(attempt, record), exitCode);
+        turn.countFailure(group.index, attempt, errorOf(attempt, record), exitCode);
       }
       if (isTerminal(state)) record.rank = turn.end(group.index, record);
     }

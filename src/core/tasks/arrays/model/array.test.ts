@@ -177,8 +177,9 @@ function avoidedAfter(results: readonly Result[]): readonly string[] {
     () => undefined,
   );
   for (const [index, [nodeId, error, exitCode = 3]] of results.entries()) {
-    if (error === null) turn.end(index, { state: 'completed', attempt: 1, reason: null, nodeId });
-    else turn.countFailure(index, nodeId, error, exitCode);
+    if (error === null)
+      turn.end(index, { state: 'completed', attempt: 1, reason: null, nodeId, assignedAt: index });
+    else turn.countFailure(index, { nodeId, assignedAt: index }, error, exitCode);
   }
   return nodeSharesOf(turn.progress.nodes ?? {}, (id) => id).flatMap((share) =>
     share.avoided_because === undefined ? [] : share.node,
@@ -210,4 +211,10 @@ test('a broken node is named as avoided although there are bad items too', () =>
   const bad: readonly Result[] = [['pi', 'status 3'], ['nas', 'status 3'], ...successes];
   assert.deepEqual(avoidedAfter([...bad, ...times(4, ['pi', 'no plugin'])]), ['pi']);
   assert.deepEqual(avoidedAfter([...bad, ...times(4, ['pi', 'status 132', 132])]), ['pi']);
+});
+
+test('a node that breaks midway is named, but not one that got the last, bad items', () => {
+  const broken: readonly Result[] = [...times(20, ['pi', null]), ...times(5, ['pi', 'no GPU'])];
+  assert.deepEqual(avoidedAfter([...broken, ...successes]), ['pi']);
+  assert.deepEqual(avoidedAfter([...successes, ...broken]), []);
 });

@@ -10,7 +10,7 @@
 
 import { crc32 } from 'node:zlib';
 import type { AdmittedSpec } from '../../../../domain/tasks/admitted-spec.ts';
-import type { TaskRecord } from '../../../../domain/tasks/records.ts';
+import type { AttemptRecord, TaskRecord } from '../../../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../../../domain/tasks/spec.ts';
 import type { Owned } from '../../../../lib/principals.ts';
 import type { RequestContext } from '../../../../lib/request-context.ts';
@@ -197,7 +197,7 @@ export function valuesOf(array: ArrayRecord, index: number): readonly string[] {
 }
 
 type EndedElement = Pick<TaskRecord, 'state' | 'attempt' | 'reason'> &
-  Partial<Pick<TaskRecord, 'nodeId' | 'outcome'>>;
+  Partial<Pick<TaskRecord, 'nodeId' | 'outcome' | 'assignedAt'>>;
 
 /**
  * Accumulates the changes to one array during one scheduler tick. The caller stores `progress` and
@@ -335,7 +335,10 @@ export class ArrayTurn {
   /**
    * Records that an element's task has ended. Returns its rank in order of ending, starting at 1.
    */
-  end(index: number, { state, attempt, reason, nodeId, outcome }: EndedElement): number {
+  end(
+    index: number,
+    { state, attempt, reason, nodeId, outcome, assignedAt }: EndedElement,
+  ): number {
     const position = positionOfIndex(this.#array, index);
     const { done, failed, cancelled, ended } = this.progress;
     const isFirst =
@@ -354,20 +357,37 @@ export class ArrayTurn {
         : { ...counted, failed: failed + 1 };
     }
     if (state === 'completed' && nodeId && !outcome?.reused_from)
-      this.#tally(nodeId, ({ error: _error, ...before }) => ({ ...before, done: before.done + 1 }));
+      this.#countSuccess(nodeId, assignedAt ?? 0);
     return ended + 1;
   }
 
+  #countSuccess(nodeId: string, assignedAt: number): void {
+    this.#tally(nodeId, (before) => {
+      const { error: _error, streak, ...cleared } = before;
+      return {
+        ...(streak && assignedAt < streak.since ? before : cleared),
+        done: before.done + 1,
+        succeededAt: Math.max(assignedAt, before.succeededAt ?? 0),
+      };
+    });
+  }
+
   /** Records an attempt that has failed or could not start, whether or not its element runs again. */
-  countFailure(index: number, nodeId: string, error: string, exitCode: number | null): void {
+  countFailure(
+    index: number,
+    { nodeId, assignedAt }: Pick<AttemptRecord, 'nodeId' | 'assignedAt'>,
+    error: string,
+    exitCode: number | null,
+  ): void {
     const excerpt = error.slice(0, talliedErrorLengthMax);
     this.#tally(nodeId, (before) => {
-      const { done, failed, causes = [] } = before;
+      const { failed, causes = [], streak = { count: 0, since: assignedAt } } = before;
       const cause = () => crc32(`${exitCode} ${masked(excerpt, valuesOf(this.#array, index))}`);
       return {
-        ...(done === 0 && { error: excerpt }),
+        error: excerpt,
         ...before,
         failed: failed + 1,
+        streak: { ...streak, count: streak.count + 1 },
         causes: causes.length < talliedCausesMax ? [...new Set([...causes, cause()])] : causes,
       };
     });

@@ -1,12 +1,17 @@
 /** How the elements of a job array were shared between the nodes. */
-import { mayBeChance, type NodeTallies, type NodeTally } from '../../../scheduler/array-results.ts';
+import {
+  hasBrokenMidway,
+  mayBeChance,
+  type NodeTallies,
+  type NodeTally,
+} from '../../../scheduler/array-results.ts';
 
 /** One node's part of a job array, in the form of the API. */
 export interface NodeShare {
   readonly node: string;
   readonly done: number;
   readonly failed_attempts: number;
-  /** Present if tasks have only failed here, and the failures on the working nodes do not explain that. */
+  /** Present if the last tasks have all failed here, and the failures on other nodes do not explain that. */
   readonly avoided_because?: string;
 }
 
@@ -31,14 +36,16 @@ export function nodeSharesOf(
 }
 
 /** The items are at fault instead if they fail on the working nodes in the same way, or often enough. */
-function isAtFault({ failed, causes }: NodeTally, working: readonly NodeTally[]): boolean {
-  if (working.length === 0) return false;
-  const occursElsewhere = (cause: number) => working.some((other) => other.causes?.includes(cause));
-  const elsewhere = working.reduce((a, b) => ({
+function isAtFault(tally: NodeTally, working: readonly NodeTally[]): boolean {
+  const { done, failed, causes, streak } = tally;
+  const others = working.filter((other) => other !== tally);
+  if (others.length === 0 || (done > 0 && !hasBrokenMidway(tally, others))) return false;
+  const occursElsewhere = (cause: number) => others.some((other) => other.causes?.includes(cause));
+  const elsewhere = others.reduce((a, b) => ({
     done: a.done + b.done,
     failed: a.failed + b.failed,
   }));
-  return !causes?.every(occursElsewhere) && !mayBeChance(failed, elsewhere);
+  return !causes?.every(occursElsewhere) && !mayBeChance(streak?.count ?? failed, elsewhere);
 }
 
 /** Returns a text such as `30 completed on desktop, 8 on laptop`, or null unless several nodes took part. */
