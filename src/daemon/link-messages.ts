@@ -86,6 +86,7 @@ const sentToUntrusted: ReadonlySet<MessageType> = new Set([
     'task_assign',
     'task_cancel',
     'task_preempt',
+    'task_recall',
     'timeout_request',
     'job_signal_request',
     'attempt_deleted',

@@ -101,6 +101,12 @@ export class Mirror {
     });
   }
 
+  /** Whether the cluster consists of the controller's machine and one other. */
+  get isPair(): boolean {
+    const members = [...this.observations.values()].filter(({ removed }) => !removed);
+    return members.length === 2 && members.some(({ id }) => id === this.#ownNodeId);
+  }
+
   /** Call before the dispatcher handles the input. */
   before(nowMs: number): void {
     const { leaseMs, reconnectMs, stoppingMs } = this.#timing;

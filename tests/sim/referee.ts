@@ -136,7 +136,9 @@ export class Referee {
     if (sight.wasRemoved) return;
     if (task.cancelReason === null) {
       if (mustWait(task.spec)) failEarlyLoss('instead of waiting');
-      if (!sight.wasNetworkTrusted) failEarlyLoss('although the controller may be isolated');
+      const isTakenOver = task.spec.lifetime !== 'service' && this.#mirror.isPair;
+      if (!sight.wasNetworkTrusted && !isTakenOver)
+        failEarlyLoss('although the controller may be isolated');
     }
     const wasAway = sight.disconnectedMs >= (replaceMs ?? Number.POSITIVE_INFINITY);
     if (!sight.wasLeaseExpired && !sight.wasDead && !wasAway) {

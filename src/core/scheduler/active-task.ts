@@ -127,6 +127,10 @@ export class ActiveTask implements ReadyTask {
   isEvicted = false;
   /** Whether the task waits because this controller has seen its last attempt end by preemption. */
   wasPreempted = false;
+  /** The node for which the current attempt is being recalled, or for which the last one was. */
+  recalledFor: string | null = null;
+  /** Whether a recall has ended one of its attempts. See recalls.ts. */
+  wasRecalled = false;
   /** When the task last entered the queue, in wall-clock ms. Null if that was at its creation. */
   queuedAt: number | null = null;
   /** Description of how the previous attempt ended, or null if this controller has not seen one. */
@@ -227,9 +231,20 @@ export class ActiveTask implements ReadyTask {
     this.demandKey = this.#demandKey();
   }
 
+  /** Records whether the attempt that has just ended was given back. The task must not be queued. */
+  settleRecall(isGivenBack: boolean): void {
+    if (this.recalledFor === null) return;
+    // The attempt that follows a recall cannot be recalled again, so its end clears the node too.
+    if (!isGivenBack || this.wasRecalled) this.recalledFor = null;
+    this.wasRecalled ||= isGivenBack;
+    this.demandKey = this.#demandKey();
+  }
+
   /** Tasks with the same requirements must not block each other if their obstacles can differ. */
   #demandKey(): string {
-    return queueKey(this.demand, this.priority, this.array?.id ?? this.serviceId, this.failures);
+    const groupId = this.array?.id ?? this.serviceId;
+    const key = queueKey(this.demand, this.priority, groupId, this.failures);
+    return this.wasRecalled && this.recalledFor !== null ? `${this.recalledFor} ${key}` : key;
   }
 
   /** The spec that describes the kind of work. All items of an array have the same. */
@@ -301,6 +316,7 @@ export type Contender = Pick<
   | 'serviceId'
   | 'template'
   | 'failures'
+  | 'recalledFor'
 >;
 
 /** Identifies an attempt in link messages. */

@@ -460,6 +460,7 @@ export class ActiveTasks {
     }
     const endedAt = outcome ? endOf(record, outcome, at) : at.wallMs;
     if (isGivenBack(state, outcome)) record.givenBack = (record.givenBack ?? 0) + 1;
+    task.settleRecall(isGivenBack(state, outcome));
     record.outcome = outcome;
     task.isUnreachable = false;
     task.preemptionReason = null;

@@ -108,7 +108,7 @@ function afterFailure(
   return { state: 'pending', reason, retries: retries + 1, losses, delayMs };
 }
 
-/** Whether the attempt waited in a bundle, and its node has returned it without starting it. */
+/** Whether the node has returned the attempt without starting it, from a bundle or after a recall. */
 export function isGivenBack(end: AttemptEnd, outcome: AttemptOutcome | null): boolean {
   return end === 'returned' && outcome?.reason_code === 'given_back';
 }

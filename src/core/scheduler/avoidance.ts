@@ -39,11 +39,13 @@ export type Avoidance =
       readonly count: number;
       readonly startError: string | null;
     }
+  /** The task was recalled for another node, which still has room. See recalls.ts. */
+  | { readonly rule: 'recalled'; readonly node: string }
   /** The array's faster slots will finish its waiting items sooner. See hold-back.ts. */
   | { readonly rule: 'slower'; readonly slowness: number };
 
 export interface AvoidanceSources {
-  readonly nodeSet: Pick<NodeSet, 'values'>;
+  readonly nodeSet: Pick<NodeSet, 'values' | 'get'>;
   readonly bundles: Bundles;
   readonly experience: Pick<Experience, 'slownessFor'>;
   taskOf(this: void, id: string): ActiveTask | undefined;
@@ -89,7 +91,13 @@ export class Avoidances {
     const use = this.#useOf(task, run, node);
     if (use === 'as fallback' && this.#hasRoomElsewhere(task, run)) return { rule: 'failed here' };
     const exclusion = use === 'as probe' && run && this.#exclusionOf(task, run, node);
-    return exclusion || (run && this.#holdOf(task, run, node));
+    if (exclusion) return exclusion;
+    const target =
+      task.recalledFor === null ? undefined : this.#sources.nodeSet.get(task.recalledFor);
+    if (target === node) return null;
+    if (target && this.#hasRoom(task, target) && this.of(task, target) === null)
+      return { rule: 'recalled', node: target.name };
+    return run && this.#holdOf(task, run, node);
   }
 
   /** Whether the task could still run on a node where it has not failed to start. */

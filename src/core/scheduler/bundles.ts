@@ -307,8 +307,8 @@ function mayLead(task: ActiveTask, node: SchedulerNode, nodes: Iterable<Schedule
  * Waiting on nodes that fail costs a task only its first loss, which has no backoff. A task that has failed
  * needs a placement of its own, because it may avoid the node.
  */
-function mayWait({ record, failures }: ActiveTask): boolean {
-  return record.losses === 0 && failures.size === 0;
+function mayWait({ record, failures, recalledFor }: ActiveTask): boolean {
+  return record.losses === 0 && failures.size === 0 && recalledFor === null;
 }
 
 function isAlike(first: ActiveTask, task: ActiveTask): boolean {

@@ -48,6 +48,13 @@ test('the order in which nodes were tried is not a part of the reason', () => {
   assert.equal(cluster.task(id).reason, 'command not found: encode (tried name-a, name-b)');
 });
 
+test('a task whose setup command has failed tries another node', () => {
+  const cluster = clusterOf('a', 'b');
+  const id = cluster.add();
+  cluster.end(id, 'failed', { exit_code: 1, execution_ms: 900, reason_code: 'setup_failed' });
+  assert.deepEqual([cluster.task(id).nodeId, cluster.task(id).retries], ['b', 0]);
+});
+
 test('exit status 127 alone does not move a task', () => {
   const cluster = clusterOf('a', 'b');
   const id = cluster.add();

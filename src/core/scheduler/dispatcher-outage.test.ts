@@ -121,3 +121,24 @@ test('an attempt that is newer than the store keeps running, unless it is exclus
     assert.deepEqual(cancels(), policy === 'exclusive' ? [`b: stale SIGTERM ${id}/2`] : []);
   }
 });
+
+test('of two machines, the controller’s takes over a young job as soon as the lease expires', () => {
+  const isMoved = (spec: Partial<TaskSpec>, { ranMs = 0, cpus = 4, hasThird = false } = {}) => {
+    const cluster = new TestCluster('own');
+    const features = ['restart'];
+    cluster.join('laptop', { features });
+    const id = cluster.add(spec);
+    cluster.start(id);
+    cluster.advanceWith(['laptop'], ranMs);
+    cluster.join('own', { cpus, features });
+    if (hasThird) cluster.join('pi');
+    cluster.advanceWith(['own'], 35_000);
+    return cluster.state(id) !== 'running';
+  };
+  assert.ok(isMoved({}));
+  assert.ok(!isMoved({}, { ranMs: 600_000 }));
+  assert.ok(!isMoved({}, { cpus: 0 }));
+  assert.ok(!isMoved({}, { hasThird: true }));
+  assert.ok(!isMoved({ restart: 'no' }));
+  assert.ok(!isMoved({ lifetime: 'service' }));
+});

@@ -59,6 +59,7 @@ import {
   type ImmediateEvent,
   Outbox,
   preemptDraft,
+  recallDraft,
   type Send,
   type Signal,
 } from './outbox.ts';
@@ -69,6 +70,7 @@ import type { ClusterPolicy } from './placement/task-policy.ts';
 import { isTrustedFor } from './placement/trust.ts';
 import { VolumeLocations } from './placement/volume-locations.ts';
 import { claimantKind, mayPreempt, Preemption } from './preemption.ts';
+import { Recalls } from './recalls.ts';
 import { Reservation } from './reservation.ts';
 import type { EnrolledNode, SchedulerNode } from './scheduler-node.ts';
 import type { UsageRow } from './usage-meter.ts';
@@ -162,6 +164,7 @@ export class Dispatcher {
   readonly #unsent = new Map<ActiveTask, SchedulerNode>();
   readonly #ownerOf: OwnerOf;
   readonly #peers: PeerContact;
+  readonly #recalls: Recalls;
   readonly #metering = new Metering();
   readonly #bundles = new Bundles((id) => this.#tasks.tasksInGroup(id));
   /** The pools that can add nodes. They affect only explanations, never placement. */
@@ -215,6 +218,7 @@ export class Dispatcher {
       preemption: this.#preemption,
       vacancies: this.#vacancies,
     };
+    this.#recalls = new Recalls(this.#sources, ownNodeId);
     this.view = new DispatcherView({
       ...this.#sources,
       tasks: this.#tasks,
@@ -399,7 +403,12 @@ export class Dispatcher {
 
   /** Returns the monotonic time at which the next `tick` is due, or null if no timer is pending. */
   wakeAt(): number | null {
-    const wake = Math.min(this.#nodes.nextSweepMs, this.#tasks.nextMs, this.#recheckMs);
+    const wake = Math.min(
+      this.#nodes.nextSweepMs,
+      this.#tasks.nextMs,
+      this.#recheckMs,
+      this.#recalls.nextMs,
+    );
     return Number.isFinite(wake) ? wake : null;
   }
 
@@ -548,6 +557,7 @@ export class Dispatcher {
 
   #free(node: SchedulerNode, task: ActiveTask): void {
     this.#preemption.free(node, task);
+    this.#recalls.forget(task);
     this.#bundles.leave(task);
     const isWaiting = node.allocation.waiting.has(task.id);
     if (node.release(task.id, task.demand) && !isWaiting)
@@ -599,6 +609,7 @@ export class Dispatcher {
     // After a restore, the node may be running this very attempt already.
     node.orphans.delete(task.ref);
     this.#hold(at, node, task, at.nowMs);
+    this.#recalls.assigned(at, task, node);
     this.#nodes.sweepBefore(at.nowMs + this.#timing.resendMs);
     if (this.#bundles.mayGrow(task)) this.#unsent.set(task, node);
     else this.#send(node, this.#assignment(task, node));
@@ -725,6 +736,7 @@ export class Dispatcher {
       // The node's report that the attempt started may have been lost when the previous connection
       // closed, so record the start now.
       if (attempt.state === 'running') this.#started(at, task);
+      if (attempt.state !== 'starting') this.#recalls.forget(task);
       if (attempt.readiness) this.#tasks.observed(task, attempt.readiness);
     }
     node.orphans.replace(unknown);
@@ -920,6 +932,8 @@ export class Dispatcher {
     if (message.message_type !== 'task_progress') return;
     const { started_at: startedAt, readiness, message: progressText } = message.data;
     if (startedAt !== undefined) this.#started(at, task);
+    const { is_preparing: isPreparing = startedAt === undefined } = message.data;
+    if (!isPreparing) this.#recalls.started(at, task);
     if (readiness !== undefined) this.#tasks.observed(task, readiness);
     if (progressText !== undefined) this.#tasks.reportProgress(at, task, progressText);
   }
@@ -979,6 +993,8 @@ export class Dispatcher {
     if (ran) this.#metering.charge(at.nowMs, ran, task, outcome?.usage?.cpu_ms);
     if (outcome && (state === 'completed' || state === 'failed'))
       this.#bundles.finish(at, task, outcome.execution_ms, state === 'completed');
+    // The start of a short command may not have been reported.
+    if (outcome && state === 'completed') this.#recalls.started(at, task, outcome.execution_ms);
     this.#experience.attemptEnded(at.wallMs, task, { end: state, reason, outcome });
     if (ran) this.#free(ran, task);
     ran?.observations.recordAttempt(state === 'lost');
@@ -1027,6 +1043,15 @@ export class Dispatcher {
       this.#isPlacementDue = true;
     }
     if (this.#nodes.nextSweepMs <= at.nowMs) this.#sweep(at);
+    if (this.#recalls.nextMs <= at.nowMs) this.#recall(at);
+  }
+
+  #recall(at: Moment): void {
+    for (const { task, from, to } of this.#recalls.due(at)) {
+      task.recalledFor = to.id;
+      const reason = `not started: ${from.name} was still preparing the task, and ${to.name} can start it sooner`;
+      this.#send(from, recallDraft(task.ref, reason));
+    }
   }
 
   /** Checks every node's deadlines: liveness, lost attempts and unacknowledged assignments. */
@@ -1081,7 +1106,9 @@ export class Dispatcher {
   #lossMs(at: Moment, node: SchedulerNode, task: ActiveTask): number {
     const lostAtMs = lossMs(node, task, this.#timing);
     if (lostAtMs > at.nowMs || node.removed || task.record.cancelReason !== null) return lostAtMs;
-    return mayRunElsewhere(node, task) ? this.#peers.holdUntilMs(node) : lostAtMs;
+    if (!mayRunElsewhere(node, task) || this.#peers.mayTakeOver(task, node, this.#nodes))
+      return lostAtMs;
+    return this.#peers.holdUntilMs(node);
   }
 
   #sweepTask(at: Moment, node: SchedulerNode, taskId: string, sentMs: number | null): void {

@@ -16,7 +16,7 @@ import { type Estimate, kindOf, RunHistory } from './placement/run-history.ts';
 import { noSpeeds, type SlownessTable, slownessOf } from './placement/speeds.ts';
 
 /** Shared inputs of this size can take a slow link longer than a short task takes. */
-const largeInputBytes = 1 << 20;
+export const largeInputBytes = 1 << 20;
 /** The part of a failure's reason that a waiting task keeps for explanations. */
 const reasonLengthMax = 300;
 
@@ -114,7 +114,7 @@ function isCpuBound({ gpus, resources }: Demand): boolean {
 }
 
 /** A server, such as the worker of remote functions, and a terminal live for as long as their user likes. */
-function endsWithItsWork({ lifetime, ports, terminal }: TaskSpec): boolean {
+export function endsWithItsWork({ lifetime, ports, terminal }: TaskSpec): boolean {
   return lifetime !== 'service' && ports === undefined && !terminal;
 }
 

@@ -22,6 +22,9 @@ import {
 
 export const interruptionLengthMax = 512;
 
+/** The feature of the nodes that handle `task_recall` and report `is_preparing`. */
+export const recallFeature = 'recall';
+
 /**
  * Selects files in the working directory of a finished attempt. A node retains that directory if
  * some of the attempt's outputs did not reach the controller. For a running attempt, it selects the
@@ -121,6 +124,8 @@ export const taskMessages = defineMessages({
        * Sent once, when the process starts. Milliseconds since the Unix epoch on the worker's clock.
        */
       started_at: Type.Optional(Type.Number()),
+      /** True with the start of a setup command, and false once the task's own command has followed it. */
+      is_preparing: Type.Optional(Type.Boolean()),
       /** Sent on every change, for tasks that listen on ports. */
       readiness: Type.Optional(Readiness),
       percent: Type.Optional(Type.Number({ minimum: 0, maximum: 100 })),
@@ -140,8 +145,8 @@ export const taskMessages = defineMessages({
       /**
        * How the attempt ended. `lost` means that the outcome is unknown, because the attempt's
        * supervisor process was killed, the lease expired or the machine restarted. `returned` means
-       * that the machine's owner stopped lending it to the cluster, or that the attempt waited too long in
-       * its bundle. `preempted` follows `task_preempt`.
+       * that the machine's owner stopped lending it to the cluster, that the attempt waited too long in
+       * its bundle, or that it was recalled. `preempted` follows `task_preempt`.
        */
       status: Type.Enum([
         'completed',
@@ -170,6 +175,11 @@ export const taskMessages = defineMessages({
 
   /** Stops a `preemptible` attempt with SIGTERM and its grace period, unless it is already stopping. */
   task_preempt: {
+    data: { ...AttemptRef, reason: text(4096) },
+  },
+
+  /** Makes the node give an attempt back, unless it has already launched the task's own command. */
+  task_recall: {
     data: { ...AttemptRef, reason: text(4096) },
   },
 

@@ -269,6 +269,10 @@ export function preemptDraft(ref: AttemptRef, reason: string): OutgoingMessage {
   return { message_type: 'task_preempt', data: { ...ref, reason } };
 }
 
+export function recallDraft(ref: AttemptRef, reason: string): OutgoingMessage {
+  return { message_type: 'task_recall', data: { ...ref, reason } };
+}
+
 export function ackDraft(messageId: string, result: unknown): OutgoingMessage {
   return {
     message_type: 'ack',

@@ -1,12 +1,17 @@
 /** Detects that the controller, rather than a silent node, may be the one without a network. */
 import { overdueMs } from '../../domain/nodes/liveness.ts';
 import type { Timing } from '../../domain/tasks/timing.ts';
+import type { ActiveTask } from './active-task.ts';
+import type { NodeSet } from './node-set.ts';
+import { firstFailedRule } from './placement/place.ts';
+import { waitingRules } from './reservation.ts';
 import type { SchedulerNode } from './scheduler-node.ts';
 
 /**
  * Tracks the controller's contact with nodes on other machines. A node's silence counts against it
  * only once another node has shown that the controller's network works. In a cluster of two
- * machines no other node can show that, so the wait is limited to `Timing.isolationMs`.
+ * machines no other node can show that, so the wait is limited to `Timing.isolationMs`. See `mayTakeOver` for
+ * the jobs that do not wait.
  */
 export class PeerContact {
   readonly #timing: Timing;
@@ -47,6 +52,25 @@ export class PeerContact {
   extend(ms: number): void {
     this.#lastContactMs += ms;
     this.#recoveredMs += ms;
+  }
+
+  /**
+   * Whether, of two machines, the controller's own should run a job of the silent one without the wait. That
+   * needs no network, and loses little if the job has run for less time than the wait would take.
+   */
+  mayTakeOver(
+    { record, demand }: ActiveTask,
+    { contact, hasRegistered }: Readonly<SchedulerNode>,
+    nodes: Pick<NodeSet, 'get' | 'values'>,
+  ): boolean {
+    const { lifetime, restart, mounts, nodes: ranks } = record.spec;
+    // Both copies could write to a mounted directory.
+    if (lifetime === 'service' || restart === 'no' || (mounts ?? ranks) !== undefined) return false;
+    const own = nodes.get(this.#ownNodeId ?? '');
+    if (own === undefined || !hasRegistered || nodes.values().drop(2).next().done !== true)
+      return false;
+    const ranMs = (contact.lastContactWallMs ?? Infinity) - (record.assignedAt ?? 0);
+    return ranMs < this.#timing.isolationMs && firstFailedRule(own, demand, waitingRules) === null;
   }
 
   /** Returns the time before which a silent node's attempts must not be marked lost. */

@@ -157,8 +157,9 @@ export class Reservation {
     if (task.demand.isService) return null;
     // The queue tries identical tasks of one account strictly in order. If this task is identical
     // to the one that holds the reservation, it must be ahead of that task, so it may use the node.
-    // A task that has failed has another key, but keeps its place.
-    const isRetry = task.failures.size > 0 && task.order < other.order;
+    // A task that has failed or was recalled has another key, but keeps its place.
+    const isRetry =
+      (task.failures.size > 0 || task.recalledFor !== null) && task.order < other.order;
     if ((task.demandKey === other.demandKey || isRetry) && task.account === other.account)
       return null;
     const endsAt = wallMs + (task.demand.timeoutMs || Number.POSITIVE_INFINITY);

@@ -438,5 +438,6 @@ function unsubmitted(template: TaskSpec, demand: Demand): Contender {
     serviceId: undefined,
     template,
     failures: noFailures,
+    recalledFor: null,
   };
 }

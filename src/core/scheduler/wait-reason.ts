@@ -78,6 +78,8 @@ function describeObstacle(obstacle: Obstacle): string {
       return 'an earlier attempt has failed on the node, and another node has room';
     case 'array failed here':
       return `the job array avoids the node, where ${obstacle.count} attempts in a row have failed${obstacle.startError === null ? '' : ` (${obstacle.startError})`}`;
+    case 'recalled':
+      return `${obstacle.node} will start the task sooner`;
     case 'slower':
       return `a task takes about ${Math.round(obstacle.slowness)} times as long on the node, so faster nodes will finish the rest of the job array sooner`;
   }

@@ -156,6 +156,7 @@ function formatMessage({ message_type, data }: OutgoingMessage): string {
     case 'task_rejected':
       return `rejected ${data.task_id}/${data.attempt}: ${data.reason}`;
     case 'task_progress':
+      if (data.started_at === undefined) return `prepared ${data.task_id}/${data.attempt}`;
       return `started ${data.task_id}/${data.attempt} at ${data.started_at}`;
     case 'task_result': {
       const reason = data.result.reason === undefined ? '' : `: ${data.result.reason}`;

@@ -70,7 +70,7 @@ export type Transfers = Static<typeof Transfers>;
 
 /**
  * The causes of an attempt's failure that other code treats specially:
- * - `given_back`: the attempt waited in its bundle, and never started.
+ * - `given_back`: the command never started, because the attempt waited in its bundle or was recalled.
  * - `image_not_found`: the registry does not have the image.
  * - `image_volumes`: the node refused a replica, because a `VOLUME` of its image has no storage.
  * - `not_started`: the command could not be executed.

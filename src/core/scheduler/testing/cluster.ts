@@ -137,7 +137,8 @@ type DispatcherEvent = ImmediateEvent | StoredEvent;
 /** A dispatcher with fake clocks, an in-memory store, and helpers for node and user events. */
 export class TestCluster {
   readonly #arrays = new Map<string, ArrayTerms>();
-  dispatcher = this.#newDispatcher();
+  readonly #ownNodeId: string | null;
+  dispatcher: Dispatcher;
   nowMs = 10_000;
   readonly enrolledNodes = new Map<string, EnrolledNode>();
   readonly stored = new Map<string, TaskRecord>();
@@ -149,6 +150,12 @@ export class TestCluster {
   #sent: string[] = [];
   #sessions = new Map<string, number>();
   #count = 0;
+
+  /** @param ownNodeId The node on which the controller runs. */
+  constructor(ownNodeId: string | null = null) {
+    this.#ownNodeId = ownNodeId;
+    this.dispatcher = this.#newDispatcher();
+  }
 
   get at(): Moment {
     return { nowMs: this.nowMs, wallMs: 1_700_000_000_000 + this.nowMs };
@@ -350,7 +357,7 @@ export class TestCluster {
   }
 
   #newDispatcher(): Dispatcher {
-    const dispatcher = new Dispatcher();
+    const dispatcher = new Dispatcher(undefined, undefined, undefined, this.#ownNodeId);
     dispatcher.useArrays((id) => this.#arrays.get(id));
     return dispatcher;
   }
@@ -370,6 +377,7 @@ function formatMessage({ message_type, data }: OutgoingMessage): string {
     return `${data.stale ? 'stale ' : ''}${data.signal} ${data.task_id}/${data.attempt}`;
   }
   if (message_type === 'task_preempt') return `preempt ${data.task_id}/${data.attempt}`;
+  if (message_type === 'task_recall') return `recall ${data.task_id}/${data.attempt}`;
   return message_type === 'ack' ? `ack ${data.original_message_id}` : message_type;
 }
 

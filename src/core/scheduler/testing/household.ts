@@ -4,6 +4,8 @@ import type { AttemptOutcome } from '../../../domain/tasks/outcome.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { isTerminal } from '../../../domain/tasks/states.ts';
 import type { ArrayTerms } from '../active-task.ts';
+import { recallFeature } from '../link-messages.ts';
+import type { Batch } from '../outbox.ts';
 import { TestCluster } from './cluster.ts';
 
 export interface Machine {
@@ -17,6 +19,8 @@ export interface Machine {
   readonly program?: 'missing' | 'broken';
   /** `program` applies only to items that start this many seconds after the household's creation. */
   readonly breaksAfter?: number;
+  /** The time that it needs to download the inputs of an item, in seconds. Default: 0. */
+  readonly downloadSeconds?: number;
 }
 
 /** The machines of the scheduling guide's example. */
@@ -42,11 +46,20 @@ export const notStarted: AttemptOutcome = {
   reason_code: 'not_started',
 };
 
+export const givenBack: AttemptOutcome = {
+  exit_code: null,
+  execution_ms: 0,
+  reason_code: 'given_back',
+  never_launched: true,
+};
+
 const failureMs = 50;
 const heartbeatMs = 5000;
 
 interface Running {
   readonly taskId: string;
+  /** Infinity once the command has started. */
+  startMs: number;
   readonly endMs: number;
   readonly outcome: AttemptOutcome;
 }
@@ -57,13 +70,22 @@ export class Household extends TestCluster {
   /** The current attempts, by task id. */
   readonly #running = new Map<string, Running>();
   readonly #createdMs = this.nowMs;
+  /** The tasks for which a recall has been sent, and has not been handled yet. */
+  readonly #recalled: string[] = [];
   #heartbeatMs = this.nowMs + heartbeatMs;
 
   constructor(machines: readonly Machine[]) {
     super();
     this.#machines = new Map(machines.map((machine) => [machine.id, machine]));
     for (const { id, cpus, slowness = 1, speed = 1 / slowness } of machines)
-      this.join(id, { cpus, speed });
+      this.join(id, { cpus, speed, features: [recallFeature] });
+  }
+
+  override commit(): Batch {
+    const batch = super.commit();
+    for (const { draft } of batch.sends)
+      if (draft.message_type === 'task_recall') this.#recalled.push(draft.data.task_id);
+    return batch;
   }
 
   /** Submits a job array, whose items `runUntil` then runs. */
@@ -100,14 +122,21 @@ export class Household extends TestCluster {
 
   runUntil(isDone: () => boolean): void {
     for (this.#startAssigned(); !isDone(); this.#startAssigned()) {
-      const ends = this.#running.values().map(({ endMs }) => endMs);
+      const ends = this.#running.values().map(({ startMs, endMs }) => Math.min(startMs, endMs));
       const wakeMs = this.dispatcher.wakeAt() ?? Infinity;
       this.advance(Math.max(0, Math.min(this.#heartbeatMs, wakeMs, ...ends) - this.nowMs));
       if (this.#heartbeatMs <= this.nowMs) {
         this.#heartbeatMs = this.nowMs + heartbeatMs;
         for (const id of this.#machines.keys()) this.heartbeat(id);
       }
-      for (const { taskId, endMs, outcome } of [...this.#running.values()]) {
+      for (const taskId of this.#recalled.splice(0)) {
+        if (!Number.isFinite(this.#running.get(taskId)?.startMs)) continue;
+        this.#running.delete(taskId);
+        this.end(taskId, 'returned', givenBack);
+      }
+      for (const running of [...this.#running.values()]) {
+        const { taskId, endMs, outcome } = running;
+        this.#startIfPrepared(running);
         if (endMs > this.nowMs) continue;
         this.#running.delete(taskId);
         this.end(taskId, outcome.exit_code === 0 ? 'completed' : 'failed', outcome);
@@ -126,11 +155,20 @@ export class Household extends TestCluster {
           (this.nowMs - this.#createdMs) / 1000,
           this.#machines.get(nodeId),
         );
-        const endMs = this.nowMs + Math.max(failureMs, outcome.execution_ms);
-        this.#running.set(taskId, { taskId, endMs, outcome });
-        this.start(taskId);
+        const startMs = this.nowMs + 1000 * (this.#machines.get(nodeId)?.downloadSeconds ?? 0);
+        const endMs = startMs + Math.max(failureMs, outcome.execution_ms);
+        const running = { taskId, startMs, endMs, outcome };
+        this.#running.set(taskId, running);
+        if (startMs > this.nowMs) this.accept(taskId);
+        this.#startIfPrepared(running);
       }
     }
+  }
+
+  #startIfPrepared(running: Running): void {
+    if (running.startMs > this.nowMs) return;
+    running.startMs = Number.POSITIVE_INFINITY;
+    this.start(running.taskId);
   }
 }
 

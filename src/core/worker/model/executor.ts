@@ -105,6 +105,8 @@ interface TrackedAttempt {
   isMinimalResult: boolean;
   /** Whether the attempt is being stopped because its health check has failed. */
   isUnhealthy?: boolean;
+  /** Whether the attempt is being given back before its command has been launched. */
+  isRecalled?: boolean;
   /** When to send the result again. */
   resendAtMs: number;
   /** Whether the node restarts the attempt if it ends while there is no controller. */
@@ -276,6 +278,8 @@ export class Executor {
         tracked.isUnhealthy = true;
         return this.#end(nowMs, tracked, 'failed', input.reason, 'SIGTERM');
       }
+      case 'recalled':
+        return this.#recalled(nowMs, input);
       case 'pause_failed':
         return this.#pauseFailed(nowMs, input);
       case 'exited':
@@ -672,6 +676,9 @@ export class Executor {
     // An attempt with a setup command starts two processes.
     tracked.firstStartMs ??= nowMs - input.runningForMs;
     if (tracked.phase === 'running') tracked.setupMs = nowMs - tracked.firstStartMs;
+    const ref = { task_id: input.taskId, attempt: input.attempt };
+    if (reportedPhase(tracked) === 'running' && !input.isInit && !tracked.stale)
+      this.#send({ message_type: 'task_progress', data: { ...ref, is_preparing: false } });
     if (reportedPhase(tracked) !== 'starting') return;
     if (tracked.phase === 'starting') this.#beginRunning(nowMs, tracked, input);
     tracked.isConcealed = input.isConcealed ?? false;
@@ -679,9 +686,9 @@ export class Executor {
     tracked.acceptAtMs = Number.POSITIVE_INFINITY;
     if (tracked.stale) return;
     const data = {
-      task_id: input.taskId,
-      attempt: input.attempt,
+      ...ref,
       started_at: input.startedAtWallMs,
+      ...(input.isInit && { is_preparing: true }),
     };
     this.#send({ message_type: 'task_progress', data });
   }
@@ -745,9 +752,7 @@ export class Executor {
     tracked.result = attemptResult(
       { ...assignment, spec: timedSpec(assignment) },
       ending,
-      tracked.isUnhealthy && ending
-        ? { ...input.outcome, reason_code: 'unhealthy' satisfies AttemptReasonCode }
-        : input.outcome,
+      reportedOutcome(tracked, input.outcome),
       input.interrupted,
     );
     if (input.outcome.execution_ms >= lossCountResetMs) tracked.recentRestarts = 0;
@@ -843,6 +848,13 @@ export class Executor {
       this.#end(nowMs, tracked, 'preempted', reason, 'SIGTERM');
   }
 
+  #recalled(nowMs: number, input: Extract<ExecutorInput, { type: 'recalled' }>): void {
+    const tracked = this.#current(input);
+    if (!tracked || !mayRun(tracked) || tracked.ending) return;
+    tracked.isRecalled = true;
+    this.#end(nowMs, tracked, 'returned', input.reason, 'SIGTERM');
+  }
+
   /**
    * Stops an attempt that the controller has superseded, without reporting a result. An `exclusive`
    * attempt gets no grace period, because its successor may already be running.
@@ -936,6 +948,18 @@ function demandOfAssignment({
   return demandOf(spec, null, { account, role, hasHostNetwork });
 }
 
+/** Adds the reason for which the node has stopped the attempt. */
+function reportedOutcome(
+  { ending, isUnhealthy, isRecalled }: TrackedAttempt,
+  outcome: AttemptOutcome,
+): AttemptOutcome {
+  if (ending === null) return outcome;
+  if (isUnhealthy) return { ...outcome, reason_code: 'unhealthy' satisfies AttemptReasonCode };
+  if (!isRecalled) return outcome;
+  const code = 'given_back' satisfies AttemptReasonCode;
+  return { exit_code: null, execution_ms: 0, reason_code: code, never_launched: true };
+}
+
 function reportedPhase({ phase, isConcealed }: TrackedAttempt): Phase {
   return phase === 'running' && isConcealed ? 'starting' : phase;
 }
@@ -1004,10 +1028,9 @@ export type ExecutorInput =
       readonly runningForMs: number;
       /** Whether a previous daemon paused the process. */
       readonly isPaused?: boolean;
-      /**
-       * Whether the process is a setup command. The timeout, the lease and the lending rules apply to it.
-       * Its start is not reported to the controller, so that no request or terminal reaches it.
-       */
+      /** Whether the process is a setup command. The timeout, the lease and the lending rules apply to it. */
+      readonly isInit?: boolean;
+      /** Whether that start is not reported to the controller, so that no request or terminal reaches it. */
       readonly isConcealed?: boolean;
     }
   /** The inputs could not be fetched, or the process could not be started. */
@@ -1025,6 +1048,13 @@ export type ExecutorInput =
       /** Whether the driver has taken the attempt out of its bundle's queue. */
       readonly isGivenBack?: boolean;
       readonly lost: boolean;
+    }
+  /** The controller has sent `task_recall`, and the task's own command has not been launched. */
+  | {
+      readonly type: 'recalled';
+      readonly taskId: string;
+      readonly attempt: number;
+      readonly reason: string;
     }
   /** A `pause` or `resume` command has failed. */
   | {

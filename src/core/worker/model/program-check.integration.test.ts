@@ -1,9 +1,12 @@
 /** Runs command lines with the check for their first program in a real shell. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { test } from 'node:test';
 import { parseScript, scriptArguments } from '../../tasks/arrays/model/placeholders.ts';
-import { missingProgramOf, withProgramCheck } from './program-check.ts';
+import { foreignProgramOf, missingProgramOf, withProgramCheck } from './program-check.ts';
 
 function run([program = '', ...args]: readonly string[]) {
   const { status, stdout, stderr } = spawnSync(program, args, { encoding: 'utf8' });
@@ -56,4 +59,22 @@ test('every other line behaves as it does without the check, and counts as start
     assert.equal(missing, undefined, line);
     assert.deepEqual(checked, plain, line);
   }
+});
+
+test('a program for another architecture has not started, unless the line has run something else', (t) => {
+  const directory = mkdtempSync(join(tmpdir(), 'foreign-'));
+  t.after(() => rmSync(directory, { recursive: true }));
+  const tool = join(directory, 'tool');
+  const binary = readFileSync('/bin/sh');
+  binary.writeUInt16LE(0x7777, 18);
+  writeFileSync(tool, binary, { mode: 0o755 });
+  const foreignIn = (...command: string[]) => {
+    // Like a sandbox, `env` starts the command with execvp.
+    const { status, stderr } = run(['env', ...command]);
+    return foreignProgramOf({ taskId: 't1', spec: { command } }, status, stderr);
+  };
+  assert.equal(foreignIn(tool, '3'), tool);
+  assert.equal(foreignIn('sh', '-c', `${tool} 3 && echo done`), tool);
+  assert.equal(foreignIn('sh', '-c', `true && ${tool}`), undefined);
+  assert.equal(foreignIn('sh', '-c', `true; ${tool}`), undefined);
 });

@@ -50,3 +50,33 @@ export function missingProgramOf(
     ? program
     : undefined;
 }
+
+/**
+ * The errors for a program that the kernel cannot execute: those of dash and bash, that of runc, and that of
+ * a shell to which `execvp` has passed the binary as a script. The group is the program.
+ */
+const formatErrors = [
+  /^(?:\S*\/)?(?:ba|da|z)?sh: (?:(?:line )?\d+: )?(?:exec: )?(\S+): (?:cannot execute binary file: )?Exec format error\n$/,
+  /^exec (\S+): exec format error\n$/,
+  /^(\S+): \1: cannot execute binary file\n$/,
+  /^(\S+): (?:line )?1: (?:[Ss]yntax error|\W*ELF)/,
+];
+
+/** Returns the command's first program if that is built for another architecture, so that nothing has run. */
+export function foreignProgramOf(
+  { spec }: Checked,
+  exitCode: number | null,
+  stderr: string,
+): string | undefined {
+  if (exitCode === 0 || exitCode === null) return undefined;
+  const isScript = scriptOf(spec.command) !== undefined;
+  const program = isScript ? firstProgramOf(spec) : spec.command[0];
+  const named = formatErrors.map((pattern) => pattern.exec(stderr)?.[1]).find(Boolean);
+  return program !== undefined && named !== undefined && basename(named) === basename(program)
+    ? program
+    : undefined;
+}
+
+function basename(path: string): string {
+  return path.slice(path.lastIndexOf('/') + 1);
+}

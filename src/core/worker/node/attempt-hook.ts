@@ -80,7 +80,7 @@ export interface Attempt {
 
 export interface PreparingAttempt extends Attempt {
   readonly isolationLevel: IsolationLevel;
-  /** Aborted when the attempt is to be stopped. */
+  /** Aborted when the attempt is stopped, or recalled for another node. A hook must then stop waiting. */
   readonly abort: AbortSignal;
   /**
    * Runs an init command in the attempt's directory, like an init container in Kubernetes, and resolves with

@@ -17,7 +17,7 @@ import type {
 } from '../../task-files/ports/attempt-directories.ts';
 import type { WorkFiles } from '../../task-files/ports/work-files.ts';
 import { networkHint } from '../model/network-hint.ts';
-import { missingProgramOf } from '../model/program-check.ts';
+import { foreignProgramOf, missingProgramOf } from '../model/program-check.ts';
 
 /** The longest reason that the control link accepts. */
 export const reasonLengthMax = 4000;
@@ -70,10 +70,12 @@ export async function readReport(
   const ignoresOom = exit.exitCode === 0 && assignment.spec.on_oom === 'continue';
   const errorText = exit.exitCode === 0 ? '' : Buffer.from(stderr.tail_base64, 'base64').toString();
   const missing = missingProgramOf(assignment, exit.exitCode, errorText);
-  const neverRan = exit.neverRan === true || missing !== undefined;
+  const foreign =
+    stdout.size_bytes === 0 ? foreignProgramOf(assignment, exit.exitCode, errorText) : undefined;
+  const neverRan = exit.neverRan === true || (missing ?? foreign) !== undefined;
   const failure = ignoresOom
     ? undefined
-    : ((await diagnoseFailure(workFiles, attempt, { errorText, missing, neverRan })) ??
+    : ((await diagnoseFailure(workFiles, attempt, { errorText, missing, foreign, neverRan })) ??
       exit.reason);
   const reason = failure ?? readError;
   return {
@@ -127,6 +129,8 @@ interface Symptoms {
   readonly errorText: string;
   /** See `missingProgramOf`. */
   readonly missing: string | undefined;
+  /** See `foreignProgramOf`. */
+  readonly foreign: string | undefined;
   readonly neverRan: boolean;
 }
 
@@ -134,22 +138,25 @@ interface Symptoms {
 async function diagnoseFailure(
   workFiles: WorkFiles,
   { assignment, exit }: Exited,
-  { errorText, missing, neverRan }: Symptoms,
+  { errorText, missing, foreign, neverRan }: Symptoms,
 ): Promise<string | undefined> {
   const { spec } = assignment;
   const { exitCode, reason, isolationLevel } = exit;
   if (exitCode === 0) return undefined;
   const { inputs = [], image, ports } = spec;
-  const command = missing === undefined ? spec.command : [missing];
+  const program = missing ?? foreign;
+  const command = program === undefined ? spec.command : [program];
   const network = spec.host_network || (spec.network ?? ports !== undefined);
   const files = inputs.map(({ path }) => path);
   // The diagnosis is optional, so its failure must not replace the attempt's result.
   const diagnosis =
     image === undefined &&
     (await workFiles
-      .explainStartFailure(assignment, { command, files, exitCode, neverRan })
+      .explainStartFailure(assignment, { command, files, exitCode, neverRan: neverRan && !foreign })
       .catch(() => undefined));
   if (diagnosis) return neverRan ? notStarted + diagnosis : diagnosis;
+  if (foreign !== undefined)
+    return `${notStarted}exec format error: ${foreign} is not built for the architecture of this node`;
   if (reason !== undefined || network || !isSandboxed(isolationLevel)) return undefined;
   return networkHint(errorText);
 }

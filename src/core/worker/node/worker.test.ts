@@ -7,7 +7,7 @@ import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import type { DriverEvents, DriverExit, Launch } from '../../../execution/ports.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { OutgoingMessage } from '../../../platform/link/model/messages.ts';
-import { assignDraft, cancelDraft } from '../../scheduler/outbox.ts';
+import { assignDraft, cancelDraft, recallDraft } from '../../scheduler/outbox.ts';
 import { defaultPolicy } from '../../scheduler/placement/node-policy.ts';
 import { message, newRecord } from '../../scheduler/testing/cluster.ts';
 import type {
@@ -144,6 +144,7 @@ async function startWorker(
         ),
       ),
     cancel: () => receive(cancelDraft({ task_id: 't', attempt: 1 }, 'SIGTERM', false)),
+    recall: () => receive(recallDraft({ task_id: 't', attempt: 1 }, 'moved')),
     acknowledge: () =>
       receive({ message_type: 'ack', data: { original_message_id: 't/1/result' } }),
     start: (ageMs = 0) => events?.started(key, 0, ageMs),
@@ -318,6 +319,30 @@ test('an init command runs before later hooks, which do not see its start or exi
   rig.start();
   assert.deepEqual(rig.calls(), ['a.started', 'b.started']);
   assert.equal(rig.worker.attempts()[0]?.state, 'running');
+});
+
+test('a recall gives back an attempt that waits in a hook or runs an init command', async (t) => {
+  const waiting = await startWorker(t, {
+    b: { prepare: async ({ abort }) => void (await once(abort, 'abort')) },
+  });
+  const building = await startWorker(t, { a: initHook });
+  await Promise.all([waiting.assign(), building.assign()]);
+  building.start();
+  await Promise.all([waiting.recall(), building.recall()]);
+  await building.exit();
+  for (const rig of [waiting, building]) {
+    assert.deepEqual(rig.results(), [['returned', 'moved']]);
+    assert.equal(rig.outcomes()[0]?.reason_code, 'given_back');
+    assert.ok(rig.launches.every(({ command }) => command[0] === 'init'));
+  }
+});
+
+test('a recall is ignored once the command has been launched, even before it has started', async (t) => {
+  const rig = await startWorker(t);
+  await rig.assign();
+  rig.calls();
+  await rig.recall();
+  assert.deepEqual([rig.calls(), rig.results()], [[], []]);
 });
 
 test('the failure of an init command is the result of the attempt', async (t) => {

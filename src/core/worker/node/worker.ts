@@ -84,6 +84,8 @@ interface ActiveAttempt {
   startedMs: number;
   /** Whether this daemon is preparing the attempt, and the driver has accepted none of its commands. */
   isUnlaunched: boolean;
+  /** Whether this daemon is preparing the attempt, and has not launched the task's own command. */
+  isRecallable: boolean;
   /** The last of the attempt's commands that has started. */
   started: 'none' | 'init' | 'main';
   pauses: Pauses;
@@ -381,6 +383,11 @@ export class Worker {
         this.#deps.log.info('cancelling an attempt', { requestId, taskId, attempt });
       this.#find({ taskId, attempt })?.uploadAbort?.abort();
     }
+    if (message.message_type === 'task_recall') {
+      const { task_id: taskId, attempt, reason } = message.data;
+      if (this.#find({ taskId, attempt })?.isRecallable)
+        this.#handle({ type: 'recalled', taskId, attempt, reason });
+    }
     this.#handle({ type: 'message', message });
   }
 
@@ -481,6 +488,7 @@ export class Worker {
       retained: { output: true, work: false },
       startedMs: this.#deps.clock.now(),
       isUnlaunched: false,
+      isRecallable: false,
       started: 'none',
       pauses: { totalMs: 0, ranMs: null },
       pausing: Promise.resolve(),
@@ -517,6 +525,7 @@ export class Worker {
     const attempt = this.#track(saved?.assignment ?? assigned);
     attempt.directory = earlierDirectory;
     attempt.isUnlaunched = restarts === 0;
+    attempt.isRecallable = restarts === 0;
     try {
       const kept = spec.container_id
         ? await this.#deps.housekeeping.containerLevel(spec.container_id)
@@ -608,6 +617,7 @@ export class Worker {
       if (assignment.bundle && attempt.isUnlaunched && this.#executor?.isClosed) throw givenBack();
       // A setup command's directory is being observed, so its files cannot move into a shared sandbox.
       const { series: _, ...unshared } = settings;
+      if (attempt.onInitExit === null) attempt.isRecallable = false;
       await driver.launch(attempt.onInitExit ? unshared : settings);
       attempt.isUnlaunched = false;
       // If the attempt was stopped during the launch, signal it again: the first signal may have
@@ -746,6 +756,7 @@ export class Worker {
       startedAtWallMs: startedAt,
       runningForMs: pauses.ranMs ?? Math.max(0, ageMs - pauses.totalMs),
       isPaused,
+      isInit,
       // Do not report a service or terminal as started during an init command, or it would receive
       // requests or input too early.
       isConcealed: isInit && (spec.terminal === true || spec.lifetime === 'service'),
