@@ -15,6 +15,9 @@ import type { View } from './render/column.ts';
 export const formats = ['table', 'json', 'csv', 'tsv'] as const;
 export type Format = (typeof formats)[number];
 
+/** Failures that are closer together than this belong to one outage, which is reported once. */
+const outageGapMs = 30_000;
+
 /** Flags that every command accepts. */
 export interface GlobalOptions {
   readonly format: Format;
@@ -129,7 +132,13 @@ export class Cli {
       if (progress !== lastProgress) void this.note(progress).catch(() => {});
       lastProgress = progress;
     };
-    this.#remote ??= await connect({ ...options, onRateLimit, onPreparing });
+    let lastOutageMs = Number.NEGATIVE_INFINITY;
+    const onOutage = ({ message }: MusterError) => {
+      if (performance.now() - lastOutageMs > outageGapMs)
+        void this.note(`muster: ${printable(message)}; reconnecting …`).catch(() => {});
+      lastOutageMs = performance.now();
+    };
+    this.#remote ??= await connect({ ...options, onRateLimit, onPreparing, onOutage });
     return this.#remote;
   }
 

@@ -37,6 +37,11 @@ export type ConnectOptions = {
   readonly onRateLimit?: (error: MusterError) => void;
   /** Called every few seconds while a change waits for its preparations, such as the download of an image. */
   readonly onPreparing?: (progress: string) => void;
+  /**
+   * Makes uploads and downloads wait without a time limit if the controller becomes unavailable. Called
+   * before each retry.
+   */
+  readonly onOutage?: (error: MusterError) => void;
   /** The local name of the login that the key comes from, for error messages. */
   readonly loginName?: string;
 } & (
@@ -287,6 +292,7 @@ export async function connect(
     trace: parseTraceContext(options.traceparent, options.tracestate),
     onRateLimit: options.onRateLimit,
     onPreparing: options.onPreparing,
+    onOutage: options.onOutage,
     apiKey: options.apiKey,
     loginName: options.loginName,
     ...(options.timeoutMs !== undefined && { responseTimeoutMs: options.timeoutMs }),

@@ -101,6 +101,11 @@ export function controllerFailure(error: unknown, origin: string): unknown {
 
 const timeoutCodes = ['ANSWER_TIMEOUT', 'PAUSE_TIMEOUT'];
 
+/** Returns whether the server could not be reached, or cannot serve the request for now. */
+export function isOutage(error: unknown): error is MusterError {
+  return error instanceof MusterError && (error.code === 'UNAVAILABLE' || error.code === 'TIMEOUT');
+}
+
 /** Returns whether the connection was lost after the request was sent. */
 export function isConnectionReset(error: unknown): boolean {
   return error instanceof MusterError && isLost(error.cause);

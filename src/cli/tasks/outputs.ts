@@ -119,6 +119,8 @@ export async function fetchOutputs(
     directory,
     globs,
     beforeSave,
+    array,
+    signal,
     read = (path) =>
       client.readOutput(
         taskId,
@@ -127,6 +129,10 @@ export async function fetchOutputs(
       ),
   }: {
     readonly beforeSave?: BeforeSave | undefined;
+    /** The task's job array, which the hints then name. */
+    readonly array?: string;
+    /** Stops the download. With it, the caller handles Ctrl-C itself. */
+    readonly signal?: AbortSignal | undefined;
     readonly read?: (path: string) => Promise<Readable>;
     readonly files: readonly StoredEntry[];
     readonly directory: string;
@@ -135,9 +141,7 @@ export async function fetchOutputs(
   },
 ): Promise<void> {
   if (files.length === 0) return;
-  const { LayoutWriter, retryTransfer, saveOutput, saveOutputs } = await import(
-    '../../client/files.ts'
-  );
+  const { LayoutWriter, saveOutput, saveOutputs } = await import('../../client/files.ts');
   const total = files.reduce((sum, file) => sum + file.size_bytes, 0);
   const bar = showTransfer(cli, 'downloading', total);
   const isWanted = (path: string) => globs.length === 0 || matchesPatterns(globs, path);
@@ -146,18 +150,15 @@ export async function fetchOutputs(
     for (const entry of files) if (!isRegularFile(entry)) await layout.add(entry);
     for (const file of files.filter(isRegularFile)) {
       const open = () => read(file.path);
-      await withInterruptCleanup(cli.remoteCaller, (signal) => {
-        const save = file.packed_files === undefined ? saveOutput : saveOutputs;
-        return retryTransfer<unknown>(
-          (onBytes) =>
-            save(open, file, directory, { onBytes, isWanted, layout, signal, beforeSave }),
-          bar.add,
-        );
-      });
+      const save = file.packed_files === undefined ? saveOutput : saveOutputs;
+      const options = { onBytes: bar.add, isWanted, layout, beforeSave };
+      const download = async (stop: AbortSignal) =>
+        void (await save(open, file, directory, { ...options, signal: stop }));
+      await (signal ? download(signal) : withInterruptCleanup(cli.remoteCaller, download));
     }
     await noteSkippedLinks(cli, await layout.finish());
   } catch (error) {
-    throw withFetchHint(error, taskId);
+    throw withFetchHint(error, array ?? taskId);
   } finally {
     await bar.end();
   }
@@ -231,12 +232,12 @@ export function fetchHint(taskId: string): string {
   return `${commandName()} fetch ${taskId}`;
 }
 
-function withFetchHint(error: unknown, taskId: string): MusterError {
+function withFetchHint(error: unknown, id: string): MusterError {
   const { code, suggestion } = toMusterError(error);
   const hint =
     code === 'NOT_FOUND'
-      ? `the files have expired; recreate them with: ${commandName()} tasks retry ${taskId}`
-      : `the files are still stored in the cluster: ${fetchHint(taskId)}`;
+      ? `the files have expired; recreate them with: ${commandName()} tasks retry ${id}`
+      : `the files are still stored in the cluster: ${fetchHint(id)}`;
   return reworded(error, {
     suggestion: suggestion === undefined ? hint : `${suggestion}; ${hint}`,
   });
