@@ -1,7 +1,7 @@
 /** Writing to stdout and stderr: backpressure, colours and sanitising of task output. */
 import { MusterError } from '../lib/errors.ts';
 import { printable } from '../lib/printable.ts';
-import type { OutputStream } from './environment.ts';
+import { hasLostTerminal, type OutputStream } from './environment.ts';
 
 /** Thrown when the output can no longer be written. It ends the command. */
 export class OutputClosed extends Error {
@@ -15,6 +15,11 @@ export class OutputClosed extends Error {
     super('the output is closed');
     this.name = 'OutputClosed';
     this.failure = failure;
+  }
+
+  /** Whether the reader has closed the pipe, for a reason other than the loss of its terminal. */
+  get isDeliberate(): boolean {
+    return this.failure === undefined && !hasLostTerminal();
   }
 }
 
@@ -38,6 +43,8 @@ export class Output {
   readonly color: boolean;
   readonly #decoder = new TextDecoder();
   #pendingEscape = '';
+  /** Whether to discard what cannot be written because the terminal has been closed. */
+  outlivesTerminal = false;
 
   constructor(stream: OutputStream, color: boolean) {
     this.#stream = stream;
@@ -58,7 +65,9 @@ export class Output {
   async write(data: string | Uint8Array): Promise<void> {
     if (data.length === 0) return;
     await new Promise<void>((resolve, reject) => {
-      this.#stream.write(data, (error) => (error ? reject(closedBy(error)) : resolve()));
+      this.#stream.write(data, (error) =>
+        error && !(this.outlivesTerminal && this.isTty) ? reject(closedBy(error)) : resolve(),
+      );
     });
   }
 

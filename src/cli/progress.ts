@@ -104,3 +104,8 @@ export function whileNoting<Result>(
 ): Promise<Result> {
   return withReminders(work, text, (line) => void cli.note(line).catch(() => {}));
 }
+
+/** The prefix for a message that may arrive while a progress bar is shown. */
+export function clearProgress({ err }: Cli): string {
+  return err.isTty ? clearLine : '';
+}

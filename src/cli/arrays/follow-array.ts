@@ -1,4 +1,4 @@
-/** Follows a job array: prints each task's output as it ends, fetches files and handles Ctrl-C. */
+/** Follows a job array: prints each task's output as it ends, and fetches its files. */
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
@@ -13,22 +13,15 @@ import { resultsMax } from '../../core/tasks/arrays/limits.ts';
 import { describeNodeShares } from '../../core/tasks/arrays/model/node-shares.ts';
 import { isRegularFile } from '../../domain/tasks/file-tree.ts';
 import { shellWords } from '../../lib/command-text.ts';
-import { errorText, MusterError, toMusterError } from '../../lib/errors.ts';
+import { errorText, MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import { type Cli, commandName } from '../cli.ts';
-import { onInterrupt } from '../environment.ts';
-import { type Output, OutputClosed } from '../output.ts';
+import type { Output } from '../output.ts';
 import { showProgress } from '../progress.ts';
-import { canPrompt, promptLine } from '../prompt.ts';
 import { type FailureHints, failureHints, type UploadHint } from '../tasks/failure-hints.ts';
+import { signalExitCode, taskExitCode, undeclaredNotice } from '../tasks/notices.ts';
 import {
-  disconnectReporter,
-  printStatus,
-  signalExitCode,
-  taskExitCode,
-  undeclaredNotice,
-} from '../tasks/notices.ts';
-import {
+  fetchHint,
   fetchOutputs,
   fetchRetainedFiles,
   normalizeGlob,
@@ -36,6 +29,7 @@ import {
   selectOutputs,
   storedOutputs,
 } from '../tasks/outputs.ts';
+import { Departure } from './departure.ts';
 import { decisiveRank, followRanks } from './follow-ranks.ts';
 import { keepReplaced } from './replaced-files.ts';
 
@@ -46,8 +40,6 @@ const explainAfterMs = 1000;
 /** The pause between pages while results keep arriving. A request costs about as much as a short task. */
 const pageIntervalMs = 100;
 const unpacedResults = 16;
-/** Retry delay while the controller is unreachable. */
-const retryDelayMs = 1000;
 /** Number of failures that are reported individually. The final summary counts all of them. */
 const reportedFailuresMax = 10;
 /** Number of characters of an item that a failure notice shows. */
@@ -97,7 +89,6 @@ export async function readArray(
 ): Promise<JobArrayView> {
   const { keepOrder = false, isOnce = false, isSilent = false, files } = options;
   const order = keepOrder ? 'index' : 'ended';
-  const show = disconnectReporter(cli);
   let after: number | undefined;
   let bar: { readonly count: ReturnType<typeof showProgress>; shown: number } | undefined;
   let resultCount = 0;
@@ -106,33 +97,18 @@ export async function readArray(
   try {
     for (;;) {
       const timeout_ms = isOnce ? 0 : explainer.timeoutMs();
-      const response = await client
-        .request('GET /arrays/:id/results', {
-          id,
-          order,
-          after,
-          timeout_ms,
-          ...(files !== undefined && { files: true }),
-        })
-        .catch((error: unknown) => {
-          const { code } = toMusterError(error);
-          if (isOnce || (code !== 'UNAVAILABLE' && code !== 'TIMEOUT')) throw error;
-          show(toMusterError(error));
-          return null;
-        });
+      const query = { id, order, after, timeout_ms, ...(files && { files: true }) } as const;
+      const { array, results } = await client.outlastOutage(() =>
+        client.request('GET /arrays/:id/results', query),
+      );
       if (signal?.aborted) throw new MusterError('UNAVAILABLE', 'stopped following the job array');
-      if (response === null) {
-        await delay(retryDelayMs);
-        continue;
-      }
-      const { array, results } = response;
       bar ??= { count: showProgress(cli, id, array.count, String), shown: 0 };
       for (const result of results) {
         await bar.count.end();
         const tag = options.tagOf?.(result.task.index ?? 0) ?? '';
         if (!isSilent)
           await printResult(cli, client, result, array.outputs_keyed_by === 'node', tag);
-        if (files) await fetchFilesOf(cli, client, result, array, files);
+        if (files) await fetchFilesOf(cli, client, result, array, { ...files, signal });
         if (files?.all) await fetchUndeclared(cli, client, result.task, array, files);
         options.onResult?.(result.task);
         after = keepOrder ? (result.task.index ?? 0) : result.rank;
@@ -185,9 +161,8 @@ function resultsDeleted({ id, count }: JobArrayView, foundCount: number): Muster
 }
 
 /**
- * Follows a job array until it ends. At a terminal, Ctrl-C prompts whether to cancel or detach;
- * otherwise it cancels, and a second Ctrl-C exits without waiting. Resolves with the exit code,
- * which is 1 unless all tasks completed. A multi-node job has that of the rank that failed first.
+ * Follows a job array until it ends or the user leaves; see `Departure`. Resolves with the exit code, which
+ * is 1 unless all tasks completed. A multi-node job has that of the rank that failed first.
  */
 export async function followArray(
   cli: Cli,
@@ -195,18 +170,11 @@ export async function followArray(
   { id, is_multi_node: isMultiNode }: Pick<JobArrayView, 'id' | 'is_multi_node'>,
   options: Omit<FollowArrayOptions, 'onResult'>,
 ): Promise<number> {
-  const detached = new AbortController();
-  let interrupted: NodeJS.Signals | undefined;
-  const cancel = () => client.request('POST /arrays/:id/cancel', { id }).catch(() => {});
-  const detaching = Promise.withResolvers<'left'>();
-  const detach = () => {
-    detached.abort();
-    detaching.resolve('left');
-  };
-  const release = watchInterrupts(cli, id, detach, (signal) => {
-    interrupted = signal;
-    void cancel();
-  });
+  const comeBack = options.files
+    ? `fetch its outputs with: ${arrayFetchHint(id, options.files.directory)} --follow`
+    : `follow it with: ${commandName()} tasks logs ${id} --follow`;
+  using departure = new Departure(cli, client, { id, isMultiNode, comeBack });
+  const { signal } = departure;
   let reusedCount = 0;
   let outputCount = 0;
   let undeclared: string | undefined;
@@ -220,18 +188,12 @@ export async function followArray(
   try {
     let ranks: readonly TaskView[] = [];
     const read = async () => {
-      if (isMultiNode) ranks = await followRanks(cli, client, { id }, detached.signal);
+      if (isMultiNode) ranks = await followRanks(cli, client, { id }, signal);
       const isSilent = isMultiNode || options.isSilent === true;
-      return await readArray(cli, client, id, { ...options, isSilent, onResult }, detached.signal);
+      return await readArray(cli, client, id, { ...options, isSilent, onResult }, signal);
     };
-    const reading = read();
-    const array = await Promise.race([reading, detaching.promise]);
-    if (array === 'left') {
-      reading.catch(() => {});
-      const what = `detached; the job array ${interrupted === undefined ? 'keeps running' : 'is being cancelled'}`;
-      await cli.note(`muster: ${what}; follow it with: ${commandName()} tasks logs ${id} --follow`);
-      return signalExitCode('SIGINT');
-    }
+    const array = await departure.unlessLeft(read());
+    if (typeof array === 'number') return array;
     if (reusedCount > 0) await cli.note(`muster: reused ${reusedCount} of ${array.count} results`);
     if (options.files && outputCount > 0) await noteResults(cli, array, options.files.directory);
     if (undeclared) await cli.note(undeclared);
@@ -245,52 +207,17 @@ export async function followArray(
     if (culprit) await cli.note(rankNotice(id, culprit, mayRetry));
     else await printSummary(cli, array, mayRetry);
     for (const hint of hints?.lines ?? []) await cli.note(hint);
-    if (interrupted !== undefined) return signalExitCode(interrupted);
+    if (departure.cancelledBy) return signalExitCode(departure.cancelledBy);
     if (culprit) return taskExitCode(culprit);
     return array.state === 'completed' ? 0 : 1;
   } catch (error) {
-    if (!(error instanceof OutputClosed)) throw error;
-    await cancel();
-    if (error.failure) throw error;
-    return signalExitCode('SIGPIPE');
-  } finally {
-    release();
+    return await departure.afterFailure(error);
   }
 }
 
-/** Installs the interrupt handler. Returns a function that removes it. */
-function watchInterrupts(
-  cli: Cli,
-  id: string,
-  detach: () => void,
-  cancel: (signal: NodeJS.Signals) => void,
-): () => void {
-  const finished = new AbortController();
-  let isPrompting = false;
-  let isCancelled = false;
-  const stop = (signal: NodeJS.Signals) => {
-    isCancelled = true;
-    printStatus(cli, `muster: cancelling ${id}; press Ctrl-C again to exit without waiting`);
-    cancel(signal);
-  };
-  const promptCancel = async () => {
-    isPrompting = true;
-    const question = `\nmuster: cancel all tasks of ${id}? [Y/n] (n: detach and leave them running) `;
-    const response = await promptLine(question, finished.signal);
-    isPrompting = false;
-    if (finished.signal.aborted) return;
-    if (/^n/i.test(response)) detach();
-    else stop('SIGINT');
-  };
-  const release = onInterrupt(cli.remoteCaller, (signal) => {
-    if (isCancelled) detach();
-    else if (signal !== 'SIGINT' || !canPrompt(cli)) stop(signal);
-    else if (!isPrompting) void promptCancel();
-  });
-  return () => {
-    finished.abort();
-    release();
-  };
+/** Returns the command that fetches a job array's files into a directory. */
+function arrayFetchHint(id: string, directory: string): string {
+  return fetchHint(id) + (directory === '.' ? '' : ` --into ${shellWords([directory])}`);
 }
 
 function causeOf({ reason, signal, exit_code }: TaskView): string {
@@ -371,7 +298,7 @@ async function* logOf(
   id: string,
   stream: OutputStreamName,
 ): AsyncGenerator<Uint8Array> {
-  const body = await client.readLog(id, { stream });
+  const body = await client.outlastOutage(() => client.readLog(id, { stream }));
   let readBytes = 0;
   try {
     // Without an encoding, the body yields buffers.
@@ -381,7 +308,7 @@ async function* logOf(
     }
   } catch (error) {
     if (body.errored === null) throw error;
-    for await (const event of client.followLog(id, { stream })) {
+    for await (const event of client.followLog(id, { stream, retryTimeoutMs: Infinity })) {
       if (event.type === 'log') yield event.bytes.subarray(Math.max(0, readBytes - event.offset));
     }
   }
@@ -435,7 +362,12 @@ async function fetchFilesOf(
   client: MusterClient,
   { task, declared_outputs: declared, files: included = [], values }: JobArrayResultView,
   array: JobArrayView,
-  { patterns, directory, onFiles }: ArrayFetchOptions,
+  {
+    patterns,
+    directory,
+    onFiles,
+    signal,
+  }: ArrayFetchOptions & { readonly signal: AbortSignal | undefined },
 ): Promise<void> {
   const outputs = await storedOutputs(cli, task);
   if (outputs.length === 0) return;
@@ -467,7 +399,15 @@ async function fetchFilesOf(
   };
   const beforeSave =
     array.outputs_keyed_by === 'name' ? keepReplaced(cli, array.id, into) : undefined;
-  await fetchOutputs(cli, client, task.id, { files, directory: into, globs, read, beforeSave });
+  await fetchOutputs(cli, client, task.id, {
+    files,
+    directory: into,
+    globs,
+    read,
+    beforeSave,
+    array: array.id,
+    signal,
+  });
   onFiles?.(files.filter(isRegularFile).length);
 }
 

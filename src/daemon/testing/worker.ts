@@ -120,6 +120,17 @@ export class TestWorker {
     return () => clearInterval(timer);
   }
 
+  /** Like `stayOnline`, but keeps the running attempts. */
+  sendHeartbeats(): () => void {
+    const timer = setInterval(() => this.#sendHeartbeat(), registration.heartbeat_ms).unref();
+    return () => clearInterval(timer);
+  }
+
+  #sendHeartbeat(): void {
+    const data = { system_metrics: {}, status: 'online', active_tasks: 0, last_activity: null };
+    this.#send({ message_type: 'heartbeat', data } as OutgoingMessage);
+  }
+
   disconnect(): void {
     this.#cluster.nodeDirectory.disconnect(this.#joined.nodeId, this.#session);
   }
@@ -171,8 +182,7 @@ export class TestWorker {
   ): Promise<{ readonly task_id: string; readonly attempt: number }> {
     // Send a heartbeat first. On a busy machine, the previous one may be so old that the controller
     // assigns no task to this worker.
-    const data = { system_metrics: {}, status: 'online', active_tasks: 0, last_activity: null };
-    this.#send({ message_type: 'heartbeat', data } as OutgoingMessage);
+    this.#sendHeartbeat();
     const { task_id, attempt } = (await this.next('task_assign')).data.task;
     this.#send({ message_type: 'task_accepted', data: { task_id, attempt } });
     this.#send({
