@@ -129,7 +129,7 @@ test('a project keeps its owner, with its secrets and files', async () => {
   assert.equal(cluster.modules.secrets.secrets.find('blog_key')?.owner, 'user:dora');
 });
 
-test("an admin's own backup gets new domains and links only with approval", async () => {
+test("an admin's own backup gets new domains, models and links only with approval", async () => {
   const spec = { command: ['web'], ports: { http: {} }, volumes: { 'site-data': '/data' } };
   await complete(anna, 'services', { name: 'site', spec, domains: ['site.example.org'] });
   const web = { image: `web@sha256:${'a'.repeat(64)}`, ports: ['80'], volumes: ['data:/data'] };
@@ -155,18 +155,25 @@ test("an admin's own backup gets new domains and links only with approval", asyn
     if (!text.includes('.example.org')) continue;
     const forged = JSON.parse(text);
     for (const member of forged.definition.running ?? []) {
-      if (member.key === 'job') member.spec.links = { site: 80 };
+      if (member.key === 'job') member.spec.links = { site: 80, later: 80, 'store-web': 80 };
     }
+    const { service, project } = forged.definition;
+    if (service) Object.assign(service, { models: ['chat'], spec: { ...spec, links: { later: 80 } } });
+    else Object.assign(project.service_settings.web, { models: ['code'], auth: {} });
     node.manifests.set(
       id,
       `${JSON.stringify(forged).replaceAll('.example.org', '.example.net')}\n`,
     );
   }
   assert.deepEqual(await approvalsFor('volumes/site/restore', 'nas:/site'), [
+    'service:later',
     'domain:site.example.net',
+    'model:chat',
   ]);
   assert.deepEqual(await approvalsFor('volumes/store/restore', 'nas:/store'), [
     'service:site',
+    'service:later',
     'domain:store.example.net',
+    'model:code',
   ]);
 });

@@ -32,7 +32,7 @@ import { dataNodeOf, type ServiceRecord } from '../../services/model/service.ts'
 import type { ApplicationRef } from '../../volumes/model/application.ts';
 import { SavedProject } from '../api.ts';
 import { type AccessContext, outsideAccessOf } from '../model/access.ts';
-import { newDomainsOf } from '../model/translate/gateway.ts';
+import { type GatewayNames, newGatewayNamesOf } from '../model/translate/gateway.ts';
 import { Deployment } from './deployment.ts';
 import type { Restored } from './deployment-input.ts';
 import type { ImageChoice } from './images.ts';
@@ -188,18 +188,19 @@ export async function needsOf(
   const spec = { ...service.spec, name: terms.name };
   return {
     services: [{ spec, domains: service.domains }],
-    access: newServiceAccess(deps, spec, service.domains),
+    access: newServiceAccess(deps, spec, service),
   };
 }
 
 /** The access that the present service of that name lacks. */
-function newServiceAccess(deps: ProjectDeps, spec: TaskSpec, domains?: readonly string[]) {
+function newServiceAccess(deps: ProjectDeps, spec: TaskSpec, names: GatewayNames) {
   const known = deps.services.find(spec.name ?? '');
   const context: AccessContext = {
-    isOutside: (kind, other) => kind === 'secret' || deps[`${kind}s`].find(other) !== undefined,
+    // The restore creates a missing volume, but a link reaches a service that is created later.
+    isOutside: (kind, other) => kind !== 'volume' || deps.volumes.find(other) !== undefined,
   };
   const present = known ? outsideAccessOf(known.spec, context).map((it) => it.name) : [];
-  const addresses = newDomainsOf(domains, known?.gateway?.domains);
+  const addresses = newGatewayNamesOf(names, known?.gateway);
   return unapproved([...outsideAccessOf(spec, context), ...addresses], present);
 }
 
@@ -296,7 +297,7 @@ async function planService(
         requirements: { ...requirements, node: nodeNameOf(deps, nodeId) },
       }),
   };
-  const access = unapproved(newServiceAccess(deps, spec, definition.service.domains), terms.allow);
+  const access = unapproved(newServiceAccess(deps, spec, definition.service), terms.allow);
   if (access.length > 0)
     throw new MusterError('PERMISSION_DENIED', `the service ${name} in the backup needs approval`, {
       reason: needsApproval(access),

@@ -20,7 +20,7 @@ import { outsideAccessOf } from '../model/access.ts';
 import { type Host, nodePathOf } from '../model/host-paths.ts';
 import { pathWithin, resolvePath } from '../model/loader/paths.ts';
 import { missingNoLocks } from '../model/no-locks.ts';
-import { fileDomainsOf, newDomainsOf } from '../model/translate/gateway.ts';
+import { fileDomainsOf, newGatewayNamesOf } from '../model/translate/gateway.ts';
 import { obsoleteServices } from './deployment-diff.ts';
 import type { DeploymentInput, PlacedDeployment } from './deployment-input.ts';
 import { demandFor } from './deployment-placement.ts';
@@ -116,9 +116,9 @@ function isOutside(
   }
   if (kind === 'volume' && scope.externalVolumes.has(name)) return true;
   const isMember = deps[`${kind}s`].find(name)?.project?.name === project.name;
-  if (found === undefined || isMember) return false;
-  // A link bypasses sign-in, also that of the caller's own services.
-  return kind === 'service' || !deps.access.owns(caller, found);
+  // A link bypasses sign-in, also that of the caller's own services, and reaches a service that is created later.
+  if (kind === 'service') return !isMember && ![...scope.drafts.values()].some((it) => it.name === name);
+  return found !== undefined && !isMember && !deps.access.owns(caller, found);
 }
 
 const projectMountsOn = ({ placement }: PlacedDeployment, nodeId: string) =>
@@ -182,11 +182,11 @@ function commonAccess(input: PlacedDeployment, isBound: boolean): AccessItem[] {
       ),
     ),
     ...[...scope.drafts.values()].flatMap((draft) => {
-      const stored = deps.services.find(draft.name)?.gateway?.domains;
+      const stored = deps.services.find(draft.name)?.gateway;
       // The settings in a backup are no more trusted than its files.
       return input.restored
-        ? newDomainsOf(draft.options.domains, stored)
-        : fileDomainsOf(draft, stored);
+        ? newGatewayNamesOf(draft.options, stored)
+        : fileDomainsOf(draft, stored?.domains);
     }),
     ...input.joinedNetworks,
     ...imagelessAccess(input),

@@ -59,7 +59,26 @@ export function fileDomainsOf(
   return items.map((item) => ({ ...item, description }));
 }
 
-export function newDomainsOf(
+export interface GatewayNames {
+  readonly domains?: readonly string[] | undefined;
+  readonly models?: readonly string[] | undefined;
+}
+
+/** Describes the domains and models that a restore would add to a service. */
+export function newGatewayNamesOf(
+  { domains, models = [] }: GatewayNames,
+  stored: GatewayNames = {},
+): AccessItem[] {
+  const description = 'the name of a model, whose prompts the service would receive';
+  return [
+    ...newDomainsOf(domains, stored.domains),
+    ...models
+      .filter((model) => !stored.models?.includes(model))
+      .map((model) => ({ name: `model:${model}`, description })),
+  ];
+}
+
+function newDomainsOf(
   domains: readonly string[] = [],
   stored: readonly string[] = [],
 ): AccessItem[] {
