@@ -1,7 +1,15 @@
 /** Tests the grouping of failed elements. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { groupFailures } from './failures.ts';
+import { assertNoCostlier } from '../../../../../tests/support/cpu-cost.ts';
+import { groupFailures, masked } from './failures.ts';
+
+test('a value that is longer than the error costs no time', () => {
+  let count = 0;
+  // The runtime caches a regular expression by its text.
+  const masking = (length: number) => () => masked('not found', [`${count++}`.padEnd(length, '-')]);
+  assertNoCostlier('masking', masking(131_000), masking(8), 10);
+});
 
 test('failures that differ only in their item or in numbers have one cause', () => {
   const failed = (index: number, value: string, stderr: string, exitCode = 1) => {

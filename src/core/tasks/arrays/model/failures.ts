@@ -42,8 +42,10 @@ function causeOf({ values, exitCode, reason, stderr }: Failure): string {
 /** Replaces the numbers and the item's values in an error, so that similar errors become equal. */
 export function masked(text: string, values: readonly string[]): string {
   let error = text;
+  // A value that is longer than the error cannot match, and would take long to compile.
+  const candidates = values.filter(({ length }) => length > 0 && length <= text.length);
   // Only a whole word is replaced, because a short value such as "a" also occurs inside others.
-  for (const value of values.filter(Boolean).slice(0, maskedValuesMax))
+  for (const value of candidates.slice(0, maskedValuesMax))
     error = error.replaceAll(new RegExp(`(?<![a-z])${RegExp.escape(value)}(?![a-z])`, 'gi'), '0');
   return error.replaceAll(/\d+(\.\d+)?/g, '0');
 }
