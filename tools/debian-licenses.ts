@@ -13,6 +13,7 @@ import { etcdRevision, etcdSuite, findMirror } from './release/etcd.ts';
 /** The libraries in Bun's LICENSE.md that Debian has packages of. */
 const runtimeLibraries = [
   'android-libboringssl',
+  'esbuild',
   'libarchive-dev',
   'libbrotli-dev',
   'libc-ares-dev',
@@ -24,6 +25,7 @@ const runtimeLibraries = [
   'librust-lol-html-dev',
   'libsimdutf-dev',
   'libspng-dev',
+  'libstb-dev',
   'libuv1-dev',
   'libwebp-dev',
   'libzstd-dev',

@@ -53,7 +53,7 @@ const prebuilt = {
 
 interface Locked {
   readonly version: string;
-  readonly license: string;
+  readonly license?: string;
   readonly dev?: boolean;
 }
 
@@ -73,9 +73,17 @@ export function shippedPackages(): readonly (Package & { readonly path: string }
   const bundled = new Set(names.map((name) => `node_modules/${name}`));
   return Object.entries(packages)
     .filter(([path, { dev }]) => path !== '' && (dev !== true || bundled.has(path)))
-    .map(([path, { version, license }]) => {
+    .map(([path, { version, license = legacyLicense(path) }]) => {
       return { path, name: path.replace(/^.*node_modules\//, ''), version, license };
     });
+}
+
+/** npm does not copy the deprecated field `licenses` to the lock file. */
+function legacyLicense(path: string): string {
+  const manifest = JSON.parse(readFileSync(join(root, path, 'package.json'), 'utf8'));
+  const type: unknown = manifest.licenses?.[0]?.type;
+  if (typeof type === 'string') return type;
+  throw new Error(`${path} declares no licence`);
 }
 
 /** Returns the packages inside the prebuilt bundle, which npm does not install, and their licence texts. */
