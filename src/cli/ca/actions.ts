@@ -97,7 +97,8 @@ function compromisedPlan(offline: string): readonly string[] {
     offline === ''
       ? 'All nodes are connected, so none has to join again.'
       : `These nodes are offline and MUST JOIN AGAIN: ${offline}`,
-    'Existing API keys will no longer work from other machines.',
+    'ALL API KEYS, LOGINS, SESSIONS AND PASSWORDS ARE REVOKED, including yours. You need root on the controller afterwards.',
+    'The recovery key is replaced.',
     'Browsers must trust the new CA and drop the old one: `muster ca trust` does both.',
   ];
 }

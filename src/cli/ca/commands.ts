@@ -30,7 +30,10 @@ export function define(program: MusterCommand, run: Run): void {
         maxMs: caOverlapMsMax,
       }).conflicts('compromised'),
     )
-    .option('--compromised', 'the CA key was compromised; offline nodes must join again')
+    .option(
+      '--compromised',
+      'the CA key was compromised: revoke all credentials; offline nodes must join again',
+    )
     .option('-y, --yes', 'skip the confirmation prompt')
     .action(run(async () => (await actions()).replaceAuthority));
 

@@ -269,6 +269,7 @@ test('only a gateway gets custom certificates and serves a service that requires
 
   await call('POST', 'nodes/edge/gateway', { enabled: false });
   assert.match(routes(), /gateway_only/);
+  assert.equal(await certify(), 'PERMISSION_DENIED');
   await call('DELETE', 'services/wiki');
   await call('DELETE', 'nodes/edge');
 });

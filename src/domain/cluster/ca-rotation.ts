@@ -78,11 +78,10 @@ export interface CaState {
   readonly caSince: number | null;
   /** Deadline of the current phase, or null if it has none. */
   readonly caUntil: number | null;
-  /**
-   * API keys created before this time pin a compromised CA and no longer work. Null if there are
-   * none.
-   */
+  /** When a CA was last replaced as compromised, which revoked all credentials. Null if none was. */
   readonly keysVoidBefore: number | null;
+  /** The number of API keys and logins that were revoked at that time. */
+  readonly revokedKeyCount?: number;
   /** Newest first. */
   readonly formerCas: readonly PreviousCa[];
 }
@@ -203,12 +202,11 @@ interface CaFacts {
   readonly since: string | null;
   readonly until: string | null;
   readonly nodes_pending: readonly { readonly name: string; readonly state: NodeState }[];
-  readonly invalid_api_keys: number;
 }
 
 /** Lists the steps that admins still have to take after a rotation. */
 export function caNextSteps(ca: CaFacts): readonly string[] {
-  const { phase, since, until, nodes_pending: behind, invalid_api_keys: keys } = ca;
+  const { phase, since, until, nodes_pending: behind } = ca;
   if (since === null) return [];
   const end = until?.slice(0, 16).replace('T', ' ');
   const away = behind.filter(({ state }) => state !== 'online').map(({ name }) => name);
@@ -227,9 +225,12 @@ export function caNextSteps(ca: CaFacts): readonly string[] {
           `create a new backup: earlier backups are unusable after ${end} UTC`,
         ]
       : []),
-    ...(keys > 0
+    ...(phase === 'handover'
       ? [
-          `replace the API keys created before the compromise (muster keys list); invalid keys: ${keys}`,
+          'as root on the controller, run muster logout if it has a saved login, and then the following commands',
+          'save the new recovery key: muster recovery-key',
+          'remove the users that you do not know (muster users list), and invite the others again: muster users invite NAME',
+          'create new API keys: muster keys create',
         ]
       : []),
   ];

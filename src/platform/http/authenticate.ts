@@ -26,6 +26,8 @@ interface AuthenticatorDeps {
   readonly identities: IdentitySource | null;
   /** Identifies a running job by its token, if the token is valid for this URL. */
   findJob?(token: string, url: string): NamedPrincipal | undefined;
+  /** Whether a compromised CA is still trusted, so that any node's certificate may be forged. */
+  trustsCompromisedCa?(): boolean;
   /** Called when a credential is rejected, for the audit log. */
   refused(source: string, what: CredentialKind): void;
 }
@@ -91,6 +93,7 @@ export class Authenticator {
     const isRoot = forwarder
       ? isFromSocket(request) && identities.isController(forwarder.id)
       : source === 'local';
+    if (isRoot && forwarder && this.#deps.trustsCompromisedCa?.()) throw handoverInProgress();
     if (isRoot) return { kind: 'local', actor: identities.rootActor(), role: 'admin' };
     // `muster upgrade` is a local command, so root on a worker downloads the executable as the node.
     const isUpgrade = isFromSocket(request) && executablePath.test(request.url ?? '');
@@ -174,6 +177,13 @@ function untrustedForwarder({ name }: NodeRecord): MusterError {
         'connect to a controller, and replace any API key or password that you sent to this one',
     },
   );
+}
+
+function handoverInProgress(): MusterError {
+  return new MusterError('UNAVAILABLE', 'a compromised CA is being replaced', {
+    details: 'root on a standby has no role until the old CA is distrusted, within two minutes',
+    suggestion: 'try again, or run the command on the leader',
+  });
 }
 
 function isFromSocket({ headers }: IncomingMessage): boolean {

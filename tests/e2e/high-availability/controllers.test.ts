@@ -22,6 +22,7 @@ import { startClients } from '../support/clients-in-failover.ts';
 import { controllersOf, untilLeader, untilRedundant } from '../support/controllers.ts';
 import { shortLeaseEnv } from '../support/machine-loss.ts';
 import type { MusterNode } from '../support/muster-node.ts';
+import { isAccepted } from '../support/plain-client.ts';
 import { type TestBed, useTestBed } from '../support/test-bed.ts';
 import { Tunnel } from '../support/tunnel.ts';
 
@@ -269,11 +270,17 @@ describe('three controllers', () => {
     await untilRedundant(worker);
     const leader = await untilLeader(worker, all);
     const [removed = leader] = except(leader);
+    const asRoot = {
+      certificate: removed.tlsCredentials(),
+      header: 'X-Muster-Forwarded-For: local',
+    };
+    assert.equal(await isAccepted(leader, '/api/v1/keys', asRoot), true);
     const refused = await leader.muster(['controllers', 'remove', leader.name]);
     assert.match(refused.stderr, /is the leader and cannot be removed/);
     const { stderr, exitCode } = await leader.muster(['controllers', 'remove', removed.name]);
     assert.equal(exitCode, 0, stderr);
     assert.match(stderr, /is a standby/);
+    assert.equal(await isAccepted(leader, '/api/v1/keys', asRoot), false);
     await until('the keys are deleted', () => !existsSync(join(removed.home, 'ca')));
     for (const name of ['secrets', 'store.sqlite', 'etcd'])
       assert.ok(!existsSync(join(removed.home, name)), name);

@@ -7,6 +7,7 @@ import type { CreatedKeyView } from '../../../src/cluster/accounts/api/keys.ts';
 import type { CaView } from '../../../src/cluster/membership/pki/api.ts';
 import { until } from '../../support/until.ts';
 import type { MusterNode } from '../support/muster-node.ts';
+import { isAccepted } from '../support/plain-client.ts';
 import { type TestBed, untilOnline, useTestBed } from '../support/test-bed.ts';
 import { Witness } from '../support/witness.ts';
 
@@ -37,6 +38,9 @@ describe('rotating the CA of a running cluster', () => {
     });
   };
 
+  const isMember = (certificate: ReturnType<MusterNode['tlsCredentials']>) =>
+    isAccepted(controller, '/internal/controller', { certificate });
+
   useTestBed(async (testBed) => {
     bed = testBed;
     directory = await bed.sharedDirectory('traces');
@@ -46,6 +50,8 @@ describe('rotating the CA of a running cluster', () => {
   test('rotation stops no task, locks out no node, and keeps existing API keys valid', async () => {
     const key = await newKey('old');
     const { fingerprint } = await ca();
+    const certificate = worker.tlsCredentials();
+    assert.equal(await isMember(certificate), true);
     const witness = new Witness(directory, 'through');
     const flags = ['--isolation', 'limits', '--cpus', '0.1', '--on', worker.name];
     const id = await controller.submit(flags, ...witness.command);
@@ -73,6 +79,7 @@ describe('rotating the CA of a running cluster', () => {
     await controller.expect('admin', 'backup', backup);
     await controller.expect('ca', 'retire', '--yes');
     assert.equal((await ca()).phase, 'settled');
+    assert.equal(await isMember(certificate), false);
     await untilOnline(controller, 3);
     for (const node of [controller, worker]) assert.equal((await withKey(key, node)).exitCode, 0);
 
@@ -95,11 +102,16 @@ describe('rotating the CA of a running cluster', () => {
 
   test('a compromised CA is soon distrusted, and nodes that were offline must rejoin', async () => {
     const key = await newKey('stolen');
+    const certificate = away.tlsCredentials();
+    const acceptsKey = () =>
+      isAccepted(controller, '/api/v1/nodes', { header: `X-API-Key: ${key}` });
+    assert.deepEqual([await acceptsKey(), await isMember(certificate)], [true, true]);
     await away.down();
     const { stderr } = await controller.muster(['ca', 'regen', '--compromised', '--yes']);
     assert.match(stderr, /MUST JOIN AGAIN: away/);
     await untilCa('the rotation has finished', ({ phase }) => phase === 'settled');
     await untilOnline(controller, 2);
+    assert.deepEqual([await acceptsKey(), await isMember(certificate)], [false, false]);
     assert.match(
       (await withKey(key, controller)).stderr,
       /does not belong to this API key's cluster/,

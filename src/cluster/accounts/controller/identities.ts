@@ -214,6 +214,19 @@ export class Identities implements IdentitySource {
   }
 
   /**
+   * Returns the commit steps that revoke every key, login, session, sign-in link and password. An attacker
+   * who was an admin could have created any of them, under any user's name.
+   */
+  revokeAll(): readonly Step[] {
+    const withPassword = this.#users.list().filter(({ password }) => password !== undefined);
+    return [
+      ...this.#keys.list().flatMap((key) => this.#keys.end(key)),
+      ...this.#sessions.revokeAll(),
+      ...withPassword.map((user) => this.#users.revokePassword(user)),
+    ];
+  }
+
+  /**
    * Returns the login on which a first password depends. A new login stands for the user's login that
    * invited it, if any, so that a new user's password outlives their first device.
    */

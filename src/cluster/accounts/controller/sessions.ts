@@ -162,6 +162,11 @@ export class Sessions {
     );
   }
 
+  /** Returns the steps that revoke every session and sign-in link. */
+  revokeAll(): Step[] {
+    return [this.#sessions, this.#links].flatMap((secrets) => secrets.endAll());
+  }
+
   async #create(
     holder: Holder,
     lifetimeMs: number,
@@ -252,6 +257,11 @@ class HashedSecrets<Item extends Expiring> {
 
   end(id: string): Step {
     return this.#records.delete(id);
+  }
+
+  /** Includes expired records, which would be valid again if the clock were set back. */
+  endAll(): Step[] {
+    return this.#records.all().map(([id]) => this.end(id));
   }
 
   #isUnexpired(record: Item): boolean {

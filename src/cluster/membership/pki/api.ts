@@ -30,7 +30,10 @@ export const Ca = namedObject('Ca', {
       }),
     }),
   ),
-  invalid_api_keys: { ...Count, description: 'number of API keys issued under a compromised CA' },
+  invalid_api_keys: {
+    ...Count,
+    description: 'number of API keys and logins that were revoked at the last compromise',
+  },
   nodes_total: Count,
   nodes_pending: Type.Array(
     Type.Object({
@@ -61,7 +64,7 @@ export const ca = defineEndpoints('cluster', {
       ...optional({
         compromised: Type.Boolean({
           description:
-            'the CA key was compromised: disconnected nodes must join again, and existing API keys stop working',
+            'the CA key was compromised: disconnected nodes must join again, all API keys, logins, sessions and passwords are revoked, and the recovery key is replaced',
         }),
         overlap_ms: Type.Integer({
           minimum: 1,

@@ -1,6 +1,7 @@
 /** Controller module for the cluster CA and its rotation. */
 
 import type { ControllerContext, ControllerModule } from '../../../platform/controller.ts';
+import type { Step } from '../../../platform/store/controller/collection.ts';
 import type { Keys } from '../../accounts/controller/keys.ts';
 import type { Events } from '../../events/controller.ts';
 import type { Enrolment } from '../enrolment/controller/enrolment.ts';
@@ -24,6 +25,8 @@ interface PkiDeps {
   later(): {
     readonly enrolment: Enrolment;
     readonly keys: Keys;
+    /** See `ClusterCaDeps.revokeCredentials`. */
+    revokeCredentials(): readonly Step[];
     readonly keyRotation: GossipKeyRotation;
     broadcastClusterInfo(): void;
     onCaChanged(): void;
@@ -53,6 +56,8 @@ export function pkiModule(context: ControllerContext, deps: PkiDeps) {
       later().broadcastClusterInfo();
       later().onCaChanged();
     },
+    revokeCredentials: () => later().revokeCredentials(),
+    keyCount: () => later().keys.list().length,
     changeGossipKey: () => later().keyRotation.begin(),
     emitEvents: (all) => events.record(all),
   });

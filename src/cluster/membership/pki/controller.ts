@@ -32,9 +32,12 @@ import type { Log } from '../../../lib/ports/log.ts';
 import { isoTime, isoTimeOrNull } from '../../../lib/wall-time.ts';
 import type { Call } from '../../../platform/controller.ts';
 import type { Operations } from '../../../platform/http/api/endpoint.ts';
-import { type AuditedCommit, commitWith } from '../../../platform/store/controller/collection.ts';
+import {
+  type AuditedCommit,
+  commitWith,
+  type Step,
+} from '../../../platform/store/controller/collection.ts';
 import type { Store, Write } from '../../../platform/store/ports.ts';
-import type { Keys } from '../../accounts/controller/keys.ts';
 import type { ClusterEvent } from '../../events/model/event-log.ts';
 import type { Enrolment } from '../enrolment/controller/enrolment.ts';
 import { keyRotationDue } from '../gossip/controller.ts';
@@ -70,6 +73,10 @@ export interface ClusterCaDeps {
   follow(): Promise<void>;
   /** Sends the current CA state to all connected nodes. */
   notifyNodes(): void;
+  /** Returns the steps that revoke every credential that an attacker with the CA key could have obtained. */
+  revokeCredentials(): readonly Step[];
+  /** The number of API keys and logins. */
+  keyCount(): number;
   /** Rotates the gossip key, which an attacker with the CA key could also have obtained. */
   changeGossipKey(): void;
   emitEvents(events: readonly ClusterEvent[]): void;
@@ -171,14 +178,15 @@ export class ClusterCa implements Authority {
   }
 
   /**
-   * Rotates to a new CA. Resolves when the change is durable and the old key is destroyed. Rejects
-   * with CONFLICT if a rotation is in progress, or with INVALID_ARGUMENT.
+   * Rotates to a new CA. After a compromise, the same commit revokes all credentials. Resolves when the
+   * change is durable and the old key is destroyed. Rejects with CONFLICT if a rotation is in progress, or
+   * with INVALID_ARGUMENT.
    */
   async replace(
     { isCompromised, overlapMs = caOverlapMsDefault }: CaRotationOptions,
     audit: AuditedCommit,
   ) {
-    const { keys, store, clock, replaceAuthority, log } = this.#deps;
+    const { keys, store, clock, replaceAuthority, revokeCredentials, keyCount, log } = this.#deps;
     if (!(overlapMs >= caOverlapMsMin && overlapMs <= caOverlapMsMax)) {
       throw badOverlap(overlapMs);
     }
@@ -189,8 +197,10 @@ export class ClusterCa implements Authority {
       const { certificatePem } = this;
       const replacement = { fingerprint: next.fingerprint, certificatePem, linkPem, overlapMs };
       const state = replaceCa(this.state, replacement, clock.wallNow());
-      const cluster = { ...this.#cluster, ...state };
-      await audit.commit(store, [put(cluster), ...alongside]);
+      const revoked = isCompromised && { revokedKeyCount: keyCount() };
+      const cluster = { ...this.#cluster, ...state, ...revoked };
+      const commit = isCompromised ? audit.with(revokeCredentials) : audit;
+      await commit.commit(store, [put(cluster), ...alongside]);
       this.#cluster = cluster;
       this.#endMs = undefined;
       this.#signing = next;
@@ -315,7 +325,6 @@ export interface NodeList {
 interface CaOperationsDeps {
   readonly ca: ClusterCa;
   readonly enrolment: Enrolment;
-  readonly keys: Keys;
   readonly nodeDirectory: NodeList;
 }
 
@@ -338,8 +347,8 @@ export function caOperations(deps: CaOperationsDeps): Operations<typeof endpoint
   };
 }
 
-function caView({ ca, enrolment, nodeDirectory, keys }: CaOperationsDeps) {
-  const { caFingerprint, caPhase, caSince, caUntil, formerCas, keysVoidBefore } = ca.state;
+function caView({ ca, enrolment, nodeDirectory }: CaOperationsDeps) {
+  const { caFingerprint, caPhase, caSince, caUntil, formerCas, revokedKeyCount = 0 } = ca.state;
   const nodes = nodeDirectory.list().filter(({ state }) => state !== 'removed');
   const behind = nodes.filter(({ id }) => caSince !== null && !enrolment.usesCurrentCa(id));
   const facts = {
@@ -352,8 +361,7 @@ function caView({ ca, enrolment, nodeDirectory, keys }: CaOperationsDeps) {
       is_trusted: isTrusted,
       api_keys_valid: linkPem !== null,
     })),
-    invalid_api_keys: keys.list().filter(({ createdAt }) => createdAt < (keysVoidBefore ?? 0))
-      .length,
+    invalid_api_keys: revokedKeyCount,
     nodes_total: nodes.length,
     nodes_pending: behind.map(({ id, name, state }) => ({ id, name, state })),
   };

@@ -14,7 +14,7 @@ import type { Call, ControllerContext } from '../../../platform/controller.ts';
 import type { Operations } from '../../../platform/http/api/endpoint.ts';
 import type { Links } from '../../../platform/link/controller/links.ts';
 import type { OutgoingMessage } from '../../../platform/link/model/messages.ts';
-import type { AuditedCommit } from '../../../platform/store/controller/collection.ts';
+import type { AuditedCommit, Step } from '../../../platform/store/controller/collection.ts';
 import type { BackupsView, backups as endpoints } from './api.ts';
 import { archiveName, type StoredArchive } from './model/archives.ts';
 import {
@@ -186,6 +186,11 @@ export class Backups {
     const key = await this.#keyChanges.run(() => this.#createKey(audit));
     this.#request();
     return key;
+  }
+
+  /** Returns the commit step that discards the recovery key. Its next use creates a new one. */
+  discardKey(): Step {
+    return { write: { kind: 'document.delete', ...keyDocument }, apply: () => () => {} };
   }
 
   /** Opens the backup that the controller has offered to this node. Throws NOT_FOUND otherwise. */

@@ -73,7 +73,7 @@ export function untrustNotes(name: string, tasksStopped: number): string[] {
     `Muster cannot take back what ${name} has already received. If the machine may be hostile, replace ` +
       'the secrets, custom certificates, API keys and passwords that it has seen.',
     `Clients accept the node and service certificates that ${name} already has for up to 90 days. ` +
-      'To invalidate them now, run `muster ca regen --compromised` and then replace all API keys.',
+      'To invalidate them now, run `muster ca regen --compromised`, which also revokes all API keys and logins.',
   ];
 }
 

@@ -42,6 +42,8 @@ export function testClusterCa(
     hasUnmigratedNodes: () => false,
     follow: async () => {},
     notifyNodes: () => {},
+    revokeCredentials: () => [],
+    keyCount: () => 0,
     changeGossipKey: () => {},
     emitEvents: () => {},
     ...deps,
