@@ -52,6 +52,20 @@ function expected(filter: TaskFilter, page: Page) {
   };
 }
 
+storeTest('a page ends with the task that reaches its size limit', async (store) => {
+  const text = 'a'.repeat(10_000);
+  const stdout = { size_bytes: 7500, tail_base64: text };
+  const outcome = { exit_code: 0, execution_ms: 1, stdout };
+  const all = [1, 2, 3, 4, 5].map((n) =>
+    newTask(n, n % 2 === 0 ? { state: 'completed', outcome } : { spec: { command: [text] } }),
+  );
+  await store.commit(all.map(insert));
+  const page = { offset: 1, limit: 5, bytesMax: 15_000, isCounted: true };
+  assert.deepEqual(await store.tasks({}, page), { items: [all[3], all[2]], total: 5 });
+  const oldest = await store.tasks({}, { ...page, order: 'oldest', bytesMax: 1 });
+  assert.deepEqual(oldest.items, [all[1]]);
+});
+
 storeTest('tasks are found by the hash of an output file', async (store) => {
   const wanted = 'a'.repeat(64);
   const other = 'b'.repeat(64);

@@ -13,6 +13,7 @@ import {
   Collection,
   type Step,
 } from '../../platform/store/controller/collection.ts';
+import { scanTasks } from '../../platform/store/controller/scan-tasks.ts';
 import type { Pings } from '../nodes/controller/pings.ts';
 import { demandKey } from '../scheduler/placement/demand.ts';
 import type { Queue } from '../tasks/controller/queue.ts';
@@ -226,13 +227,14 @@ export class Policies {
     const { queue, pings, clock, userNameOf } = this.#deps;
     const candidate = new PolicySet(rules, userNameOf);
     if (candidate.readsPings) await pings.pingAll();
-    const page = { offset: 0, limit: policyLimits.testedTasksMax, order: 'newest' } as const;
-    const { items } = await queue.tasks({}, page);
     const nodes = [...queue.dispatcher.nodes()].filter(({ removed }) => !removed);
     const effects = new Map<string, Effect | null>();
     const tasks: PolicyTestView['tasks'][number][] = [];
     let sliceEndMs = clock.now() + testSliceMs;
-    for (const { id, spec, owner, nodeId } of items) {
+    let testedCount = 0;
+    const newest = scanTasks(queue, {}, { limit: policyLimits.testedTasksMax });
+    for await (const { id, spec, owner, nodeId } of newest) {
+      testedCount += 1;
       if (clock.now() > sliceEndMs) {
         await new Promise(setImmediate);
         sliceEndMs = clock.now() + testSliceMs;
@@ -248,7 +250,7 @@ export class Policies {
       const about = { task_id: id, name: taskTitle(spec), owner, node: ranOn?.name ?? null };
       tasks.push({ ...about, effect, moved_to: movedTo, reason });
     }
-    return { tasks_tested: items.length, notes, tasks };
+    return { tasks_tested: testedCount, notes, tasks };
   }
 
   #view(record: PolicyRecord): PolicyView {

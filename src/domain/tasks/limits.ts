@@ -295,6 +295,11 @@ export const taskLimits = {
   /** Items per page in a paginated list. */
   pageSizeMax: 100,
   /**
+   * Specs and results that the controller reads at once when it searches tasks. The job list groups only the
+   * newest tasks that fit, and shows older ones in their own rows.
+   */
+  taskReadBytesMax: 8 << 20,
+  /**
    * Total size of the finished tasks in the history, capped at 25% of the disk. At the limit, the
    * oldest task of the owner who uses the most space is deleted.
    */

@@ -75,6 +75,8 @@ export interface TaskPage extends CountablePage {
    * The id of the last task seen; `offset` counts from there. An unknown id gives an empty page.
    */
   readonly after?: string;
+  /** Ends the page early, after the task with which the specs and outcomes reach about this size. */
+  readonly bytesMax?: number;
 }
 
 export interface Found<Item> {

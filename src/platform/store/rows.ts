@@ -250,6 +250,20 @@ export function decodeTask(row: Row): TaskRecord {
   };
 }
 
+/** Returns the first task rows, as `TaskPage.bytesMax` describes. It does not read the other rows. */
+export function firstTaskRows(rows: Iterable<Row>, bytesMax = Number.POSITIVE_INFINITY): Row[] {
+  const first: Row[] = [];
+  let bytes = 0;
+  for (const row of rows) {
+    first.push(row);
+    for (const column of largeColumns) bytes += String(row[column] ?? '').length;
+    if (bytes >= bytesMax) break;
+  }
+  return first;
+}
+
+const largeColumns = [taskColumns.indexOf('spec'), taskColumns.indexOf('outcome')];
+
 /** The kind is not stored. A schedule's id starts with `s`, and a service's id is hexadecimal. */
 function groupOf(id: string, generation: number, element: number | null): TaskGroup {
   if (element !== null) return { kind: 'array', id, generation, index: element };

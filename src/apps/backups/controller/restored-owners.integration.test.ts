@@ -158,7 +158,8 @@ test("an admin's own backup gets new domains, models and links only with approva
       if (member.key === 'job') member.spec.links = { site: 80, later: 80, 'store-web': 80 };
     }
     const { service, project } = forged.definition;
-    if (service) Object.assign(service, { models: ['chat'], spec: { ...spec, links: { later: 80 } } });
+    if (service)
+      Object.assign(service, { models: ['chat'], spec: { ...spec, links: { later: 80 } } });
     else Object.assign(project.service_settings.web, { models: ['code'], auth: {} });
     node.manifests.set(
       id,

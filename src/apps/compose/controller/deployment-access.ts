@@ -116,8 +116,9 @@ function isOutside(
   }
   if (kind === 'volume' && scope.externalVolumes.has(name)) return true;
   const isMember = deps[`${kind}s`].find(name)?.project?.name === project.name;
-  // A link bypasses sign-in, also that of the caller's own services, and reaches a service that is created later.
-  if (kind === 'service') return !isMember && ![...scope.drafts.values()].some((it) => it.name === name);
+  // A link bypasses sign-in, also that of the caller's own services and of services that come later.
+  if (kind === 'service')
+    return !isMember && ![...scope.drafts.values()].some((it) => it.name === name);
   return found !== undefined && !isMember && !deps.access.owns(caller, found);
 }
 

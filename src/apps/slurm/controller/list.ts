@@ -16,6 +16,7 @@ import { pick } from '../../../lib/pick.ts';
 import { isoTime, isoTimeOrNull } from '../../../lib/wall-time.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import type { Input } from '../../../platform/http/api/endpoint.ts';
+import { scanElements } from '../../../platform/store/controller/scan-tasks.ts';
 import { type JobView, nodeFields, type slurm, type WorkerView } from '../api.ts';
 import { definedVariables } from '../model/allocation.ts';
 import {
@@ -191,8 +192,11 @@ async function elementRows(
   const progress = arrays.progressOf(array);
   const live = queue.dispatcher.tasksInGroup(array.id).map(({ record }) => record);
   const query = { by: 'index', after: indexOf(array, start) - 1, limit: end - start } as const;
-  const stored = page.active ? [] : await context.store.elements(array.id, query);
-  const tasks = new Map([...stored, ...live].map((task) => [task.group?.index, task]));
+  const liveTasks = new Map(live.map((task) => [task.group?.index, task]));
+  const storedRows = new Map<number | undefined, readonly JobView[]>();
+  for await (const task of page.active ? [] : scanElements(context.store, array.id, query))
+    if (!liveTasks.has(task.group?.index))
+      storedRows.set(task.group?.index, await runsOf(deps, job, task, page.duplicates));
   const skipped = new Set(array.skipped);
 
   const { after: _after, ...released } = array.spec;
@@ -215,8 +219,10 @@ async function elementRows(
     ...(isThrottled && { reason: 'JobArrayTaskLimit' }),
   };
   const rowsAt = async (position: number, index: number) => {
-    const task = tasks.get(index);
+    const task = liveTasks.get(index);
     if (task) return await runsOf(deps, job, task, page.duplicates);
+    const stored = storedRows.get(index);
+    if (stored) return stored;
     if (skipped.has(index)) return [cancelled];
     // The task has been pruned from the history.
     if (position < progress.next) return [];

@@ -6,6 +6,7 @@
  */
 
 import type { Actor } from '../../../cluster/access/controller.ts';
+import { taskLimits } from '../../../domain/tasks/limits.ts';
 import type { TaskRecord } from '../../../domain/tasks/records.ts';
 import type { TaskState } from '../../../domain/tasks/states.ts';
 import type { Page, Paged, TaskFilter } from '../../../platform/store/ports.ts';
@@ -27,7 +28,7 @@ import {
 } from './job-rows.ts';
 import type { TaskOperations } from './tasks.ts';
 
-/** The number of tasks in the head of a section. */
+/** The number of tasks in the head of a section, unless they exceed `taskReadBytesMax`. */
 export const groupedTasksMax = 500;
 
 export interface JobFilter extends TaskFilter {
@@ -80,13 +81,13 @@ export async function readJobs(
   ].toSorted((a, b) => Date.parse(b.created_at) - Date.parse(a.created_at));
   const items: JobRow[] = [];
   let total = 0;
-  for (const { section, query, tailCount } of parts) {
+  for (const { section, query, head: newestOfSection, tailCount } of parts) {
     const head = heads.filter(({ state }) => section.includes(state));
     items.push(...head.slice(Math.max(0, offset - total)).slice(0, limit - items.length));
     total += head.length;
     const skipped = Math.max(0, offset - total);
     if (skipped < tailCount && items.length < limit) {
-      const rest = { offset: groupedTasksMax + skipped, limit: limit - items.length };
+      const rest = { offset: newestOfSection.length + skipped, limit: limit - items.length };
       const tail = await deps.tasks.records(query, rest);
       items.push(...tail.items.map((task) => rowOf(deps, reader, task)));
     }
@@ -103,7 +104,11 @@ async function readSection(
   const states = section.filter((state) => filter.states?.includes(state) ?? true);
   const query = { group: null, ...filter, states, isReplica: kind === 'replica' };
   if (states.length === 0 || kind === 'array') return { section, query, head: [], tailCount: 0 };
-  const { items, total } = await tasks.records(query, { offset: 0, limit: groupedTasksMax });
+  const { items, total } = await tasks.records(query, {
+    offset: 0,
+    limit: groupedTasksMax,
+    bytesMax: taskLimits.taskReadBytesMax,
+  });
   if (program === undefined)
     return { section, query, head: items, tailCount: total - items.length };
   return {

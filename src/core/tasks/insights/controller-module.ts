@@ -3,6 +3,7 @@
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import type { TaskRecord } from '../../../domain/tasks/records.ts';
 import type { ControllerModule } from '../../../platform/controller.ts';
+import { scanTasks } from '../../../platform/store/controller/scan-tasks.ts';
 import type { NodeMetrics } from '../../nodes/controller/metrics.ts';
 import { endStateOf, type JobArrays } from '../arrays/controller/arrays.ts';
 import type { ArrayRecord } from '../arrays/model/array.ts';
@@ -39,18 +40,18 @@ export function taskInsightsModule(deps: InsightsDeps): ControllerModule {
 
   /** Returns the tasks and job arrays that have dependencies and may be connected to this task. */
   async function candidatesFor({ id, owner, createdAt }: TaskRecord): Promise<GraphNodeView[]> {
-    const page = { offset: 0, limit: taskLimits.graphSearchMax };
-    const later = await queue.tasks(
+    const limit = taskLimits.graphSearchMax;
+    const later = scanTasks(
+      queue,
       { owner, group: null, createdSince: createdAt },
-      { ...page, order: 'oldest' },
+      { limit, order: 'oldest' },
     );
-    const earlier = await queue.tasks({ owner, group: null }, { ...page, after: id });
+    const earlier = scanTasks(queue, { owner, group: null }, { limit, after: id });
     const hasDependencies = ({ spec }: Pick<TaskRecord, 'spec'>) => spec.after !== undefined;
-    const records = [...later.items, ...earlier.items];
-    return [
-      ...records.filter(hasDependencies).map(taskNode),
-      ...arrays.all.filter(hasDependencies).map(arrayNode),
-    ];
+    const nodes: GraphNodeView[] = [];
+    for (const scan of [later, earlier])
+      for await (const task of scan) if (hasDependencies(task)) nodes.push(taskNode(task));
+    return [...nodes, ...arrays.all.filter(hasDependencies).map(arrayNode)];
   }
 
   function* dependentsOf(id: string, candidates: readonly GraphNodeView[]): Iterable<string> {

@@ -18,6 +18,7 @@ import { isoTime } from '../../../lib/wall-time.ts';
 import type { Call } from '../../../platform/controller.ts';
 import type { Operations } from '../../../platform/http/api/endpoint.ts';
 import { type AuditedCommit, Collection } from '../../../platform/store/controller/collection.ts';
+import { scanTasks } from '../../../platform/store/controller/scan-tasks.ts';
 import type { Store, Write } from '../../../platform/store/ports.ts';
 import { observabilityLimits } from '../../limits.ts';
 import type { AlertRuleView, alerts as endpoints, SilenceView } from '../api.ts';
@@ -147,10 +148,11 @@ export class Alerts {
   async #loadRecentFailures(): Promise<void> {
     const { store, clock } = this.#deps;
     const query = { states: ['failed', 'timeout'] } as const;
-    const { items } = await store.tasks(query, { offset: 0, limit: recentFailuresMax });
+    const failed = scanTasks(store, query, { limit: recentFailuresMax });
+    const endTimes = await Array.fromAsync(failed, ({ endedAt }) => endedAt ?? 0);
     const nowMs = clock.now();
     const wallMs = clock.wallNow();
-    const agesMs = items.map(({ endedAt }) => Math.max(0, wallMs - (endedAt ?? 0)));
+    const agesMs = endTimes.map((endedAt) => Math.max(0, wallMs - endedAt));
     for (const ageMs of agesMs.sort((a, b) => b - a)) {
       if (ageMs < failuresWindowMs) this.#failures.add(nowMs - ageMs);
     }

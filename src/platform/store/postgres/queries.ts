@@ -148,8 +148,16 @@ function listQuery(filter: TaskFilter, page: TaskPage): [string, readonly Cell[]
       : `and seq ${page.order === 'oldest' ? '>' : '<'} (select seq from muster.tasks where id = ${bind(page.after)})`;
   const order = `order by seq ${direction(page)}`;
   // Select the page first, so that the rows that the offset skips are not converted to JSON.
-  const seqs = `select seq from muster.tasks where ${matching} ${afterCursor} ${order}
+  const counted = `select seq from muster.tasks where ${matching} ${afterCursor} ${order}
     limit ${bind(page.limit)} offset ${bind(page.offset)}`;
+  const seqs =
+    page.bytesMax === undefined
+      ? counted
+      : `select seq from (
+           select seq, sum(octet_length(spec) + coalesce(octet_length(outcome), 0))
+             over (${order} rows between unbounded preceding and 1 preceding) as earlier
+           from muster.tasks where seq = any (array(${counted}))
+         ) as sized where coalesce(earlier, 0) < ${bind(page.bytesMax)}`;
   const total = page.isCounted ? `(select count(*) from muster.tasks where ${matching})` : '0';
   return [
     `json_build_array(${taskRows(`where seq = any (array(${seqs})) ${order}`)}, ${total})`,

@@ -5,6 +5,7 @@ import type { AuditPage, ElementsQuery, Page, TaskFilter, TaskPage } from '../po
 import {
   attemptColumns,
   auditColumns,
+  firstTaskRows,
   outputMarker,
   type Row,
   replicaCondition,
@@ -78,7 +79,8 @@ export function createQueries(database: DatabaseSync): Queries {
       const { seqs, total } = listQueries(filter, page);
       // Select the page using only indexes, then read the full rows of that page.
       const rowsSql = `${selectTasks} where seq in (${seqs.sql}) order by seq ${direction(page)}`;
-      const rows = all(rowsSql, ...seqs.values);
+      const read = page.bytesMax === undefined ? rowsOf : lazyRowsOf;
+      const rows = firstTaskRows(read(prepare(rowsSql), [...seqs.values]), page.bytesMax);
       return page.isCounted ? { rows, total: count(total.sql, ...total.values) } : { rows };
     },
     elements: (groupId, { by, after, limit }) => all(elementsSql(by), groupId, after, limit),
@@ -153,6 +155,11 @@ function elementsSql(by: ElementsQuery['by']): string {
 function rowsOf(statement: StatementSync, values: SQLInputValue[]): readonly Row[] {
   // `preparedOnce` enables array rows, and no column holds blobs or big integers.
   return statement.all(...values) as unknown as Row[];
+}
+
+function lazyRowsOf(statement: StatementSync, values: SQLInputValue[]): Iterable<Row> {
+  // As in `rowsOf`.
+  return statement.iterate(...values) as unknown as Iterable<Row>;
 }
 
 /** Caches statements by their SQL. The number of filter combinations bounds the cache's size. */

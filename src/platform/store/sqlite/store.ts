@@ -10,10 +10,10 @@ import type {
   ElementsQuery,
   Found,
   ObservableCommits,
-  Page,
   Retention,
   Store,
   TaskFilter,
+  TaskPage,
   Write,
 } from '../ports.ts';
 import {
@@ -122,7 +122,7 @@ class SqliteStore implements Replica {
     return rows.map(decodeTask);
   }
 
-  async tasks(filter: TaskFilter, page: Page): Promise<Found<TaskRecord>> {
+  async tasks(filter: TaskFilter, page: TaskPage): Promise<Found<TaskRecord>> {
     const { rows, ...counted } = await this.#open().thread.call('tasks', filter, page);
     return { items: rows.map(decodeTask), ...counted };
   }

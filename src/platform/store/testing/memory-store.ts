@@ -25,6 +25,7 @@ import {
   type EncodedWrite,
   encodeWrite,
   evictableRows,
+  firstTaskRows,
   outputMarker,
   type Row,
   type StoredDocument,
@@ -149,7 +150,7 @@ class InMemoryStore implements MemoryStore {
     const rows = matchingTasks(tables, filter);
     const left = page.after === undefined ? rows : rows.filter(isAfterCursor(tables, page));
     return {
-      items: pageOf(left, page).map(decodeTask),
+      items: firstTaskRows(pageOf(left, page), page.bytesMax).map(decodeTask),
       ...(page.isCounted && { total: rows.length }),
     };
   }

@@ -1,8 +1,10 @@
 /** Reads the elements, the timeline and the failures of a job array. The work is bounded for any size. */
+
 import { describeExit, type OutputTail, withoutTails } from '../../../../domain/tasks/outcome.ts';
 import type { AttemptRecord, TaskRecord } from '../../../../domain/tasks/records.ts';
 import { isTerminal } from '../../../../domain/tasks/states.ts';
 import type { Clock } from '../../../../lib/ports/clock.ts';
+import { scanElements, scanTasks } from '../../../../platform/store/controller/scan-tasks.ts';
 import type { Store } from '../../../../platform/store/ports.ts';
 import type { DispatcherView } from '../../../scheduler/view.ts';
 import type { TaskOperations } from '../../controller/tasks.ts';
@@ -22,7 +24,7 @@ import {
   isSkipped,
   valuesOf,
 } from '../model/array.ts';
-import { groupFailures } from '../model/failures.ts';
+import { type Failure, groupFailures } from '../model/failures.ts';
 
 interface InspectionDeps {
   readonly store: Pick<Store, 'elements' | 'tasks' | 'attempts'>;
@@ -123,12 +125,15 @@ async function readTimeline(
  * @param ended The rank of the task that ended last.
  */
 async function readLatestStarted(store: InspectionDeps['store'], id: string, ended: number) {
-  const started: TaskRecord[] = [];
+  const started: TaskProgress[] = [];
   let readCount = 0;
   let rank = ended;
   while (rank > Math.max(0, ended - timelineScannedTasksMax) && started.length < timelineTasksMax) {
     const after = Math.max(0, rank - timelineTasksMax);
-    const found = await store.elements(id, { by: 'rank', after, limit: rank - after });
+    const found = await Array.fromAsync(
+      scanElements(store, id, { by: 'rank', after, limit: rank - after }),
+      ({ spec: _spec, outcome: _outcome, ...progress }) => progress,
+    );
     // If tasks have been deleted, the page reaches into the previous one.
     const page = found.filter((task) => (task.rank ?? 0) <= rank);
     started.unshift(...page.filter(mayHaveStarted));
@@ -139,13 +144,16 @@ async function readLatestStarted(store: InspectionDeps['store'], id: string, end
   return { finished: started.slice(-timelineTasksMax), isComplete };
 }
 
-function mayHaveStarted(task: TaskRecord): boolean {
+/** A task without its large fields. */
+type TaskProgress = Omit<TaskRecord, 'spec' | 'outcome'>;
+
+function mayHaveStarted(task: TaskProgress): boolean {
   return task.startedAt !== null || task.attempt > 1 || isWaitingAgain(task);
 }
 
 type Attempt = Pick<TaskRecord | AttemptRecord, 'nodeId' | 'state' | 'startedAt' | 'endedAt'>;
 
-function isWaitingAgain({ state, attempt }: TaskRecord): boolean {
+function isWaitingAgain({ state, attempt }: TaskProgress): boolean {
   return attempt > 0 && (state === 'queued' || state === 'pending');
 }
 
@@ -156,22 +164,23 @@ async function readFailures(
 ): Promise<JobArrayActivityView['failures']> {
   if (failed === 0) return [];
   const filter = { group: array.id, states: ['failed', 'timeout'] } as const;
-  const { items } = await store.tasks(filter, { offset: 0, limit: groupedFailuresMax });
-  // A retry repeats every element that has failed before it.
-  const current = items.filter(({ rank }) => (rank ?? 0) > since.ended);
-  return groupFailures(
-    current.map((task) => ({
+  const failures: Failure[] = [];
+  for await (const task of scanTasks(store, filter, { limit: groupedFailuresMax })) {
+    // A retry repeats every element that has failed before it.
+    if ((task.rank ?? 0) <= since.ended) continue;
+    failures.push({
       index: indexOfTask(task),
       taskId: task.id,
       values: valuesOf(array, indexOfTask(task)),
       exitCode: task.outcome?.exit_code ?? null,
       reason: task.reason ?? (task.outcome ? describeExit(withoutTails(task.outcome)) : task.state),
       stderr: excerptOf(task.outcome?.stderr),
-    })),
-  );
+    });
+  }
+  return groupFailures(failures);
 }
 
-const indexOfTask = ({ group }: TaskRecord) => group?.index ?? 0;
+const indexOfTask = ({ group }: TaskProgress) => group?.index ?? 0;
 
 /** Returns the values of an element's item, or none if it has no item. */
 function excerptOf(tail: OutputTail | undefined): string {

@@ -1,4 +1,5 @@
 /** Continues a pipeline after the retry of a failed step. */
+
 import type { Authoriser } from '../../../../cluster/access/controller.ts';
 import { taskLimits } from '../../../../domain/tasks/limits.ts';
 import type { TaskRecord } from '../../../../domain/tasks/records.ts';
@@ -7,6 +8,7 @@ import { isTerminal } from '../../../../domain/tasks/states.ts';
 import { errorText, MusterError } from '../../../../lib/errors.ts';
 import type { AuthenticatedCaller } from '../../../../platform/http/api/caller.ts';
 import { commitWith } from '../../../../platform/store/controller/collection.ts';
+import { scanTasks } from '../../../../platform/store/controller/scan-tasks.ts';
 import {
   dependentsOf,
   isUnsatisfiedDependency,
@@ -21,6 +23,9 @@ import type { Queue } from '../../controller/queue.ts';
 const batchMsMax = 60_000;
 
 export type FailedStep = Pick<TaskRecord, 'id' | 'owner' | 'createdAt'>;
+
+/** Its spec has only `after`, because an owner can have very many cancelled tasks. */
+type CancelledStep = Pick<TaskRecord, 'id' | 'reason' | 'group' | 'spec'>;
 
 interface ContinuationDeps {
   readonly access: Authoriser;
@@ -51,20 +56,26 @@ export async function continuePipeline(
   const { owner } = failed;
   // The tasks of a batch are created in any order, and each has its own time.
   const createdSince = failed.createdAt - batchMsMax;
-  const { items } = await queue.tasks(
+  const cancelled = scanTasks(
+    queue,
     { owner, createdSince, states: ['cancelled'], group: null },
-    { offset: 0, limit: taskLimits.finishedTasksMax, order: 'oldest' },
+    { limit: taskLimits.finishedTasksMax, order: 'oldest' },
   );
+  const steps: CancelledStep[] = [];
+  for await (const { id, reason, group, spec } of cancelled)
+    if (spec.after) steps.push({ id, reason, group, spec: { command: [], after: spec.after } });
   const isBlocked = (array: ArrayRecord) =>
     array.cancelReason === null && isUnsatisfiedDependency(arrays.progressOf(array).blockedBecause);
   const blocked = [
-    ...items.filter(({ reason, group }) => !group && isUnsatisfiedDependency(reason)),
+    ...steps.filter(({ reason, group }) => !group && isUnsatisfiedDependency(reason)),
     ...arrays.all.filter((array) => array.owner === owner && isBlocked(array)),
   ];
-  const earlier = await failedRetryOf(deps, failed.id, items);
+  const earlier = await failedRetryOf(deps, failed.id, steps);
   const ids = new Map([[failed.id, retryId]]);
-  for (const work of dependentsOf(failed.id, blocked)) {
-    if (!Object.keys(work.spec.after ?? {}).some((id) => ids.has(id))) continue;
+  for (const step of dependentsOf(failed.id, blocked)) {
+    if (!Object.keys(step.spec.after ?? {}).some((id) => ids.has(id))) continue;
+    const work = 'reason' in step ? await queue.task(step.id) : step;
+    if (work === undefined) continue;
     try {
       access.require(caller, 'task.manage', work);
       const spec = withDependencyIds(work.spec, (id) => ids.get(id));
@@ -88,11 +99,12 @@ export async function continuePipeline(
 async function failedRetryOf(
   { queue, replacementOf }: ContinuationDeps,
   id: string,
-  cancelled: readonly TaskRecord[],
+  cancelled: readonly CancelledStep[],
 ): Promise<TaskRecord | undefined> {
-  for (const task of cancelled) {
-    const before = task.spec.after ?? {};
-    if (!(id in before)) continue;
+  for (const step of cancelled) {
+    const before = step.spec.after ?? {};
+    const task = id in before ? await queue.task(step.id) : undefined;
+    if (task === undefined) continue;
     const after = (await replacementOf(task))?.spec.after ?? before;
     const [added, ...others] = Object.keys(after).filter((one) => !(one in before));
     if (id in after || added === undefined || others.length > 0) continue;
