@@ -1,37 +1,24 @@
 /** Follows a job array: prints each task's output as it ends, and fetches its files. */
-import { writeFile } from 'node:fs/promises';
-import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { Readable } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
-import { fileError } from '../../client/errors.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import type { OutputStreamName } from '../../core/tasks/api/logs.ts';
 import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import type { JobArrayResultView, JobArrayView } from '../../core/tasks/arrays/api.ts';
 import { resultsMax } from '../../core/tasks/arrays/limits.ts';
 import { describeNodeShares } from '../../core/tasks/arrays/model/node-shares.ts';
-import { isRegularFile } from '../../domain/tasks/file-tree.ts';
 import { shellWords } from '../../lib/command-text.ts';
-import { errorText, MusterError } from '../../lib/errors.ts';
+import { MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import { type Cli, commandName } from '../cli.ts';
 import type { Output } from '../output.ts';
-import { showProgress } from '../progress.ts';
+import { type Progress, showProgress } from '../progress.ts';
 import { type FailureHints, failureHints, type UploadHint } from '../tasks/failure-hints.ts';
 import { signalExitCode, taskExitCode, undeclaredNotice } from '../tasks/notices.ts';
-import {
-  fetchHint,
-  fetchOutputs,
-  fetchRetainedFiles,
-  normalizeGlob,
-  prepareDirectory,
-  selectOutputs,
-  storedOutputs,
-} from '../tasks/outputs.ts';
+import type { ArrayDownload } from './array-download.ts';
 import { Departure } from './departure.ts';
 import { decisiveRank, followRanks } from './follow-ranks.ts';
-import { keepReplaced } from './replaced-files.ts';
 
 /** Long-poll timeout for the next result. */
 const waitMs = 20_000;
@@ -45,23 +32,11 @@ const reportedFailuresMax = 10;
 /** Number of characters of an item that a failure notice shows. */
 const itemLengthMax = 200;
 
-export interface ArrayFetchOptions {
-  /** Globs to fetch. If empty, the outputs declared at submission. */
-  readonly patterns: readonly string[];
-  readonly directory: string;
-  /** Also fetch undeclared files, into a directory for each index. */
-  readonly all?: boolean;
-  /** Called for each task whose undeclared files could not be fetched. */
-  readonly onMissing?: () => void;
-  /** Called with the number of files fetched for each task. */
-  readonly onFiles?: (count: number) => void;
-}
-
 export interface FollowArrayOptions {
   /** Print results in index order instead of completion order. */
   readonly keepOrder?: boolean;
-  /** Files to fetch as tasks end. If absent, none are fetched. */
-  readonly files?: ArrayFetchOptions;
+  /** Fetches the files as tasks end. */
+  readonly files?: ArrayDownload;
   /** Returns the prefix for the output lines of the task with an index. */
   readonly tagOf?: (index: number) => string;
   /** Returns the values that `muster map` passed to the task with an index. */
@@ -104,25 +79,28 @@ export async function readArray(
       if (signal?.aborted) throw new MusterError('UNAVAILABLE', 'stopped following the job array');
       bar ??= { count: showProgress(cli, id, array.count, String), shown: 0 };
       for (const result of results) {
+        after = keepOrder ? (result.task.index ?? 0) : result.rank;
+        if (result.is_replaced) continue;
+        resultCount += 1;
         await bar.count.end();
         const tag = options.tagOf?.(result.task.index ?? 0) ?? '';
         if (!isSilent)
           await printResult(cli, client, result, array.outputs_keyed_by === 'node', tag);
-        if (files) await fetchFilesOf(cli, client, result, array, { ...files, signal });
-        if (files?.all) await fetchUndeclared(cli, client, result.task, array, files);
+        await files?.add(result, array, signal);
         options.onResult?.(result.task);
-        after = keepOrder ? (result.task.index ?? 0) : result.rank;
         const isReported =
           ['failed', 'timeout'].includes(result.task.state) && !array.is_multi_node;
         if (isReported && noticesLeft-- > 0) await cli.note(failureNotice(result.task, options));
       }
+      await files?.confirm();
       if (results.length === 0) await explainer.explain(array, bar.count);
       const ended = array.done + array.failed + array.cancelled;
       bar.count.add(ended - bar.shown);
       bar.shown = ended;
-      resultCount += results.length;
       const hasReadAll = results.length === 0 && array.ended_at !== null;
-      if (hasReadAll && resultCount < array.done) throw resultsDeleted(array, resultCount);
+      // A download counts the deleted results as missing.
+      if (hasReadAll && resultCount < array.done && !files)
+        throw resultsDeleted(array, resultCount);
       if (hasReadAll || (results.length === 0 && isOnce)) return array;
       const hasCaughtUp = results.length < resultsMax;
       // Do not delay the last results.
@@ -134,16 +112,20 @@ export async function readArray(
   }
 }
 
-/** Prints once why none of the array's tasks is running, as `run` does for one task. */
+/**
+ * Prints once why none of the array's tasks is running, as `run` does for one task, and once why it is
+ * paused.
+ */
 function waitExplainer(cli: Cli, { isSilent, isOnce }: FollowArrayOptions) {
-  let isDue = !isSilent && !isOnce;
+  const isDue = { waiting: !isSilent && !isOnce, paused: true };
   return {
-    timeoutMs: () => (isDue ? explainAfterMs : waitMs),
-    async explain({ state, reason }: JobArrayView, bar: ReturnType<typeof showProgress>) {
-      if (!isDue || state !== 'queued' || reason === null) return;
-      isDue = false;
+    timeoutMs: () => (isDue.waiting ? explainAfterMs : waitMs),
+    async explain({ state, reason, is_paused: isPaused }: JobArrayView, bar: Progress) {
+      const cause = isPaused ? 'paused' : 'waiting';
+      if (!isDue[cause] || state !== 'queued' || reason === null) return;
+      isDue[cause] = false;
       await bar.end();
-      await cli.note(`muster: waiting: ${printable(reason)}`);
+      await cli.note(`muster: ${isPaused ? '' : 'waiting: '}${printable(reason)}`);
     },
   };
 }
@@ -171,18 +153,16 @@ export async function followArray(
   options: Omit<FollowArrayOptions, 'onResult'>,
 ): Promise<number> {
   const comeBack = options.files
-    ? `fetch its outputs with: ${arrayFetchHint(id, options.files.directory)} --follow`
+    ? `fetch its outputs with: ${options.files.commandFor(id)} --follow`
     : `follow it with: ${commandName()} tasks logs ${id} --follow`;
   using departure = new Departure(cli, client, { id, isMultiNode, comeBack });
   const { signal } = departure;
   let reusedCount = 0;
-  let outputCount = 0;
   let undeclared: string | undefined;
   let firstFailure: TaskView | undefined;
   const onResult = (task: TaskView) => {
     if (task.state === 'failed') firstFailure ??= task;
     if (task.reused_from !== undefined) reusedCount += 1;
-    outputCount += task.outputs.length;
     undeclared ??= undeclaredNotice(task, id);
   };
   try {
@@ -195,7 +175,7 @@ export async function followArray(
     const array = await departure.unlessLeft(read());
     if (typeof array === 'number') return array;
     if (reusedCount > 0) await cli.note(`muster: reused ${reusedCount} of ${array.count} results`);
-    if (options.files && outputCount > 0) await noteResults(cli, array, options.files.directory);
+    await options.files?.noteDirectory(array);
     if (undeclared) await cli.note(undeclared);
     const shares = describeNodeShares(array.nodes);
     if (shares !== null) await cli.note(`muster: ${printable(shares)}`);
@@ -204,20 +184,17 @@ export async function followArray(
     // The hint is a guess, which the success of another task refutes.
     const needsChange = hints?.needsChange || firstFailure?.reason_code === 'not_started';
     const mayRetry = !needsChange || array.done > 0;
+    const isIncomplete = options.files !== undefined && options.files.totals(array).missing > 0;
     if (culprit) await cli.note(rankNotice(id, culprit, mayRetry));
+    else if (isIncomplete) await cli.note(`muster: ${options.files.summary(array)}`);
     else await printSummary(cli, array, mayRetry);
     for (const hint of hints?.lines ?? []) await cli.note(hint);
     if (departure.cancelledBy) return signalExitCode(departure.cancelledBy);
     if (culprit) return taskExitCode(culprit);
-    return array.state === 'completed' ? 0 : 1;
+    return array.state === 'completed' && !isIncomplete ? 0 : 1;
   } catch (error) {
     return await departure.afterFailure(error);
   }
-}
-
-/** Returns the command that fetches a job array's files into a directory. */
-function arrayFetchHint(id: string, directory: string): string {
-  return fetchHint(id) + (directory === '.' ? '' : ` --into ${shellWords([directory])}`);
 }
 
 function causeOf({ reason, signal, exit_code }: TaskView): string {
@@ -335,99 +312,5 @@ async function copy(content: Readable, output: Output, prefix: string): Promise<
   }
   for await (const line of createInterface({ input: content })) {
     await output.writeTaskOutput(Buffer.from(`${prefix}${line}\n`));
-  }
-}
-
-/** Every job array has the same indexes, so each one gets a directory of its own. */
-function resultsDirectory(
-  { id, outputs_keyed_by: keyedBy }: JobArrayView,
-  directory: string,
-): string {
-  return keyedBy === 'index' ? join(directory, id) : directory;
-}
-
-/** Prints where the files are, unless the user has chosen their paths. */
-export async function noteResults(cli: Cli, array: JobArrayView, directory: string): Promise<void> {
-  if (array.outputs_keyed_by !== 'index') return;
-  await cli.note(
-    `muster: the results are in ${resultsDirectory(array, directory)}, in one directory per task`,
-  );
-}
-
-/**
- * Fetches a task's files, into a subdirectory if their names could collide with other tasks' files.
- */
-async function fetchFilesOf(
-  cli: Cli,
-  client: MusterClient,
-  { task, declared_outputs: declared, files: included = [], values }: JobArrayResultView,
-  array: JobArrayView,
-  {
-    patterns,
-    directory,
-    onFiles,
-    signal,
-  }: ArrayFetchOptions & { readonly signal: AbortSignal | undefined },
-): Promise<void> {
-  const outputs = await storedOutputs(cli, task);
-  if (outputs.length === 0) return;
-  const declaredOutputs = async () =>
-    declared ?? (await client.request('GET /tasks/:id', { id: task.id })).spec?.outputs;
-  const globs = (patterns.length > 0 ? patterns : ((await declaredOutputs()) ?? [])).map(
-    normalizeGlob,
-  );
-  const { files } = selectOutputs(outputs, globs);
-  const subdirectories = {
-    name: '',
-    node: task.node ?? '',
-    index: String(task.index ?? ''),
-    rank: task.index ? `rank-${task.index}` : '',
-  };
-  const into = join(resultsDirectory(array, directory), subdirectories[array.outputs_keyed_by]);
-  await prepareDirectory(into);
-  if (values && array.outputs_keyed_by === 'index') {
-    // Beside the directory, where no output can have the same name.
-    const path = `${into}.parameters.json`;
-    await writeFile(path, `${JSON.stringify(values)}\n`).catch((error: unknown) => {
-      throw fileError(error, path);
-    });
-  }
-  const read = async (path: string) => {
-    const content = included.find((file) => file.path === path)?.content_base64;
-    if (content === undefined) return await client.readOutput(task.id, path, cli.openHandover);
-    return Readable.from([Buffer.from(content, 'base64')]);
-  };
-  const beforeSave =
-    array.outputs_keyed_by === 'name' ? keepReplaced(cli, array.id, into) : undefined;
-  await fetchOutputs(cli, client, task.id, {
-    files,
-    directory: into,
-    globs,
-    read,
-    beforeSave,
-    array: array.id,
-    signal,
-  });
-  onFiles?.(files.filter(isRegularFile).length);
-}
-
-async function fetchUndeclared(
-  cli: Cli,
-  client: MusterClient,
-  task: TaskView,
-  { id }: JobArrayView,
-  options: ArrayFetchOptions,
-): Promise<void> {
-  if (!task.undeclared_files?.examples.length && !task.outputs_missing) return;
-  const directory = join(options.directory, id, String(task.index));
-  await prepareDirectory(directory);
-  const except = (path: string) => task.outputs.some((file) => file.path === path);
-  try {
-    await fetchRetainedFiles(cli, client, task.id, { glob: null, directory, except });
-    options.onFiles?.(1);
-  } catch (error) {
-    // The files of later tasks may still be there.
-    await cli.note(`muster: index ${task.index}: ${printable(errorText(error))}`);
-    options.onMissing?.();
   }
 }

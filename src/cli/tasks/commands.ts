@@ -37,8 +37,8 @@ export function define(program: MusterCommand, run: Run): void {
 function definePrune(parent: MusterCommand, run: Run): void {
   leaf(parent, 'prune', 'delete the input and output files of finished tasks', [
     ['muster tasks prune', 'show the space to be freed and prompt'],
-    ['muster tasks prune --unused 7d --yes', 'only files unused for a week'],
-    ['muster tasks prune --unused 0', 'include outputs from the last 30 minutes'],
+    ['muster tasks prune --unused 7d --yes', 'all files unused for a week, fetched or not'],
+    ['muster tasks prune --unused 0', 'include new outputs, and those that were never fetched'],
   ])
     .duration('--unused <duration>', 'delete only files unused for this long')
     .option('-y, --yes', 'skip the confirmation prompt')

@@ -15,6 +15,8 @@ import { localTime, viewOf } from '../render/column.ts';
 import { waitFor } from './actions.ts';
 import { endNotice, taskExitCode, undeclaredNotice } from './notices.ts';
 import {
+  confirmFetched,
+  fetchedFilesOf,
   fetchHint,
   fetchOutputs,
   fetchRetainedFiles,
@@ -135,6 +137,7 @@ export async function fetchFromTask(
   const saved = checkpoint ? await fetchSaved(cli, client, task, { globs, directory }) : [];
   const { files } = selectOutputs(await storedOutputs(cli, task), globs);
   await fetchOutputs(cli, client, task.id, { files, directory, globs });
+  await confirmFetched(client, [fetchedFilesOf(task, files, patterns.length > 0)]);
   const { unmatched } = selectOutputs([...files, ...saved], globs);
   const count = files.length + saved.length;
   if (task.state === 'running') {

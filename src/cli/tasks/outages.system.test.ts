@@ -27,9 +27,9 @@ async function muster(...args: string[]): Promise<string> {
 
 const startController = () => muster('system', 'up', '--detach', '--bind', bind);
 
-async function killController(): Promise<void> {
+async function stopController(signal: NodeJS.Signals): Promise<void> {
   const { pid }: { pid: number } = JSON.parse(await readFile(join(home, 'muster.pid'), 'utf8'));
-  process.kill(pid, 'SIGKILL');
+  process.kill(pid, signal);
   await until('the controller has ended', () => !existsSync(`/proc/${pid}/fd/1`));
 }
 
@@ -75,8 +75,13 @@ async function startRelay(path: string, direction: Direction, stallBytes: number
   };
 }
 
-/** Runs a command, and kills and restarts the controller after a mebibyte and a half of its transfer. */
-async function throughOutage(cwd: string, direction: Direction, args: readonly string[]) {
+/** Runs a command, and stops and restarts the controller after a mebibyte and a half of its transfer. */
+async function throughOutage(
+  cwd: string,
+  direction: Direction,
+  args: readonly string[],
+  signal: NodeJS.Signals = 'SIGKILL',
+) {
   const ownHome = await mkdtemp(join(directory, 'relay-'));
   const relay = await startRelay(nodeSocketPath(ownHome), direction, 1.5 * mebibyte);
   const child = startCli(args, { home: ownHome, cwd, env: { XDG_CACHE_HOME: ownHome } });
@@ -86,7 +91,7 @@ async function throughOutage(cwd: string, direction: Direction, args: readonly s
   const stdout = buffer(child.stdout ?? assert.fail());
   try {
     await Promise.race([relay.stalled, ended.then(() => assert.fail(`no transfer: ${stderr}`))]);
-    await killController();
+    await stopController(signal);
     relay.close();
     await until('the command waits', () => /reconnecting/.test(stderr) || child.exitCode !== null);
     await startController();
@@ -110,19 +115,20 @@ async function hashOfFiles(path: string): Promise<string> {
 
 const uploads = [
   ['a large file', 1, 6 * mebibyte, ['--input', 'data']],
+  ['a large file to a controller that shuts down', 1, 6 * mebibyte, ['--input', 'data'], 'SIGTERM'],
   ['files that are sent one by one', 12, mebibyte / 2, ['--input', 'data']],
   ['a batch of small files', 100, 32 << 10, ['--input', 'data']],
   ['a synced directory', 12, mebibyte / 2, ['--sync']],
 ] as const;
 
-for (const [kind, count, sizeBytes, flags] of uploads)
+for (const [kind, count, sizeBytes, flags, signal] of uploads)
   test(`the upload of ${kind} survives a restart of the controller`, async () => {
     const cwd = await mkdtemp(join(directory, 'work-'));
     await mkdir(join(cwd, 'data'));
     for (let number = 100; number < 100 + count; number++)
       await writeFile(join(cwd, 'data', String(number)), randomBytes(sizeBytes));
     const args = ['map', ...flags, 'cat {}/* | sha256sum', ':::', 'data'];
-    const { stdout } = await throughOutage(cwd, 'up', args);
+    const { stdout } = await throughOutage(cwd, 'up', args, signal);
     assert.equal(stdout, `${await hashOfFiles(join(cwd, 'data'))}  -\n`);
   });
 

@@ -7,6 +7,7 @@ import type { Readable } from 'node:stream';
 import type { BeforeSave } from '../../client/files.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import { handoverBytesMin } from '../../core/task-files/model/handover.ts';
+import type { FetchedFiles } from '../../core/tasks/api/files.ts';
 import { type TaskView } from '../../core/tasks/api/tasks.ts';
 import {
   destinationOf,
@@ -21,6 +22,7 @@ import { matchesPatterns } from '../../lib/glob.ts';
 import { printable } from '../../lib/printable.ts';
 import { type Cli, commandName } from '../cli.ts';
 import { withInterruptCleanup } from '../environment.ts';
+import { OutputClosed } from '../output.ts';
 import { showTransfer } from '../progress.ts';
 
 /** Maximum number of file names in a message. */
@@ -109,7 +111,33 @@ async function makeDirectory(directory: string): Promise<void> {
   });
 }
 
-/** Downloads outputs of a finished task into `directory`, never outside it. */
+/**
+ * Returns which of a task's outputs are among the saved files.
+ * @param isSelection Whether the user has chosen patterns, which may have matched only a part of an archive.
+ */
+export function fetchedFilesOf(
+  { id, outputs }: Pick<TaskView, 'id' | 'outputs'>,
+  saved: readonly StoredEntry[],
+  isSelection = false,
+): FetchedFiles {
+  const whole = saved.filter((file) => !isSelection || file.packed_files === undefined);
+  const hashes = new Set(whole.map(({ sha256 }) => sha256));
+  return { id, outputs: outputs.flatMap(({ sha256 }, at) => (hashes.has(sha256) ? at : [])) };
+}
+
+/** Never rejects. If the report is lost, or the controller is older, the outputs only stay longer. */
+export async function confirmFetched(
+  client: MusterClient,
+  all: readonly FetchedFiles[],
+): Promise<void> {
+  const tasks = all.filter((task) => task.outputs.length > 0 || task.is_missing);
+  if (tasks.length > 0) await client.confirmFetched(tasks).catch(() => {});
+}
+
+/**
+ * Downloads outputs of a finished task into `directory`, never outside it. If one is no longer stored, this
+ * function saves the others and then rejects with NOT_FOUND.
+ */
 export async function fetchOutputs(
   cli: Cli,
   client: MusterClient,
@@ -126,6 +154,7 @@ export async function fetchOutputs(
         taskId,
         path,
         files.some((file) => file.size_bytes >= handoverBytesMin) ? cli.openHandover : undefined,
+        { willConfirm: true },
       ),
   }: {
     readonly beforeSave?: BeforeSave | undefined;
@@ -141,11 +170,12 @@ export async function fetchOutputs(
   },
 ): Promise<void> {
   if (files.length === 0) return;
-  const { LayoutWriter, saveOutput, saveOutputs } = await import('../../client/files.ts');
+  const { hashFile, LayoutWriter, saveOutput, saveOutputs } = await import('../../client/files.ts');
   const total = files.reduce((sum, file) => sum + file.size_bytes, 0);
   const bar = showTransfer(cli, 'downloading', total);
   const isWanted = (path: string) => globs.length === 0 || matchesPatterns(globs, path);
   const layout = new LayoutWriter(directory, isWanted);
+  const missing: unknown[] = [];
   try {
     for (const entry of files) if (!isRegularFile(entry)) await layout.add(entry);
     for (const file of files.filter(isRegularFile)) {
@@ -154,10 +184,19 @@ export async function fetchOutputs(
       const options = { onBytes: bar.add, isWanted, layout, beforeSave };
       const download = async (stop: AbortSignal) =>
         void (await save(open, file, directory, { ...options, signal: stop }));
-      await (signal ? download(signal) : withInterruptCleanup(cli.remoteCaller, download));
+      await (signal ? download(signal) : withInterruptCleanup(cli.remoteCaller, download)).catch(
+        async (error: unknown) => {
+          if (toMusterError(error).code !== 'NOT_FOUND') throw error;
+          // An earlier download may have let the cluster evict the file.
+          const local = await hashFile(localPath(directory, file.path)).catch(() => undefined);
+          if (local?.sha256 !== file.sha256) missing.push(error);
+        },
+      );
     }
     await noteSkippedLinks(cli, await layout.finish());
+    if (missing.length > 0) throw missing[0];
   } catch (error) {
+    if (error instanceof OutputClosed) throw error;
     throw withFetchHint(error, array ?? taskId);
   } finally {
     await bar.end();
@@ -234,13 +273,11 @@ export function fetchHint(taskId: string): string {
 
 function withFetchHint(error: unknown, id: string): MusterError {
   const { code, suggestion } = toMusterError(error);
-  const hint =
+  const hints =
     code === 'NOT_FOUND'
-      ? `the files have expired; recreate them with: ${commandName()} tasks retry ${id}`
-      : `the files are still stored in the cluster: ${fetchHint(id)}`;
-  return reworded(error, {
-    suggestion: suggestion === undefined ? hint : `${suggestion}; ${hint}`,
-  });
+      ? [`the files have expired; recreate them with: ${commandName()} tasks retry ${id}`]
+      : [suggestion, `the files are still stored in the cluster: ${fetchHint(id)}`];
+  return reworded(error, { suggestion: hints.filter(Boolean).join('; ') });
 }
 
 /** Prints the handles of the memory regions that hold a task's `mem:` outputs. */

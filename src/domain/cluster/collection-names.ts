@@ -19,6 +19,7 @@ export const collectionNames = [
   'certificates',
   'checkpoints',
   'deleted_files',
+  'fetched_outputs',
   'former_directories',
   'former_keys',
   'former_users',

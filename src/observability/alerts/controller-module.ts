@@ -30,6 +30,7 @@ interface AlertsModuleDeps {
   replications(this: void): NonNullable<ReadingInputs['replications']>;
   volumeBackups(this: void): NonNullable<ReadingInputs['volumeBackups']>;
   dataProblems(this: void): NonNullable<ReadingInputs['dataProblems']>;
+  resultsRisks(this: void): NonNullable<ReadingInputs['resultsRisks']>;
   pools(this: void): NonNullable<ReadingInputs['pools']>;
 }
 
@@ -48,6 +49,7 @@ export function alertsModule(
     dataProblems,
     replications,
     pools,
+    resultsRisks,
     controllerStates,
   }: AlertsModuleDeps,
 ) {
@@ -70,6 +72,7 @@ export function alertsModule(
     dataProblems,
     replications,
     pools,
+    resultsRisks,
     publishEvents: (all) => events.record(all),
     consoleOrigin,
   });

@@ -101,6 +101,7 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['POST', '/api/v1/blobs', 'submitter+node'],
   ['POST', '/api/v1/blobs/batch', 'submitter'],
   ['POST', '/api/v1/blobs/lookup', 'submitter', { hashes: [hash] }],
+  ['POST', '/api/v1/files/fetched', 'viewer', { tasks: [] }],
   ['GET', '/api/v1/nodes/none/disk', 'admin'],
   ['POST', '/api/v1/nodes/none/prune', 'admin', {}],
   ['GET', '/api/v1/files/prunable', 'admin'],

@@ -5,6 +5,7 @@ import type { Installation } from '../installation.ts';
 /** The collections that `populate` need not fill, with the reason. */
 export const exemptions: Readonly<Partial<Record<CollectionName, string>>> = {
   deleted_files: 'needs several controllers; only its ids are read',
+  fetched_outputs: 'is newer than the baseline',
   journal: 'needs several controllers',
   last_seen: 'is newer than the baseline',
   pool_workers: 'exists only while a worker of a pool runs',

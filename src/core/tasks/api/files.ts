@@ -26,13 +26,29 @@ export const RetainedFiles = namedObject('RetainedFiles', {
   files_total: Count,
 });
 
+/** The outputs of one task that a client has saved. */
+export const FetchedFiles = Type.Object({
+  id: Type.String({ pattern: '^[0-9a-z]{1,64}$', description: 'the full id of the task' }),
+  outputs: Type.Array(Count, {
+    maxItems: taskLimits.filesPerTaskMax,
+    description: 'positions in the task’s `outputs`, from 0',
+  }),
+  is_missing: Type.Optional(
+    Type.Boolean({
+      description:
+        'neither the cluster nor the client has all outputs, so a retry of the job array must recreate them',
+    }),
+  ),
+});
+export type FetchedFiles = Wire<typeof FetchedFiles>;
+
 const pruneInput = {
   unused_ms: Type.Optional(
     Type.Integer({
       minimum: 0,
       maximum: taskLimits.keyLifetimeMsMax,
       description:
-        'only files unused for at least this long; default: all inputs, and outputs unused for 30 minutes',
+        'only files unused for at least this long; default: all inputs, and fetched outputs unused for 30 minutes',
     }),
   ),
 };

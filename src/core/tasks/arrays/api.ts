@@ -50,6 +50,11 @@ export const JobArray = namedObject('JobArray', {
       description: `the results on the first ${talliedNodesMax} nodes that had any, largest share first`,
     }),
   ),
+  is_paused: Type.Optional(
+    Type.Boolean({
+      description: 'whether it starts no tasks until there is space for their outputs',
+    }),
+  ),
   max_running: nullable(Count),
   remaining_ms: nullable(
     Type.Integer({ description: 'estimated time to completion at the current rate' }),
@@ -85,6 +90,9 @@ export const JobArrayResult = namedObject('JobArrayResult', {
   stdout: Output,
   stderr: Output,
   ...optional({
+    is_replaced: Type.Boolean({
+      description: 'whether a retry runs, or has run, the element again',
+    }),
     values: Type.Array(Type.String(), {
       description: 'with `files`: the values of the task’s item',
     }),
@@ -294,6 +302,8 @@ export const arrays = defineEndpoints('tasks', {
   retry: endpoint({
     route: 'POST /arrays/:id/retry',
     summary: 'Retry the failed and cancelled elements of a job array',
+    description:
+      'Completed elements also run again if their outputs are no longer stored. Those that the owner has fetched do so only if there is nothing else to retry.',
     role: 'owner',
     input: { id: Id, ...retryFields },
     output: refTo(JobArray),

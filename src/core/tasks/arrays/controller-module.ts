@@ -7,12 +7,13 @@ import { arrays as arrayEndpoints } from './api.ts';
 import type { EndNotifier } from './controller/arrays.ts';
 import { JobArrays } from './controller/arrays.ts';
 import { ArrayOperations, type ArrayOperationsDeps } from './controller/operations.ts';
+import type { OutputStorage } from './controller/throttle.ts';
 
 interface ArraysDeps {
   readonly notifications: EndNotifier;
-  later(): { readonly queue: Queue } & Pick<
+  later(): { readonly queue: Queue; readonly outputStorage: OutputStorage } & Pick<
     ArrayOperationsDeps,
-    'tasks' | 'access' | 'admission' | 'blobAccess'
+    'tasks' | 'access' | 'admission' | 'blobAccess' | 'files'
   >;
 }
 
@@ -20,7 +21,10 @@ export function arraysModule(
   { store, clock, blobs }: ControllerContext & { readonly blobs: Blobs },
   { notifications, later }: ArraysDeps,
 ) {
-  const arrays = new JobArrays(store, () => later().queue.wake(), notifications);
+  const arrays = new JobArrays(store, () => later().queue.wake(), notifications, {
+    roomFor: (array) => later().outputStorage.roomFor(array),
+    setDiskWanted: (isWanted) => later().outputStorage.setDiskWanted(isWanted),
+  });
   let created: ArrayOperations | undefined;
   /** Returns the endpoint handlers. Call this only after all modules have been constructed. */
   const operations = () => {

@@ -10,6 +10,7 @@ import { until } from '../../../../tests/support/until.ts';
 import { ManualClock } from '../../../cluster/membership/enrolment/testing.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { createMemoryStore } from '../../../platform/store/testing/memory-store.ts';
+import { finishedTask, insert } from '../../../platform/store/testing/records.ts';
 import { FileBlobs } from '../../task-files/blob-store.ts';
 import { type FileRetentionPolicy, Retention } from './retention.ts';
 
@@ -30,7 +31,7 @@ async function blobsOf(clock: Clock): Promise<FileBlobs> {
 
 const checkpoints = { referencedFiles: () => [], prune: async () => {} };
 const alone = { nodeId: 'a', controllerIds: () => ['a'] };
-const uploads = { isAwaited: () => false, release() {} };
+const uploads = { isAwaited: () => false, release() {}, releaseFetched() {}, setUnfetched() {} };
 const log = { debug() {}, info() {}, warn() {}, error() {} };
 
 /**
@@ -240,4 +241,69 @@ test('a setting lowers a limit on its own controller, or once that is removed', 
   await lead('large');
   assert.equal(await lead('large', { bytesMax: 5 * sizeBytes }), 5);
   assert.equal(await lead('small', { bytesMax: 2 * sizeBytes }, { ids: ['small'] }), 2);
+});
+
+/** Stores four files, oldest first: two outputs that were never fetched, a fetched one, and an input. */
+async function overflowingStore(policy: Partial<FileRetentionPolicy>) {
+  const clock = new ManualClock();
+  const blobs = await blobsOf(clock);
+  const store = createMemoryStore();
+  await store.open();
+  const retention = new Retention({
+    ...alone,
+    checkpoints,
+    store,
+    blobs,
+    uploads,
+    clock,
+    log,
+    fileRetention: { bytesMax: null, accountBytesMax: null, ageMsMax: 30 * dayMs, ...policy },
+    neededFiles: () => new Set(),
+  });
+  const names = new Map<string, string>();
+  for (const [at, name] of ['oldest', 'unfetched', 'fetched', 'input'].entries()) {
+    const { sha256 } = await blobs.add(Readable.from([Buffer.alloc(sizeBytes, name)]), sizeBytes);
+    await blobs.markUsed(sha256, clock.wallNow() - (4 - at) * hourMs);
+    names.set(sha256, name);
+    if (name === 'input') continue;
+    const outputs = [{ path: name, sha256, size_bytes: sizeBytes }];
+    const task = finishedTask(at, { outcome: { exit_code: 0, execution_ms: 1, outputs } });
+    await store.commit([insert(task)]);
+    if (name === 'fetched') retention.fetched.record(task);
+  }
+  /** Resolves with the files that remain after a round. */
+  const run = async (afterMs = 0) => {
+    clock.advance(afterMs);
+    await retention.run();
+    return (await blobs.list()).map(({ sha256 }) => names.get(sha256));
+  };
+  return { retention, blobs, run };
+}
+
+test('the size limit and a default prune spare the outputs that were never fetched', async () => {
+  const { retention, run } = await overflowingStore({ bytesMax: sizeBytes });
+  assert.equal((await retention.preview()).files, 2);
+  assert.deepEqual(await run(), ['oldest', 'unfetched']);
+  assert.deepEqual(await run(dayMs), ['oldest', 'unfetched']);
+  assert.deepEqual(retention.risks, []);
+});
+
+test('an alert precedes the expiry of an unfetched output', async () => {
+  const { retention, run } = await overflowingStore({});
+  await run();
+  assert.equal((await run(28 * dayMs)).length, 4);
+  assert.match(retention.risks[0]?.text ?? '', /^2 outputs .* expire within 3d .* muster fetch /);
+  assert.deepEqual(await run(2 * dayMs), []);
+  assert.deepEqual(retention.risks, []);
+});
+
+test('a full disk takes unfetched outputs last, after an alert, and only as many as it needs', async () => {
+  const { retention, blobs, run } = await overflowingStore({});
+  const usage = { ...blobs.usage, diskBytes: 20 * sizeBytes, freeBytes: sizeBytes / 2 };
+  Object.defineProperties(blobs, { usage: { value: usage }, isDiskLow: { value: true } });
+  assert.deepEqual(await run(), ['oldest', 'unfetched', 'input']);
+  assert.match(retention.risks[0]?.text ?? '', /nearly full, and has the only copy of 2 outputs/);
+  assert.deepEqual(await run(), ['oldest', 'unfetched']);
+  assert.deepEqual(await run(), ['oldest', 'unfetched'], 'the alert is too recent');
+  assert.deepEqual(await run(hourMs), ['unfetched']);
 });

@@ -1,6 +1,6 @@
 /**
  * Retention: prunes task history and the audit log, and garbage-collects task files in the blob
- * store.
+ * store. An output that has never been fetched is the only copy, so the size limit does not apply to it.
  */
 
 import { isDeepStrictEqual } from 'node:util';
@@ -16,7 +16,18 @@ import { type Config, textOf } from '../../../platform/config/model/config.ts';
 import type { Store } from '../../../platform/store/ports.ts';
 import type { BlobInfo, Blobs } from '../../task-files/ports/blobs.ts';
 import type { Checkpoints } from '../checkpoints/controller.ts';
+import {
+  ageRisk,
+  diskRisk,
+  firstBytes,
+  type ResultsRisk,
+  selectEvictions,
+  totalBytes,
+  type UnfetchedFile,
+  type UnfetchedOutput,
+} from '../model/eviction.ts';
 import { mergeLimits, type RetentionLimits } from '../model/retention-limits.ts';
+import { FetchedOutputs } from './fetched-outputs.ts';
 import type { ScheduleHistory } from './schedule-history.ts';
 import type { Uploads } from './uploads.ts';
 
@@ -33,6 +44,11 @@ const clockJumpMs = 3600 * 1000;
 const diskShare = 1 / 4;
 /** Fraction of the stored bytes to delete in each round while disk space is low. */
 const lowDiskShare = 1 / 10;
+/**
+ * The free space, as a fraction of the disk and at most, that job arrays leave unused. Below it, replaceable
+ * files are deleted, and an alert precedes the deletion of unfetched outputs.
+ */
+const margin = { share: 1 / 20, bytesMax: 128 << 20 };
 
 /** Minimum delay between deleting a task and deleting its files. */
 const releaseMs = 2000;
@@ -77,7 +93,7 @@ export function fileRetentionPolicy(config: Config): FileRetentionPolicy {
 export interface RetentionDeps {
   readonly store: Store;
   readonly blobs: Blobs;
-  readonly uploads: Pick<Uploads, 'isAwaited' | 'release'>;
+  readonly uploads: Pick<Uploads, 'isAwaited' | 'release' | 'releaseFetched' | 'setUnfetched'>;
   /** Called with the hashes of the files that a sweep has deleted. */
   onDeleted?(hashes: readonly string[]): Promise<void>;
   readonly checkpoints: Pick<Checkpoints, 'referencedFiles' | 'prune'>;
@@ -112,8 +128,63 @@ export class Retention {
    */
   #wall = { aheadMs: Number.NEGATIVE_INFINITY, sinceMs: 0, wasSet: false };
 
+  readonly fetched: FetchedOutputs;
+  /** Whether the first round is over. Until then, the quotas lack the unfetched outputs. */
+  hasRun = false;
+  /** The results of the last scan. */
+  #risks: Readonly<Record<'age' | 'disk', readonly ResultsRisk[]>> = { age: [], disk: [] };
+  /** Since when `#risks.disk` has had an entry, in monotonic ms. */
+  #warnedMs = Number.POSITIVE_INFINITY;
+  #isDiskWanted = false;
+  /** Whether the next round is early, and scans the files in any case. */
+  #isHurried = false;
+  #isRunning = false;
+  #runTookMs = 0;
+
   constructor(deps: RetentionDeps) {
     this.#deps = deps;
+    this.fetched = new FetchedOutputs({
+      store: deps.store,
+      onFetched: (owner, files) => {
+        deps.uploads.releaseFetched(owner, files);
+        if (this.#isDiskShort || this.#risks.age.length > 0) this.#hurry();
+      },
+      onError: (error) =>
+        deps.log.warn('failed to record a download', { problem: toMusterError(error).message }),
+    });
+  }
+
+  /** The unfetched outputs that may soon be deleted. */
+  get risks(): readonly ResultsRisk[] {
+    const { age, disk } = this.#risks;
+    return disk.length > 0 && this.#isDiskShort ? [...age, ...disk] : age;
+  }
+
+  /** The disk space that the outputs of job arrays may still use. It can be negative. */
+  get roomBytes(): number {
+    const { blobs } = this.#deps;
+    if (blobs.isRemote) return Number.POSITIVE_INFINITY;
+    const { freeBytes, diskBytes } = blobs.usage;
+    return freeBytes - Math.min(diskBytes * margin.share, margin.bytesMax);
+  }
+
+  /** Whether work is waiting for disk space, which justifies deleting replaceable files. */
+  setDiskWanted(isWanted: boolean): void {
+    this.#isDiskWanted = isWanted;
+    if (isWanted) this.#hurry();
+  }
+
+  #hurry(): void {
+    if (this.#isHurried || this.#isStopped) return;
+    this.#isHurried = true;
+    if (this.#isRunning) return;
+    this.#cancel();
+    this.#scheduleRun(this.#pauseMs);
+  }
+
+  get #pauseMs(): number {
+    const earlyMs = Math.max(releaseMs, this.#runTookMs / releaseShare);
+    return Math.min(this.#isHurried ? earlyMs : pruneIntervalMs, pruneIntervalMs);
   }
 
   start(): void {
@@ -154,7 +225,7 @@ export class Retention {
     const released = new Set(this.#released);
     this.#released.clear();
     const usedBefore = clock.wallNow() - releaseMs;
-    const referenced = await this.#referencedFiles();
+    const { referenced } = await this.#scanTasks();
     this.#releaseTookMs = clock.now() - startMs;
     // Also keep the files that schedules, services and job arrays need for tasks that they will
     // create later.
@@ -166,17 +237,18 @@ export class Retention {
 
   /**
    * The files that no active task needs and that have been unused for `unusedMs`. By default, these
-   * are inputs of any age, and outputs that are old enough to have been downloaded.
+   * are inputs of any age, and outputs that have been fetched and are not new.
    * @param asOfMs The wall-clock time at which the ages are taken, unless it is in the future.
    */
   async prunable(unusedMs?: number, asOfMs = Infinity): Promise<readonly BlobInfo[]> {
     const { blobs, clock, neededFiles, uploads } = this.#deps;
     const now = Math.min(clock.wallNow(), asOfMs);
     const files = await blobs.list();
-    const referenced = await this.#referencedFiles();
+    const { referenced, unfetched } = await this.#scanTasks(await this.fetched.read());
     await this.#deps.refreshNeededFiles?.();
     const needed = neededFiles();
     return files.filter(({ sha256, usedAt }) => {
+      if (unusedMs === undefined && unfetched.has(sha256)) return false;
       const name = referenced.get(sha256);
       // A file that no task references may be an input of a task that is about to be submitted, or
       // an output of a task that is about to finish. Keep such a file for a minimum time.
@@ -209,25 +281,59 @@ export class Retention {
   }
 
   /**
-   * The files that stored tasks reference. A file that is both an input and an output counts as an
+   * Finds the files that stored tasks reference. A file that is both an input and an output counts as an
    * output.
+   * @param records See `FetchedOutputs.read`. Without them, `unfetched` and `fetchedAt` are empty.
    */
-  async #referencedFiles(): Promise<ReadonlyMap<string, 'input' | 'output'>> {
+  async #scanTasks(records?: ReadonlyMap<string, readonly number[]>) {
     const referenced = new Map<string, 'input' | 'output'>();
-    let after: string | undefined;
-    for (;;) {
-      const page = { offset: 0, limit: pageSize, ...(after !== undefined && { after }) };
-      const { items } = await this.#deps.store.tasks({}, page);
-      for (const { spec, outcome } of items) {
-        for (const { sha256 } of blobsOf(spec))
-          if (!referenced.has(sha256)) referenced.set(sha256, 'input');
-        for (const { sha256 } of outcome?.outputs ?? []) referenced.set(sha256, 'output');
+    const unfetched = new Map<string, UnfetchedOutput>();
+    /** The end of the newest task with this output, among those whose owner has fetched it. */
+    const fetchedAt = new Map<string, number>();
+    const removed = new Set(records?.keys());
+    const producers = new Set<string>();
+    /** The latest generation of each element that has been retried. */
+    const generations = new Map<string, number>();
+    for await (const { id, owner, spec, state, outcome, group, endedAt } of this.#tasks()) {
+      const { outputs = [] } = outcome ?? {};
+      removed.delete(id);
+      for (const { sha256 } of blobsOf(spec))
+        if (!referenced.has(sha256)) referenced.set(sha256, 'input');
+      for (const { sha256 } of outputs) referenced.set(sha256, 'output');
+      if (records === undefined) continue;
+      for (const { task } of spec.task_inputs ?? []) producers.add(task);
+      const work = group?.kind === 'array' ? group.id : id;
+      const element = `${work}.${group?.index}`;
+      if ((generations.get(element) ?? 0) > (group?.generation ?? 0)) continue;
+      if (group?.kind === 'array' && group.generation > 0)
+        generations.set(element, group.generation);
+      const positions = new Set(records.get(id));
+      const isExpected =
+        state === 'completed' && group?.kind !== 'schedule' && !producers.has(work);
+      for (const [at, { sha256 }] of outputs.entries()) {
+        if (!positions.has(at)) unfetched.set(sha256, { owner, work, isExpected });
+        else if (!fetchedAt.has(sha256)) fetchedAt.set(sha256, endedAt ?? 0);
       }
-      after = items.at(-1)?.id;
-      if (items.length < pageSize) break;
     }
-    for (const sha256 of this.#deps.checkpoints.referencedFiles()) referenced.set(sha256, 'output');
-    return referenced;
+    for (const sha256 of this.#deps.checkpoints.referencedFiles()) {
+      referenced.set(sha256, 'output');
+      fetchedAt.delete(sha256);
+    }
+    return { referenced, unfetched, fetchedAt, removed: [...removed] };
+  }
+
+  /** Yields every stored task at least once, newest first. */
+  async *#tasks(): AsyncGenerator<TaskRecord> {
+    const { store } = this.#deps;
+    for (let after: string | undefined; ; ) {
+      const page = { offset: 0, limit: pageSize, ...(after !== undefined && { after }) };
+      const { items } = await store.tasks({}, page);
+      yield* items;
+      // The page after a deleted task is empty. Stopping there would leave the older outputs unprotected.
+      const isCursorGone = items.length === 0 && after !== undefined && !(await store.task(after));
+      if (items.length < pageSize && !isCursorGone) return;
+      after = items.at(-1)?.id;
+    }
   }
 
   /** The disk space that task files may use, in bytes. */
@@ -283,9 +389,16 @@ export class Retention {
     return blobs.isDiskLow && !blobs.isRemote && this.#deps.controllerIds().length <= 1;
   }
 
+  get #isDiskShort(): boolean {
+    const isTight = this.#isDiskWanted || this.roomBytes < 0;
+    return this.#needsDiskSpace || (isTight && this.#deps.controllerIds().length <= 1);
+  }
+
   /** Runs one pruning round. It writes nothing if the limits are unchanged and nothing exceeds them. */
   async run(): Promise<void> {
     const { store, blobs, clock } = this.#deps;
+    const isHurried = this.#isHurried;
+    this.#isHurried = false;
     const finishedTasksMax = taskLimits.finishedTasksMax;
     const auditMax = taskLimits.auditEntriesMax;
     const perOwnerMin = taskLimits.historyPerOwnerMin;
@@ -297,32 +410,64 @@ export class Retention {
     while (!this.#isStopped && (await store.prune(bounds)) > 0);
     if (!this.#isStopped) await this.#deps.checkpoints.prune();
     if (!this.#isStopped) await this.#deps.refreshNeededFiles?.();
-    const isFull = this.#needsDiskSpace || blobs.usage.bytes > this.bytesMax;
-    if (!isFull && clock.now() - this.#blobsSweptMs < sweepBlobsMs) return;
+    const isFull = this.#isDiskShort || blobs.usage.bytes > this.bytesMax;
+    if (!this.#isDiskShort) this.#warnedMs = Number.POSITIVE_INFINITY;
+    if (!isFull && !isHurried && clock.now() - this.#blobsSweptMs < sweepBlobsMs) return;
     this.#blobsSweptMs = clock.now();
     await this.#evictFiles(limits.fileAgeMs.value);
   }
 
   async #evictFiles(ageMsMax: number): Promise<void> {
-    const { blobs, clock, log } = this.#deps;
+    const { blobs, clock, log, uploads } = this.#deps;
     const isAgeKnown = await this.#isAgeKnown();
-    const files = await blobs.list();
-    const { bytes } = blobs.usage;
-    const lowDiskTarget = this.#needsDiskSpace ? bytes * (1 - lowDiskShare) : Infinity;
     const now = clock.wallNow();
-    const toDelete = selectEvictions(files, this.#deps.neededFiles(), {
-      bytesMax: Math.min(this.bytesMax, lowDiskTarget),
-      usedBefore: isAgeKnown ? now - ageMsMax : Number.NEGATIVE_INFINITY,
-      settledBefore: now - taskLimits.fileRetentionMsMin,
-    });
-    if (toDelete.size === 0) return;
-    // A file may have been used since it was listed above. `#sweep` checks the time of last use
-    // again, and keeps such a file.
-    const deleted = await this.#sweep(
-      now - taskLimits.fileRetentionMsMin,
-      (sha256) => !toDelete.has(sha256),
+    const files = await blobs.list();
+    const { unfetched, fetchedAt, removed } = await this.#scanTasks(await this.fetched.read());
+    const needed = this.#deps.neededFiles();
+    const isShort = this.#isDiskShort;
+    const settledBefore = now - taskLimits.fileRetentionMsMin;
+    // A fetched output that nothing has used since its task ended cannot be about to be referenced.
+    const isSpent = ({ sha256, usedAt }: BlobInfo) =>
+      isShort && usedAt <= (fetchedAt.get(sha256) ?? 0) && !uploads.isAwaited(sha256);
+    const free = files.filter(
+      (file) => !needed.has(file.sha256) && (file.usedAt < settledBefore || isSpent(file)),
     );
-    log.info('deleted old task files', sizeOfFiles(deleted));
+    const bytes = totalBytes(files);
+    const replaceable = selectEvictions(free, (sha256) => !unfetched.has(sha256), {
+      excessBytes: Math.max(bytes - this.bytesMax, isShort ? bytes * lowDiskShare : 0),
+      expiredBefore: isAgeKnown ? now - ageMsMax : Number.NEGATIVE_INFINITY,
+    });
+    const isLastResort =
+      replaceable.length === 0 &&
+      this.#needsDiskSpace &&
+      clock.now() - this.#warnedMs >= pruneIntervalMs;
+    const selected = isLastResort ? firstBytes(free, Math.max(1, -this.roomBytes)) : replaceable;
+    const toDelete = new Set(selected.map(({ sha256 }) => sha256));
+    // `#sweep` keeps a file that has been used since it was listed above.
+    const usedBefore = isShort ? now : settledBefore;
+    const keep = (sha256: string) => !toDelete.has(sha256);
+    const swept = toDelete.size > 0 ? await this.#sweep(usedBefore, keep) : [];
+    if (swept.length > 0) log.info('deleted old task files', sizeOfFiles(swept));
+    const lost = swept.filter(({ sha256 }) => unfetched.has(sha256));
+    if (lost.length > 0) log.warn('deleted outputs that were never fetched', sizeOfFiles(lost));
+    if (swept.length > 0 && this.#isDiskWanted && !isLastResort) this.#hurry();
+    const kept = files.flatMap((file) => {
+      const output = toDelete.has(file.sha256) ? undefined : unfetched.get(file.sha256);
+      return output ? { ...file, ...output } : [];
+    });
+    this.#publish(kept, isAgeKnown ? ageMsMax : Number.POSITIVE_INFINITY);
+    await this.fetched.forget(removed);
+  }
+
+  /** Updates the quotas and the alerts. */
+  #publish(unfetched: readonly UnfetchedFile[], ageMsMax: number): void {
+    const { clock, uploads } = this.#deps;
+    uploads.setUnfetched(unfetched);
+    const disk = diskRisk(unfetched);
+    const age = Number.isFinite(ageMsMax) ? ageRisk(unfetched, clock.wallNow(), ageMsMax) : [];
+    this.#risks = { age, disk };
+    const isWarning = disk.length > 0 && this.#isDiskShort;
+    this.#warnedMs = isWarning ? Math.min(this.#warnedMs, clock.now()) : Number.POSITIVE_INFINITY;
   }
 
   /**
@@ -351,10 +496,15 @@ export class Retention {
 
   #scheduleRun(ms: number): void {
     this.#cancel = this.#deps.clock.after(ms, () => {
+      const startMs = this.#deps.clock.now();
+      this.#isRunning = true;
       void this.run()
         .catch(this.#onError)
         .finally(() => {
-          if (!this.#isStopped) this.#scheduleRun(pruneIntervalMs);
+          this.#isRunning = false;
+          this.hasRun = true;
+          this.#runTookMs = this.#deps.clock.now() - startMs;
+          if (!this.#isStopped) this.#scheduleRun(this.#pauseMs);
         });
     });
   }
@@ -362,38 +512,10 @@ export class Retention {
 
 /** The number of files and their total size on disk. */
 export function sizeOfFiles(files: readonly BlobInfo[]): { files: number; bytes: number } {
-  const bytes = files.reduce((sum, { diskBytes }) => sum + diskBytes, 0);
-  return { files: files.length, bytes };
+  return { files: files.length, bytes: totalBytes(files) };
 }
 
 /** Hashes of a task's inputs and outputs. */
 export function filesOf({ spec, outcome }: TaskRecord): readonly string[] {
   return [...blobsOf(spec), ...(outcome?.outputs ?? [])].map(({ sha256 }) => sha256);
-}
-
-/**
- * Selects the files to evict.
- * @param files Ordered from least to most recently used.
- */
-function selectEvictions(
-  files: readonly BlobInfo[],
-  needed: ReadonlySet<string>,
-  bounds: {
-    readonly bytesMax: number;
-    /** Wall-clock ms. Files used after this time are evicted only to meet `bytesMax`. */
-    readonly usedBefore: number;
-    /** Wall-clock ms. Files used after this time are never evicted. */
-    readonly settledBefore: number;
-  },
-): ReadonlySet<string> {
-  let remainingBytes = files.reduce((sum, { diskBytes }) => sum + diskBytes, 0);
-  const toDelete = new Set<string>();
-  for (const { sha256, diskBytes, usedAt } of files) {
-    if (usedAt >= bounds.settledBefore) break;
-    if (usedAt >= bounds.usedBefore && remainingBytes <= bounds.bytesMax) break;
-    if (needed.has(sha256)) continue;
-    toDelete.add(sha256);
-    remainingBytes -= diskBytes;
-  }
-  return toDelete;
 }

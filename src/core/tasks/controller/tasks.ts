@@ -447,7 +447,10 @@ export class TaskOperations {
       typeof change === 'function'
         ? change(task)
         : withRetryChanges(await this.#resumedSpec(task), change);
-    const retried = await this.#resubmit(caller, task, spec, key);
+    // The name belongs to the job array, and would otherwise lead to this separate task.
+    const { name: _, ...unnamed } = spec;
+    const isElement = task.group?.kind === 'array';
+    const retried = await this.#resubmit(caller, task, isElement ? unnamed : spec, key);
     if (typeof change !== 'function' && isTerminal(task.state) && task.state !== 'completed')
       await this.continuePipeline(caller, task, retried.id);
     return retried;

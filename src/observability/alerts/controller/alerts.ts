@@ -86,6 +86,7 @@ interface AlertsDeps {
   replications?(): NonNullable<ReadingInputs['replications']>;
   volumeBackups?(): NonNullable<ReadingInputs['volumeBackups']>;
   dataProblems?(): NonNullable<ReadingInputs['dataProblems']>;
+  resultsRisks?(): NonNullable<ReadingInputs['resultsRisks']>;
   pools?(): NonNullable<ReadingInputs['pools']>;
   /** Called when alerts fire or resolve. */
   publishEvents(events: readonly ClusterEvent[]): void;
@@ -317,6 +318,7 @@ export class Alerts {
         replications: this.#deps.replications?.() ?? [],
         volumeBackups: this.#deps.volumeBackups?.() ?? [],
         dataProblems: this.#deps.dataProblems?.() ?? [],
+        resultsRisks: this.#deps.resultsRisks?.() ?? [],
         pools: this.#deps.pools?.() ?? [],
         failures: this.#failures.count(moment.nowMs),
         copy: copy && {

@@ -71,6 +71,7 @@ export interface ReadingInputs {
     readonly error: string | null;
   }[];
   readonly dataProblems?: readonly { readonly name: string; readonly text: string }[];
+  readonly resultsRisks?: readonly { readonly subject: string; readonly text: string }[];
   readonly pools?: readonly { readonly name: string; readonly hasFailed: boolean }[];
   /** The description of each node's last result that was outvoted recently, by node id. */
   readonly wrongResults?: ReadonlyMap<string, string>;
@@ -116,6 +117,9 @@ export function readingsOf(
         value: 1,
         text: all.map(({ text }) => text).join('. '),
       }),
+    ),
+    ...(inputs.resultsRisks ?? []).map(
+      (risk): Reading => ({ ...risk, rule: 'results_at_risk', node: null, nodeId: null, value: 1 }),
     ),
     ...(inputs.pools ?? []).map(poolReading),
     ...inputs.services.flatMap((service) => serviceReadings(service, inputs.isStarting)),

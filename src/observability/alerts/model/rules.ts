@@ -27,6 +27,7 @@ export const alertRuleNames = [
   'pool_paused',
   'node_fault',
   'virtual_ip_lost',
+  'results_at_risk',
 ] as const;
 export type AlertRuleName = (typeof alertRuleNames)[number];
 
@@ -253,6 +254,17 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleDefinition>> = 
     thresholdMax: 0,
     margin: 0,
     holdMs: 0,
+    recoveryMs: 0,
+  },
+  results_at_risk: {
+    about:
+      'outputs that were never fetched may soon be deleted, or a job array has no space for more',
+    unit: null,
+    threshold: 0,
+    thresholdMax: 0,
+    margin: 0,
+    // A job array that is being fetched pauses for a few seconds at a time.
+    holdMs: 15_000,
     recoveryMs: 0,
   },
   wrong_result: {

@@ -324,7 +324,7 @@ const table = [
     key: 'files.keep_max',
     kind: 'size',
     description:
-      'disk space for task input and output files on a controller; above the limit, the oldest files that no waiting or running task needs are deleted; default: a quarter of the disk',
+      'disk space for task input and output files on a controller; above the limit, the oldest inputs and fetched outputs that no waiting or running task needs are deleted; default: a quarter of the disk',
   },
   {
     key: 'files.keep_for',
@@ -336,7 +336,7 @@ const table = [
     key: 'files.account_max',
     kind: 'size',
     description:
-      'per-account quota on a controller for files that cannot be deleted yet; admins are exempt; default: as much space as remains free for other accounts',
+      'per-account quota on a controller for unfetched outputs and other files that cannot be deleted yet; admins are exempt; default: as much space as remains free for other accounts',
   },
   {
     key: 'files.s3',

@@ -17,6 +17,7 @@ export const backupDocument = { collection: 'backups', id: 'newest' } as const;
 const ignoredCollections = [
   backupDocument.collection,
   'alerts',
+  'fetched_outputs',
   'image-lookups',
   'notices',
   'notified-starts',

@@ -35,15 +35,17 @@ export interface ArrayArchiveDeps {
 /**
  * Writes a job array as one ZIP archive, with a directory per element that holds its output files,
  * stdout and stderr. The last file, MISSING.txt, lists anything that could not be included. Content
- * is streamed, so memory use is only a few bytes per file.
+ * is streamed, so memory use is only a few bytes per file. Resolves with the ids of the tasks whose outputs
+ * are all included.
  */
 export async function writeArrayArchive(
   deps: ArrayArchiveDeps,
   array: ArrayRecord,
   { next }: ArrayProgress,
   reader: ArchiveReader,
-): Promise<void> {
+): Promise<readonly string[]> {
   const archive = new Archive(array.id, reader);
+  const included: string[] = [];
   let position = 0;
   const skipTo = (end: number) => {
     // Elements start in order, so one before `next` without a task record has been pruned.
@@ -60,11 +62,14 @@ export async function writeArrayArchive(
       after = task.group?.index ?? after;
       skipTo(positionOfIndex(array, after));
       await addElement(archive, deps, task);
+      if (isTerminal(task.state) && task.outcome?.outputs && !archive.isFull)
+        included.push(task.id);
     }
     if (tasks.length < resultsMax) break;
   }
   skipTo(array.count);
   await archive.end(array.createdAt);
+  return included;
 }
 
 /** Formats the indexes of the elements at positions `start` (inclusive) to `end` (exclusive). */
@@ -146,6 +151,10 @@ class Archive {
     this.#reader = reader;
   }
 
+  get isFull(): boolean {
+    return this.#count >= taskLimits.archiveFilesMax;
+  }
+
   /** Adds a line to MISSING.txt. Does nothing if `what` is empty. */
   noteMissing(what: string, why: string): void {
     if (what !== '') this.#missing.add(Buffer.from(`${printable(what)}: ${printable(why)}\n`));
@@ -156,8 +165,7 @@ class Archive {
     entry: Pick<ZipFile, 'name' | 'mode' | 'changedAt'>,
     open: Open,
   ): Promise<string | undefined> {
-    if (this.#count >= taskLimits.archiveFilesMax)
-      return 'there are too many files for one archive';
+    if (this.isFull) return 'there are too many files for one archive';
     return (await this.#add(entry, open)) ? undefined : 'no longer stored';
   }
 

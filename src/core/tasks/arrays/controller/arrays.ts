@@ -36,6 +36,9 @@ import {
   newProgress,
   positionOfIndex,
 } from '../model/array.ts';
+import { type OutputStorage, OutputThrottle } from './throttle.ts';
+
+type ArrayChanges = ReconcileResult & Required<Pick<ReconcileResult, 'gates'>>;
 
 /** Key of the only document in `group-numbers`, which holds the last array number issued. */
 const lastNumberKey = 'last';
@@ -55,6 +58,7 @@ export interface EndNotifier {
  * (cancel, retry) change the separate `ArrayRecord` instead.
  */
 export class JobArrays implements Reconciler {
+  readonly throttle: OutputThrottle;
   readonly #store: Store;
   readonly #wake: () => void;
   readonly #notifications: EndNotifier | undefined;
@@ -78,8 +82,15 @@ export class JobArrays implements Reconciler {
   /**
    * @param wake Schedules a tick of the queue.
    * @param notifications If absent, no notification is sent when an array ends.
+   * @param storage If absent, outputs never pause an array.
    */
-  constructor(store: Store, wake: () => void, notifications?: EndNotifier) {
+  constructor(
+    store: Store,
+    wake: () => void,
+    notifications?: EndNotifier,
+    storage?: OutputStorage,
+  ) {
+    this.throttle = new OutputThrottle(storage);
     this.#store = store;
     this.#wake = wake;
     this.#notifications = notifications;
@@ -230,11 +241,8 @@ export class JobArrays implements Reconciler {
     ];
   }
 
-  /**
-   * Returns 0 if work is pending, otherwise infinity: arrays react to changes and have no timers.
-   */
   wakeAt(): number {
-    return this.#due.size + this.#ended.size > 0 ? 0 : Number.POSITIVE_INFINITY;
+    return this.#due.size + this.#ended.size > 0 ? 0 : this.throttle.wakeAt;
   }
 
   reconcile(at: Moment, tasks: DispatcherView, changed: ReconcileChanges): ReconcileResult {
@@ -247,8 +255,9 @@ export class JobArrays implements Reconciler {
       return progress.endedAt === null ? [] : [{ id, state: endStateOf(array, progress), name }];
     });
     this.#ended.clear();
-    const result: ReconcileResult = { start: [], stop: [], steps: [], ended };
-    const dueIds = new Set([...this.#due, ...changedGroups.array]);
+    const result: ArrayChanges = { start: [], stop: [], steps: [], gates: [], ended };
+    const throttled = this.throttle.takeDue(at.nowMs);
+    const dueIds = new Set([...this.#due, ...changedGroups.array, ...throttled]);
     this.#due.clear();
     const live = haveNodesChanged || dueIds.size > 0 ? this.unfinished() : [];
     for (const array of live) {
@@ -272,12 +281,12 @@ export class JobArrays implements Reconciler {
     tasks: DispatcherView,
     array: ArrayRecord,
     { count, slotBudget }: { readonly count: number; readonly slotBudget: QueueSlotBudget },
-    out: ReconcileResult,
+    out: ArrayChanges,
   ): void {
     const { id, owner, repeats: generation } = array;
     const turn = this.#turnOf(array);
     const active = tasks.tasksInGroup(id);
-    turn.repeat(at.wallMs);
+    turn.repeat(at.wallMs, () => active.map(({ record }) => record.group?.index));
     if (active.some(({ record }) => record.state !== 'pending')) turn.open();
     if (isEnding(array, turn.progress)) {
       const { blockedBecause } = turn.progress;
@@ -293,13 +302,14 @@ export class JobArrays implements Reconciler {
       }
     }
     const placed = active.filter(({ isPlaced }) => isPlaced).length;
+    const storable = this.throttle.apply(array, turn.progress, active, out.gates);
     // An array without tasks always gets one, even if the queue is full. Otherwise no task change
     // would ever trigger its next reconciliation.
-    const grant = (requested: number) =>
-      Math.max(
-        active.length === 0 ? Math.min(1, requested) : 0,
-        slotBudget.take(owner, array.spec, requested),
-      );
+    const grant = (wanted: number) => {
+      const requested = Math.min(wanted, storable);
+      const granted = slotBudget.take(owner, array.spec, requested);
+      return Math.max(active.length === 0 ? Math.min(1, requested) : 0, granted);
+    };
     const elements = { placed, waiting: active.length - placed, perSlot: tasks.bundleSizeOf(id) };
     const started = turn.start(elements, count, grant);
     for (const position of started) {
@@ -326,7 +336,10 @@ export class JobArrays implements Reconciler {
 
   #stepsOf(array: ArrayRecord, { progress, marks }: ArrayTurn): readonly Step[] {
     const { id } = array;
-    if (progress.endedAt !== null) this.#ended.add(id);
+    if (progress.endedAt !== null) {
+      this.#ended.add(id);
+      this.throttle.release(id);
+    }
     return [
       ...this.#notificationSteps(array, progress),
       ...(progress === this.#progress.get(id) ? [] : [this.#progress.put(id, progress)]),

@@ -32,6 +32,7 @@ import { type Admission, placementStages } from '../../admission/admission.ts';
 import { checkFields } from '../../admission/steps.ts';
 import { waitMsMax } from '../../api/tasks.ts';
 import type { BlobAccess } from '../../controller/blob-access.ts';
+import type { FileOperations } from '../../controller/files.ts';
 import type { Queue } from '../../controller/queue.ts';
 import { restartTasks } from '../../controller/restart.ts';
 import type { TaskOperations } from '../../controller/tasks.ts';
@@ -57,6 +58,7 @@ import { filledLengthMax, itemLength, pathTemplatesOf } from '../model/template.
 import { type ArchiveReader, noOutput, writeArrayArchive } from './archive.ts';
 import { endStateOf, type JobArrays } from './arrays.ts';
 import { listElements, readActivity } from './inspection.ts';
+import { findLostOutputs } from './lost-outputs.ts';
 import { smallFileReader } from './small-files.ts';
 
 /** Number of elements to validate before yielding to the event loop. */
@@ -90,7 +92,8 @@ export interface ArrayOperationsDeps {
   readonly tasks: TaskOperations;
   readonly store: Store;
   readonly clock: Clock;
-  readonly blobs: Pick<Blobs, 'get'>;
+  readonly blobs: Pick<Blobs, 'get' | 'stat'>;
+  readonly files: Pick<FileOperations, 'recordFetched' | 'fetchedPositions'>;
   readonly queue: Pick<Queue, 'checkCapacity' | 'checkPolicies' | 'watch' | 'requeue'> & {
     readonly dispatcher: DispatcherView;
   };
@@ -209,10 +212,15 @@ export class ArrayOperations {
       return this.#view(array);
     },
     retry: async ({ id, ...changes }, { caller, commit }) => {
-      const array = this.#findForUpdate(caller, id);
+      const before = this.#findForUpdate(caller, id);
+      const gone = await findLostOutputs(this.#deps, before, this.#deps.arrays.progressOf(before));
+      const array = this.#find(before.id);
       const { failed, cancelled, next, endedAt } = this.#deps.arrays.progressOf(array);
       const isLeft = endedAt !== null && next < array.count;
-      if (failed + cancelled === 0 && !isLeft) throw nothingFailed(array);
+      const hasWork = failed + cancelled + gone.lost.length > 0 || isLeft;
+      // After a fetch, retrying a few failures must not repeat the items that the owner already has.
+      const lost = hasWork ? gone.lost : gone.evicted;
+      if (!hasWork && lost.length === 0) throw nothingFailed(array);
       const request = { caller, work: array };
       const skipped = [
         'defaults',
@@ -233,6 +241,7 @@ export class ArrayOperations {
         cancelReason: null,
         skipped: [],
         repeats: array.repeats + 1,
+        ...(lost.length > 0 && { lost: { repeats: array.repeats + 1, indexes: lost } }),
       };
       await this.#deps.arrays.save(retried, commit);
       await this.#deps.tasks.continuePipeline(caller, array, array.id);
@@ -242,7 +251,7 @@ export class ArrayOperations {
 
   /** Opens the results of an array as a ZIP archive. The size is not known in advance. */
   openArchive(caller: AuthenticatedCaller, id: string): ArrayArchive {
-    const { arrays, tasks } = this.#deps;
+    const { arrays, tasks, store, files } = this.#deps;
     const array = this.#findReadable(caller, id);
     const nodes = new PortableNames();
     const isByNode = filesBy(array) === 'node';
@@ -250,8 +259,14 @@ export class ArrayOperations {
       const { node, index } = tasks.view(task);
       return isByNode && node !== null ? nodes.assign(node) : String(index);
     };
-    const write = async (reader: ArchiveReader) =>
-      writeArrayArchive({ ...this.#deps, directoryOf }, array, arrays.progressOf(array), reader);
+    const write = async (reader: ArchiveReader) => {
+      const deps = { ...this.#deps, directoryOf };
+      const included = await writeArrayArchive(deps, array, arrays.progressOf(array), reader);
+      // A part of an archive is useless, so its tasks count as fetched only now.
+      for (let at = 0; at < included.length; at += resultsMax)
+        for (const task of await store.tasksOf(included.slice(at, at + resultsMax)))
+          files.recordFetched(caller, task);
+    };
     const read = async (reader: ArchiveReader) =>
       this.#archiveQuota.withSlot(caller, () => write(reader));
     return { name: `${array.id}.zip`, read };
@@ -425,9 +440,23 @@ export class ArrayOperations {
       const item = hasFiles ? array.items?.[positionOfIndex(array, index)] : undefined;
       const values = item?.text === undefined ? item?.values : [item.text];
       const result = { rank, task: tasks.view(task), stdout, stderr, ...(values && { values }) };
-      results.push(readFiles(task).then((files) => ({ ...result, ...files })));
+      const withFiles = async () =>
+        by === 'rank' && (await this.#isReplaced(array, task))
+          ? { ...result, is_replaced: true }
+          : { ...result, ...(await readFiles(task)) };
+      results.push(withFiles());
     }
     return await Promise.all(results);
+  }
+
+  async #isReplaced(array: ArrayRecord, { id, state, rank, group }: TaskRecord): Promise<boolean> {
+    // The latest retry covered every failure before it.
+    if ((rank ?? 0) > this.#deps.arrays.progressOf(array).since.ended) return false;
+    if (state !== 'completed') return true;
+    if (array.lost === undefined) return false;
+    const query = { by: 'index', after: (group?.index ?? 0) - 1, limit: 1 } as const;
+    const [latest] = await this.#deps.store.elements(array.id, query);
+    return latest?.id !== id;
   }
 
   /**
@@ -491,6 +520,7 @@ export class ArrayOperations {
     const { dispatcher } = this.#deps.queue;
     const progress = this.#deps.arrays.progressOf(array);
     const { done, failed, cancelled } = progress;
+    const isPaused = this.#deps.arrays.throttle.reasonOf(array.id) !== null;
     const active = dispatcher.tasksInGroup(array.id);
     const running = active.filter(
       (task) => task.isPlaced && !dispatcher.waitsInBundle(task.record),
@@ -499,6 +529,7 @@ export class ArrayOperations {
       id: array.id,
       name: array.spec.name ?? null,
       ...this.#stateOf(array, progress, running),
+      ...(isPaused && { is_paused: true }),
       owner: array.owner,
       command: submittedCommand(array.spec),
       count: array.count,
@@ -511,7 +542,7 @@ export class ArrayOperations {
         nodes: nodeSharesOf(progress.nodes, (id) => this.#deps.tasks.nameOfNode(id)),
       }),
       max_running: array.maxRunning,
-      remaining_ms: this.#remainingMs(array, progress),
+      remaining_ms: isPaused ? null : this.#remainingMs(array, progress),
       elapsed_ms: elapsedMsOf(array, progress, this.#deps.clock.wallNow()),
       outputs_keyed_by: filesBy(array),
       created_at: isoTime(array.createdAt),
@@ -529,7 +560,7 @@ export class ArrayOperations {
     const why =
       array.cancelReason ??
       progress.blockedBecause ??
-      (isStopped ? 'stopped at the first failure' : null);
+      (isStopped ? 'stopped at the first failure' : this.#deps.arrays.throttle.reasonOf(array.id));
     if (endedAt === null) {
       if (running > 0) return { state: 'running', reason: why };
       const { queue, clock } = this.#deps;
@@ -601,6 +632,6 @@ function hasEnded({ id }: ArrayRecord): MusterError {
 
 function nothingFailed({ id }: ArrayRecord): MusterError {
   return new MusterError('CONFLICT', 'there is nothing to retry', {
-    details: `${id} has no failed or cancelled tasks`,
+    details: `${id} has no failed or cancelled tasks, and all of its outputs are stored`,
   });
 }

@@ -4,8 +4,8 @@
  * An element is unstarted (its position is at least `next`), live (it has an unfinished task),
  * completed, failed, cancelled, or queued for a retry (its bit in `again` is set).
  *
- * Invariants: an element has at most one live task and completes at most once, and `next - again =
- * done + failed + cancelled + live`.
+ * Invariants: an element has at most one live task, completes again only if its outputs were lost, and `next
+ * - again = done + failed + cancelled + live`.
  */
 
 import { crc32 } from 'node:zlib';
@@ -50,6 +50,8 @@ export interface ArrayRecord extends Owned {
   readonly skipped?: readonly number[];
   /** Number of times that a retry of the failed and cancelled elements was requested. */
   readonly repeats: number;
+  /** The completed elements that retry number `repeats` runs again, because their outputs are gone. */
+  readonly lost?: { readonly repeats: number; readonly indexes: readonly number[] };
   /** Idempotency key of the submission, or null if it had none. */
   readonly key: string | null;
   /** The request that submitted the array. */
@@ -78,6 +80,8 @@ export interface ArrayProgress {
   readonly endedAt: number | null;
   /** The total time between an end of the array and the retry that followed. Absent before a retry. */
   readonly pausedMs?: number;
+  /** The approximate size of the outputs of the `done` elements. Absent if they have none. */
+  readonly outputBytes?: number;
   /**
    * The results on the first `talliedNodesMax` nodes, over all retries. Absent unless nodes share the
    * elements.
@@ -220,11 +224,16 @@ export class ArrayTurn {
     this.#marksOf = marksOf;
   }
 
-  /** Applies a pending retry request by queueing all failed and cancelled elements again. */
-  repeat(at: number): void {
-    const { repeats, count } = this.#array;
-    const { ended, failed, cancelled, again, endedAt } = this.progress;
+  /**
+   * Applies a pending retry request by queueing the failed, cancelled and lost elements again.
+   * @param liveIndexes Returns the elements that have an unfinished task.
+   */
+  repeat(at: number, liveIndexes: () => readonly (number | undefined)[] = () => []): void {
+    const { repeats, count, lost } = this.#array;
     if (repeats === this.progress.repeats) return;
+    if (lost && lost.repeats > this.progress.repeats && this.#array.spec.nodes === undefined)
+      this.#revoke(new Set(lost.indexes).difference(new Set(liveIndexes())));
+    const { ended, failed, cancelled, again, endedAt } = this.progress;
     const pausedMs = (this.progress.pausedMs ?? 0) + Math.max(0, at - (endedAt ?? at));
     if (this.#array.spec.nodes !== undefined) {
       // Restart all ranks of a multi-node job, including those that have completed.
@@ -247,6 +256,20 @@ export class ArrayTurn {
       pausedMs,
       isOpen: false,
       blockedBecause: null,
+    };
+  }
+
+  /** Counts the completed elements among these as failed. */
+  #revoke(indexes: Iterable<number>): void {
+    const revoked = [...indexes].filter((index) => this.resultOf(index) === 'completed');
+    for (const index of revoked) this.#markUnfinished(positionOfIndex(this.#array, index));
+    const { done, failed, outputBytes } = this.progress;
+    const left = done - revoked.length;
+    this.progress = {
+      ...this.progress,
+      done: left,
+      failed: failed + revoked.length,
+      ...(outputBytes && { outputBytes: Math.round((outputBytes * left) / Math.max(1, done)) }),
     };
   }
 
@@ -348,8 +371,13 @@ export class ArrayTurn {
       ended: ended + 1,
       ...(isFirst && (attempt > 0 ? { isOpen: true } : { blockedBecause: reason })),
     };
-    if (state === 'completed') this.progress = { ...counted, done: done + 1 };
-    else {
+    if (state === 'completed') {
+      const outputBytes = (outcome?.outputs ?? []).reduce(
+        (sum, file) => sum + file.size_bytes,
+        counted.outputBytes ?? 0,
+      );
+      this.progress = { ...counted, done: done + 1, ...(outputBytes > 0 && { outputBytes }) };
+    } else {
       this.#markUnfinished(position);
       const isCancelled = state === 'cancelled';
       this.progress = isCancelled

@@ -1,0 +1,117 @@
+/**
+ * Backpressure for job arrays with outputs. If the remaining outputs would not fit, fewer tasks run at once,
+ * and finally none. The alternatives would be to delete results, or to fail tasks that have done their work.
+ */
+import type { ActiveTask } from '../../../scheduler/active-task.ts';
+import type { ReconcileResult } from '../../controller/reconciler.ts';
+import type { ResultsRisk } from '../../model/eviction.ts';
+import type { ArrayProgress, ArrayRecord } from '../model/array.ts';
+
+/** The space for more outputs of one owner, and what limits it. */
+export interface OutputRoom {
+  readonly bytes: number;
+  /** Null while a new leader is still counting the stored files. */
+  readonly limit: 'disk' | 'quota' | null;
+}
+
+export interface OutputStorage {
+  roomFor(array: ArrayRecord): OutputRoom;
+  /** Called when the first job array pauses because of the disk, and when the last one continues. */
+  setDiskWanted(isWanted: boolean): void;
+}
+
+/** Free space causes no event, so a throttled job array is reconciled at this interval. */
+const pollMs = 2000;
+/** An output is expected to be this much larger than the average, which also covers partly used blocks. */
+const slack = 1.25;
+/** Only this fraction of the space is used at once, so that fewer tasks run as it shrinks. */
+const concurrentShare = 1 / 2;
+const gateReason = 'waiting for space to store the outputs';
+
+function pauseReason(id: string, limit: 'disk' | 'quota'): string {
+  const [cause, remedy] =
+    limit === 'disk'
+      ? ["the controller's disk has no space for more outputs", 'free some space']
+      : ["more outputs would exceed the owner's storage quota", 'raise files.account_max'];
+  return `paused: ${cause}; ${remedy}, or run: muster fetch ${id} --follow`;
+}
+
+export class OutputThrottle {
+  readonly #storage: OutputStorage | undefined;
+  /** The throttled job arrays, with the limit that has paused them, if any. */
+  readonly #throttled = new Map<string, OutputRoom['limit']>();
+  #pollAtMs = 0;
+
+  constructor(storage?: OutputStorage) {
+    this.#storage = storage;
+  }
+
+  /** When to call `takeDue`, on the monotonic clock. */
+  get wakeAt(): number {
+    return this.#throttled.size > 0 ? this.#pollAtMs : Number.POSITIVE_INFINITY;
+  }
+
+  /** Returns the ids of the job arrays to check again. */
+  takeDue(nowMs: number): readonly string[] {
+    if (nowMs < this.#pollAtMs) return [];
+    this.#pollAtMs = nowMs + pollMs;
+    return [...this.#throttled.keys()];
+  }
+
+  /** Why the job array starts no tasks, or null if it is not paused. */
+  reasonOf(id: string): string | null {
+    const limit = this.#throttled.get(id);
+    return limit ? pauseReason(id, limit) : null;
+  }
+
+  get risks(): readonly ResultsRisk[] {
+    return [...this.#throttled].flatMap(([id, limit]) =>
+      limit ? { subject: id, text: `the job array ${id} is ${pauseReason(id, limit)}` } : [],
+    );
+  }
+
+  /** Holds back the waiting tasks whose outputs would not fit. Returns how many tasks may be created. */
+  apply(
+    array: ArrayRecord,
+    progress: ArrayProgress,
+    active: readonly Pick<ActiveTask, 'id' | 'isPlaced' | 'gate'>[],
+    gates: NonNullable<ReconcileResult['gates']>,
+  ): number {
+    const { slots, limit } = this.#slotsOf(array, progress);
+    if (slots === Number.POSITIVE_INFINITY && !this.#throttled.has(array.id)) return slots;
+    const waiting = active.filter(({ isPlaced }) => !isPlaced);
+    let free = slots - (active.length - waiting.length);
+    for (const { id: taskId, gate = null } of waiting) {
+      if (gate !== null && gate !== gateReason) continue;
+      const reason = free-- > 0 ? null : gateReason;
+      if (reason !== gate) gates.push({ taskId, reason });
+    }
+    const { count } = array;
+    const hasUnstarted = waiting.length + count - progress.next + progress.again > 0;
+    if (slots === Number.POSITIVE_INFINITY) this.release(array.id);
+    else
+      this.#update(() => this.#throttled.set(array.id, slots === 0 && hasUnstarted ? limit : null));
+    return Math.max(0, free);
+  }
+
+  /** Call this for a job array that will start no more tasks. */
+  release(id: string): void {
+    if (this.#throttled.has(id)) this.#update(() => this.#throttled.delete(id));
+  }
+
+  #update(change: () => void): void {
+    const wantsDisk = () => this.#throttled.values().some((limit) => limit === 'disk');
+    const before = wantsDisk();
+    change();
+    if (wantsDisk() !== before) this.#storage?.setDiskWanted(!before);
+  }
+
+  #slotsOf(array: ArrayRecord, { outputBytes = 0, done, failed, cancelled }: ArrayProgress) {
+    const unlimited = { slots: Number.POSITIVE_INFINITY, limit: null };
+    if (outputBytes === 0 || done === 0 || array.spec.nodes !== undefined) return unlimited;
+    const room = this.#storage?.roomFor(array);
+    const fitting = room ? room.bytes / (slack * (outputBytes / done)) : Number.POSITIVE_INFINITY;
+    if (!room || fitting >= array.count - done - failed - cancelled) return unlimited;
+    return { slots: fitting < 1 ? 0 : Math.ceil(fitting * concurrentShare), limit: room.limit };
+  }
+}

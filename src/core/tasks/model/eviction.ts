@@ -1,0 +1,86 @@
+/** Decides which stored files to delete, and which unfetched outputs to warn about first. */
+import { counted } from '../../../lib/counted-names.ts';
+import { formatDuration } from '../../../lib/duration.ts';
+import { formatSize } from '../../../lib/size.ts';
+
+/** A file in the store. Times are wall-clock ms. */
+export interface StoredFile {
+  readonly sha256: string;
+  readonly diskBytes: number;
+  readonly usedAt: number;
+}
+
+/** An output that its owner has never downloaded. */
+export interface UnfetchedOutput {
+  readonly owner: string;
+  /** The id of its job array, or else of its task. */
+  readonly work: string;
+  /** False for the outputs that users rarely fetch: those of failures, schedules and inner pipeline steps. */
+  readonly isExpected: boolean;
+}
+
+export type UnfetchedFile = StoredFile & UnfetchedOutput;
+
+/** A reason for the alert `results_at_risk`. */
+export interface ResultsRisk {
+  readonly subject: string;
+  readonly text: string;
+}
+
+/** The last part of `files.keep_for`, during which an unfetched output raises an alert. */
+const warningShare = 1 / 10;
+const namesShownMax = 5;
+
+export const totalBytes = (files: readonly StoredFile[]): number =>
+  files.reduce((sum, { diskBytes }) => sum + diskBytes, 0);
+
+/** Returns the shortest start of the list that has at least `bytes`, or the whole list. */
+export function firstBytes<File extends StoredFile>(
+  files: readonly File[],
+  bytes: number,
+): readonly File[] {
+  let missing = bytes;
+  const end = files.findIndex(({ diskBytes }) => (missing -= diskBytes) + diskBytes <= 0);
+  return end < 0 ? files : files.slice(0, end);
+}
+
+/**
+ * Selects the files that have expired, and then as many replaceable ones as the size limit requires.
+ * @param files The files that may be deleted now, least recently used first.
+ */
+export function selectEvictions(
+  files: readonly StoredFile[],
+  isReplaceable: (sha256: string) => boolean,
+  { excessBytes, expiredBefore }: { readonly excessBytes: number; readonly expiredBefore: number },
+): readonly StoredFile[] {
+  const expired = files.filter(({ usedAt }) => usedAt < expiredBefore);
+  const replaceable = files.slice(expired.length).filter(({ sha256 }) => isReplaceable(sha256));
+  return [...expired, ...firstBytes(replaceable, excessBytes - totalBytes(expired))];
+}
+
+function describe(files: readonly UnfetchedFile[]): string {
+  const works = [...new Set(files.map(({ work }) => work))];
+  const more = works.length > namesShownMax ? ` and ${works.length - namesShownMax} more` : '';
+  const names = works.slice(0, namesShownMax).join(', ') + more;
+  return `${counted(files.length, 'output')} (${formatSize(totalBytes(files))}) of ${names}`;
+}
+
+/** @param files Least recently used first. */
+export function diskRisk(files: readonly UnfetchedFile[]): readonly ResultsRisk[] {
+  if (files.length === 0) return [];
+  const text = `the controller's disk is nearly full, and has the only copy of ${describe(files)}; free some space, or run: muster fetch ${files[0]?.work}`;
+  return [{ subject: 'disk', text }];
+}
+
+/** @param files Least recently used first. */
+export function ageRisk(
+  files: readonly UnfetchedFile[],
+  now: number,
+  ageMsMax: number,
+): readonly ResultsRisk[] {
+  const warningMs = ageMsMax * warningShare;
+  const old = files.filter((file) => file.isExpected && file.usedAt < now - ageMsMax + warningMs);
+  if (old.length === 0) return [];
+  const text = `${describe(old)} will expire within ${formatDuration(warningMs)} without a download; run: muster fetch ${old[0]?.work}`;
+  return [{ subject: 'age', text }];
+}
