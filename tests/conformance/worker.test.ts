@@ -92,6 +92,7 @@ class Rig {
       },
     };
     const hooks = attemptHooks({
+      probe: { diskFreeBytes: async () => 2 ** 40 },
       machineMode: { isLent: () => false },
       sharesPrivateImages: false,
       ...shared,

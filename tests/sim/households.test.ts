@@ -108,3 +108,41 @@ test('a machine without a working program costs at most its slots and four items
     );
   }
 });
+
+test('a machine that breaks at any moment costs at most its slots and seven items', () => {
+  const random = new Random(seed);
+  for (const { machines, items } of households().take(householdCount / 3)) {
+    const faulty = random.pick(machines);
+    const fault = { program: 'broken', breaksAfter: between(random, 0, 60) } as const;
+    const household = new Household(
+      machines.map((one) => (one === faulty ? { ...one, ...fault } : one)),
+    );
+    const { failed } = household.runBatch(items);
+    assert.ok(failed <= faulty.cpus + 7, `seed ${seed}: ${failed} items failed`);
+  }
+});
+
+test('machines with little memory or a slow link cost no item, and rarely much time', (t) => {
+  const random = new Random(seed);
+  let harmed = 0;
+  for (const { machines, items: sizes } of households()) {
+    const [best, ...others] = machines.map((machine, at) => ({
+      ...machine,
+      memoryMb: at === 0 ? 8192 : random.pick([512, 1024, 4096]),
+      downloadSeconds: at === 0 ? 0 : random.pick([0, 0, 5, 60]),
+    }));
+    assert.ok(best);
+    const typicalMb = random.pick([100, 400, 1500]);
+    const spread = random.pick([0, 0.5]);
+    const items = sizes.map((seconds) => ({
+      seconds,
+      mb: Math.min(6000, typicalMb * logNormal(random, spread)),
+    }));
+    const alone = new Household([best]).runBatch(items);
+    const { failed, seconds } = new Household([best, ...others]).runBatch(items);
+    assert.deepEqual([alone.failed, failed], [0, 0], `seed ${seed}`);
+    if (seconds > 1.25 * alone.seconds + 3) harmed += 1;
+  }
+  t.diagnostic(`${percent(harmed / householdCount)} harmed`);
+  assert.ok(harmed <= 0.15 * householdCount, `seed ${seed}: ${harmed} batches were harmed`);
+});

@@ -7,6 +7,7 @@ import type {
   JobArrayElementView,
   JobArrayView,
 } from '../../../src/client/client.ts';
+import { describeShortages } from '../../../src/core/tasks/arrays/model/node-shares.ts';
 import { commandText } from '../../../src/lib/command-text.ts';
 import { request } from '../../api/api.ts';
 import { mayManage } from '../../api/identity.ts';
@@ -162,7 +163,8 @@ function Progress({ array }: ArrayProps) {
 
 /** Each node's share of the completed elements, and the nodes that were avoided. */
 function NodeShares({ array: { nodes = [], done: total } }: ArrayProps) {
-  if (nodes.length < 2 || total === 0) return null;
+  const shortages = describeShortages(nodes);
+  if ((nodes.length < 2 || total === 0) && shortages.length === 0) return null;
   const working = nodes.filter(({ done }) => done > 0);
   return (
     <div class="node-shares">
@@ -188,6 +190,7 @@ function NodeShares({ array: { nodes = [], done: total } }: ArrayProps) {
             {sanitise(error)}
           </p>
         ))}
+      {shortages.length > 0 && <p class="muted">{sanitise(shortages.join('; '))}</p>}
     </div>
   );
 }

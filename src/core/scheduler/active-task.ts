@@ -7,7 +7,7 @@ import type { ExitCause, Readiness } from '../../domain/tasks/outcome.ts';
 import { reportsReadiness } from '../../domain/tasks/port-spec.ts';
 import { rankOf, type TaskRecord } from '../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
-import type { NodeTallies } from './array-results.ts';
+import type { NodeLimit, NodeTallies } from './array-results.ts';
 import type { Fault } from './fault.ts';
 import {
   type Demand,
@@ -68,11 +68,14 @@ export interface ArrayTerms {
   backlog(): number;
   /** Returns the stored results on each node. */
   tallies(): NodeTallies;
+  /** Called when a node has a free slot, but too little memory or disk space for another item. */
+  onLimited(nodeId: string, limit: NodeLimit): void;
 }
 
 /** How the last attempt of a task on one node has failed. */
 export interface Failure {
-  readonly fault: Fault;
+  /** `size` means that the node is too small for the task. See shortages.ts. */
+  readonly fault: Fault | 'size';
   readonly reason: string;
   /** The time of the first failure on the node, on the controller's wall clock. */
   readonly at: number;
@@ -82,6 +85,19 @@ export interface Failure {
 export type Failures = ReadonlyMap<string, Failure>;
 
 export const noFailures: Failures = new Map();
+
+/** Whether another attempt on the node would fail in the same way. */
+export function rulesOutNode(failure: Failure | undefined): failure is Failure {
+  return failure?.fault === 'start' || failure?.fault === 'size';
+}
+
+/** How often a node has lacked memory or disk space for a task, and the memory that it expects to need. */
+export interface Shortages {
+  readonly count: number;
+  readonly needBytes: number;
+}
+
+export const noShortages: Shortages = { count: 0, needBytes: 0 };
 
 /** Returns a key that is equal for the tasks that may wait behind each other. See `ReadyQueue`. */
 export function queueKey(
@@ -152,6 +168,7 @@ export class ActiveTask implements ReadyTask {
   votes: readonly Vote[] = noVotes;
   /** The nodes on which the task has failed, and which it may therefore avoid. See avoidance.ts. */
   failures = noFailures;
+  shortages = noShortages;
   /** Whether the task waits for the lookup of an earlier result instead of for a node. */
   awaitsLookup = false;
   /** Why a reconciler keeps the task unplaced, like a scheduling gate in Kubernetes. Null once open. */
@@ -223,11 +240,18 @@ export class ActiveTask implements ReadyTask {
     const { lifetime, nodes, verify } = this.record.spec;
     if (lifetime === 'service' || nodes !== undefined) return;
     // Any other failure of a verified task is a vote, which already excludes its node.
-    if (verify !== undefined && failure.fault !== 'start') return;
+    if (verify !== undefined && !rulesOutNode(failure)) return;
     const failures = new Map(this.failures);
     for (const id of nodeIds)
       failures.set(id, { ...failure, at: failures.get(id)?.at ?? failure.at });
     this.failures = failures;
+    this.demandKey = this.#demandKey();
+  }
+
+  /** The task must not be queued. */
+  recordShortage(needBytes: number): void {
+    const { count, needBytes: before } = this.shortages;
+    this.shortages = { count: count + 1, needBytes: Math.max(before, needBytes) };
     this.demandKey = this.#demandKey();
   }
 
@@ -244,7 +268,8 @@ export class ActiveTask implements ReadyTask {
   #demandKey(): string {
     const groupId = this.array?.id ?? this.serviceId;
     const key = queueKey(this.demand, this.priority, groupId, this.failures);
-    return this.wasRecalled && this.recalledFor !== null ? `${this.recalledFor} ${key}` : key;
+    if (this.recalledFor === null && this.shortages.count === 0) return key;
+    return `${this.recalledFor} ${this.shortages.needBytes} ${key}`;
   }
 
   /** The spec that describes the kind of work. All items of an array have the same. */
@@ -317,6 +342,7 @@ export type Contender = Pick<
   | 'template'
   | 'failures'
   | 'recalledFor'
+  | 'shortages'
 >;
 
 /** Identifies an attempt in link messages. */

@@ -25,12 +25,14 @@ export interface AfterAttempt extends Pick<TaskRecord, 'state' | 'reason' | 'ret
   readonly delayMs: number;
 }
 
-/** The search for a node that can start a task's command. */
+/** The search for a node that can start a task's command, or that is large enough for it. */
 export interface NodeSearch {
   /** The names of the nodes that could not start it. */
   readonly tried: readonly string[];
   /** Whether another node could run the task. */
   readonly canContinue: boolean;
+  /** Why the search has ended after a shortage. */
+  readonly note?: string;
 }
 
 interface AttemptContext {
@@ -84,6 +86,7 @@ export function afterAttempt(
     return { ...next, state: 'pending', delayMs };
   }
   if (fault === 'task') return afterFailure(record, end, reason, timing);
+  if (fault === 'shortage') return afterShortage(record, reason, timing, search);
   const { tried, canContinue } = search;
   // Sorted, so that the items of an array that failed on the same nodes have the same reason.
   const nodes = listed(tried.toSorted());
@@ -91,6 +94,19 @@ export function afterAttempt(
   if (!canContinue || losses >= taskLimits.lostAttemptsMax)
     return afterFailure(record, end, named, timing);
   return { ...unchanged, state: 'queued', reason: named, losses: losses + 1 };
+}
+
+/** Like a lost node, a shortage interrupts the task, which runs again without using a retry. */
+function afterShortage(
+  record: TaskRecord,
+  reason: string | null,
+  timing: Timing,
+  { canContinue, note }: NodeSearch,
+): AfterAttempt {
+  const { spec, retries, losses } = record;
+  if (canContinue && spec.restart !== 'no' && losses < taskLimits.lostAttemptsMax)
+    return { state: 'queued', reason, retries, losses: losses + 1, delayMs: 0 };
+  return afterFailure(record, 'failed', note === undefined ? reason : `${reason}; ${note}`, timing);
 }
 
 /** Ends a task that has failed, or uses one of its retries. */

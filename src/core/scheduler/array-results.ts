@@ -10,6 +10,7 @@
  * Invariants: a success that ends the streak makes a node `working`, whatever its standing. The items may be
  * at fault, so a suspect node still gets a few *probes*.
  */
+import type { Shortage } from '../../domain/tasks/outcome.ts';
 import type { Fault } from './fault.ts';
 
 /**
@@ -78,6 +79,29 @@ export interface NodeTally {
   readonly streak?: { readonly count: number; readonly since: number };
   /** The latest time of an item that has completed. */
   readonly succeededAt?: number;
+  /** The attempts that ran again, because the node had no memory or disk space left. */
+  readonly reruns?: number;
+  /** What last kept the array from using a free slot there. */
+  readonly limit?: NodeLimit;
+}
+
+/** How a node's memory or disk space limits a job array. See shortages.ts. */
+export interface NodeLimit {
+  readonly resource: Shortage;
+  /** The number of items that run there at the same time. */
+  readonly slots: number;
+  /** The memory that an item is expected to need, if that is known. */
+  readonly needBytes?: number;
+}
+
+/** The most items of an array that may run on a node, after a shortage there. */
+export interface Ceiling {
+  readonly resource: Shortage;
+  /** The number at the last shortage. With 0, the array uses the node only if no larger one serves it. */
+  readonly slots: number;
+  /** The array's number of successes at that time. */
+  readonly successesThen: number;
+  readonly successesPerRise: number;
 }
 
 /** Tallies by node id. */
@@ -141,6 +165,10 @@ export class ArrayResults {
     }
   }
 
+  get successes(): number {
+    return this.#successes;
+  }
+
   standingOf(nodeId: string, slots: Slots | undefined, wallMs: number): Standing {
     const node = this.#nodes.get(nodeId);
     if (node === undefined) return 'untried';
@@ -183,7 +211,7 @@ export class ArrayResults {
     { fault, reason }: { readonly fault: Fault; readonly reason: string },
     { assignedAt, endedAt }: { readonly assignedAt: number; readonly endedAt: number },
   ): void {
-    if (fault === 'node') return;
+    if (fault === 'node' || fault === 'shortage') return;
     const node = this.#resultsOf(nodeId);
     const schedule = probeSchedules[node.past === 'success' ? 'proven' : 'unproven'];
     const streak = (node.streak ??= newStreak(assignedAt, schedule));

@@ -1,11 +1,11 @@
 /**
  * Decides when a task waits for another node although one has room for it: its program has failed on that
- * node, or faster nodes will finish it sooner.
+ * node, the node lacks the memory that it will use, or faster nodes will finish it sooner.
  *
  * Invariants: a task avoids a node only while another node could run it, so it never avoids all nodes. What
  * one task or array has experienced never affects another.
  */
-import type { ActiveTask, Contender } from './active-task.ts';
+import { type ActiveTask, type Contender, rulesOutNode } from './active-task.ts';
 import { isIdleProbeDue, type Standing, standings, type Use } from './array-results.ts';
 import type { ArrayRun, Bundles } from './bundles.ts';
 import type { Experience } from './experience.ts';
@@ -16,6 +16,7 @@ import { couldEverFit, firstFailedRule } from './placement/place.ts';
 import { type SlownessTable, slownessOf } from './placement/speeds.ts';
 import { waitingRules } from './reservation.ts';
 import type { SchedulerNode } from './scheduler-node.ts';
+import { isLarger, type Misfit, misfitOn } from './shortages.ts';
 import { jobsOn } from './vacancies.ts';
 
 /** How long a task waits for a node that is asleep, or that has worked for its array and is now absent. */
@@ -29,8 +30,9 @@ const overdueMsMin = 60_000;
 const overdueMsDefault = 2 * 3_600_000;
 
 export type Avoidance =
-  /** The task could not start on the node. */
+  /** The task could not start on the node, or has proved too large for it. */
   | { readonly rule: 'not started'; readonly reason: string }
+  | Misfit
   /** An earlier attempt has failed on the node, and another node has room. */
   | { readonly rule: 'failed here' }
   /** The node's streak of failures in the job array. See array-results.ts. */
@@ -47,14 +49,14 @@ export type Avoidance =
 export interface AvoidanceSources {
   readonly nodeSet: Pick<NodeSet, 'values' | 'get'>;
   readonly bundles: Bundles;
-  readonly experience: Pick<Experience, 'slownessFor'>;
+  readonly experience: Pick<Experience, 'slownessFor' | 'memoryUseOf'>;
   taskOf(this: void, id: string): ActiveTask | undefined;
 }
 
 /** Whether the node could run the task as soon as it has room. */
 function suits({ failures, demand }: Contender, node: SchedulerNode): boolean {
   return (
-    failures.get(node.id)?.fault !== 'start' && firstFailedRule(node, demand, waitingRules) === null
+    !rulesOutNode(failures.get(node.id)) && firstFailedRule(node, demand, waitingRules) === null
   );
 }
 
@@ -86,8 +88,11 @@ export class Avoidances {
   of(task: Contender, node: SchedulerNode): Avoidance | null {
     const run = this.#sources.bundles.runOf(task);
     const failure = task.failures.get(node.id);
-    if (failure?.fault === 'start' && this.hasUntriedNode(task))
+    if (rulesOutNode(failure) && this.hasUntriedNode(task))
       return { rule: 'not started', reason: failure.reason };
+    const misfit = misfitOn(this.#sources, task, node);
+    if (misfit && (misfit.rule === 'crowded' || this.#isServedByLarger(task, run, node, misfit)))
+      return misfit;
     const use = this.#useOf(task, run, node);
     if (use === 'as fallback' && this.#hasRoomElsewhere(task, run)) return { rule: 'failed here' };
     const exclusion = use === 'as probe' && run && this.#exclusionOf(task, run, node);
@@ -114,6 +119,21 @@ export class Avoidances {
     run.results.absentSince = isPresent ? null : (run.results.absentSince ?? this.#wallMs);
   }
 
+  /** An estimate may be wrong, so a task waits for a larger node only if that has room, or runs its array. */
+  #isServedByLarger(
+    task: Contender,
+    run: ArrayRun | null,
+    node: SchedulerNode,
+    { resource }: Misfit,
+  ): boolean {
+    return this.#untriedNodes(task).some(
+      (other) =>
+        ((run?.slots.has(other) && suits(task, other)) || this.#hasRoom(task, other)) &&
+        (run === null || this.#isUsable(task, run, other)) &&
+        isLarger(this.#sources, resource, other, node),
+    );
+  }
+
   #standingOf({ results, slots }: ArrayRun, node: SchedulerNode): Standing {
     return results.standingOf(node.id, slots.get(node), this.#wallMs);
   }
@@ -128,7 +148,7 @@ export class Avoidances {
   }
 
   #untriedNodes({ failures }: Contender): IteratorObject<SchedulerNode> {
-    return this.#sources.nodeSet.values().filter(({ id }) => failures.get(id)?.fault !== 'start');
+    return this.#sources.nodeSet.values().filter(({ id }) => !rulesOutNode(failures.get(id)));
   }
 
   /** Whether the node could run the task once its jobs have ended. */
@@ -160,7 +180,12 @@ export class Avoidances {
   #hasRoomElsewhere(task: Contender, run: ArrayRun | null): boolean {
     return this.#sources.nodeSet
       .values()
-      .some((other) => this.#useOf(task, run, other) === 'always' && this.#hasRoom(task, other));
+      .some(
+        (other) =>
+          this.#useOf(task, run, other) === 'always' &&
+          this.#hasRoom(task, other) &&
+          misfitOn(this.#sources, task, other) === null,
+      );
   }
 
   #hasRoom(task: Contender, node: SchedulerNode): boolean {

@@ -12,7 +12,7 @@ import { blobsOf } from '../../domain/tasks/storage-spec.ts';
 import type { Moment } from '../../domain/tasks/timing.ts';
 import type { ActiveTask, ArrayTerms } from './active-task.ts';
 import { tieToNode } from './after-attempt.ts';
-import { ArrayResults, standings } from './array-results.ts';
+import { ArrayResults, type Ceiling, standings } from './array-results.ts';
 import { firstFailedRule } from './placement/place.ts';
 import { usesNfs } from './placement/remote-mounts.ts';
 import { waitingRules } from './reservation.ts';
@@ -54,6 +54,8 @@ export interface ArrayRun {
   /** The number of bundles, and so of tasks that may be running. */
   readonly slotCount: number;
   readonly results: ArrayResults;
+  /** By node id. */
+  readonly ceilings: Map<string, Ceiling>;
 }
 
 interface ArrayState extends ArrayRun {
@@ -174,6 +176,7 @@ export class Bundles {
       slotCount: 0,
       placedCount: 0,
       results: new ArrayResults(terms.tallies()),
+      ceilings: new Map(),
       sizes: new Map(),
       latestSize: 1,
     };

@@ -73,6 +73,7 @@ import { claimantKind, mayPreempt, Preemption } from './preemption.ts';
 import { Recalls } from './recalls.ts';
 import { Reservation } from './reservation.ts';
 import type { EnrolledNode, SchedulerNode } from './scheduler-node.ts';
+import { mayRunAgain, recordShortage } from './shortages.ts';
 import type { UsageRow } from './usage-meter.ts';
 import { type ServiceVacancies, Vacancies } from './vacancies.ts';
 import { countVote } from './verification.ts';
@@ -482,7 +483,13 @@ export class Dispatcher {
       if (obstacle) met.push(obstacle);
       return obstacle === null;
     };
-    const mayUse = (node: SchedulerNode) => isClear(obstacles.on(task, node));
+    const mayUse = (node: SchedulerNode) => {
+      const obstacle = obstacles.on(task, node);
+      // An item that has had a shortage has needs of its own.
+      if (obstacle && 'resource' in obstacle && task.shortages.count === 0)
+        task.array?.onLimited(node.id, obstacle);
+      return isClear(obstacle);
+    };
     const isGang = task.record.spec.nodes !== undefined;
     // Wait until all ranks are queued, because their start times can pass in different ticks.
     if (isGang && this.#tasks.gangOf(task).some(({ record }) => record.state !== 'queued'))
@@ -996,6 +1003,12 @@ export class Dispatcher {
     // The start of a short command may not have been reported.
     if (outcome && state === 'completed') this.#recalls.started(at, task, outcome.execution_ms);
     this.#experience.attemptEnded(at.wallMs, task, { end: state, reason, outcome });
+    const fault = faultOf(state, outcome);
+    const rerun =
+      fault === 'shortage' && ran && outcome
+        ? this.#afterShortage(at, task, ran, outcome)
+        : undefined;
+    if (ran && !task.demand.isService) ran.allocation.lastEnd = { taskId: task.id, at: at.wallMs };
     if (ran) this.#free(ran, task);
     ran?.observations.recordAttempt(state === 'lost');
     if (ran && state === 'lost') this.#nodes.measured(ran);
@@ -1005,10 +1018,32 @@ export class Dispatcher {
     const counted = vote ? countVote(this.#nodes, task, vote) : undefined;
     for (const result of counted?.wrongResults ?? [])
       this.#outbox.emit({ type: 'outvoted', ...result });
-    const search = faultOf(state, outcome) === 'start' ? this.#searchOf(at, task) : undefined;
+    const search = fault === 'start' ? this.#searchOf(at, task) : rerun;
     this.#tasks.endAttempt(at, task, state, outcome, { reason, verdict: counted?.verdict, search });
     this.#stopPeers(task);
     this.#isPlacementDue = true;
+  }
+
+  #afterShortage(
+    at: Moment,
+    task: ActiveTask,
+    node: SchedulerNode,
+    outcome: AttemptOutcome,
+  ): NodeSearch {
+    const alone = recordShortage(this.#sources, at, task, node, outcome);
+    if (!mayRunAgain(task))
+      return {
+        tried: [],
+        canContinue: false,
+        note: `that has happened ${task.shortages.count} times`,
+      };
+    const canContinue =
+      alone === null || new Obstacles(this.#sources, at.wallMs).hasUntriedNode(task);
+    return {
+      tried: [],
+      canContinue,
+      ...(!canContinue && { note: `${alone}; no larger node can run it` }),
+    };
   }
 
   #searchOf({ wallMs }: Moment, task: ActiveTask): NodeSearch {

@@ -12,6 +12,7 @@ import type { Bundles } from './bundles.ts';
 import { faultOf } from './fault.ts';
 import type { NodeSet } from './node-set.ts';
 import { type Demand, demandOf } from './placement/demand.ts';
+import { MemoryHistory, type MemoryUse, noUse } from './placement/memory-use.ts';
 import { type Estimate, kindOf, RunHistory } from './placement/run-history.ts';
 import { noSpeeds, type SlownessTable, slownessOf } from './placement/speeds.ts';
 
@@ -22,6 +23,7 @@ const reasonLengthMax = 300;
 
 export class Experience {
   readonly #history = new RunHistory();
+  readonly #memory = new MemoryHistory();
   readonly #nodes: NodeSet;
   readonly #bundles: Bundles;
 
@@ -39,6 +41,13 @@ export class Experience {
       ? this.#history.speedsOf(kindOf(account, template))
       : noSpeeds;
     return this.#nodes.speeds.tableFor(learned, isCpuBound(demand));
+  }
+
+  /** Returns the memory that the items of the task's array have used, or else earlier tasks of its kind. */
+  memoryUseOf({ account, template, array }: Contender): MemoryUse {
+    if (this.#memory.isEmpty) return noUse;
+    const own = array && this.#memory.get(array.id);
+    return own ?? this.#memory.get(kindOf(account, template)) ?? noUse;
   }
 
   /** Estimates a task's run time and memory from similar tasks. Null if none has completed. */
@@ -104,7 +113,15 @@ export class Experience {
     const reportedOf = (id: string) =>
       isCpuBound(demand) ? (this.#nodes.speeds.reported.get(id) ?? 1) : 1;
     const seriesId = group?.kind === 'array' ? group.id : '';
-    this.#history.record(kindOf(account, template), outcome, { seriesId, run, reportedOf });
+    const kind = kindOf(account, template);
+    this.#history.record(kind, outcome, { seriesId, run, reportedOf });
+    // An untrusted node could keep the work off the other nodes by reporting a large peak.
+    if (this.#nodes.get(nodeId)?.isUntrusted) return;
+    const peakBytes = outcome.usage?.anon_peak_bytes ?? 0;
+    this.#memory.add(kind, peakBytes);
+    // Even small items must replace the estimate that the array has inherited from its kind.
+    if (seriesId !== '')
+      this.#memory.add(seriesId, peakBytes, this.#memory.get(kind) !== undefined);
   }
 }
 

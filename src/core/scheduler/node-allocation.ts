@@ -6,6 +6,9 @@ import { taskLimits } from '../../domain/tasks/limits.ts';
 import { addResources, noResources, subtractResources } from './placement/candidate.ts';
 import type { Demand } from './placement/demand.ts';
 
+/** A measurement can miss the memory that a task has just taken, so the best of this many counts. */
+const poolSamples = 6;
+
 /** Counts the CPUs, memory, groups and caches of a node's tasks. */
 export class NodeAllocation {
   /**
@@ -27,6 +30,21 @@ export class NodeAllocation {
   readonly #memoryBytes = new Map<string, number>();
   /** The part of the reserved memory that was in use at the last measurement. */
   #memoryUsedBytes = 0;
+  /** The memory that each task used at the last measurement, by its id. */
+  #usedBytes = new Map<string, number>();
+  /** The recent values of `memoryPoolBytes`, newest last. */
+  #pools: readonly number[] = [];
+  /** The last job to end here, with the wall-clock time. */
+  lastEnd = { taskId: '', at: Number.NEGATIVE_INFINITY };
+
+  /** The memory that other programs leave for tasks. Infinity until it has been measured. */
+  get memoryPoolBytes(): number {
+    return this.#pools.length === 0 ? Number.POSITIVE_INFINITY : Math.max(...this.#pools);
+  }
+
+  usedBytesOf(taskId: string): number | undefined {
+    return this.#usedBytes.get(taskId);
+  }
 
   /** The memory that tasks have reserved but do not use yet. */
   get unusedMemoryBytes(): number {
@@ -47,13 +65,24 @@ export class NodeAllocation {
     if (!this.tasks.delete(taskId)) return false;
     this.replicas.delete(taskId);
     this.#memoryBytes.delete(taskId);
+    this.#usedBytes.delete(taskId);
     this.#countGroup(demand, -1);
     if (!this.waiting.delete(taskId))
       this.reserved = subtractResources(this.reserved, demand.resources);
     return true;
   }
 
-  recordLoads(attempts: readonly AttemptLoad[]): void {
+  recordLoads(attempts: readonly AttemptLoad[], availableBytes?: number): void {
+    const measured = attempts.flatMap(({ task_id: id, memory_bytes: bytes }) =>
+      bytes === undefined ? [] : [[id, bytes] as const],
+    );
+    this.#usedBytes = new Map(measured);
+    if (availableBytes !== undefined) {
+      const poolBytes = measured.reduce((sum, [, bytes]) => sum + bytes, availableBytes);
+      // The tasks that have not been measured yet hold an unknown part of the rest.
+      if (measured.length === attempts.length || poolBytes > this.memoryPoolBytes)
+        this.#pools = [...this.#pools, poolBytes].slice(-poolSamples);
+    }
     this.#memoryUsedBytes = attempts.reduce((sum, { task_id: taskId, memory_bytes: bytes = 0 }) => {
       return sum + Math.min(bytes, this.#memoryBytes.get(taskId) ?? 0);
     }, 0);

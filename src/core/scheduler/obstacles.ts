@@ -65,7 +65,8 @@ export class Obstacles {
 
   /** Whether the task would not use the node even if it were empty. */
   avoids(task: Contender, node: SchedulerNode): boolean {
-    return this.#avoidances.of(task, node) !== null;
+    const avoidance = this.#avoidances.of(task, node);
+    return avoidance !== null && avoidance.rule !== 'crowded';
   }
 
   /** See `Avoidances.hasUntriedNode`. */

@@ -382,7 +382,7 @@ export class SchedulerNode implements RankedNode {
     this.revision += 1;
     this.diskFreeBytes = metrics.disk_free_bytes ?? this.diskFreeBytes;
     this.loads = attempts;
-    this.allocation.recordLoads(attempts);
+    this.allocation.recordLoads(attempts, metrics.memory_available_bytes);
     this.reportedGpus = gpus;
     const { signature } = this.gpus;
     const hasMoreGpuCapacity = this.gpus.recordMeasurement(gpus);

@@ -8,6 +8,7 @@ import {
   type AttemptRef,
   type Contender,
   noFailures,
+  noShortages,
   type OwnerOf,
   queueKey,
 } from './active-task.ts';
@@ -439,5 +440,6 @@ function unsubmitted(template: TaskSpec, demand: Demand): Contender {
     template,
     failures: noFailures,
     recalledFor: null,
+    shortages: noShortages,
   };
 }

@@ -73,8 +73,9 @@ export function voteOf(
 ): Vote | null {
   if (outcome === null || ['lost', 'rejected', 'returned', 'preempted'].includes(state))
     return null;
-  // A node without the program has no result, and must not outvote the nodes that have it.
-  if (faultOf(state, outcome) === 'start') return null;
+  // A node without the program or the memory has no result, and must not outvote the other nodes.
+  const fault = faultOf(state, outcome);
+  if (fault === 'start' || fault === 'shortage') return null;
   return { nodeId, outcome: isResult(state, outcome) ? outcome : null };
 }
 

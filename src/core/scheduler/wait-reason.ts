@@ -15,6 +15,7 @@ import { blockerOf, blockersText, explain, feasibleVerdicts, listed } from './pl
 import type { SlownessTable } from './placement/speeds.ts';
 import { claimantKind, type PreemptionPlan } from './preemption.ts';
 import type { SchedulerNode } from './scheduler-node.ts';
+import type { Misfit } from './shortages.ts';
 
 interface WaitContext {
   readonly nodes: readonly SchedulerNode[];
@@ -78,11 +79,25 @@ function describeObstacle(obstacle: Obstacle): string {
       return 'an earlier attempt has failed on the node, and another node has room';
     case 'array failed here':
       return `the job array avoids the node, where ${obstacle.count} attempts in a row have failed${obstacle.startError === null ? '' : ` (${obstacle.startError})`}`;
+    case 'crowded':
+    case 'too small':
+      return describeMisfit(obstacle);
     case 'recalled':
       return `${obstacle.node} will start the task sooner`;
     case 'slower':
       return `a task takes about ${Math.round(obstacle.slowness)} times as long on the node, so faster nodes will finish the rest of the job array sooner`;
   }
+}
+
+function describeMisfit({ rule, resource, slots, needBytes }: Misfit): string {
+  const cause =
+    needBytes === undefined
+      ? `the node has run out of ${resource === 'disk' ? 'disk space' : resource}`
+      : `the task is expected to need ${formatSize(needBytes)} of memory`;
+  if (rule === 'too small') return `${cause}, so it waits for a larger node`;
+  return slots > 0
+    ? `${cause}, so the job array runs ${slots} at a time there`
+    : `${cause}, which other tasks are using`;
 }
 
 /** Summarises how a claimant gets its node. `stopping` are the tasks there that are being stopped. */

@@ -14,6 +14,7 @@ import { inputsHook } from '../../core/worker/node/hooks/inputs.ts';
 import { outputsHook } from '../../core/worker/node/hooks/outputs.ts';
 import { progressHook } from '../../core/worker/node/hooks/progress.ts';
 import { setupHook } from '../../core/worker/node/hooks/setup.ts';
+import { type ShortageDeps, shortageHook } from '../../core/worker/node/hooks/shortage.ts';
 import { stdinHook } from '../../core/worker/node/hooks/stdin.ts';
 import { syncHook } from '../../core/worker/node/hooks/sync.ts';
 import { undeclaredFilesHook } from '../../core/worker/node/hooks/undeclared-files.ts';
@@ -39,6 +40,7 @@ export interface HookDeps
       | 'regionFiles'
     > {
   readonly log: Log;
+  readonly probe: ShortageDeps['probe'];
   readonly identity: Pick<NodeContext['identity'], 'nodeId' | 'sign'>;
   readonly forwardOutput: NodeContext['telemetry']['forwardOutput'];
   readonly ports: NodeWorkerDeps['ownPorts'];
@@ -68,6 +70,7 @@ export function attemptHooks(deps: HookDeps): readonly AttemptHook[] {
     stdinHook(deps),
     healthHook(deps),
     progressHook(deps),
+    shortageHook(deps),
     outputsHook(deps),
     regionOutputsHook(deps),
     // After setup, so that a checkpoint never becomes part of a cached environment. After the outputs,

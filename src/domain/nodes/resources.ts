@@ -59,3 +59,8 @@ export interface GpuDemand {
 
 /** Default memory reservation of a task: enough for a small interpreter. */
 export const defaultMemoryBytes = 64 * 2 ** 20;
+
+/** The memory that jobs without a limit must leave available on a machine: 5%, from 64 MiB to 1 GiB. */
+export function memoryReserveOf(totalBytes: number): number {
+  return Math.min(2 ** 30, Math.max(64 * 2 ** 20, totalBytes / 20));
+}

@@ -190,6 +190,8 @@ export const taskLimits = {
   usageDaysMax: 400,
   /** Lost or rejected attempts per task. At the limit, the task fails with that reason. */
   lostAttemptsMax: 20,
+  /** Reruns of a job whose node had no memory or disk space left. After the last, the job fails. */
+  shortageRerunsMax: 10,
   /**
    * Node failures that occur immediately after a given task starts on the node. At the limit, the
    * task fails so that it cannot bring down more nodes.

@@ -18,6 +18,8 @@ const Count = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
 export const Usage = Type.Object({
   cpu_ms: Type.Optional(Type.Number({ minimum: 0 })),
   memory_peak_bytes: Type.Optional(Type.Number({ minimum: 0 })),
+  /** The largest sample of the memory that no file backs, including the part that is in swap. */
+  anon_peak_bytes: Type.Optional(Type.Number({ minimum: 0 })),
   /** Number of the attempt's processes that the kernel's OOM killer terminated. */
   oom_kills: Type.Optional(Count),
   /** Size of the standard input, if the attempt read none of it. */
@@ -70,26 +72,39 @@ export type Transfers = Static<typeof Transfers>;
 
 /**
  * The causes of an attempt's failure that other code treats specially:
+ * - `disk_full`: the command failed, because the disk of its node was full.
  * - `given_back`: the command never started, because the attempt waited in its bundle or was recalled.
  * - `image_not_found`: the registry does not have the image.
  * - `image_volumes`: the node refused a replica, because a `VOLUME` of its image has no storage.
  * - `not_started`: the command could not be executed.
+ * - `out_of_memory`: a job without a memory limit was killed, because its node had no memory left.
  * - `registry_login`: the registry requires a login for the image, which may also not exist.
  * - `setup_failed`: the setup command failed, and the exit status and output are those of that command.
  * - `share_lost`: the node abandoned a mount of a served share, whose export must now be revoked.
  * - `unhealthy`: the node stopped the attempt, because its health check had failed.
  */
 export const attemptReasonCodes = [
+  'disk_full',
   'given_back',
   'image_not_found',
   'image_volumes',
   'not_started',
+  'out_of_memory',
   'registry_login',
   'setup_failed',
   'share_lost',
   'unhealthy',
 ] as const;
 export type AttemptReasonCode = (typeof attemptReasonCodes)[number];
+
+export const shortages = ['memory', 'disk'] as const;
+export type Shortage = (typeof shortages)[number];
+
+/** Returns the resource that the node lacked, if that has ended the attempt. */
+export function shortageOf(outcome: AttemptOutcome | null): Shortage | null {
+  if (outcome?.reason_code === 'disk_full') return 'disk';
+  return outcome?.reason_code === 'out_of_memory' ? 'memory' : null;
+}
 
 export const suggestionLengthMax = 1024;
 

@@ -363,7 +363,7 @@ export const TaskSpec = Type.Object(
       }),
       restart: Type.Enum(['always', 'on-failure', 'no'], {
         description:
-          'when a replica that exits is restarted (default: `always`); `max_retries` limits `on-failure`; a task accepts only `no`, which fails it if an attempt is lost or preempted',
+          'when a replica that exits is restarted (default: `always`); `max_retries` limits `on-failure`; a task accepts only `no`, which fails it if an attempt is lost or preempted, or if its node runs out of memory or disk space',
       }),
       ports: Type.Record(
         Type.String({ pattern: '^[a-z][a-z0-9_]*$', maxLength: taskLimits.portNameLengthMax }),

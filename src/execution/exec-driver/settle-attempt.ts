@@ -119,6 +119,7 @@ export function finalUsage(
   return {
     ...(cpuMs === undefined ? {} : { cpu_ms: Math.max(0, Math.round(cpuMs)) }),
     ...(peakBytes === undefined ? {} : { memory_peak_bytes: peakBytes }),
+    ...(attempt.sampledAnonPeakBytes ? { anon_peak_bytes: attempt.sampledAnonPeakBytes } : {}),
   };
 }
 

@@ -2,7 +2,7 @@
 import { availableParallelism, totalmem } from 'node:os';
 import { join } from 'node:path';
 import { amountOf, fieldsOf } from '../text-fields.ts';
-import { readControl, workingSetOf } from './cgroups.ts';
+import { countOf, readControl, workingSetOf } from './cgroups.ts';
 
 /** Reads a file relative to `/`. Returns undefined if it does not exist. */
 export type ReadFile = (path: string) => string | undefined;
@@ -67,9 +67,13 @@ function memoryOf(read: ReadFile, version: Group['version']): Memory {
   if (known.length === 0) return unlimitedMemory;
   const memoryBytes = Math.min(...known);
   const used = amountOf(read(version === 2 ? 'memory.current' : 'memory.usage_in_bytes')) ?? 0;
+  const stat = read('memory.stat') ?? '';
+  // Like `MemAvailable`, count the active page cache as available too.
+  const activeBytes = countOf(stat, 'total_active_file') || countOf(stat, 'active_file');
+  const neededBytes = Math.max(0, workingSetOf(used, stat) - activeBytes);
   return {
     memoryBytes,
-    memoryFreeBytes: Math.max(0, memoryBytes - workingSetOf(used, read('memory.stat'))),
+    memoryFreeBytes: Math.max(0, memoryBytes - neededBytes),
   };
 }
 

@@ -128,6 +128,8 @@ export function isAlive(identity: ProcessIdentity, bootId: string): boolean {
 
 interface ProcessMemory {
   readonly residentBytes: number;
+  /** The part that no file backs, and the part that is in swap. */
+  readonly anonBytes: number;
   /** Peak resident set size. */
   readonly peakBytes: number;
 }
@@ -140,9 +142,13 @@ export function parseProcessMemory(status: string): ProcessMemory | undefined {
   };
   const residentBytes = kibibytes('VmRSS');
   const peakBytes = kibibytes('VmHWM');
+  const anonBytes = ['RssAnon', 'RssShmem', 'VmSwap'].reduce(
+    (sum, name) => sum + (kibibytes(name) ?? 0),
+    0,
+  );
   return residentBytes === undefined || peakBytes === undefined
     ? undefined
-    : { residentBytes, peakBytes };
+    : { residentBytes, anonBytes, peakBytes };
 }
 
 export function readProcessMemory(pid: number): ProcessMemory | undefined {

@@ -107,7 +107,11 @@ test('an identity matches only the same process in the same boot', async () => {
 
 test('memory is read in bytes, and a kernel thread has none', () => {
   const status = 'Name:\tx\nVmHWM:\t    2048 kB\nVmRSS:\t    1024 kB\n';
-  assert.deepEqual(parseProcessMemory(status), { residentBytes: 1 << 20, peakBytes: 2 << 20 });
+  assert.deepEqual(parseProcessMemory(status), {
+    residentBytes: 1 << 20,
+    anonBytes: 0,
+    peakBytes: 2 << 20,
+  });
   assert.equal(parseProcessMemory('Name:\tkthreadd\n'), undefined);
   assert.ok((readProcessMemory(process.pid)?.residentBytes ?? 0) > 1e7);
 });

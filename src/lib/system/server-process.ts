@@ -13,7 +13,7 @@ import { sendSignal } from './process-table.ts';
  * The kinds of server, keyed by the prefix of their socket names. Prefixes are short so that the
  * names are no longer than `muster.sock`.
  *
- * `oomScore` is the `oom_score_adj`. The OOM killer chooses attempts (500) first, then the memory
+ * `oomScore` is the `oom_score_adj`. The OOM killer chooses attempts (500 or 1000) first, then the memory
  * servers, then the gateway, and last the daemon, which restarts the servers.
  */
 export const serverKinds = {

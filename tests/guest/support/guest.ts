@@ -13,12 +13,14 @@ interface GuestOptions {
   /** For a further guest: the guest whose LAN it shares, and its own address in 10.45.0.0/24. */
   readonly beside?: Guest;
   readonly address?: string;
+  /** Default: 3G. A single process can use only 256 MiB of it. */
+  readonly memory?: string;
 }
 
 export class Guest extends Machine {
   /** Boots a guest on a fresh disk. The caller must call `remove`. */
   static async boot(options: GuestOptions): Promise<Guest> {
-    const { suite = currentSuite, mounts, beside, address = machineAddress } = options;
+    const { suite = currentSuite, mounts, beside, address = machineAddress, memory = '3G' } = options;
     assert.equal(process.arch, 'x64', 'User-Mode Linux needs an x86-64 host');
     const { kernel, disk } = await buildDisk(suite);
     const guest = new Guest({ isEmulated: true, address, beside });
@@ -34,7 +36,7 @@ export class Guest extends Machine {
         ...['usr', 'lib', 'lib64'].flatMap((name) => ['--ro-bind', join(kernel, name), `/${name}`]),
         ...['--proc', '/proc', '--bind', state, '/run', '--dir', '/mnt'],
         ...Object.entries(mounts).flatMap(([name, path]) => ['--ro-bind', path, `/mnt/${name}`]),
-        ...['/usr/bin/linux.uml', 'mem=3G', 'seccomp=on', 'uml_dir=/run', 'hostfs=/mnt'],
+        ...['/usr/bin/linux.uml', `mem=${memory}`, 'seccomp=on', 'uml_dir=/run', 'hostfs=/mnt'],
         ...['ubd0=/run/disk', 'root=/dev/ubda', 'rootflags=noinit_itable', 'rw'],
         ...['quiet', 'con=null', 'con0=null,fd:1', `vec0:transport=tap,ifname=${tap},mac=${mac}`],
         ...['init=/lib/systemd/systemd', 'systemd.service_watchdogs=no'],

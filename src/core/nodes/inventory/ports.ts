@@ -24,6 +24,10 @@ export interface Probe {
   machine(): MachineProfile;
   /** Returns the free space on the disk that tasks use. */
   diskFreeBytes(): Promise<number>;
+  /** Reads the memory now, and the machine's OOM kills since its boot. Only Linux provides this. */
+  memory?():
+    | { readonly totalBytes: number; readonly availableBytes: number; readonly oomKills: number }
+    | undefined;
   /** Samples the current metrics. Rates cover the time since the previous sample. */
   metrics(): Promise<SystemMetrics>;
 }

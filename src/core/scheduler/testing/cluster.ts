@@ -126,6 +126,7 @@ export function arrayTerms(id: string, spec: Partial<TaskSpec> = {}): ArrayTerms
     isPinned: false,
     backlog: () => 0,
     tallies: () => ({}),
+    onLimited: () => {},
   };
 }
 

@@ -1,6 +1,6 @@
 /** Runs job arrays on the real dispatcher and on simulated machines of unequal speed and equipment. */
 import assert from 'node:assert/strict';
-import type { AttemptOutcome } from '../../../domain/tasks/outcome.ts';
+import { type AttemptOutcome, shortageOf } from '../../../domain/tasks/outcome.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { isTerminal } from '../../../domain/tasks/states.ts';
 import type { ArrayTerms } from '../active-task.ts';
@@ -21,6 +21,8 @@ export interface Machine {
   readonly breaksAfter?: number;
   /** The time that it needs to download the inputs of an item, in seconds. Default: 0. */
   readonly downloadSeconds?: number;
+  /** Default: 8192. When its items need more, it kills the youngest. */
+  readonly memoryMb?: number;
 }
 
 /** The machines of the scheduling guide's example. */
@@ -28,13 +30,18 @@ export const desktop: Machine = { id: 'desktop', cpus: 4 };
 export const laptop: Machine = { id: 'laptop', cpus: 2, slowness: 2.5 };
 export const pi: Machine = { id: 'pi', cpus: 4, slowness: 8 };
 
-/** An item's time on a machine of slowness 1, in seconds. A bad item fails on every machine. */
-export type Item = number | 'bad';
+/**
+ * An item's time on a machine of slowness 1, in seconds, and its memory if that matters. A bad item fails on
+ * every machine.
+ */
+export type Item = number | 'bad' | { readonly seconds: number; readonly mb: number };
 
 export interface BatchResult {
   readonly ids: readonly string[];
   readonly seconds: number;
   readonly failed: number;
+  /** The number of attempts that were killed for lack of memory. */
+  readonly kills: number;
   /** The number of completed items, by machine. */
   readonly done: Readonly<Record<string, number>>;
 }
@@ -53,6 +60,17 @@ export const givenBack: AttemptOutcome = {
   never_launched: true,
 };
 
+export const outOfMemory: AttemptOutcome = {
+  exit_code: null,
+  signal: 'SIGKILL',
+  execution_ms: 300,
+  reason: 'OOM killed: the machine had no memory left',
+  reason_code: 'out_of_memory',
+};
+
+const memoryMbDefault = 8192;
+/** Nodes measure the memory of an item only after this time. */
+const measuredMsMin = 1000;
 const failureMs = 50;
 const heartbeatMs = 5000;
 
@@ -60,8 +78,11 @@ interface Running {
   readonly taskId: string;
   /** Infinity once the command has started. */
   startMs: number;
-  readonly endMs: number;
-  readonly outcome: AttemptOutcome;
+  endMs: number;
+  outcome: AttemptOutcome;
+  readonly nodeId: string;
+  /** The memory that it holds or will hold. 0 once it is being killed. */
+  mb: number;
 }
 
 export class Household extends TestCluster {
@@ -77,8 +98,14 @@ export class Household extends TestCluster {
   constructor(machines: readonly Machine[]) {
     super();
     this.#machines = new Map(machines.map((machine) => [machine.id, machine]));
-    for (const { id, cpus, slowness = 1, speed = 1 / slowness } of machines)
-      this.join(id, { cpus, speed, features: [recallFeature] });
+    for (const {
+      id,
+      cpus,
+      slowness = 1,
+      speed = 1 / slowness,
+      memoryMb = memoryMbDefault,
+    } of machines)
+      this.join(id, { cpus, speed, memoryBytes: memoryMb * 2 ** 20, features: [recallFeature] });
   }
 
   override commit(): Batch {
@@ -102,6 +129,7 @@ export class Household extends TestCluster {
   /** Submits a job array, and runs it to its end. */
   runBatch(...batch: Parameters<Household['submitBatch']>): BatchResult {
     const startMs = this.nowMs;
+    const earlierCount = this.attempts.length;
     const ids = this.submitBatch(...batch);
     const limitMs = startMs + 48 * 3_600_000;
     const left = [...ids];
@@ -116,6 +144,7 @@ export class Household extends TestCluster {
       ids,
       seconds: (this.nowMs - startMs) / 1000,
       failed: ids.length - completed.length,
+      kills: this.attempts.slice(earlierCount).filter(({ outcome }) => shortageOf(outcome)).length,
       done: Object.fromEntries(byNode.entries().map(([nodeId, { length }]) => [nodeId, length])),
     };
   }
@@ -157,7 +186,8 @@ export class Household extends TestCluster {
         );
         const startMs = this.nowMs + 1000 * (this.#machines.get(nodeId)?.downloadSeconds ?? 0);
         const endMs = startMs + Math.max(failureMs, outcome.execution_ms);
-        const running = { taskId, startMs, endMs, outcome };
+        const mb = typeof item === 'object' ? item.mb : 0;
+        const running = { taskId, nodeId, startMs, endMs, outcome, mb };
         this.#running.set(taskId, running);
         if (startMs > this.nowMs) this.accept(taskId);
         this.#startIfPrepared(running);
@@ -169,6 +199,17 @@ export class Household extends TestCluster {
     if (running.startMs > this.nowMs) return;
     running.startMs = Number.POSITIVE_INFINITY;
     this.start(running.taskId);
+    const { memoryMb = memoryMbDefault } = this.#machines.get(running.nodeId) ?? {};
+    const usedMb = this.#running
+      .values()
+      .filter(({ nodeId, startMs }) => nodeId === running.nodeId && !Number.isFinite(startMs))
+      .reduce((sum, { mb }) => sum + mb, 0);
+    if (usedMb <= memoryMb) return;
+    Object.assign(running, {
+      mb: 0,
+      outcome: outOfMemory,
+      endMs: this.nowMs + outOfMemory.execution_ms,
+    });
   }
 }
 
@@ -177,7 +218,10 @@ function outcomeOf(item: Item, seconds: number, machine: Partial<Machine> = {}):
   const program = seconds >= breaksAfter ? machine.program : undefined;
   if (program === 'missing') return notStarted;
   if (program === 'broken' || item === 'bad') return { exit_code: 1, execution_ms: failureMs };
-  return { exit_code: 0, execution_ms: Math.round(1000 * item * slowness) };
+  const { seconds: size, mb = 0 } = typeof item === 'object' ? item : { seconds: item };
+  const ms = Math.round(1000 * size * slowness);
+  const usage = mb > 0 && ms >= measuredMsMin && { usage: { anon_peak_bytes: mb * 2 ** 20 } };
+  return { exit_code: 0, execution_ms: ms, ...usage };
 }
 
 export function repeated(count: number, item: Item): readonly Item[] {

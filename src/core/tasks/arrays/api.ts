@@ -1,6 +1,7 @@
 /** API schemas and endpoints for job arrays. */
 
 import { taskLimits } from '../../../domain/tasks/limits.ts';
+import { shortages } from '../../../domain/tasks/outcome.ts';
 import { InputDirectory, TreeEntry } from '../../../domain/tasks/spec.ts';
 import { Count, nullable, optional, Texts, Time, Type, type Wire } from '../../../lib/schema.ts';
 import {
@@ -27,6 +28,23 @@ const NodeShare = Type.Object({
       description:
         'the first error since the last success on the node, if the failures on other nodes do not explain its failures',
     }),
+  ),
+  reruns: Type.Optional(
+    Type.Integer({
+      minimum: 0,
+      description:
+        'number of attempts that were repeated, because the node lacked memory or disk space',
+    }),
+  ),
+  limit: Type.Optional(
+    Type.Object(
+      {
+        resource: Type.Enum([...shortages]),
+        max_running: Count,
+        need_bytes: Type.Optional(Count),
+      },
+      { description: 'what last kept the job array from using a free slot on the node' },
+    ),
   ),
 });
 

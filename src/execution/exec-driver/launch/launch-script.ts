@@ -4,12 +4,12 @@ import { readFile } from 'node:fs/promises';
 import { MusterError } from '../../../lib/errors.ts';
 import { attemptVariable } from '../../../lib/system/process-table.ts';
 import type { SandboxHost } from '../host/host-types.ts';
-import { shellQuote } from '../runner/runner.ts';
+import { oomScoreOf, shellQuote } from '../runner/runner.ts';
 import type { LaunchRecord } from './launch-record.ts';
 
 /** The inputs for an attempt's start script. Paths are as the runner sees them. */
 export interface LaunchSettings {
-  readonly record: Pick<LaunchRecord, 'stdin' | 'leased' | 'cpuIds'>;
+  readonly record: Pick<LaunchRecord, 'stdin' | 'leased' | 'cpuIds' | 'isService' | 'memoryBytes'>;
   readonly directory: string;
   readonly journal: string;
   /**
@@ -128,6 +128,7 @@ export function renderLaunchScript(settings: LaunchSettings): string {
     ...(outputs ? pinned(settings) : []),
     `exec 3>&- 2>>${stderr ?? journal}`,
     ...settings.joinFiles.map((path) => `echo 0 >${shellQuote(path)} || exit`),
+    `echo ${oomScoreOf(record)} 2>/dev/null >/proc/self/oom_score_adj`,
     ...renderUlimits(sandbox?.processCountWrapper ? { ...rlimits, processes: undefined } : rlimits),
     `cd ${file('work')} || exit`,
     ...(record.leased ? checkLease(file, journal) : []),

@@ -303,6 +303,14 @@ export function shellQuote(text: string): string {
  */
 export const attemptOomScore = '500';
 
+/** A job without a memory limit has the highest score, so that a batch is killed before a service. */
+export function oomScoreOf(attempt: {
+  readonly isService?: boolean | undefined;
+  readonly memoryBytes?: number | undefined;
+}): string {
+  return attempt.isService || attempt.memoryBytes !== undefined ? attemptOomScore : '1000';
+}
+
 /** Starts the runner for a slot, in a new session that outlives this process. */
 export async function startRunner(
   host: ExecHost,

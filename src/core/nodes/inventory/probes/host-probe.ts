@@ -13,6 +13,7 @@ import { isPermittedAddress } from '../../../../cluster/membership/pki/x509/name
 import { clusterLimits } from '../../../../domain/cluster/limits.ts';
 import type { MachineProfile, SystemMetrics } from '../../../../domain/nodes/inventory.ts';
 import { isPrivateDomain } from '../../../../lib/domain-name.ts';
+import { countOf } from '../../../../lib/linux/cgroups.ts';
 import { KernelFiles } from '../../../../lib/linux/kernel-files.ts';
 import { servesAddress } from '../../../../lib/net/listen-address.ts';
 import type { Clock } from '../../../../lib/ports/clock.ts';
@@ -21,7 +22,7 @@ import { type Config, textOf } from '../../../../platform/config/model/config.ts
 import { isTermux } from '../model/platform-detection.ts';
 import type { Probe } from '../ports.ts';
 import { readSoftwareChangedAt } from './installed-software.ts';
-import { LiveMetrics, readDiskSpace } from './live-metrics.ts';
+import { LiveMetrics, memoryNow, readDiskSpace } from './live-metrics.ts';
 import { readMachineProfile } from './machine-profile.ts';
 import { SensorFiles } from './sensor-files.ts';
 
@@ -77,6 +78,12 @@ export class HostProbe implements Probe {
 
   async diskFreeBytes(): Promise<number> {
     return (await readDiskSpace(this.#deps.directory)).freeBytes;
+  }
+
+  memory() {
+    const memory = memoryNow(this.#files);
+    const oomKills = countOf(this.#files.readPolled('proc/vmstat') ?? '', 'oom_kill');
+    return memory && { ...memory, oomKills };
   }
 
   metrics(): Promise<SystemMetrics> {

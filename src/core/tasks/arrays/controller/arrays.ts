@@ -2,7 +2,7 @@
 
 import { derivedSpec } from '../../../../domain/tasks/admitted-spec.ts';
 import { taskLimits } from '../../../../domain/tasks/limits.ts';
-import { describeExit } from '../../../../domain/tasks/outcome.ts';
+import { describeExit, shortageOf } from '../../../../domain/tasks/outcome.ts';
 import type { AttemptRecord, TaskRecord } from '../../../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../../../domain/tasks/spec.ts';
 import type { TaskState } from '../../../../domain/tasks/states.ts';
@@ -19,6 +19,7 @@ import {
 import type { Store } from '../../../../platform/store/ports.ts';
 import type { ArrayTerms } from '../../../scheduler/active-task.ts';
 import type { QueueSlotBudget } from '../../../scheduler/active-tasks.ts';
+import type { NodeLimit } from '../../../scheduler/array-results.ts';
 import { faultOf } from '../../../scheduler/fault.ts';
 import type { Batch } from '../../../scheduler/outbox.ts';
 import type { DispatcherView } from '../../../scheduler/view.ts';
@@ -74,6 +75,8 @@ export class JobArrays implements Reconciler {
   readonly #due = new Set<string>();
   /** The elements without a task, by array id. `#progress` has that only after the new tasks are placed. */
   readonly #backlogs = new Map<string, number>();
+  /** The limits that have not been stored yet, by array id and node id. */
+  readonly #limits = new Map<string, Map<string, NodeLimit>>();
   /**
    * Ids of ended arrays to report in the next tick, so that tasks that depend on them can proceed.
    */
@@ -127,6 +130,11 @@ export class JobArrays implements Reconciler {
       isPinned: isPinned(array),
       backlog: () => this.#backlogs.get(id) ?? 0,
       tallies: () => this.progressOf(array).nodes ?? {},
+      onLimited: (nodeId, limit) =>
+        void this.#limits.set(
+          id,
+          (this.#limits.get(id) ?? new Map<string, NodeLimit>()).set(nodeId, limit),
+        ),
     };
   }
 
@@ -378,13 +386,17 @@ export class JobArrays implements Reconciler {
       turns.set(array.id, turn);
       for (const attempt of failed.get(record.id) ?? []) {
         const exitCode = attempt.outcome?.exit_code ?? null;
-        turn.countFailure(group.index, attempt, errorOf(attempt, record), exitCode);
+        if (shortageOf(attempt.outcome) === null)
+          turn.countFailure(group.index, attempt, errorOf(attempt, record), exitCode);
+        else if (!isTerminal(state)) turn.countRerun(attempt.nodeId);
       }
       if (isTerminal(state)) record.rank = turn.end(group.index, record);
     }
     return [...turns].flatMap(([id, turn]) => {
       const array = this.find(id);
       if (array === undefined) return [];
+      for (const [nodeId, limit] of this.#limits.get(id) ?? []) turn.recordLimit(nodeId, limit);
+      this.#limits.delete(id);
       turn.settle(at.wallMs);
       // Reconcile again to cancel the remaining tasks.
       if (array.failFast && turn.progress.failed > 0) this.#due.add(id);
@@ -395,7 +407,7 @@ export class JobArrays implements Reconciler {
 
 function isFailedAttempt({ state, outcome }: AttemptRecord): boolean {
   const fault = faultOf(state, outcome);
-  return fault === 'task' || fault === 'start';
+  return fault !== null && fault !== 'node';
 }
 
 function errorOf({ attempt, reason, outcome, state }: AttemptRecord, task: TaskRecord): string {

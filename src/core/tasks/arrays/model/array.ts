@@ -14,7 +14,7 @@ import type { AttemptRecord, TaskRecord } from '../../../../domain/tasks/records
 import type { TaskSpec } from '../../../../domain/tasks/spec.ts';
 import type { Owned } from '../../../../lib/principals.ts';
 import type { RequestContext } from '../../../../lib/request-context.ts';
-import type { NodeTallies, NodeTally } from '../../../scheduler/array-results.ts';
+import type { NodeLimit, NodeTallies, NodeTally } from '../../../scheduler/array-results.ts';
 import { talliedCausesMax, talliedErrorLengthMax, talliedNodesMax } from '../limits.ts';
 import { masked } from './failures.ts';
 import { hasPlaceholder } from './placeholders.ts';
@@ -419,6 +419,16 @@ export class ArrayTurn {
         causes: causes.length < talliedCausesMax ? [...new Set([...causes, cause()])] : causes,
       };
     });
+  }
+
+  /** Records that an element runs again, because the node had no memory or disk space left. */
+  countRerun(nodeId: string): void {
+    this.#tally(nodeId, (before) => ({ ...before, reruns: (before.reruns ?? 0) + 1 }));
+  }
+
+  recordLimit(nodeId: string, { resource, slots, needBytes }: NodeLimit): void {
+    const limit = { resource, slots, ...(needBytes !== undefined && { needBytes }) };
+    this.#tally(nodeId, (before) => ({ ...before, limit }));
   }
 
   #tally(nodeId: string, change: (before: NodeTally) => NodeTally): void {

@@ -14,6 +14,14 @@ test('the line names each node, and the error of a node that was avoided', () =>
   );
 });
 
+test('the line reports a lack of memory, even on a single node', () => {
+  const limit = { resource: 'memory', slots: 1, needBytes: 600 << 20 } as const;
+  assert.equal(
+    describe({ pi: { done: 4, failed: 0, reruns: 2, limit } }),
+    'pi ran 1 at a time, because an item needs up to 600 MiB of memory; 2 attempts were repeated',
+  );
+});
+
 test('there is no line for one node, or if the tasks have failed everywhere', () => {
   assert.equal(describe({ desktop: { done: 4, failed: 0 } }), null);
   assert.equal(describe({ desktop: failing, pi: failing }), null);

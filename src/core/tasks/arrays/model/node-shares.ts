@@ -1,4 +1,6 @@
 /** How the elements of a job array were shared between the nodes. */
+import type { Shortage } from '../../../../domain/tasks/outcome.ts';
+import { formatSize } from '../../../../lib/size.ts';
 import {
   hasBrokenMidway,
   mayBeChance,
@@ -13,6 +15,12 @@ export interface NodeShare {
   readonly failed_attempts: number;
   /** Present if the last tasks have all failed here, and the failures on other nodes do not explain that. */
   readonly avoided_because?: string;
+  readonly reruns?: number;
+  readonly limit?: {
+    readonly resource: Shortage;
+    readonly max_running: number;
+    readonly need_bytes?: number;
+  };
 }
 
 /** The number of nodes that a text lists by name. */
@@ -31,6 +39,14 @@ export function nodeSharesOf(
       failed_attempts: tally.failed,
       ...(tally.error !== undefined &&
         isAtFault(tally, working) && { avoided_because: tally.error }),
+      ...(tally.reruns !== undefined && { reruns: tally.reruns }),
+      ...(tally.limit && {
+        limit: {
+          resource: tally.limit.resource,
+          max_running: tally.limit.slots,
+          ...(tally.limit.needBytes !== undefined && { need_bytes: tally.limit.needBytes }),
+        },
+      }),
     }))
     .sort((a, b) => b.done - a.done);
 }
@@ -48,10 +64,11 @@ function isAtFault(tally: NodeTally, working: readonly NodeTally[]): boolean {
   return !causes?.every(occursElsewhere) && !mayBeChance(streak?.count ?? failed, elsewhere);
 }
 
-/** Returns a text such as `30 completed on desktop, 8 on laptop`, or null unless several nodes took part. */
+/** Returns a text such as `30 completed on desktop, 8 on laptop`, or null if there is nothing to report. */
 export function describeNodeShares(shares: readonly NodeShare[] = []): string | null {
   const working = shares.filter(({ done }) => done > 0);
-  if (shares.length < 2 || working.length === 0) return null;
+  const shortages = describeShortages(shares);
+  if (shares.length < 2 || working.length === 0) return shortages.join('; ') || null;
   const counts = working
     .slice(0, listedNodesMax)
     .map(({ node, done }, at) => `${done} ${at === 0 ? 'completed ' : ''}on ${node}`);
@@ -60,5 +77,23 @@ export function describeNodeShares(shares: readonly NodeShare[] = []): string | 
     .filter((share) => share.avoided_because !== undefined)
     .slice(0, listedNodesMax)
     .map(({ node, avoided_because: error }) => `${node} was avoided: ${error}`);
-  return [counts.join(', '), ...avoided].join('; ');
+  return [counts.join(', '), ...avoided, ...shortages].join('; ');
+}
+
+/** Returns one clause for each node whose memory or disk limited the array, and one for the reruns. */
+export function describeShortages(shares: readonly NodeShare[]): readonly string[] {
+  const limits = shares.flatMap(({ node, done, limit }) => {
+    if (limit === undefined) return [];
+    const { resource, max_running: count, need_bytes: bytes } = limit;
+    const effect = count > 0 ? `ran ${count} at a time` : `was ${done > 0 ? 'later ' : ''}left out`;
+    const cause =
+      bytes === undefined
+        ? `it ran out of ${resource === 'disk' ? 'disk space' : resource}`
+        : `an item needs up to ${formatSize(bytes)} of memory`;
+    return `${node} ${effect}, because ${cause}`;
+  });
+  const reruns = shares.reduce((sum, share) => sum + (share.reruns ?? 0), 0);
+  const repeated = `${reruns === 1 ? '1 attempt was' : `${reruns} attempts were`} repeated`;
+  const why = limits.length > 0 ? '' : ' for lack of memory or disk space';
+  return [...limits.slice(0, listedNodesMax), ...(reruns > 0 ? [repeated + why] : [])];
 }

@@ -1,0 +1,210 @@
+/**
+ * Fits jobs without a memory limit to each node's memory, and handles a *shortage*: a job has failed because
+ * its node had no memory or disk space left.
+ *
+ * Measured peaks decide how many jobs start on a node. A shortage shows that they were missing or too low:
+ * - If the job had company, it runs again and expects to need more. Its array gets a *ceiling* on that node,
+ *   which rises again after some successes.
+ * - If it was alone, it needs a larger node, and fails if there is none.
+ *
+ * Invariants: an estimate never keeps a job off every node that is otherwise empty, and a job runs again at
+ * most `taskLimits.shortageRerunsMax` times.
+ */
+import { defaultMemoryBytes, memoryReserveOf } from '../../domain/nodes/resources.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import { type AttemptOutcome, type Shortage, shortageOf } from '../../domain/tasks/outcome.ts';
+import { hasMemoryLimit } from '../../domain/tasks/shortage.ts';
+import type { Moment } from '../../domain/tasks/timing.ts';
+import { formatSize } from '../../lib/size.ts';
+import type { ActiveTask, Contender } from './active-task.ts';
+import type { Ceiling, NodeLimit } from './array-results.ts';
+import type { ArrayRun, Bundles } from './bundles.ts';
+import type { Experience } from './experience.ts';
+import type { NodeSet } from './node-set.ts';
+import {
+  atLeast,
+  bytesTogether,
+  type MemoryUse,
+  memoryBytesMax,
+  noUse,
+} from './placement/memory-use.ts';
+import type { SchedulerNode } from './scheduler-node.ts';
+import { jobsOn } from './vacancies.ts';
+
+/** A node counts as larger only by this factor, because equal machines report slightly different sizes. */
+const largerFactor = 1.1;
+/** Other jobs are no company if they use less than this part of the node's memory. */
+const companyShareMin = 0.1;
+/** Results arrive in any order, so a job that has ended this recently may have caused the shortage. */
+const companyMs = 5000;
+/** A job was still growing when it was stopped, so it expects this much more than its peak. */
+const growthFactor = 1.25;
+/** A ceiling rises after this many successes of the array. The number grows with each rise that fails. */
+const riseSuccesses = 16;
+const riseBackoffFactor = 4;
+
+/** Why a job does not fit on a node that passes every placement rule. */
+export interface Misfit extends NodeLimit {
+  /** A `crowded` node fits the job once others have ended. */
+  readonly rule: 'crowded' | 'too small';
+}
+
+interface Sources {
+  readonly nodeSet: Pick<NodeSet, 'values'>;
+  readonly bundles: Bundles;
+  readonly experience: Pick<Experience, 'memoryUseOf'>;
+  taskOf(this: void, id: string): ActiveTask | undefined;
+}
+
+/** Returns null if the job is expected to fit. */
+export function misfitOn(sources: Sources, task: Contender, node: SchedulerNode): Misfit | null {
+  const run = sources.bundles.runOf(task);
+  const use = expectedUseOf(sources, task);
+  if (use.max <= defaultMemoryBytes && !run?.ceilings.size) return null;
+  const slots = run?.slots.get(node)?.size ?? 0;
+  const needBytes = Math.round(bytesTogether([use]));
+  const misfit = (rule: Misfit['rule'], resource: Shortage = 'memory'): Misfit => ({
+    rule,
+    resource,
+    slots,
+    ...(resource === 'memory' && needBytes > defaultMemoryBytes && { needBytes }),
+  });
+  const ceiling = run?.ceilings.get(node.id);
+  if (run && ceiling && slots >= slotsNow(ceiling, run))
+    return misfit(slots === 0 ? 'too small' : 'crowded', ceiling.resource);
+  const { jobs, services } = usesOn(sources, node);
+  if (bytesTogether([use, ...jobs, ...services]) <= usableBytesOf(node)) return null;
+  const hasCompany = slots > 0 || bytesTogether(jobs) > companyShareMin * usableBytesOf(node);
+  return misfit(hasCompany ? 'crowded' : 'too small');
+}
+
+/** Whether `other` has more of the resource for a job than `node` has. */
+export function isLarger(
+  sources: Sources,
+  resource: Shortage,
+  other: SchedulerNode,
+  node: SchedulerNode,
+): boolean {
+  if (other === node) return false;
+  if (resource === 'disk') return other.diskFreeBytes > largerFactor * node.diskFreeBytes;
+  const sizeOf = (one: SchedulerNode) =>
+    usableBytesOf(one) - bytesTogether(usesOn(sources, one).services);
+  return sizeOf(other) > largerFactor * sizeOf(node);
+}
+
+/**
+ * Learns from an attempt that has ended with a shortage. Call this while the task still has its slot.
+ * @returns Why the task fails if no other node can run it, or null if it had company and may run here again.
+ */
+export function recordShortage(
+  sources: Sources,
+  at: Moment,
+  task: ActiveTask,
+  node: SchedulerNode,
+  outcome: AttemptOutcome,
+): string | null {
+  const resource = shortageOf(outcome) ?? 'memory';
+  const { anon_peak_bytes: reportedBytes = 0 } = outcome.usage ?? {};
+  const peakBytes = Math.min(reportedBytes, memoryBytesMax);
+  const isAlone = !hadCompany(sources, at, task, node);
+  const isFirst = task.shortages.count === 0;
+  const needBytes = resource === 'memory' ? nextNeedOf(task, node, peakBytes, isAlone) : 0;
+  task.recordShortage(Math.round(needBytes));
+  const isOtherLarger = (other: SchedulerNode) => isLarger(sources, resource, other, node);
+  const run = sources.bundles.runOf(task);
+  // One item that never fits must not take the array's slots one by one.
+  if (run && isAlone && sources.nodeSet.values().some(isOtherLarger))
+    lowerCeiling(run, node, resource, 0);
+  else if (run && !isAlone && (isFirst || resource === 'disk'))
+    lowerCeiling(run, node, resource, Math.max(1, (run.slots.get(node)?.size ?? 1) - 1));
+  if (!isAlone) return null;
+  const used = peakBytes > 0 ? ` and used at least ${formatSize(peakBytes)}` : '';
+  const reason =
+    resource === 'memory'
+      ? `it ran alone on ${node.name}, which has ${formatSize(node.capacity.memoryBytes)} of memory${used ? `,${used}` : ''}`
+      : `it ran alone on ${node.name}`;
+  const tooSmall = sources.nodeSet.values().filter((other) => !isOtherLarger(other));
+  task.recordFailure([...tooSmall.map(({ id }) => id)], {
+    fault: 'size',
+    reason: `the task needs a node with more ${resource === 'disk' ? 'disk space' : resource} than ${node.name}`,
+    at: at.wallMs,
+  });
+  return reason;
+}
+
+export function mayRunAgain({ shortages }: ActiveTask): boolean {
+  return shortages.count <= taskLimits.shortageRerunsMax;
+}
+
+/** The expectation grows with each shortage. From the third, the job expects the whole node. */
+function nextNeedOf(
+  { shortages }: ActiveTask,
+  node: SchedulerNode,
+  peakBytes: number,
+  isAlone: boolean,
+): number {
+  const wholeBytes = usableBytesOf(node);
+  if (isAlone || shortages.count >= 2) return Math.max(wholeBytes, peakBytes, shortages.needBytes);
+  const firstBytes = peakBytes > 0 ? growthFactor * peakBytes : wholeBytes / node.attemptCount;
+  return Math.max(firstBytes, Math.min(wholeBytes, 2 * shortages.needBytes));
+}
+
+function hadCompany(sources: Sources, at: Moment, task: ActiveTask, node: SchedulerNode): boolean {
+  const { allocation } = node;
+  const sinceAt = Math.max(task.record.assignedAt ?? 0, at.wallMs - companyMs);
+  const { lastEnd } = allocation;
+  if (lastEnd.at > sinceAt && lastEnd.taskId !== task.id) return true;
+  const others = jobsOn(node, sources.taskOf).filter((other) => other !== task);
+  // A job that has not been measured yet may be of any size.
+  const usedBytes = others.reduce(
+    (sum, { id }) => sum + (allocation.usedBytesOf(id) ?? Infinity),
+    0,
+  );
+  const hasSibling =
+    task.array !== undefined && others.some((it) => it.array?.id === task.array?.id);
+  return hasSibling || usedBytes > companyShareMin * usableBytesOf(node);
+}
+
+function slotsNow(ceiling: Ceiling, { results }: ArrayRun): number {
+  const { slots, successesThen, successesPerRise } = ceiling;
+  const rises = Math.floor((results.successes - successesThen) / successesPerRise);
+  return slots + rises * Math.max(1, Math.floor(slots / 4));
+}
+
+function lowerCeiling(run: ArrayRun, node: SchedulerNode, resource: Shortage, to: number): void {
+  const before = run.ceilings.get(node.id);
+  const slotsBefore = before ? slotsNow(before, run) : Number.POSITIVE_INFINITY;
+  const backoff = before && slotsBefore > before.slots ? riseBackoffFactor : 1;
+  run.ceilings.set(node.id, {
+    resource,
+    slots: Math.min(to, slotsBefore),
+    successesThen: run.results.successes,
+    successesPerRise: backoff * (before?.successesPerRise ?? riseSuccesses),
+  });
+}
+
+function expectedUseOf({ experience }: Sources, task: Contender): MemoryUse {
+  if (task.demand.isService || hasMemoryLimit(task.template)) return noUse;
+  return atLeast(experience.memoryUseOf(task), task.shortages.needBytes);
+}
+
+/** The node's memory for tasks, without the part that its worker keeps free. */
+function usableBytesOf({ allocation, capacity }: SchedulerNode): number {
+  const totalBytes = Math.min(capacity.memoryBytes, allocation.memoryPoolBytes);
+  return Math.max(0, totalBytes - memoryReserveOf(capacity.memoryBytes));
+}
+
+/** What each task on the node uses, has reserved, or is expected to use, whichever is most. */
+function usesOn(sources: Sources, { allocation }: SchedulerNode) {
+  const jobs: MemoryUse[] = [];
+  const services: MemoryUse[] = [];
+  for (const id of allocation.tasks.keys()) {
+    const task = sources.taskOf(id);
+    if (task === undefined || allocation.waiting.has(id)) continue;
+    const { isService, resources } = task.demand;
+    const reservedBytes = hasMemoryLimit(task.template) ? resources.memoryBytes : 0;
+    const knownBytes = Math.max(reservedBytes, allocation.usedBytesOf(id) ?? 0);
+    (isService ? services : jobs).push(atLeast(expectedUseOf(sources, task), knownBytes));
+  }
+  return { jobs, services };
+}

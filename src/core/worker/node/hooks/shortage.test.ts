@@ -1,0 +1,106 @@
+/** Tests which job a node stops when its memory runs out, and which failures it blames on the machine. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
+import { ManualClock } from '../../../../cluster/membership/enrolment/testing.ts';
+import type { TaskSpec } from '../../../../domain/tasks/spec.ts';
+import type { DriverExit } from '../../../../execution/ports.ts';
+import type { ExitedAttempt, StartedAttempt } from '../attempt-hook.ts';
+import type { AttemptReport } from '../attempt-report.ts';
+import { shortageHook } from './shortage.ts';
+
+const mib = 2 ** 20;
+
+function machine() {
+  const clock = new ManualClock();
+  const state = {
+    totalBytes: 4096 * mib,
+    availableBytes: 2048 * mib,
+    oomKills: 0,
+    diskBytes: 2 ** 40,
+  };
+  const sizes = new Map<string, number>();
+  const killed: string[] = [];
+  const ignore = () => {};
+  const hook = shortageHook({
+    clock,
+    log: { debug: ignore, info: ignore, warn: (text) => assert.fail(text), error: ignore },
+    probe: { memory: () => ({ ...state }), diskFreeBytes: async () => state.diskBytes },
+    driver: {
+      usage: async ({ taskId }) => ({ anon_peak_bytes: sizes.get(taskId) ?? 0 }),
+      signal: async ({ taskId }) => void killed.push(taskId),
+    },
+  });
+
+  /** Starts a job, and returns a function that fails it and resolves with the code of its failure. */
+  function start(taskId: string, spec: Partial<TaskSpec> = {}, bytes = 900 * mib) {
+    const finished = new AbortController();
+    const assignment = { taskId, attempt: 1, leaseMs: 0, spec: { command: ['work'], ...spec } };
+    sizes.set(taskId, bytes);
+    clock.advance(1);
+    // The hook reads no other field of an attempt or its report.
+    hook.started?.({
+      assignment,
+      finished: finished.signal,
+      ageMs: 0,
+    } as unknown as StartedAttempt);
+    return async (exit: Partial<DriverExit> = {}, stderr = '') => {
+      finished.abort();
+      const attempt = { assignment, exit: { usage: {}, ...exit } } as unknown as ExitedAttempt;
+      const report = { outcome: { stderr: { tail_base64: btoa(stderr) } } } as AttemptReport;
+      return (await hook.exited?.(attempt, report))?.outcome.reason_code;
+    };
+  }
+
+  async function poll(availableMb: number): Promise<readonly string[]> {
+    state.availableBytes = availableMb * mib;
+    clock.advance(500);
+    await setImmediate();
+    return killed.splice(0);
+  }
+  return { state, start, poll };
+}
+
+test('a node with little memory left stops its youngest job, one at a time, but never the last', async () => {
+  const { start, poll } = machine();
+  start('old');
+  const endMiddle = start('middle');
+  const endYoung = start('young');
+  assert.deepEqual(await poll(300), []);
+  assert.deepEqual([await poll(100), await poll(100)], [['young'], []]);
+  assert.equal(await endYoung(), 'out_of_memory');
+  assert.deepEqual(await poll(100), ['middle']);
+  await endMiddle();
+  assert.deepEqual(await poll(100), []);
+});
+
+test('a node spares services, terminals, small jobs, and jobs with a limit or without a restart', async () => {
+  const { start, poll } = machine();
+  start('plain');
+  start('service', { lifetime: 'service' });
+  start('shell', { terminal: true });
+  start('limited', { resources: { memory_bytes: 1024 * mib } });
+  start('once', { restart: 'no' });
+  start('small', {}, mib);
+  assert.deepEqual(await poll(100), ['plain']);
+});
+
+test('a SIGKILL is the fault of the machine only after an OOM kill, and only without a limit', async () => {
+  const { state, start } = machine();
+  const killed = { signal: 'SIGKILL' };
+  assert.equal(await start('a')(killed), undefined);
+  const ends = [start('b'), start('c', { limits: { memory_bytes: mib } }), start('d')];
+  state.oomKills += 1;
+  assert.deepEqual(
+    [await ends[0]?.(killed), await ends[1]?.(killed), await ends[2]?.({ exitCode: 1 })],
+    ['out_of_memory', undefined, undefined],
+  );
+});
+
+test('a failure is the fault of the disk only if the disk of the node is nearly full', async () => {
+  const { state, start } = machine();
+  const error = 'write error: No space left on device';
+  assert.equal(await start('a')({}, error), undefined);
+  state.diskBytes = 100 * mib;
+  assert.deepEqual([await start('b')({}, error), await start('c')()], ['disk_full', undefined]);
+});

@@ -1,0 +1,180 @@
+/**
+ * Protects the machine's memory from jobs without a limit, and reports the failures that the machine's lack
+ * of memory or disk space has caused.
+ *
+ * With swap, a machine thrashes long before the kernel kills anything. When little memory is available, this
+ * hook therefore kills the youngest such job. It spares the only job, and any job that could not run again.
+ */
+
+import { memoryReserveOf } from '../../../../domain/nodes/resources.ts';
+import type { Assignment } from '../../../../domain/tasks/assignment.ts';
+import type { AttemptReasonCode } from '../../../../domain/tasks/outcome.ts';
+import { hasMemoryLimit, isInterruptedByShortage } from '../../../../domain/tasks/shortage.ts';
+import type { WorkerDriver } from '../../../../execution/ports.ts';
+import { errorText } from '../../../../lib/errors.ts';
+import type { Clock } from '../../../../lib/ports/clock.ts';
+import type { Log } from '../../../../lib/ports/log.ts';
+import type { Probe } from '../../../nodes/inventory/ports.ts';
+import type { AttemptHook, ExitedAttempt, LiveAttempt } from '../attempt-hook.ts';
+import { type AttemptReport, withReason } from '../attempt-report.ts';
+
+const pollMs = 500;
+/** Killing a smaller job would not relieve the machine. */
+const jobBytesMin = 32 << 20;
+/** A failure this soon after an OOM kill can be its result, if the job's cgroup does not count kills. */
+const killWindowMs = 2000;
+/** A disk with less space is full. */
+const fullDiskBytes = 1 << 20;
+/** A program that reports a full disk has often deleted its file already, so this much may be free again. */
+const lowDiskBytes = 1 << 30;
+
+export interface ShortageDeps {
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly driver: Pick<WorkerDriver, 'usage' | 'signal'>;
+  readonly probe: Pick<Probe, 'memory' | 'diskFreeBytes'>;
+}
+
+interface Job {
+  readonly assignment: Assignment;
+  /** On the monotonic clock. Infinity until the command has started. */
+  startedMs: number;
+}
+
+export function shortageHook(deps: ShortageDeps): AttemptHook {
+  const guard = new MemoryGuard(deps);
+  return {
+    name: 'shortage',
+    launched: (attempt) => guard.watch(attempt, Number.POSITIVE_INFINITY),
+    started: (attempt) => guard.watch(attempt, deps.clock.now() - attempt.ageMs),
+    async exited(attempt, report) {
+      const { assignment, exit, isUnfinished } = attempt;
+      const wasStopped = guard.takeStopped(assignment);
+      const hasOwnCause = report.outcome.reason_code !== undefined || exit.interrupted;
+      if (report.isSuccess || isUnfinished || hasOwnCause) return report;
+      if (!isInterruptedByShortage(assignment.spec)) return report;
+      if (wasStopped)
+        return blamed(report, 'out_of_memory', 'stopped: the machine had almost no memory left');
+      if (!hasMemoryLimit(assignment.spec) && guard.wasKilledByKernel(attempt))
+        return blamed(
+          report,
+          'out_of_memory',
+          report.failure ?? 'OOM killed: the machine had no memory left',
+        );
+      const isFull = await hasFilledDisk(deps, report);
+      return isFull
+        ? blamed(report, 'disk_full', report.failure ?? 'the disk of the node was full')
+        : report;
+    },
+  };
+}
+
+function blamed(report: AttemptReport, code: AttemptReasonCode, reason: string): AttemptReport {
+  const { outcome } = withReason(report, reason);
+  return { ...report, failure: reason, outcome: { ...outcome, reason_code: code } };
+}
+
+async function hasFilledDisk({ probe }: ShortageDeps, { outcome }: AttemptReport) {
+  const freeBytes = await probe.diskFreeBytes();
+  const errors = Buffer.from(outcome.stderr?.tail_base64 ?? '', 'base64').toString();
+  return freeBytes < (/no space left on device/i.test(errors) ? lowDiskBytes : fullDiskBytes);
+}
+
+/** Polls the machine's memory while jobs are running. */
+class MemoryGuard {
+  readonly #deps: ShortageDeps;
+  /** By task id. */
+  readonly #jobs = new Map<string, Job>();
+  /** The task whose job is being killed. Only one is at a time, because its memory is freed slowly. */
+  #stoppedId: string | null = null;
+  #isPolling = false;
+  #oomKills = 0;
+  #lastOomKillMs = Number.NEGATIVE_INFINITY;
+
+  constructor(deps: ShortageDeps) {
+    this.#deps = deps;
+  }
+
+  watch({ assignment, finished }: LiveAttempt, startedMs: number): void {
+    const { taskId, spec } = assignment;
+    if (spec.lifetime === 'service') return;
+    const known = this.#jobs.get(taskId);
+    if (known) known.startedMs = Math.min(known.startedMs, startedMs);
+    else {
+      this.#jobs.set(taskId, { assignment, startedMs });
+      finished.addEventListener('abort', () => this.#jobs.delete(taskId), { once: true });
+    }
+    if (this.#isPolling) return;
+    this.#oomKills = this.#deps.probe.memory?.()?.oomKills ?? 0;
+    this.#pollLater();
+  }
+
+  /** Whether this guard has killed the attempt. Call it once, after the exit. */
+  takeStopped({ taskId }: Assignment): boolean {
+    if (this.#stoppedId !== taskId) return false;
+    this.#stoppedId = null;
+    return true;
+  }
+
+  /** Without a count for the job, the evidence is a kill on the machine just before a plausible failure. */
+  wasKilledByKernel({ exit: { usage, signal } }: ExitedAttempt): boolean {
+    if (usage.oom_kills !== undefined) return true;
+    // A script whose child was killed exits with a status of its own.
+    if (signal !== 'SIGKILL' && (usage.anon_peak_bytes ?? 0) < jobBytesMin) return false;
+    this.#measure();
+    return this.#deps.clock.now() - this.#lastOomKillMs < killWindowMs;
+  }
+
+  #measure() {
+    const memory = this.#deps.probe.memory?.();
+    if (memory && memory.oomKills > this.#oomKills) this.#lastOomKillMs = this.#deps.clock.now();
+    this.#oomKills = memory?.oomKills ?? this.#oomKills;
+    return memory;
+  }
+
+  #pollLater(): void {
+    this.#isPolling = this.#jobs.size > 0;
+    if (this.#isPolling) this.#deps.clock.after(pollMs, () => void this.#poll());
+  }
+
+  /** Never rejects. */
+  async #poll(): Promise<void> {
+    try {
+      const memory = this.#jobs.size > 0 ? this.#measure() : undefined;
+      const reserveBytes = memory ? memoryReserveOf(memory.totalBytes) : 0;
+      if (memory && memory.availableBytes < reserveBytes) await this.#relieve(reserveBytes);
+    } catch (error) {
+      this.#deps.log.warn('the memory of jobs could not be checked', { problem: errorText(error) });
+    }
+    this.#pollLater();
+  }
+
+  async #relieve(reserveBytes: number): Promise<void> {
+    const { driver, log } = this.#deps;
+    if (this.#stoppedId !== null) return;
+    const started = [...this.#jobs.values()].filter(({ startedMs }) => Number.isFinite(startedMs));
+    const measured = await Promise.all(
+      started.map(async (job) => {
+        const usage = await driver.usage(job.assignment);
+        return { ...job, bytes: usage.anon_peak_bytes ?? usage.memory_peak_bytes ?? 0 };
+      }),
+    );
+    const large = measured.filter(
+      ({ assignment, bytes }) => bytes >= jobBytesMin && this.#jobs.has(assignment.taskId),
+    );
+    // If the jobs hold so little, other programs have caused the shortage.
+    if (large.length < 2 || large.reduce((sum, { bytes }) => sum + bytes, 0) < reserveBytes) return;
+    const [youngest] = large
+      .filter(({ assignment: { spec } }) => isInterruptedByShortage(spec))
+      .filter(({ assignment: { spec } }) => spec.restart !== 'no' && !hasMemoryLimit(spec))
+      .sort((a, b) => b.startedMs - a.startedMs);
+    if (youngest === undefined) return;
+    const { taskId, attempt } = youngest.assignment;
+    log.info('stopping the youngest job, because little memory is available', { taskId, attempt });
+    this.#stoppedId = taskId;
+    await driver.signal({ taskId, attempt }, 'SIGKILL').catch((error: unknown) => {
+      this.#stoppedId = null;
+      throw error;
+    });
+  }
+}

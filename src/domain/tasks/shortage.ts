@@ -1,0 +1,12 @@
+/** Which tasks a node's lack of memory or disk space interrupts, instead of failing them. */
+import type { TaskSpec } from './spec.ts';
+
+/** Whether the task's memory is bounded, so that exceeding the bound is its own fault. */
+export function hasMemoryLimit({ resources, limits, isolation }: TaskSpec): boolean {
+  return (limits?.memory_bytes ?? resources?.memory_bytes) !== undefined || isolation === 'microvm';
+}
+
+/** Replicas have a restart policy, ranks end together, and a terminal cannot be resumed. */
+export function isInterruptedByShortage({ lifetime, nodes, terminal }: TaskSpec): boolean {
+  return lifetime !== 'service' && nodes === undefined && terminal !== true;
+}
