@@ -83,7 +83,10 @@ export function createWorkerModules(
   const { link } = controlLink;
   const controllerClient = controllerClientModule(adapters, controlLink.apiTarget);
   const { client } = controllerClient;
-  const inventory = inventoryModule(context, adapters, { link, later: () => ({ worker, disks }) });
+  const inventory = inventoryModule(context, adapters, {
+    link,
+    later: () => ({ worker, disks, offeredCpus: offeredCpus() }),
+  });
   const { measuring, diskBytes } = inventory;
   const lending = lendingModule(context, adapters, {
     link,
@@ -93,6 +96,7 @@ export function createWorkerModules(
       void shares.applyShares();
     },
   });
+  const offeredCpus = (): number => lending.lending.state.cpus;
   const frozen = new FrozenAttempts();
   const hooks = attemptHooks({
     ...adapters,

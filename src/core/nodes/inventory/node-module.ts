@@ -46,6 +46,7 @@ interface InventoryDeps {
   readonly link: LinkClient;
   later(): {
     readonly worker: { readonly isDiskHung: boolean; running(): readonly AttemptKey[] };
+    readonly offeredCpus: number;
     readonly disks: { fileSystems(): readonly FileSystemUsage[] };
   };
 }
@@ -69,6 +70,7 @@ export function inventoryModule(
     clock,
     setting: config['worker.speed'].text,
     measureSpeed,
+    quotaPerCpu: () => (probe.cpuQuota?.() ?? Infinity) / Math.max(1, later().offeredCpus),
     onChange: sendLatest,
   });
   const measuring = new MetricsSampler({

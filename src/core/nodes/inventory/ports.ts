@@ -24,6 +24,8 @@ export interface Probe {
   machine(): MachineProfile;
   /** Returns the free space on the disk that tasks use. */
   diskFreeBytes(): Promise<number>;
+  /** Reads the CPU quota of the node's own cgroup, in CPUs. Infinity if there is none. */
+  cpuQuota?(): number;
   /** Reads the memory now, and the machine's OOM kills since its boot. Only Linux provides this. */
   memory?():
     | { readonly totalBytes: number; readonly availableBytes: number; readonly oomKills: number }

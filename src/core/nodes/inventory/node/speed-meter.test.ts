@@ -5,12 +5,13 @@ import { setImmediate } from 'node:timers/promises';
 import { ManualClock } from '../../../../cluster/membership/enrolment/testing.ts';
 import { SpeedMeter } from './speed-meter.ts';
 
-function meterWith(setting: string | null, results: number[]) {
+function meterWith(setting: string | null, results: number[], quotaPerCpu = () => Infinity) {
   const clock = new ManualClock();
   const reported: (number | undefined)[] = [];
   const meter: SpeedMeter = new SpeedMeter({
     clock,
     setting,
+    quotaPerCpu,
     measureSpeed: async () => results.shift() ?? assert.fail('unexpected measurement'),
     onChange: () => reported.push(meter.report?.value),
   });
@@ -37,4 +38,13 @@ test('the setting replaces the benchmark', async () => {
   const { meter, advanceHours } = meterWith('0.125', []);
   await advanceHours(2);
   assert.deepEqual(meter.report, { value: 0.125, is_measured: false });
+});
+
+test('the speed follows the CPU quota of the node', async () => {
+  let quotaPerCpu = 0.25;
+  const { meter, advanceHours } = meterWith(null, [2], () => quotaPerCpu);
+  await advanceHours(1);
+  assert.equal(meter.report?.value, 0.5);
+  quotaPerCpu = 4;
+  assert.equal(meter.report?.value, 2);
 });

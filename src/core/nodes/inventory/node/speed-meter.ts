@@ -18,18 +18,30 @@ interface SpeedMeterDeps {
   readonly setting: string | null;
   /** Never rejects. */
   measureSpeed(): Promise<number>;
+  /** The node's CPU quota, divided by the number of CPUs that it offers. Infinity without a quota. */
+  quotaPerCpu(): number;
   onChange(): void;
 }
 
 export class SpeedMeter {
-  /** Undefined until the first measurement has ended. */
-  report: SpeedReport | undefined;
+  /** The best result of the benchmark, or 0 before the first. */
+  #best = 0;
   readonly #deps: SpeedMeterDeps;
   #cancelTimer: (() => void) | null = null;
 
   constructor(deps: SpeedMeterDeps) {
     this.#deps = deps;
-    if (deps.setting !== null) this.report = { value: Number(deps.setting), is_measured: false };
+  }
+
+  /** Undefined until the first measurement has ended. */
+  get report(): SpeedReport | undefined {
+    const { setting } = this.#deps;
+    if (setting !== null) return { value: Number(setting), is_measured: false };
+    if (this.#best === 0) return undefined;
+    // A round of the benchmark is too short to be throttled, and a quota can change at any time.
+    const speed = Number((this.#best * Math.min(1, this.#deps.quotaPerCpu())).toPrecision(2));
+    const value = Math.min(speedRange.maximum, Math.max(speedRange.minimum, speed));
+    return { value, is_measured: true };
   }
 
   /** Returns before the first measurement. */
@@ -49,12 +61,11 @@ export class SpeedMeter {
 
   /** Never rejects. */
   async #measure(count: number): Promise<void> {
-    const measured = Number((await this.#deps.measureSpeed()).toPrecision(2));
+    const measured = await this.#deps.measureSpeed();
     if (this.#cancelTimer === null) return;
     this.#measureAfter(intervalsMs[count] ?? intervalMsMax, count + 1);
-    const value = Math.min(speedRange.maximum, Math.max(speedRange.minimum, measured));
-    if (value < gainMin * (this.report?.value ?? 0)) return;
-    this.report = { value, is_measured: true };
+    if (measured < gainMin * this.#best) return;
+    this.#best = measured;
     this.#deps.onChange();
   }
 }

@@ -15,6 +15,7 @@ import type { MachineProfile, SystemMetrics } from '../../../../domain/nodes/inv
 import { isPrivateDomain } from '../../../../lib/domain-name.ts';
 import { countOf } from '../../../../lib/linux/cgroups.ts';
 import { KernelFiles } from '../../../../lib/linux/kernel-files.ts';
+import { readProcessLimits } from '../../../../lib/linux/process-limits.ts';
 import { servesAddress } from '../../../../lib/net/listen-address.ts';
 import type { Clock } from '../../../../lib/ports/clock.ts';
 import type { LocalAddresses } from '../../../../lib/ports/network.ts';
@@ -78,6 +79,10 @@ export class HostProbe implements Probe {
 
   async diskFreeBytes(): Promise<number> {
     return (await readDiskSpace(this.#deps.directory)).freeBytes;
+  }
+
+  cpuQuota(): number {
+    return readProcessLimits((path) => this.#files.readPolled(path)).cpus;
   }
 
   memory() {
