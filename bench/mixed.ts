@@ -1,18 +1,19 @@
 /**
  * Benchmark of batches on unequal machines, with Dask in the same run. It needs root.
  *
- * Each machine is a cgroup with a CPU quota. A node's own short benchmark cannot see a quota, so Muster must
- * learn the speeds from the long batch, which runs first. Neither system gets any setting or flag for them.
+ * Each machine is a cgroup with a CPU quota. Every batch has a command of its own, so that Muster cannot use
+ * the run times of an earlier one. Neither system gets any setting or flag for the speeds.
  */
-import { execFile, spawn } from 'node:child_process';
-import { once } from 'node:events';
+import { execFile } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { createInterface } from 'node:readline';
+import { setTimeout as delay } from 'node:timers/promises';
 import { promisify } from 'node:util';
+import { defaultTiming } from '../src/domain/tasks/timing.ts';
 import { ensurePackages } from '../tests/setup/prepare.js';
 import { CpuQuota } from './support/cpu-quota.ts';
+import { runOnDask } from './support/dask.ts';
 import { buildMuster } from './support/executable.ts';
 import { median } from './support/median.ts';
 import { type BenchNode, startNode } from './support/node.ts';
@@ -29,7 +30,7 @@ const machines = [
 const command = 'seq 1000000 | gzip | cksum';
 const longCount = 48;
 const shortCount = 6;
-const counts = [longCount, shortCount, shortCount, shortCount];
+const counts = [shortCount, shortCount, shortCount, longCount];
 
 type Machine = (typeof machines)[number] & { readonly quota: CpuQuota };
 
@@ -58,8 +59,9 @@ export async function run(): Promise<void> {
   }
 }
 
-function summarise(title: string, [long = Number.NaN, ...repeats]: readonly number[]) {
-  const short = median(repeats);
+function summarise(title: string, seconds: readonly number[]) {
+  const short = median(seconds.slice(0, -1));
+  const long = seconds.at(-1) ?? Number.NaN;
   console.log(
     `${title}: ${longCount} items in ${long.toFixed(1)} s, ${shortCount} in ${short.toFixed(1)} s`,
   );
@@ -88,31 +90,23 @@ async function onMuster(muster: string, used: readonly Machine[]): Promise<numbe
     promisify(execFile)(muster, args, { env: { MUSTER_HOME: nodes[0]?.home } });
   for (const { name } of used) await cli('run', '--on', name, '--no-stdin', '--', 'true');
   for (const { quota } of used) cleanup.use(quota.enforce());
+  // A node reports a new quota with its next heartbeat.
+  await delay(2 * defaultTiming.heartbeatMs);
   const seconds: number[] = [];
-  for (const count of counts) {
+  for (const [at, count] of counts.entries()) {
     const items = Array.from({ length: count }, (_, index) => String(index));
     const startMs = performance.now();
-    await cli('map', `${command} # {}`, ':::', ...items);
+    await cli('map', `${command} # ${'abcd'[at]} {}`, ':::', ...items);
     seconds.push((performance.now() - startMs) / 1000);
   }
   return seconds;
 }
 
-async function onDask(used: readonly Machine[]): Promise<number[]> {
+function onDask(used: readonly Machine[]): Promise<number[]> {
   const workers = used.map(({ cpus, quota }) => ({ cpus, procs: quota.procsFile }));
-  const plan = JSON.stringify({ machines: workers, command, counts });
-  const child = spawn('/usr/bin/python3', ['-B', join(import.meta.dirname, 'mixed.py'), plan], {
-    stdio: ['pipe', 'pipe', 'inherit'],
-  });
-  await using cleanup = new AsyncDisposableStack();
-  const exited = once(child, 'exit');
-  cleanup.defer(async () => void (await exited));
-  for await (const line of createInterface({ input: child.stdout })) {
-    if (line !== 'ready') return JSON.parse(line);
+  return runOnDask({ machines: workers, command, counts }, (cleanup) => {
     for (const { quota } of used) cleanup.use(quota.enforce());
-    child.stdin.end('\n');
-  }
-  throw new Error('Dask ended without a result');
+  });
 }
 
 if (import.meta.main) await run();

@@ -20,7 +20,13 @@ interface GuestOptions {
 export class Guest extends Machine {
   /** Boots a guest on a fresh disk. The caller must call `remove`. */
   static async boot(options: GuestOptions): Promise<Guest> {
-    const { suite = currentSuite, mounts, beside, address = machineAddress, memory = '3G' } = options;
+    const {
+      suite = currentSuite,
+      mounts,
+      beside,
+      address = machineAddress,
+      memory = '3G',
+    } = options;
     assert.equal(process.arch, 'x64', 'User-Mode Linux needs an x86-64 host');
     const { kernel, disk } = await buildDisk(suite);
     const guest = new Guest({ isEmulated: true, address, beside });

@@ -1,7 +1,7 @@
-"""Runs the batches of mixed.ts on Dask, with one worker in the cgroup of each machine.
+"""Runs batches of a shell command on Dask, with one worker in the cgroup of each machine.
 
-The argument is JSON: {"machines": [{"cpus", "procs"}], "command", "counts"}. The program prints "ready" once the workers
-have connected, waits for a line, and then prints the seconds that each batch took, as JSON.
+The argument is JSON: {"machines": [{"cpus", "procs"}], "command", "counts", "retries"}. The program prints "ready" once the
+workers have connected, waits for a line, and then prints the seconds that each batch took, as JSON.
 """
 
 import json
@@ -21,7 +21,7 @@ def main():
             client.wait_for_workers(len(workers))
             print("ready", flush=True)
             input()
-            print(json.dumps([seconds_of(client, plan["command"], count) for count in plan["counts"]]), flush=True)
+            print(json.dumps([seconds_of(client, plan, count) for count in plan["counts"]]), flush=True)
         finally:
             for worker in workers:
                 worker.kill()
@@ -36,9 +36,9 @@ def start_worker(address, machine):
     return worker
 
 
-def seconds_of(client, command, count):
+def seconds_of(client, plan, count):
     start = time.monotonic()
-    client.gather(client.map(subprocess.check_output, [command] * count, shell=True, pure=False))
+    client.gather(client.map(subprocess.check_output, [plan["command"]] * count, shell=True, pure=False, retries=plan["retries"]))
     return time.monotonic() - start
 
 
