@@ -12,6 +12,7 @@ import { firstFailedRule } from './placement/place.ts';
 import type { Preemption } from './preemption.ts';
 import type { Reservation } from './reservation.ts';
 import type { SchedulerNode } from './scheduler-node.ts';
+import { mayOvertake } from './shortages.ts';
 import type { Vacancies } from './vacancies.ts';
 
 /** What keeps a task off a node that passes every placement rule. */
@@ -102,7 +103,8 @@ export class Obstacles {
   #reservationOn(task: Contender, node: SchedulerNode): Obstacle | null {
     const { reservation, preemption } = this.#sources;
     const other = reservation.blockerOf(this.#wallMs, task, node);
-    return other && node !== preemption.claimedBy(task) ? { rule: 'reserved', task: other } : null;
+    if (other === null || node === preemption.claimedBy(task)) return null;
+    return mayOvertake(this.#sources, task, other, node) ? null : { rule: 'reserved', task: other };
   }
 }
 

@@ -60,6 +60,14 @@ test('an item that is too large for every node fails alone, and costs the others
   );
 });
 
+test('a small task uses a free CPU while items wait for memory', () => {
+  const household = new Household([manyCores]);
+  household.submitBatch(repeated(32, { seconds: 3600, mb: 600 }));
+  const untilMs = household.nowMs + 60_000;
+  household.runUntil(() => household.nowMs >= untilMs);
+  assert.equal(household.state(household.add({ command: ['uptime'] })), 'assigned');
+});
+
 test('a single job moves to a larger node without a retry, and says why it waits for it', () => {
   const cluster = new TestCluster();
   cluster.join('large', { cpus: 1 });

@@ -28,6 +28,7 @@ import {
   memoryBytesMax,
   noUse,
 } from './placement/memory-use.ts';
+import { firstFailedRule } from './placement/place.ts';
 import type { SchedulerNode } from './scheduler-node.ts';
 import { jobsOn } from './vacancies.ts';
 
@@ -76,6 +77,21 @@ export function misfitOn(sources: Sources, task: Contender, node: SchedulerNode)
   if (bytesTogether([use, ...jobs, ...services]) <= usableBytesOf(node)) return null;
   const hasCompany = slots > 0 || bytesTogether(jobs) > companyShareMin * usableBytesOf(node);
   return misfit(hasCompany ? 'crowded' : 'too small');
+}
+
+/** Whether `waiting` lacks only memory on the node, of which `task` is expected to take almost none. */
+export function mayOvertake(
+  sources: Sources,
+  task: Contender,
+  waiting: Contender,
+  node: SchedulerNode,
+): boolean {
+  const bytes = Math.max(expectedUseOf(sources, task).max, task.demand.resources.memoryBytes);
+  return (
+    bytes <= defaultMemoryBytes &&
+    misfitOn(sources, waiting, node)?.rule === 'crowded' &&
+    firstFailedRule(node, waiting.demand) === null
+  );
 }
 
 /** Whether `other` has more of the resource for a job than `node` has. */
