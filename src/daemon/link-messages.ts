@@ -15,6 +15,7 @@ import { backupMessages } from '../core/high-availability/backups/model/link-mes
 import { controllerMessages } from '../core/high-availability/model/link-messages.ts';
 import { inventoryMessages } from '../core/nodes/inventory/model/link-messages.ts';
 import { lendingMessages } from '../core/nodes/lending/model/link-messages.ts';
+import { packageMessages } from '../core/packages/model/link-messages.ts';
 import { poolMessages } from '../core/pools/model/link-messages.ts';
 import { taskMessages } from '../core/scheduler/link-messages.ts';
 import { sleepMessages } from '../core/sleep/model/link-messages.ts';
@@ -44,6 +45,7 @@ const messageGroups = [
   lendingMessages,
   memoryMessages,
   nodeLogMessages,
+  packageMessages,
   pkiMessages,
   poolMessages,
   recoveryMessages,
@@ -66,6 +68,8 @@ const acceptedFromUntrusted: ReadonlySet<MessageType> = new Set([
   ...(['register', 'heartbeat', 'ack', 'error', 'metrics', 'lending', 'renew'] as const),
   ...(['task_accepted', 'task_rejected', 'task_progress', 'task_result'] as const),
   ...(['region_access_request', 'auth_request', 'sleep_request', 'gateway_status'] as const),
+  // The controller ignores the versions that an untrusted node offers.
+  ...(['package_lock_request', 'package_lock_offer'] as const),
 ]);
 
 /** Not listed: custom certificates, and requests for the node's images and access log. */

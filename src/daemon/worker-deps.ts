@@ -18,6 +18,7 @@ import { withSelfTests } from '../core/nodes/inventory/probes/tested-gpus.ts';
 import { withMountCheck } from '../core/nodes/lending/mounted-shares.ts';
 import { JsonLendingFile } from '../core/nodes/lending/rules-file.ts';
 import { InputPresence } from '../core/nodes/lending/user-activity.ts';
+import { installerHost } from '../core/packages/installer-host.ts';
 import { localProviders } from '../core/pools/local-providers.ts';
 import { wake, wakeInterfaces } from '../core/sleep/machine.ts';
 import { BlobPeers } from '../core/task-files/blob-peers.ts';
@@ -92,6 +93,13 @@ export async function createWorkerDeps(
       return { total_bytes: blocks * frsize, free_bytes: bavail * frsize };
     },
     imageIds: imageIdsIn(join(home, 'image-ids'), system.directories),
+    installerHost: installerHost({
+      cache,
+      env,
+      taskPath,
+      releasesUrl: textOf(context.config, 'worker.micromamba_mirror'),
+      isLent: () => isLentMachine(home),
+    }),
     transferCap,
     providers: localProviders(home, identity.nodeId, env, clock),
     ownPorts: new LoopbackPorts(random, openNetworkAccess(home, 'daemon')),

@@ -344,6 +344,12 @@ export interface Launch {
    */
   readonly trees?: readonly string[];
   /**
+   * A cached tree of the account to mount read-only at `packagesMountPoint`, in a sandbox without an image.
+   */
+  readonly packageTree?: string;
+  /** Mounts the working directory at `packagesMountPoint` too. */
+  readonly installsPackages?: boolean;
+  /**
    * Set for the items of a job array that may run one after another in one sandbox, and equal for those of
    * one array. The driver may report such an attempt's start up to 50 ms late.
    */

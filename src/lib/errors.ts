@@ -83,6 +83,7 @@ export const reasonCodes = [
   'not_listening',
   'not_signed_in',
   'not_started',
+  'packages_failed',
   'path_missing',
   'preparing',
   'proxy_failed',

@@ -95,6 +95,8 @@ const launch = fields({
     account: Text,
     shareRights: Text,
     trees: Type.Array(Name, { minItems: 1, maxItems: 64 }),
+    packageTree: Name,
+    installsPackages: Flag,
     series: Text,
     bundle: Text,
     inputs: Type.Array(

@@ -115,6 +115,18 @@ export const lines: readonly string[] = [
   line('attempt_deleted', ref),
   line('attempt_list_request', {}),
   line('blob_ticket_request', { sha256: 'a'.repeat(64), node_id: 'n' }),
+  line('package_lock_request', { ...ref, platform: 'linux-64', needs_conda: true }),
+  line('package_lock_offer', {
+    key: 'k',
+    account: 'a',
+    lock: { conda: ['c/noarch/a#0'], pip: ['a==1'] },
+  }),
+  line('package_solve_request', {
+    installation: { packages: { names: ['jq'] }, env: {} },
+    platform: 'linux-64',
+    account: 'a',
+    role: 'admin',
+  }),
   line('ping_request', {}),
   line('software_request', {}),
   line('state_request', { nonce: 'n' }),

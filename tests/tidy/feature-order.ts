@@ -15,6 +15,7 @@ export const featureOrder: readonly string[] = [
   'core/task-files',
   'core/nodes',
   'core/worker',
+  'core/packages',
   'core/tasks',
   'core/terminals',
   'core/high-availability',

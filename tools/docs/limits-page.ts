@@ -11,6 +11,7 @@ import {
   swimLimits,
   wireLimits,
 } from '../../src/cluster/membership/gossip/model/wire/limits.ts';
+import { packageLimits } from '../../src/core/packages/limits.ts';
 import { policyLimits } from '../../src/core/policy/limits.ts';
 import { poolLimits } from '../../src/core/pools/limits.ts';
 import { clusterLimits } from '../../src/domain/cluster/limits.ts';
@@ -44,6 +45,7 @@ const sections: readonly Section[] = [
     values: clusterLimits,
   },
   { title: 'Tasks', source: 'src/domain/tasks/limits.ts', values: taskLimits },
+  { title: 'Packages', source: 'src/core/packages/limits.ts', values: packageLimits },
   { title: 'Slurm’s commands', source: 'src/apps/slurm/limits.ts', values: slurmLimits },
   { title: 'Policies', source: 'src/core/policy/limits.ts', values: policyLimits },
   { title: 'Pools', source: 'src/core/pools/limits.ts', values: poolLimits },

@@ -24,7 +24,7 @@ function summaryOf({ node, items, ...disk }: Usage) {
     volumes_bytes: sum('volume', 'replication', 'container files'),
     backups_bytes: sum('repository', 'backups'),
     images_bytes: sum('image', 'image downloads'),
-    caches_bytes: sum('cache', 'cached inputs'),
+    caches_bytes: sum('cache', 'cached inputs', 'environments'),
     tasks_bytes: sum('running task', 'finished tasks', 'task files'),
     system_bytes: sum('memory regions', 'system'),
     ...disk,

@@ -73,6 +73,8 @@ export interface NodeTally {
   readonly failed: number;
   /** Why the first attempt of the streak failed. Absent without a streak. */
   readonly error?: string;
+  /** The exit status of that attempt, if it has one. */
+  readonly exitCode?: number;
   /** Checksums of the first few distinct causes of the failures. */
   readonly causes?: readonly number[];
   /** The length of the streak, and the time of its first attempt. */

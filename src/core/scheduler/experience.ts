@@ -2,7 +2,9 @@
  * Learns from the attempts that end: how fast each node is for a kind of task, and on which nodes a task or
  * its array fails. Placement reads the results through `slownessFor` and avoidance.ts.
  */
+
 import type { AttemptOutcome } from '../../domain/tasks/outcome.ts';
+import { buildsEnvironment } from '../../domain/tasks/packages.ts';
 import type { TaskRecord } from '../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { blobsOf } from '../../domain/tasks/storage-spec.ts';
@@ -136,6 +138,7 @@ export function endsWithItsWork({ lifetime, ports, terminal }: TaskSpec): boolea
 }
 
 function needsPreparation(spec: TaskSpec): boolean {
-  if ((spec.image ?? spec.setup ?? spec.sync ?? spec.task_inputs) !== undefined) return true;
+  if (buildsEnvironment(spec) || (spec.image ?? spec.sync ?? spec.task_inputs) !== undefined)
+    return true;
   return blobsOf(spec).reduce((sum, blob) => sum + blob.size_bytes, 0) >= largeInputBytes;
 }

@@ -146,8 +146,9 @@ function workOf({ array, account, template }: ActiveTask): string {
 }
 
 /** Identifies what a node must pull or build for the task. Empty if there is nothing. */
-function environmentOf({ image, setup }: TaskSpec): string {
-  return (image ?? setup) === undefined ? '' : String(crc32(JSON.stringify([image, setup])));
+function environmentOf({ image, setup, packages }: TaskSpec): string {
+  const parts = [image, setup, packages];
+  return parts.every((part) => part === undefined) ? '' : String(crc32(JSON.stringify(parts)));
 }
 
 function inputBytesOf({ record }: ActiveTask): number {

@@ -191,7 +191,7 @@ export class AccountDirectories {
     const { root: path, storage, discard } = this.#deps;
     using root = storage.open(path);
     const accounts = await this.#accounts();
-    const inUse = new Set(eviction.keep);
+    const inUse = new Set<string>();
     for (const directory of accounts.length > 0 ? attempts : []) {
       using attempt = storage.find(directory);
       for (const name of attempt ? await readTrees(attempt) : []) inUse.add(name);
@@ -201,7 +201,7 @@ export class AccountDirectories {
         nowMs - (root.stat(`${account}/trees/${name}`)?.mtimeMs ?? 0);
       const names = await root.list(`${account}/trees`).catch(() => []);
       const unused = names
-        .filter((name) => !inUse.has(name))
+        .filter((name) => !inUse.has(name) && !eviction.keep.some((kept) => name.startsWith(kept)))
         .map((name): CachedTree => ({ name, idleMs: idleMsOf(name) }));
       // An attempt may have started to use the tree since the listing.
       for (const { name, idleMs } of evictableTrees(unused, eviction.pressure))

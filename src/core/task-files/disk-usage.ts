@@ -1,8 +1,10 @@
 /** Measures a node's directories with du, which reads no content and follows no link. It is privileged. */
-import { join } from 'node:path';
-import { hasOverlay } from '../../execution/mounts/work-overlay.ts';
+
+import { basename, join } from 'node:path';
+import { accountsDirectory, hasOverlay } from '../../execution/mounts/work-overlay.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { ProgramError, runProgram } from '../../lib/system/programs.ts';
+import { isEnvironment } from './model/trees.ts';
 import type { DiskEntry } from './ports/disk-usage.ts';
 
 const duLimits = { timeoutMs: 30 * 60_000, outputBytesMax: 16 << 20 };
@@ -28,9 +30,17 @@ export async function measureDirectories(home: string, attempts: string): Promis
     ...(await measure('home', home, inHome)),
     ...(await measure('attempts', attempts, [
       ...overlays.map((path) => `${path}/work`),
+      // du counts each file once, so the accounts' directories are reported without these.
+      ...(await environmentsOf(attempts)),
       ...inAttempts,
     ])),
   ];
+}
+
+async function environmentsOf(attempts: string): Promise<string[]> {
+  const accounts = await entriesOf(attempts, accountsDirectory);
+  const trees = await Promise.all(accounts.map((path) => entriesOf(attempts, `${path}/trees`)));
+  return trees.flat().filter((path) => isEnvironment(basename(path)));
 }
 
 async function entriesOf(root: string, parent: string): Promise<string[]> {

@@ -259,6 +259,27 @@ export class ProcessWorkFiles implements WorkFiles {
     return name;
   }
 
+  async saveTree(user: TreeUser, prefix: string, record: string): Promise<void> {
+    // The name is new, so that no idle sandbox has an evicted tree mounted under it.
+    const name = this.#pin(user, prefix + randomUUID());
+    await this.#build(user, name, (draft) =>
+      this.#inWork(user.assignment, ({ channel }, work) =>
+        channel.call('saveWork', { work, draft, record }),
+      ),
+    );
+  }
+
+  async findSavedTree(work: WorkKey, prefix: string) {
+    const found = await this.#use(work, ({ channel }) =>
+      channel.call('findSavedTree', { prefix, nowMs: this.#clock.wallNow() }),
+    );
+    return checked(workOutputs.savedTrees, found)[0];
+  }
+
+  keepTrees(user: TreeUser, prefix: string): void {
+    this.#pin(user, prefix);
+  }
+
   async takenPaths(work: WorkKey, trees: readonly string[], paths: readonly string[]) {
     const found = await this.#use(work, ({ channel }) =>
       channel.call('takenPaths', { trees, paths }),

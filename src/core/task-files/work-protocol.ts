@@ -48,6 +48,7 @@ export const workOutputs = {
   texts: Texts,
   count: Count,
   trees: Type.Array(Name, { maxItems: 1 }),
+  savedTrees: Type.Array(Type.Object({ name: Name, record: Text }), { maxItems: 1 }),
   descriptors: Type.Array(Count, { maxItems: descriptorsPerCallMax }),
   snapshot: Type.Object({
     files: Type.Array(
@@ -104,6 +105,11 @@ export const workProtocol = {
   unwatchSetup: operation(Type.Object({ work: Name })).returns<void>(),
   /** Moves the files that were added since `watchSetup` to a durable draft. */
   saveEnvironment: operation(Type.Object({ work: Name, draft: Name })).returns<void>(),
+
+  /** Moves all files of the working directory to a durable draft, and stores `record` beside them. */
+  saveWork: operation(Type.Object({ work: Name, draft: Name, record: Text })).returns<void>(),
+  /** Returns `workOutputs.savedTrees`. */
+  findSavedTree: operation(Type.Object({ prefix: Name, nowMs })).returns<unknown>(),
 
   place: operation(Type.Object({ work: Name, files: Type.Array(NewFile) })).returns<void>(),
   placeEntries: operation(

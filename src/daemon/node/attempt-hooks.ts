@@ -49,6 +49,7 @@ export interface HookDeps
   readonly sharesPrivateImages: boolean;
   readonly machineMode: { isLent(): boolean };
   readonly frozen?: FrozenAttempts;
+  readonly packagesHook?: AttemptHook;
   readonly slurmHook?: AttemptHook;
   nodeName(): string;
 }
@@ -64,6 +65,8 @@ export function attemptHooks(deps: HookDeps): readonly AttemptHook[] {
     syncHook(deps),
     imageHook(deps),
     secretsHook(deps),
+    // After the secrets, which can hold the login of an index. Before setup, which can use the packages.
+    ...(deps.packagesHook ? [deps.packagesHook] : []),
     setupHook(deps, fileHooks),
     ...fileHooks,
     ...(deps.slurmHook ? [deps.slurmHook] : []),

@@ -10,6 +10,7 @@ import type { VolumeAdapters } from '../../apps/volumes/node-module.ts';
 import type { ArchiveAdapters } from '../../core/high-availability/backups/node-module.ts';
 import type { InventoryAdapters } from '../../core/nodes/inventory/node-module.ts';
 import type { LendingAdapters } from '../../core/nodes/lending/node-module.ts';
+import type { InstallerHost } from '../../core/packages/ports.ts';
 import type { SleepModuleAdapters } from '../../core/sleep/node-module.ts';
 import type { ImageIds } from '../../core/tasks/receipts/ports.ts';
 import type { TerminalAdapters } from '../../core/terminals/node-module.ts';
@@ -47,6 +48,7 @@ export interface NodeWorkerDeps
    */
   regionFiles(): Promise<RegionFiles>;
   readonly imageIds: ImageIds;
+  readonly installerHost: InstallerHost;
   /** Absent unless `worker.transfer_rate_max` is set. */
   readonly transferCap?: TransferCap | undefined;
 }

@@ -13,12 +13,14 @@ import { volumeJobsModule } from '../../apps/volumes/node-module.ts';
 import { backupsModule } from '../../core/high-availability/backups/node-module.ts';
 import { inventoryModule, probesModule } from '../../core/nodes/inventory/node-module.ts';
 import { lendingModule } from '../../core/nodes/lending/node-module.ts';
+import { packagesModule } from '../../core/packages/node-module.ts';
 import { ephemeralModule } from '../../core/pools/node/ephemeral.ts';
 import { providersModule } from '../../core/pools/node/providers.ts';
 import type { Providers } from '../../core/pools/ports.ts';
 import { sleepModule } from '../../core/sleep/node-module.ts';
 import { terminalsModule } from '../../core/terminals/node-module.ts';
 import { FrozenAttempts } from '../../core/worker/model/frozen-attempts.ts';
+import type { Worker } from '../../core/worker/node/worker.ts';
 import { tasksModule } from '../../core/worker/node-module.ts';
 import { statusModule } from '../../core/worker/registration/node-module.ts';
 import { httpsAddressesOf } from '../../domain/cluster/controller-set.ts';
@@ -98,8 +100,22 @@ export function createWorkerModules(
   });
   const offeredCpus = (): number => lending.lending.state.cpus;
   const frozen = new FrozenAttempts();
+  const packages = packagesModule({
+    ...adapters,
+    clock: context.clock,
+    log: context.log,
+    host: adapters.installerHost,
+    files: client,
+    link,
+    runJob: (...job) => worker.runJob(...job),
+    capacity: () => ({
+      cpus: lending.lending.state.cpus,
+      memoryBytes: lending.lending.state.memory_bytes,
+    }),
+  });
   const hooks = attemptHooks({
     ...adapters,
+    packagesHook: packages.hook,
     slurmHook: slurmHook(context, adapters),
     frozen,
     clock: context.clock,
@@ -130,7 +146,7 @@ export function createWorkerModules(
       ),
     onServingChanged: (): void => gateway.gateway.servingChanged(),
   });
-  const { worker } = tasks;
+  const worker: Worker = tasks.worker;
   const gateway = gatewayModule(context, adapters, { ...controlLink, worker });
   const disks: ReturnType<typeof disksModule> = disksModule(context, adapters, {
     pruneCachedFiles: tasks.pruneCachedFiles,
@@ -168,6 +184,7 @@ export function createWorkerModules(
     lending,
     tasks,
     drivers: driversModule(context, adapters, { client }),
+    packages,
     serviceImages: serviceImagesModule(context, adapters, { client }),
     volumeJobs: volumeJobsModule(context, adapters, {
       client,

@@ -32,6 +32,7 @@ export const collectionNames = [
   'nodes',
   'notices',
   'notified-starts',
+  'package_locks',
   'policies',
   'pool_workers',
   'pools',

@@ -40,6 +40,8 @@ export interface Assignment {
   readonly interruption?: string;
   /** Present for a rank of a multi-node job. */
   readonly rendezvous?: Rendezvous;
+  /** Set for a job that the node runs for itself. The controller does not know about it. */
+  readonly isNodeJob?: boolean;
   /** The API request that created the task. */
   readonly requestId?: string;
   /** The parent of the spans that the attempt's process creates. */

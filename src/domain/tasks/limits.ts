@@ -83,11 +83,18 @@ export const taskLimits = {
    * creates. A task that exceeds it fails.
    */
   syncEntriesMax: 1_000_000,
-  /** Time after its last use at which a node deletes the environment that a setup command has built. */
+  /** Time after its last use at which a node deletes the environment of packages or of a setup command. */
   environmentRetentionMs: 7 * 24 * 3_600_000,
+  /**
+   * Time for which a setup command continues after its task has moved to another node, or its program has
+   * ended.
+   */
+  detachedSetupMsMax: 3_600_000,
   /** Time after its last use at which a node deletes a cached input or synced directory. */
   inputRetentionMs: 24 * 3_600_000,
-  /** Unused environments that a node keeps for each account. The least recently used are deleted. */
+  /**
+   * Unused environments of each kind that a node keeps for each account. The least recently used are deleted.
+   */
   unusedEnvironmentsMax: 16,
   /** Unused versions of synced directories that a node keeps extracted for each account. */
   unusedSyncTreesMax: 4,

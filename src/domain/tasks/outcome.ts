@@ -78,6 +78,7 @@ export type Transfers = Static<typeof Transfers>;
  * - `image_volumes`: the node refused a replica, because a `VOLUME` of its image has no storage.
  * - `not_started`: the command could not be executed.
  * - `out_of_memory`: a job without a memory limit was killed, because its node had no memory left.
+ * - `packages_failed`: the node could not install the packages, and stderr is the installer's.
  * - `registry_login`: the registry requires a login for the image, which may also not exist.
  * - `setup_failed`: the setup command failed, and the exit status and output are those of that command.
  * - `share_lost`: the node abandoned a mount of a served share, whose export must now be revoked.
@@ -90,6 +91,7 @@ export const attemptReasonCodes = [
   'image_volumes',
   'not_started',
   'out_of_memory',
+  'packages_failed',
   'registry_login',
   'setup_failed',
   'share_lost',

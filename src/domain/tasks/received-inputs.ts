@@ -1,7 +1,9 @@
 /** The outputs of other tasks, in the form in which an attempt receives them. */
+
 import { canonicalJson } from '../../lib/canonical-json.ts';
 import { optional, type Static, Type } from '../../lib/schema.ts';
 import { packedContent, TreeMetadata, withoutTime } from './file-tree.ts';
+import { withoutPackageInputs } from './packages.ts';
 import { FileRef, InputDirectory, type TaskSpec, TreeEntry } from './spec.ts';
 
 /** An input directory, or the archived outputs of a task. `source` selects a part of the archive. */
@@ -19,7 +21,10 @@ export type ReceivedInput = TreeEntry | PackedInput;
 
 export const isPacked = (input: ReceivedInput): input is PackedInput => 'archives' in input;
 
-/** Returns the spec with the received files as ordinary inputs. Receipts sign the original spec. */
+/**
+ * Returns the spec with the inputs of the working directory, including the received files. Receipts sign the
+ * original spec.
+ */
 export function specWithReceived({
   spec,
   received = [],
@@ -27,10 +32,11 @@ export function specWithReceived({
   readonly spec: TaskSpec;
   readonly received?: readonly ReceivedInput[];
 }): TaskSpec {
-  if (received.length === 0) return spec;
-  const { inputs = [], input_directories: directories = [] } = spec;
+  const own = withoutPackageInputs(spec);
+  if (received.length === 0) return own;
+  const { inputs = [], input_directories: directories = [] } = own;
   return {
-    ...spec,
+    ...own,
     inputs: [...inputs, ...received.filter((input): input is TreeEntry => !isPacked(input))],
     input_directories: [...directories, ...received.filter(isPacked)],
   };

@@ -6,6 +6,7 @@ import { printable } from '../../lib/printable.ts';
 import { isInside } from '../nodes/shares.ts';
 import type { IsolationLevel } from '../runtimes/isolation.ts';
 import { withoutTimes } from './file-tree.ts';
+import { buildsEnvironment } from './packages.ts';
 import type { TaskSpec } from './spec.ts';
 import { hostMountsOf, volumesOf } from './storage-spec.ts';
 
@@ -86,9 +87,9 @@ export function isDownloadCache(path: string): boolean {
   return downloadCache.test(path);
 }
 
-/** Whether the setup command has outbound network access although the task's command may have none. */
-export function hasSetupNetwork({ setup, network }: TaskSpec): boolean {
-  return setup !== undefined && network !== false;
+/** Whether the environment is built with outbound network access, although the command may have none. */
+export function hasSetupNetwork(spec: TaskSpec): boolean {
+  return buildsEnvironment(spec) && spec.network !== false;
 }
 
 /**
@@ -124,6 +125,8 @@ export interface SetupFacts {
   readonly role: string | undefined;
   readonly isolationLevel: IsolationLevel;
   readonly imageId: string | undefined;
+  /** The environment of the task's packages, which the setup command can use. */
+  readonly packageTree?: string | undefined;
   /** The identity contains these values, so only its hash may be stored. */
   readonly secretValues: Readonly<Record<string, string>> | undefined;
   /** A unique value for an environment that must not be reused. */

@@ -508,6 +508,31 @@ export const TaskSpec = Type.Object(
         description:
           'a directory tree to extract into the working directory; an input with the same path takes precedence',
       }),
+      packages: Type.Object(
+        optional({
+          names: Type.Array(text(200, 'NAME or conda:NAME from conda-forge, or pip:NAME'), {
+            maxItems: 200,
+            description: 'each may have a version, as in `ffmpeg=7` or `pip:requests>=2`',
+          }),
+          files: Type.Array(
+            relativePath('a requirements.txt, pyproject.toml, uv.lock or environment.yml'),
+            {
+              maxItems: 32,
+              description:
+                'relative to the input directory `.muster-packages`, whose files only the installation gets',
+            },
+          ),
+          python: Type.String({
+            pattern: '^3\\.\\d{1,2}$',
+            description: 'version of Python, unless the packages name one, e.g. 3.12',
+          }),
+        }),
+        {
+          ...closed,
+          description:
+            'programs and libraries that each node installs once per account, and puts first on PATH; the installation has network access unless `network` is false',
+        },
+      ),
       setup: text(
         taskLimits.argumentBytesMax,
         'shell command that builds an environment in the working directory, once per node, account and version of the files that it reads; it has network access unless `network` is false',

@@ -16,6 +16,7 @@ import { type Credentials, setprivTo } from '../../lib/linux/credentials.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import {
   attachMount,
+  bindDirectory,
   cloneMount,
   descriptor,
   detachMount,
@@ -106,6 +107,13 @@ export class MountStage {
     using mount = cloneMount(fd);
     setMountAttributes(mount, { isReadOnly });
     return this.#attach(mount.fd);
+  }
+
+  /** Like `add`, for a directory that the sandbox makes read-only itself. It also works before Linux 5.12. */
+  addPlain(fd: number): string {
+    const path = this.newEntry(true);
+    bindDirectory(fd, path);
+    return path;
   }
 
   /** Like `add`, for a path in another entry. No link in it is followed. */

@@ -16,6 +16,7 @@ const cloneTree = 0x1;
 const closeOnExec = 0o200_0000;
 const moveFromEmptyPath = 0x4;
 const lazyUnmount = 0x2;
+const bind = 0x1000;
 const privatePropagation = 1 << 18;
 const sharedPropagation = 1 << 20;
 const attribute = {
@@ -120,6 +121,11 @@ export function attachMount(fd: number, path: string): void {
 /** Makes later mounts below a mount point propagate to its copies. See mount_namespaces(7). */
 export function shareMount(path: string): void {
   checked('mount', libc().mount(null, cString(path), null, sharedPropagation, null));
+}
+
+/** Mounts an open directory on a path. Unlike `cloneMount`, this works on any kernel. */
+export function bindDirectory(fd: number, path: string): void {
+  checked('mount', libc().mount(cString(`/proc/self/fd/${fd}`), cString(path), null, bind, null));
 }
 
 /** Mounts a tmpfs. */

@@ -69,6 +69,11 @@ export const taskFields: Readonly<Record<string, Field<TaskSpec>>> = {
         : [...entrypoint, ...command],
     policyLimits.commandEntriesMax,
   ),
+  packages: field(
+    'list(string)',
+    'The names of the packages, and the paths of their dependency files.',
+    ({ packages }) => [...(packages?.names ?? []), ...(packages?.files ?? [])],
+  ),
   setup: field('string', 'Setup command, or `""`.', ({ setup = '' }) => setup),
   image: field(
     'string',
@@ -162,7 +167,7 @@ export const taskFields: Readonly<Record<string, Field<TaskSpec>>> = {
   ),
   network: field(
     'bool',
-    'Whether the task can get outbound network access: by request, or implicitly through ports, links, a project, a build or a setup command.',
+    'Whether the task can get outbound network access: by request, or implicitly through ports, links, a project, a build, packages or a setup command.',
     (spec) => {
       const network = networkDemandOf(spec);
       const isOutbound = network?.isOutboundInSandbox || network?.isOutboundInContainer;

@@ -12,6 +12,7 @@ import { type ApiRole, lesserRole } from '../../../domain/roles.ts';
 import { gpuRuntimeOf } from '../../../domain/runtimes/gpu-runtimes.ts';
 import type { IsolationLevel } from '../../../domain/runtimes/isolation.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
+import { buildsEnvironment } from '../../../domain/tasks/packages.ts';
 import { hasSetupNetwork } from '../../../domain/tasks/setup.ts';
 import { priorities, type TaskSpec } from '../../../domain/tasks/spec.ts';
 import {
@@ -105,6 +106,7 @@ export const features = [
   'files',
   'workdir',
   'caches',
+  'packages',
   'setup',
   'memory_inputs',
   'memory_outputs',
@@ -239,9 +241,10 @@ function hasSystemPort(ports: NonNullable<TaskSpec['ports']>): boolean {
  * Whether the spec uses a feature that mounts files at given paths, which only a sandbox can do.
  */
 export function needsSandbox(spec: TaskSpec): boolean {
-  const { secrets, volumes, mounts, files, workdir, caches, setup } = spec;
-  // An environment contains absolute paths, so the working directory must always be /work.
-  if ((volumes ?? mounts ?? files ?? workdir ?? caches ?? setup) !== undefined) return true;
+  const { secrets, volumes, mounts, files, workdir, caches } = spec;
+  // An environment contains absolute paths, which must be the same for every task.
+  if (buildsEnvironment(spec)) return true;
+  if ((volumes ?? mounts ?? files ?? workdir ?? caches) !== undefined) return true;
   return secrets !== undefined && Object.values(secrets).some((target) => target.startsWith('/'));
 }
 

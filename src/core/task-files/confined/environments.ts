@@ -15,7 +15,7 @@ import { changedPaths, dependencyRule, directoryOf } from '../model/setup-depend
 import type { EnvironmentMatch } from '../ports/work-files.ts';
 import { chunksOf } from './file-content.ts';
 import { OpenedFiles } from './opened-files.ts';
-import { linux } from './system-calls.ts';
+import { flushEnvironment } from './saved-trees.ts';
 import { bytePath, type Entry, setTime, type TreeCache, tooManyEntries, walk } from './trees.ts';
 
 /** The content of `dependencies.json`, next to an environment's files. */
@@ -166,9 +166,7 @@ export class SetupWatch {
       fs.renameSync(bytePath(work, name), bytePath(files, name));
     using record = descriptor(fs.openSync(`${cache.root}${draft}/dependencies.json`, 'wx'));
     fs.writeFileSync(record.fd, JSON.stringify(dependencies));
-    // One flush of the file system is faster than one for each file.
-    if (linux?.syncfs(record.fd) !== 0)
-      throw new MusterError('STORAGE_FULL', 'the environment could not be written to the disk');
+    flushEnvironment(record.fd);
   }
 
   /** Deletes everything else. Returns the paths of the baseline that were still as before. */

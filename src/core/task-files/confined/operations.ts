@@ -1,4 +1,5 @@
 /** The operations of an account's file process. */
+
 import { lstatSync } from 'node:fs';
 import { MusterError } from '../../../lib/errors.ts';
 import { type Descriptors } from '../../../lib/rpc/descriptor-channel.ts';
@@ -12,6 +13,7 @@ import { environmentRoots, findEnvironment, SetupWatch } from './environments.ts
 import { extractArchive } from './extract-archive.ts';
 import { chunksOf, openOutput, placeCopy, placeFile, readHead } from './file-content.ts';
 import { placeEntries, placeLayout } from './place-layout.ts';
+import { findSavedTree, saveWork } from './saved-trees.ts';
 import { copyTree, isAsInTree, isTaken, isUnchangedSyncedFile, TreeCache } from './trees.ts';
 
 /** @param root The account's directory, with a final slash. */
@@ -64,6 +66,9 @@ export function workOperations(root: string, descriptors: Descriptors): Dispatch
       if (!watch) throw new MusterError('UNAVAILABLE', 'the setup command was not being watched');
       await watch.save(lent(work), cache, draft);
     },
+
+    saveWork: ({ work, draft, record }) => saveWork(lent(work), cache, draft, record),
+    findSavedTree: ({ prefix, nowMs }) => findSavedTree(cache, prefix, nowMs),
 
     async place({ work, files }) {
       using held = new DisposableStack();

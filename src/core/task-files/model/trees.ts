@@ -14,11 +14,17 @@ export interface CachedTree {
 /** While disk space is low, only what was used this recently stays in the cache. */
 export const lowDiskIdleMs = 60_000;
 
+const environments = {
+  idleMsMax: taskLimits.environmentRetentionMs,
+  countMax: taskLimits.unusedEnvironmentsMax,
+};
+
 /** For each kind, how long an account keeps an unused tree, and how many. */
 const retention = {
   sync: { idleMsMax: taskLimits.inputRetentionMs, countMax: taskLimits.unusedSyncTreesMax },
   input: { idleMsMax: taskLimits.inputRetentionMs, countMax: taskLimits.unusedInputTreesMax },
-  env: { idleMsMax: taskLimits.environmentRetentionMs, countMax: taskLimits.unusedEnvironmentsMax },
+  env: environments,
+  packages: environments,
   /** An unused draft is the remainder of a failure, unless it was created during the eviction. */
   draft: { idleMsMax: lowDiskIdleMs, countMax: Infinity },
 };
@@ -29,6 +35,11 @@ export function isTreeOfKind(name: string, kind: string): boolean {
   return name.startsWith(`${kind}-`);
 }
 
+/** Whether a tree was built by a setup command or an installation, which take long to repeat. */
+export function isEnvironment(name: string): boolean {
+  return isTreeOfKind(name, 'env') || isTreeOfKind(name, 'packages');
+}
+
 /** Selects the trees to delete among those of one account that no attempt uses. */
 export function evictableTrees(
   unused: readonly CachedTree[],
@@ -36,7 +47,7 @@ export function evictableTrees(
 ): readonly CachedTree[] {
   const newestFirst = unused.toSorted((a, b) => a.idleMs - b.idleMs);
   const kept = Object.entries(retention).flatMap(([kind, { idleMsMax, countMax }]) => {
-    const isPressed = pressure === 'all' || (pressure === 'inputs' && kind !== 'env');
+    const isPressed = pressure === 'all' || (pressure === 'inputs' && !isEnvironment(`${kind}-`));
     const limitMs = isPressed ? lowDiskIdleMs : idleMsMax;
     return newestFirst
       .filter(({ name, idleMs }) => isTreeOfKind(name, kind) && idleMs < limitMs)

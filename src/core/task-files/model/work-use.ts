@@ -3,13 +3,15 @@
 import type { Assignment } from '../../../domain/tasks/assignment.ts';
 import { isRegularFile } from '../../../domain/tasks/file-tree.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
+import { withoutPackageInputs } from '../../../domain/tasks/packages.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { isPlainPath } from '../../../execution/model/small-files.ts';
 
 /** Whether the node puts files into the working directory before the launch, other than volume seeds. */
 export function startsWithFiles(spec: TaskSpec): boolean {
-  const { inputs = [], files = [], sync, setup, checkpoint, memory_inputs: regions } = spec;
-  const trees = sync ?? spec.input_directories ?? spec.task_inputs;
+  const own = withoutPackageInputs(spec);
+  const { inputs = [], files = [], sync, setup, checkpoint, memory_inputs: regions } = own;
+  const trees = sync ?? own.input_directories ?? own.task_inputs;
   return (
     inputs.length + files.length > 0 || (trees ?? setup ?? checkpoint ?? regions) !== undefined
   );
@@ -24,7 +26,7 @@ export function endsWithFiles({ outputs = [], memory_outputs = [] }: TaskSpec): 
  * Whether all the files that an attempt starts with, and that it is expected to write, are small and plain.
  */
 export function filesTravelWithBundle({ bundle, spec }: Assignment): boolean {
-  const { inputs = [], outputs = [], ...others } = spec;
+  const { inputs = [], outputs = [], ...others } = withoutPackageInputs(spec);
   if (
     bundle === undefined ||
     spec.image !== undefined ||

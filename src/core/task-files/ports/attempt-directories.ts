@@ -77,7 +77,7 @@ export interface FileProcessFacts {
 
 export interface TreeEviction {
   readonly pressure: EvictionPressure;
-  /** The trees that attempts are about to use. */
+  /** The names of the trees that attempts use or are about to use, or the beginnings of those names. */
   readonly keep: readonly string[];
 }
 

@@ -160,6 +160,18 @@ export interface WorkFiles {
     query: EnvironmentQuery,
     runSetup: () => Promise<void>,
   ): Promise<string>;
+  /**
+   * Turns the whole working directory into a durable tree, whose name starts with `prefix`.
+   * @param record A text that `findSavedTree` returns with it.
+   */
+  saveTree(user: TreeUser, prefix: string, record: string): Promise<void>;
+  /** Finds a tree of `saveTree`. Call `keepTrees` first. */
+  findSavedTree(
+    work: WorkKey,
+    prefix: string,
+  ): Promise<{ readonly name: string; readonly record: string } | undefined>;
+  /** Protects the trees whose names start with `prefix` from eviction, while the attempt lasts. */
+  keepTrees(user: TreeUser, prefix: string): void;
   /** The paths at which one of the trees has an entry, or a file or link in place of a parent directory. */
   takenPaths(
     work: WorkKey,

@@ -4,6 +4,7 @@ import type { Authoriser } from '../../../cluster/access/controller.ts';
 import type { Identities } from '../../../cluster/accounts/controller/identities.ts';
 import { isSandboxed } from '../../../domain/runtimes/isolation.ts';
 import { hostNetworkCommand } from '../../../domain/runtimes/network-mode.ts';
+import { buildsEnvironment } from '../../../domain/tasks/packages.ts';
 import { blobsOf } from '../../../domain/tasks/storage-spec.ts';
 import { invalidField, MusterError } from '../../../lib/errors.ts';
 import { hostNetworkSuggestion } from '../../scheduler/placement/explanation.ts';
@@ -31,13 +32,13 @@ export function capRole(deps: StepDeps): DefaultStep {
 export function checkCappedWork(deps: StepDeps): CheckStep {
   return (spec, request) => {
     if (
-      !(spec.volumes ?? spec.caches ?? spec.setup ?? spec.project_network) ||
+      !(buildsEnvironment(spec) || (spec.volumes ?? spec.caches ?? spec.project_network)) ||
       !isCapped(deps, request)
     )
       return;
     throw new MusterError(
       'PERMISSION_DENIED',
-      'a memory ticket cannot use volumes, caches, setup commands or project networks',
+      'a memory ticket cannot use volumes, caches, packages, setup commands or project networks',
       {
         suggestion: 'use the whole API key',
       },

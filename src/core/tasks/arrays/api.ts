@@ -29,6 +29,9 @@ const NodeShare = Type.Object({
         'the first error since the last success on the node, if the failures on other nodes do not explain its failures',
     }),
   ),
+  exit_code: Type.Optional(
+    Type.Integer({ description: 'the exit status that came with `avoided_because`' }),
+  ),
   reruns: Type.Optional(
     Type.Integer({
       minimum: 0,

@@ -5,7 +5,8 @@
  * Phases: `starting` (inputs are being fetched), `running`, `exited` (the processes are gone and
  * outputs are being stored) and `ended` (the result is resent until acknowledged). Phases only
  * advance, and may be skipped. The exception is a replica that ends while the node has no controller:
- * after a backoff, its result is withdrawn and it starts again under the same attempt number.
+ * after a backoff, its result is withdrawn and it starts again under the same attempt number. A *detached*
+ * attempt has its result early, and is still `running` until its setup command has ended.
  *
  * Invariants: two attempts of one task never run at the same time on this node; an attempt's
  * resources stay reserved until it has ended, and the attempts of a bundle share one reservation
@@ -19,10 +20,12 @@ import type { NodePolicy } from '../../../domain/nodes/policy.ts';
 import type { Resources } from '../../../domain/nodes/resources.ts';
 import { formatLevels, type IsolationLevel } from '../../../domain/runtimes/isolation.ts';
 import { type Assignment, timedSpec } from '../../../domain/tasks/assignment.ts';
+import { taskLimits } from '../../../domain/tasks/limits.ts';
 import {
   type AttemptOutcome,
   type AttemptReasonCode,
   describeExit,
+  type OutputTail,
   refusalForVolumes,
 } from '../../../domain/tasks/outcome.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
@@ -98,7 +101,7 @@ interface TrackedAttempt {
   timeoutAtMs: number;
   /** Remaining timeout while the attempt is paused, or null if it is not paused. */
   timeoutLeftMs: number | null;
-  /** Whether the controller has superseded this attempt, so that its result is not reported. */
+  /** Whether the controller has superseded this attempt or never assigned it, so that nothing is reported. */
   stale: boolean;
   result: AttemptResult | null;
   /** Whether the result has been replaced with a minimal one that any controller can parse. */
@@ -107,6 +110,8 @@ interface TrackedAttempt {
   isUnhealthy?: boolean;
   /** Whether the attempt is being given back before its command has been launched. */
   isRecalled?: boolean;
+  /** See the input `detached`. The attempt has a result, and reserves nothing. */
+  isDetached?: boolean;
   /** When to send the result again. */
   resendAtMs: number;
   /** Whether the node restarts the attempt if it ends while there is no controller. */
@@ -173,7 +178,7 @@ export class Executor {
       const { assignment, stale, restarts } = tracked;
       const { taskId, attempt, gpus } = assignment;
       const phase = reportedPhase(tracked);
-      const state = phase === 'exited' ? 'running' : phase;
+      const state = tracked.isDetached ? 'ended' : phase === 'exited' ? 'running' : phase;
       const gpuFields = gpus === undefined ? {} : { gpus: [...gpus] };
       if (!stale)
         attempts.push({
@@ -280,6 +285,8 @@ export class Executor {
       }
       case 'recalled':
         return this.#recalled(nowMs, input);
+      case 'detached':
+        return this.#detach(nowMs, input);
       case 'pause_failed':
         return this.#pauseFailed(nowMs, input);
       case 'exited':
@@ -346,7 +353,8 @@ export class Executor {
     if (tracked.phase === 'ended') return Math.min(tracked.resendAtMs, this.#restartMs(tracked));
     if (tracked.phase === 'exited') return tracked.acceptAtMs;
     const leaseEndMs = tracked.ending ? Number.POSITIVE_INFINITY : this.#leaseEndMs(tracked);
-    return Math.min(tracked.acceptAtMs, tracked.timeoutAtMs, tracked.killAtMs, leaseEndMs);
+    const { acceptAtMs, timeoutAtMs, killAtMs, resendAtMs } = tracked;
+    return Math.min(acceptAtMs, timeoutAtMs, killAtMs, resendAtMs, leaseEndMs);
   }
 
   /** Returns when an ended attempt is restarted, or Infinity if that is left to the controller. */
@@ -443,6 +451,22 @@ export class Executor {
     this.#commands.push({ type: 'launch', assignment });
   }
 
+  /**
+   * Tracks a job that the node runs for itself, so that its timeout and the lending rules apply. The caller
+   * launches it. Returns why the node does not accept it, or null.
+   */
+  admitJob(nowMs: number, assignment: Assignment): string | null {
+    const demand = demandOfAssignment(assignment);
+    const refusal = this.#rejectionReason(nowMs, demand, assignment);
+    if (refusal === null) this.#track(assignment, demand);
+    return refusal;
+  }
+
+  /** Why the attempt is being stopped, or null. */
+  endingOf(ref: { readonly taskId: string; readonly attempt: number }): Ending | null {
+    return this.#current(ref)?.ending ?? null;
+  }
+
   /** Launches an ended replica again, if the node would also accept it as a new assignment. */
   #restart(nowMs: number, ended: TrackedAttempt): void {
     const { assignment } = ended;
@@ -521,7 +545,7 @@ export class Executor {
       killAtMs: Number.POSITIVE_INFINITY,
       timeoutAtMs: Number.POSITIVE_INFINITY,
       timeoutLeftMs: null,
-      stale: false,
+      stale: assignment.isNodeJob === true,
       result: null,
       isMinimalResult: false,
       resendAtMs: Number.POSITIVE_INFINITY,
@@ -725,6 +749,7 @@ export class Executor {
       execution_ms: 0,
       reason,
       ...(input.reasonCode && { reason_code: input.reasonCode }),
+      ...(input.stderr && { stderr: input.stderr }),
       ...(input.suggestion && { suggestion: input.suggestion }),
       ...(isGivenBack && { reason_code: 'given_back' satisfies AttemptReasonCode }),
       ...(input.volumePaths && refusalForVolumes(input.volumePaths)),
@@ -744,10 +769,11 @@ export class Executor {
     const tracked = this.#current(input);
     if (!tracked || tracked.phase === 'ended') return;
     tracked.phase = 'ended';
-    this.#release(tracked);
+    if (!tracked.isDetached) this.#release(tracked);
     for (const next of [...this.#waiting.values()])
       if (!this.#tracked.has(next.taskId)) this.#admit(nowMs, next);
     if (tracked.stale) return this.#retire(nowMs, tracked);
+    if (tracked.isDetached) return;
     const { assignment, ending } = tracked;
     tracked.result = attemptResult(
       { ...assignment, spec: timedSpec(assignment) },
@@ -789,7 +815,10 @@ export class Executor {
   #acknowledged(nowMs: number, messageId: string): void {
     const [taskId = '', attempt, kind] = messageId.split('/');
     const tracked = this.#current({ taskId, attempt: Number(attempt) });
-    if (kind === 'result' && tracked?.result) this.#retire(nowMs, tracked);
+    if (kind === 'result' && tracked?.result && tracked.phase !== 'ended') {
+      tracked.stale = true;
+      tracked.resendAtMs = Number.POSITIVE_INFINITY;
+    } else if (kind === 'result' && tracked?.result) this.#retire(nowMs, tracked);
     const isRejected = this.#rejected.get(taskId)?.attempt === Number(attempt);
     if (kind === 'rejected' && isRejected) this.#rejected.delete(taskId);
   }
@@ -819,7 +848,7 @@ export class Executor {
     if (!tracked) return;
     if (data.stale) return this.#abandon(nowMs, tracked, data.signal);
     this.#keepStopped(tracked);
-    if (!mayRun(tracked)) return;
+    if (!mayRun(tracked) || tracked.isDetached) return;
     this.#end(nowMs, tracked, 'cancelled', 'cancelled', data.signal);
   }
 
@@ -850,9 +879,29 @@ export class Executor {
 
   #recalled(nowMs: number, input: Extract<ExecutorInput, { type: 'recalled' }>): void {
     const tracked = this.#current(input);
-    if (!tracked || !mayRun(tracked) || tracked.ending) return;
+    if (!tracked || !mayRun(tracked) || tracked.ending || tracked.isDetached) return;
     tracked.isRecalled = true;
     this.#end(nowMs, tracked, 'returned', input.reason, 'SIGTERM');
+  }
+
+  #detach(nowMs: number, input: Extract<ExecutorInput, { type: 'detached' }>): void {
+    const tracked = this.#current(input);
+    if (tracked?.phase !== 'running' || tracked.ending || tracked.stale || tracked.result) return;
+    const { ending } = input;
+    const isRecalled = ending.status === 'returned';
+    const outcome = reportedOutcome({ ending, isRecalled }, { exit_code: null, execution_ms: 0 });
+    tracked.isDetached = true;
+    tracked.result = attemptResult(tracked.assignment, ending, outcome, false);
+    if (tracked.timeoutLeftMs === null)
+      tracked.timeoutAtMs = Math.min(tracked.timeoutAtMs, nowMs + taskLimits.detachedSetupMsMax);
+    else tracked.timeoutLeftMs = Math.min(tracked.timeoutLeftMs, taskLimits.detachedSetupMsMax);
+    this.#release(tracked);
+    this.#sendResult(nowMs, tracked);
+  }
+
+  /** Whether the attempt must not launch its command, because its result has been reported. */
+  isDetached(ref: { readonly taskId: string; readonly attempt: number }): boolean {
+    return this.#current(ref)?.isDetached === true;
   }
 
   /**
@@ -918,7 +967,8 @@ export class Executor {
       if (tracked.phase !== 'ended' && tracked.acceptAtMs <= nowMs) this.#accept(nowMs, tracked);
       if (this.#wakeOf(tracked) > nowMs) continue;
       if (this.#restartMs(tracked) <= nowMs) this.#restart(nowMs, tracked);
-      else if (tracked.phase === 'ended') this.#sendResult(nowMs, tracked);
+      else if (tracked.phase === 'ended' || tracked.resendAtMs <= nowMs)
+        this.#sendResult(nowMs, tracked);
       else if (tracked.killAtMs <= nowMs) this.#end(nowMs, tracked, 'lost', '', 'SIGKILL');
       else if (tracked.timeoutAtMs <= nowMs) {
         const limit = `timed out after ${formatDuration(timedSpec(tracked.assignment).timeout_ms ?? 0)}`;
@@ -950,7 +1000,11 @@ function demandOfAssignment({
 
 /** Adds the reason for which the node has stopped the attempt. */
 function reportedOutcome(
-  { ending, isUnhealthy, isRecalled }: TrackedAttempt,
+  {
+    ending,
+    isUnhealthy,
+    isRecalled,
+  }: Pick<TrackedAttempt, 'ending' | 'isUnhealthy' | 'isRecalled'>,
   outcome: AttemptOutcome,
 ): AttemptOutcome {
   if (ending === null) return outcome;
@@ -1041,6 +1095,8 @@ export type ExecutorInput =
       readonly reason: string;
       readonly reasonCode?: AttemptReasonCode | undefined;
       readonly suggestion?: string | undefined;
+      /** The log of the step that has failed. */
+      readonly stderr?: OutputTail | undefined;
       /** The `VOLUME` paths of the image that have no storage, if that is the cause. */
       readonly volumePaths?: readonly string[] | undefined;
       /** Whether no command of the attempt has run. Absent if that is unknown, as after a restart. */
@@ -1055,6 +1111,16 @@ export type ExecutorInput =
       readonly taskId: string;
       readonly attempt: number;
       readonly reason: string;
+    }
+  /**
+   * The attempt is no longer needed here, but its setup command may finish, so that later tasks find its
+   * environment. A slow node would otherwise begin every build again, and never take part.
+   */
+  | {
+      readonly type: 'detached';
+      readonly taskId: string;
+      readonly attempt: number;
+      readonly ending: Ending;
     }
   /** A `pause` or `resume` command has failed. */
   | {

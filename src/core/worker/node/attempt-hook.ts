@@ -16,6 +16,7 @@ import type { AttemptReasonCode, Readiness } from '../../../domain/tasks/outcome
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import type { SmallInput } from '../../../execution/model/small-files.ts';
 import type { DriverExit, Login } from '../../../execution/ports.ts';
+import { type ErrorReason, MusterError } from '../../../lib/errors.ts';
 import type { Ending } from '../../scheduler/attempt-result.ts';
 import type { UnfinishedAttempt } from '../../task-files/ports/attempt-directories.ts';
 import type { Fetched } from '../model/local-restart.ts';
@@ -56,6 +57,13 @@ export interface Prepared extends Fetched {
   /** The cached trees of the synced directory and of the setup command's environment. */
   readonly syncTree?: string;
   readonly environment?: string;
+  /** See `Launch.packageTree` and `Launch.installsPackages`. */
+  readonly packageTree?: string;
+  readonly installsPackages?: boolean;
+  /** The variables that activate the packages. Those of Muster override them. */
+  readonly packageEnv?: Readonly<Record<string, string>>;
+  /** The directories that precede the task's PATH. */
+  readonly path?: readonly string[];
   /** See `Launch.trees`. */
   readonly trees?: readonly string[];
   /** See `Launch.inputs`. */
@@ -122,5 +130,15 @@ export class InitFailure extends Error {
     super(reason);
     this.reasonCode = reasonCode;
     this.exit = { ...exit, reason };
+  }
+}
+
+/** Thrown by a `prepare` step if other nodes may succeed. `log` becomes the attempt's stderr. */
+export class PreparationFailure extends MusterError {
+  readonly log: string;
+
+  constructor(reasonCode: AttemptReasonCode & ErrorReason['code'], reason: string, log: string) {
+    super('UNSATISFIABLE', reason, { reason: { code: reasonCode } });
+    this.log = log;
   }
 }

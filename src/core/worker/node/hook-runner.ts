@@ -34,11 +34,18 @@ export class HookRunner {
     return assignment;
   }
 
-  /** Calls no further hook once the attempt is to be stopped, and rejects instead. */
-  async prepare(attempt: PreparingAttempt, initial: Prepared): Promise<Prepared> {
+  /**
+   * Calls no further hook once the attempt is to be stopped, and rejects instead.
+   * @param isDetached Whether the task's command will no longer be launched. The remaining hooks are skipped.
+   */
+  async prepare(
+    attempt: PreparingAttempt,
+    initial: Prepared,
+    isDetached = () => false,
+  ): Promise<Prepared> {
     let prepared = initial;
     for (const hook of this.#hooks) {
-      if (!hook.prepare) continue;
+      if (!hook.prepare || isDetached()) continue;
       throwIfAborted(attempt.abort);
       prepared = { ...prepared, ...(await hook.prepare(attempt, prepared)) };
     }

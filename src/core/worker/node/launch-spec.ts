@@ -43,7 +43,16 @@ interface LaunchRequest {
 export async function launchSpecOf(deps: WorkerDeps, request: LaunchRequest): Promise<Launch> {
   const { assignment, isolationLevel } = request;
   const { account = '', series, bundle, shareRights, spec, hostPaths } = assignment;
-  const { image, secrets, trees, inputs, login } = request.fetched;
+  const {
+    image,
+    secrets,
+    trees,
+    inputs,
+    login,
+    packageTree,
+    installsPackages,
+    path = [],
+  } = request.fetched;
   if (assignment.gpus?.length)
     await deps.gpus.tests?.assertPassed(
       assignment.gpus,
@@ -56,11 +65,15 @@ export async function launchSpecOf(deps: WorkerDeps, request: LaunchRequest): Pr
   const cluster =
     request.network !== 'none' && isSandboxed(isolationLevel) && (await deps.clusterAccess());
   const network = isSandboxed(isolationLevel) ? request.network : 'host';
-  const proxy = network !== 'none' && (await deps.proxyEnv?.(assignment, network === 'host'));
+  const proxy = network === 'none' ? {} : await deps.proxyEnv?.(assignment, network === 'host');
   const launch = processSpecOf(deps, request, image);
   return {
     ...launch,
-    ...(proxy && { env: { ...launch.env, ...proxy } }),
+    env: {
+      ...launch.env,
+      ...proxy,
+      ...(path.length > 0 && { PATH: [...path, launch.env['PATH']].join(':') }),
+    },
     ...(account !== '' && { account }),
     ...(shareRights && { shareRights }),
     ...(series !== undefined && { series }),
@@ -68,6 +81,8 @@ export async function launchSpecOf(deps: WorkerDeps, request: LaunchRequest): Pr
     ...(inputs && { inputs }),
     ...(secrets && { secrets }),
     ...(trees && { trees }),
+    ...(packageTree && { packageTree }),
+    ...(installsPackages && { installsPackages }),
     ...(login && { login }),
     ...(cluster && { cluster }),
     ...mounts,
@@ -202,6 +217,8 @@ function processSpecOf(
     env: {
       // An image defines its own PATH.
       ...(image === undefined && baseEnv),
+      // Muster's own variables follow, because conda's compilers set HOST, for example.
+      ...request.fetched.packageEnv,
       MUSTER_TASK: taskId,
       MUSTER_ATTEMPT_NUMBER: String(attempt - givenBack),
       MUSTER_NODE: nodeName(),

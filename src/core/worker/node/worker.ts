@@ -7,6 +7,7 @@
  * the daemon stops. An error in one attempt does not affect the others.
  */
 
+import { randomUUID } from 'node:crypto';
 import { Readable } from 'node:stream';
 import type { IsolationLevel } from '../../../domain/runtimes/isolation.ts';
 import { limitationText } from '../../../domain/runtimes/limitation.ts';
@@ -15,6 +16,7 @@ import { taskLimits } from '../../../domain/tasks/limits.ts';
 import type { LogName } from '../../../domain/tasks/log-times.ts';
 import {
   attemptReasonCodes,
+  type OutputTail,
   type Readiness,
   suggestionLengthMax,
 } from '../../../domain/tasks/outcome.ts';
@@ -24,8 +26,10 @@ import { hostMountsOf, mountedVolumesOf } from '../../../domain/tasks/storage-sp
 import { givenBack } from '../../../execution/model/bundle-queue.ts';
 import type { AttemptKey, DriverCapabilities, DriverExit } from '../../../execution/ports.ts';
 import { type ErrorCode, errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
+import { definedFields } from '../../../lib/pick.ts';
 import { RecentResults } from '../../../lib/recent-results.ts';
 import type { DataOf, LinkMessage } from '../../../platform/link/model/messages.ts';
+import type { Ending } from '../../scheduler/attempt-result.ts';
 import type { AttemptSummary } from '../../scheduler/link-messages.ts';
 import { noResources } from '../../scheduler/placement/candidate.ts';
 import { demandOf, engineRule, levelsOf } from '../../scheduler/placement/demand.ts';
@@ -50,7 +54,13 @@ import {
   type SavedReplica,
 } from '../model/local-restart.ts';
 import { orderedStopMsMax, stopAllMsMax } from '../model/stop-order.ts';
-import { type Attempt, InitFailure, type Prepared } from './attempt-hook.ts';
+import {
+  type Attempt,
+  InitFailure,
+  PreparationFailure,
+  type Prepared,
+  type PreparingAttempt,
+} from './attempt-hook.ts';
 import { type AttemptReport, readReport, reasonLengthMax } from './attempt-report.ts';
 import { HookRunner } from './hook-runner.ts';
 import type { LaunchMounts } from './launch-mounts.ts';
@@ -381,14 +391,26 @@ export class Worker {
       const { task_id: taskId, attempt, request_id: requestId } = message.data;
       if (requestId !== undefined)
         this.#deps.log.info('cancelling an attempt', { requestId, taskId, attempt });
-      this.#find({ taskId, attempt })?.uploadAbort?.abort();
+      const found = this.#find({ taskId, attempt });
+      found?.uploadAbort?.abort();
+      // The next run of the program will need the same environment.
+      const isForProgram = found?.assignment.spec.env?.['MUSTER_PROGRAM'] !== undefined;
+      if (isForProgram && !message.data.stale && message.data.signal !== 'SIGKILL')
+        this.#detachSetup(found, { status: 'cancelled', reason: 'cancelled' });
     }
     if (message.message_type === 'task_recall') {
       const { task_id: taskId, attempt, reason } = message.data;
-      if (this.#find({ taskId, attempt })?.isRecallable)
-        this.#handle({ type: 'recalled', taskId, attempt, reason });
+      const found = this.#find({ taskId, attempt });
+      this.#detachSetup(found, { status: 'returned', reason });
+      if (found?.isRecallable) this.#handle({ type: 'recalled', taskId, attempt, reason });
     }
     this.#handle({ type: 'message', message });
+  }
+
+  /** Ends the attempt without stopping its setup command, if that has begun. */
+  #detachSetup(attempt: ActiveAttempt | undefined, ending: Ending): void {
+    if (attempt?.isRecallable && attempt.started === 'init')
+      this.#handle({ type: 'detached', ...keyOf(attempt.assignment), ending });
   }
 
   #handle(input: Parameters<Executor['handle']>[1]): void {
@@ -485,7 +507,7 @@ export class Worker {
       finished: new AbortController(),
       uploadAbort: null,
       ended: Promise.withResolvers<void>(),
-      retained: { output: true, work: false },
+      retained: { output: !assignment.isNodeJob, work: false },
       startedMs: this.#deps.clock.now(),
       isUnlaunched: false,
       isRecallable: false,
@@ -599,6 +621,66 @@ export class Worker {
     isolationLevel: IsolationLevel,
     reused: Prepared,
   ): Promise<Prepared> {
+    const { preparing, launch } = this.#launcherOf(attempt, directory, isolationLevel);
+    const isDetached = () => this.#executor?.isDetached(attempt.assignment) ?? false;
+    const prepared = await this.#hooks.prepare(preparing, reused, isDetached);
+    await launch(attempt.assignment.spec, prepared);
+    this.#hooks.launched({ ...preparing, finished: attempt.finished.signal });
+    return prepared;
+  }
+
+  /**
+   * Runs a job of the node in a sandbox, for an account. `work` gets an attempt without hooks, and starts its
+   * command with `runInit`. The job reserves no resources, but its limits, its timeout and the lending rules
+   * apply. A restart of the daemon ends it.
+   * @throws UNAVAILABLE if the node refuses or stops the job, and UNSATISFIABLE after its timeout
+   */
+  async runJob<Result>(
+    {
+      spec,
+      account,
+      role,
+      hasHostNetwork,
+    }: Pick<Assignment, 'spec' | 'account' | 'role' | 'hasHostNetwork'>,
+    work: (job: PreparingAttempt) => Promise<Result>,
+  ): Promise<Result> {
+    const assignment: Assignment = {
+      taskId: `job-${randomUUID()}`,
+      attempt: 1,
+      spec: { ...spec, isolation: 'sandbox', resources: { cpus: 0, memory_bytes: 0 } },
+      leaseMs: 0,
+      isNodeJob: true,
+      ...definedFields({ account, role, hasHostNetwork }),
+    };
+    const executor = this.#isStopped ? null : this.#executor;
+    const refusal = executor
+      ? executor.admitJob(this.#deps.clock.now(), assignment)
+      : 'the node is stopping';
+    if (refusal !== null) throw new MusterError('UNAVAILABLE', refusal);
+    const job = this.#track(assignment);
+    try {
+      job.directory = await this.#createDirectory(assignment);
+      const { preparing } = this.#launcherOf(job, job.directory, 'sandbox');
+      const runInit: PreparingAttempt['runInit'] = async (...args) => {
+        const exit = await preparing.runInit(...args);
+        this.#handle({ type: 'exited', ...keyOf(assignment) });
+        if (exit.interrupted) throw new MusterError('UNAVAILABLE', 'the job was interrupted');
+        throwIfAborted(preparing.abort);
+        return exit;
+      };
+      return await work({ ...preparing, runInit });
+    } catch (error) {
+      const { status, reason } = executor?.endingOf(assignment) ?? {};
+      if (reason === undefined) throw error;
+      throw new MusterError(status === 'timeout' ? 'UNSATISFIABLE' : 'UNAVAILABLE', reason);
+    } finally {
+      job.ended.resolve();
+      this.#handle({ type: 'unprepared', ...keyOf(assignment), reason: 'ended', lost: false });
+    }
+  }
+
+  /** Returns the attempt as `prepare` steps see it, and the function that launches one of its commands. */
+  #launcherOf(attempt: ActiveAttempt, directory: string, isolationLevel: IsolationLevel) {
     const { driver, clock } = this.#deps;
     const { assignment } = attempt;
     const abort = attempt.abort.signal;
@@ -614,6 +696,7 @@ export class Worker {
         leaseLeftMs: () => this.#executor?.leaseLeftMs(clock.now(), assignment) ?? 0,
       });
       throwIfAborted(abort);
+      if (this.#executor?.isDetached(assignment)) throw givenBack();
       if (assignment.bundle && attempt.isUnlaunched && this.#executor?.isClosed) throw givenBack();
       // A setup command's directory is being observed, so its files cannot move into a shared sandbox.
       const { series: _, ...unshared } = settings;
@@ -634,11 +717,8 @@ export class Worker {
         attempt.onInitExit = null;
       }
     };
-    const view = this.#viewOf(attempt, directory);
-    const prepared = await this.#hooks.prepare({ ...view, isolationLevel, abort, runInit }, reused);
-    await launch(assignment.spec, prepared);
-    this.#hooks.launched({ ...view, finished: attempt.finished.signal });
-    return prepared;
+    const preparing = { ...this.#viewOf(attempt, directory), isolationLevel, abort, runInit };
+    return { preparing, launch };
   }
 
   /** Reports the exit and the output of an init command as the attempt's result. */
@@ -727,6 +807,7 @@ export class Worker {
       reason,
       reasonCode: attemptReasonCodes.find((code) => code === problem.reason?.code),
       suggestion: problem.suggestion?.slice(0, suggestionLengthMax),
+      stderr: problem instanceof PreparationFailure ? tailOf(problem.log) : undefined,
       volumePaths,
       lost,
       wasNeverLaunched,
@@ -841,9 +922,11 @@ export class Worker {
       ...(saved && !saved.isAsleep && { restarts: saved.restarts }),
       ...(ending && { ending }),
     });
-    const refusal = await this.#hooks
-      .adopt(this.#viewOf(attempt, directory), found)
-      .then(() => null, toMusterError);
+    const refusal = assignment.isNodeJob
+      ? new MusterError('UNAVAILABLE', 'the daemon restarted during a job of the node')
+      : await this.#hooks
+          .adopt(this.#viewOf(attempt, directory), found)
+          .then(() => null, toMusterError);
     if (refusal) {
       attempt.serving = 'no';
       // As for an init command, the exit of this process is not the task's result.
@@ -981,6 +1064,13 @@ export class Worker {
       });
     }
   }
+}
+
+function tailOf(log: string): OutputTail {
+  const tail = Buffer.from(log.replace(/(?<=.)\n?$/, '\n')).subarray(
+    -taskLimits.outputTailBytesMax,
+  );
+  return { size_bytes: tail.length, tail_base64: tail.toString('base64') };
 }
 
 function keyOf({ taskId, attempt }: AttemptKey): AttemptKey {

@@ -41,6 +41,7 @@ const sandboxFields = [
   'pids',
   'devices',
   'secrets',
+  'packageTree',
   'mounts',
   'mountOptions',
   'leased',

@@ -437,6 +437,13 @@ const table = [
       'image registries that are accessed without TLS, as written in image names, such as `nas.local:5000`',
   },
   {
+    key: 'worker.micromamba_mirror',
+    kind: 'text',
+    default: 'https://github.com/mamba-org/micromamba-releases/releases/download',
+    description:
+      'URL below which a node without micromamba finds `VERSION/micromamba-PLATFORM`, to install the packages of tasks',
+  },
+  {
     key: 'worker.opt_directories',
     kind: 'list',
     default: '',

@@ -562,9 +562,9 @@ export class ArrayOperations {
       progress.blockedBecause ??
       (isStopped ? 'stopped at the first failure' : this.#deps.arrays.throttle.reasonOf(array.id));
     if (endedAt === null) {
-      if (running > 0) return { state: 'running', reason: why };
       const { queue, clock } = this.#deps;
       const active = queue.dispatcher.tasksInGroup(array.id);
+      if (running > 0) return { state: 'running', reason: why ?? preparationOf(active) };
       const [rank] = array.spec.nodes === undefined ? [] : active;
       if (rank?.record.state === 'pending')
         return { state: 'queued', reason: why ?? rank.record.reason ?? 'waiting to retry' };
@@ -589,6 +589,17 @@ export class ArrayOperations {
     const tookMs = this.#deps.clock.wallNow() - since.at;
     return Math.max(0, Math.round((tookMs / passed) * (count - done - failed - cancelled)));
   }
+}
+
+/**
+ * Returns what a node reports about its preparation, such as an installation, while no element is running.
+ */
+function preparationOf(active: readonly { readonly record: TaskRecord }[]): string | null {
+  if (active.some(({ record }) => record.state === 'running')) return null;
+  const preparing = active.find(
+    ({ record }) => record.state === 'assigned' && record.reason !== null,
+  );
+  return preparing?.record.reason ?? null;
 }
 
 function maxOf(numbers: readonly number[]): number {

@@ -391,7 +391,7 @@ export class ArrayTurn {
 
   #countSuccess(nodeId: string, assignedAt: number): void {
     this.#tally(nodeId, (before) => {
-      const { error: _error, streak, ...cleared } = before;
+      const { error: _error, exitCode: _exitCode, streak, ...cleared } = before;
       return {
         ...(streak && assignedAt < streak.since ? before : cleared),
         done: before.done + 1,
@@ -413,6 +413,7 @@ export class ArrayTurn {
       const cause = () => crc32(`${exitCode} ${masked(excerpt, valuesOf(this.#array, index))}`);
       return {
         error: excerpt,
+        ...(before.error === undefined && exitCode !== null && { exitCode }),
         ...before,
         failed: failed + 1,
         streak: { ...streak, count: streak.count + 1 },

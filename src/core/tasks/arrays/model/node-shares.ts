@@ -15,6 +15,7 @@ export interface NodeShare {
   readonly failed_attempts: number;
   /** Present if the last tasks have all failed here, and the failures on other nodes do not explain that. */
   readonly avoided_because?: string;
+  readonly exit_code?: number;
   readonly reruns?: number;
   readonly limit?: {
     readonly resource: Shortage;
@@ -38,7 +39,10 @@ export function nodeSharesOf(
       done: tally.done,
       failed_attempts: tally.failed,
       ...(tally.error !== undefined &&
-        isAtFault(tally, working) && { avoided_because: tally.error }),
+        isAtFault(tally, working) && {
+          avoided_because: tally.error,
+          ...(tally.exitCode !== undefined && { exit_code: tally.exitCode }),
+        }),
       ...(tally.reruns !== undefined && { reruns: tally.reruns }),
       ...(tally.limit && {
         limit: {

@@ -16,6 +16,7 @@ const unrepeatable = {
   volumes: 'volumes',
   secrets: 'secrets',
   caches: 'caches',
+  packages: 'packages',
   setup: 'a setup command',
   checkpoint: 'a checkpoint',
   memory_inputs: 'remote memory',

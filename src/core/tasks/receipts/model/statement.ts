@@ -115,6 +115,7 @@ function publicFields(spec: TaskSpec) {
     host_network,
     mounts,
     links,
+    packages: spec.packages,
     setup,
     checkpoint,
     nodes,

@@ -7,6 +7,8 @@
  */
 
 import { randomUUID } from 'node:crypto';
+import { posix } from 'node:path';
+import type { Assignment } from '../../../../domain/tasks/assignment.ts';
 import { specWithReceived } from '../../../../domain/tasks/received-inputs.ts';
 import {
   mountTargetsOf,
@@ -45,7 +47,7 @@ export function setupHook(
       const { account = '', role } = assignment;
       const spec = specWithReceived(assignment);
       if (spec.setup === undefined) return undefined;
-      const { image: imageId, syncTree, secrets: secretValues } = prepared;
+      const { image: imageId, syncTree, secrets: secretValues, packageTree } = prepared;
       const paths = inputPathsOf(spec);
       const replacing =
         syncTree && paths.length > 0
@@ -53,16 +55,20 @@ export function setupHook(
           : [];
       const view = setupViewOf(spec, replacing);
       const nonce = mountTargetsOf(view).length > 0 ? randomUUID() : undefined;
-      const facts = { account, role, isolationLevel, imageId, secretValues, nonce };
+      const facts = { account, role, isolationLevel, imageId, packageTree, secretValues, nonce };
       const identity = setupIdentity(view, facts);
       const query = { identity, syncTree };
       const { name: known } = await workFiles.findEnvironment(attempt, query);
-      if (known !== undefined) return { environment: known };
+      const use = async (environment: string) => {
+        const path = await pathOf(workFiles, assignment, environment);
+        return { environment, path: [...path, ...(prepared.path ?? [])] };
+      };
+      if (known !== undefined) return await use(known);
 
       if (locks.isInUse(identity)) reportProgress('waiting for the setup command of another task');
       using _ = await locks.take(identity, abort);
       const { name: built, changedPath } = await workFiles.findEnvironment(attempt, query);
-      if (built !== undefined) return { environment: built };
+      if (built !== undefined) return await use(built);
 
       const restricted = { ...attempt, assignment: { ...assignment, spec: view, received: [] } };
       for (const hook of fileHooks)
@@ -71,7 +77,7 @@ export function setupHook(
       const run = () => runSetup(attempt, view, prepared, changedPath);
       const environment = await workFiles.buildEnvironment(attempt, query, run);
       await directories.create(assignment);
-      return { environment };
+      return await use(environment);
     },
     async adopt(_attempt, { isInSetup }) {
       // The steps after a setup command cannot be resumed, so the attempt is replaced.
@@ -79,6 +85,17 @@ export function setupHook(
         throw new MusterError('UNAVAILABLE', 'the daemon restarted during the setup command');
     },
   };
+}
+
+/** Returns the directories of the Python environments that the setup command has built. */
+async function pathOf(workFiles: WorkFiles, assignment: Assignment, environment: string) {
+  const { image, workdir = '.' } = assignment.spec;
+  const directory = posix.relative('/work', posix.resolve('/work', workdir));
+  // An image defines its own PATH.
+  if (image !== undefined || directory.startsWith('..')) return [];
+  const programs = ['.venv', 'env'].map((name) => posix.join(directory, name, 'bin/python'));
+  const found = await workFiles.takenPaths(assignment, [environment], programs);
+  return found.map((program) => posix.join('/work', posix.dirname(program)));
 }
 
 function inputPathsOf({

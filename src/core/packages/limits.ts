@@ -1,0 +1,30 @@
+/** Resource limits of package installations. */
+
+/** Each entry's doc comment becomes its description in docs/reference/limits.md. */
+export const packageLimits = {
+  /** Time for one installation, without pauses. The node then stops it. */
+  installMsMax: 3_600_000,
+  /** Time for choosing the versions of conda packages. The node then stops the solver. */
+  solveMsMax: 600_000,
+  /** Time for which a node waits for another node's solver. It then runs its own. */
+  remoteSolveMsMax: 120_000,
+  /** Installations that run or wait on one node. The tasks of further ones go to other nodes. */
+  pendingInstallationsMax: 32,
+  /**
+   * Memory from which a node solves for itself and runs two installations at once. A smaller node runs one,
+   * and the largest node solves for it.
+   */
+  largeNodeMemoryBytesMin: 4 * 2 ** 30,
+  /** An installer may use half of the memory that its node lends, but at least this much. */
+  installerMemoryBytesMin: 512 << 20,
+  /** Time for which the tasks that need a failed installation get its error, without a new try. */
+  failedInstallationMs: 10_000,
+  /** Size of an environment.yml. The installation of a larger one fails. */
+  environmentFileBytesMax: 256 << 10,
+  /** Size of one list of chosen versions. A larger list is not shared between nodes. */
+  lockBytesMax: 256 << 10,
+  /**
+   * Size of the lists of chosen versions that the controller keeps for an account. The oldest are deleted.
+   */
+  accountLocksBytesMax: 2 << 20,
+} as const;

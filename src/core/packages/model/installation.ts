@@ -1,0 +1,141 @@
+/** Derives from a task what its installation sees, and what the installers are to do. */
+
+import { parse } from 'yaml';
+import { withoutTimes } from '../../../domain/tasks/file-tree.ts';
+import {
+  isPackageInput,
+  type Packages,
+  packageFileKind,
+  packageInputsDirectory,
+  splitPackageNames,
+} from '../../../domain/tasks/packages.ts';
+import { TaskSpec } from '../../../domain/tasks/spec.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import { type Static, Type } from '../../../lib/schema.ts';
+import { matches } from '../../../lib/validate.ts';
+
+/**
+ * The part of a task on which its environment depends. Tasks of one account share an environment if this is
+ * equal. Paths are relative to the environment's mount point.
+ */
+export const Installation = Type.Object({
+  packages: TaskSpec.properties.packages,
+  inputs: TaskSpec.properties.inputs,
+  input_directories: TaskSpec.properties.input_directories,
+  env: Type.Record(Type.String(), Type.String()),
+});
+export type Installation = Static<typeof Installation>;
+
+/** The variables that installers read. No other variable reaches an installation, or causes a new one. */
+export const installerVariable = /^(UV|PIP|GIT|CONDA_OVERRIDE|SSL_CERT)_|_proxy$/i;
+
+export function installationOf(spec: TaskSpec): Installation {
+  const { packages = {}, inputs = [], input_directories = [], env = {} } = withoutTimes(spec);
+  const moved = <Entry extends { readonly path: string }>(entries: readonly Entry[]) =>
+    entries
+      .filter(isPackageInput)
+      .map((entry) => ({ ...entry, path: entry.path.replace(packageInputsDirectory, 'files') }));
+  const { gpus, gpu_memory_bytes, gpu_compute_capability, all_gpus } = spec.resources ?? {};
+  const hasGpus = Boolean(gpus ?? gpu_memory_bytes ?? gpu_compute_capability ?? all_gpus);
+  return {
+    packages: { ...packages, names: [...new Set(packages.names)].sort() },
+    inputs: moved(inputs),
+    input_directories: moved(input_directories),
+    env: {
+      // The solver cannot see the task's GPUs, and would choose the builds for CPUs.
+      ...(hasGpus && { CONDA_OVERRIDE_CUDA: '12' }),
+      ...Object.fromEntries(Object.entries(env).filter(([name]) => installerVariable.test(name))),
+    },
+  };
+}
+
+/** Returns the input that is the installation's environment.yml, if it has one. */
+export function environmentFileOf({ packages, inputs = [] }: Installation) {
+  const file = packages?.files?.find((path) => packageFileKind(path) === 'conda');
+  return file === undefined ? undefined : inputs.find(({ path }) => path === `files/${file}`);
+}
+
+export const defaultChannel = 'conda-forge';
+
+/** The work of both installers. */
+export interface InstallPlan {
+  /** Names or URLs, in order of priority. */
+  readonly channels: readonly string[];
+  readonly condaSpecs: readonly string[];
+  /** A spec that applies only if another package needs Python. */
+  readonly pythonPin: string | undefined;
+  /** Lines of a requirements file. */
+  readonly requirements: readonly string[];
+  /** Paths below `packageFilesPath`. */
+  readonly requirementFiles: readonly string[];
+  readonly lockFile: string | undefined;
+  /** Whether uv and Python are all that it needs from conda. */
+  readonly isPythonOnly: boolean;
+  /** The `variables` of an environment.yml. */
+  readonly variables: Readonly<Record<string, string>>;
+}
+
+/**
+ * @param environmentText The content of `environmentFileOf`.
+ * @throws INVALID_ARGUMENT if that is not a conda environment
+ */
+export function planInstallation(
+  { names, files = [], python }: Packages,
+  environmentText: string | undefined,
+): InstallPlan {
+  const { conda, pip } = splitPackageNames(names);
+  const environment = environmentText === undefined ? {} : parseEnvironment(environmentText);
+  const dependencies = environment.dependencies ?? [];
+  const listed = [...dependencies.filter((entry) => typeof entry === 'string'), ...conda];
+  const requirements = [
+    ...dependencies.flatMap((entry) => (typeof entry === 'string' ? [] : (entry.pip ?? []))),
+    ...pip,
+  ];
+  const requirementFiles = files.filter((path) => packageFileKind(path) === 'requirements');
+  const lockFile = files.find((path) => packageFileKind(path) === 'lock');
+  const usesUv = requirements.length + requirementFiles.length > 0 || lockFile !== undefined;
+
+  const namesVersion = listed.some((spec) => /^(.*::)?python *[=<>!~\d]/.test(spec));
+  const pythonSpec = python === undefined || namesVersion ? undefined : `python=${python}`;
+  const needsPython = usesUv || listed.some((spec) => /^(.*::)?python$/.test(spec));
+  const added = [...(needsPython ? [pythonSpec ?? 'python'] : []), ...(usesUv ? ['uv'] : [])];
+  const channels = (environment.channels ?? []).filter((name) => name !== 'nodefaults');
+  const needsDefault = channels.length === 0 || conda.length > 0 || usesUv;
+  return {
+    channels: [...new Set([...channels, ...(needsDefault ? [defaultChannel] : [])])],
+    condaSpecs: [...listed, ...added],
+    pythonPin: needsPython ? undefined : pythonSpec,
+    requirements,
+    requirementFiles,
+    lockFile,
+    isPythonOnly: usesUv && listed.length === 0,
+    variables: Object.fromEntries(
+      Object.entries(environment.variables ?? {}).map(([name, value]) => [name, String(value)]),
+    ),
+  };
+}
+
+const orNull = <Schema extends Parameters<typeof Type.Optional>[0]>(schema: Schema) =>
+  Type.Optional(Type.Union([schema, Type.Null()]));
+/** An entry that starts with a hyphen would be an option of micromamba. */
+const Word = Type.String({ pattern: '^[^-\\s][^\\n\\u0000]*$' });
+const EnvironmentFile = Type.Object({
+  channels: orNull(Type.Array(Word)),
+  dependencies: orNull(
+    Type.Array(Type.Union([Word, Type.Object({ pip: orNull(Type.Array(Type.String())) })])),
+  ),
+  variables: orNull(
+    Type.Record(Type.String(), Type.Union([Type.String(), Type.Number(), Type.Boolean()])),
+  ),
+});
+
+function parseEnvironment(text: string): Static<typeof EnvironmentFile> {
+  let details = 'it must have a list named "dependencies"';
+  try {
+    const content: unknown = parse(text, { logLevel: 'error' });
+    if (matches(EnvironmentFile, content) && content.dependencies?.length) return content;
+  } catch (error) {
+    details = String(error).split('\n', 1).join('');
+  }
+  throw new MusterError('INVALID_ARGUMENT', 'the conda environment file is invalid', { details });
+}

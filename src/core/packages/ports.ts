@@ -1,0 +1,16 @@
+/** The interface to the programs and settings of a machine that installations use. */
+
+import type { FileRef } from '../../domain/tasks/spec.ts';
+import type { CondaSettings } from './model/conda-settings.ts';
+
+export interface InstallerHost {
+  /** Reads the settings again, so that a change needs no restart. */
+  settings(): Promise<CondaSettings & { readonly pythonIndex: string | undefined }>;
+  /** Whether a sandbox finds this program on its PATH, or in /usr/local/bin. */
+  hasProgram(name: string): Promise<boolean>;
+  /**
+   * Puts micromamba into the node's cache of inputs, unless it is there.
+   * @throws UNSATISFIABLE if it cannot be downloaded, or is not the expected file
+   */
+  fetchMicromamba(): Promise<Pick<FileRef, 'sha256' | 'size_bytes'>>;
+}
