@@ -14,8 +14,9 @@ import { printable } from '../../lib/printable.ts';
 import { type Cli, commandName } from '../cli.ts';
 import type { Output } from '../output.ts';
 import { type Progress, showProgress } from '../progress.ts';
-import { type FailureHints, failureHints, type UploadHint } from '../tasks/failure-hints.ts';
-import { signalExitCode, taskExitCode, undeclaredNotice } from '../tasks/notices.ts';
+import { type FailureHints, failureHints, inclusionHint } from '../tasks/failure-hints.ts';
+import type { Call } from '../tasks/hints/corrected-command.ts';
+import { printStatus, signalExitCode, taskExitCode, undeclaredNotice } from '../tasks/notices.ts';
 import type { ArrayDownload } from './array-download.ts';
 import { Departure } from './departure.ts';
 import { decisiveRank, followRanks } from './follow-ranks.ts';
@@ -41,8 +42,8 @@ export interface FollowArrayOptions {
   readonly tagOf?: (index: number) => string;
   /** Returns the values that `muster map` passed to the task with an index. */
   readonly itemOf?: (index: number) => readonly string[] | undefined;
-  /** Replaces the hint of `muster run` about files that were not uploaded. */
-  readonly uploadHint?: UploadHint;
+  /** The command line of `muster map`, for the hint that corrects it. */
+  readonly call?: Call;
   /** Do not print the tasks' output. */
   readonly isSilent?: boolean;
   /** Read only the results that exist now, without waiting. */
@@ -69,6 +70,7 @@ export async function readArray(
   let resultCount = 0;
   let noticesLeft = reportedFailuresMax;
   const explainer = waitExplainer(cli, options);
+  const isRepeatedFailure = installFailureFilter();
   try {
     for (;;) {
       const timeout_ms = isOnce ? 0 : explainer.timeoutMs();
@@ -84,13 +86,15 @@ export async function readArray(
         resultCount += 1;
         await bar.count.end();
         const tag = options.tagOf?.(result.task.index ?? 0) ?? '';
-        if (!isSilent)
+        const isRepeated = isRepeatedFailure(result);
+        if (!isSilent && !isRepeated)
           await printResult(cli, client, result, array.outputs_keyed_by === 'node', tag);
         await files?.add(result, array, signal);
         options.onResult?.(result.task);
         const isReported =
           ['failed', 'timeout'].includes(result.task.state) && !array.is_multi_node;
-        if (isReported && noticesLeft-- > 0) await cli.note(failureNotice(result.task, options));
+        if (isReported && !isRepeated && noticesLeft-- > 0)
+          await cli.note(failureNotice(result.task, options));
       }
       await files?.confirm();
       if (results.length === 0) await explainer.explain(array, bar.count);
@@ -112,15 +116,33 @@ export async function readArray(
   }
 }
 
+/** Returns a function that recognises the items whose installer has failed with a log that it has seen. */
+function installFailureFilter(): (result: JobArrayResultView) => boolean {
+  const logs = new Set<string>();
+  return ({ task, stderr }) => {
+    if (task.reason_code !== 'packages_failed') return false;
+    if (logs.has(stderr.tail_base64) || logs.size >= reportedFailuresMax) return true;
+    logs.add(stderr.tail_base64);
+    return false;
+  };
+}
+
 /**
  * Prints once why none of the array's tasks is running, as `run` does for one task, and once why it is
- * paused.
+ * paused. A terminal also shows what the nodes are preparing.
  */
 function waitExplainer(cli: Cli, { isSilent, isOnce }: FollowArrayOptions) {
   const isDue = { waiting: !isSilent && !isOnce, paused: true };
+  let preparation: string | null = null;
   return {
-    timeoutMs: () => (isDue.waiting ? explainAfterMs : waitMs),
+    timeoutMs: () => (isDue.waiting || preparation !== null ? explainAfterMs : waitMs),
     async explain({ state, reason, is_paused: isPaused }: JobArrayView, bar: Progress) {
+      const previous = preparation;
+      preparation = state === 'running' && !isSilent ? reason : null;
+      if (preparation !== null && preparation !== previous) {
+        await bar.end();
+        printStatus(cli, `muster: ${preparation}`);
+      }
       const cause = isPaused ? 'paused' : 'waiting';
       if (!isDue[cause] || state !== 'queued' || reason === null) return;
       isDue[cause] = false;
@@ -160,7 +182,9 @@ export async function followArray(
   let reusedCount = 0;
   let undeclared: string | undefined;
   let firstFailure: TaskView | undefined;
+  let lastResult: TaskView | undefined;
   const onResult = (task: TaskView) => {
+    lastResult = task;
     if (task.state === 'failed') firstFailure ??= task;
     if (task.reused_from !== undefined) reusedCount += 1;
     undeclared ??= undeclaredNotice(task, id);
@@ -180,9 +204,17 @@ export async function followArray(
     const shares = describeNodeShares(array.nodes);
     if (shares !== null) await cli.note(`muster: ${printable(shares)}`);
     const culprit = decisiveRank(ranks);
-    const hints = await hintsFor(cli, client, culprit ?? firstFailure, options);
+    const hints = await hintsFor(
+      cli,
+      client,
+      array,
+      culprit ?? firstFailure ?? lastResult,
+      options,
+    );
     // The hint is a guess, which the success of another task refutes.
-    const needsChange = hints?.needsChange || firstFailure?.reason_code === 'not_started';
+    const needsChange =
+      hints?.needsChange ||
+      ['not_started', 'packages_failed'].includes(firstFailure?.reason_code ?? '');
     const mayRetry = !needsChange || array.done > 0;
     const isIncomplete = options.files !== undefined && options.files.totals(array).missing > 0;
     if (culprit) await cli.note(rankNotice(id, culprit, mayRetry));
@@ -213,13 +245,19 @@ function failureNotice(task: TaskView, { itemOf }: FollowArrayOptions): string {
 async function hintsFor(
   cli: Cli,
   client: MusterClient,
+  { nodes = [] }: JobArrayView,
   task: TaskView | undefined,
-  { uploadHint }: FollowArrayOptions,
+  { call }: FollowArrayOptions,
 ): Promise<FailureHints | undefined> {
-  if (task === undefined || cli.quiet) return undefined;
+  const avoided = nodes.filter(({ exit_code: status }) => status !== undefined);
+  if (task === undefined || cli.quiet || (task.state !== 'failed' && avoided.length === 0))
+    return undefined;
   // The task may have left the history.
   const shown = await client.request('GET /tasks/:id', { id: task.id }).catch(() => undefined);
-  return shown?.spec && failureHints(cli, shown.spec, task, uploadHint);
+  if (!shown?.spec) return undefined;
+  if (task.state === 'failed') return await failureHints(cli, client, shown.spec, task, call);
+  const hint = await inclusionHint(cli, shown.spec, avoided, call);
+  return { lines: hint === undefined ? [] : [hint], needsChange: false };
 }
 
 function rankNotice(id: string, task: TaskView, mayRetry: boolean): string {

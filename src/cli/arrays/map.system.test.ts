@@ -243,12 +243,12 @@ test('the script of sh -c stays in one piece, and its items are not code', async
     assert.equal((await map(`-- ${command} ::: 'a; exit 1'`)).stdout, 'got a; exit 1\n');
 });
 
-test('a failure of run or map names --setup and srun if a virtual environment is active', async () => {
+test('a failure of run or map names --packages and srun if a virtual environment is active', async () => {
   const context = { home, env: { VIRTUAL_ENV: '/home/ann/.venv' } };
   const { stderr } = await runCliToCompletion(['run', '--no-stdin', '--', 'false'], context);
-  assert.match(stderr, /\.venv; .*--setup.* srun /);
+  assert.match(stderr, /\.venv; .*--packages.* srun /);
   const mapped = await map('false ::: a b', context.env);
-  assert.equal(mapped.stderr.match(/\.venv; .*--setup.* srun /g)?.length, 1);
+  assert.equal(mapped.stderr.match(/\.venv; .*--packages.* srun /g)?.length, 1);
   assert.match(mapped.stderr, /2 of 2 failed; retry them/);
 });
 

@@ -24,7 +24,6 @@ import { taskInputOf } from '../tasks/pipelines.ts';
 import { prepareSpec } from '../tasks/prepare-spec.ts';
 import type { RunOptions } from '../tasks/spec.ts';
 import { runJobArray, submit } from './actions.ts';
-import { correctedMap } from './corrected-map.ts';
 import { type ListOptions, readRows, splitArguments } from './lists.ts';
 import { usedExports, withFunctions } from './shell-exports.ts';
 
@@ -105,7 +104,7 @@ export async function map(cli: Cli, words: Words, mapOptions: MapOptions): Promi
   };
   return await submit(cli, { spec: { ...spec, ...outputs }, items, shell: isShell }, options, {
     tagOf,
-    uploadHint: (known) => correctedMap(cli, call, known),
+    call,
   });
 }
 

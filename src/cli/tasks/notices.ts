@@ -92,18 +92,18 @@ export function requeueNotice(
 /** Explains the exit code 127 of a setup command. Returns undefined for any other result. */
 export function setupHint(task: Pick<TaskView, 'reason_code'>): string | undefined {
   if (task.reason_code !== 'setup_failed') return undefined;
-  return 'muster: hint: the setup command cannot use programs in home directories; install the program in /usr/local/bin on the nodes, or upload it with --input';
+  return 'muster: hint: the setup command cannot use programs in home directories; add the program with --packages, or upload it with --input';
 }
 
 /** For a failed task: explains that the caller's active Python environment did not come along. */
 export function environmentHint(
-  { setup, image, mounts }: NonNullable<TaskView['spec']>,
+  { setup, packages, image, mounts }: NonNullable<TaskView['spec']>,
   env: Environment,
 ): string | undefined {
   // Many shells activate conda's base environment at every start.
   const active = env['VIRTUAL_ENV'] || (env['CONDA_DEFAULT_ENV'] !== 'base' && env['CONDA_PREFIX']);
-  if (!active || (setup ?? image ?? mounts) !== undefined) return undefined;
-  return `muster: hint: the task did not run in your environment ${printable(active)}; install its packages with --sync --setup COMMAND, or use it in a shared home with: ${commandName()} srun COMMAND`;
+  if (!active || (setup ?? packages ?? image ?? mounts) !== undefined) return undefined;
+  return `muster: hint: the task did not run in your environment ${printable(active)}; bring its packages with --packages requirements.txt, or use it in a shared home with: ${commandName()} srun COMMAND`;
 }
 
 /** Suggests `sh -c` for a command such as `'ls | wc -l'`. Returns undefined for other commands. */

@@ -88,6 +88,31 @@ export function scanDirectory(directory: string): ScannedDirectory {
   return { root, entries, likelySecrets, skipped };
 }
 
+/** Returns a function that finds the part of a relative path at which `scanDirectory` omits it, if any. */
+export function ignoredPartFinder(directory: string): (path: string) => string | undefined {
+  const top = IgnoreRules.above(textOf(rootOf(directory).real));
+  return (path) => {
+    let rules = top;
+    let prefix = '';
+    for (const name of path.split('/')) {
+      const fileOf = (file: string) => Buffer.from(posix.join(directory, prefix, file));
+      rules = rules.inside(prefix, fileOf);
+      const entry = prefix + name;
+      const isDirectory = statSync(posix.join(directory, entry), {
+        throwIfNoEntry: false,
+      })?.isDirectory();
+      if (rules.verdict(isDirectory ? `${entry}/` : entry) === 'ignored') return entry;
+      prefix = `${entry}/`;
+    }
+    return undefined;
+  };
+}
+
+/** Whether the name of a file suggests that it holds credentials. */
+export function hasSecretName(path: string): boolean {
+  return secretFile.test(path) || possibleSecretFile.test(path);
+}
+
 /**
  * Lists a directory without ignore rules, and with the modes of its files. A symbolic link stays a link if
  * its target is inside the directory, and is otherwise followed. Throws like `scanDirectory`.
