@@ -1,6 +1,6 @@
-"""Builds a package index, a conda channel and a download of Python in the current directory, for python-packages.test.ts.
+"""Builds a package index and a conda channel in the current directory, for python-packages.test.ts.
 
-Arguments: the URL of the directory, the uv executable, a conda environment with Python, and micromamba's root prefix.
+Arguments: micromamba's root prefix, and the conda environments whose packages the channel has.
 """
 
 import importlib.metadata
@@ -8,12 +8,10 @@ import importlib.util
 import json
 import os
 import pathlib
-import platform
 import sys
-import tarfile
 import zipfile
 
-url, uv, prefix, root = sys.argv[1], *map(pathlib.Path, sys.argv[2:])
+root, *prefixes = map(pathlib.Path, sys.argv[1:])
 
 
 def wheel(name, version, files, requires=()):
@@ -43,30 +41,20 @@ for version in (1, 2):
     wheel("shop-lib", version, {"shop.py": f"import dep\nversions = {version}, dep.version"}, ["dep"])
 wheel("private", 1, {"private.py": "word = 'local'"})
 os.rename("simple/private", "private")
-wheel("uv", 1, {"uv-1.data/scripts/uv": uv})
+wheel("private", 1, {"private.py": "word = 'public'"})
 for name in ("cloudpickle", "joblib", "numpy", "threadpoolctl"):
     repack(name, name)
 repack("scipy", "scipy", ["numpy"])
 repack("scikit-learn", "sklearn", ["joblib", "scipy", "threadpoolctl"])
 
-records = [json.loads(path.read_text()) for path in prefix.glob("conda-meta/*.json")]
+paths = {path.name: path for prefix in prefixes for path in prefix.glob("conda-meta/*.json")}
+records = [json.loads(path.read_text()) for path in paths.values()]
 for subdir in {"noarch", *(record["subdir"] for record in records)}:
-    os.makedirs(f"conda/{subdir}")
+    os.makedirs(f"conda-forge/{subdir}")
     index = {"packages": {}, "packages.conda": {}}
     for record in (each for each in records if each["subdir"] == subdir):
-        os.symlink(next(root.rglob(record["fn"])), f"conda/{subdir}/{record['fn']}")
+        os.symlink(next(root.rglob(record["fn"])), f"conda-forge/{subdir}/{record['fn']}")
         fields = ("name", "version", "build", "build_number", "depends", "noarch", "sha256", "size", "subdir")
         section = "packages.conda" if record["fn"].endswith(".conda") else "packages"
         index[section][record["fn"]] = {field: record[field] for field in fields if record.get(field) is not None}
-    pathlib.Path(f"conda/{subdir}/repodata.json").write_text(json.dumps(index))
-
-with tarfile.open("python.tar.gz", "w:gz", compresslevel=0) as archive:
-    for name in ("bin", "lib"):
-        archive.add(prefix / name, f"python/{name}")
-version = next(record["version"] for record in records if record["name"] == "python")
-download = {
-    **dict(zip(("major", "minor", "patch"), map(int, version.split(".")))),
-    **{"name": "cpython", "os": "linux", "libc": "gnu", "arch": {"family": platform.machine()}},
-    "url": f"{url}/python.tar.gz",
-}
-pathlib.Path("pythons.json").write_text(json.dumps({f"cpython-{version}-linux-{platform.machine()}-gnu": download}))
+    pathlib.Path(f"conda-forge/{subdir}/repodata.json").write_text(json.dumps(index))

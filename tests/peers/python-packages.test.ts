@@ -1,6 +1,6 @@
 /**
- * Tests `packages=` of the Python client with the real uv, pip and micromamba. A server on the test LAN
- * stands in for PyPI, conda-forge and uv's downloads of Python. The nodes have no uv.
+ * Tests Python packages, from the Python client and from the CLI, with the real uv and micromamba. A server
+ * on the test LAN stands in for PyPI and conda-forge. Of the nodes, only `one` has its own uv.
  */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
@@ -32,16 +32,15 @@ const skip =
 /** Debian 12 and 13 have other versions. */
 const otherVersion = '3.12';
 
-/** Empties /usr/local/bin but for micromamba, and opens TUN. Arguments: micromamba, a scratch path. */
+/** Replaces /usr/local/bin, and opens TUN. Arguments: a scratch path, and the programs to keep. */
 const prepareNode = `
-mkdir -m 755 "$2"; cp "$1" "$2"; mount --bind "$2" /usr/local/bin
+bin=$1; shift; mkdir -m 755 "$bin"; cp "$@" "$bin"; mount --bind "$bin" /usr/local/bin
 mkdir -p /dev/net; mount -t tmpfs -o mode=755 tun /dev/net; mknod -m 666 /dev/net/tun c 10 200`;
 
 /** Prints the results of a local call, a map and an executor. The last two must share an environment. */
 const program = `
 import ast, os, sys, muster, shop
 packages = ast.literal_eval(sys.argv[1])
-env = {"UV_PYTHON_DOWNLOADS_JSON_URL": os.environ["INDEX"] + "/pythons.json"}
 def describe(_):
     import private
     return sys.version_info[:2], shop.versions, private.word
@@ -50,9 +49,9 @@ def built_at(_):
 print(describe(0))
 with muster.connect() as cluster:
     options = {"packages": packages, "on": "one"}
-    print(*cluster.map(describe, [0], env=env, **options))
-    first = cluster.remote(built_at, env=env, **options)(0)
-    with cluster.executor(1, env={**env, "SEED": "1"}, **options) as pool:
+    print(*cluster.map(describe, [0], **options))
+    first = cluster.remote(built_at, **options)(0)
+    with cluster.executor(1, env={"SEED": "1"}, **options) as pool:
         print(pool.submit(describe, 0).result())
         assert pool.submit(os.getenv, "SEED").result() == "1"
         assert pool.submit(built_at, 0).result() == first, "the environment was rebuilt"
@@ -74,6 +73,8 @@ const cases = [
     prepare: `${withPip}; uv pip freeze >requirements.txt`,
   },
   { name: 'a list', packages: ['shop-lib', localWheel], prepare: withPip },
+  // The index has an unrelated package of the same name and version.
+  { name: 'a list with a private package', packages: ['shop-lib', 'private'], prepare: withPip },
   {
     name: 'a list, with a version of Python that the node lacks',
     packages: ['shop-lib', localWheel],
@@ -83,7 +84,7 @@ const cases = [
     name: 'an environment.yml',
     packages: 'environment.yml',
     prepare: `PYTHON=$OTHER_PYTHON; ${withPip}
-      printf '%s\\n' "channels: [$INDEX/conda]" dependencies: '- pip' '- pip:' '  - shop-lib==1' \
+      printf '%s\\n' "channels: [conda-forge]" dependencies: '- pip' '- pip:' '  - shop-lib==1' \
         '  - dep==1' '  - ./${localWheel}' '  - muster-client==0.1.0' >environment.yml`,
   },
 ];
@@ -101,10 +102,27 @@ describe('packages for Python functions', { skip }, () => {
       join(server.directory, name),
     );
     assert.ok(uv && micromamba && prefix && root && files && bin);
-    const create = ['create', '-qy', '-r', root, '-p', prefix, '-c', 'conda-forge'];
-    execFileSync(micromamba, [...create, `python=${otherVersion}`, 'pip']);
+    const create = (path: string, version: string) =>
+      execFileSync(micromamba, [
+        'create',
+        '-qy',
+        '-r',
+        root,
+        '-p',
+        path,
+        '-c',
+        'conda-forge',
+        `python=${version}`,
+        'pip',
+        'uv',
+      ]);
+    create(prefix, otherVersion);
+    create(
+      `${prefix}-system`,
+      /3\.\d+/.exec(String(execFileSync('/usr/bin/python3', ['-V'])))?.[0] ?? '3',
+    );
     await mkdir(files);
-    const build = [join(import.meta.dirname, 'package-index.py'), url, uv, prefix, root];
+    const build = [join(import.meta.dirname, 'package-index.py'), root, prefix, `${prefix}-system`];
     execFileSync('/usr/bin/python3', build, { cwd: files });
     server.start('python3', ['-m', 'http.server'], { cwd: files, isLongRunning: true });
     await until('the index responds', () => server.expect('curl', '-sf', '--noproxy', '*', url));
@@ -115,14 +133,20 @@ describe('packages for Python functions', { skip }, () => {
     });
     const prepare = async (machine: Machine) => {
       const scratch = join(machine.directory, 'local-bin');
-      await machine.expect('sh', '-ec', prepareNode, 'sh', micromamba, scratch);
+      const programs = machine.name === 'one' ? [micromamba, uv] : [micromamba];
+      await machine.expect('sh', '-ec', prepareNode, 'sh', scratch, ...programs);
     };
-    [node] = await bed.cluster(['one', 'two'], {}, ({ machine }) => prepare(machine));
+    [node] = await bed.cluster(
+      ['one', 'two'],
+      { env: { CONDA_CHANNEL_ALIAS: url } },
+      ({ machine }) => prepare(machine),
+    );
     laptop = await bed.machine('laptop');
     await prepare(laptop);
     env = {
       PATH: `${bin}:/usr/bin:/bin`,
       INDEX: url,
+      CONDA_CHANNEL_ALIAS: url,
       PIP_INDEX_URL: `${url}/simple`,
       UV_DEFAULT_INDEX: `${url}/simple`,
       UV_CACHE_DIR: join(server.directory, 'uv-cache'),
@@ -151,6 +175,59 @@ describe('packages for Python functions', { skip }, () => {
       assert.match(local, /\(1, 1\), 'local'/);
       assert.deepEqual(remote, [local, local]);
     });
+
+  /** Runs shell commands in a new project, and resolves with their output. */
+  async function runInShell(files: Readonly<Record<string, string>>, script: string) {
+    const cwd = join(node.machine.directory, `project ${count++}`);
+    writeTree(cwd, files);
+    const options = { cwd, env: { ...node.env, ...env } };
+    const result = await node.machine.execute(
+      'sh',
+      ['-ec', `cp -r "$WHEELS" wheels; ${script}`],
+      options,
+    );
+    assert.equal(result.exitCode, 0, result.stderr);
+    return result.stdout.trim().split('\n');
+  }
+
+  const report =
+    'import sys, shop, private\nprint(sys.version_info[:2], shop.versions, private.word)';
+  for (const { name, packages, prepare } of cases.filter((it) => typeof it.packages === 'string'))
+    test(`a command with ${name} gives the result of a local run on both nodes`, async () => {
+      const remote = (on: string) =>
+        `muster run --on ${on} --sync --packages ${String(packages)} -- python3 report.py`;
+      const script = `${prepare}\n.venv/bin/python report.py; ${remote('one')}; ${remote('two')}`;
+      const [local = '', ...others] = await runInShell(
+        { 'report.py': report, '.gitignore': '.venv' },
+        script,
+      );
+      assert.match(local, /\(1, 1\) local/);
+      assert.deepEqual(others, [local, local]);
+    });
+
+  test('the code of an editable project comes with the task', async () => {
+    const files = {
+      'pyproject.toml': '[project]\nname = "app"\nversion = "1"\ndependencies = ["dep==1"]\n',
+      'requirements.txt': '-e .\n',
+      'src/app.py': 'import dep, os\nprint("first", os.stat(dep.__file__).st_mtime)',
+    };
+    const run = 'muster run --on one --sync --packages requirements.txt -- python3 -m app';
+    const [first = '', second] = await runInShell(
+      files,
+      `${run}; sed -i s/first/second/ src/app.py; ${run}`,
+    );
+    assert.equal(second, first.replace('first', 'second'));
+  });
+
+  test('a node that installs later gets the versions of the first, from the index of uv.toml', async () => {
+    const files = { 'uv.toml': `[[index]]\nurl = "${env['INDEX']}/simple"\ndefault = true\n` };
+    const run = (on: string) =>
+      `muster run --on ${on} --packages pip:dep -- python3 -c 'import dep; print(dep.version)'`;
+    const newest = '"$WHEELS"/../simple/dep/dep-2-py3-none-any.whl';
+    const script = `unset UV_DEFAULT_INDEX PIP_INDEX_URL
+      mv ${newest} .; ${run('one')} || true; mv dep-2* ${newest}; ${run('two')}`;
+    assert.deepEqual(await runInShell(files, script), ['1', '1']);
+  });
 
   test("the README's example works", async () => {
     const example = (await codeBlocks('README.md')).find(({ language }) => language === 'python');
@@ -193,6 +270,6 @@ with muster.connect() as cluster:
     assert.match(output, /^ModuleNotFoundError .*node "two".*packages=\["shop-lib"\]/m);
     assert.match(output, /^AttributeError .*node "two".*dep 2 instead of 1/m);
     assert.match(output, /^MusterError .*node "two".*muster logs \w+[^]*no-such-package/m);
-    assert.match(output, /cannot get uv from the package index.*UV_DEFAULT_INDEX/);
+    assert.match(output, /cannot install the packages: .*127\.0\.0\.1:9/);
   });
 });

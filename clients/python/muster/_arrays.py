@@ -7,7 +7,8 @@ import uuid
 from typing import Any, Iterable, Iterator, Literal, Optional, Sequence
 
 from ._api import Api, MusterError, segment
-from ._options import LocalPath, NamedTaskOptions, Unpack, command_of, list_of, spec_of
+from ._options import LocalPath, NamedTaskOptions, Unpack, command_of, list_of
+from ._packages import spec_of
 from ._tasks import ENDED, Task
 
 JobArrayState = Literal["queued", "running", "completed", "failed", "cancelled"]

@@ -27,7 +27,7 @@ from ._dispatch import Calls
 from ._executor import Executor
 from ._functions import Functions
 from ._memory import Memory, MemoryNode, Region
-from ._options import FunctionOptions, LocalPath, NamedTaskOptions, Unpack
+from ._options import LocalPath, NamedTaskOptions, Unpack
 from ._packages import worker_spec_of
 from ._pickles import Scope, UnpicklableError
 from ._services import Services
@@ -188,7 +188,7 @@ class Client:
         workers: Optional[int] = None,
         return_exceptions: bool = False,
         progress: Optional[Callable[[int], Any]] = None,
-        **options: Unpack[FunctionOptions],
+        **options: Unpack[NamedTaskOptions],
     ) -> Iterator[_Result]:
         """Like the built-in ``map``, but runs the calls on the cluster.
 
@@ -221,7 +221,7 @@ class Client:
         call = partial(function, *arguments, **named)
         return Calls(self._functions, call, [()], {}, workers=1).result()
 
-    def remote(self, function: Callable[..., _Result], /, **options: Unpack[FunctionOptions]) -> Callable[..., _Result]:
+    def remote(self, function: Callable[..., _Result], /, **options: Unpack[NamedTaskOptions]) -> Callable[..., _Result]:
         """Returns a function that is like ``run``, with options: ``cluster.remote(train, gpus=1)(epochs=3)``."""
 
         def call(*arguments: Any, **named: Any) -> _Result:
@@ -236,7 +236,7 @@ class Client:
         *,
         initializer: Optional[Callable[..., Any]] = None,
         initargs: Iterable[Any] = (),
-        **options: Unpack[FunctionOptions],
+        **options: Unpack[NamedTaskOptions],
     ) -> Executor:
         """Returns a ``concurrent.futures.Executor``. It starts workers as it needs them, each with the options.
 
@@ -248,7 +248,7 @@ class Client:
         scope = Scope(bool(spec.get("allow_untrusted")), inherits=True, initializer=initialize)
         return Executor(self._functions, spec, scope, count)
 
-    def joblib_backend(self, **options: Unpack[FunctionOptions]) -> ContextManager[Any]:
+    def joblib_backend(self, **options: Unpack[NamedTaskOptions]) -> ContextManager[Any]:
         """Returns a context manager in which joblib, and therefore scikit-learn's ``n_jobs``, uses the cluster.
 
         ``n_jobs`` is the number of workers, each with the options. Its default becomes -1, the cluster's CPU count.

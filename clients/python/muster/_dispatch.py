@@ -40,6 +40,8 @@ _BUFFERED_BATCHES_MAX = 1000
 _CRASHES_MAX = 3
 #: Limit on consecutive workers that exit before the client can connect.
 _START_FAILURES_MAX = 3
+#: The causes of a failed start that another worker on the same node would meet again.
+_LASTING_FAILURES = ("packages_failed", "setup_failed")
 #: How long a call that has failed to load waits for room on another node, before it fails.
 _ALTERNATIVE_SECONDS = 30.0
 #: A setup command that takes longer than this is reported on stderr.
@@ -186,7 +188,7 @@ class Dispatcher(abc.ABC):
                     continue
                 failures += 1
                 error, node = worker.start_error(exited), worker.task.get("node")
-                is_final = failures >= _START_FAILURES_MAX or worker.task.get("reason_code") == "setup_failed"
+                is_final = failures >= _START_FAILURES_MAX or worker.task.get("reason_code") in _LASTING_FAILURES
                 if is_final and node and worker.task["state"] == "failed":
                     failures, self._start_errors[node] = 0, error
                     is_final = not self._avoided.add(node, error)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from typing import Iterable, Optional
 
@@ -22,6 +23,20 @@ def version_of(name: str) -> Optional[str]:
         return metadata.version(name).partition("+")[0]
     except metadata.PackageNotFoundError:
         return None
+
+
+def origin_of(name: str) -> Optional[str]:
+    """Returns the URL of an installed distribution that did not come from an index (PEP 610)."""
+    from importlib import metadata
+
+    distribution = metadata.distribution(name)
+    record = json.loads(distribution.read_text("direct_url.json") or "{}")
+    # The record of a conda package names a directory of the machine that built it.
+    if "url" not in record or (distribution.read_text("INSTALLER") or "").strip() == "conda":
+        return None
+    vcs = record.get("vcs_info")
+    url = f"{vcs['vcs']}+{record['url']}@{vcs['commit_id']}" if vcs else str(record["url"])
+    return url + (f"#subdirectory={record['subdirectory']}" if "subdirectory" in record else "")
 
 
 def dependencies_of(requirements: Iterable[str]) -> set[str]:

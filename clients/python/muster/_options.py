@@ -65,6 +65,9 @@ class TaskOptions(TypedDict, total=False):
     preemptible: bool
     #: Hides the command, logs and outputs from other submitters.
     private: bool
+    #: The packages that each node installs: the path of a ``uv.lock``, ``requirements.txt`` or ``environment.yml``, or a
+    #: list. In a list, a bare name means this program's version of a Python package, and ``conda:NAME`` is from conda-forge.
+    packages: Union[LocalPath, Iterable[str]]
     #: A shell command that builds an environment, which each node caches.
     setup: str
     allow_untrusted: bool
@@ -82,12 +85,6 @@ class TaskOptions(TypedDict, total=False):
 
 class NamedTaskOptions(TaskOptions, total=False):
     name: str
-
-
-class FunctionOptions(NamedTaskOptions, total=False):
-    #: The packages that each node installs for the workers: the path of a ``uv.lock``, ``requirements.txt`` or
-    #: ``environment.yml``, or a list of requirements, in which a bare name means the version of this program.
-    packages: Union[LocalPath, Iterable[str]]
 
 
 def _bytes_of(size: str) -> int:

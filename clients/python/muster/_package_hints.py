@@ -76,7 +76,7 @@ def _remedy(names: list[str], needed: set[str], packages: Any) -> str:
     if packages is None and (file := _dependency_file(names[0])):
         return f"pass packages={json.dumps(file)}, or install it with setup="
     # The environment has no other packages, so the list must cover the whole function.
-    by_name = {normalised(name[1]) if (name := NAME.match(it)) else it: it for it in map(os.fspath, packages or ())}
+    by_name = {normalised(name[1]) if (name := NAME.match(it.removeprefix("pip:"))) else it: it for it in map(os.fspath, packages or ())}
     wanted = needed.union(names)
     kept = [line for name, line in by_name.items() if name not in names]
     added = wanted - dependencies_of(wanted) or wanted

@@ -1,77 +1,26 @@
-"""The environment of function workers. ``packages`` becomes inputs and a setup command that runs uv or micromamba."""
+"""The option ``packages``, which becomes inputs and the spec's field of that name, and the command of workers."""
 
 from __future__ import annotations
 
-import configparser
 import copy
 import io
 import os
-import re
 import shlex
 import sys
 from pathlib import Path
 from typing import Any, Mapping
-from urllib.parse import urlsplit
 
-from . import _inputs
+from . import _inputs, _options
 from ._api import Api, MusterError
-from ._credentials import xdg_directory
 from ._files import escape, upload_blob
-from ._options import spec_of
-from ._requirements import DIRECTORY, ROOT, DependencyFiles, remote_path
+from ._indexes import INDEX_VARIABLE, Indexes, indexes_for
+from ._requirements import ROOT, DependencyFiles, names_in, remote_path
 
 _VERSION = "{}.{}".format(*sys.version_info[:2])
-_ENVIRONMENT = f"{ROOT}/env"
+#: The directory of the inputs that an installation sees in ``ROOT``.
+_INPUTS = ".muster-packages"
 #: Shell assignments that only the worker sees. A setup command does not depend on variables with this prefix.
 _EXPORTS = "MUSTER_WORKER_EXPORTS"
-#: The variables that stay in the task's ``env``, because installers or the node itself read them.
-_TASK_VARIABLE = re.compile(
-    r"(UV|PIP|CONDA|MAMBA|SSL_CERT|GIT|MUSTER)_.*|.*_(PROXY|CA_BUNDLE|VISIBLE_DEVICES)|PATH|\d.*|.*\W.*", re.I | re.A
-)
-#: For each setting of pip, the variables that hold it, in order of precedence.
-_INDEX_VARIABLES = {
-    "index-url": ("UV_DEFAULT_INDEX", "UV_INDEX_URL", "PIP_INDEX_URL"),
-    "extra-index-url": ("UV_EXTRA_INDEX_URL", "PIP_EXTRA_INDEX_URL"),
-}
-
-#: Makes uv and pip use the same indexes.
-_PREAMBLE = """set -e
-index=${UV_DEFAULT_INDEX:-${UV_INDEX_URL:-$PIP_INDEX_URL}}
-: "${index:=$(python3 -m pip config get global.index-url 2>/dev/null || true)}"
-[ -z "$index" ] || export UV_DEFAULT_INDEX="$index" PIP_INDEX_URL="$index"
-extra=${UV_EXTRA_INDEX_URL:-$PIP_EXTRA_INDEX_URL}
-[ -z "$extra" ] || export UV_EXTRA_INDEX_URL="$extra" PIP_EXTRA_INDEX_URL="$extra"
-# Unlike uv, pip ignores an index without TLS unless its host is also named.
-for url in $index $extra $(cat index.txt); do
-  case $url in http://*) host=${url#http://}; host=${host%%/*}; export PIP_TRUSTED_HOST="$PIP_TRUSTED_HOST ${host##*@}" ;; esac
-done
-[ -z "$PIP_FIND_LINKS" ] || export UV_FIND_LINKS="${UV_FIND_LINKS:-$(printf %s "$PIP_FIND_LINKS" | tr ' ' ,)}"
-"""
-
-#: Gets uv from the project's index or the default one, unless the node has it. Nodes do not keep ``.cache/pip``.
-_WITH_UV = f"""
-if ! command -v uv >/dev/null; then
-  tools=/work/.cache/pip/tools python=python3
-  python3 -m pip --version >/dev/null 2>&1 || {{ python3 -m venv $tools/venv >/dev/null 2>&1 && python=$tools/venv/bin/python; }} || {{
-    echo 'this node has neither uv nor pip; run `sudo muster setup` on it, or install uv in /usr/local/bin'
-    exit 127
-  }}
-  get_uv() {{ $python -m pip install --quiet --disable-pip-version-check --retries 2 --only-binary uv --target $tools/uv "$@" uv; }}
-  {{ [ -s index.txt ] && get_uv -r index.txt; }} || get_uv || {{
-    echo 'this node cannot get uv from the package index; to choose another index, pass env={{"UV_DEFAULT_INDEX": url}}'
-    exit 1
-  }}
-  PATH=$tools/uv/bin:$PATH
-fi
-export UV_PYTHON_INSTALL_DIR={ROOT}/python UV_PROJECT_ENVIRONMENT={_ENVIRONMENT} UV_COMPILE_BYTECODE=1
-"""
-
-_WITH_MICROMAMBA = """
-command -v micromamba >/dev/null || {
-  echo 'a conda environment requires micromamba; install it in /usr/local/bin on this node'
-  exit 127
-}
-"""
 
 
 class WorkerSpec(dict):  # type: ignore[type-arg]
@@ -81,14 +30,15 @@ class WorkerSpec(dict):  # type: ignore[type-arg]
 
 
 def worker_command(spec: Mapping[str, Any]) -> list[str]:
-    """Starts the interpreter that the setup command has built, or else the node's, preferably of this version."""
+    """Starts the interpreter of the setup command or of the packages, or else the node's, preferably of this version."""
     start = '-c "$MUSTER_WORKER"'
     steps = [f'eval "${_EXPORTS}"; unset {_EXPORTS}']
     if "setup" in spec:
         built = f'[ -x "$bin/python" ] && PATH="$bin:$PATH" exec "$bin/python" {start}'
-        steps.append(f'for bin in {_ENVIRONMENT}/bin "$PWD/.venv/bin" "$PWD/env/bin"; do {built}; done')
-    steps += [f"command -v python{_VERSION} >/dev/null && exec python{_VERSION} {start}", f"exec python3 {start}"]
-    return ["sh", "-c", "; ".join(steps)]
+        steps.append(f'for bin in "$PWD/.venv/bin" "$PWD/env/bin"; do {built}; done')
+    if "packages" not in spec:
+        steps.append(f"command -v python{_VERSION} >/dev/null && exec python{_VERSION} {start}")
+    return ["sh", "-c", "; ".join([*steps, f"exec python3 {start}"])]
 
 
 def with_worker_variables(spec: dict[str, Any], variables: Mapping[str, str]) -> dict[str, Any]:
@@ -102,84 +52,72 @@ def with_worker_variables(spec: dict[str, Any], variables: Mapping[str, str]) ->
 
 
 def worker_spec_of(api: Api, options: Mapping[str, Any]) -> dict[str, Any]:
-    """Like ``spec_of``, with the option ``packages``."""
+    """Like ``spec_of``, for a task that needs Python whichever packages it has."""
     packages = options.get("packages")
     if packages is None:
-        return spec_of(api, {**options, "packages": None})
+        return spec_of(api, options)
     packages = packages if isinstance(packages, (str, os.PathLike)) else list(packages)
-    files = DependencyFiles()
-    files.texts[f"{ROOT}/install.sh"] = _PREAMBLE + _install_script(packages, files) + "\n"
-    files.texts[f"{ROOT}/index.txt"] = "\n".join(dict.fromkeys(files.index_options))
-    spec = spec_of(api, {**options, "packages": None})
-    env = spec.get("env", {})
-    # The user's own setup command may read any variable.
-    later = {} if "setup" in spec else {name: env[name] for name in env if not _TASK_VARIABLE.fullmatch(name)}
-    spec["env"] = {**_index_variables(spec), **{name: env[name] for name in env if name not in later}}
-    own = f'\nexport VIRTUAL_ENV={_ENVIRONMENT} PATH="{_ENVIRONMENT}/bin:$PATH"\n{spec["setup"]}' if "setup" in spec else ""
-    spec["setup"] = f"(cd {ROOT} && sh install.sh) || exit" + own
-    complete = WorkerSpec(_with_files(api, spec, files))
-    complete.packages = packages
-    return with_worker_variables(complete, later)
+    spec = WorkerSpec(spec_of(api, {**options, "packages": packages}))
+    spec.packages = packages
+    field = spec["packages"]
+    if "names" in field or field["files"][0].endswith((".yml", ".yaml")):
+        field["names"] = [*field.get("names", []), "conda:python"]
+    return spec
+
+
+def spec_of(api: Api, options: Mapping[str, Any]) -> dict[str, Any]:
+    """Returns a task specification without its command, after uploading the inputs and the dependency files."""
+    packages = options.get("packages")
+    spec = _options.spec_of(api, {**options, "packages": None})
+    if packages is None:
+        return spec
+    files, conda = DependencyFiles(), []
+    if isinstance(packages, (str, os.PathLike)):
+        paths = [_add_file(packages, files)]
+        indexes = _indexes(spec, files.names) if files.uses_index else Indexes({}, [])
+    else:
+        listed = [os.fspath(each) for each in packages]
+        conda = [each for each in listed if each.startswith("conda:")]
+        pip = [each.removeprefix("pip:") for each in listed if each not in conda]
+        indexes = _indexes(spec, names_in(pip)) if pip else Indexes({}, [])
+        paths = [files.add_list(pip)] if pip or not conda else []
+    links = [*filter(None, map(files.add_wheelhouse, indexes.wheelhouses))]
+    links += filter(None, [indexes.variables.get("UV_FIND_LINKS")])
+    spec["env"] = {**indexes.variables, **({"UV_FIND_LINKS": ",".join(links)} if links else {}), **spec.get("env", {})}
+    field = {"names": conda, "files": [escape(_relative(path)) for path in [*paths, *(files.manifests or ())]]}
+    spec["packages"] = {**{name: value for name, value in field.items() if value}, "python": _VERSION}
+    return _with_files(api, spec, files)
+
+
+def _indexes(spec: Mapping[str, Any], names: set[str]) -> Indexes:
+    given = [*spec.get("env", {}), *spec.get("secrets", {}).values()]
+    return Indexes({}, []) if any(map(INDEX_VARIABLE.fullmatch, given)) else indexes_for(names)
+
+
+def _relative(path: str) -> str:
+    return path.removeprefix(f"{ROOT}/")
 
 
 def _with_files(api: Api, spec: dict[str, Any], files: DependencyFiles) -> dict[str, Any]:
-    def relative(path: str) -> str:
-        return DIRECTORY + path.removeprefix(ROOT)
-
-    copies = {relative(path): local for path, local in files.copies.items() if path not in files.texts}
+    copies = {f"{_INPUTS}/{_relative(path)}": local for path, local in files.copies.items() if path not in files.texts}
     inputs, directories = _inputs.upload(api, copies)
     for path, text in files.texts.items():
-        inputs.append({"path": escape(relative(path)), **upload_blob(api, io.BytesIO(text.encode()))})
+        inputs.append({"path": escape(f"{_INPUTS}/{_relative(path)}"), **upload_blob(api, io.BytesIO(text.encode()))})
     added = {"inputs": inputs, "input_directories": directories}
     return {**spec, **{field: [*spec.get(field, []), *entries] for field, entries in added.items() if entries}}
 
 
-def _install_script(packages: Any, files: DependencyFiles) -> str:
-    """Returns the commands that build the environment, and adds what they read to ``files``."""
-    if not isinstance(packages, (str, os.PathLike)):
-        return _pip_install(files.add_list(map(os.fspath, packages)), files)
-    path = Path(os.path.abspath(packages))
-    if not (path.name == "uv.lock" or path.suffix in (".txt", ".in", ".yml", ".yaml")):
-        message = f"packages={os.fspath(packages)!r} is not a uv.lock, requirements.txt or environment.yml"
-        suggestion = "export it as a requirements.txt" if path.is_file() else f"use packages={[os.fspath(packages)]!r}"
-        raise MusterError("INVALID_ARGUMENT", message, None, suggestion)
-    enter = f"cd {shlex.quote(remote_path(path.parent))}\n"
+def _add_file(given: Any, files: DependencyFiles) -> str:
+    """Adds a dependency file and what it needs to ``files``. Returns its path on the node."""
+    path = Path(os.path.abspath(given))
     if path.name == "uv.lock":
-        omitted = "".join(f" --no-install-package {shlex.quote(name)}" for name in files.add_lock(path))
-        return f"{_WITH_UV}{enter}uv sync --frozen --no-dev --all-packages --python {_VERSION}{omitted}"
-    if path.suffix in (".yml", ".yaml"):
+        files.add_lock(path)
+    elif path.suffix in (".yml", ".yaml"):
         files.add_conda_environment(path)
-        create = f"micromamba create --yes --prefix {_ENVIRONMENT} --file {shlex.quote(path.name)} python={_VERSION}"
-        return _WITH_MICROMAMBA + enter + create
-    files.add_requirements(path)
-    return _pip_install(remote_path(path), files)
-
-
-def _pip_install(requirements: str, files: DependencyFiles) -> str:
-    sources = "".join(f" -r {shlex.quote(path)}" for path in [requirements, *(files.manifests or ())])
-    return (
-        f"{_WITH_UV}uv venv --no-project --python {_VERSION} {_ENVIRONMENT}\n"
-        f"uv pip install ${{PIP_NO_INDEX:+--no-index}} --python {_ENVIRONMENT}{sources}"
-    )
-
-
-def _index_variables(spec: Mapping[str, Any]) -> dict[str, str]:
-    """Returns the indexes that pip or uv uses on this machine, unless the options name one."""
-    given = {*spec.get("env", {}), *spec.get("secrets", {}).values()}
-    if any(given.intersection(names) for names in _INDEX_VARIABLES.values()):
-        return {}
-    config = configparser.RawConfigParser(strict=False)
-    user = [os.path.expanduser("~/.pip/pip.conf"), xdg_directory("CONFIG", "~/.config") + "/pip/pip.conf"]
-    config.read(["/etc/pip.conf", *user, f"{sys.prefix}/pip.conf", os.environ.get("PIP_CONFIG_FILE", "")])
-    found = {}
-    for setting, names in _INDEX_VARIABLES.items():
-        values = [*map(os.environ.get, names), *(config.get(it, setting, fallback="") for it in ("install", "global"))]
-        urls = [url for url in next(filter(None, values), "").split() if url.startswith("http")]
-        for url in map(urlsplit, urls):
-            if url.username:
-                message = f"the URL of the package index {url.hostname} contains a login, which is not sent to nodes"
-                suggestion = f'store the URL with `muster secrets set index`, and pass secrets={{"index": "{names[0]}"}}'
-                raise MusterError("FAILED_PRECONDITION", message, None, suggestion)
-        if urls:
-            found[names[0]] = " ".join(urls)
-    return found
+    elif path.suffix in (".txt", ".in"):
+        files.add_requirements(path)
+    else:
+        message = f"packages={os.fspath(given)!r} is not a uv.lock, requirements.txt or environment.yml"
+        suggestion = "export it as a requirements.txt" if path.is_file() else f"use packages={[os.fspath(given)]!r}"
+        raise MusterError("INVALID_ARGUMENT", message, None, suggestion)
+    return remote_path(path)

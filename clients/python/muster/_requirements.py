@@ -12,13 +12,13 @@ from pathlib import Path
 from typing import Iterable, Optional
 from urllib.parse import quote, unquote, urlsplit
 
-from ._distributions import NAME, dependencies_of, normalised, version_of
+from ._api import MusterError
+from ._distributions import NAME, dependencies_of, normalised, origin_of, version_of
 from ._scan import scan
 
-#: The directory in a worker's working directory that holds the dependency files and the environment.
-DIRECTORY = ".muster-packages"
-ROOT = f"/work/{DIRECTORY}"
-_FILES = f"{ROOT}/files"
+#: The directory in which an installation finds its files.
+ROOT = "/opt/muster-packages/files"
+_FILES = f"{ROOT}/local"
 
 #: Workers receive this client as source, and no index has it.
 _CLIENT = re.compile(r"(^|[/=])muster[-_]client(?![\w.-])|(^|/)muster_client-[^/]*\.whl", re.I)
@@ -29,7 +29,6 @@ _REFERENCE = re.compile(
     r"(?P<head>(?P<option>-[rcefi]|--[a-z-]+)[\s=]*|[\w.-]+\s*(\[[^\]]*\])?\s*@\s*|)"
     r"""(?P<path>"[^"]+"|'[^']+'|[^\s;\[]+)(?P<tail>.*)"""
 )
-_INDEX_OPTION = re.compile(r"-[if]|--(index-url|extra-index-url|find-links|no-index|trusted-host)")
 
 
 def remote_path(path: Path) -> str:
@@ -44,29 +43,66 @@ def _local_path(text: str, base: Path) -> Optional[Path]:
     return path if "://" not in text and os.path.exists(path) else None
 
 
+def names_in(requirements: Iterable[str]) -> set[str]:
+    """Returns the packages that the requirements name, and their installed dependencies."""
+    matches = [match for match in map(NAME.match, requirements) if match]
+    return {normalised(match[1]) for match in matches} | dependencies_of(match[0] for match in matches)
+
+
+def _pin(name: str, version: Optional[str]) -> str:
+    """Returns what follows the name of an installed package in a requirement for the same package."""
+    url = origin_of(name)
+    if url is None or _CLIENT.search(name):
+        return f"=={version}"
+    if url.startswith("file:") and _local_path(url, Path.cwd()) is None:
+        message = f"the package {name} was installed from {unquote(urlsplit(url).path)}, which no longer exists"
+        details = "an index could have an unrelated package of that name"
+        raise MusterError("FAILED_PRECONDITION", message, details, "list the path or URL of its wheel in packages")
+    return f" @ {url}"
+
+
 class DependencyFiles:
     """Collects the files that an installer needs, by their paths on the node."""
 
     def __init__(self) -> None:
         self.copies: dict[str, Path] = {}
         self.texts: dict[str, str] = {}
-        #: The options with which pip would use the project's index.
-        self.index_options: list[str] = []
+        #: Whether a package comes from a Python index that the files need not name.
+        self.uses_index = False
         #: The editable projects of which only the dependencies are installed. None if the installer cannot do that.
         self.manifests: Optional[list[str]] = []
 
+    @property
+    def names(self) -> set[str]:
+        """The words of the files, which include the names of their packages."""
+        return {normalised(word) for text in self.texts.values() for word in re.findall(r"[\w.-]+", text)}
+
+    def add_wheelhouse(self, directory: Path) -> Optional[str]:
+        """Adds the archives that the files name. Returns the directory's path on the node, if there are any."""
+        names, paths = self.names, sorted(directory.iterdir())
+        archives = [it for it in paths if it.name.endswith(_ARCHIVES) and not _CLIENT.search(it.name)]
+        wanted = [it for it in archives if normalised(re.split(r"-\d", it.name)[0]) in names]
+        self.copies.update({remote_path(it): it for it in wanted})
+        return f"file://{quote(remote_path(directory))}" if wanted else None
+
     def add_list(self, requirements: Iterable[str]) -> str:
-        """Pins each bare name and its dependencies to the installed versions. Returns the path of the new file."""
+        """Pins each bare name and its dependencies to the installed versions. Returns the path of the new file.
+
+        A package that was not installed from an index comes from the same file or URL, because an index could have an
+        unrelated package of that name. Raises MusterError if its file no longer exists.
+        """
         lines, bare, explicit = [], [], set()
         for line in requirements:
             match = NAME.match(line := line.strip())
             if match and match[0] == line and not _CLIENT.search(line) and (version := version_of(match[1])):
                 bare.append(line)
-                line += f"=={version}"
+                line += _pin(match[1], version)
             elif match:
                 explicit.add(normalised(match[1]))
             lines.append(self._requirement(line, Path.cwd()))
-        constraints = [f"{name}=={version_of(name)}\n" for name in sorted(dependencies_of(bare) - explicit)]
+        needed = {name: _pin(name, version_of(name)) for name in sorted(dependencies_of(bare) - explicit)}
+        lines += [self._requirement(name + pin, Path.cwd()) for name, pin in needed.items() if not pin.startswith("==")]
+        constraints = [f"{name}{pin}\n" for name, pin in needed.items() if pin.startswith("==")]
         self.texts[f"{ROOT}/constraints.txt"] = "".join(constraints)
         self.texts[f"{ROOT}/requirements.txt"] = "\n".join([*lines, "-c constraints.txt\n"])
         return f"{ROOT}/requirements.txt"
@@ -75,7 +111,7 @@ class DependencyFiles:
         """``base`` is the directory in which the installer runs. By default it is that of the file."""
         if remote_path(path) in self.texts:
             return
-        self.texts[remote_path(path)] = ""
+        self.texts[remote_path(path)], self.uses_index = "", True
         content = path.read_bytes()
         # PowerShell redirects the output of `pip freeze` as UTF-16.
         text = content.decode("utf-16" if content[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig")
@@ -94,27 +130,24 @@ class DependencyFiles:
 
         self.manifests = None
         item = re.compile(r"""^([ \t]*- +)(["']?)(.+?)\2[ \t]*(?: #.*)?$""", re.M)
-        self.texts[remote_path(path)] = item.sub(rewrite, path.read_text("utf-8"))
+        text = path.read_text("utf-8")
+        self.uses_index = bool(re.search(r"^\s*- +pip:", text, re.M))
+        self.texts[remote_path(path)] = item.sub(rewrite, text)
 
-    def add_lock(self, path: Path) -> list[str]:
-        """Returns the packages that must not be installed, because workers receive their modules as source."""
-        lock, base, omitted = path.read_text("utf-8"), path.parent, ["muster-client"]
+    def add_lock(self, path: Path) -> None:
+        """Omits editable projects, because workers receive their modules as source."""
+        lock, base = path.read_text("utf-8"), path.parent
         sources = re.findall(r'^name = "(.+)"\n(?:version = .*\n)?source = \{ (\w+) = "([^"]+)"', lock, re.M)
         settings = {each: each.read_text("utf-8") for each in (base / "pyproject.toml", base / "uv.toml") if each.exists()}
         links = re.findall(r"^find-links\s*=\s*\[(.*?)\]", "\n".join(settings.values()), re.M | re.S)
         sources += [("", "registry", text) for text in re.findall(r"""["']([^"']+)["']""", " ".join(links))]
-        urls = [text for _, kind, text in sources if kind == "registry" and text.startswith("http")]
-        self.index_options += [f"--index-url {url}" for url in urls[:1]]
         absolute = {}
         for name, kind, text in dict.fromkeys(sources):
             local = _local_path(text, base)
-            if kind == "editable":
-                omitted.append(name)
             if local is None or kind in ("editable", "virtual") or name == "muster-client":
                 continue
             if kind == "registry":
                 self._add_archives(local, lock)
-                self.index_options.append(f"--find-links file://{quote(remote_path(local))}")
             else:
                 self._add(local)
             if os.path.isabs(text):
@@ -123,7 +156,6 @@ class DependencyFiles:
             for old, new in absolute.items():
                 text = re.sub(f'(?<="){re.escape(old)}(?=["/])', lambda _: new, text)
             self.texts[remote_path(each)] = text
-        return omitted
 
     def _requirement(self, line: str, base: Path, file_base: Optional[Path] = None) -> str:
         """Returns the line as the node needs it. ``file_base`` is the directory of its file."""
@@ -155,15 +187,13 @@ class DependencyFiles:
                 self._add(local)
             url = shlex.quote(remote_path(local)) if is_nested else "file://" + quote(remote_path(local))
             line = match["head"] + url + match["tail"]
-        if _INDEX_OPTION.match(line):
-            self.index_options.append(line)
         return line
 
     def _add_archives(self, directory: Path, lock: Optional[str] = None) -> None:
-        """Adds a directory of packages. With a lock, it omits those that neither the lock nor the node needs."""
+        """Adds a directory of packages. With a lock, it omits those that the lock does not name."""
         self.texts[remote_path(directory / ".keep")] = ""
         for path in sorted(directory.rglob("*") if (directory / "index.html").exists() else directory.iterdir()):
-            is_needed = lock is None or path.name in lock or path.name.startswith("uv-")
+            is_needed = lock is None or path.name in lock
             if path.name.endswith(_ARCHIVES) and is_needed and not _CLIENT.search(path.name):
                 self._add(path)
 

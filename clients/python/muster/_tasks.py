@@ -12,7 +12,8 @@ from typing import Any, Iterator, Literal, Optional, Sequence
 
 from . import _files
 from ._api import Api, MusterError, segment
-from ._options import LocalPath, NamedTaskOptions, Unpack, command_of, list_of, spec_of
+from ._options import LocalPath, NamedTaskOptions, Unpack, command_of, list_of
+from ._packages import spec_of
 from ._stream import ReadTimeout
 
 TaskState = Literal["pending", "queued", "assigned", "running", "completed", "failed", "cancelled", "timeout"]

@@ -13,6 +13,7 @@ import distributions from '../../../clients/python/muster/_distributions.py' wit
 import executor from '../../../clients/python/muster/_executor.py' with { type: 'text' };
 import files from '../../../clients/python/muster/_files.py' with { type: 'text' };
 import functions from '../../../clients/python/muster/_functions.py' with { type: 'text' };
+import indexes from '../../../clients/python/muster/_indexes.py' with { type: 'text' };
 import inputs from '../../../clients/python/muster/_inputs.py' with { type: 'text' };
 import joblib from '../../../clients/python/muster/_joblib.py' with { type: 'text' };
 import localState from '../../../clients/python/muster/_local_state.py' with { type: 'text' };
@@ -48,6 +49,7 @@ export const pythonSources: Readonly<Record<string, string>> = {
   'muster/_executor.py': executor,
   'muster/_files.py': files,
   'muster/_functions.py': functions,
+  'muster/_indexes.py': indexes,
   'muster/_inputs.py': inputs,
   'muster/_joblib.py': joblib,
   'muster/_local_state.py': localState,

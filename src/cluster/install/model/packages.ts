@@ -58,7 +58,7 @@ const helpers = [
   ['iproute2', 'ip'],
   ['keepalived', 'keepalived'],
   ['nftables', 'nft'],
-  // The `packages` option of the Python client needs uv, or pip to get it.
+  // For setup commands that build a virtual environment.
   ['python3-venv', 'pip3', 'uv'],
   ['rclone', 'rclone'],
   ['restic', 'restic'],
