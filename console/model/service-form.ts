@@ -9,6 +9,7 @@ import { emptyForm, parseField, type SpecResult, specOf } from './task-form.ts';
 export const emptyService = {
   name: '',
   image: '',
+  packages: '',
   command: '',
   /** One `NAME=value` per line. */
   variables: '',
@@ -45,7 +46,10 @@ export function serviceSpecOf(form: ServiceForm, extraSpec: Partial<TaskSpec> = 
     .map((line) => (/^\/[^:]*(:[^/]*)?$/.test(line) ? `${name}:${line}` : line))
     .join('\n');
   // Do not wrap the command in `sh -c` for a container image, because some images have no shell.
-  const base = specOf({ ...emptyForm, ...task, volumes, isShell: task.image === '', extraSpec });
+  const isShell = task.image === '';
+  // The form hides the packages while it has an image.
+  const packages = isShell ? task.packages : '';
+  const base = specOf({ ...emptyForm, ...task, packages, volumes, isShell, extraSpec });
   if (!base.ok) return base;
   const ports = parseField('publish', () =>
     withPublishedPorts(portsOf(port, expose), wordsOf(publish)),

@@ -8,6 +8,7 @@ import {
   parseVolume,
   volumeText,
 } from '../../src/domain/tasks/mount-options.ts';
+import { parsePackageList } from '../../src/domain/tasks/packages.ts';
 import { parseSecret, secretText } from '../../src/domain/tasks/secret-option.ts';
 import { hostMountsOf, volumesOf } from '../../src/domain/tasks/storage-spec.ts';
 import { shellWords, splitWords } from '../../src/lib/command-text.ts';
@@ -23,6 +24,8 @@ export interface TaskForm extends ContainerForm {
   readonly isShell: boolean;
   /** Container image; empty for none. With an image, the command is optional. */
   readonly image: string;
+  /** Package names as for `--packages`, separated by commas. */
+  readonly packages: string;
   readonly name: string;
   readonly cpus: string;
   readonly memory: string;
@@ -77,6 +80,7 @@ export const emptyForm: TaskForm = {
   command: '',
   isShell: true,
   image: '',
+  packages: '',
   name: '',
   cpus: '',
   memory: '',
@@ -279,7 +283,9 @@ function optionsOf(form: TaskForm): Partial<TaskSpec> {
   const container = containerOptionsOf(form, form.extraSpec.container);
   const priority = priorities.find((known) => known === form.priority);
   const placement = placements.find((known) => known === form.placement);
+  const names = [...parsePackageList(form.packages)];
   return {
+    ...(names.length > 0 && { packages: { ...form.extraSpec.packages, names } }),
     ...(form.usesMpi && { mpi: true }),
     ...(form.shouldReuse && { reuse: true }),
     ...(form.wantsReceipt && { receipt: true }),
@@ -304,6 +310,7 @@ export function formOf(spec: TaskSpec): TaskForm {
     command,
     name = '',
     image = '',
+    packages: { names: packageNames = [], ...otherPackages } = {},
     env = {},
     outputs = [],
     mounts,
@@ -352,6 +359,7 @@ export function formOf(spec: TaskSpec): TaskForm {
     command: isShell ? (command[2] ?? '') : shellWords(command),
     isShell: isShell || command.length === 0,
     image,
+    packages: packageNames.join(', '),
     name,
     cpus: numberText(cpus),
     memory: withUnit(memory, sizeUnits),
@@ -391,6 +399,7 @@ export function formOf(spec: TaskSpec): TaskForm {
     usesMpi,
     extraSpec: {
       ...rest,
+      ...(otherPackages.files && { packages: otherPackages }),
       ...(Object.keys(otherSettings).length > 0 && { container: otherSettings }),
       ...(channels.length > 0 && { notify: channels }),
       ...(multilineVariables.length > 0 && { env: Object.fromEntries(multilineVariables) }),

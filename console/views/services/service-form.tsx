@@ -139,6 +139,15 @@ export function DeployPanel() {
           required={false}
           hint="e.g. nginx:1. Leave empty to run a program installed on the node."
         />
+        {draft.value.image === '' && (
+          <TextField
+            label="Packages"
+            name="packages"
+            value={field('packages')}
+            required={false}
+            hint="e.g. nodejs, pip:flask. Each node installs them from conda-forge or the Python index."
+          />
+        )}
         <TextField
           label="Command"
           name="command"

@@ -43,7 +43,9 @@ function useOwnServices(): readonly ProjectService[] {
 /** Ignores the fields that the dialog hides for this choice of service. */
 async function scheduleSpecOf(form: TaskForm, service: ProjectService | undefined) {
   if (service === undefined) return unwrapForm(specOf({ ...form, user: '' })).spec;
-  const own = unwrapForm(specOf({ ...form, image: '', node: '', hasNetwork: false })).spec;
+  const own = unwrapForm(
+    specOf({ ...form, image: '', packages: '', node: '', hasNetwork: false }),
+  ).spec;
   const query = { id: service.project, service: service.key, scheduled: true };
   return { ...(await request('GET /projects/:id/one-off', query)).spec, ...own };
 }
@@ -124,6 +126,13 @@ export function ScheduleForm({ onClose }: { readonly onClose: () => void }) {
               value={bindField(form, 'image')}
               required={false}
               placeholder="none"
+            />
+            <TextField
+              label="Packages"
+              name="packages"
+              value={bindField(form, 'packages')}
+              required={false}
+              placeholder="e.g. ffmpeg, pip:requests"
             />
             <TextField
               label="Node"

@@ -34,6 +34,7 @@ import { arrayHref } from './task-columns.tsx';
 const fields = [
   ['name', 'name', 'Name', 'optional'],
   ['image', 'image', 'Container image', 'none'],
+  ['packages', 'packages', 'Packages', 'e.g. ffmpeg, pip:requests'],
   ['node', 'node', 'Node', 'any'],
   ['times', 'array', 'Number of tasks', '1'],
   ['cpus', 'cpus', 'CPUs', '1'],

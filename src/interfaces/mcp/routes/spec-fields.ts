@@ -23,6 +23,7 @@ const InputFile = Type.Object(
 export const workloadFields = {
   command: spec.command,
   image: spec.image,
+  packages: spec.packages,
   env: spec.env,
   resources: spec.resources,
   requirements: spec.requirements,
