@@ -39,6 +39,7 @@ export const endToEndPaths = {
   'memory-server': ['e2e/memory/memory'],
   nodes: ['e2e/nodes/lending'],
   observability: ['e2e/observability/alerts'],
+  packages: ['e2e/tasks/packages'],
   platform: ['e2e/high-availability/machine-loss-etcd'],
   policy: ['e2e/tasks/policy'],
   pools: ['e2e/nodes/pools'],
