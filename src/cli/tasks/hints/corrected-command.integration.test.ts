@@ -88,6 +88,7 @@ test('one correction has the packages, the inputs and the outputs', (t) => {
       'import os, pandas as pd\nfrom helper import f\npd.read_csv(f"data/{f()}.csv").to_csv("out.csv")',
     'helper.py': 'from sklearn.svm import SVC',
     'data/1.csv': '',
+    'plot.gp': "set output 'plot.svg'\nplot 'data/1.csv' with lines",
     'job.sh': '#!/bin/sh\nfor f in x; do sox $f y.wav | jq .; done',
   });
   assert.equal(
@@ -112,6 +113,10 @@ test('one correction has the packages, the inputs and the outputs', (t) => {
   assert.equal(
     run('./job.sh', { errorText: './job.sh: 2: sox: not found', known: ['job.sh'] }),
     '--packages sox,jq',
+  );
+  assert.equal(
+    run('gnuplot plot.gp', notFound),
+    '--packages gnuplot --input plot.gp --input data/1.csv:data/1.csv --output plot.svg',
   );
 });
 

@@ -109,7 +109,7 @@ export function correctedCommand(
   const line = commandLine(cli, flags, withDirectory(call, templates.result));
   const list = call.readsStdin ? ', with the same list on standard input' : '';
   const cause = addsPackages
-    ? 'the nodes can install the packages that the command needs'
+    ? `the command needs packages (${packages.join(', ') || 'package.json'})`
     : inputs?.cause;
   const lead = printable(purpose ? `${purpose},` : `${cause};`);
   return {

@@ -8,13 +8,14 @@ import { type Code, importsOf } from './missing-packages.ts';
 
 const scriptsMax = 100;
 const scriptBytesMax = 256 << 10;
-const scriptName = /\.(py|r|sh|bash|[cm]?js|jl|pl|rb|m|ipynb)$|Makefile$/i;
+const scriptName =
+  /\.(py|ipynb|r|[rq]md|sh|bash|[cm]?js|ts|jl|pl|rb|m|lua|php|tcl|awk|sql|gpi?|gnuplot|plt)$|Makefile$/i;
 
 /** A quoted path, up to a wildcard or a substitution. */
 const quotedPath = /["']([\w.][\w./-]*)(?=["'*{$%])/g;
 /** A call that writes to a file with a literal name. */
 const writtenFile =
-  /\b(?:to_(?:csv|excel|parquet|json|html)|savefig|savetxt|ggsave|png|pdf|writeFileSync)\(\s*["']([\w][\w./-]*\.\w+)["']|\b(?:write[._]csv|saveRDS)\([^()"']*["']([\w][\w./-]*\.\w+)["']|\bopen\(\s*["']([\w][\w./-]*\.\w+)["'],\s*["']w/g;
+  /\b(?:to_(?:csv|excel|parquet|json|html)|savefig|savetxt|ggsave|png|pdf|writeFileSync|set output)[( ]\s*["']([\w][\w./-]*\.\w+)["']|\b(?:write[._]csv|saveRDS)\([^()"']*["']([\w][\w./-]*\.\w+)["']|\bopen\(\s*["']([\w][\w./-]*\.\w+)["'],\s*["']w/g;
 
 const statOf = (path: string) => {
   try {

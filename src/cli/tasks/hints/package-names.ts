@@ -21,7 +21,7 @@ export const packageOfProgram = table(`
   perl ruby php lua go rust:cargo,rustc uv
   c-compiler:cc,gcc cxx-compiler:c++,g++ fortran-compiler:gfortran make cmake ninja
   imagemagick:convert,magick,mogrify,identify,montage,composite graphicsmagick:gm libwebp:cwebp,dwebp
-  libvips:vips,vipsthumbnail exiftool optipng pngquant ffmpeg:ffmpeg,ffprobe sox lame libflac:flac
+  libvips:vips,vipsthumbnail exiftool pngquant ffmpeg:ffmpeg,ffprobe sox lame libflac:flac
   tesseract ocrmypdf ghostscript:gs,ps2pdf poppler:pdftotext,pdftoppm,pdfinfo,pdfimages,pdfunite qpdf
   pandoc tectonic typst graphviz:dot,neato gnuplot librsvg:rsvg-convert
   gdal:gdal_translate,gdalwarp,gdalinfo,gdaldem,ogr2ogr,ogrinfo cdo nco:ncks,ncra gromacs:gmx openbabel:obabel
