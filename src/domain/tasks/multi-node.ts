@@ -110,6 +110,9 @@ export function interfaceVariables(device: string | undefined): Readonly<Record<
   };
 }
 
+/** Open MPI would split this text at a comma. */
+const openMpiRemedy = '--mpi needs a program built for MPICH; or use sbatch with mpirun';
+
 /**
  * Starts an MPICH program without SSH. Rank 0 runs mpiexec, and every rank runs the proxy that mpiexec
  * would otherwise start through SSH. The proxy is restarted every second while its connection is refused,
@@ -117,12 +120,17 @@ export function interfaceVariables(device: string | undefined): Readonly<Record<
  *
  * `-wdir` and `-genvnone` give each process the directory and the environment of its own node. The
  * processes write to descriptors 7 and 8, so that their output stays in the log of their own rank.
+ *
+ * Open MPI would run each process as a program of size 1. If its `pml` does not exist, MPI_Init prints that
+ * name and fails. Version 4 prints it only if `ess_singleton_isolated` keeps it from starting a daemon.
  */
 const mpiScript = `
 mpiexec=$(command -v mpiexec.hydra) && proxy=$(command -v hydra_pmi_proxy) || {
   echo "muster: --mpi requires MPICH, but mpiexec.hydra or hydra_pmi_proxy is not on the PATH of $MUSTER_NODE" >&2
   exit 127
 }
+[ $((MUSTER_WORLD_SIZE * MUSTER_PROCESSES_PER_NODE)) = 1 ] ||
+  export OMPI_MCA_ess_singleton_isolated=1 OMPI_MCA_pml='${openMpiRemedy}'
 exec 7>&1 8>&2
 set -- /bin/sh -c 'exec "$@" >&7 2>&8 7>&- 8>&-' sh "$@"
 join() {

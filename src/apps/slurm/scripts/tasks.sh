@@ -39,18 +39,28 @@ _export() {
   done
   for _entry in "${_entries[@]}"; do export "$_entry"; done
 }
+# MPI would run each task as a program of size 1. With these variables, MPI_Init prints the remedy and fails.
+# An mpirun inside the task overrides them for its own processes.
+_refuseMpi() {
+  local _remedy='srun, which has no PMI in Muster; start MPI programs with mpirun'
+  export PMI_PORT=$_remedy
+  # These are the daemons that mpirun itself starts with srun.
+  case ${1##*/} in orted | prted | hydra_pmi_proxy) return ;; esac
+  # Open MPI 5 then requires a PMIx server. Version 4 fails by itself, and prints the invalid value first.
+  export PMIX_NAMESPACE=srun OMPI_MCA_mpi_oversubscribe=$_remedy
+}
+# Prepares the environment of the local task $1, which runs the program $2.
 _enter() {
   export SLURM_PROCID=$((_first + $1)) SLURM_LOCALID=$1 SLURM_TASK_PID=$BASHPID SLURM_STEP_NUM_TASKS=$_tasks
   _selectGpus "$1"; _export
-  # MPICH would run each task as a program of size 1. With this, MPI_Init prints the text and fails.
-  ((_tasks == 1)) || export PMI_PORT='srun, which has no PMI in Muster; start MPI programs with mpirun'
+  ((_tasks == 1)) || _refuseMpi "$2"
   _redirect "$_input" "$_output" "$_error" || exit 1
 }
 _prefix() { while IFS= read -r _line || [ -n "$_line" ]; do printf '%*d: %s\n' ${#_last} "$SLURM_PROCID" "$_line"; done; }
 _run() { MUSTER_SLURM_STEP=$_token exec -- "$@"; }
 _task() {
-  if ((_label)); then (_enter "$_member"; { _run "$@" 2>&1 >&3 3>&- | _prefix >&2; } 3>&1 | _prefix)
-  else (_enter "$_member"; _run "$@"); fi
+  if ((_label)); then (_enter "$_member" "$1"; { _run "$@" 2>&1 >&3 3>&- | _prefix >&2; } 3>&1 | _prefix)
+  else (_enter "$_member" "$1"; _run "$@"); fi
   local _status=$?
   ((_status == 0)) || echo "srun: error: $SLURMD_NODENAME: task $((_first + _member)): Exited with exit code $_status" >&2
   return $_status
