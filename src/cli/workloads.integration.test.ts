@@ -190,6 +190,12 @@ test('a deployment that changes nothing prints no plan', async () => {
   assert.match(await deploy(), /^(muster: .*\n)*the project same.* is up to date\n$/);
 });
 
+test('a deployment prints the target of a published port if it has another number', async () => {
+  const { stderr } = await muster('deploy dask -d --port 8787 --publish 8786 --publish 9000:9000 -- serve');
+  assert.deepEqual(stderr.match(/^port .*/gm), ['port 8786 forwards to port 8787 of the replicas']);
+  await succeed('services remove dask --yes');
+});
+
 test('an error of docker run names the flag, and no file', async () => {
   const { code, stderr } = await muster('docker run -d -m lots -p 80:http nginx');
   assert.equal(code, 2);
