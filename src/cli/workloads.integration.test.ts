@@ -191,7 +191,9 @@ test('a deployment that changes nothing prints no plan', async () => {
 });
 
 test('a deployment prints the target of a published port if it has another number', async () => {
-  const { stderr } = await muster('deploy dask -d --port 8787 --publish 8786 --publish 9000:9000 -- serve');
+  const { stderr } = await muster(
+    'deploy dask -d --port 8787 --publish 8786 --publish 9000:9000 -- serve',
+  );
   assert.deepEqual(stderr.match(/^port .*/gm), ['port 8786 forwards to port 8787 of the replicas']);
   await succeed('services remove dask --yes');
 });

@@ -15,6 +15,7 @@ import type { OciFeature } from '../domain/runtimes/oci-features.ts';
 import type { ProjectNetwork } from '../domain/runtimes/project-network.ts';
 import type { StorageTest } from '../domain/runtimes/self-test.ts';
 import type { ExecSettings } from '../domain/tasks/exec-settings.ts';
+import type { Peers } from '../domain/tasks/multi-node.ts';
 import type { Usage } from '../domain/tasks/outcome.ts';
 import type { OutputLoss } from '../domain/tasks/output-loss.ts';
 import type { SeedAttributes } from '../domain/tasks/spec.ts';
@@ -306,9 +307,6 @@ export interface Login {
   readonly home: string;
   /** Whether the work belongs to an admin of a managed node. See `namespacesOf`. */
   readonly isTrusted: boolean;
-  readonly hostname?: string;
-  /** Addresses by host name, which take precedence over the node's /etc/hosts. */
-  readonly hosts?: Readonly<Record<string, string>>;
 }
 
 /** What an attempt needs to call the cluster's services by their URLs. */
@@ -377,6 +375,8 @@ export interface Launch {
   readonly hasHostAccess?: boolean;
   /** Requires the level `sandbox`, and no image. */
   readonly login?: Login;
+  /** Set for a rank of a multi-node job. It overrides the node's /etc/hosts, except without a sandbox. */
+  readonly peers?: Peers;
   /** Set if the attempt has a sandbox and network access. */
   readonly cluster?: ClusterAccess;
   readonly env: Readonly<Record<string, string>>;

@@ -113,12 +113,8 @@ const launch = fields({
     privileged: Flag,
     hasHostAccess: Flag,
     cluster: fields({ caPem: Type.String(), ...optional({ serviceHosts: GatewayHosts }) }),
-    login: fields({
-      name: Text,
-      home: Text,
-      isTrusted: Flag,
-      ...optional({ hostname: Text, hosts: Type.Record(Name, Text) }),
-    }),
+    login: fields({ name: Text, home: Text, isTrusted: Flag }),
+    peers: fields({ hostname: Name, hosts: Type.Record(Name, Text) }),
     image,
     secrets: Type.Record(
       matching('^([A-Za-z_][A-Za-z0-9_]*|/run/secrets/[A-Za-z0-9][A-Za-z0-9._-]*)$'),

@@ -126,6 +126,7 @@ export const tiers = {
       'libssl-dev',
       'linux-image-amd64',
       'mpich',
+      'python3-mpi4py',
       'qemu-system-x86',
       'restic>=0.18',
       'skopeo',

@@ -58,21 +58,13 @@ export function slurmHook(
       const { spec, interruption, rendezvous, role = 'submitter' } = assignment;
       const { SLURM_JOB_USER: name = 'muster', HOME: home = '/work' } = spec.env ?? {};
       const isManaged = !machineMode.isLent();
-      const { names = [], addresses = [], rank = 0 } = rendezvous ?? {};
-      const hosts = Object.fromEntries(names.map((one, at) => [one, addresses[at] ?? '']));
-      const hostname = names[rank];
       return {
-        login: {
-          name,
-          home,
-          isTrusted: isManaged && hasRole(role, 'admin'),
-          ...(hostname && { hostname, hosts }),
-        },
+        login: { name, home, isTrusted: isManaged && hasRole(role, 'admin') },
         env: definedVariables({
           ...jobScripts,
           MUSTER_SLURM_API: isManaged ? JSON.stringify(accessOf(assignment)) : undefined,
           MUSTER_SLURM_INTERRUPTION: interruption && printable(interruption),
-          MUSTER_SLURM_RANK: rank,
+          MUSTER_SLURM_RANK: rendezvous?.rank ?? 0,
           MUSTER_SLURM_NODES: rendezvous?.names.join(),
           MUSTER_SLURM_ADDRESSES: rendezvous?.addresses.join(),
           MUSTER_SLURM_PORT: rendezvous?.port,

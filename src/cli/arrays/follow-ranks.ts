@@ -6,12 +6,15 @@ import type { OutputStreamName } from '../../core/tasks/api/logs.ts';
 import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import type { JobArrayView } from '../../core/tasks/arrays/api.ts';
 import { isTerminal } from '../../domain/tasks/states.ts';
+import { succeeds } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import type { Cli } from '../cli.ts';
 import { disconnectReporter } from '../tasks/notices.ts';
 
-/** If the job has not started within this time, the CLI prints why it is waiting. */
-const explainAfterMs = 1000;
+/** Interval at which the CLI checks why a job is waiting. */
+const explainIntervalMs = 1000;
+/** Most jobs are prepared within this number of intervals, which needs no explanation. */
+const silentPreparationChecks = 2;
 /** Interval at which the CLI checks whether the controller has created the tasks. */
 const pollMs = 50;
 /** A longer line is printed in pieces. */
@@ -103,20 +106,18 @@ export async function followRanks(
       if (event.attempt > attempt) {
         attempt = event.attempt;
         await flush();
-        if (rank === 0)
-          await cli.note(`muster: restarting all ranks of ${id} (attempt ${attempt})`);
+        if (rank === 0) await reportRestart(cli, client, id, attempt);
       }
       if (event.type === 'log')
         await write(cli, event.stream, lines[event.stream].push(event.bytes));
     }
     return task;
   };
-  const timer = setTimeout(() => void explainWaiting(cli, client, id), explainAfterMs);
+  void explainWaiting(cli, client, id, signal);
   try {
     const ranks = await retryWhileUnavailable(() => ranksOf(client, id), id, Infinity);
     return await Promise.all(ranks.map(follow));
   } finally {
-    clearTimeout(timer);
     finished.abort();
   }
 }
@@ -128,11 +129,32 @@ async function reportCheckpoint(cli: Cli, client: MusterClient, { id, index }: T
     await cli.note(`muster: rank ${index}: ${printable(checkpoint.problem)}`);
 }
 
-/** Prints why the job is still waiting. Never rejects. */
-async function explainWaiting(cli: Cli, client: MusterClient, id: string): Promise<void> {
-  const job = await client.request('GET /arrays/:id', { id }).catch(() => undefined);
-  if (job?.state !== 'queued' || job.reason === null) return;
-  await cli.note(`muster: waiting: ${printable(job.reason)}`).catch(() => {});
+async function reportRestart(cli: Cli, client: MusterClient, id: string, attempt: number) {
+  const lostNodesOf = async (rank: TaskView) => {
+    const { attempts = [] } = await client.request('GET /tasks/:id', { id: rank.id });
+    const lost = attempts.filter((it) => it.attempt === attempt - 1 && it.state === 'lost');
+    return lost.map(({ node, node_id: nodeId }) => printable(node ?? nodeId));
+  };
+  const lost = await ranksOf(client, id)
+    .then(async (ranks) => (await Promise.all(ranks.map(lostNodesOf))).flat())
+    .catch(() => []);
+  const cause = lost.length > 0 ? `, after the loss of ${lost.join(', ')}` : '';
+  await cli.note(`muster: restarting all ranks of ${id} (attempt ${attempt})${cause}`);
+}
+
+/** Prints why the job is queued at first, and each set of nodes that delays its start. Never rejects. */
+async function explainWaiting(cli: Cli, client: MusterClient, id: string, signal: AbortSignal) {
+  let shown: string | null = null;
+  let preparingChecks = 0;
+  for (let check = 0; await succeeds(delay(explainIntervalMs, null, { signal })); check++) {
+    const job = await client.request('GET /arrays/:id', { id }).catch(() => undefined);
+    preparingChecks = job?.preparing_nodes ? preparingChecks + 1 : 0;
+    const isQueued = check === 0 && job?.state === 'queued';
+    if (!job?.reason || job.reason === shown) continue;
+    if (!isQueued && preparingChecks <= silentPreparationChecks) continue;
+    shown = job.reason;
+    await succeeds(cli.note(`muster: waiting: ${printable(shown)}`));
+  }
 }
 
 /** Returns the rank that determines the exit status of an ended job, or undefined if all completed. */

@@ -113,7 +113,14 @@ export function rendezvousOf(
     const interfaces = nodes[rank]?.registration?.hardware_specs.network_interfaces ?? [];
     const isLoopback = own.startsWith('127.') || own === '::1';
     const device = isLoopback ? 'lo' : interfaces.find(({ address }) => address === own)?.name;
-    return { rank, addresses, names, port, ...(device !== undefined && { interface: device }) };
+    return {
+      rank,
+      addresses,
+      names,
+      port,
+      has_barrier: true,
+      ...(device !== undefined && { interface: device }),
+    };
   });
 }
 

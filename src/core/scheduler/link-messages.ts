@@ -24,6 +24,8 @@ export const interruptionLengthMax = 512;
 
 /** The feature of the nodes that handle `task_recall` and report `is_preparing`. */
 export const recallFeature = 'recall';
+/** The feature of the nodes that send `rank_start_request`. */
+export const startBarrierFeature = 'start_barrier';
 
 /**
  * Selects files in the working directory of a finished attempt. A node retains that directory if
@@ -199,6 +201,16 @@ export const taskMessages = defineMessages({
       inputs: Type.Array(ReceivedInput, { maxItems: taskLimits.receivedInputsMax }),
       total: Type.Integer({ minimum: 0, maximum: taskLimits.receivedInputsMax }),
       sha256: Sha256,
+    }),
+  },
+
+  /** Reports that a rank of a multi-node job is prepared. The node repeats it until the rank may start. */
+  rank_start_request: {
+    data: AttemptRef,
+    response: Type.Object({
+      may_start: Type.Boolean(),
+      /** The number of GPUs of each rank, in rank order. */
+      gpu_counts: Type.Array(SafeCount, { maxItems: taskLimits.jobNodesMax }),
     }),
   },
 

@@ -2,6 +2,7 @@
 
 import { regionInputsHook, regionOutputsHook } from '../../apps/memory/attempt-hook.ts';
 import { secretsHook } from '../../apps/secrets/attempt-hook.ts';
+import { startBarrierHook } from '../../core/tasks/arrays/attempt-hook.ts';
 import { checkpointHook } from '../../core/tasks/checkpoints/attempt-hook.ts';
 import { taskInputsHook } from '../../core/tasks/pipelines/attempt-hook.ts';
 import { receiptHook } from '../../core/tasks/receipts/attempt-hook.ts';
@@ -80,6 +81,8 @@ export function attemptHooks(deps: HookDeps): readonly AttemptHook[] {
     // because saving it deletes replaced files, which an output may equal.
     checkpointHook(deps),
     undeclaredFilesHook(),
+    // After every other step that prepares the attempt.
+    startBarrierHook(deps),
     // Last, because it signs the outcome.
     receiptHook(deps),
   ];

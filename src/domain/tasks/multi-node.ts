@@ -17,6 +17,8 @@ export const Rendezvous = Type.Object({
   port: Type.Integer({ minimum: 1, maximum: 65_535 }),
   /** The network interface that has this rank's address. Absent if the node has not reported it. */
   interface: Type.Optional(Type.String({ maxLength: 64 })),
+  /** Whether the controller handles `rank_start_request`. */
+  has_barrier: Type.Optional(Type.Boolean()),
 });
 export type Rendezvous = Static<typeof Rendezvous>;
 
@@ -62,18 +64,42 @@ export function checkMultiNode(
   return field === undefined ? undefined : { field, details: `a multi-node job ${problem}` };
 }
 
-function processesPerNode({ processes_per_node: count, resources }: TaskSpec): number {
-  return count ?? Math.max(1, resources?.gpus ?? 1);
+/** @param gpuCount The GPUs that the rank was assigned. With `all_gpus`, that differs between the ranks. */
+function processesOf({ processes_per_node: count }: TaskSpec, gpuCount: number): number {
+  return count ?? Math.max(1, gpuCount);
+}
+
+/** Returns the variable from which rank 0 of an MPI program reads the number of processes of each rank. */
+export function processCountsVariable(
+  spec: TaskSpec,
+  gpuCounts: readonly number[],
+): Readonly<Record<string, string>> {
+  const counts = gpuCounts.map((gpuCount) => processesOf(spec, gpuCount));
+  return spec.mpi ? { MUSTER_MPI_PROCESSES: counts.join(' ') } : {};
+}
+
+/** The host name of a rank, and the addresses of all ranks by host name. */
+export interface Peers {
+  readonly hostname: string;
+  readonly hosts: Readonly<Record<string, string>>;
+}
+
+/** A machine often resolves its own name to 127.0.1.1, and the names of the others not at all. */
+export function peersOf({ rank, names, addresses }: Rendezvous): Peers {
+  const hosts = Object.fromEntries(names.map((name, at) => [name, addresses[at] ?? '']));
+  return { hostname: names[rank] ?? '', hosts };
 }
 
 /** Returns the environment variables of a rank. The spec's `env` overrides them. */
 export function rankVariables(
   spec: TaskSpec,
   { rank, addresses, port, interface: device }: Rendezvous,
+  gpuCount: number,
 ): Readonly<Record<string, string>> {
   const [master = ''] = addresses;
   const size = String(addresses.length);
-  const processes = processesPerNode(spec);
+  const processes = processesOf(spec, gpuCount);
+  const isOneEach = processes === 1 && (spec.processes_per_node === 1 || !spec.resources?.all_gpus);
   return {
     MUSTER_RANK: String(rank),
     MUSTER_WORLD_SIZE: size,
@@ -85,7 +111,7 @@ export function rankVariables(
     // These variables let `init_process_group()` work without a launcher. Omit them with several
     // processes per node, because Lightning would assume that a launcher has already started those
     // processes.
-    ...(processes === 1 && { RANK: String(rank), WORLD_SIZE: size, LOCAL_RANK: '0' }),
+    ...(isOneEach && { RANK: String(rank), WORLD_SIZE: size, LOCAL_RANK: '0' }),
     // torchrun reads the default of each flag from PET_ followed by the name of the flag.
     PET_NNODES: size,
     PET_NODE_RANK: String(rank),
@@ -107,6 +133,8 @@ export function interfaceVariables(device: string | undefined): Readonly<Record<
     NCCL_SOCKET_IFNAME: `=${device}`,
     UCX_NET_DEVICES: device,
     FI_TCP_IFACE: device,
+    // Open MPI tries every interface, including a docker0 that has the same address on all nodes.
+    OMPI_MCA_btl_tcp_if_include: device,
   };
 }
 
@@ -149,13 +177,13 @@ join() {
 }
 [ "$MUSTER_RANK" = 0 ] || join
 join &
-hosts=rank0:$MUSTER_PROCESSES_PER_NODE count=1
-while [ "$count" -lt "$MUSTER_WORLD_SIZE" ]; do
-  hosts=$hosts,rank$count:$MUSTER_PROCESSES_PER_NODE count=$((count + 1))
+hosts= rank=0 total=0
+for count in \${MUSTER_MPI_PROCESSES:-$(yes "$MUSTER_PROCESSES_PER_NODE" | head -n "$MUSTER_WORLD_SIZE")}; do
+  hosts=\${hosts:+$hosts,}rank$rank:$count rank=$((rank + 1)) total=$((total + count))
 done
 status=$({ {
   MPIEXEC_PORT_RANGE=$MASTER_PORT:$MASTER_PORT "$mpiexec" -launcher manual -localhost "$MASTER_ADDR" \\
-    -hosts "$hosts" -n $((count * MUSTER_PROCESSES_PER_NODE)) -wdir /proc/self/cwd -genvnone "$@"
+    -hosts "$hosts" -n $total -wdir /proc/self/cwd -genvnone "$@"
   echo $? >&6
 } | grep -v ^HYDRA_LAUNCH >&2; } 6>&1)
 exit "\${status:-1}"

@@ -10,12 +10,12 @@ export function hostEntriesOf(
   launch: Launch,
   links: readonly HostEntry[] = hostsOf(launch.links ?? {}),
 ): readonly HostEntry[] {
-  const { login, cluster, project } = launch;
+  const { peers, cluster, project } = launch;
   // The resolver of a project has the current names, which an entry would hide.
   const services = project && !project.engine ? undefined : cluster?.serviceHosts;
   return mergeHosts(
     extraHostsOf(launch),
-    Object.entries(login?.hosts ?? {}),
+    Object.entries(peers?.hosts ?? {}),
     linkEntries(links),
     services ? serviceEntries(services, readNodeFile('/etc/hosts')) : [],
   );

@@ -291,8 +291,8 @@ describe('Slurm’s commands', () => {
 
   test('a job may raise its core limit, and a step with several tasks stops MPI_Init', async () => {
     const commands = `ulimit -c; ulimit -c ${(await shell("bash -c 'ulimit -Hc'")).trim()}
-      srun -n1 printenv PMI_PORT; srun -O -n2 printenv PMI_PORT`;
-    assert.match(await job('', commands), /^0\n(.*with mpirun\n){2}$/);
+      srun -n1 printenv PMI_PORT; srun -O -n2 printenv PMI_PORT PMIX_NAMESPACE`;
+    assert.match(await job('', commands), /^0\n(.*with mpirun\nsrun\n){2}$/);
   });
 
   test('the commands of Muster accept job numbers', async () => {

@@ -7,7 +7,7 @@ import { missingPackages } from '../../setup/system-packages.js';
 import { until } from '../../support/until.ts';
 import { showOwnInterfaces, sortedLines } from '../support/multi-node.ts';
 import type { MusterNode } from '../support/muster-node.ts';
-import { useTestBed } from '../support/test-bed.ts';
+import { type TestBed, useTestBed } from '../support/test-bed.ts';
 
 const mpiSum = `
 #include <mpi.h>
@@ -40,11 +40,13 @@ peer.send(bytes([rank + 1]))
 print(rank + 1 + peer.recv(1)[0], os.environ["MUSTER_WORLD_SIZE"], os.environ["GLOO_SOCKET_IFNAME"])`;
 
 describe('multi-node jobs', () => {
+  let bed: TestBed;
   let one: MusterNode;
   let two: MusterNode;
   let directory: string;
 
-  useTestBed(async (bed) => {
+  useTestBed(async (testBed) => {
+    bed = testBed;
     [one, two] = await bed.cluster(['one', 'two'], {}, showOwnInterfaces);
     directory = await bed.sharedDirectory('files');
   });
@@ -76,6 +78,48 @@ describe('multi-node jobs', () => {
     ]);
     // Hydra reports its own failures with the statuses 1 to 7.
     assert.equal((await run('./sum', '42')).exitCode, 42);
+  });
+
+  test('an Open MPI program fails with the remedy, instead of running as several programs', {
+    skip: missingPackages(['mpich', 'python3-mpi4py']).length > 0 && 'mpi4py is not installed',
+  }, async () => {
+    const program = 'from mpi4py import MPI; print("size", MPI.COMM_WORLD.size)';
+    const { exitCode, stdout, stderr } = await one.muster([
+      ...job,
+      '--mpi',
+      '--',
+      '/usr/bin/python3',
+      '-c',
+      program,
+    ]);
+    assert.deepEqual([exitCode === 0, stdout], [false, '']);
+    assert.match(stderr, /--mpi needs a program built for MPICH/);
+  });
+
+  test('each rank has the name of its node, and resolves all names to the addresses of the job', async () => {
+    const script = `own=$(getent ahostsv4 $(hostname) | awk 'NR == 1 { print $1 }')
+      all=$(getent hosts one two | awk '{ print $1 }' | sort | xargs)
+      [ $own = $PET_LOCAL_ADDR ] && [ "$all" = "$(echo $MUSTER_HOSTS | tr , '\\n' | sort | xargs)" ] && hostname`;
+    const names = sortedLines(await one.expect(...job, ...shell(script))).map((line) =>
+      line.slice(4),
+    );
+    assert.deepEqual(names.toSorted(), ['one', 'two']);
+  });
+
+  test('no command starts while another node runs its setup command, and the terminal names that node', async () => {
+    // The setup command of one node ends when the test opens a port on that node.
+    const setup =
+      '[ $(hostname) = one ] || until curl -s 127.0.0.1:7999 >/dev/null; do sleep 0.2; done; touch built';
+    const running = one.start([...job, '--sync', '--setup', setup, '--', 'echo', 'started'], {
+      cwd: directory,
+    });
+    await until('the terminal names the slow node', () =>
+      /waiting: .* on two\n/.test(running.stderr),
+    );
+    assert.equal(running.stdout, '');
+    const server = two.machine.start('python3', ['-m', 'http.server', '7999'], { cwd: directory });
+    const { exitCode, stdout } = await running.ended.finally(() => server.signal('SIGKILL'));
+    assert.deepEqual([exitCode, sortedLines(stdout)], [0, ['[0] started', '[1] started']]);
   });
 
   test('a failed rank stops the others and sets the exit status, and a retry runs all ranks', async () => {
@@ -165,5 +209,19 @@ describe('multi-node jobs', () => {
     await one.expect('users', 'limit', 'ben', '--host-network');
     const { exitCode, stderr } = await two.muster(['run', '--nodes', '2', '--', 'true'], { env });
     assert.equal(exitCode, 0, stderr);
+  });
+
+  test('the notice of a restart names the node that was lost', async () => {
+    const running = one.start([
+      ...job,
+      ...shell('echo up; [ $MUSTER_ATTEMPT_NUMBER != 1 ] || sleep 600'),
+    ]);
+    await until('both ranks run', () => sortedLines(running.stdout).length === 2);
+    await two.powerOff();
+    await bed.powerOn(two);
+    await two.up();
+    const { exitCode, stderr } = await running.ended;
+    assert.equal(exitCode, 0, stderr);
+    assert.match(stderr, /restarting all ranks of \w+ \(attempt 2\), after the loss of two\n/);
   });
 });

@@ -59,6 +59,12 @@ export const JobArray = namedObject('JobArray', {
   owner: Type.String(),
   command: Texts,
   count: Type.Integer({ minimum: 1, description: 'number of elements' }),
+  preparing_nodes: Type.Optional(
+    Type.Array(Type.String(), {
+      description:
+        'in a multi-node job, the nodes whose preparation the other ranks are waiting for',
+    }),
+  ),
   is_multi_node: Type.Boolean({
     description: 'whether the elements are the ranks of a multi-node job, with indexes from 0',
   }),

@@ -33,6 +33,9 @@ export function arraysModule(
   };
   const module: ControllerModule = {
     start: () => arrays.start(),
+    linkHandlers: {
+      rank_start_request: async (request, nodeId) => operations().barrier.arrive(request, nodeId),
+    },
     addEndpoints: (endpoints) => endpoints.add(arrayEndpoints, operations().endpoints),
   };
   return { ...module, arrays, operations };

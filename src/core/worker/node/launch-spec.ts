@@ -11,6 +11,7 @@ import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { progressFile } from '../../../domain/tasks/mount-points.ts';
 import {
   interfaceVariables,
+  peersOf,
   rankCommand,
   rankVariables,
 } from '../../../domain/tasks/multi-node.ts';
@@ -84,6 +85,7 @@ export async function launchSpecOf(deps: WorkerDeps, request: LaunchRequest): Pr
     ...(packageTree && { packageTree }),
     ...(installsPackages && { installsPackages }),
     ...(login && { login }),
+    ...(assignment.rendezvous && { peers: peersOf(assignment.rendezvous) }),
     ...(cluster && { cluster }),
     ...mounts,
   };
@@ -121,9 +123,11 @@ function cpuVariables(cpus: number | undefined): Readonly<Record<string, string>
   };
 }
 
-function peerVariables({ assignment: { spec, rendezvous }, fetched }: LaunchRequest) {
+function peerVariables({ assignment: { spec, rendezvous, gpus = [] }, fetched }: LaunchRequest) {
   if (!rendezvous) return {};
-  return fetched.login ? interfaceVariables(rendezvous.interface) : rankVariables(spec, rendezvous);
+  return fetched.login
+    ? interfaceVariables(rendezvous.interface)
+    : rankVariables(spec, rendezvous, gpus.length);
 }
 
 /** The environment variables from which OpenTelemetry SDKs read the parent span. */

@@ -51,6 +51,8 @@ export interface SandboxSettings {
   readonly memoryBytes: number | undefined;
   /** Options for the command that is process 1 of a shared sandbox, instead of bwrap's own init. */
   readonly itemRunner?: { readonly messageQueuesPath: string } | undefined;
+  /** Default: that of the node. */
+  readonly hostname?: string | undefined;
   /** See `loginOptions`. */
   readonly loginOptions?: readonly string[] | undefined;
   /** The command's working directory. */
@@ -99,6 +101,7 @@ export function bubblewrapArguments(settings: SandboxSettings): string[] {
     ...(settings.supportsTmpfsSize
       ? ['--perms', '1777', ...tmpfsOptions('/dev/shm', settings)]
       : []),
+    ...(settings.hostname === undefined ? [] : ['--hostname', settings.hostname]),
     ...(settings.loginOptions ?? []),
     ...['--bind', settings.temporaryDirectory, '/tmp'],
     ...groupDirectory.flatMap((path) => ['--ro-bind', path, '/sys/fs/cgroup']),

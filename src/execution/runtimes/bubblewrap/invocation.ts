@@ -70,6 +70,7 @@ export async function invokeSandbox(
     system: sandbox.system,
     ...sandbox.refreshView(),
     loginOptions: login.options,
+    hostname: launch.peers?.hostname,
     image,
     user,
     workDirectory: workSource ?? join(visibleDirectory, 'work'),
@@ -112,14 +113,14 @@ function networkFilesOf(
   directory: string,
   hasImage: boolean,
 ) {
-  const { network, joinedNetwork, links, login, cluster } = launch;
+  const { network, joinedNetwork, links, peers, cluster } = launch;
   const resolvers = { none: undefined, outbound: sandbox.resolverFile, host: '/etc/resolv.conf' };
   const resolver = joinedNetwork ? sandbox.projectResolverFile : resolvers[network];
-  if (!resolver && !links && !login?.hosts && !hasImage) return { files: {}, mounts: {} };
+  if (!resolver && !links && !peers && !hasImage) return { files: {}, mounts: {} };
   const base = network === 'none' ? undefined : readNodeFile('/etc/hosts');
   return {
     files: {
-      hosts: renderHosts(login?.hostname ?? hostname(), hostEntriesOf(launch), base),
+      hosts: renderHosts(peers?.hostname ?? hostname(), hostEntriesOf(launch), base),
       ...(cluster && { 'ca.pem': cluster.caPem }),
     },
     mounts: {
@@ -144,7 +145,7 @@ function loginOf(
   const seccompFile = hasNamespaces ? namespacesFilterFile : sandbox.seccompFile;
   return {
     sandbox: { ...sandbox, seccompFile },
-    options: loginOptions(login, directory, hasNamespaces),
+    options: loginOptions(directory, hasNamespaces),
     files: loginFiles(login, user),
   };
 }

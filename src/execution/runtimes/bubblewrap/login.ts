@@ -50,14 +50,13 @@ export function loginFiles(
  * Returns options for bwrap.
  * @param directory The attempt directory as the runner sees it.
  */
-export function loginOptions(login: Login, directory: string, hasNamespaces: boolean): string[] {
+export function loginOptions(directory: string, hasNamespaces: boolean): string[] {
   return [
     ...['passwd', 'group'].flatMap((name) => [
       '--ro-bind',
       join(directory, `login-${name}`),
       `/etc/${name}`,
     ]),
-    ...(login.hostname === undefined ? [] : ['--hostname', login.hostname]),
     ...(hasNamespaces ? apptainerOptions : []),
     ...Object.entries(programFiles()).flatMap(([name, path]) => [
       '--ro-bind-try',

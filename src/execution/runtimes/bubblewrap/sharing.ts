@@ -46,6 +46,7 @@ const sandboxFields = [
   'mountOptions',
   'leased',
   'login',
+  'peers',
   'cluster',
 ] as const;
 /** The fields that can differ between the items in one sandbox. */

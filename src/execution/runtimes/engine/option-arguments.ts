@@ -26,7 +26,7 @@ export function optionArguments(launch: Launch): string[] {
   const addsAll = options.cap_add?.some((name) => name.toUpperCase() === 'ALL');
   return [
     ...each('--group-add', options.group_add),
-    ...each('--hostname', [options.hostname]),
+    ...each('--hostname', [options.hostname ?? launch.peers?.hostname]),
     ...when(options.read_only, '--read-only'),
     ...when(options.init, '--init'),
     ...when(options.tty, '--tty'),

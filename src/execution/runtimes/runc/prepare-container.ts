@@ -123,7 +123,7 @@ export async function prepareContainer(request: ContainerRequest): Promise<Prepa
   const rootId = hasHostRoot ? 0 : await required(host.uids, 'container').rootIdOf(uid);
   await prepareDirectory(request, rootId);
   const mounts = await prepareMounts({ ...request, programs, image, user, uid, rootId });
-  const hostname = options.hostname ?? launch.key.taskId.slice(-12);
+  const hostname = options.hostname ?? launch.peers?.hostname ?? launch.key.taskId.slice(-12);
   const networkFiles = networkFilesOf(launch, hostname);
   for (const name of Object.keys(networkFiles)) {
     if (mounts.binds.some(({ target }) => target === `/etc/${name}`)) continue;

@@ -60,6 +60,7 @@ import { endStateOf, type JobArrays } from './arrays.ts';
 import { listElements, readActivity } from './inspection.ts';
 import { findLostOutputs } from './lost-outputs.ts';
 import { smallFileReader } from './small-files.ts';
+import { StartBarrier } from './start-barrier.ts';
 
 /** Number of elements to validate before yielding to the event loop. */
 const validationBatchSize = 500;
@@ -114,10 +115,12 @@ type Submission = Input<(typeof endpoints)['submit']>;
 /** Implements the job array API. */
 export class ArrayOperations {
   readonly #deps: ArrayOperationsDeps;
+  readonly barrier: StartBarrier;
   readonly #archiveQuota = new CallerQuota(taskLimits.archiveReadersMax);
 
   constructor(deps: ArrayOperationsDeps) {
     this.#deps = deps;
+    this.barrier = new StartBarrier(deps.queue.dispatcher);
   }
 
   #warnings(caller: AuthenticatedCaller, { spec, count }: Omit<ArrayRecord, 'id'>, isEach = false) {
@@ -525,11 +528,16 @@ export class ArrayOperations {
     const running = active.filter(
       (task) => task.isPlaced && !dispatcher.waitsInBundle(task.record),
     ).length;
+    const awaited = array.spec.nodes === undefined ? [] : this.barrier.awaitedNodes(active);
     return {
       id: array.id,
       name: array.spec.name ?? null,
       ...this.#stateOf(array, progress, running),
       ...(isPaused && { is_paused: true }),
+      ...(awaited.length > 0 && {
+        reason: `the inputs, image or setup command are not ready on ${awaited.join(', ')}`,
+        preparing_nodes: [...awaited],
+      }),
       owner: array.owner,
       command: submittedCommand(array.spec),
       count: array.count,
