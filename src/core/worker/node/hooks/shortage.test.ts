@@ -97,6 +97,13 @@ test('a SIGKILL is the fault of the machine only after an OOM kill, and only wit
   );
 });
 
+test('a script that fails because the kernel has killed its child is blamed on the machine', async () => {
+  const { state, start } = machine();
+  const end = start('script');
+  state.oomKills += 1;
+  assert.equal(await end({ exitCode: 1 }, 'sh: line 1: 4 Killed work'), 'out_of_memory');
+});
+
 test('a failure is the fault of the disk only if the disk of the node is nearly full', async () => {
   const { state, start } = machine();
   const error = 'write error: No space left on device';

@@ -55,7 +55,7 @@ export function shortageHook(deps: ShortageDeps): AttemptHook {
       if (!isInterruptedByShortage(assignment.spec)) return report;
       if (wasStopped)
         return blamed(report, 'out_of_memory', 'stopped: the machine had almost no memory left');
-      if (!hasMemoryLimit(assignment.spec) && guard.wasKilledByKernel(attempt))
+      if (!hasMemoryLimit(assignment.spec) && guard.wasKilledByKernel(attempt, report))
         return blamed(
           report,
           'out_of_memory',
@@ -74,10 +74,13 @@ function blamed(report: AttemptReport, code: AttemptReasonCode, reason: string):
   return { ...report, failure: reason, outcome: { ...outcome, reason_code: code } };
 }
 
-async function hasFilledDisk({ probe }: ShortageDeps, { outcome }: AttemptReport) {
-  const freeBytes = await probe.diskFreeBytes();
-  const errors = Buffer.from(outcome.stderr?.tail_base64 ?? '', 'base64').toString();
-  return freeBytes < (/no space left on device/i.test(errors) ? lowDiskBytes : fullDiskBytes);
+async function hasFilledDisk({ probe }: ShortageDeps, report: AttemptReport): Promise<boolean> {
+  const isReported = /no space left on device/i.test(stderrOf(report));
+  return (await probe.diskFreeBytes()) < (isReported ? lowDiskBytes : fullDiskBytes);
+}
+
+function stderrOf({ outcome }: AttemptReport): string {
+  return Buffer.from(outcome.stderr?.tail_base64 ?? '', 'base64').toString();
 }
 
 /** Polls the machine's memory while jobs are running. */
@@ -117,10 +120,11 @@ class MemoryGuard {
   }
 
   /** Without a count for the job, the evidence is a kill on the machine just before a plausible failure. */
-  wasKilledByKernel({ exit: { usage, signal } }: ExitedAttempt): boolean {
+  wasKilledByKernel({ exit: { usage, signal } }: ExitedAttempt, report: AttemptReport): boolean {
     if (usage.oom_kills !== undefined) return true;
     // A script whose child was killed exits with a status of its own.
-    if (signal !== 'SIGKILL' && (usage.anon_peak_bytes ?? 0) < jobBytesMin) return false;
+    const hasKill = signal === 'SIGKILL' || /\b(Killed|SIGKILL)\b/.test(stderrOf(report));
+    if (!hasKill && (usage.anon_peak_bytes ?? 0) < jobBytesMin) return false;
     this.#measure();
     return this.#deps.clock.now() - this.#lastOomKillMs < killWindowMs;
   }
