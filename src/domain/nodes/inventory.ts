@@ -225,6 +225,8 @@ const SpeedReport = Type.Object({
   value: Type.Number(speedRange),
   /** False if the node's owner has set the value with `worker.speed`. */
   is_measured: Type.Boolean(),
+  /** The part of each CPU that the node's quota allows. `value` already includes this factor. */
+  quota_share: Type.Optional(Type.Number({ minimum: 0.001, maximum: 1 })),
 });
 export type SpeedReport = Static<typeof SpeedReport>;
 

@@ -51,3 +51,12 @@ for (const [name, reports, expected] of cases) {
     );
   });
 }
+
+test('a CPU quota counts even between nodes with the same CPU model', () => {
+  const node = { isUntrusted: false, cpuModel: 'same' };
+  const speeds = new NodeSpeeds(() => [
+    { ...node, id: 'host', speed: { value: 2, is_measured: true } },
+    { ...node, id: 'container', speed: { value: 0.9, is_measured: true, quota_share: 0.5 } },
+  ]);
+  assert.deepEqual([...speeds.reported.values()], [2, 1]);
+});

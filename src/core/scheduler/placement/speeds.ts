@@ -95,13 +95,19 @@ function reportedSpeeds(nodes: readonly Reporter[]): Speeds {
   const bestOfModel = new Map<string | undefined, number>();
   for (const { speed, cpuModel, isUntrusted } of nodes) {
     if (speed?.is_measured && !isUntrusted)
-      bestOfModel.set(cpuModel, Math.max(speed.value, bestOfModel.get(cpuModel) ?? 0));
+      bestOfModel.set(cpuModel, Math.max(unthrottled(speed), bestOfModel.get(cpuModel) ?? 0));
   }
   return bounded(nodes, ({ speed, cpuModel }) => {
     if (!speed?.is_measured) return speed?.value;
-    const best = bestOfModel.get(cpuModel) ?? speed.value;
-    return best <= speed.value * sameModelFactor ? best : speed.value;
+    const best = bestOfModel.get(cpuModel) ?? unthrottled(speed);
+    const isNoise = best <= unthrottled(speed) * sameModelFactor;
+    return isNoise ? best * (speed.quota_share ?? 1) : speed.value;
   });
+}
+
+/** The result of the benchmark. Unlike a difference in that, a quota is never noise. */
+function unthrottled({ value, quota_share: share = 1 }: SpeedReport): number {
+  return value / share;
 }
 
 /** Limits the speeds around the median of the trusted nodes, which a node without a speed gets too. */

@@ -11,6 +11,7 @@ const intervalsMs = [10_000, 60_000, 600_000];
 const intervalMsMax = 3_600_000;
 /** Each new report makes the controller compare all nodes again, so a smaller gain is ignored. */
 const gainMin = 1.05;
+const quotaShareMin = 0.001;
 
 interface SpeedMeterDeps {
   readonly clock: Clock;
@@ -39,9 +40,10 @@ export class SpeedMeter {
     if (setting !== null) return { value: Number(setting), is_measured: false };
     if (this.#best === 0) return undefined;
     // A round of the benchmark is too short to be throttled, and a quota can change at any time.
-    const speed = Number((this.#best * Math.min(1, this.#deps.quotaPerCpu())).toPrecision(2));
+    const share = Math.min(1, Math.max(quotaShareMin, this.#deps.quotaPerCpu()));
+    const speed = Number((this.#best * share).toPrecision(2));
     const value = Math.min(speedRange.maximum, Math.max(speedRange.minimum, speed));
-    return { value, is_measured: true };
+    return { value, is_measured: true, ...(share < 1 && { quota_share: share }) };
   }
 
   /** Returns before the first measurement. */
