@@ -581,3 +581,18 @@ test('a dry run agrees with placement about a reserved node', () => {
     assert.equal(cluster.state(cluster.add(spec)), node === null ? 'queued' : 'assigned');
   }
 });
+
+test('why names the reservation that a task waits for, also if the task has a volume', () => {
+  for (const spec of [{}, { volumes: { data: '/data' } }]) {
+    const cluster = new TestCluster();
+    cluster.handle({ type: 'enrolled', node: { id: 'a', name: 'a', draining: false } });
+    const data = { ...registration({ cpus: 4 }), features: ['volumes'] };
+    cluster.handle({ type: 'register', nodeId: 'a', session: 1, data });
+    cluster.add({ timeout_ms: 600_000 });
+    cluster.add({ resources: { cpus: 4 } });
+    const task = cluster.task(cluster.add(spec));
+    assert.equal(task.state, 'queued');
+    const { summary } = cluster.dispatcher.view.explain(cluster.at.wallMs, task.spec, task);
+    assert.match(summary, /is reserved for/);
+  }
+});

@@ -11,7 +11,14 @@ import type { Obstacle } from './obstacles.ts';
 import type { Candidate } from './placement/candidate.ts';
 import type { Demand } from './placement/demand.ts';
 import type { Explanation, RuleVerdict } from './placement/explanation.ts';
-import { blockerOf, blockersText, explain, feasibleVerdicts, listed } from './placement/place.ts';
+import {
+  blockerOf,
+  blockersText,
+  explain,
+  feasibleVerdicts,
+  listed,
+  summarise,
+} from './placement/place.ts';
 import type { SlownessTable } from './placement/speeds.ts';
 import { claimantKind, type PreemptionPlan } from './preemption.ts';
 import type { SchedulerNode } from './scheduler-node.ts';
@@ -45,12 +52,9 @@ export function whyWaiting(context: WaitContext, demand: Demand): Explanation {
     return { ...verdict, fits: false, rules: [...verdict.rules, rule] };
   });
   const fitting = verdicts.filter(({ fits }) => fits).length;
-  if (verdicts.length === 0 || fitting >= demand.nodeCount) {
-    return { summary: found.summary, nodes: verdicts };
-  }
-  // A task with volumes can run only on the node that stores them. The summary from `explain`
-  // already covers that node, so return it unchanged.
-  if (demand.volumes.length > 0) return { summary: found.summary, nodes: verdicts };
+  // For a task with volumes, only the node that stores them matters.
+  if (verdicts.length === 0 || fitting >= demand.nodeCount || demand.volumes.length > 0)
+    return { summary: summarise(verdicts, demand), nodes: verdicts };
   const able = feasibleVerdicts(verdicts.filter(({ fits }) => !fits));
   const blocked = Map.groupBy(able, (verdict) => blockerOf(verdict)?.rule ?? '');
   const nodeOf = new Map(verdicts.map((verdict, index) => [verdict, nodes[index]]));

@@ -192,7 +192,8 @@ function volumeNodeBlocker(
   return `${only?.node} has volume ${volumes.join(', ')} but cannot run the task now: ${blocker.detail}`;
 }
 
-function summarise(verdicts: readonly NodeVerdict[], demand: Demand): string {
+/** Summarises the verdicts of all nodes in one sentence. */
+export function summarise(verdicts: readonly NodeVerdict[], demand: Demand): string {
   if (verdicts.length === 0) return 'the cluster has no worker yet';
   const fitting = verdicts.filter((verdict) => verdict.fits);
   if (fitting.length > 0) {
