@@ -576,10 +576,12 @@ test('an acceptance covers only the loss that was shown', async () => {
 test('a loss that has filled the repository is shown with the error, and can be accepted', async () => {
   node.intercept = (job) => {
     if (job.action === 'backup' && job.data && snapshotsIn('/seen').length >= 2)
-      throw new MusterError('CONFLICT', 'no space', { reason: { code: 'repository_full' } });
+      throw new MusterError('CONFLICT', 'the disk is full', {
+        reason: { code: 'repository_full' },
+      });
   };
   await muster('backup seen');
-  const both = /no space.*has shrunk.*--accept-loss/s;
+  const both = /is full.*has shrunk.*--accept-loss/s;
   assert.match(await muster('backup seen', 1), both);
   assert.match(statusOf('seen').summary, both);
   assert.match(await muster('backup -o json'), both);
@@ -1020,6 +1022,7 @@ test('a backup that fills its repository removes its data again', async () => {
   };
   await muster('backup queue1', 1);
   assert.deepEqual(lastJob('forget').snapshots, []);
+  assert.match(statusOf('queue1').summary, /failed: the disk of the repository is full/);
 });
 
 test('a server that rejects deletions still has a successful backup', async () => {

@@ -754,7 +754,9 @@ export class VolumeBackups {
       }
       const failure = {
         error: printable(errorText(error)),
-        errorSummary: printable(toMusterError(error).message),
+        errorSummary: hasReason(error, 'repository_full')
+          ? 'the disk of the repository is full'
+          : printable(toMusterError(error).message),
         ...(error instanceof LastingFailure && { isLasting: true }),
       };
       if (error instanceof LastingFailure && error.oversized.length > 0)
