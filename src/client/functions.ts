@@ -14,6 +14,7 @@ import { MusterError } from '../lib/errors.ts';
 import { Notifier } from '../lib/notifier.ts';
 import type { StatusView } from '../observability/status/api.ts';
 import { functionWorkerText } from './function-worker.ts';
+import { beforeExit, functionName, program, Reporter } from './program.ts';
 import { apiPath, type Transport } from './transport.ts';
 import { keepAlive, waitUntilOpen } from './websocket.ts';
 
@@ -71,9 +72,13 @@ export class RemoteError extends Error {
 class WorkerExited extends Error {
   readonly isFault: boolean;
 
-  constructor({ state, reason, signal, exit_code: exitCode }: TaskView) {
+  /** Whether a user has cancelled the worker, and with it the program. */
+  readonly isStopped: boolean;
+
+  constructor({ state, reason, signal, exit_code: exitCode, program: of }: TaskView) {
     super(reason ?? `${state}, ${signal ?? `exit code ${exitCode}`}`);
-    this.isFault = state !== 'completed';
+    this.isFault = state !== 'completed' && state !== 'cancelled';
+    this.isStopped = state === 'cancelled' && !of?.was_disconnected;
   }
 }
 /** The worker's attempt was lost with its node, and the task will be rescheduled. */
@@ -83,9 +88,6 @@ interface StartOptions {
   readonly signal: AbortSignal;
   readonly retryMs: number;
 }
-
-/** The console shows the workers that have the same id in one row. */
-const programId = randomBytes(8).toString('hex');
 
 /** A task that runs function calls. It serves one `Calls` instance at a time. */
 class Worker {
@@ -115,14 +117,15 @@ class Worker {
     const run =
       'command -v node >/dev/null && exec node -e "$MUSTER_WORKER"; exec bun -e "$MUSTER_WORKER"';
     const task: TaskSpec = {
-      name: 'functions',
+      name: program.name,
       replace_after_ms: 5000,
       ...spec,
       command: ['sh', '-c', run],
       ports: { calls: {} },
       env: {
         ...spec.env,
-        MUSTER_PROGRAM: programId,
+        MUSTER_PROGRAM: program.id,
+        MUSTER_WORKER_FUNCTION: program.function,
         MUSTER_WORKER: functionWorkerText(),
         MUSTER_WORKER_TOKEN: token,
         MUSTER_WORKER_MEMORY: String(spec.resources?.memory_bytes ?? 0),
@@ -322,19 +325,37 @@ export class Functions {
   #queueTimer: ReturnType<typeof setTimeout> | undefined;
   #queueCheck: Promise<void> = Promise.resolve();
   #keptAtMs = 0;
+  readonly #reporter: Reporter;
+  /** Set while the end of the program would stop the idle workers, so that their tasks complete. */
+  #cancelExitHook: (() => void) | undefined;
 
   constructor(transport: Transport) {
     this.#transport = transport;
+    this.#reporter = new Reporter(transport, () => this.#running.size + this.#idle.length > 0);
   }
 
+  /** @param callCount Null if it is not known in advance. */
   async *call(
-    source: string,
+    remote: (...items: never) => unknown,
     calls: Items,
+    callCount: number | null,
     { workers, task = {}, signal, progress = () => {} }: CallOptions,
   ): AsyncGenerator {
+    const source = String(remote);
     checkSource(source);
     const count = workers ?? (await this.#cpus());
-    const running = new Calls(source, count, progress);
+    let doneBefore = 0;
+    const running: Calls = new Calls(source, count, (done) => {
+      program.doneCount += done - doneBefore;
+      doneBefore = done;
+      if (callCount !== null && this.#running.has(running))
+        program.remaining.set(running, Math.max(0, callCount - done));
+      progress(done);
+    });
+    program.function = functionName(remote);
+    program.remaining.set(running, callCount);
+    this.#reporter.start();
+    this.#cancelExitHook ??= beforeExit(() => void this.close());
     const stop = () => void running.stop(signal?.reason);
     signal?.addEventListener('abort', stop, { once: true });
     if (signal?.aborted) stop();
@@ -343,20 +364,25 @@ export class Functions {
       const parts = {
         take: (options: StartOptions) => this.#take(task, options),
         release: (it: Worker) => this.#keep(task, it),
+        stopIdle: () => this.#stopIdle(),
       };
       yield* running.results(calls, parts);
     } finally {
       signal?.removeEventListener('abort', stop);
       this.#running.delete(running);
+      program.remaining.delete(running);
     }
   }
 
   /** Stops all workers. Never rejects. */
   async close(): Promise<void> {
+    this.#cancelExitHook?.();
+    this.#cancelExitHook = undefined;
     const closedError = new MusterError('UNAVAILABLE', 'the client was closed');
     await Promise.all([...this.#running].map((each) => each.stop(closedError)));
     await Promise.all([this.#stopIdle(), this.#queueCheck]);
     clearTimeout(this.#queueTimer);
+    await this.#reporter.stop();
   }
 
   async #stopIdle(): Promise<void> {
@@ -408,6 +434,7 @@ export class Functions {
 interface Workers {
   take(options: StartOptions): Promise<Worker>;
   release(worker: Worker): void;
+  stopIdle(): Promise<void>;
 }
 
 /** Distributes many calls of one function across workers and yields the results in order. */
@@ -430,6 +457,8 @@ class Calls {
   #resultCount = 0;
   #batchCalls = 1;
   #error: unknown;
+  /** Whether a user has stopped the program, so that its other workers are ending too. */
+  #isCancelled = false;
   /** Once the calls have had a worker, they wait for an unreachable cluster instead of failing at once. */
   #retryMs = 0;
 
@@ -509,11 +538,13 @@ class Calls {
           await worker.waitAndConnect(signal);
           startFailures = 0;
           const batch = await this.#take();
-          if (batch === null) return workers.release(worker);
+          if (batch === null)
+            return this.#isCancelled ? await worker.end() : workers.release(worker);
           await this.#call(worker, batch);
         } catch (error) {
           if (error instanceof WorkerExited) {
             slot.worker = null;
+            if (error.isStopped) return await this.#cancel(error, workers);
             startFailures += Number(error.isFault);
             if (startFailures === startFailuresMax) throw startFailure(error);
           } else if (!(error instanceof AttemptLost)) throw error;
@@ -526,6 +557,16 @@ class Calls {
       this.#slotsLeft -= 1;
       this.#changes.notify();
     }
+  }
+
+  async #cancel({ message }: WorkerExited, workers: Workers): Promise<void> {
+    this.#isCancelled = true;
+    void this.stop(
+      new MusterError('CONFLICT', 'the remote calls of this program were stopped', {
+        details: message,
+      }),
+    );
+    await workers.stopIdle();
   }
 
   /** Waits for the next batch. Returns null once the run has stopped. */

@@ -227,6 +227,20 @@ class Api:
         finally:
             connection.close()
 
+    def start_upload(self, path: str) -> http.client.HTTPConnection:
+        """Starts a PUT request on a connection of its own. The caller sends the body in chunked encoding."""
+        connection = self._connect(self._timeout)
+        headers = {**self._headers, "content-type": "application/octet-stream", "transfer-encoding": "chunked"}
+        try:
+            connection.putrequest("PUT", "/api/v1" + path)
+            for name, value in headers.items():
+                connection.putheader(name, value)
+            connection.endheaders()
+        except BaseException:
+            connection.close()
+            raise
+        return connection
+
     def events(
         self, path: str, query: Mapping[str, Any], after: Optional[str], prefix: str = "/api/v1"
     ) -> Iterator[dict[str, str]]:

@@ -196,7 +196,8 @@ class Client:
         calls.
 
         ``workers`` defaults to the cluster's CPU count, limited to 64 and to the number of items. ``progress``
-        receives the number of finished calls. An exception from ``function`` is raised when iteration reaches
+        receives the number of finished calls, and replaces the progress bar of a terminal or notebook.
+        An exception from ``function`` is raised when iteration reaches
         that call, or is yielded as its result with ``return_exceptions``. The options apply to each worker. With
         ``allow_untrusted=True``, results from untrusted nodes must be plain data.
         """
@@ -219,14 +220,14 @@ class Client:
     def run(self, function: Callable[..., _Result], /, *arguments: Any, **named: Any) -> _Result:
         """Calls a function on a cluster node and returns its result. Use ``remote`` for options."""
         call = partial(function, *arguments, **named)
-        return Calls(self._functions, call, [()], {}, workers=1).result()
+        return Calls(self._functions, call, [()], {}, workers=1, count=1).result()
 
     def remote(self, function: Callable[..., _Result], /, **options: Unpack[NamedTaskOptions]) -> Callable[..., _Result]:
         """Returns a function that is like ``run``, with options: ``cluster.remote(train, gpus=1)(epochs=3)``."""
 
         def call(*arguments: Any, **named: Any) -> _Result:
             bound = partial(function, *arguments, **named)
-            return Calls(self._functions, bound, [()], worker_spec_of(self._api, options), workers=1).result()
+            return Calls(self._functions, bound, [()], worker_spec_of(self._api, options), workers=1, count=1).result()
 
         return call
 

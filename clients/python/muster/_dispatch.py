@@ -7,17 +7,19 @@ import sys
 import threading
 import time
 from collections import deque
-from contextlib import closing
+from contextlib import closing, suppress
 from functools import partial
 from itertools import islice
 from typing import Any, Callable, Generator, Iterable, Iterator, NamedTuple, Optional
 
-from ._api import MusterError
+from ._api import MusterError, printable
 from ._avoided_nodes import AvoidedNodes
 from ._functions import QUEUE_CHECK_SECONDS, AttemptLost, Functions, Response, Stopped, Worker, WorkerExited, malformed
 from ._pace import Pace, items_finished_sooner
 from ._package_hints import add_hint
 from ._pickles import Function
+from ._program import function_name, program
+from ._progress import REDRAW_SECONDS, ProgressBar
 from ._sockets import UNREACHABLE_SECONDS
 from ._worker import ABSENCE_SECONDS_MIN
 
@@ -46,6 +48,8 @@ _LASTING_FAILURES = ("packages_failed", "setup_failed")
 _ALTERNATIVE_SECONDS = 30.0
 #: A setup command that takes longer than this is reported on stderr.
 _SETUP_NOTICE_SECONDS = 5.0
+#: If no worker has a node after this time, the reason is reported on stderr.
+_WAIT_NOTICE_SECONDS = 2.0
 
 
 class RemoteError(Exception):
@@ -107,6 +111,10 @@ class Dispatcher(abc.ABC):
         self._reported_nodes: set[str] = set()
         #: Once the calls have had a worker, they wait for an unreachable cluster instead of failing at once.
         self._retry_seconds = 0.0
+        #: The error for all calls after a user has stopped the program.
+        self._cancellation: Optional[MusterError] = None
+        #: Held by the one thread that explains a wait.
+        self._wait_notice = threading.Lock()
 
     def stop(self) -> None:
         """Returns the idle workers to the pool, and stops those that are running calls."""
@@ -143,8 +151,11 @@ class Dispatcher(abc.ABC):
                         self._call(slot, worker, batch)
                     except AttemptLost:
                         continue
-                    except WorkerExited:
+                    except WorkerExited as exited:
                         slot.worker = None
+                        self._check_cancelled(exited)
+                elif self._cancellation is not None:
+                    raise Stopped
                 elif self._stopped.is_set():
                     slot.worker = None
                     self._pool.release(self._spec, worker)
@@ -169,6 +180,15 @@ class Dispatcher(abc.ABC):
                 self._changed.notify_all()
             self._on_thread_exit()
 
+    def _check_cancelled(self, exited: WorkerExited) -> None:
+        """If a user has stopped the program, stops all calls and raises MusterError."""
+        if exited.is_stopped:
+            message = "the remote calls of this program were stopped"
+            self._error = self._cancellation = MusterError("CANCELLED", message, printable(str(exited)))
+            self.stop()
+            self._pool.stop_idle()
+            raise self._cancellation
+
     def _connect(self, slot: Slot) -> Worker:
         """Returns a connected worker on a node that is not avoided. Raises Stopped and MusterError."""
         failures = 0
@@ -184,6 +204,7 @@ class Dispatcher(abc.ABC):
                 slot.stop_worker()
             except WorkerExited as exited:
                 slot.worker = None
+                self._check_cancelled(exited)
                 if not exited.is_fault:
                     continue
                 failures += 1
@@ -196,6 +217,7 @@ class Dispatcher(abc.ABC):
                     raise error from None
 
     def _acquire(self) -> Worker:
+        self._pool.announce()
         try:
             worker = self._pool.acquire(self._spec, self._avoided.names, self._stopped, self._retry_seconds)
             self._retry_seconds = UNREACHABLE_SECONDS
@@ -220,6 +242,17 @@ class Dispatcher(abc.ABC):
                 raise _Misplaced
             raise self._start_errors[worker.node]
         self._report_slow_setup(worker, since)
+        self._report_wait(worker, since)
+
+    def _report_wait(self, worker: Worker, since: float) -> None:
+        """Prints once why none of the workers is running."""
+        if time.monotonic() - since < _WAIT_NOTICE_SECONDS or any(slot.node for slot in list(self._slots)):
+            return
+        if self._wait_notice.acquire(blocking=False):
+            with suppress(MusterError, OSError):
+                why = self._pool.api.json("GET", worker.path + "/why")
+                if why["state"] in ("queued", "pending"):
+                    print(f"muster: waiting: {printable(why['summary'])}", file=sys.stderr)
 
     def _report_slow_setup(self, worker: Worker, since: float) -> None:
         node = worker.task["node"]
@@ -266,7 +299,7 @@ class Dispatcher(abc.ABC):
                 self._requeue([batch])
                 return Response(0)
         except WorkerExited as exited:
-            if not exited.is_fault and time.time() - sent_at > ABSENCE_SECONDS_MIN:
+            if not (exited.is_fault or exited.is_stopped) and time.time() - sent_at > ABSENCE_SECONDS_MIN:
                 notice = f'the worker on node "{worker.origin.node}" exited while it could not reach this program'
                 print(f"muster: {notice}; its unfinished calls run again", file=sys.stderr)
             self._handle_crash(batch, exited)
@@ -322,6 +355,9 @@ class Calls(Dispatcher):
         """``count`` is the number of calls, if it is known in advance."""
         super().__init__(pool, spec)
         self._count = count
+        self._name = function_name(function)
+        #: When the first call was sent. The time remaining is estimated without the wait for a worker.
+        self._first_call_at: Optional[float] = None
         self._pace = Pace({})
         self._function = Function(function, bool(spec.get("allow_untrusted")), is_unary)
         self._source = iter(calls)
@@ -359,18 +395,24 @@ class Calls(Dispatcher):
         has_gpu = resources.get("gpus") or resources.get("gpu_memory_bytes")
         if self._workers > 1 and resources.get("cpus", 1) >= 1 and not has_gpu:
             self._pace = Pace(self._pool.node_speeds())
+        program.function = self._name
+        program.count(self, remaining=self._count)
+        bar = ProgressBar(self._name, self._count)
+        bar.is_enabled &= self._progress is None and self._count != 1
         self._start_threads(self._workers)
         next_index, reported = 0, 0
         try:
             while True:
                 self._feed()
+                if self._first_call_at is not None:
+                    bar.update(self._finished, self._seconds)
                 with self._changed:
-                    while next_index not in self._responses and not self._needs_input:
+                    if next_index not in self._responses and not self._needs_input:
                         if not self._slots:
                             raise self._error or MusterError("CANCELLED", "the client was closed")
                         if self._input_exhausted and next_index == self._input_count:
                             return
-                        self._changed.wait()
+                        self._changed.wait(REDRAW_SECONDS if bar.is_enabled else None)
                     response = self._responses.pop(next_index, Response(0))
                     self._buffered_bytes -= response.size
                     finished = self._finished
@@ -379,9 +421,16 @@ class Calls(Dispatcher):
                     self._progress(finished)
                 next_index += response.call_count
                 if response.call_count > 0:
+                    bar.hide()
                     yield decode(self._function, response)
         finally:
             self.stop()
+            program.count(self)
+            bar.close(self._finished, self._seconds)
+
+    @property
+    def _seconds(self) -> float:
+        return 0.0 if self._first_call_at is None else time.monotonic() - self._first_call_at
 
     @property
     def _needs_input(self) -> bool:
@@ -444,6 +493,7 @@ class Calls(Dispatcher):
 
     def _call(self, slot: Slot, worker: Worker, batch: Batch) -> None:
         started = time.monotonic()
+        self._first_call_at = self._first_call_at or started
         response = self._send(worker, self._function, batch)
         done, seconds = response.call_count, max(time.monotonic() - started - response.load_seconds, 1e-6)
         if done == 0:
@@ -461,6 +511,8 @@ class Calls(Dispatcher):
             self._responses[start] = response
             self._buffered_bytes += response.size
             self._finished += response.call_count
+            left = None if self._count is None else max(0, self._count - self._finished)
+            program.count(self, response.call_count, 0 if self._stopped.is_set() else left)
             self._changed.notify_all()
 
 

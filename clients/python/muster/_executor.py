@@ -15,6 +15,7 @@ from ._api import MusterError
 from ._dispatch import Batch, Dispatcher, RemoteError, Slot, decode
 from ._functions import Functions, Response, Worker
 from ._pickles import Function, Scope
+from ._program import function_name, program
 from ._worker import call_each
 
 _Result = TypeVar("_Result")
@@ -51,11 +52,13 @@ class _Submissions(Dispatcher):
         self._scope.start()
         with self._changed:
             if self._is_shut_down or self._stopped.is_set():
-                raise RuntimeError("cannot schedule new futures after shutdown")
+                raise self._cancellation or RuntimeError("cannot schedule new futures after shutdown")
+            program.function = function_name(call)
             future.add_done_callback(partial(self._forget_if_cancelled, self._count))
             self._calls[self._count] = (future, call)
             self._waiting.append(Batch(self._count, [()]))
             self._count += 1
+            program.count(self, remaining=len(self._calls))
             self._changed.notify_all()
             if len(self._slots) < min(self._workers_max, len(self._calls)):
                 self._start_threads(1)
@@ -88,6 +91,7 @@ class _Submissions(Dispatcher):
             if future is not None and (future.running() or future.set_running_or_notify_cancel()):
                 return True
             self._calls.pop(number, None)
+            program.count(self, remaining=len(self._calls))
             return False
 
     def _stop_if_done(self) -> None:
@@ -121,6 +125,7 @@ class _Submissions(Dispatcher):
         with self._changed:
             future, _ = self._calls.pop(number)
             self._functions.pop(number, None)
+            program.count(self, int(not self._stopped.is_set()), len(self._calls))
             self._settling.add(threading.get_ident())
         # A future logs the ordinary exceptions of its callbacks. The others must not end this thread.
         with suppress(BaseException):

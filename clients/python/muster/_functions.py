@@ -23,6 +23,7 @@ from ._avoided_nodes import excluding
 from ._package_hints import Origin
 from ._pace import speeds_of
 from ._pickles import Function, PickledCalls
+from ._program import program, program_name
 from ._sockets import UNREACHABLE_SECONDS
 from ._stream import DirectStream, ReadTimeout, Stream, connect_directly
 from ._tasks import ENDED
@@ -43,9 +44,9 @@ _IDLE_SECONDS = 60.0
 QUEUE_CHECK_SECONDS = 0.5
 #: How long the client remembers the speeds of the nodes, and of how many. Further nodes count as typical.
 _SPEEDS_SECONDS = 60.0
-#: The console shows the workers that have the same id in one row.
-_PROGRAM_ID = secrets.token_hex(8)
 _SPEEDS_MAX = 200
+#: How long a worker's submission waits for the first report of its program.
+_ANNOUNCE_SECONDS = 1.0
 #: How long the client relies on a node's trust before it checks again.
 _TRUST_CHECK_SECONDS = 1.0
 
@@ -59,7 +60,9 @@ class WorkerExited(Exception):
     def __init__(self, task: dict[str, Any]) -> None:
         cause = task.get("signal") or f"exit code {task.get('exit_code')}"
         super().__init__(task.get("reason") or f"{task['state']}, {cause}")
-        self.is_fault = task["state"] != "completed"
+        self.is_fault = task["state"] not in ("completed", "cancelled")
+        #: Whether a user has cancelled the worker, and with it the program.
+        self.is_stopped = task["state"] == "cancelled" and not task.get("program", {}).get("was_disconnected")
 
 
 class AttemptLost(Exception):
@@ -91,11 +94,12 @@ class Worker:
         env = {
             **spec.get("env", {}),
             "MUSTER_WORKER": _worker_source() + "\nmain()\n",
-            "MUSTER_PROGRAM": _PROGRAM_ID,
+            "MUSTER_PROGRAM": program.id,
+            "MUSTER_WORKER_FUNCTION": program.function,
             "MUSTER_WORKER_TOKEN": self._token,
             "MUSTER_WORKER_MEMORY": str(spec.get("resources", {}).get("memory_bytes", 0)),
         }
-        defaults = {"name": "functions", "ports": {"calls": {}}, "replace_after_ms": 5000}
+        defaults = {"name": program_name(), "ports": {"calls": {}}, "replace_after_ms": 5000}
         body = {**defaults, **spec, **excluding(spec, excluded), "env": env, "command": _packages.worker_command(spec)}
         #: The worker's task, as of the last check.
         self.task: dict[str, Any] = submit(body)
@@ -384,12 +388,36 @@ class Functions:
         self._released_at = 0.0
         self._pid = os.getpid()
         self._is_watching = False
+        #: The thread that reports this program, and the events for its first report and its end.
+        self._reporter: Optional[tuple[threading.Thread, threading.Event, threading.Event]] = None
         self._queue_lock = threading.Lock()
         self._queue_checked_at = float("-inf")
         self._is_work_waiting = False
         self._speeds: tuple[float, dict[str, float]] = (float("-inf"), {})
         #: The executors, whose calls finish before the client closes.
         self._executors: weakref.WeakSet[Any] = weakref.WeakSet()
+
+    def announce(self) -> None:
+        """Call this from a thread of ``start`` before it acquires a worker, so that none can outlive the process."""
+        with self._lock:
+            # After a fork, the thread exists only in the parent.
+            if self._reporter is None or not self._reporter[0].is_alive():
+                events = threading.Event(), threading.Event()
+                arguments = (self.api, self._needs_reporter, *events)
+                thread = threading.Thread(target=program.report, args=arguments, daemon=True, name="muster reporter")
+                self._reporter = (thread, *events)
+                thread.start()
+            _, opened, _ = self._reporter
+        opened.wait(_ANNOUNCE_SECONDS)
+
+    def _needs_reporter(self) -> bool:
+        """Idle workers have a thread too. After False, the next ``announce`` starts another reporter."""
+        with self._lock:
+            if self._reporter is None or self._reporter[0] is not threading.current_thread():
+                return False
+            if not any(thread.is_alive() for thread, _ in self._threads):
+                self._reporter = None
+            return self._reporter is not None
 
     def is_work_waiting(self) -> bool:
         """Returns whether any task is queued in the cluster. If that is unknown, idle workers are not kept."""
@@ -417,9 +445,9 @@ class Functions:
                     self._is_watching = False
                     return
             if time.monotonic() - self._released_at > _IDLE_SECONDS or self.is_work_waiting():
-                self._stop_idle()
+                self.stop_idle()
 
-    def _stop_idle(self) -> None:
+    def stop_idle(self) -> None:
         with self._lock:
             idle, self._idle = self._idle, []
         for _, worker in idle:
@@ -450,7 +478,7 @@ class Functions:
                 break
             ending[0].join(_RELEASE_CHECK_SECONDS)
         # Stop idle workers with other specs, because the new worker may need their resources.
-        self._stop_idle()
+        self.stop_idle()
         worker = Worker(self.api, spec, excluded, partial(self._submit, stopped, retry_seconds))
         self._started.append(worker.path)
         return worker
@@ -516,6 +544,8 @@ class Functions:
             self._stop_all()
 
     def _stop_all(self) -> None:
+        with self._lock:
+            reporter = self._reporter
         # A thread that releases its worker can start the watcher, which the second pass stops.
         for _ in range(2):
             with self._lock:
@@ -526,7 +556,12 @@ class Functions:
                 if thread is not threading.current_thread():
                     thread.join(10)
         atexit.unregister(self._close_at_exit)
-        self._stop_idle()
+        self.stop_idle()
+        if reporter is not None:
+            thread, _, closed = reporter
+            self._reporter = None
+            closed.set()
+            thread.join(_ANNOUNCE_SECONDS)
         started, self._started = self._started, []
         with suppress(MusterError, OSError):
             for notice in filter(None, map(self._left_files_notice, started)):

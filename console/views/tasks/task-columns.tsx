@@ -1,6 +1,7 @@
 /** The columns of the task table, whose rows are jobs. */
 import { CircleX } from 'lucide-preact';
 import type { LiveJobView, TaskView } from '../../../src/client/client.ts';
+import { callsText } from '../../../src/core/tasks/programs/model.ts';
 import { commandText } from '../../../src/lib/command-text.ts';
 import { search } from '../../api/location.ts';
 import { State, shownState } from '../../components/state.tsx';
@@ -33,6 +34,7 @@ export const taskColumns: readonly Column<LiveJobView>[] = [
       <>
         {titleOf(job)}
         {job.kind === 'array' && <span class="muted"> array {job.id}</span>}
+        {job.kind === 'program' && <span class="muted"> {sanitise(job.command.join(' '))}</span>}
         {job.index !== null && <span class="muted"> #{job.index}</span>}
       </>
     ),
@@ -124,10 +126,10 @@ function progressText(job: LiveJobView): string | null {
     return signal ?? (exitCode === null ? null : `exit code ${exitCode}`);
   }
   if (kind === 'array') return `${count(counts.done)} of ${count(counts.total)} done`;
-  return plural(counts.total, 'worker');
+  return job.calls === null ? plural(counts.total, 'worker') : callsText(job.calls);
 }
 
-/** The progress of a job array as a bar, and that of any other job as text. */
+/** The progress of a job array or a program as a bar, and that of any other job as text. */
 export function JobProgress({ job }: { readonly job: LiveJobView }) {
   const { running = 0, failed = 0, done = 0, total = 0 } = job.counts ?? {};
   const text = sanitise(progressText(job) ?? '');
@@ -135,8 +137,15 @@ export function JobProgress({ job }: { readonly job: LiveJobView }) {
   return (
     <>
       {job.kind === 'array' && <progress value={done} max={total} aria-label="Progress" />}
+      {job.calls?.calls_total ? (
+        <progress value={job.calls.calls_done} max={job.calls.calls_total} aria-label="Progress" />
+      ) : null}
       {text}
-      {running > 0 && <span class="muted">, {count(running)} running</span>}
+      {running > 0 && (
+        <span class="muted">
+          , {job.calls ? plural(running, 'worker') : `${count(running)} running`}
+        </span>
+      )}
       {job.state === 'queued' && job.reason !== null && (
         <span class="muted">: {sanitise(job.reason)}</span>
       )}

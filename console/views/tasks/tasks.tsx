@@ -152,13 +152,12 @@ interface Action {
 const hasEnded = ({ state }: LiveJobView) => endStates.includes(state);
 const isSingle = ({ counts }: LiveJobView) => counts === null;
 
-/** No action applies to a program, because it starts and stops its workers itself. */
 const actions: readonly Action[] = [
   {
     label: 'Cancel',
     description:
       'Waiting tasks are removed from the queue. Running tasks receive SIGTERM. Logs are kept.',
-    appliesTo: (job) => job.kind !== 'program' && !hasEnded(job),
+    appliesTo: (job) => !hasEnded(job),
     run: ({ kind, id }) =>
       request(kind === 'array' ? 'POST /arrays/:id/cancel' : 'POST /tasks/:id/cancel', { id }),
   },

@@ -24,6 +24,8 @@ import pace from '../../../clients/python/muster/_pace.py' with { type: 'text' }
 import packageHints from '../../../clients/python/muster/_package_hints.py' with { type: 'text' };
 import packages from '../../../clients/python/muster/_packages.py' with { type: 'text' };
 import pickles from '../../../clients/python/muster/_pickles.py' with { type: 'text' };
+import program from '../../../clients/python/muster/_program.py' with { type: 'text' };
+import progress from '../../../clients/python/muster/_progress.py' with { type: 'text' };
 import requirements from '../../../clients/python/muster/_requirements.py' with { type: 'text' };
 import scan from '../../../clients/python/muster/_scan.py' with { type: 'text' };
 import services from '../../../clients/python/muster/_services.py' with { type: 'text' };
@@ -60,6 +62,8 @@ export const pythonSources: Readonly<Record<string, string>> = {
   'muster/_package_hints.py': packageHints,
   'muster/_packages.py': packages,
   'muster/_pickles.py': pickles,
+  'muster/_program.py': program,
+  'muster/_progress.py': progress,
   'muster/_requirements.py': requirements,
   'muster/_scan.py': scan,
   'muster/_services.py': services,

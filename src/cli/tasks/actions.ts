@@ -13,7 +13,7 @@ import { estimateText } from '../../core/tasks/model/estimate-text.ts';
 import { isTerminal, type TaskState } from '../../domain/tasks/states.ts';
 import { counted } from '../../lib/counted-names.ts';
 import { formatDuration } from '../../lib/duration.ts';
-import { type ErrorCode, MusterError } from '../../lib/errors.ts';
+import { type ErrorCode, MusterError, toMusterError } from '../../lib/errors.ts';
 import { elementOf, isArrayId } from '../../lib/ids.ts';
 import { printable } from '../../lib/printable.ts';
 import { formatSize } from '../../lib/size.ts';
@@ -32,6 +32,7 @@ import { showProgress } from '../progress.ts';
 import { canPrompt, confirm } from '../prompt.ts';
 import { columnsOf, viewOf, yesNo } from '../render/column.ts';
 import { taskExitCode } from './notices.ts';
+import { oneForEachProgram, readRows } from './program-rows.ts';
 import { imageFile, localFlags, type RunOptions, taskSpec } from './spec.ts';
 import {
   attemptColumns,
@@ -96,7 +97,7 @@ export async function listTasks(cli: Cli, _: Arguments, options: ListOptions): P
   const client = await cli.client();
   const isFiltered = [state, node, owner, name, array, since].some((one) => one !== undefined);
   const isBrief = options.all === false && options.limit === undefined && !isFiltered;
-  // A table shows each job array as one row.
+  // A table shows each job array, and each program, as one row.
   const isGrouped = isTable && array === undefined;
   const hasArrays =
     isGrouped &&
@@ -117,7 +118,10 @@ export async function listTasks(cli: Cli, _: Arguments, options: ListOptions): P
       limit - items.length,
       isBrief && part === finished ? recentLimit : limit,
     );
-    const found = await client.first('GET /tasks', selection, Math.max(1, remaining));
+    const read = (count: number) => client.first('GET /tasks', selection, count);
+    const found = isGrouped
+      ? await readRows(read, remaining, items)
+      : await read(Math.max(1, remaining));
     items.push(...found.items.slice(0, remaining));
     total += found.total;
   }
@@ -350,7 +354,7 @@ export async function cancelTasks(
     const state = [...running, ...waiting].join(',');
     const items = (await client.all('GET /tasks', { owner, state })).filter((it) => !it.is_replica);
     // A job array would replace its cancelled tasks with the next ones.
-    selection = [...new Set(items.map((task) => task.array ?? task.id))];
+    selection = [...new Set(oneForEachProgram(items).map((task) => task.array ?? task.id))];
     const question = `Cancel your ${selection.length} tasks and job arrays?`;
     if (!options.yes && selection.length > 0 && !(await confirm(cli, question, true))) return 1;
   }
@@ -361,6 +365,13 @@ export async function cancelTasks(
     if (array !== null)
       return endOfArray(await client.request('POST /arrays/:id/cancel', { id: array }));
     const task = await client.request('POST /tasks/:id/cancel', { id, signal: options.signal });
+    // Lists show one worker for the whole program. It may have been the last one.
+    if (task.program)
+      await client
+        .request('POST /tasks/:id/cancel', { id: task.program.id, signal: options.signal })
+        .catch((error: unknown) => {
+          if (!['NOT_FOUND', 'CONFLICT'].includes(toMusterError(error).code)) throw error;
+        });
     if (task.is_replica)
       await cli.note(
         `muster: the service will replace this replica; to prevent that, run: muster stop ${task.name}`,
@@ -370,14 +381,23 @@ export async function cancelTasks(
   const { done, failure } = await forEach(selection, work, { ignored, concurrency: cancelsMax });
   const verb = done.every(({ state }) => isTerminal(state)) ? 'cancelled' : 'cancelling';
   if (done.length > 0 || !failure)
-    await cli.showChanges(taskEndView, done, `${verb} ${workText(done)}`);
+    await cli.showChanges(taskEndView, done, `${verb} ${workText(done, true)}`);
   if (failure) throw failure;
   return 0;
 }
 
-/** Names one task or job array, and counts several. */
-function workText(all: readonly { readonly id: string; readonly name?: string | null }[]): string {
-  const kinds = Map.groupBy(all, ({ id }) => (isArrayId(id) ? 'job array' : 'task'));
+/**
+ * Names one task or job array, and counts several.
+ * @param isWhole Whether a worker stands for its program.
+ */
+function workText(
+  all: readonly (Pick<TaskView, 'id'> & Partial<Pick<TaskView, 'name' | 'program'>>)[],
+  isWhole = false,
+): string {
+  const kinds = Map.groupBy(all, ({ id, program }) => {
+    if (program && isWhole) return 'program';
+    return isArrayId(id) ? 'job array' : 'task';
+  });
   const parts = [...kinds].map(([kind, [first, ...others]]) =>
     others.length > 0
       ? counted(others.length + 1, kind)

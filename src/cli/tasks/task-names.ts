@@ -7,6 +7,7 @@ import { activeStates } from '../../domain/tasks/states.ts';
 import { shellWords } from '../../lib/command-text.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { isArrayId, isTaskId } from '../../lib/ids.ts';
+import { oneForEachProgram } from './program-rows.ts';
 
 const idOf = ({ array, id }: TaskView) => array ?? id;
 const isId = (text: string) => isTaskId(text) || isArrayId(text);
@@ -33,7 +34,7 @@ export async function assertUnambiguous(
   // If an admin's task has just ended, the controller would cancel that of another user.
   const rivals = verb === 'stop' && own.length === 0 ? active : own;
   const matches = new Map(
-    [task, ...rivals.filter((it) => !it.is_replica)].map((it) => [idOf(it), it]),
+    oneForEachProgram([task, ...rivals.filter((it) => !it.is_replica)]).map((it) => [idOf(it), it]),
   );
   if (matches.size === 1) return;
   throw new MusterError('CONFLICT', `the name ${name} is ambiguous`, {

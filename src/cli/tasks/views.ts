@@ -3,6 +3,7 @@
 import type { AttemptView, TaskView } from '../../core/tasks/api/tasks.ts';
 import { checkpointText } from '../../core/tasks/checkpoints/model/checkpoint-text.ts';
 import { estimateText } from '../../core/tasks/model/estimate-text.ts';
+import { callsText } from '../../core/tasks/programs/model.ts';
 import { progressOf, type TaskState } from '../../domain/tasks/states.ts';
 import { commandText, shellWords } from '../../lib/command-text.ts';
 import { formatDuration } from '../../lib/duration.ts';
@@ -103,8 +104,10 @@ export function taskTableView(): View<TaskView> {
   return { id, columns: [...columns.filter(isName), ...columns.filter((it) => !isName(it))] };
 }
 
-/** The image without its digest, followed by the command. */
-export function imageAndCommand({ image = '', command: words }: TaskView): string {
+/** The image without its digest, followed by the command. For a program, its function and its progress. */
+export function imageAndCommand({ image = '', command: words, program }: TaskView): string {
+  if (program)
+    return [...words, ...(program.calls ? [callsText(program.calls)] : [])].join(': ') || '-';
   return `${image.replace(/@.*/, '')} ${commandText(words)}`.trim() || '-';
 }
 
@@ -140,6 +143,10 @@ export const taskView = viewOf<TaskView>('id', {
   execution_ms: { title: 'time', text: (task) => runTime(task, Date.now()) },
   estimate: { value: ({ estimate }) => (estimate ? estimateText(estimate) : null) },
   is_replica: [],
+  program: {
+    value: ({ program }) => (program?.calls ? callsText(program.calls) : null),
+    title: 'calls',
+  },
   stdout_bytes: { title: 'stdout', as: formatSize },
   stderr_bytes: { title: 'stderr', as: formatSize },
   outputs: {

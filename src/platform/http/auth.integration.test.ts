@@ -95,6 +95,7 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['POST', '/api/v1/slurm/home', 'submitter', { node_id: 'none', secret: 'a'.repeat(32) }],
   ['POST', `/api/v1/tasks/${missing}/timeout`, 'submitter', { timeout_ms: 1000 }],
   ['PUT', `/api/v1/tasks/${missing}/stdin`, 'submitter'],
+  ['PUT', '/api/v1/programs/0123456789abcdef/reports', 'submitter'],
   ['HEAD', `/api/v1/blobs/${hash}`, 'submitter+node'],
   ['GET', `/api/v1/blobs/${hash}`, 'admin+node'],
   ['PUT', `/api/v1/blobs/${hash}`, 'submitter+node'],

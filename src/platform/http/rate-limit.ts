@@ -15,6 +15,7 @@ const recoveryTags = new Set(['keys', 'users']);
  */
 const urgentRoutes = new Set([
   'PUT /api/v1/tasks/:id/stdin',
+  'PUT /api/v1/programs/:id/reports',
   'POST /api/v1/tasks/:id/cancel',
   'PUT /api/v1/volumes/:id/archive',
 ]);

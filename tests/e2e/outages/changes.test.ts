@@ -223,7 +223,7 @@ const powerCut: Change = {
 async function untilAbandoned({ controller, worker }: Home): Promise<void> {
   const api = await controller.client();
   const haveExited = async () =>
-    (await api.all('GET /tasks', { name: 'functions', state: 'running' })).length === 0;
+    (await api.all('GET /tasks', { state: 'running' })).every((task) => !task.program);
   await until('the workers of the functions have exited', haveExited, absenceMs + timeoutMs);
   // tests/soak/vanished-client.test.ts waits until the probes have freed the regions.
   const sockets = await worker.machine.expect(

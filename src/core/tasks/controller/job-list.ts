@@ -15,12 +15,12 @@ import type { JobKind } from '../api/tasks.ts';
 import type { JobArrayView } from '../arrays/api.ts';
 import type { JobArrays } from '../arrays/controller/arrays.ts';
 import type { ArrayRecord } from '../arrays/model/array.ts';
+import { programOf } from '../programs/model.ts';
 import {
   arrayRow,
   failedStates,
   hasTasksIn,
   type JobRow,
-  programOf,
   programRow,
   runningStates,
   sections,

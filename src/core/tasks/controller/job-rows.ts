@@ -1,10 +1,10 @@
 /** Builds the rows of the job list, in which a job array or a program stands for all of its tasks. */
 
-import type { TaskRecord } from '../../../domain/tasks/records.ts';
 import { endedStates, type TaskState } from '../../../domain/tasks/states.ts';
 import { pick } from '../../../lib/pick.ts';
 import type { LiveJobView, TaskView } from '../api/tasks.ts';
 import type { JobArrayView } from '../arrays/api.ts';
+import { leadingWorker } from '../programs/model.ts';
 
 export type JobRow = Omit<LiveJobView, 'position'>;
 
@@ -25,12 +25,6 @@ const ofSeveralTasks = { exit_code: null, signal: null, attempt: null, index: nu
 /** Maximum number of characters of a command to send. */
 const commandLengthMax = 1000;
 
-/** Returns the id that a client library gives to all function workers of one process. */
-export function programOf({ spec, group }: TaskRecord): string | undefined {
-  const id = spec.env?.['MUSTER_PROGRAM'];
-  return group === null && id !== undefined && /^[0-9a-f]{16}$/.test(id) ? id : undefined;
-}
-
 export function taskRow(task: TaskView): JobRow {
   return {
     ...pick(task, [...sharedFields, 'priority', 'exit_code', 'signal', 'attempt', 'index']),
@@ -38,6 +32,7 @@ export function taskRow(task: TaskView): JobRow {
     kind: task.is_replica ? 'replica' : 'task',
     nodes: nodesOf([task]),
     counts: null,
+    calls: null,
     remaining_ms: null,
   };
 }
@@ -54,11 +49,7 @@ export function programRow(id: string, workers: readonly TaskView[]): JobRow {
     done: countOf(['completed']),
     failed: countOf(failedStates),
   };
-  // A program cancels the workers that it no longer needs, so that state has the lowest precedence.
-  const precedence = ['running', 'assigned', 'queued', 'pending', ...failedStates, 'completed'];
-  const [{ state, reason } = first] = precedence.flatMap((it) =>
-    workers.filter((one) => one.state === it),
-  );
+  const { state, reason, command, program } = leadingWorker(workers);
   const [startedAt = null] = workers.flatMap((one) => one.started_at ?? []).toSorted();
   const endedAt = workers
     .flatMap((one) => one.ended_at ?? [])
@@ -73,7 +64,8 @@ export function programRow(id: string, workers: readonly TaskView[]): JobRow {
     id,
     state,
     reason,
-    command: [],
+    command,
+    calls: program?.calls ?? null,
     started_at: startedAt,
     execution_ms: hasRun ? Date.parse(endedAt) - Date.parse(startedAt) : null,
     nodes: nodesOf(workers),
@@ -96,6 +88,7 @@ export function arrayRow(
     ...pick(array, [...sharedFields, 'remaining_ms']),
     ...ofSeveralTasks,
     kind: 'array',
+    calls: null,
     priority,
     started_at: null,
     execution_ms: hasStarted && array.ended_at !== null ? (array.elapsed_ms ?? null) : null,

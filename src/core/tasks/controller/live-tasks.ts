@@ -24,6 +24,7 @@ import { sections, truncateCommand } from './job-rows.ts';
 export interface LiveTaskOperationsDeps extends JobListDeps {
   readonly clock: Clock;
   readonly events: Events;
+  readonly programs: { readonly version: number };
 }
 
 const taskColumns: readonly (keyof LiveTaskView)[] = [
@@ -71,6 +72,7 @@ const jobColumns: readonly (keyof LiveJobView)[] = [
   'execution_ms',
   'index',
   'counts',
+  'calls',
   'remaining_ms',
 ];
 
@@ -119,7 +121,8 @@ function jobTables(
   { reader, filter, page }: Selection,
 ): Record<string, FeedTable> {
   // A job array can end without an event, if it is cancelled while it has no task.
-  const versionOf = () => `${deps.events.last} ${deps.arrays.unfinished().length}`;
+  const versionOf = () =>
+    `${deps.events.last} ${deps.arrays.unfinished().length} ${deps.programs.version}`;
   const read = cachedUntilChange(versionOf, async () => ({
     ...(await readJobs(deps, reader, filter, page)),
     failed: await countFailed(deps),

@@ -9,6 +9,7 @@ import { definedFields, pick } from '../../../lib/pick.ts';
 import { isoTime, isoTimeOrNull } from '../../../lib/wall-time.ts';
 import type { Estimate } from '../../scheduler/placement/run-history.ts';
 import type { AttemptView, EstimateView, TaskView } from '../api/tasks.ts';
+import { type ProgramReport, programEndedReason, programOf } from '../programs/model.ts';
 
 const priorityNames = ['normal', 'low', 'normal', 'high', 'urgent'] as const;
 
@@ -58,6 +59,26 @@ export function taskView(task: TaskRecord, nodeNames: NodeNames): TaskView {
   };
 }
 
+/** The fields that present a function worker as a part of its program. Empty for any other task. */
+export function workerFields(
+  task: TaskRecord,
+  report: ProgramReport | undefined,
+): Partial<Pick<TaskView, 'program' | 'command'>> {
+  const id = programOf(task);
+  if (id === undefined) return {};
+  const { MUSTER_WORKER: source, MUSTER_WORKER_FUNCTION: first = '' } = task.spec.env ?? {};
+  const wasDisconnected = (task.cancelReason ?? task.reason) === programEndedReason;
+  return {
+    // The command only starts an interpreter with the source in this variable.
+    ...(source !== undefined && { command: [report?.function || first || 'functions'] }),
+    program: {
+      id,
+      ...(report && { calls: pick(report, ['calls_done', 'calls_total']) }),
+      ...(wasDisconnected && { was_disconnected: true }),
+    },
+  };
+}
+
 /** The fields of a task that every viewer may see. */
 const summaryFields = [
   'id',
@@ -87,6 +108,7 @@ const summaryFields = [
 export function taskSummary(task: TaskView): TaskView {
   return {
     ...pick(task, summaryFields),
+    ...(task.program && { program: { id: task.program.id } }),
     reason: null,
     command: [],
     outputs: [],

@@ -47,6 +47,8 @@ import { type RetryChanges, withRetryChanges } from '../model/retry-changes.ts';
 import { continuePipeline, type FailedStep } from '../pipelines/controller/continuation.ts';
 import type { Pipelines } from '../pipelines/controller.ts';
 import { checkProducer } from '../pipelines/model.ts';
+import type { Programs } from '../programs/controller.ts';
+import { programIdPattern } from '../programs/model.ts';
 import type { Schedules } from '../schedules/controller.ts';
 import type { BlobAccess } from './blob-access.ts';
 import { findTask } from './find-task.ts';
@@ -61,6 +63,7 @@ import {
   taskSummary,
   taskView,
   withoutSecrets,
+  workerFields,
 } from './task-views.ts';
 import type { Uploads } from './uploads.ts';
 
@@ -86,6 +89,7 @@ export interface TaskOperationsDeps {
   readonly clock: Clock;
   readonly events: Events;
   readonly retention: Retention;
+  readonly programs: Pick<Programs, 'reportFor' | 'workersOf'>;
   readonly checkpoints: Pick<Checkpoints, 'isResumable' | 'view' | 'remove'>;
   readonly pipelines: Pick<Pipelines, 'assertUnneeded'>;
   readonly arrays: Pick<JobArrays, 'all' | 'find' | 'progressOf' | 'save'>;
@@ -346,12 +350,15 @@ export class TaskOperations {
       return await this.#detail(caller, await this.find(task.id));
     },
     cancel: async ({ id, signal }, { caller }) => {
-      const task = await this.findAuthorised(caller, id, activeStates);
+      const { access, programs, queue } = this.#deps;
+      const workers = programIdPattern.test(id) ? programs.workersOf(id) : [];
+      const [first, ...others] = workers.filter((one) => access.may(caller, 'task.manage', one));
+      const task = first ?? (await this.findAuthorised(caller, id, activeStates));
       const reason = `cancelled by ${displayName(caller.principal.actor)}`;
-      return await this.#detail(
-        caller,
-        await this.#deps.queue.cancel(task.id, reason, signal, caller.request?.id),
-      );
+      const cancel = (one: TaskRecord) => queue.cancel(one.id, reason, signal, caller.request?.id);
+      // Another worker may have just ended.
+      const [cancelled] = await Promise.all([cancel(task), Promise.allSettled(others.map(cancel))]);
+      return await this.#detail(caller, cancelled);
     },
     restart: async ({ id }, { caller }) => {
       const task = await this.findAuthorised(caller, id, activeStates);
@@ -521,7 +528,8 @@ export class TaskOperations {
   }
 
   view(task: TaskRecord): TaskView {
-    return taskView(task, this.#nodeName);
+    const report = this.#deps.programs.reportFor(task);
+    return Object.assign(taskView(task, this.#nodeName), workerFields(task, report));
   }
 
   /** Returns a node's name, or its id if the node is no longer known. */
@@ -578,6 +586,7 @@ export class TaskOperations {
     const checkpoint = this.#deps.checkpoints.view(task);
     const view = {
       ...found,
+      ...workerFields(task, this.#deps.programs.reportFor(task)),
       ...(checkpoint && { checkpoint }),
       reason: this.#pendingCancellation(task) ?? found.reason,
       ...(estimate && { estimate: estimateView(estimate, ranMs) }),

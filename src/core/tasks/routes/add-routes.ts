@@ -1,6 +1,7 @@
 /** The list of the hand-written routes of tasks. */
 import type { RouteContext } from '../../../platform/http/route-context.ts';
 import type { tasksModule } from '../controller-module.ts';
+import { programRoutes } from '../programs/routes.ts';
 import { internalTaskRoutes } from './internal.ts';
 import { logRoutes } from './logs.ts';
 import { blobRoutes, bulkUploadRoutes, outputRoutes, retainedFileRoutes } from './outputs.ts';
@@ -21,5 +22,6 @@ export function addTaskRoutes(
     blobRoutes(scope, files);
     bulkUploadRoutes(scope, files, stopping);
     stdinRoutes(scope, files);
+    programRoutes(scope, operations.programs, stopping);
   });
 }
