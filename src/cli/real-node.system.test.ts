@@ -393,6 +393,8 @@ test('prune requires confirmation, and keeps recent outputs unless --unused cove
   assert.equal((await muster('prune --yes')).code, 0);
   assert.equal((await muster(`fetch ${id}`, { cwd })).code, 0);
   assert.equal((await muster('prune --unused 0 --yes')).code, 0);
+  assert.equal((await muster(`fetch ${id}`, { cwd })).code, 0, 'the local copy is enough');
+  await rm(join(cwd, 'a'));
   assert.equal((await muster(`fetch ${id}`, { cwd })).code, 6);
 });
 

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { createHash, randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
-import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { mkdir, mkdtemp, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
 import { connect, createServer, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -38,6 +38,12 @@ after(async () => {
   await runCli(['system', 'down', '--kill-tasks'], { home });
   await rm(directory, { recursive: true, force: true });
 });
+
+async function sizeOfFiles(path: string): Promise<number> {
+  const names = await readdir(path, { recursive: true });
+  const all = await Promise.all(names.map((name) => stat(join(path, name))));
+  return all.reduce((sum, { size }) => sum + size, 0);
+}
 
 type Direction = 'up' | 'down';
 
@@ -91,6 +97,9 @@ async function throughOutage(
   const stdout = buffer(child.stdout ?? assert.fail());
   try {
     await Promise.race([relay.stalled, ended.then(() => assert.fail(`no transfer: ${stderr}`))]);
+    // Data that is still on its way is lost with the connection.
+    if (direction === 'down')
+      await until('the data has been saved', async () => (await sizeOfFiles(cwd)) >= mebibyte);
     await stopController(signal);
     relay.close();
     await until('the command waits', () => /reconnecting/.test(stderr) || child.exitCode !== null);
@@ -148,9 +157,9 @@ for (const [kind, size, declared, flags] of downloads)
     const { passedBytes } = await throughOutage(cwd, 'down', ['fetch', id, ...flags]);
     const hash = await hashOfFiles(join(cwd, id, '1', 'data'));
     assert.equal(await muster('tasks', 'logs', id), `${hash}  -`);
-    // An archive has a header for each file, and a node sends its files again from the start.
+    // Starting again would take 7.5 MiB. An archive has headers, and a node does send its files again.
     if (size !== '4k' && declared.length > 0)
-      assert.ok(passedBytes < 6.3 * mebibyte, `${passedBytes} bytes were sent for 6 MiB`);
+      assert.ok(passedBytes < 7.25 * mebibyte, `${passedBytes} bytes were sent for 6 MiB`);
   });
 
 test('an upload fails at once if the controller was never reached', async () => {
