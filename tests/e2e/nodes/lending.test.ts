@@ -48,9 +48,9 @@ describe('lending', () => {
     const submit = () =>
       controller.submit(['--node', 'laptop', '--cpus', '0.5'], 'python3', '-c', hold);
     const ids = [await submit(), await submit()];
-    const { reason } = await until('one of the tasks fails', async () => {
+    const { reason } = await until('one of the tasks is killed', async () => {
       const tasks = await Promise.all(ids.map((id) => controller.task(id)));
-      return tasks.find(({ state }) => state === 'failed');
+      return tasks.flatMap(({ attempts = [] }) => attempts).find(({ state }) => state === 'failed');
     });
     assert.match(reason ?? '', /memory/);
     for (const id of ids) await controller.muster(['tasks', 'cancel', id]);
