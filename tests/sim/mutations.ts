@@ -357,7 +357,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'a worker does not free the resources of ended attempts',
     file: executor,
-    from: "tracked.phase = 'ended';\n    this.#release(tracked);",
+    from: "tracked.phase = 'ended';\n    if (!tracked.isDetached) this.#release(tracked);",
     to: "tracked.phase = 'ended';",
   },
   {
