@@ -44,6 +44,35 @@ test('deploying a service again drops a volume, a secret or sign-in only with co
   );
 });
 
+test('an update replaces the inputs and the package files of a service separately', async (t) => {
+  const directory = join(cluster.home, 'worker');
+  mkdirSync(join(directory, 'lib'), { recursive: true });
+  for (const name of ['x', 'y', 'a.py', 'b.py', 'lib/setup.py', 'environment.yml'])
+    writeFileSync(join(directory, name), '');
+  writeFileSync(join(directory, 'requirements.txt'), './lib');
+  const cwd = process.cwd();
+  process.chdir(directory);
+  t.after(() => process.chdir(cwd));
+  const expectInputs = async (flags: string, expected: string) => {
+    await muster(`services update w -d --yes ${flags}`);
+    const { spec } = JSON.parse(
+      (await client.call('GET', '/api/v1/services/w', { key })).text,
+    ).data;
+    const paths = [...(spec.inputs ?? []), ...(spec.input_directories ?? [])].map((it) => it.path);
+    assert.equal(paths.join(' ').replaceAll('.muster-packages/', '@'), expected, flags);
+  };
+  await muster('deploy w -d -r 0 --queue-if-unsatisfiable --packages jq --input x -- serve');
+  await expectInputs('--packages requirements.txt', 'x @requirements.txt @lib');
+  await expectInputs('--input y', 'y @requirements.txt @lib');
+  await expectInputs('--packages environment.yml', 'y @environment.yml');
+  await expectInputs('--unset inputs', '@environment.yml');
+  await expectInputs('-- python3 a.py', 'a.py @environment.yml');
+  await expectInputs('-- python3 b.py', 'b.py @environment.yml');
+  await expectInputs('--packages jq', 'b.py');
+  await expectInputs('--packages requirements.txt --input x', 'x @requirements.txt @lib');
+  await expectInputs('--unset packages', 'x');
+});
+
 test('a plan fails if the service or its image has changed since', async () => {
   const deploy = 'deploy db -d --queue-if-unsatisfiable --image postgres:15';
   await muster(deploy);

@@ -65,6 +65,7 @@ import {
   swappedVolumes,
 } from '../model/storage-changes.ts';
 import { withoutFields } from '../model/unset-fields.ts';
+import { withUpdatedInputs } from '../model/updated-inputs.ts';
 import { checkServiceProject, checkVolumeProjects, volumeNamesOf } from '../projects/controller.ts';
 import { type ComposeProject, inProject, isSameProject } from '../projects/model/project.ts';
 import {
@@ -257,7 +258,9 @@ export class ServiceValidation {
     const service = this.findAuthorised(caller, id);
     // The request type is read-only, so a deep copy is safe to treat as mutable.
     const own = structuredClone(change as Partial<TaskSpec>);
-    const merged = mergedSpec(withoutFields(service.spec, unset), own);
+    const { inputs: _inputs, input_directories: _directories, ...others } = own;
+    const changed = mergedSpec(withoutFields(service.spec, unset), others);
+    const merged = withUpdatedInputs(changed, service.spec, own);
     const spec = await this.#admit(caller, service.name, merged, service);
     const isLookedUp = spec.image === service.spec.image ? pull : !request.isPlan;
     const image = isLookedUp
