@@ -73,6 +73,17 @@ test('an update replaces the inputs and the package files of a service separatel
   await expectInputs('--unset packages', 'x');
 });
 
+test('--packages rejects a local file of an unsupported kind', async (t) => {
+  const cwd = process.cwd();
+  process.chdir(cluster.home);
+  t.after(() => process.chdir(cwd));
+  const deploy = 'deploy p -r 0 --queue-if-unsatisfiable --dry-run --packages';
+  for (const name of ['poetry.lock', 'Pipfile', 'jq']) writeFileSync(name, '');
+  for (const name of ['poetry.lock', 'Pipfile'])
+    assert.match(await muster(`${deploy} ${name} -- serve`, 2), /not support the file[^]*uv\.lock/);
+  await muster(`${deploy} jq,r-data.table,conda:poetry.lock -- serve`);
+});
+
 test('a plan fails if the service or its image has changed since', async () => {
   const deploy = 'deploy db -d --queue-if-unsatisfiable --image postgres:15';
   await muster(deploy);

@@ -1,6 +1,7 @@
 /** Turns the flag `--packages` into fields of a spec, and uploads the files that the installation needs. */
 
 import { hash } from 'node:crypto';
+import { existsSync, statSync } from 'node:fs';
 import { dirname, relative, resolve, sep } from 'node:path';
 import { Readable } from 'node:stream';
 import { uploadBlob } from '../../../client/files.ts';
@@ -26,10 +27,10 @@ export async function withPackages(
   { packages: flags = [] }: Pick<RunOptions, 'packages'>,
 ): Promise<TaskSpec> {
   const words = flags.flatMap(parsePackageList);
-  const isFile = (word: string) =>
+  const isSupportedFile = (word: string) =>
     !/^(pip|conda):/.test(word) && packageFileKind(word) !== undefined;
-  const names = words.filter((word) => !isFile(word));
-  const paths = words.filter(isFile).map((path) => resolve(path));
+  const names = words.filter((word) => !isSupportedFile(word));
+  const paths = words.filter(isSupportedFile).map((path) => resolve(path));
   // The files and settings of a remote caller are not on this machine.
   if (cli.remoteCaller !== null) {
     if (paths.length === 0) return { ...spec, packages: { names } };
@@ -42,6 +43,7 @@ export async function withPackages(
     );
   }
 
+  for (const name of names) rejectUnsupportedFile(name);
   const directory = paths[0] === undefined ? resolve('.') : dirname(paths[0]);
   const collected = new DependencyFiles(directory, spec.sync ? resolve('.') : undefined);
   for (const path of paths) collected.addFile(path);
@@ -76,6 +78,16 @@ export async function withPackages(
     ...(sent.inputs.length > 0 && { inputs: [...(spec.inputs ?? []), ...sent.inputs] }),
     ...(directories.length > 0 && { input_directories: directories }),
   };
+}
+
+/** A program such as `jq` can have the name of a package. `poetry.lock` and `Pipfile` mean the file. */
+function rejectUnsupportedFile(word: string): void {
+  if (!/[.A-Z]/.test(word) || !existsSync(word) || !statSync(word).isFile()) return;
+  throw new MusterError('INVALID_ARGUMENT', `--packages does not support the file ${word}`, {
+    details: 'it supports requirements.txt, pyproject.toml, uv.lock and environment.yml',
+    suggestion:
+      'use one of these, or run another installer with --setup; for a package of this name, write conda:NAME',
+  });
 }
 
 async function send(cli: Cli, collected: DependencyFiles, pathOf: (local: string) => string) {
