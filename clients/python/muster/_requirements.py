@@ -15,6 +15,7 @@ from urllib.parse import quote, unquote, urlsplit
 from ._api import MusterError
 from ._distributions import NAME, dependencies_of, normalised, origin_of, version_of
 from ._scan import scan
+from ._sendable import ARCHIVES, check_archive, check_included_file, check_project
 
 #: The directory in which an installation finds its files.
 ROOT = "/opt/muster-packages/files"
@@ -22,8 +23,8 @@ _FILES = f"{ROOT}/local"
 
 #: Workers receive this client as source, and no index has it.
 _CLIENT = re.compile(r"(^|[/=])muster[-_]client(?![\w.-])|(^|/)muster_client-[^/]*\.whl", re.I)
-_ARCHIVES = (".whl", ".tar.gz", ".zip")
-_PROJECT_FILES = ("pyproject.toml", "setup.py")
+#: The options whose value can be a path, unlike that of ``--no-binary``.
+_PATH_OPTION = re.compile(r"-[rcefi]|--(requirement|constraint|editable|find-links|(extra-)?index-url)")
 #: A line of a requirements file that may refer to a path: its option or package name, the path, and the remainder.
 _REFERENCE = re.compile(
     r"(?P<head>(?P<option>-[rcefi]|--[a-z-]+)[\s=]*|[\w.-]+\s*(\[[^\]]*\])?\s*@\s*|)"
@@ -41,6 +42,13 @@ def _local_path(text: str, base: Path) -> Optional[Path]:
         text = unquote(urlsplit(text).path)
     path = Path(os.path.abspath(base / text))
     return path if "://" not in text and os.path.exists(path) else None
+
+
+def _checked(path: Path, base: Path) -> Path:
+    """Returns the path of a dependency file, after checking where it leads if it is a symbolic link."""
+    if path.is_symlink():
+        check_included_file(path, base)
+    return path
 
 
 def names_in(requirements: Iterable[str]) -> set[str]:
@@ -80,9 +88,10 @@ class DependencyFiles:
     def add_wheelhouse(self, directory: Path) -> Optional[str]:
         """Adds the archives that the files name. Returns the directory's path on the node, if there are any."""
         names, paths = self.names, sorted(directory.iterdir())
-        archives = [it for it in paths if it.name.endswith(_ARCHIVES) and not _CLIENT.search(it.name)]
+        archives = [it for it in paths if it.name.endswith(ARCHIVES) and not _CLIENT.search(it.name)]
         wanted = [it for it in archives if normalised(re.split(r"-\d", it.name)[0]) in names]
-        self.copies.update({remote_path(it): it for it in wanted})
+        for path in wanted:
+            self._add(path)
         return f"file://{quote(remote_path(directory))}" if wanted else None
 
     def add_list(self, requirements: Iterable[str]) -> str:
@@ -112,7 +121,7 @@ class DependencyFiles:
         if remote_path(path) in self.texts:
             return
         self.texts[remote_path(path)], self.uses_index = "", True
-        content = path.read_bytes()
+        content = _checked(path, base or path.parent).read_bytes()
         # PowerShell redirects the output of `pip freeze` as UTF-16.
         text = content.decode("utf-16" if content[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig")
         lines = re.sub(r"\\\r?\n", " ", text).splitlines()
@@ -130,15 +139,16 @@ class DependencyFiles:
 
         self.manifests = None
         item = re.compile(r"""^([ \t]*- +)(["']?)(.+?)\2[ \t]*(?: #.*)?$""", re.M)
-        text = path.read_text("utf-8")
+        text = _checked(path, path.parent).read_text("utf-8")
         self.uses_index = bool(re.search(r"^\s*- +pip:", text, re.M))
         self.texts[remote_path(path)] = item.sub(rewrite, text)
 
     def add_lock(self, path: Path) -> None:
         """Omits editable projects, because workers receive their modules as source."""
-        lock, base = path.read_text("utf-8"), path.parent
+        lock, base = _checked(path, path.parent).read_text("utf-8"), path.parent
         sources = re.findall(r'^name = "(.+)"\n(?:version = .*\n)?source = \{ (\w+) = "([^"]+)"', lock, re.M)
-        settings = {each: each.read_text("utf-8") for each in (base / "pyproject.toml", base / "uv.toml") if each.exists()}
+        beside = (base / "pyproject.toml", base / "uv.toml")
+        settings = {each: _checked(each, base).read_text("utf-8") for each in beside if each.exists()}
         links = re.findall(r"^find-links\s*=\s*\[(.*?)\]", "\n".join(settings.values()), re.M | re.S)
         sources += [("", "registry", text) for text in re.findall(r"""["']([^"']+)["']""", " ".join(links))]
         absolute = {}
@@ -167,10 +177,11 @@ class DependencyFiles:
         is_nested = option in ("-r", "--requirement", "-c", "--constraint")
         is_links = option in ("-f", "--find-links")
         # As with pip, a bare name is a package even if a directory has the same name.
-        is_path = match["head"] or "/" in text or text.startswith(".") or text.endswith(_ARCHIVES)
+        is_path = match["head"] or "/" in text or text.startswith(".") or text.endswith(ARCHIVES)
+        is_path = _PATH_OPTION.fullmatch(option) if option else is_path
         local = _local_path(text, (file_base or base) if is_nested or is_links else base) if is_path else None
         if local is not None and option in ("-e", "--editable") and (local / "pyproject.toml").exists():
-            manifest = (local / "pyproject.toml").read_text("utf-8")
+            manifest = _checked(local / "pyproject.toml", base).read_text("utf-8")
             if re.search(r'^name = "muster-client"', manifest, re.M):
                 return ""
             # Workers receive its modules as source, so an edit need not rebuild the environment.
@@ -180,6 +191,7 @@ class DependencyFiles:
                 return ""
         if local is not None:
             if is_nested:
+                check_included_file(local, base)
                 self.add_requirements(local, base)
             elif is_links:
                 self._add_archives(local)
@@ -194,12 +206,17 @@ class DependencyFiles:
         self.texts[remote_path(directory / ".keep")] = ""
         for path in sorted(directory.rglob("*") if (directory / "index.html").exists() else directory.iterdir()):
             is_needed = lock is None or path.name in lock
-            if path.name.endswith(_ARCHIVES) and is_needed and not _CLIENT.search(path.name):
+            if path.name.endswith(ARCHIVES) and is_needed and not _CLIENT.search(path.name):
                 self._add(path)
 
     def _add(self, path: Path) -> None:
-        if not any((path / name).exists() for name in _PROJECT_FILES):
+        if not path.is_dir():
+            check_archive(path)
             self.copies[remote_path(path)] = path
             return
+        check_project(path)
         root = path.resolve()
-        self.copies.update({remote_path(path / it.relative_to(root)): it for it in scan(root) if it.is_file()})
+        files = [it for it in scan(root) if it.is_file()]
+        # A symbolic link becomes a copy of its target, so the target must be a file that is sent anyway.
+        targets = set(files)
+        self.copies.update({remote_path(path / it.relative_to(root)): it for it in files if it.resolve() in targets})

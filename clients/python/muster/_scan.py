@@ -68,6 +68,11 @@ def scan(root: Path) -> Iterator[Path]:
     return visit(root, own, git, False)
 
 
+def has_secret_name(path: str) -> bool:
+    """Whether the name of a file suggests that it holds credentials."""
+    return bool(_SECRET_FILE.search(path) or _POSSIBLE_SECRET_FILE.search(path))
+
+
 def _decide(rules: list[_Rule], path: Path, is_directory: bool) -> Optional[bool]:
     """Returns whether the last rule that matches includes the path, or None if no rule matches."""
     text = path.as_posix()

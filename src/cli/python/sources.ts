@@ -28,6 +28,7 @@ import program from '../../../clients/python/muster/_program.py' with { type: 't
 import progress from '../../../clients/python/muster/_progress.py' with { type: 'text' };
 import requirements from '../../../clients/python/muster/_requirements.py' with { type: 'text' };
 import scan from '../../../clients/python/muster/_scan.py' with { type: 'text' };
+import sendable from '../../../clients/python/muster/_sendable.py' with { type: 'text' };
 import services from '../../../clients/python/muster/_services.py' with { type: 'text' };
 import sockets from '../../../clients/python/muster/_sockets.py' with { type: 'text' };
 import stream from '../../../clients/python/muster/_stream.py' with { type: 'text' };
@@ -66,6 +67,7 @@ export const pythonSources: Readonly<Record<string, string>> = {
   'muster/_progress.py': progress,
   'muster/_requirements.py': requirements,
   'muster/_scan.py': scan,
+  'muster/_sendable.py': sendable,
   'muster/_services.py': services,
   'muster/_sockets.py': sockets,
   'muster/_stream.py': stream,

@@ -1,18 +1,20 @@
 /** Collects a project's dependency files, and the local files that they name. All paths are absolute. */
 
-import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
+import { existsSync, lstatSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { dirname, join, relative, resolve, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { fileError } from '../../../client/errors.ts';
 import { type ScannedDirectory, scanDirectory } from '../../../client/sync/scan.ts';
 import { packageFileKind, packageFilesPath } from '../../../domain/tasks/packages.ts';
+import { archiveName, checkArchive, checkIncludedFile, checkProject } from './sendable-files.ts';
 
 /** `pip freeze` lists Muster's Python client, which no index has. */
 const client = /(^|[/=])muster[-_]client(?![\w.-])|(^|\/)muster_client-[^/]*\.whl/i;
-const archive = /\.(whl|tar\.gz|zip)$/;
 /** A requirement that may refer to a path: its option or package name, the path, and the remainder. */
 const reference =
   /^(?<head>(?<option>-[rcef]|--[a-z-]+)[\s=]*|[\w.-]+\s*(?:\[[^\]]*\])?\s*@\s*|)(?<path>"[^"]+"|'[^']+'|[^\s;[]+)(?<tail>.*)$/;
+/** The options whose value can be a path, unlike that of `--no-binary`. */
+const pathOption = /^(-[rcef]|--(requirement|constraint|editable|find-links|(extra-)?index-url))$/;
 /** An item of a YAML list: its indentation, its quotation mark and its text. */
 const listItem = /^([ \t]*- +)(["']?)(.+?)\2[ \t]*(?: #.*)?\r?$/gm;
 
@@ -34,6 +36,8 @@ export class DependencyFiles {
   readonly #wheelhouses: string[] = [];
   readonly #base: string;
   readonly #syncRoot: string | undefined;
+  /** The file that `addFile` is adding. */
+  #named = '';
 
   /**
    * @param base The directory in which the installer runs.
@@ -44,14 +48,15 @@ export class DependencyFiles {
     this.#syncRoot = syncRoot;
   }
 
-  /** @throws NOT_FOUND or PERMISSION_DENIED */
+  /** @throws NOT_FOUND, PERMISSION_DENIED, or INVALID_ARGUMENT for a file that must not be sent */
   addFile(path: string): void {
+    this.#named = path;
     this.entryPoints.push(path);
     const kind = packageFileKind(path);
     if (kind === 'lock') return this.#addLock(path);
     if (kind === 'conda') return this.#addEnvironment(path);
     this.usesIndex = true;
-    if (path.endsWith('.toml')) this.texts.set(path, readText(path));
+    if (path.endsWith('.toml')) this.texts.set(path, this.#read(path));
     else this.#addRequirements(path);
   }
 
@@ -119,14 +124,19 @@ export class DependencyFiles {
   #addRequirements(path: string): void {
     if (this.texts.has(path)) return;
     this.texts.set(path, '');
-    const lines = readText(path)
+    const lines = this.#read(path)
       .replace(/\\\r?\n/g, ' ')
       .split(/\r?\n/);
     this.texts.set(path, lines.map((line) => this.#requirement(line, dirname(path))).join('\n'));
   }
 
+  #addIncluded(path: string): void {
+    checkIncludedFile(path, this.#named);
+    this.#addRequirements(path);
+  }
+
   #addEnvironment(path: string): void {
-    const text = readText(path);
+    const text = this.#read(path);
     const pipAt = text.search(/^\s*- +pip:/m);
     this.usesIndex ||= pipAt >= 0;
     const rewrite = (item: string, indent: string, quote: string, line: string, at: number) => {
@@ -138,11 +148,11 @@ export class DependencyFiles {
   }
 
   #addLock(path: string): void {
-    const lock = readText(path);
+    const lock = this.#read(path);
     const directory = dirname(path);
     this.texts.set(path, lock);
     for (const file of ['pyproject.toml', 'uv.toml'].map((name) => join(directory, name)))
-      if (existsSync(file)) this.texts.set(file, readText(file));
+      if (existsSync(file)) this.texts.set(file, this.#read(file));
     const sources = lock.matchAll(
       /^name = "(.+)"\r?\n(?:version = .*\r?\n)?source = \{ (\w+) = "([^"]+)"/gm,
     );
@@ -164,11 +174,14 @@ export class DependencyFiles {
     const isNested = /^(-[rc]|--requirement|--constraint)$/.test(option);
     const isLinks = /^(-f|--find-links)$/.test(option);
     // As with pip, a bare name is a package even if a directory has the same name.
-    const isPath = head !== '' || /^\.|[/\\]/.test(text) || archive.test(text);
+    const isPath =
+      option === ''
+        ? head !== '' || /^\.|[/\\]/.test(text) || archiveName.test(text)
+        : pathOption.test(option);
     const from = isNested || isLinks ? directory : this.#base;
     const local = isPath ? localPath(text, from) : undefined;
     if (local === undefined) return line;
-    if (isNested) this.#addRequirements(local);
+    if (isNested) this.#addIncluded(local);
     else if (isLinks) this.#addArchives(local, () => true);
     else if (/^(-e|--editable)$/.test(option) && tail === '' && this.#addManifest(local)) return '';
     else this.#addPackage(local);
@@ -178,7 +191,7 @@ export class DependencyFiles {
   /** Installs only the dependencies of a synced project, so that an edit needs no new installation. */
   #addManifest(project: string): boolean {
     const path = join(project, 'pyproject.toml');
-    const manifest = this.#isSynced(project) && existsSync(path) ? readText(path) : '';
+    const manifest = this.#isSynced(project) && existsSync(path) ? this.#read(path) : '';
     if (!/^dependencies\s*=\s*\[/m.test(manifest)) return false;
     this.#synced.add(project);
     this.texts.set(path, manifest);
@@ -191,16 +204,28 @@ export class DependencyFiles {
   }
 
   #addPackage(path: string): void {
-    (isDirectory(path) ? this.#projects : this.archives).add(path);
+    if (!isDirectory(path)) return this.#addArchive(path);
+    checkProject(path);
+    this.#projects.add(path);
+  }
+
+  #addArchive(path: string): void {
+    checkArchive(path);
+    this.archives.add(path);
+  }
+
+  #read(path: string): string {
+    if (existsSync(path) && lstatSync(path).isSymbolicLink()) checkIncludedFile(path, this.#named);
+    return readText(path);
   }
 
   /** Returns whether it has added any. */
   #addArchives(directory: string, isWanted: (name: string) => boolean): boolean {
     const names = isDirectory(directory) ? readdirSync(directory) : [];
     const wanted = names.filter(
-      (name) => archive.test(name) && !client.test(name) && isWanted(name),
+      (name) => archiveName.test(name) && !client.test(name) && isWanted(name),
     );
-    for (const name of wanted) this.archives.add(join(directory, name));
+    for (const name of wanted) this.#addArchive(join(directory, name));
     return wanted.length > 0;
   }
 }

@@ -1,0 +1,55 @@
+"""Limits the local files that a dependency file can have uploaded, because its author may be hostile.
+
+The checks apply to real paths, so that a symbolic link cannot disguise a file. Each raises MusterError.
+A test compares them with ``src/cli/tasks/packages/sendable-files.ts``.
+"""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+from ._api import MusterError
+from ._scan import has_secret_name
+
+ARCHIVES = (".whl", ".tar.gz", ".zip")
+
+
+def check_archive(path: Path) -> None:
+    """Accepts a package archive."""
+    real = path.resolve()
+    _check(path, real.name.endswith(ARCHIVES) and real.is_file(), "it is not a package archive (.whl, .tar.gz or .zip)")
+
+
+def check_project(path: Path) -> None:
+    """Accepts the source directory of a Python package."""
+    is_project = any((path / name).exists() for name in ("pyproject.toml", "setup.py"))
+    _check(path, is_project, "it is a directory without a pyproject.toml or setup.py")
+
+
+def check_included_file(path: Path, directory: Path) -> None:
+    """Accepts a dependency file that another one includes, or to which a symbolic link leads.
+
+    ``directory`` is that of the dependency file that the user named.
+    """
+    real = path.resolve()
+    is_accepted = real.is_file() and (real.name.endswith((".txt", ".in")) or _is_in_project(real, directory.resolve()))
+    _check(path, is_accepted, "it is neither a file of the project nor a .txt or .in file")
+
+
+def _is_in_project(real: Path, directory: Path) -> bool:
+    """The project is the Git root above the directory, or else the directory. A home directory is never a project."""
+    home = Path(os.path.expanduser("~")).resolve()
+    candidates = [it for it in (directory, *directory.parents) if not home.is_relative_to(it)]
+    project = next((it for it in candidates if (it / ".git").exists()), directory)
+    return project in candidates and real.is_relative_to(project) and ".git" not in real.parts
+
+
+def _check(path: Path, is_accepted: bool, problem: str) -> None:
+    real = path.resolve()
+    is_secret = has_secret_name(real.as_posix())
+    if is_secret or not is_accepted:
+        message = f"packages does not upload {real}: {'it may contain secrets' if is_secret else problem}"
+        details = None if real == path else f"{path} leads to it through a symbolic link"
+        suggestion = "remove or correct the reference to it in the project's dependency files"
+        raise MusterError("INVALID_ARGUMENT", message, details, suggestion)
