@@ -7,6 +7,7 @@ import type { ExitCause, Readiness } from '../../domain/tasks/outcome.ts';
 import { reportsReadiness } from '../../domain/tasks/port-spec.ts';
 import { rankOf, type TaskRecord } from '../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import { writesToShare } from '../../domain/tasks/storage-spec.ts';
 import type { NodeLimit, NodeTallies } from './array-results.ts';
 import type { Fault } from './fault.ts';
 import {
@@ -235,12 +236,33 @@ export class ActiveTask implements ReadyTask {
     this.demandKey = this.#demandKey();
   }
 
-  /** The task must not be queued. Replicas and ranks have rules of their own, and ignore this. */
+  /** The task must not be queued. Ranks have rules of their own, and ignore this. */
   recordFailure(nodeIds: readonly string[], failure: Failure): void {
     const { lifetime, nodes, verify } = this.record.spec;
-    if (lifetime === 'service' || nodes !== undefined) return;
+    if (lifetime === 'service') return this.#recordReplicaFailure(nodeIds, failure);
+    if (nodes !== undefined) return;
     // Any other failure of a verified task is a vote, which already excludes its node.
     if (verify !== undefined && !rulesOutNode(failure)) return;
+    this.#addFailure(nodeIds, failure);
+  }
+
+  /**
+   * A replica leaves a node only if it cannot start there, and has no data there. Waiting for a busy node
+   * would prolong an outage, so no node is ruled out.
+   */
+  #recordReplicaFailure(nodeIds: readonly string[], failure: Failure): void {
+    const { spec } = this.record;
+    const hasData =
+      this.demand.volumes.length > 0 ||
+      spec.host_access !== undefined ||
+      writesToShare(spec, 'local');
+    if (failure.fault !== 'start' || hasData) return;
+    // The replica has returned to a node for lack of others, which may have been repaired since.
+    if (nodeIds.some((id) => this.failures.has(id))) this.failures = noFailures;
+    this.#addFailure(nodeIds, { ...failure, fault: 'node' });
+  }
+
+  #addFailure(nodeIds: readonly string[], failure: Failure): void {
     const failures = new Map(this.failures);
     for (const id of nodeIds)
       failures.set(id, { ...failure, at: failures.get(id)?.at ?? failure.at });

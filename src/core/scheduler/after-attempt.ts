@@ -65,6 +65,9 @@ export function afterAttempt(
   // preemption is a failure of the task, so requeue it without backoff.
   if (end === 'returned' || end === 'preempted') return { ...unchanged, state: 'queued' };
   if (spec.lifetime === 'service' || end === 'completed') {
+    // A move to another node is not a restart, so it has no backoff and does not roll back an update.
+    if (fault === 'start' && search.canContinue && losses < taskLimits.lostAttemptsMax)
+      return { ...unchanged, state: 'queued', losses: losses + 1 };
     const isFinal = end !== 'lost' && end !== 'rejected' && !isRestartedAfter(end, record);
     return isFinal ? { ...unchanged, state: end } : restartService(record, end, reason);
   }

@@ -9,6 +9,7 @@ import {
   laptop,
   type Machine,
   notStarted,
+  packagesFailed,
   pi,
   repeated,
 } from './testing/household.ts';
@@ -53,6 +54,41 @@ test('a task whose setup command has failed tries another node', () => {
   const id = cluster.add();
   cluster.end(id, 'failed', { exit_code: 1, execution_ms: 900, reason_code: 'setup_failed' });
   assert.deepEqual([cluster.task(id).nodeId, cluster.task(id).retries], ['b', 0]);
+});
+
+test('a replica that cannot start tries each node before it counts as restarted', () => {
+  const cluster = clusterOf('a', 'b', 'c');
+  const id = cluster.add({ lifetime: 'service' });
+  const status = () => [cluster.state(id), cluster.task(id).nodeId, cluster.task(id).retries];
+  cluster.end(id, 'failed', packagesFailed);
+  assert.deepEqual(status(), ['assigned', 'b', 0]);
+  cluster.end(id, 'failed', notStarted);
+  assert.deepEqual(status(), ['assigned', 'c', 0]);
+  cluster.end(id, 'failed', packagesFailed);
+  assert.deepEqual(status(), ['pending', 'c', 1]);
+  cluster.advance(1000);
+  assert.deepEqual(status(), ['assigned', 'a', 1]);
+  cluster.end(id, 'failed', packagesFailed);
+  assert.deepEqual(status(), ['assigned', 'b', 1], 'the other nodes get another turn');
+});
+
+test('a replica stays if it has run, if it is bound to its node, or if the others are busy', () => {
+  const crash = { exit_code: 1, execution_ms: 5 };
+  for (const [cause, spec, outcome] of [
+    ['has run', {}, crash],
+    ['pinned', { requirements: { node: 'a' } }, packagesFailed],
+    ['volume', { volumes: { data: '/data' } }, packagesFailed],
+    ['busy', { resources: { cpus: 1 } }, packagesFailed],
+  ] as const) {
+    const cluster = new TestCluster();
+    for (const node of ['a', 'b']) cluster.join(node, { cpus: 1, features: ['volumes'] });
+    if (cause === 'busy') cluster.add({ requirements: { node: 'b' } });
+    const id = cluster.add({ lifetime: 'service', ...spec });
+    cluster.end(id, 'failed', outcome);
+    cluster.advance(1000);
+    const { nodeId, attempt, retries } = cluster.task(id);
+    assert.deepEqual([nodeId, attempt, retries], ['a', 2, 1], cause);
+  }
 });
 
 test('exit status 127 alone does not move a task', () => {

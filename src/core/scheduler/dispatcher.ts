@@ -1018,7 +1018,7 @@ export class Dispatcher {
     const counted = vote ? countVote(this.#nodes, task, vote) : undefined;
     for (const result of counted?.wrongResults ?? [])
       this.#outbox.emit({ type: 'outvoted', ...result });
-    const search = fault === 'start' ? this.#searchOf(at, task) : rerun;
+    const search = fault === 'start' ? this.#searchOf(at, task, ran) : rerun;
     this.#tasks.endAttempt(at, task, state, outcome, { reason, verdict: counted?.verdict, search });
     this.#stopPeers(task);
     this.#isPlacementDue = true;
@@ -1046,13 +1046,14 @@ export class Dispatcher {
     };
   }
 
-  #searchOf({ wallMs }: Moment, task: ActiveTask): NodeSearch {
+  #searchOf({ wallMs }: Moment, task: ActiveTask, ran: SchedulerNode | undefined): NodeSearch {
+    const obstacles = new Obstacles(this.#sources, wallMs);
+    if (task.demand.isService)
+      return { tried: [], canContinue: ran !== undefined && obstacles.avoids(task, ran) };
     const tried = [...task.failures].flatMap(([id, { fault }]) =>
       fault === 'start' ? (this.#nodes.get(id)?.name ?? id) : [],
     );
-    const canContinue =
-      tried.length > 0 && new Obstacles(this.#sources, wallMs).hasUntriedNode(task);
-    return { tried, canContinue };
+    return { tried, canContinue: tried.length > 0 && obstacles.hasUntriedNode(task) };
   }
 
   #disconnect(at: Moment, nodeId: string, session: number): void {

@@ -53,6 +53,14 @@ export const notStarted: AttemptOutcome = {
   reason_code: 'not_started',
 };
 
+export const packagesFailed: AttemptOutcome = {
+  exit_code: null,
+  execution_ms: 0,
+  reason: 'cannot install the packages: no jq',
+  reason_code: 'packages_failed',
+  never_launched: true,
+};
+
 export const givenBack: AttemptOutcome = {
   exit_code: null,
   execution_ms: 0,
