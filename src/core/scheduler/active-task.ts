@@ -236,14 +236,14 @@ export class ActiveTask implements ReadyTask {
     this.demandKey = this.#demandKey();
   }
 
-  /** The task must not be queued. Ranks have rules of their own, and ignore this. */
+  /** The task must not be queued. Ranks ignore this: see `addFailure`. */
   recordFailure(nodeIds: readonly string[], failure: Failure): void {
     const { lifetime, nodes, verify } = this.record.spec;
     if (lifetime === 'service') return this.#recordReplicaFailure(nodeIds, failure);
     if (nodes !== undefined) return;
     // Any other failure of a verified task is a vote, which already excludes its node.
     if (verify !== undefined && !rulesOutNode(failure)) return;
-    this.#addFailure(nodeIds, failure);
+    this.addFailure(nodeIds, failure);
   }
 
   /**
@@ -259,10 +259,11 @@ export class ActiveTask implements ReadyTask {
     if (failure.fault !== 'start' || hasData) return;
     // The replica has returned to a node for lack of others, which may have been repaired since.
     if (nodeIds.some((id) => this.failures.has(id))) this.failures = noFailures;
-    this.#addFailure(nodeIds, { ...failure, fault: 'node' });
+    this.addFailure(nodeIds, { ...failure, fault: 'node' });
   }
 
-  #addFailure(nodeIds: readonly string[], failure: Failure): void {
+  /** Records a failure unconditionally, such as that of any rank of the task's multi-node job. */
+  addFailure(nodeIds: readonly string[], failure: Failure): void {
     const failures = new Map(this.failures);
     for (const id of nodeIds)
       failures.set(id, { ...failure, at: failures.get(id)?.at ?? failure.at });

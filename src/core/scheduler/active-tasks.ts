@@ -484,7 +484,7 @@ export class ActiveTasks {
         ...times,
         outcome,
       });
-      return this.#holdRank(at, task, state, reason);
+      return this.#holdRank(at, task, state, reason, search);
     }
     const crashedNodes = crashedNodeNames(task.suspectedCrashes, at);
     const next = verdict?.state
@@ -535,7 +535,13 @@ export class ActiveTasks {
   }
 
   /** Keeps an ended rank pending. When the last rank has ended, retries or ends the job. See gang.ts. */
-  #holdRank(at: Moment, ended: ActiveTask, state: AttemptEnd, reason: string | null): void {
+  #holdRank(
+    at: Moment,
+    ended: ActiveTask,
+    state: AttemptEnd,
+    reason: string | null,
+    search: NodeSearch | undefined,
+  ): void {
     const ranks = this.gangOf(ended);
     const order = ranks.filter(({ record }) => isHeld(record)).length;
     const { outcome } = ended.record;
@@ -544,7 +550,7 @@ export class ActiveTasks {
     this.#transition(at.wallMs, ended, 'pending', status);
     if (order + 1 < ranks.length) return;
     const crashedNodesOf = (task: ActiveTask) => crashedNodeNames(task.suspectedCrashes, at);
-    for (const [task, next] of afterGangAttempt(ranks, this.#timing, crashedNodesOf)) {
+    for (const [task, next] of afterGangAttempt(ranks, this.#timing, crashedNodesOf, search)) {
       const { record } = task;
       record.retries = next.retries;
       record.losses = next.losses;

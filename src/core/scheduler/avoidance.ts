@@ -60,6 +60,11 @@ function suits({ failures, demand }: Contender, node: SchedulerNode): boolean {
   );
 }
 
+/** Whether the nodes suffice for the task. A multi-node job needs one for each rank. */
+function areEnough({ demand }: Contender, nodes: IteratorObject<SchedulerNode>): boolean {
+  return nodes.some((_, index) => index + 1 >= demand.nodeCount);
+}
+
 /**
  * The avoided nodes at one moment. It caches sums, so create an instance for each placement pass or query.
  */
@@ -165,7 +170,8 @@ export class Avoidances {
     isWanted: (node: SchedulerNode) => boolean,
   ): boolean {
     const wanted = () => this.#untriedNodes(task).filter(isWanted);
-    if (wanted().some((node) => this.#canRunLater(task, node))) return true;
+    const canRun = (node: SchedulerNode) => this.#canRunLater(task, node);
+    if (areEnough(task, wanted().filter(canRun))) return true;
     // Waiting work wakes a sleeping node. A restart, a drain or a bad connection usually passes too.
     const mayReturn = (node: SchedulerNode) =>
       !node.removed &&
@@ -174,18 +180,20 @@ export class Avoidances {
     const since = run
       ? (run.results.absentSince ?? this.#wallMs)
       : Math.min(...task.failures.values().map(({ at }) => at));
-    return this.#wallMs - since < absenceWaitMs && wanted().some(mayReturn);
+    const awaited = wanted().filter((node) => mayReturn(node) || canRun(node));
+    return this.#wallMs - since < absenceWaitMs && areEnough(task, awaited);
   }
 
   #hasRoomElsewhere(task: Contender, run: ArrayRun | null): boolean {
-    return this.#sources.nodeSet
+    const others = this.#sources.nodeSet
       .values()
-      .some(
+      .filter(
         (other) =>
           this.#useOf(task, run, other) === 'always' &&
           this.#hasRoom(task, other) &&
           misfitOn(this.#sources, task, other) === null,
       );
+    return areEnough(task, others);
   }
 
   #hasRoom(task: Contender, node: SchedulerNode): boolean {

@@ -35,11 +35,11 @@ import {
   unreachableMs,
 } from './after-attempt.ts';
 import { Bundles } from './bundles.ts';
-import { Experience } from './experience.ts';
+import { Experience, reasonLengthMax } from './experience.ts';
 import { Shares } from './fair-share.ts';
 import { faultOf } from './fault.ts';
-import { chooseDistinct, isHeld, rendezvousOf, stopsJob } from './gang.ts';
-import type { AttemptSummary } from './link-messages.ts';
+import { chooseDistinct, failedToPrepare, isHeld, rendezvousOf, stopsJob } from './gang.ts';
+import { type AttemptSummary, startBarrierFeature } from './link-messages.ts';
 import { Metering } from './metering.ts';
 import type { NodeInput } from './node-input.ts';
 import { NodeSet } from './node-set.ts';
@@ -1018,7 +1018,11 @@ export class Dispatcher {
     const counted = vote ? countVote(this.#nodes, task, vote) : undefined;
     for (const result of counted?.wrongResults ?? [])
       this.#outbox.emit({ type: 'outvoted', ...result });
-    const search = fault === 'start' ? this.#searchOf(at, task, ran) : rerun;
+    const isRank = task.record.spec.nodes !== undefined;
+    if (isRank && ran && failedToPrepare(state, outcome))
+      this.#ruleOutForJob(at, task, ran, reason);
+    // The last rank to end decides for its job, although another rank may have failed.
+    const search = fault === 'start' || isRank ? this.#searchOf(at, task, ran) : rerun;
     this.#tasks.endAttempt(at, task, state, outcome, { reason, verdict: counted?.verdict, search });
     this.#stopPeers(task);
     this.#isPlacementDue = true;
@@ -1046,6 +1050,13 @@ export class Dispatcher {
     };
   }
 
+  /** Keeps all ranks of a multi-node job off the node on which one of them could not be prepared. */
+  #ruleOutForJob(at: Moment, task: ActiveTask, node: SchedulerNode, reason: string | null): void {
+    const text = reason?.slice(0, reasonLengthMax) ?? '';
+    for (const rank of this.#tasks.gangOf(task))
+      rank.addFailure([node.id], { fault: 'start', reason: text, at: at.wallMs });
+  }
+
   #searchOf({ wallMs }: Moment, task: ActiveTask, ran: SchedulerNode | undefined): NodeSearch {
     const obstacles = new Obstacles(this.#sources, wallMs);
     if (task.demand.isService)
@@ -1053,7 +1064,12 @@ export class Dispatcher {
     const tried = [...task.failures].flatMap(([id, { fault }]) =>
       fault === 'start' ? (this.#nodes.get(id)?.name ?? id) : [],
     );
-    return { tried, canContinue: tried.length > 0 && obstacles.hasUntriedNode(task) };
+    // An older node does not wait at the start barrier, so the command of its rank may have run.
+    const mayHaveRun = ({ record }: ActiveTask) =>
+      record.spec.nodes !== undefined &&
+      !this.#nodes.get(record.nodeId ?? '')?.features.has(startBarrierFeature);
+    const mayMove = tried.length > 0 && !this.#tasks.gangOf(task).some(mayHaveRun);
+    return { tried, canContinue: mayMove && obstacles.hasUntriedNode(task) };
   }
 
   #disconnect(at: Moment, nodeId: string, session: number): void {

@@ -21,7 +21,7 @@ import { noSpeeds, type SlownessTable, slownessOf } from './placement/speeds.ts'
 /** Shared inputs of this size can take a slow link longer than a short task takes. */
 export const largeInputBytes = 1 << 20;
 /** The part of a failure's reason that a waiting task keeps for explanations. */
-const reasonLengthMax = 300;
+export const reasonLengthMax = 300;
 
 export class Experience {
   readonly #history = new RunHistory();

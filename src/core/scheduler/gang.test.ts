@@ -3,8 +3,9 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { newRecord, TestCluster } from './testing/cluster.ts';
+import { notStarted, packagesFailed } from './testing/household.ts';
 
-const features = ['nodes', 'preemptible', 'restart'];
+const features = ['nodes', 'preemptible', 'restart', 'start_barrier'];
 
 function startJob(spec: Partial<TaskSpec> = {}, prepare?: (cluster: TestCluster) => void) {
   const cluster = new TestCluster();
@@ -27,6 +28,45 @@ test('only the rank that fails first ends as failed', () => {
   cluster.end('r0', 'failed');
   assert.deepEqual(states(), ['cancelled 1', 'failed 1']);
   assert.equal(cluster.task('r0').reason, 'stopped because rank 1 failed');
+});
+
+const withThirdNode = (cluster: TestCluster) => cluster.join('c', { cpus: 1, features });
+
+test('a job is placed again without a node that cannot prepare a rank, while enough remain', () => {
+  const { cluster, states } = startJob({ restart: 'no' }, withThirdNode);
+  const nodes = () => ['r0', 'r1'].map((id) => cluster.task(id).nodeId);
+  assert.deepEqual(nodes(), ['a', 'b']);
+  cluster.end('r1', 'failed', packagesFailed);
+  cluster.end('r0', 'cancelled');
+  assert.deepEqual([...states(), ...nodes()], ['assigned 2', 'assigned 2', 'a', 'c']);
+  cluster.end('r0', 'failed', packagesFailed);
+  cluster.end('r1', 'cancelled');
+  assert.deepEqual(states(), ['failed 2', 'cancelled 2']);
+  assert.equal(cluster.task('r0').reason, `${packagesFailed.reason} (tried name-a, name-b)`);
+});
+
+test('a retry uses the node that could not prepare a rank if the job needs it', () => {
+  const { cluster, states } = startJob({ max_retries: 1 });
+  cluster.end('r1', 'failed', packagesFailed);
+  cluster.end('r0', 'cancelled');
+  cluster.advance(1000);
+  assert.deepEqual([...states(), cluster.task('r1').retries], ['assigned 2', 'assigned 2', 1]);
+});
+
+test('a job does not move if the command of another rank may have run', () => {
+  const withOlderNode = (cluster: TestCluster) => {
+    cluster.register('a', { cpus: 1, features: ['nodes'] });
+    withThirdNode(cluster);
+  };
+  for (const [outcome, prepare] of [
+    [notStarted, withThirdNode],
+    [packagesFailed, withOlderNode],
+  ] as const) {
+    const { cluster, states } = startJob({}, prepare);
+    cluster.end('r1', 'failed', outcome);
+    cluster.end('r0', 'cancelled');
+    assert.deepEqual(states(), ['cancelled 1', 'failed 1']);
+  }
 });
 
 test('a rank that fails because its peer was reclaimed uses up no retry', () => {

@@ -11,9 +11,16 @@
  * ranks reach a terminal state in one commit. The state of a job is derived only from the stored records.
  */
 import type { Rendezvous } from '../../domain/tasks/multi-node.ts';
+import type { AttemptOutcome } from '../../domain/tasks/outcome.ts';
 import { rankOf, type TaskRecord } from '../../domain/tasks/records.ts';
 import type { Timing } from '../../domain/tasks/timing.ts';
-import { type AfterAttempt, type AttemptEnd, afterAttempt } from './after-attempt.ts';
+import {
+  type AfterAttempt,
+  type AttemptEnd,
+  afterAttempt,
+  type NodeSearch,
+} from './after-attempt.ts';
+import { faultOf } from './fault.ts';
 import type { SchedulerNode } from './scheduler-node.ts';
 
 type Rank = Readonly<TaskRecord>;
@@ -36,6 +43,14 @@ export function stopsJob(rank: Rank): boolean {
   return isHeld(rank) && endOf(rank) !== 'completed' && rank.outcome?.lacks_outputs !== true;
 }
 
+/**
+ * Whether a rank has failed before the start barrier, so that no command of its job has run. A missing
+ * program is detected only after the barrier.
+ */
+export function failedToPrepare(end: AttemptEnd, outcome: AttemptOutcome | null): boolean {
+  return faultOf(end, outcome) === 'start' && outcome?.reason_code !== 'not_started';
+}
+
 /** The ends that are listed first are the more likely causes of the others. */
 const causes: readonly AttemptEnd[] = [
   'preempted',
@@ -52,11 +67,13 @@ const causes: readonly AttemptEnd[] = [
  * Decides the next state of every rank, once all are held. The rank that caused the end determines whether
  * the job is retried, and it is the only one that can end as `failed` or `timeout`.
  * @param crashedNodesOf Returns the value for `crashedNodes` of `afterAttempt`.
+ * @param search Applies only if the job has ended because a rank could not be prepared.
  */
 export function afterGangAttempt<Task extends { readonly record: Rank }>(
   ranks: readonly Task[],
   timing: Timing,
   crashedNodesOf: (task: Task) => readonly string[],
+  search: NodeSearch | undefined,
 ): readonly (readonly [Task, AfterAttempt])[] {
   const [culprit] = ranks.toSorted(
     ({ record: a }, { record: b }) =>
@@ -69,6 +86,7 @@ export function afterGangAttempt<Task extends { readonly record: Rank }>(
   const reason = cause.outcome ? (cause.outcome.reason ?? null) : cause.reason;
   const next = afterAttempt(cause, endOf(cause), reason, timing, {
     crashedNodes: crashedNodesOf(culprit),
+    search: failedToPrepare(endOf(cause), cause.outcome) ? search : undefined,
   });
   const stopped = cause.cancelReason ?? `stopped because rank ${rankOf(cause)} ${describe(cause)}`;
   const isRetried = next.state === 'queued' || next.state === 'pending';
