@@ -46,7 +46,7 @@ _START_FAILURES_MAX = 3
 _LASTING_FAILURES = ("packages_failed", "setup_failed")
 #: How long a call that has failed to load waits for room on another node, before it fails.
 _ALTERNATIVE_SECONDS = 30.0
-#: A setup command that takes longer than this is reported on stderr.
+#: An installation or a setup command that takes longer than this is reported on stderr.
 _SETUP_NOTICE_SECONDS = 5.0
 #: If no worker has a node after this time, the reason is reported on stderr.
 _WAIT_NOTICE_SECONDS = 2.0
@@ -255,10 +255,10 @@ class Dispatcher(abc.ABC):
                     print(f"muster: waiting: {printable(why['summary'])}", file=sys.stderr)
 
     def _report_slow_setup(self, worker: Worker, since: float) -> None:
-        node = worker.task["node"]
-        if "setup" not in self._spec or worker.task["state"] != "running" or node in self._reported_nodes:
-            return
-        if time.monotonic() - since > _SETUP_NOTICE_SECONDS:
+        node, state = worker.task["node"], worker.task["state"]
+        # A node installs packages before the task runs, whereas a setup command is a part of the run.
+        is_building = {"assigned": "packages", "running": "setup"}.get(state) in self._spec
+        if is_building and node not in self._reported_nodes and time.monotonic() - since > _SETUP_NOTICE_SECONDS:
             self._reported_nodes.add(node)
             command = f"muster logs --follow {worker.task['id']}"
             notice = f'muster: waiting for the environment on node "{node}"; to watch its build, run: {command}'
