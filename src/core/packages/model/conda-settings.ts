@@ -3,7 +3,7 @@
 import { parse } from 'yaml';
 import { optional, Type } from '../../../lib/schema.ts';
 import { matches } from '../../../lib/validate.ts';
-import { defaultChannel } from './installation.ts';
+import { defaultChannel, type InstallPlan } from './installation.ts';
 
 export interface CondaSettings {
   /** Conda's name for the node's platform, such as `linux-aarch64`. */
@@ -69,22 +69,21 @@ function parseCondarc(text: string) {
 }
 
 export const isUrl = (text: string) => text.includes('://');
-const withoutFinalSlash = (url: string) => url.replace(/\/+$/, '');
+export const withoutFinalSlash = (url: string) => url.replace(/\/+$/, '');
 
 /** Removes a user, a password and conda's form of a token from the URLs in a text. */
 export function withoutLogin(text: string): string {
   return text.replace(/(?<=:\/\/)[^/@\s]*@/g, '').replace(/\/t\/[\w-]+(?=\/|$)/g, '');
 }
 
-/** Returns what micromamba's `--channel` takes for a channel on this node. */
-export function locateChannel(channel: string, { mirror }: CondaSettings): string {
-  return channel === defaultChannel ? (mirror ?? channel) : channel;
-}
-
-/** Returns the text of an installer's only configuration file. */
-export function condarcOf({ channelAlias, sslVerify }: CondaSettings, pythonPin?: string): string {
+/** Returns an installer's only configuration file. It has the channels, because their URLs can hold logins. */
+export function condarcOf(
+  { channelAlias, mirror, sslVerify }: CondaSettings,
+  { channels, pythonPin }: Partial<Pick<InstallPlan, 'channels' | 'pythonPin'>> = {},
+): string {
   // JSON is a subset of YAML.
   return JSON.stringify({
+    channels: channels?.map((name) => (name === defaultChannel ? (mirror ?? name) : name)),
     channel_alias: channelAlias,
     ssl_verify: sslVerify === true ? undefined : sslVerify,
     pinned_packages: pythonPin && [pythonPin],

@@ -3,7 +3,7 @@
 import { packagesMountPoint } from '../../../domain/tasks/packages.ts';
 import { optional, type Static, Type } from '../../../lib/schema.ts';
 import { matches } from '../../../lib/validate.ts';
-import { type CondaSettings, isUrl, withoutLogin } from './conda-settings.ts';
+import { type CondaSettings, isUrl, withoutFinalSlash, withoutLogin } from './conda-settings.ts';
 import { defaultChannel } from './installation.ts';
 
 const SolvedPackage = Type.Object({
@@ -47,12 +47,23 @@ export function lockLineOf(
   return `${channel}${file}${digest ? `#${digest}` : ''}`;
 }
 
-/** Returns the input of `micromamba create --file`. install.sh completes the names that have no mirror. */
-export function explicitFileOf(lock: readonly string[], { mirror }: CondaSettings): string {
-  const isDefault = (line: string) => line.startsWith(`${defaultChannel}/`);
-  const located = lock.map((line) =>
-    mirror && isDefault(line) ? mirror + line.slice(defaultChannel.length) : line,
-  );
+/**
+ * Returns the input of `micromamba create --file`, with the node's mirror and the logins of the channels.
+ * install.sh completes the names that have no mirror.
+ */
+export function explicitFileOf(
+  lock: readonly string[],
+  channels: readonly string[],
+  { mirror = defaultChannel }: CondaSettings,
+): string {
+  const sources = [
+    { base: defaultChannel, url: mirror },
+    ...channels.map(withoutFinalSlash).map((url) => ({ base: withoutLogin(url), url })),
+  ];
+  const located = lock.map((line) => {
+    const source = sources.find(({ base }) => line.startsWith(`${base}/`));
+    return source ? source.url + line.slice(source.base.length) : line;
+  });
   return ['@EXPLICIT', ...located, ''].join('\n');
 }
 
@@ -89,6 +100,18 @@ export function parseInstallerOutput(text: string, variables: Readonly<Record<st
   };
   const isPin = new RegExp(pinPattern);
   return { activation, pins: frozen.split('\n').filter((line) => isPin.test(line)) };
+}
+
+/** Shorter values also occur by chance. */
+const maskedLengthMin = 6;
+
+/** Masks the values of secrets in a log. The installers print a URL without its login, but with its path. */
+export function withoutSecrets(log: string, values: readonly string[]): string {
+  return values
+    .flatMap((value) => value.split(/\s+/))
+    .map((word) => withoutFinalSlash(withoutLogin(word)))
+    .filter((word) => word.length >= maskedLengthMin)
+    .reduce((text, word) => text.replaceAll(word, '[secret]'), withoutLogin(log));
 }
 
 /** The lines of a log, without empty ones, colours and rules. */

@@ -7,6 +7,7 @@ import {
   lockLineOf,
   parseInstallerOutput,
   summariseFailure,
+  withoutSecrets,
 } from './installer-output.ts';
 import { chooseSolver } from './solver-choice.ts';
 
@@ -36,7 +37,11 @@ test('a lock has neither the address nor the login of the solver’s mirror', ()
     'https://c.example/own',
   ].map(lineOf);
   assert.deepEqual(
-    explicitFileOf(lock, settingsOf('channels: [http://nas/conda-forge]')).split('\n'),
+    explicitFileOf(
+      lock,
+      ['conda-forge', 'bio'],
+      settingsOf('channels: [http://nas/conda-forge]'),
+    ).split('\n'),
     [
       '@EXPLICIT',
       'http://nas/conda-forge/noarch/jq.conda#ab',
@@ -81,4 +86,23 @@ test('the summary of a failure starts at the installer’s error, and has no pas
   const log =
     'Using Python\n  × Failed to fetch https://me:secret@a.example/simple\n  ╰─▶ refused\n';
   assert.equal(summariseFailure(log), 'Failed to fetch https://a.example/simple refused');
+});
+
+test('a private channel gets its login back for the download', () => {
+  for (const channel of ['https://u:pw@c.example/own/', 'https://c.example/t/abc-1/own']) {
+    const lines = explicitFileOf(
+      ['https://c.example/own/noarch/jq.conda'],
+      [channel],
+      settingsOf(''),
+    );
+    assert.equal(lines.split('\n')[1], `${channel.replace(/\/$/, '')}/noarch/jq.conda`);
+  }
+});
+
+test('a log does not show a token in the path of a secret index', () => {
+  const log = 'Failed to fetch: `https://u:****@host/TOKEN/simple/foo/`';
+  assert.equal(
+    withoutSecrets(log, ['https://u:pw@host/TOKEN/simple/', '1']),
+    'Failed to fetch: `[secret]/foo/`',
+  );
 });

@@ -21,7 +21,7 @@ solve() {
   # The result must also suit the oldest machines of the platform. glibc 2.28 is that of Debian 10.
   export CONDA_OVERRIDE_GLIBC="${CONDA_OVERRIDE_GLIBC:-2.28}" CONDA_OVERRIDE_CUDA="${CONDA_OVERRIDE_CUDA:-}"
   export CONDA_OVERRIDE_ARCHSPEC="${CONDA_OVERRIDE_ARCHSPEC:-$MUSTER_ARCHITECTURE}"
-  set -- --dry-run --json --override-channels "$@"
+  set -- --dry-run --json "$@"
   status=0
   create "$@" >"$own/solution.json" || status=$?
   # A program that happens to be written in Python may need another version than the caller has.

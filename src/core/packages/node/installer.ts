@@ -17,7 +17,7 @@ import { PreparationFailure, type PreparingAttempt } from '../../worker/node/att
 import { inputsHook } from '../../worker/node/hooks/inputs.ts';
 import type { Worker } from '../../worker/node/worker.ts';
 import { packageLimits } from '../limits.ts';
-import { condarcOf, locateChannel } from '../model/conda-settings.ts';
+import { condarcOf } from '../model/conda-settings.ts';
 import {
   environmentFileOf,
   type Installation,
@@ -31,6 +31,7 @@ import {
   parseInstallerOutput,
   parseSolverOutput,
   summariseFailure,
+  withoutSecrets,
 } from '../model/installer-output.ts';
 import type { PackageLock, SolverResult } from '../model/link-messages.ts';
 import type { InstallerHost } from '../ports.ts';
@@ -85,6 +86,11 @@ export function installFailure(cause: string, log = ''): MusterError {
   return new PreparationFailure('packages_failed', `cannot install the packages: ${cause}`, log);
 }
 
+function failureOf({ network }: InstallRequest, log: string, cause = summariseFailure(log)) {
+  const note = network.network ? '' : 'the task has --no-network, so nothing can be downloaded: ';
+  return installFailure(note + cause, log);
+}
+
 export class Installer {
   readonly #deps: InstallerDeps;
 
@@ -112,14 +118,13 @@ export class Installer {
   async solve(request: InstallRequest, platform: string): Promise<SolverResult> {
     const { channels, condaSpecs, pythonPin } = await this.plan(request.installation);
     const settings = await this.#deps.host.settings();
-    const sources = channels.flatMap((name) => ['--channel', locateChannel(name, settings)]);
     const step = {
-      args: ['solve', '--platform', platform, ...sources, ...condaSpecs],
+      args: ['solve', '--platform', platform, ...condaSpecs],
       env: {
         MUSTER_ARCHITECTURE: platform === 'linux-64' ? 'x86_64' : platform.replace('linux-', ''),
         MUSTER_PYTHON_PIN: pythonPin,
       },
-      instructions: { 'condarc.yml': condarcOf(settings, pythonPin) },
+      instructions: { 'condarc.yml': condarcOf(settings, { channels, pythonPin }) },
       needsMicromamba: true,
       timeoutMs: packageLimits.solveMsMax,
     };
@@ -133,7 +138,7 @@ export class Installer {
           conflict: (errors[0]?.message ?? output.solver_problems.join('\n')).slice(0, 8000),
         };
       const [first] = errors;
-      if (first) throw installFailure(summariseFailure(`error ${first.message}`), first.message);
+      if (first) throw failureOf(request, `error ${first.message}`);
       throw failure ?? installFailure('micromamba has printed no solution', log);
     });
   }
@@ -168,7 +173,7 @@ export class Installer {
       },
       instructions: {
         'condarc.yml': condarcOf(settings),
-        'conda.lock': conda && explicitFileOf(conda, settings),
+        'conda.lock': conda && explicitFileOf(conda, plan.channels, settings),
         'requirements.txt': requirements
           .map((line) => withAbsoluteFile(line, directory))
           .join('\n'),
@@ -199,7 +204,11 @@ export class Installer {
         if (content)
           await workFiles.placeStream(job.assignment, `installer/${name}`, content, 0o644);
       }
-      const readLog = () => this.#read(job, 'stderr', taskLimits.outputTailBytesMax);
+      const readLog = async () =>
+        withoutSecrets(
+          await this.#read(job, 'stderr', taskLimits.outputTailBytesMax),
+          Object.values(secrets ?? {}),
+        );
       const report = async () => {
         const line = logLinesOf(await readLog()).at(-1);
         if (line !== undefined) onProgress?.(line.trim());
@@ -217,7 +226,7 @@ export class Installer {
       const log = await readLog();
       const cause = exit.reason ?? (exit.signal && `killed by ${exit.signal}`);
       const isSuccess = exit.exitCode === 0 && cause === undefined;
-      const failure = isSuccess ? undefined : installFailure(cause ?? summariseFailure(log), log);
+      const failure = isSuccess ? undefined : failureOf(request, log, cause);
       return await use({ stdout, log, failure }, job);
     });
   }
