@@ -11,7 +11,7 @@ import { Collection, commitWith } from '../../platform/store/controller/collecti
 import { policyRefusal } from '../scheduler/placement/rules.ts';
 import type { DispatcherView } from '../scheduler/view.ts';
 import { packageLimits } from './limits.ts';
-import { installationOf } from './model/installation.ts';
+import { installationOf, installerVariable } from './model/installation.ts';
 import type { PackageLock } from './model/link-messages.ts';
 import { chooseSolver, mayChooseVersions } from './model/solver-choice.ts';
 
@@ -81,7 +81,12 @@ export function packagesModule(
     const { account, role } = tasks.demandFor(task.spec, task.owner);
     const { platform } = query;
     const installation = installationOf(task.spec);
-    const key = hash('sha256', canonicalJson([account, installation, platform])).slice(0, 40);
+    // A secret can name another index, which has other versions.
+    const secrets = Object.entries(task.spec.secrets ?? {}).filter(([, target]) =>
+      installerVariable.test(target),
+    );
+    const identity = [account, role, installation, secrets.sort(), platform];
+    const key = hash('sha256', canonicalJson(identity)).slice(0, 40);
     for (const [other, { askedAtMs }] of solving)
       if (clock.now() - askedAtMs > abandonedMs) solving.delete(other);
     if (!query.needs_conda || lockOf(key).conda || solving.has(key)) return key;

@@ -8,11 +8,11 @@ export const packageLimits = {
   solveMsMax: 600_000,
   /** Time for which a node waits for another node's solver. It then runs its own. */
   remoteSolveMsMax: 120_000,
-  /** Installations that run or wait on one node. The tasks of further ones go to other nodes. */
+  /** An account's installations that run or wait on one node. The tasks of further ones go to other nodes. */
   pendingInstallationsMax: 32,
   /**
-   * Memory from which a node solves for itself and runs two installations at once. A smaller node runs one,
-   * and the largest node solves for it.
+   * Memory from which a node solves for itself and runs two installations of an account at once. A smaller
+   * node runs one, and the largest node solves for it.
    */
   largeNodeMemoryBytesMin: 4 * 2 ** 30,
   /** An installer may use half of the memory that its node lends, but at least this much. */

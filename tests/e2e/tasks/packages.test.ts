@@ -203,6 +203,22 @@ describe('packages of tasks', { skip }, () => {
     assert.equal(requestsOf(pi, '/lz4-1'), 1, 'the installation has ended with its task');
   });
 
+  test('an installation that hangs blocks no other account', async () => {
+    const key = await expect('keys create --role submitter --name other --quiet');
+    const args = ['run', '--node', 'pi', '--packages', 'base>=1', '--', 'true'];
+    const before = requestsOf(pi, '/base-1');
+    using held = hold(pi);
+    const runs = [desktop.muster(args), desktop.muster(args, { env: { MUSTER_API_KEY: key } })];
+    await until('pi downloads for both accounts', () => requestsOf(pi, '/base-1') >= before + 2);
+    held[Symbol.dispose]();
+    for (const { exitCode, stderr } of await Promise.all(runs)) assert.equal(exitCode, 0, stderr);
+  });
+
+  test('a task without a network is told why it gets no packages', async () => {
+    const { stderr } = await muster('run --node desktop --no-network --packages sox=1 -- sox');
+    assert.match(stderr, /the task has --no-network/);
+  });
+
   test('a task completes after a restart of the daemon during its installation', async () => {
     const held = hold(desktop);
     const before = requestsOf(desktop, '/base-1');

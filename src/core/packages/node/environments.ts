@@ -9,7 +9,7 @@ import { canonicalJson } from '../../../lib/canonical-json.ts';
 import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
 import type { Log } from '../../../lib/ports/log.ts';
 import { RecentResults } from '../../../lib/recent-results.ts';
-import { Slots } from '../../../lib/slots.ts';
+import { KeyedSlots } from '../../../lib/slots.ts';
 import { matches } from '../../../lib/validate.ts';
 import type { DataOf } from '../../../platform/link/model/messages.ts';
 import type { LinkClient } from '../../../platform/link/node.ts';
@@ -27,9 +27,15 @@ export interface EnvironmentsDeps extends InstallerDeps {
 }
 
 interface PendingInstallation {
+  readonly account: string | undefined;
   readonly done: Promise<void>;
   /** The last report, and the attempts that receive the next one. */
   readonly progress: { message: string; readonly listeners: Set<(message: string) => void> };
+}
+
+interface PendingSolution {
+  readonly account: string | undefined;
+  readonly solution: Promise<SolverResult>;
 }
 
 /** How long a request for the solver's result waits. It is below the link's timeout. */
@@ -44,10 +50,11 @@ export class Environments {
   readonly #installer: Installer;
   /** By account and tree. A failed installation stays for `failedInstallationMs`. */
   readonly #installations = new Map<string, PendingInstallation>();
-  readonly #solutions = new Map<string, Promise<SolverResult>>();
+  readonly #solutions = new Map<string, PendingSolution>();
   /** The solver has its own slot, because other nodes may be waiting for it. */
-  readonly #solverSlot = new Slots(1);
-  #installerSlots: Slots | undefined;
+  readonly #solverSlots = new KeyedSlots(1);
+  /** By account, so that a build that hangs blocks no other user. */
+  #installerSlots: KeyedSlots | undefined;
   /** Lets the items of an array share a lookup. Eviction spares a tree for much longer after its use. */
   readonly #lookups: RecentResults<Environment | undefined>;
 
@@ -98,8 +105,7 @@ export class Environments {
 
   #begin(assignment: Assignment, secrets: InstallRequest['secrets'], prefix: string) {
     const { clock, log } = this.#deps;
-    if (this.#installations.size >= packageLimits.pendingInstallationsMax)
-      throw new MusterError('RESOURCE_EXHAUSTED', 'too many installations are waiting on the node');
+    assertRoom(this.#installations, assignment.account);
     const progress: PendingInstallation['progress'] = {
       message: 'installing packages',
       listeners: new Set(),
@@ -132,7 +138,7 @@ export class Environments {
         else clock.after(packageLimits.failedInstallationMs, forget);
       },
     );
-    const pending = { done, progress };
+    const pending = { account: assignment.account, done, progress };
     this.#installations.set(prefix, pending);
     return pending;
   }
@@ -143,8 +149,14 @@ export class Environments {
     const needsConda = await this.#installer.needsConda(request.installation, plan);
     const { key, lock } = await this.#lockFor(assignment, request, needsConda);
     const isLarge = capacity().memoryBytes >= packageLimits.largeNodeMemoryBytesMin;
-    request.onProgress?.('waiting for another installation on the node');
-    using _ = await (this.#installerSlots ??= new Slots(isLarge ? 2 : 1)).take();
+    const slots = (this.#installerSlots ??= new KeyedSlots(isLarge ? 2 : 1));
+    const { account = '' } = request;
+    const hasOthers = slots.isInUse(account);
+    request.onProgress?.('waiting for another of your installations on the node');
+    using _ = await slots.take(account);
+    // Without this, cancelled tasks could queue hours of builds that no quota covers.
+    if (hasOthers && this.#installations.get(prefix)?.progress.listeners.size === 0)
+      throw new MusterError('UNAVAILABLE', 'no task is waiting for the installation');
     request.onProgress?.('starting the installer');
 
     /** Resolves with the versions of another node, if it has offered different ones in the meantime. */
@@ -198,20 +210,19 @@ export class Environments {
 
   /** Calls for the same packages share one run of the solver, and its result for a short time. */
   #solve(request: InstallRequest, platform: string): Promise<SolverResult> {
-    const { account, installation, network } = request;
-    const key = digestOf([account, installation, platform, network.network], 40);
+    const { account, role, installation, network } = request;
+    const key = digestOf([account, role, installation, platform, network.network], 40);
     const known = this.#solutions.get(key);
-    if (known) return known;
-    if (this.#solutions.size >= packageLimits.pendingInstallationsMax)
-      throw new MusterError('RESOURCE_EXHAUSTED', 'too many installations are waiting on the node');
+    if (known) return known.solution;
+    assertRoom(this.#solutions, account);
     const solution = (async () => {
-      using _ = await this.#solverSlot.take();
+      using _ = await this.#solverSlots.take(account ?? '');
       return await this.#installer.solve(request, platform);
     })();
     const forget = () => void this.#solutions.delete(key);
     const expire = () => this.#deps.clock.after(packageLimits.failedInstallationMs / 2, forget);
     solution.then(expire, expire);
-    this.#solutions.set(key, solution);
+    this.#solutions.set(key, { account, solution });
     return solution;
   }
 
@@ -228,6 +239,16 @@ export class Environments {
 export interface Environment extends Activation {
   /** The name of its cached tree. */
   readonly tree: string;
+}
+
+/** @throws RESOURCE_EXHAUSTED if the account may not add another entry */
+function assertRoom(
+  pending: ReadonlyMap<string, { readonly account: string | undefined }>,
+  account: string | undefined,
+): void {
+  const own = [...pending.values()].filter((it) => it.account === account);
+  if (own.length >= packageLimits.pendingInstallationsMax)
+    throw new MusterError('RESOURCE_EXHAUSTED', 'too many installations are waiting on the node');
 }
 
 const nameOfPin = (pin: string) => pin.slice(0, pin.indexOf('='));
