@@ -214,7 +214,7 @@ describe('packages of tasks', { skip }, () => {
     for (const { exitCode, stderr } of await Promise.all(runs)) assert.equal(exitCode, 0, stderr);
   });
 
-  test('a task without a network is told why it gets no packages', async () => {
+  test('the error of a task without a network names that cause', async () => {
     const { stderr } = await muster('run --node desktop --no-network --packages sox=1 -- sox');
     assert.match(stderr, /the task has --no-network/);
   });

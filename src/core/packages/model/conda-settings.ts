@@ -76,7 +76,7 @@ export function withoutLogin(text: string): string {
   return text.replace(/(?<=:\/\/)[^/@\s]*@/g, '').replace(/\/t\/[\w-]+(?=\/|$)/g, '');
 }
 
-/** Returns an installer's only configuration file. It has the channels, because their URLs can hold logins. */
+/** Returns an installer's only configuration file. It has the channels, because URLs can hold logins. */
 export function condarcOf(
   { channelAlias, mirror, sslVerify }: CondaSettings,
   { channels, pythonPin }: Partial<Pick<InstallPlan, 'channels' | 'pythonPin'>> = {},
