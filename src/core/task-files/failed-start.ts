@@ -59,7 +59,7 @@ export async function explainStartFailure(
     return `command not found: ${program}; built-in commands, batch files and command lines need cmd /c`;
   if (/\s/.test(program))
     return `command not found: '${program}'; to run a command line, use a shell: sh -c '…'`;
-  return `command not found: ${program}; programs in home directories are not available`;
+  return `command not found: ${program}; tasks see no home directories, so bring it with --packages`;
 }
 
 /**
