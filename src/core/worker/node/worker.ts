@@ -807,7 +807,13 @@ export class Worker {
       reason,
       reasonCode: attemptReasonCodes.find((code) => code === problem.reason?.code),
       suggestion: problem.suggestion?.slice(0, suggestionLengthMax),
-      stderr: problem instanceof PreparationFailure ? tailOf(problem.log) : undefined,
+      // A terminal shows this before the output of the next attempt, which may succeed elsewhere.
+      stderr:
+        problem instanceof PreparationFailure && problem.log !== ''
+          ? tailOf(
+              `${problem.log.trimEnd()}\nmuster: this attempt could not start on ${this.#deps.nodeName()}\n`,
+            )
+          : undefined,
       volumePaths,
       lost,
       wasNeverLaunched,
