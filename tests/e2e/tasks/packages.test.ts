@@ -217,7 +217,6 @@ describe('packages of tasks', { skip }, () => {
   test('the error of a task without a network names that cause', async () => {
     const { stderr } = await muster('run --node desktop --no-network --packages sox=1 -- sox');
     assert.match(stderr, /the task has --no-network/);
-    assert.match(stderr, /^muster: this attempt could not start on desktop$/m);
   });
 
   test('a task completes after a restart of the daemon during its installation', async () => {

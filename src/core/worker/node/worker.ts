@@ -807,13 +807,7 @@ export class Worker {
       reason,
       reasonCode: attemptReasonCodes.find((code) => code === problem.reason?.code),
       suggestion: problem.suggestion?.slice(0, suggestionLengthMax),
-      // A terminal shows this before the output of the next attempt, which may succeed elsewhere.
-      stderr:
-        problem instanceof PreparationFailure && problem.log !== ''
-          ? tailOf(
-              `${problem.log.trimEnd()}\nmuster: this attempt could not start on ${this.#deps.nodeName()}\n`,
-            )
-          : undefined,
+      stderr: problem instanceof PreparationFailure ? tailOf(problem.log) : undefined,
       volumePaths,
       lost,
       wasNeverLaunched,
