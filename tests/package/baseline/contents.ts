@@ -21,6 +21,7 @@ const routes: Readonly<Record<string, readonly string[]>> = {
   'join/codes': [],
   keys: [],
   nodes: [
+    'speed',
     'version',
     'cpu_usage',
     'memory_usage',
