@@ -83,7 +83,7 @@ exec /bin/sh -c '
   count() { while read -r _name _kills && [ "$_name" != oom_kill ]; do :; done <$_file; }
   count; _before=$_kills
   "$@"; _status=$?
-  [ $_file = /proc/vmstat ] && [ $_status != 137 ] || count
+  if [ $_file != /proc/vmstat ] || { [ $_status = 137 ] && [ -s /tmp/.slurm/batch.pid ]; }; then count; fi
   [ "$_kills" = "$_before" ] ||
     echo "slurmstepd: error: Detected $((_kills - _before)) oom-kill event(s) in StepId=$SLURM_JOB_ID.batch." >&3
   exit $_status' sh /bin/sh -c 'echo $$ >/tmp/.slurm/batch.pid; export SLURM_TASK_PID=$$; exec "$@" 2>&3 3>&-' \

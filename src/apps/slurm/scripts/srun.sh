@@ -7,7 +7,8 @@ _fail() { echo "srun: error: $1" >&2; exit "${2:-1}"; }
 # Fails the job, which would otherwise complete without a step that Slurm runs.
 _refuse() {
   echo "srun: error: in a job, Muster $1; the job is stopped" >&2
-  read -r _pid </tmp/.slurm/batch.pid && kill -KILL "$_pid"
+  # The empty file shows job.sh that this SIGKILL is not the OOM killer's.
+  read -r _pid </tmp/.slurm/batch.pid && : >/tmp/.slurm/batch.pid && kill -KILL "$_pid"
   exit 255
 }
 # Sets the variable $1 to the size $2 in MiB.
