@@ -11,12 +11,13 @@ import re
 import select
 import socket
 import ssl
+import sys
 import time
 import uuid
 from contextlib import contextmanager
 from functools import partial
 from itertools import count
-from typing import Any, Callable, Iterator, Mapping, Optional, Sequence
+from typing import Any, Callable, Iterator, Mapping, Optional, Sequence, TypeVar
 from urllib.parse import quote, urlencode, urlsplit
 
 from ._sockets import UNREACHABLE_SECONDS, dial, is_timeout
@@ -37,6 +38,8 @@ _RECONNECT_SECONDS = 1.0
 _WAIT_MS_MAX = 60_000
 #: The paths of POST requests that are safe to repeat.
 _LOOKUPS = ("/memory/access",)
+
+_Result = TypeVar("_Result")
 
 
 class MusterError(Exception):
@@ -91,6 +94,7 @@ class Api:
         self._context: Optional[ssl.SSLContext] = None
         self._idle: list[http.client.HTTPConnection] = []
         self._pid = os.getpid()
+        self._was_reached = False
         self._socket_path = socket_path
         if api_key:
             self._headers["authorization"] = "Bearer " + api_key.strip()
@@ -156,6 +160,7 @@ class Api:
                     response, payload = exchange()
             except (OSError, http.client.HTTPException) as error:
                 raise self._unreachable(error) from error
+            self._was_reached = True
             if 200 <= response.status < 300:
                 return payload
             if _is_preparing(payload):
@@ -172,6 +177,23 @@ class Api:
             if not (is_idempotent and is_failover) or time.monotonic() > deadline:
                 raise _decode_error(response.status, payload)
             time.sleep(_FAILOVER_PAUSE_SECONDS)
+
+    def outlast_outage(self, step: Callable[[], _Result]) -> _Result:
+        """Repeats an idempotent step of a file transfer while the node or the controller is unavailable.
+
+        A server that has never responded is more likely a mistake than an outage, so that error is final.
+        """
+        deadline = None
+        while True:
+            try:
+                return step()
+            except MusterError as error:
+                if not (error.is_transient and self._was_reached) or (deadline and time.monotonic() > deadline):
+                    raise
+                if deadline is None:
+                    deadline = time.monotonic() + UNREACHABLE_SECONDS
+                    print(f"muster: {printable(error.message)}; reconnecting", file=sys.stderr)
+            time.sleep(_RECONNECT_SECONDS)
 
     def pages(self, path: str) -> Iterator[Any]:
         """Yields the items of a paginated list."""
@@ -219,7 +241,7 @@ class Api:
                 sent = {**self._headers, **(headers or {})}
                 connection.request("GET", _target_of(prefix + path, query), headers=sent)
                 response = connection.getresponse()
-                if response.status != 200:
+                if response.status not in (200, 206):
                     raise _decode_error(response.status, response.read())
             except (OSError, http.client.HTTPException) as error:
                 raise self._unreachable(error) from error
@@ -391,9 +413,15 @@ class _Body:
 
     def __init__(self, response: http.client.HTTPResponse, convert: Callable[[Exception], MusterError]) -> None:
         self._response, self._convert = response, convert
+        #: Whether the server has applied the request's ``Range`` header.
+        self.is_partial = response.status == 206
 
     def read(self, size: int) -> bytes:
-        return self._guarded(self._response.read, size)
+        chunk = self._guarded(self._response.read, size)
+        # With a size, http.client does not report a body that ends early.
+        if not chunk and self._response.length:
+            raise self._convert(ConnectionError("connection lost"))
+        return chunk
 
     def __iter__(self) -> Iterator[bytes]:
         return iter(partial(self._guarded, self._response.readline, -1), b"")

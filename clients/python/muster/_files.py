@@ -17,6 +17,7 @@ import tarfile
 import tempfile
 import warnings
 import zlib
+from functools import partial
 from pathlib import Path, PurePosixPath
 from typing import IO, Any, Iterator, Mapping, NamedTuple, Sequence
 
@@ -40,12 +41,16 @@ def link_destination(path: str, target: str) -> str | None:
 def upload_blob(api: Api, file: IO[bytes]) -> dict[str, Any]:
     """Sends the content unless the cluster has it, and returns its hash and size."""
     digest, size = hash_of(file)
-    try:
-        api.call("HEAD", "/blobs/" + digest)
-    except MusterError:
-        # If the failure has another cause than a missing file, the upload reports it.
-        headers = {"content-length": str(size), "content-type": "application/octet-stream"}
-        api.call("PUT", "/blobs/" + digest, _Content(file, size), headers=headers, timeout=_UPLOAD_SECONDS)
+
+    def send() -> None:
+        try:
+            api.call("HEAD", "/blobs/" + digest)
+        except MusterError:
+            # If the failure has another cause than a missing file, the upload reports it.
+            headers = {"content-length": str(size), "content-type": "application/octet-stream"}
+            api.call("PUT", "/blobs/" + digest, _Content(file, size), headers=headers, timeout=_UPLOAD_SECONDS)
+
+    api.outlast_outage(send)
     return {"sha256": digest, "size_bytes": size}
 
 
@@ -175,9 +180,8 @@ def _outputs(api: Api, task: Mapping[str, Any], patterns: Sequence[str], scratch
             continue
         with tempfile.TemporaryFile(dir=scratch) as file:
             route = "/".join(("/tasks", segment(task["id"]), "outputs", *map(segment, output["path"].split("/"))))
-            with api.open(route) as response:
-                while file.tell() <= output["size_bytes"] and (chunk := response.read(_CHUNK_BYTES)):
-                    file.write(chunk)
+            while not api.outlast_outage(partial(_receive_more, api, route, file, output["size_bytes"])):
+                pass
             if hash_of(file) != (output["sha256"], output["size_bytes"]):
                 raise MusterError("INTERNAL", f"the output {path} was corrupted in transit", None, "download it again")
             file.seek(0)
@@ -196,6 +200,22 @@ def _outputs(api: Api, task: Mapping[str, Any], patterns: Sequence[str], scratch
                     if (content is not None or member.isdir() or member.issym()) and _matches(patterns, member.name):
                         link = member.linkname if member.issym() else None
                         yield _Entry(member.name, time_ms, member.mode, content, link)
+
+
+def _receive_more(api: Api, route: str, file: IO[bytes], size_bytes: int) -> bool:
+    """Continues a download at the end of ``file``. Returns False if it was interrupted after some progress."""
+    start = file.tell()
+    try:
+        with api.open(route, headers={"range": f"bytes={start}-"} if start else None) as response:
+            if not response.is_partial:
+                file.truncate(file.seek(0))
+            while file.tell() <= size_bytes and (chunk := response.read(_CHUNK_BYTES)):
+                file.write(chunk)
+    except MusterError as error:
+        if not error.is_transient or file.tell() <= start:
+            raise
+        return file.tell() >= size_bytes
+    return True
 
 
 def _unpack_times(packed: str | None) -> Iterator[int]:

@@ -11,7 +11,7 @@ import { buffer } from 'node:stream/consumers';
 import { after, before, test } from 'node:test';
 import { until } from '../../../tests/support/until.ts';
 import { nodeSocketPath } from '../../lib/data-directory.ts';
-import { runCli, startCli } from '../testing.ts';
+import { type CliOptions, runCli, startCli } from '../testing.ts';
 
 /** A loopback address unique to this test process, so that the default ports are free. */
 const bind = `127.32.${(process.pid >> 8) % 256}.${process.pid % 256}`;
@@ -86,11 +86,16 @@ async function throughOutage(
   cwd: string,
   direction: Direction,
   args: readonly string[],
-  signal: NodeJS.Signals = 'SIGKILL',
+  { signal = 'SIGKILL', ...options }: CliOptions & { signal?: NodeJS.Signals | undefined } = {},
 ) {
   const ownHome = await mkdtemp(join(directory, 'relay-'));
   const relay = await startRelay(nodeSocketPath(ownHome), direction, 1.5 * mebibyte);
-  const child = startCli(args, { home: ownHome, cwd, env: { XDG_CACHE_HOME: ownHome } });
+  const child = startCli(args, {
+    ...options,
+    home: ownHome,
+    cwd,
+    env: { ...options.env, XDG_CACHE_HOME: ownHome },
+  });
   const ended = once(child, 'close');
   let stderr = '';
   child.stderr?.on('data', (data) => (stderr += String(data)));
@@ -98,7 +103,7 @@ async function throughOutage(
   try {
     await Promise.race([relay.stalled, ended.then(() => assert.fail(`no transfer: ${stderr}`))]);
     // Data that is still on its way is lost with the connection.
-    if (direction === 'down')
+    if (direction === 'down' && options.program === undefined)
       await until('the data has been saved', async () => (await sizeOfFiles(cwd)) >= mebibyte);
     await stopController(signal);
     relay.close();
@@ -137,7 +142,7 @@ for (const [kind, count, sizeBytes, flags, signal] of uploads)
     for (let number = 100; number < 100 + count; number++)
       await writeFile(join(cwd, 'data', String(number)), randomBytes(sizeBytes));
     const args = ['map', ...flags, 'cat {}/* | sha256sum', ':::', 'data'];
-    const { stdout } = await throughOutage(cwd, 'up', args, signal);
+    const { stdout } = await throughOutage(cwd, 'up', args, { signal });
     assert.equal(stdout, `${await hashOfFiles(join(cwd, 'data'))}  -\n`);
   });
 
@@ -159,6 +164,26 @@ for (const [kind, size, declared, flags] of downloads)
     assert.equal(await muster('tasks', 'logs', id), `${hash}  -`);
     // Starting again would take 7.5 MiB. An archive has headers, and a node does send its files again.
     if (size !== '4k' && declared.length > 0)
+      assert.ok(passedBytes < 7.25 * mebibyte, `${passedBytes} bytes were sent for 6 MiB`);
+  });
+
+const python: CliOptions = {
+  program: ['python3', '-B', '-c'],
+  env: { PYTHONPATH: join(import.meta.dirname, '../../../clients/python') },
+};
+
+for (const direction of ['up', 'down'] as const)
+  test(`Python's ${direction}load survives a restart of the controller`, async () => {
+    const cwd = await mkdtemp(join(directory, 'work-'));
+    const content = randomBytes(6 * mebibyte);
+    await writeFile(join(cwd, 'in'), content);
+    const program = `import hashlib, muster
+task = muster.connect().rspawn(["cp", "in", "out"], inputs=["in"], outputs=["out"])
+task.wait()
+print(hashlib.sha256(task.read_output("out")).hexdigest())`;
+    const { stdout, passedBytes } = await throughOutage(cwd, direction, [program], python);
+    assert.equal(stdout, `${hashOf(content)}\n`);
+    if (direction === 'down')
       assert.ok(passedBytes < 7.25 * mebibyte, `${passedBytes} bytes were sent for 6 MiB`);
   });
 
