@@ -15,7 +15,7 @@ from typing import Any, Callable, Generator, Iterable, Iterator, NamedTuple, Opt
 from ._api import MusterError, printable
 from ._avoided_nodes import AvoidedNodes
 from ._functions import QUEUE_CHECK_SECONDS, AttemptLost, Functions, Response, Stopped, Worker, WorkerExited, malformed
-from ._pace import Pace, items_finished_sooner
+from ._pace import Links, Pace, items_finished_sooner
 from ._package_hints import add_hint
 from ._pickles import Function
 from ._program import function_name, program
@@ -62,6 +62,8 @@ class Batch(NamedTuple):
     calls: list[Any]
     #: Number of times that a worker has died while running exactly this batch.
     crashes: int = 0
+    #: Whether the batch has been taken back from a slow link. That happens at most once.
+    was_recalled: bool = False
 
 
 class Slot:
@@ -72,6 +74,10 @@ class Slot:
         #: The node of the last connected worker, which may have stopped since.
         self.last_node: Optional[str] = None
         self.batch_calls = 1
+        #: Whether the slot has a connected worker, and is waiting for a batch.
+        self.is_idle = False
+        #: A batch that a slot with a slower link has handed over.
+        self.recalled: Optional[Batch] = None
         #: Since when the slot has left the waiting calls to faster ones.
         self.held_since: Optional[float] = None
 
@@ -90,6 +96,10 @@ class _Misplaced(Exception):
     """The worker must be replaced, because the set of avoided nodes has changed."""
 
 
+class _Recalled(Exception):
+    """Another slot has taken over the batch that was being sent."""
+
+
 class Dispatcher(abc.ABC):
     """Sends batches of calls to workers, with one thread for each worker. Subclasses supply and receive the batches."""
 
@@ -103,6 +113,9 @@ class Dispatcher(abc.ABC):
         #: One slot for each live thread.
         self._slots: list[Slot] = []
         self._avoided = AvoidedNodes(pool.api, spec)
+        self._links = Links(pool.node_speeds)
+        #: The nodes whose lack of memory has been reported.
+        self._small_nodes: set[str] = set()
         #: The nodes on which no worker starts, so that other workers need not repeat a long installation.
         self._start_errors: dict[str, MusterError] = {}
         #: The last error that ended a thread.
@@ -149,8 +162,9 @@ class Dispatcher(abc.ABC):
                 if batch is not None:
                     try:
                         self._call(slot, worker, batch)
-                    except AttemptLost:
-                        continue
+                    except AttemptLost as lost:
+                        if lost.is_out_of_memory:
+                            self._report_shortage(worker.origin.node)
                     except WorkerExited as exited:
                         slot.worker = None
                         self._check_cancelled(exited)
@@ -264,13 +278,24 @@ class Dispatcher(abc.ABC):
             notice = f'muster: waiting for the environment on node "{node}"; to watch its build, run: {command}'
             print(notice, file=sys.stderr)
 
+    def _report_shortage(self, node: str) -> None:
+        with self._changed:
+            if node not in self._small_nodes:
+                self._small_nodes.add(node)
+                notice = f'node "{node}" ran out of memory; it gets fewer workers, and the interrupted calls run again'
+                print(f"muster: {notice}", file=sys.stderr)
+
     def _can_proceed(self, slot: Slot) -> bool:
         return bool(self._waiting) or self._stopped.is_set()
 
     def _next_batch(self, slot: Slot) -> Optional[Batch]:
         """Returns None if the calls have stopped, or if the slot gets no batch before the next check of the queue."""
         with self._changed:
-            can_proceed = self._changed.wait_for(partial(self._can_proceed, slot), QUEUE_CHECK_SECONDS)
+            slot.is_idle = True
+            can_proceed = self._changed.wait_for(lambda: slot.recalled or self._can_proceed(slot), QUEUE_CHECK_SECONDS)
+            recalled, slot.recalled, slot.is_idle = slot.recalled, None, False
+            if recalled is not None:
+                return recalled
             if not can_proceed or self._stopped.is_set() or slot.node in self._avoided.names:
                 return None
             return self._take(slot)
@@ -280,7 +305,7 @@ class Dispatcher(abc.ABC):
 
     def _send(self, worker: Worker, function: Function, batch: Batch) -> Response:
         """Returns the stored response. Its ``call_count`` is 0 if the worker has finished no call."""
-        start, items, _ = batch
+        start, items = batch.start, batch.calls
         try:
             calls = function.dump_calls(items)
         except BaseException as error:
@@ -289,7 +314,7 @@ class Dispatcher(abc.ABC):
         # Unlike the monotonic clock, this one advances while the machine sleeps.
         sent_at = time.time()
         try:
-            response = worker.call(function, calls, self._stopped)
+            response = worker.call(function, calls, self._stopped, partial(self._check_transfer, worker, batch))
             done = response.call_count or len(items)
             if done > len(items):
                 raise malformed()
@@ -298,6 +323,9 @@ class Dispatcher(abc.ABC):
             elif self._avoided.add(response.origin.node, _load_error(function, response), start):
                 self._requeue([batch])
                 return Response(0)
+        except _Recalled:
+            worker.disconnect()
+            return Response(0)
         except WorkerExited as exited:
             if not (exited.is_fault or exited.is_stopped) and time.time() - sent_at > ABSENCE_SECONDS_MIN:
                 notice = f'the worker on node "{worker.origin.node}" exited while it could not reach this program'
@@ -312,6 +340,21 @@ class Dispatcher(abc.ABC):
             self._requeue([Batch(start + done, items[done:])])
         self._store(start, response._replace(call_count=done))
         return response
+
+    def _check_transfer(self, worker: Worker, batch: Batch, sent_bytes: int, seconds: float) -> None:
+        """Raises _Recalled after handing the batch to an idle slot with a faster link, and Stopped."""
+        if self._stopped.is_set():
+            worker.disconnect()
+            raise Stopped
+        faster = self._links.faster_nodes(worker.origin.node, sent_bytes, seconds) - self._avoided.names
+        if batch.was_recalled or not faster:
+            return
+        with self._changed:
+            idle = next((slot for slot in self._slots if slot.is_idle and slot.node in faster), None)
+            if idle is not None:
+                idle.is_idle, idle.recalled = False, batch._replace(was_recalled=True)
+                self._changed.notify_all()
+                raise _Recalled
 
     def _requeue(self, batches: list[Batch]) -> None:
         with self._changed:
@@ -328,7 +371,7 @@ class Dispatcher(abc.ABC):
 
     def _handle_failure(self, batch: Batch, error: BaseException) -> None:
         """Splits a failed batch and retries the parts to isolate the cause. A single call records the error."""
-        start, calls, _ = batch
+        start, calls = batch.start, batch.calls
         if len(calls) > 1:
             size = -(-len(calls) // 8)
             self._requeue([Batch(start + at, calls[at : at + size]) for at in range(0, len(calls), size)])

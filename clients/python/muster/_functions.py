@@ -49,9 +49,13 @@ _SPEEDS_MAX = 200
 _ANNOUNCE_SECONDS = 1.0
 #: How long the client relies on a node's trust before it checks again.
 _TRUST_CHECK_SECONDS = 1.0
+#: The progress of sending a batch is reported after this many bytes.
+_PROGRESS_BYTES = 256 << 10
 
 _AnyStream = Union[Stream, DirectStream]
 _Submit = Callable[[dict[str, Any]], Any]
+#: Receives the bytes of a batch that have been sent so far, and the seconds that they took.
+_OnProgress = Callable[[int, float], None]
 
 
 class WorkerExited(Exception):
@@ -66,11 +70,34 @@ class WorkerExited(Exception):
 
 
 class AttemptLost(Exception):
-    """The worker's node was lost, and its task restarts as a new attempt."""
+    """The worker's node was lost or has run out of memory, and its task restarts as a new attempt."""
+
+    def __init__(self, task: dict[str, Any], attempt: int) -> None:
+        ended = next((each for each in task.get("attempts", ()) if each["attempt"] == attempt), {})
+        self.is_out_of_memory = ended.get("reason_code") == "out_of_memory"
 
 
 class Stopped(Exception):
     """The caller has stopped consuming results."""
+
+
+class _MeteredStream:
+    """Reports the progress of large messages. The last byte always follows the last report."""
+
+    def __init__(self, stream: _AnyStream, on_progress: _OnProgress) -> None:
+        self._stream, self._on_progress = stream, on_progress
+        self._started_at = time.monotonic()
+        self._sent_bytes = self._reported_bytes = 0
+
+    def send(self, *parts: Any) -> None:
+        for view in map(memoryview, parts):
+            for start in range(0, len(view), _PROGRESS_BYTES):
+                if self._sent_bytes - self._reported_bytes >= _PROGRESS_BYTES:
+                    self._reported_bytes = self._sent_bytes
+                    self._on_progress(self._sent_bytes, time.monotonic() - self._started_at)
+                chunk = view[start : start + _PROGRESS_BYTES]
+                self._stream.send(chunk)
+                self._sent_bytes += len(chunk)
 
 
 class Worker:
@@ -128,7 +155,7 @@ class Worker:
                 if task["state"] in ENDED:
                     raise WorkerExited(task)
                 if attempt > 0 and (task["state"] != "running" or task["attempt"] != attempt):
-                    raise AttemptLost
+                    raise AttemptLost(task, attempt)
                 on_poll()
                 if task["state"] == "running":
                     self._open_stream(task["attempt"])
@@ -191,10 +218,13 @@ class Worker:
             # A node whose trust is unknown is treated as untrusted.
             pass
 
-    def call(self, function: Function, calls: PickledCalls, stopped: threading.Event) -> Response:
+    def call(
+        self, function: Function, calls: PickledCalls, stopped: threading.Event, on_progress: _OnProgress
+    ) -> Response:
         """Sends a batch of calls and returns the response. Raises the same exceptions as ``connect``.
 
         After a lost connection, the calls are sent again only if the worker has not run them.
+        If ``on_progress`` raises an exception, no call has started, and the caller must disconnect.
         """
         number, was_trusted = b"", False
         while True:
@@ -207,13 +237,14 @@ class Worker:
                 if number:
                     _send(stream, b"a", number)
                 if not number or not (message := self._receive(stream, stopped)):
+                    metered = _MeteredStream(stream, on_progress)
                     if self._function is None:
-                        _send(stream, b"p", _modules.pickled_packages())
+                        _send(metered, b"p", _modules.pickled_packages())
                     if self._function is not function:
-                        self._send_function(stream, function)
+                        self._send_function(metered, function)
                     self._batch_count += 1
                     number, was_trusted = _LENGTH.pack(self._batch_count), self._is_trusted
-                    _send(stream, b"c" if was_trusted else b"d", number, calls.content, buffers=calls.buffers)
+                    _send(metered, b"c" if was_trusted else b"d", number, calls.content, buffers=calls.buffers)
                     message = self._receive(stream, stopped)
                 response = self._complete_response(message, stream, was_trusted, stopped)
                 if time.monotonic() - self._trust_checked_at > _TRUST_CHECK_SECONDS:
@@ -235,7 +266,7 @@ class Worker:
             suggestion="pass packages=[...] to install this version, or move the function to a module",
         )
 
-    def _send_function(self, stream: _AnyStream, function: Function) -> None:
+    def _send_function(self, stream: _MeteredStream, function: Function) -> None:
         previous, self._function, scope = self._function, function, function.scope
         if scope is None:
             return _send(stream, b"f", *function.pickles, buffers=function.buffers)
@@ -344,7 +375,7 @@ def malformed() -> MusterError:
     return MusterError("INTERNAL", "malformed response from a worker")
 
 
-def _send(stream: _AnyStream, kind: bytes, *parts: Any, buffers: Sequence[Any] = ()) -> None:
+def _send(stream: Union[_AnyStream, _MeteredStream], kind: bytes, *parts: Any, buffers: Sequence[Any] = ()) -> None:
     for buffer in buffers:
         _send(stream, b"b", buffer)
     size = sum(map(len, parts))

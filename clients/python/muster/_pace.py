@@ -1,16 +1,24 @@
-"""Estimates how long a call of one map takes on each node, so that the map can keep its last items off slow ones."""
+"""Estimates how long a call and its transfer take on each node, so that a map can keep its last items off slow ones."""
 
 from __future__ import annotations
 
 import math
 from collections import deque
-from typing import Any, Iterable, Mapping, Optional
+from typing import Any, Callable, Iterable, Mapping, Optional
 
 #: Absorbs the rounding error of a quotient that should be a whole number.
 _TOLERANCE = 1e-9
 #: A node's time is the median of its recent batches, so that one large item does not mark it as slow.
 _SAMPLES_MIN = 2
 _SAMPLES_MAX = 9
+#: A smaller transfer fits into the socket's buffer, so its time says nothing about the link.
+_TRANSFER_BYTES_MIN = 1 << 20
+#: A transfer is given up after this long, plus the other node's time multiplied by the factor. These are the
+#: values of ``src/core/scheduler/recalls.ts``.
+_TRANSFER_SECONDS_MIN = 2.0
+_MARGIN_FACTOR = 1.5
+#: The length of a call is unknown, so it never moves to a node with less than this part of its node's speed.
+_SPEED_RATIO_MIN = 0.8
 
 
 def items_finished_sooner(slowness: float, busy_slots: Iterable[float]) -> int:
@@ -64,3 +72,26 @@ class Pace:
 
     def _speed_of(self, node: str) -> float:
         return self._speeds.get(node, self._typical_speed)
+
+
+class Links:
+    """The rates at which the nodes have received batches."""
+
+    def __init__(self, node_speeds: Callable[[], Mapping[str, float]]) -> None:
+        self._node_speeds = node_speeds
+        self._seconds_per_byte: dict[str, float] = {}
+
+    def faster_nodes(self, node: str, sent_bytes: int, seconds: float) -> set[str]:
+        """Records an unfinished transfer, and returns the nodes that would start its calls clearly sooner."""
+        if sent_bytes >= _TRANSFER_BYTES_MIN:
+            self._seconds_per_byte[node] = seconds / sent_bytes
+        if seconds < _TRANSFER_SECONDS_MIN:
+            return set()
+        speeds = self._node_speeds()
+        return {
+            other
+            for other, seconds_per_byte in list(self._seconds_per_byte.items())
+            if other != node
+            and _TRANSFER_SECONDS_MIN + _MARGIN_FACTOR * seconds_per_byte * sent_bytes <= seconds
+            and speeds.get(other, math.inf) >= _SPEED_RATIO_MIN * speeds.get(node, 0.0)
+        }

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 from typing import Any, Optional
 
 from muster._dispatch import Batch, Calls, Slot
-from muster._pace import Pace, items_finished_sooner, speeds_of
+from muster._pace import Links, Pace, items_finished_sooner, speeds_of
 
 _CASES = Path(__file__).parents[3] / "src/core/scheduler/fixtures/hold-back.json"
 _SPEEDS = {"desktop": 1.0, "pi": 0.125}
@@ -18,6 +18,13 @@ class Estimates(unittest.TestCase):
         for case in json.loads(_CASES.read_text()):
             with self.subTest(case["name"]):
                 self.assertEqual(items_finished_sooner(case["slowness"], case["busy_slots"]), case["finished_sooner"])
+
+    def test_a_transfer_moves_only_to_a_clearly_faster_link_with_a_similar_cpu(self) -> None:
+        links = Links(lambda: {**_SPEEDS, "laptop": 1.0, "tablet": 1.0})
+        for node, seconds in (("desktop", 0.1), ("pi", 0.1), ("tablet", 3.0)):
+            links.faster_nodes(node, 10 << 20, seconds)
+        self.assertEqual(links.faster_nodes("laptop", 2 << 20, 1.0), set())
+        self.assertEqual(links.faster_nodes("laptop", 10 << 20, 5.0), {"desktop"})
 
     def test_measurements_replace_the_benchmark_and_ignore_one_large_item(self) -> None:
         pace = Pace(_SPEEDS)
@@ -41,7 +48,7 @@ def _slot(node: Optional[str], is_connected: bool = True) -> Slot:
 
 
 def _calls(items: Any, count: Optional[int], *slots: Slot) -> Calls:
-    pool: Any = SimpleNamespace(api=None)
+    pool: Any = SimpleNamespace(api=None, node_speeds=dict)
     calls = Calls(pool, abs, items, {}, workers=len(slots), count=count)
     calls._slots, calls._pace = list(slots), Pace(_SPEEDS)
     calls._feed()

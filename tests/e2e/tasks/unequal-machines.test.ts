@@ -1,5 +1,6 @@
-/** End-to-end tests of batches on machines that differ in their speed and in their programs. */
+/** End-to-end tests of batches on machines that differ in their speed, their programs and their links. */
 import assert from 'node:assert/strict';
+import { randomBytes } from 'node:crypto';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
@@ -100,4 +101,51 @@ describe('unequal machines', () => {
     await desktop.expect('tasks', 'wait', id);
     assert.equal((await desktop.task(id)).node, 'pi');
   });
+});
+
+describe('a node behind a slow link', () => {
+  let desktop: MusterNode;
+  let cwd: string;
+  /** The link needs a minute for each item, and the desktop needs three seconds. */
+  const itemBytes = 30e6;
+  const names = ['a', 'b', 'c', 'd'];
+
+  useTestBed(async (bed) => {
+    const env = { MUSTER_WORKER_CPUS: '2', MUSTER_WORKER_SPEED: '1' };
+    desktop = await bed.node('desktop');
+    await desktop.up({ env });
+    const { code } = await (await desktop.client()).request('POST /join/codes');
+    await (await bed.node('laptop')).up({ join: code, env });
+    await untilOnline(desktop, 2);
+    const shape = 'tc qdisc add dev eth0 root tbf rate 4mbit burst 32k latency 50ms';
+    await desktop.machine.expect('sh', '-c', shape);
+    cwd = await bed.sharedDirectory('job');
+    for (const name of names) await writeFile(join(cwd, name), randomBytes(itemBytes));
+  });
+
+  function python(results: string) {
+    const program = `import muster, os, time
+def work(data): time.sleep(3); return os.environ["MUSTER_NODE"]
+items = [open(name, "rb").read() for name in ${JSON.stringify(names)}]
+with muster.connect() as cluster: print(*${results}, sep="\\n")`;
+    const env = {
+      ...desktop.env,
+      PYTHONPATH: join(import.meta.dirname, '../../../clients/python'),
+    };
+    return desktop.machine.execute('python3', ['-B', '-c', program], { env, cwd });
+  }
+
+  const batches = {
+    'muster map': () =>
+      desktop.muster(['map', '--input', '{}', 'sleep 3; echo $MUSTER_NODE # {}', ':::', ...names], {
+        cwd,
+      }),
+    'Python’s map': () => python('cluster.map(work, items)'),
+    'Python’s executor': () => python('cluster.executor().map(work, items)'),
+  };
+  for (const [name, run] of Object.entries(batches))
+    test(`${name} takes back the items that the node is still receiving`, async () => {
+      const { stdout, stderr } = await run();
+      assert.equal(stdout, 'desktop\n'.repeat(names.length), stderr);
+    });
 });

@@ -1,7 +1,7 @@
 /** Converts task and attempt records to their API views. */
 
 import { timedSpec } from '../../../domain/tasks/assignment.ts';
-import { attemptReasonCodes } from '../../../domain/tasks/outcome.ts';
+import { type AttemptOutcome, attemptReasonCodes } from '../../../domain/tasks/outcome.ts';
 import type { AttemptRecord, TaskRecord } from '../../../domain/tasks/records.ts';
 import { submittedCommand } from '../../../domain/tasks/slurm-command.ts';
 import type { VolumeMount } from '../../../domain/tasks/spec.ts';
@@ -20,7 +20,6 @@ export type NodeNames = (nodeId: string) => string | null;
 export function taskView(task: TaskRecord, nodeNames: NodeNames): TaskView {
   const { spec, outcome } = task;
   const timeoutMs = task.endedAt === null ? timedSpec(task).timeout_ms : undefined;
-  const reasonCode = attemptReasonCodes.find((known) => known === outcome?.reason_code);
   const array = task.group?.index === undefined ? null : task.group.id;
   return {
     id: task.id,
@@ -43,7 +42,7 @@ export function taskView(task: TaskRecord, nodeNames: NodeNames): TaskView {
     ended_at: isoTimeOrNull(task.endedAt),
     execution_ms: outcome?.execution_ms ?? null,
     isolation_level: outcome?.isolation_level ?? null,
-    ...(task.state === 'failed' && reasonCode && { reason_code: reasonCode }),
+    ...(task.state === 'failed' && reasonCodeOf(outcome)),
     ...(timeoutMs !== undefined && { timeout_ms: timeoutMs }),
     outputs: outcome?.outputs ?? [],
     ...(outcome?.output_metadata && { output_metadata: outcome.output_metadata }),
@@ -194,6 +193,12 @@ function withoutHash<File>(file: File): File {
   return { ...file, sha256: redacted };
 }
 
+/** A newer node can report a code that this version does not know. */
+function reasonCodeOf(outcome: AttemptOutcome | null): Pick<AttemptView, 'reason_code'> {
+  const code = attemptReasonCodes.find((known) => known === outcome?.reason_code);
+  return code ? { reason_code: code } : {};
+}
+
 function attemptView(attempt: AttemptRecord, nodeNames: NodeNames): AttemptView {
   return {
     attempt: attempt.attempt,
@@ -201,6 +206,7 @@ function attemptView(attempt: AttemptRecord, nodeNames: NodeNames): AttemptView 
     node: nodeNames(attempt.nodeId),
     node_id: attempt.nodeId,
     reason: attempt.reason,
+    ...reasonCodeOf(attempt.outcome),
     exit_code: attempt.outcome?.exit_code ?? null,
     signal: attempt.outcome?.signal ?? null,
     assigned_at: isoTime(attempt.assignedAt),
