@@ -510,6 +510,20 @@ test('the wait summary names each holder of the missing resource once, largest f
   assert.match(why({ cpus: 0, memory_bytes: 6 * 2 ** 30 }), /held by db /);
 });
 
+test('the wait summary names an earlier job array whose waiting tasks start first', () => {
+  const cluster = new TestCluster();
+  cluster.join('a', { cpus: 1 });
+  const why = (more: object = {}) =>
+    cluster.dispatcher.view.explain(cluster.at.wallMs, { command: ['x'], ...more }, { owner })
+      .summary;
+  const { owner } = cluster.task(cluster.addArray(3, { name: 'sweep' })[0] ?? '');
+  assert.match(
+    why(),
+    /; the waiting tasks of sweep \(\S+\) start first, unless .* higher priority$/,
+  );
+  assert.doesNotMatch(why({ priority: 'high' }), /start first/);
+});
+
 test('the wait summary estimates how long the resources will be held, if possible', () => {
   const cluster = new TestCluster();
   cluster.join('a', { cpus: 2 });

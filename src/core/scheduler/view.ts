@@ -384,6 +384,7 @@ export class DispatcherView {
       obstacleOn: (node: SchedulerNode) => obstacles.on(contender, node),
       reachedLimit: reachedLimitOf(this.#state, contender),
       table: this.#state.experience.slownessFor(contender),
+      earlierArrays: () => this.#arraysBefore(contender),
       taskOf: this.#state.taskOf,
       wallMs,
     };
@@ -404,6 +405,17 @@ export class DispatcherView {
       ...found,
       summary: explainPreemption(plan, this.#state.preemption.stoppingOn(plan.node)),
     };
+  }
+
+  /** Returns a queued task of each job array that the account has submitted earlier. */
+  #arraysBefore({ account, priority, order, array }: Contender): readonly ActiveTask[] {
+    const firsts = new Map<string, ActiveTask>();
+    for (const task of this.#state.tasks.values()) {
+      const id = task.array?.id;
+      const isAhead = task.account === account && task.priority >= priority && task.order < order;
+      if (id !== undefined && id !== array?.id && isAhead && task.isReady) firsts.set(id, task);
+    }
+    return [...firsts.values()];
   }
 
   /**

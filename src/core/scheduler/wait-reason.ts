@@ -14,6 +14,7 @@ import type { Explanation, RuleVerdict } from './placement/explanation.ts';
 import {
   blockerOf,
   blockersText,
+  couldEverFit,
   explain,
   feasibleVerdicts,
   listed,
@@ -30,6 +31,8 @@ interface WaitContext {
   /** Describes the account's limit that holds the task back, or is null. */
   readonly reachedLimit: string | null;
   readonly table: SlownessTable | null;
+  /** Returns one queued task of each earlier job array of the same account. */
+  earlierArrays(): readonly ActiveTask[];
   taskOf(id: string): ActiveTask | undefined;
   readonly wallMs: number;
 }
@@ -62,6 +65,12 @@ export function whyWaiting(context: WaitContext, demand: Demand): Explanation {
     const at = group.flatMap((verdict) => nodeOf.get(verdict) ?? []);
     return describeBlocker(rule, at, context, demand) ?? blockersText(group);
   });
+  const usable = able.flatMap((verdict) => nodeOf.get(verdict) ?? []);
+  const ahead = context.earlierArrays().filter((task) => couldEverFit(usable, task.demand));
+  if (ahead.length > 0)
+    clauses.push(
+      `the waiting tasks of ${listed([...new Set(ahead.map(nameOf))])} start first, unless this work has a higher priority`,
+    );
   if (demand.nodeCount > 1)
     clauses.unshift(
       `the job needs ${demand.nodeCount} nodes at once, and ${fitting} can run it now`,
