@@ -70,7 +70,7 @@ export async function runCommandLine(words: readonly string[], given: CliContext
     else if (isVersionRequest) help = `muster ${await loadVersion()}\n`;
     else await program.parseAsync(argv, { from: 'user' }).catch(rethrowUnlessHelp);
     await cli.out.write(help);
-    const hint = exitCode === commandNotFound && (await dockerHint(argv));
+    const hint = exitCode === commandNotFound && (await dockerHint(argv, cli.env['PATH']));
     if (hint) await cli.note(printable(`muster: hint: ${hint}`));
     return exitCode;
   } catch (error) {
@@ -90,9 +90,12 @@ function rethrowUnlessHelp(error: unknown): void {
 }
 
 /** For a failed `muster run` whose arguments Docker would accept. */
-async function dockerHint([verb, ...args]: readonly string[]): Promise<string | undefined> {
+async function dockerHint(
+  [verb, ...args]: readonly string[],
+  path?: string,
+): Promise<string | undefined> {
   if (verb !== 'run' || args.includes('--')) return undefined;
-  return (await import('./docker/run-line.ts')).hintFor(args);
+  return (await import('./docker/run-line.ts')).hintFor(args, path);
 }
 
 async function loadVersion(): Promise<string> {

@@ -1,8 +1,10 @@
 /** Converts the arguments of `docker run` to a Compose file, whose translator gives them their meaning. */
+
 import { resolve } from 'node:path';
 import type { Diagnostic } from '../../apps/compose/model/loader/value.ts';
 import { shellWords } from '../../lib/command-text.ts';
 import { MusterError } from '../../lib/errors.ts';
+import { findProgram } from '../../lib/system/programs.ts';
 
 /** The flags whose value is that of a Compose key, and whether the key is a list or a boolean. */
 const keys = {
@@ -124,11 +126,14 @@ export function parseRunLine(args: readonly string[]): RunLine {
   return { flags, image, command };
 }
 
-/** Names the form for Docker's line, unless Docker would reject these arguments of `run`. */
-export function hintFor(args: readonly string[]): string | undefined {
+/**
+ * Names the form for Docker's line, unless Docker would reject these arguments of `run`.
+ * @param path The caller's PATH. The name of a program there is not taken for an image.
+ */
+export function hintFor(args: readonly string[], path = ''): string | undefined {
   try {
     const { image } = parseRunLine(args);
-    if (!/^[a-z\d][\w./:@-]*$/.test(image)) return undefined;
+    if (!/^[a-z\d][\w./:@-]*$/.test(image) || findProgram(image, path)) return undefined;
     return `if ${image} is an image, run: ${shellWords(['muster', 'docker', 'run', ...args])}`;
   } catch {
     return undefined;

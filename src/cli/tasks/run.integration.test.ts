@@ -33,6 +33,7 @@ interface Script {
   readonly stdin?: (seen: SeenRequest, response: ServerResponse) => void;
   readonly submit?: (response: ServerResponse) => void;
   readonly cancel?: (signal: string) => void;
+  readonly task?: object;
   readonly output?: (path: string) => string;
   /** Respond to the stdin upload without reading its body. */
   readonly stdinUnread?: boolean;
@@ -46,7 +47,8 @@ async function setup(t: TestContext, script: Script) {
     if (method === 'POST' && path === '/tasks') {
       if (script.submit) script.submit(response);
       else sendData(response, { id, state: 'queued' });
-    } else if (path === `/tasks/${id}/logs`) {
+    } else if (path === `/tasks/${id}` && script.task) sendData(response, script.task);
+    else if (path === `/tasks/${id}/logs`) {
       if (script.logs) script.logs(response, ++connections);
       else end(response);
     } else if (path === `/tasks/${id}/stdin`) {
@@ -213,6 +215,26 @@ test('a failed stdin upload cancels the task', async (t) => {
   const { code, stderr } = await runCli(['run', '--', 'wc'], { home, stdin: 'x'.repeat(1e6) });
   assert.equal(code, 1);
   assert.match(stderr, /sending stdin failed .*cancelling the task/);
+});
+
+test('the errors of a node that could not start the task are attributed to it', async (t) => {
+  const attempts = [
+    { attempt: 1, node: 'pi', started_at: null },
+    { attempt: 2, node: 'nas', started_at: '2027-01-01T00:00:00Z' },
+  ];
+  const task = { ...completed, attempt: 2, node: 'nas' };
+  const { home } = await setup(t, {
+    task: { ...task, attempts },
+    logs(response) {
+      sendEvent(response, 'log', output(0, 'no such package\n', 'stderr'));
+      end(response, task);
+    },
+  });
+  const { stderr } = await runCli(['run', '--', 'x'], { home });
+  assert.match(
+    stderr,
+    /^no such package\nmuster: the task could not start on pi, .* moved to nas\n$/,
+  );
 });
 
 test('a broken connection resumes without losing or repeating output', async (t) => {
@@ -406,6 +428,15 @@ test('a shell command line gets a hint, and a local script is uploaded', async (
   await runCli(['run', './s.sh'], { home, cwd });
   const [sent] = specs().slice(-1);
   assert.equal(sent.inputs[0].path, 's.sh');
+});
+
+test('a missing command is taken for an image only if this machine lacks it too', async (t) => {
+  const { home } = await setup(t, {
+    logs: (response) => end(response, { ...completed, state: 'failed', exit_code: 127 }),
+  });
+  const stderrOf = async (word: string) => (await runCli(['run', word], { home })).stderr;
+  assert.match(await stderrOf('hello-world'), /muster docker run hello-world/);
+  assert.doesNotMatch(await stderrOf('sort'), /is an image/);
 });
 
 test('map uploads a local script too', async (t) => {
