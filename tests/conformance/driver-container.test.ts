@@ -530,6 +530,7 @@ describe('a container image', { skip: missing ?? false }, () => {
     assert.match(await attempt.stdout(), /^50000\b/);
     assert.ok((exit.usage.cpu_ms ?? 0) > 100, JSON.stringify(exit.usage));
     assert.ok((exit.usage.memory_peak_bytes ?? 0) > 10_000);
+    assert.ok((exit.usage.anon_peak_bytes ?? 0) > 10_000, JSON.stringify(exit.usage));
   });
 
   test('is reachable only through its node, on any container port', async (t) => {

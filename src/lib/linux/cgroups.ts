@@ -249,7 +249,10 @@ export function cgroupOf(pid: number | 'self'): string | undefined {
 }
 
 /** Reads the counters of one cgroup. They are absent once the group has been removed. */
-export type UsageReader = () => Pick<GroupUsage, 'cpuMs' | 'memoryBytes' | 'memoryPeakBytes'>;
+export type UsageReader = () => Pick<GroupUsage, 'cpuMs' | 'memoryBytes' | 'memoryPeakBytes'> & {
+  /** The memory that the kernel cannot reclaim without swap. */
+  readonly anonBytes?: number;
+};
 
 /**
  * Locates the cgroup of a process, for groups that are managed by another program. Keep the result, because
@@ -265,6 +268,7 @@ export function usageReaderOf(pid: number): UsageReader {
   const read = (directory: string | undefined, file: string) =>
     directory === undefined ? undefined : readControl(directory, file);
   const isUnified = read(unified, 'memory.current') !== undefined;
+  const anonCounters = isUnified ? ['anon', 'shmem'] : ['total_rss', 'total_shmem'];
   return () => {
     const cpu = isUnified ? read(unified, 'cpu.stat') : read(cpuacct, 'cpuacct.usage');
     const current = isUnified
@@ -280,6 +284,9 @@ export function usageReaderOf(pid: number): UsageReader {
       }),
       ...(current !== undefined && { memoryBytes: workingSetOf(Number(current), stat) }),
       ...(peak !== undefined && { memoryPeakBytes: Number(peak) }),
+      ...(stat !== undefined && {
+        anonBytes: anonCounters.reduce((sum, name) => sum + countOf(stat, name), 0),
+      }),
     };
   };
 }

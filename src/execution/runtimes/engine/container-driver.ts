@@ -800,10 +800,12 @@ function withArchitectureHint(exit: DriverExit, { madeFor }: ContainerRecord): D
  */
 function measure(attempt: Attempt): ReturnType<UsageReader> {
   const sample = attempt.readUsage?.() ?? {};
-  const { cpuMs, memoryPeakBytes } = sample;
+  const { cpuMs, memoryPeakBytes, anonBytes = 0 } = sample;
   if (cpuMs !== undefined) attempt.usage = { ...attempt.usage, cpu_ms: Math.round(cpuMs) };
   if (memoryPeakBytes !== undefined) {
     attempt.usage = { ...attempt.usage, memory_peak_bytes: memoryPeakBytes };
   }
+  if (anonBytes > (attempt.usage.anon_peak_bytes ?? 0))
+    attempt.usage = { ...attempt.usage, anon_peak_bytes: anonBytes };
   return sample;
 }
