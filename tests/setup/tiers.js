@@ -23,7 +23,7 @@ export const endToEndPaths = {
   apply: ['e2e/nodes/pools'],
   backups: ['e2e/volumes/volume-backups', 'e2e/volumes/backup-histories'],
   client: ['e2e/clients/clients'],
-  compat: ['interop/hypercore'],
+  compat: ['peers/interop/hypercore'],
   compose: ['e2e/compose/compose', 'e2e/compose/compose-behaviour'],
   events: ['e2e/observability/alerts'],
   execution: ['e2e/execution/images', 'e2e/security/engine-access'],

@@ -1,4 +1,4 @@
-/** Tests the release configuration. tests/large-peers/release.test.ts tests the artefacts. */
+/** Tests the release configuration. tests/peers/large/release.test.ts tests the artefacts. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import {

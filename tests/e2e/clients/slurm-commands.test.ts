@@ -1,4 +1,4 @@
-/** Tests Slurm's commands where Muster differs from Slurm. tests/large-peers compares the rest. */
+/** Tests Slurm's commands where Muster differs from Slurm. tests/peers/large compares the rest. */
 import assert from 'node:assert/strict';
 import { chown, mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';

@@ -1,6 +1,6 @@
 /**
- * Follows the tutorials that need only Muster. first-hour.test.ts follows the first one, and tests/peers and
- * tests/large-peers follow the others.
+ * Follows the tutorials that need only Muster. first-hour.test.ts follows the first one, and the files of
+ * this name in tests/peers follow the others.
  */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';

@@ -4,11 +4,11 @@ import { execFileSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { readFile, realpath } from 'node:fs/promises';
 import { describe, test } from 'node:test';
-import { writeTree } from '../../src/core/tasks/testing.ts';
-import { showOwnInterfaces } from '../e2e/support/multi-node.ts';
-import type { MusterNode } from '../e2e/support/muster-node.ts';
-import { useTestBed } from '../e2e/support/test-bed.ts';
-import { condaPrefix } from '../setup/system-packages.js';
+import { writeTree } from '../../../src/core/tasks/testing.ts';
+import { showOwnInterfaces } from '../../e2e/support/multi-node.ts';
+import type { MusterNode } from '../../e2e/support/muster-node.ts';
+import { useTestBed } from '../../e2e/support/test-bed.ts';
+import { condaPrefix } from '../../setup/system-packages.js';
 
 /** Ray needs an older Python than the other peers have. */
 const environment = `${condaPrefix}-ray`;
@@ -48,7 +48,7 @@ describe('Ray', { skip: process.getuid?.() !== 0 && 'requires root' }, () => {
     timeout: 400_000,
   }, async () => {
     const guide = await readFile(
-      new URL('../../docs/guides/multi-node.md', import.meta.url),
+      new URL('../../../docs/guides/multi-node.md', import.meta.url),
       'utf8',
     );
     writeTree(project, {

@@ -5,9 +5,9 @@ import { openSync } from 'node:fs';
 import { readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { systemPath } from '../../setup/system-packages.js';
-import { sharedDirectory } from '../../support/pools.ts';
-import { until } from '../../support/until.ts';
+import { systemPath } from '../../../setup/system-packages.js';
+import { sharedDirectory } from '../../../support/pools.ts';
+import { until } from '../../../support/until.ts';
 
 export const address = '10.27.2.2';
 

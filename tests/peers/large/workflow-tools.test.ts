@@ -3,10 +3,10 @@ import assert from 'node:assert/strict';
 import { chown, mkdir, readdir, realpath, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
-import type { MusterNode } from '../e2e/support/muster-node.ts';
-import { type TestBed, untilOnline, useTestBed } from '../e2e/support/test-bed.ts';
-import { condaPrefix } from '../setup/system-packages.js';
-import { until } from '../support/until.ts';
+import type { MusterNode } from '../../e2e/support/muster-node.ts';
+import { type TestBed, untilOnline, useTestBed } from '../../e2e/support/test-bed.ts';
+import { condaPrefix } from '../../setup/system-packages.js';
+import { until } from '../../support/until.ts';
 
 const tools = {
   submitit: 'python use_submitit.py',

@@ -3,12 +3,12 @@ import assert from 'node:assert/strict';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
-import { createProject, image } from '../e2e/support/compose-suite.ts';
-import { serveImage } from '../e2e/support/image-registry.ts';
-import { runtimes } from '../e2e/support/runtimes.ts';
-import { type TestBed, untilOnline, useTestBed } from '../e2e/support/test-bed.ts';
-import { makeImage } from '../support/images.ts';
-import { until } from '../support/until.ts';
+import { createProject, image } from '../../e2e/support/compose-suite.ts';
+import { serveImage } from '../../e2e/support/image-registry.ts';
+import { runtimes } from '../../e2e/support/runtimes.ts';
+import { type TestBed, untilOnline, useTestBed } from '../../e2e/support/test-bed.ts';
+import { makeImage } from '../../support/images.ts';
+import { until } from '../../support/until.ts';
 
 /** More than the number of commits after which the layers are merged. */
 const starts = 19;

@@ -7,8 +7,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { promisify } from 'node:util';
-import { musterCommand } from '../support/muster-program.ts';
-import { timeoutMs, until } from '../support/until.ts';
+import { musterCommand } from '../../support/muster-program.ts';
+import { timeoutMs, until } from '../../support/until.ts';
 
 const daemonHost = '127.0.3.1';
 const agentHost = '127.0.3.2';

@@ -4,8 +4,8 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { startMuster } from '../browser/muster-home.ts';
-import { runExample, rustTlsExample } from '../package/client-examples.ts';
+import { startMuster } from '../../browser/muster-home.ts';
+import { runExample, rustTlsExample } from '../../package/client-examples.ts';
 
 const address = '127.64.0.4';
 

@@ -4,10 +4,10 @@ import { closeSync, existsSync, openSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import type { NodeOptions } from '../../src/cluster/membership/gossip/testing.ts';
-import type { Machine } from '../e2e/support/machine.ts';
-import { TestBed } from '../e2e/support/test-bed.ts';
-import { until } from '../support/until.ts';
+import type { NodeOptions } from '../../../src/cluster/membership/gossip/testing.ts';
+import type { Machine } from '../../e2e/support/machine.ts';
+import { TestBed } from '../../e2e/support/test-bed.ts';
+import { until } from '../../support/until.ts';
 import type { Call, NodeProcessMessage } from './node-process.ts';
 
 const run = promisify(execFile);

@@ -5,10 +5,10 @@ import { copyFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import type { ControllerStateView } from '../../src/core/high-availability/api.ts';
-import { observe } from '../support/pools.ts';
-import { startPostgres } from '../support/postgres.ts';
-import { until } from '../support/until.ts';
+import type { ControllerStateView } from '../../../src/core/high-availability/api.ts';
+import { observe } from '../../support/pools.ts';
+import { startPostgres } from '../../support/postgres.ts';
+import { until } from '../../support/until.ts';
 import { address, privateNetwork } from './support/private-network.ts';
 
 const network = await privateNetwork((at) => ({ KUBECONFIG: join(at, 'kubeconfig') }));
@@ -105,7 +105,7 @@ test('workers run as pods, and the deletion of a pod costs its task no retry', a
   );
 });
 
-const chart = fileURLToPath(new URL('../../deploy/helm/muster', import.meta.url));
+const chart = fileURLToPath(new URL('../../../deploy/helm/muster', import.meta.url));
 const kubectl = (text: string) => run('kubectl', ...words(text));
 
 /** Creates an empty volume for the claim of a pod. */
@@ -242,7 +242,7 @@ test('the CLI, curl and Python reach the controllers through the Services', asyn
   assert.equal(tasks.trim(), taskId);
 
   await write('ca.pem', await musterIn('ha-1', 'ca show --pem'));
-  const client = fileURLToPath(new URL('../../clients/python', import.meta.url));
+  const client = fileURLToPath(new URL('../../../clients/python', import.meta.url));
   const script = `import muster; print(muster.connect().tasks.get("${taskId}").id)`;
   // The Service `ha` can select any controller, so each one is also tested through its own Service.
   for (const service of ['ha', ...controllerPods]) {

@@ -1,12 +1,12 @@
 /** Tests that the etcd in a release is enough for several controllers. */
 import { describe, test } from 'node:test';
-import { downloadEtcd } from '../../tools/release/etcd.ts';
-import type { TestBed } from '../e2e/support/test-bed.ts';
+import { downloadEtcd } from '../../../tools/release/etcd.ts';
+import type { TestBed } from '../../e2e/support/test-bed.ts';
 
 // The test runner has built its executable before the download, so these nodes run from the sources.
 delete process.env['MUSTER_TEST_PROGRAM'];
-const { untilLeader, untilRedundant } = await import('../e2e/support/controllers.ts');
-const { useTestBed } = await import('../e2e/support/test-bed.ts');
+const { untilLeader, untilRedundant } = await import('../../e2e/support/controllers.ts');
+const { useTestBed } = await import('../../e2e/support/test-bed.ts');
 
 describe('the bundled etcd', () => {
   let bed: TestBed;

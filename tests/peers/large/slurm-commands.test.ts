@@ -3,9 +3,9 @@ import assert from 'node:assert/strict';
 import { chown, mkdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, describe, test } from 'node:test';
-import type { MusterNode } from '../e2e/support/muster-node.ts';
-import { useTestBed } from '../e2e/support/test-bed.ts';
-import { until } from '../support/until.ts';
+import type { MusterNode } from '../../e2e/support/muster-node.ts';
+import { useTestBed } from '../../e2e/support/test-bed.ts';
+import { until } from '../../support/until.ts';
 import { privateNetwork } from './support/private-network.ts';
 import { slurmVariables, startSlurm } from './support/slurm.ts';
 

@@ -2,7 +2,7 @@
  * Runs one Muster gossip node in its own process, so that tests can put it in a network namespace
  * and kill it. The parent calls methods and receives events over IPC.
  */
-import { type NodeOptions, startNode } from '../../src/cluster/membership/gossip/testing.ts';
+import { type NodeOptions, startNode } from '../../../src/cluster/membership/gossip/testing.ts';
 
 /** A method call from the parent process. */
 export interface Call {

@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { observe } from '../support/pools.ts';
-import { until } from '../support/until.ts';
+import { observe } from '../../support/pools.ts';
+import { until } from '../../support/until.ts';
 import { address, privateNetwork } from './support/private-network.ts';
 import { slurmVariables, startSlurm } from './support/slurm.ts';
 

@@ -7,10 +7,10 @@ import { mkdir, mkdtemp, open, readdir, readFile, rm, writeFile } from 'node:fs/
 import { tmpdir, userInfo } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { type MusterHome, startMuster } from '../browser/muster-home.ts';
-import { pidsWith, uniqueSeconds, untilNoneWith } from '../conformance/driver-world.ts';
-import { condaPrefix } from '../setup/system-packages.js';
-import { until } from '../support/until.ts';
+import { type MusterHome, startMuster } from '../../browser/muster-home.ts';
+import { pidsWith, uniqueSeconds, untilNoneWith } from '../../conformance/driver-world.ts';
+import { condaPrefix } from '../../setup/system-packages.js';
+import { until } from '../../support/until.ts';
 import { addProcessPrng, copyForWine } from './support/wine.ts';
 
 const directory = await mkdtemp(join(tmpdir(), 'muster-wine-'));

@@ -6,7 +6,7 @@ import { randomBytes } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
-import { until } from '../support/until.ts';
+import { until } from '../../support/until.ts';
 import {
   Lab,
   type LabMember,

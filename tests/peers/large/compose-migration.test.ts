@@ -3,12 +3,12 @@ import assert from 'node:assert/strict';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
-import type { ProjectView } from '../../src/apps/compose/api.ts';
-import { apply, createProject, createSubject } from '../e2e/support/compose-suite.ts';
-import { serveImage } from '../e2e/support/image-registry.ts';
-import { type TestBed, useTestBed } from '../e2e/support/test-bed.ts';
-import { applicationImage, needsApplications } from '../support/application-image.ts';
-import { until } from '../support/until.ts';
+import type { ProjectView } from '../../../src/apps/compose/api.ts';
+import { apply, createProject, createSubject } from '../../e2e/support/compose-suite.ts';
+import { serveImage } from '../../e2e/support/image-registry.ts';
+import { type TestBed, useTestBed } from '../../e2e/support/test-bed.ts';
+import { applicationImage, needsApplications } from '../../support/application-image.ts';
+import { until } from '../../support/until.ts';
 
 /** As in linuxserver's images, the container remaps its user, takes over /config and then runs s6. */
 const init = `#!/bin/sh -e

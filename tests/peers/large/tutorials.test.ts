@@ -1,8 +1,8 @@
 /** Follows the tutorials that wait for restic and etcd, and are therefore too slow for `test:full`. */
 import { describe, test } from 'node:test';
-import { type TestBed, useTestBed } from '../e2e/support/test-bed.ts';
-import { followTutorial, resolveLocally } from '../e2e/support/tutorial.ts';
-import { missingPackages } from '../setup/system-packages.js';
+import { type TestBed, useTestBed } from '../../e2e/support/test-bed.ts';
+import { followTutorial, resolveLocally } from '../../e2e/support/tutorial.ts';
+import { missingPackages } from '../../setup/system-packages.js';
 
 const skip =
   (process.getuid?.() !== 0 || missingPackages(['etcd-server', 'rclone', 'restic']).length > 0) &&

@@ -14,9 +14,9 @@ import {
   status,
 } from '@grpc/grpc-js';
 import protobuf from 'protobufjs';
-import { startMuster } from '../browser/muster-home.ts';
-import { makeImage, needsBusybox } from '../support/images.ts';
-import { startRegistry } from '../support/test-registry.ts';
+import { startMuster } from '../../browser/muster-home.ts';
+import { makeImage, needsBusybox } from '../../support/images.ts';
+import { startRegistry } from '../../support/test-registry.ts';
 
 const { root } = protobuf.parse(
   `syntax = "proto3";
@@ -116,7 +116,7 @@ test('a Hypercore client spawns a workload, reaches it, reads its logs and stops
   await call('Spawn', { ...spawnRequest, dry_run: true });
   assert.equal(await home.muster('services', 'list', '--format', 'json'), '[]\n');
 
-  const example = '../../examples/policies/registry-allow-list.toml';
+  const example = '../../../examples/policies/registry-allow-list.toml';
   await home.muster('policy', 'apply', join(import.meta.dirname, example), '--name', 'images');
   await assert.rejects(call('Spawn', spawnRequest), { code: status.PERMISSION_DENIED });
   const listed = await call<{ states: { policy: object }[] }>('List', {});

@@ -3,10 +3,10 @@ import assert from 'node:assert/strict';
 import { realpath, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
-import { showOwnInterfaces, sortedLines } from '../e2e/support/multi-node.ts';
-import type { MusterNode } from '../e2e/support/muster-node.ts';
-import { useTestBed } from '../e2e/support/test-bed.ts';
-import { condaPrefix } from '../setup/system-packages.js';
+import { showOwnInterfaces, sortedLines } from '../../e2e/support/multi-node.ts';
+import type { MusterNode } from '../../e2e/support/muster-node.ts';
+import { useTestBed } from '../../e2e/support/test-bed.ts';
+import { condaPrefix } from '../../setup/system-packages.js';
 
 const train = `
 import torch, torch.distributed as dist

@@ -6,9 +6,9 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { type MusterHome, startMuster } from '../browser/muster-home.ts';
-import { condaPrefix } from '../setup/system-packages.js';
-import { until } from '../support/until.ts';
+import { type MusterHome, startMuster } from '../../browser/muster-home.ts';
+import { condaPrefix } from '../../setup/system-packages.js';
+import { until } from '../../support/until.ts';
 
 const host = '127.64.0.3';
 const port = '24318';
