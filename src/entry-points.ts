@@ -27,5 +27,6 @@ export const entryPoints = {
   __supervisor: () => import('./execution/runtimes/portable/supervisor.ts'),
   __sockets: () => import('./execution/network/projects/socket-helper.ts'),
   __connect: () => import('./execution/network/connect-inside.ts'),
+  __gpu: () => import('./execution/gpu/self-test.ts'),
   __slurm: () => import('./cli/slurm/program.ts'),
 };

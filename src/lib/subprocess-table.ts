@@ -206,6 +206,13 @@ export const subprocesses = {
     purpose: "Opens a socket in an attempt's network, on a node without root",
     lifetime: 'One connection',
   },
+  __gpu: {
+    title: 'GPU self-test',
+    entry: 'src/execution/gpu/self-test.ts',
+    user: 'caller',
+    purpose: 'Initialises a GPU inside a runtime, as the user of an attempt',
+    lifetime: 'One test',
+  },
   __slurm: {
     title: 'Slurm command',
     entry: 'src/cli/slurm/program.ts',

@@ -69,8 +69,8 @@ export const pathExemptions: Readonly<Record<string, string>> = {
     "copies Muster's own code to a directory that root owns",
   'src/privileged/startup/supervisor.ts':
     'keeps one record in a directory that only root can write',
-  'src/execution/gpu/launch-step.ts': 'only the script of the self-test opens paths, in an attempt',
   'src/execution/gpu/host-driver.ts': 'reads system directories that only root can write',
+  'src/execution/gpu/self-test.ts': 'runs in an attempt',
   'src/execution/gpu/test-image.ts': 'runs in the daemon, and reads the C library',
   'src/execution/runtimes/runc/host-files.ts':
     "reads /etc, and inspects devices that the machine's owner allows",

@@ -1,10 +1,13 @@
 /** Adds the vendor's driver to launches with GPUs, and tests it in the runtimes. */
+
 import { hash } from 'node:crypto';
 import { totalmem } from 'node:os';
 import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
 import { isSandboxed } from '../../domain/runtimes/isolation.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import { isSingleExecutable, moduleAddress, runtimeFlags } from '../../lib/subprocess.ts';
 import { driverDirectoryName } from '../exec-driver/host/host.ts';
 import { explain, runProbe } from '../exec-driver/host/self-test.ts';
 import { isContainerImage } from '../images/image-store.ts';
@@ -13,23 +16,18 @@ import type { Driver, DriverEvents, GpuTestRequest, Launch, TestGpu } from '../p
 import { runtimeFor } from '../runtimes/model/runtimes.ts';
 import { describeDriver, loadUnifiedMemory } from './host-driver.ts';
 import { gpuDirectory, imageBinds } from './model.ts';
+import type { GpuSelfTest } from './self-test.ts';
 
-/**
- * The test, which Bun runs. Images bring their own libraries for AMD and Intel, so there it only opens the
- * devices, which creates a context in the kernel's driver.
- */
-const testScript = `try {
-  const { cuda, devices } = JSON.parse(process.env.GPU_TEST);
-  if (cuda) {
-    const { symbols } = require('bun:ffi').dlopen(cuda, { cuInit: { args: ['int'], returns: 'int' } });
-    const code = symbols.cuInit(0);
-    if (code !== 0) throw new Error('cuInit returned CUDA error ' + code);
-  } else if (!devices.some((path) => path.includes('/dri/'))) throw new Error('its render node is missing');
-  else for (const path of devices) require('node:fs').openSync(path, 'r+');
-} catch (error) {
-  console.log(error.message);
-  process.exit(1);
-}`;
+/** Returns the command of the self-test, and the mounts that it needs in a sandbox. */
+function selfTestProgram(isInSandbox: boolean) {
+  const runtime = { source: process.execPath, target: `${gpuDirectory}/test` };
+  const pathOf = ({ source, target }: typeof runtime) => (isInSandbox ? target : source);
+  if (isSingleExecutable(import.meta.url))
+    return { command: [pathOf(runtime), '__gpu'], binds: [runtime] };
+  const source = fileURLToPath(moduleAddress('execution/gpu/self-test', import.meta.url));
+  const script = { source, target: `${gpuDirectory}/test.ts` };
+  return { command: [pathOf(runtime), ...runtimeFlags, pathOf(script)], binds: [runtime, script] };
+}
 
 /** Gives a container as much /dev/shm as a sandbox has. PyTorch's data loaders need more than 64 MiB. */
 function withSharedMemory(launch: Launch): Launch {
@@ -84,13 +82,8 @@ export function gpuStep(
     const onHost = files.findLast(({ target }) => target.endsWith('/libcuda.so.1'))?.source;
     const cuda =
       vendors.includes('nvidia') && ((request.image ? undefined : onHost) ?? 'libcuda.so.1');
-    const env = {
-      BUN_BE_BUN: '1',
-      CUDA_DEVICE_ORDER: 'PCI_BUS_ID',
-      CUDA_VISIBLE_DEVICES: cudaDevice,
-      GPU_TEST: JSON.stringify({ cuda, devices }),
-    };
-    const bun = { source: process.execPath, target: `${gpuDirectory}/test` };
+    const env = { CUDA_DEVICE_ORDER: 'PCI_BUS_ID', CUDA_VISIBLE_DEVICES: cudaDevice };
+    const { command, binds } = selfTestProgram(isSandboxed(request.isolationLevel));
     const tested = {
       signal: driver.signal.bind(driver),
       async launchUnchecked(probe: Launch, events: DriverEvents) {
@@ -99,7 +92,7 @@ export function gpuStep(
           ...probe,
           ...request,
           env,
-          gpuBinds: [bun],
+          gpuBinds: binds,
         }).catch((error: unknown) => {
           tests.delete(probe.key.taskId);
           throw error;
@@ -109,12 +102,7 @@ export function gpuStep(
     const { exit, stdout, stderr } = await runProbe(
       { driver: tested, host: { attemptsDirectory }, clock },
       request.isolationLevel,
-      [
-        isSandboxed(request.isolationLevel) ? bun.target : bun.source,
-        '--no-install',
-        '-e',
-        testScript,
-      ],
+      [...command, JSON.stringify({ cuda, devices } satisfies GpuSelfTest)],
     );
     return exit.exitCode === 0 ? null : stdout.trim().slice(0, 256) || explain(exit, stderr);
   }
