@@ -28,13 +28,16 @@ export async function printVersion(
     const { default: text } = await import('./licenses.txt', { with: { type: 'text' } });
     return cli.out.write(text);
   }
-  const row = { muster: version, bun: process.versions['bun'] ?? '' };
+  const own = await (await import('../lib/system/build-info.ts')).currentBuild();
+  const build = own === undefined ? 'source' : own.isMachineCode ? 'machine code' : 'bytecode';
+  const row = { muster: version, bun: process.versions['bun'] ?? '', build };
   await cli.showOne(
     {
       id: ({ muster }) => muster,
       columns: [
         { key: 'muster', value: ({ muster }) => muster },
         { key: 'bun', value: ({ bun }) => bun },
+        { key: 'build', value: (it) => it.build },
       ],
     },
     row,

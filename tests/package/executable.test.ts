@@ -133,13 +133,24 @@ async function installCopy(name: string, { isSigned = true } = {}) {
   return { path, home: env.MUSTER_HOME, run: (...args: string[]) => execute(path, args, { env }) };
 }
 
+/** Builds an executable from the sources. */
+async function build(name: string, ...flags: readonly string[]): Promise<string> {
+  const path = join(directory, name);
+  const entry = join(root, 'src', 'main.ts');
+  await execute(process.execPath, [entry, '__program', 'linux-x64', path, ...flags]);
+  return path;
+}
+
+async function buildOf(path: string): Promise<string> {
+  return JSON.parse((await execute(path, ['version', '--format', 'json'])).stdout).build;
+}
+
 describe('the single executable', () => {
   before(async () => {
     createNewerClone();
     if (builtExecutable !== undefined) return;
-    const entry = join(root, 'src', 'main.ts');
     await execute(process.execPath, [join(root, 'tools', 'console.ts')]);
-    await execute(process.execPath, [entry, '__program', 'linux-x64', program]);
+    await build('muster');
   });
   after(() => rmSync(directory, { recursive: true, force: true }));
 
@@ -159,7 +170,33 @@ describe('the single executable', () => {
     const again = join(directory, 'again');
     const { path } = await installCopy('builder');
     await execute(path, ['__program', 'linux-x64', again], { cwd: '/' });
-    assert.equal(hashOf(again), hashOf(program));
+    const isBytecode = (await buildOf(program)) === 'bytecode';
+    assert.equal(hashOf(again), hashOf(isBytecode ? program : await build('bytecode')));
+  });
+
+  test('works as machine code, and upgrades to bytecode and back', async () => {
+    const isBytecode = (await buildOf(program)) === 'bytecode';
+    const other = await build('other', ...(isBytecode ? ['--aot'] : []));
+    const { path, run } = await installCopy('kinds');
+    const kinds = new Set<string>();
+    for (const [at, next] of [other, program].entries()) {
+      const file = join(directory, `kind-${at}`);
+      copyFileSync(next, file);
+      await signExecutable(file, { ...release, version: ownVersion }, releaseKey);
+      await run('upgrade', file);
+      kinds.add(await buildOf(path));
+      await run('system', 'up', '--detach', '--bind', first);
+      try {
+        assert.equal((await run('run', '--', 'echo', 'hello')).stdout, 'hello\n');
+        const handle = (await run('mem', 'alloc', '1m')).stdout.trim();
+        await run('mem', 'free', handle);
+      } finally {
+        await run('system', 'down');
+      }
+      const probe = JSON.stringify({ cuda: 'libc.so.6', devices: [] });
+      await assert.rejects(run('__gpu', probe), { stdout: /cuInit/ });
+    }
+    assert.deepEqual([...kinds].sort(), ['bytecode', 'machine code']);
   });
 
   test('neither runs nor installs a forged upgrade', async () => {

@@ -132,7 +132,8 @@ function checkImport(path: string, layer: Layer, specifier: string): string | un
   if (isTest(target)) return `${specifier} is for tests only`;
   // Commands and the client run programs on the user's machine, without injected ports.
   if (target === programsModule && (layer === 'cli' || layer === 'client')) return undefined;
-  // The commit is a constant of the program, which a build embeds.
+  // The commit and the platform are constants of the program, which a build embeds.
+  if (layer === 'cli' && specifier.endsWith('/build-info.ts')) return undefined;
   if (path === 'src/lib/version.ts' && specifier.endsWith('/source-commit.ts')) return undefined;
   const allowed = [layer, ...allowedLayers[layer]];
   const targetLayer = layerOf(target);

@@ -1,7 +1,7 @@
 /** Handler for `muster upgrade`, which replaces a single-file executable with a signed one. */
 
 import { createReadStream, existsSync } from 'node:fs';
-import { mkdir, readFile, realpath, rm, stat } from 'node:fs/promises';
+import { mkdir, realpath, rm, stat } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
 import type { Readable } from 'node:stream';
 import { saveOutput, withDiskFullHint } from '../../client/files.ts';
@@ -12,6 +12,7 @@ import { executableBytesMax, type Platform } from '../../lib/executable.ts';
 import { portableSystem } from '../../lib/operating-system.ts';
 import { formatSize } from '../../lib/size.ts';
 import { isSingleExecutable } from '../../lib/subprocess.ts';
+import { currentBuild } from '../../lib/system/build-info.ts';
 import { version } from '../../lib/version.ts';
 import { type Cli, commandName } from '../cli.ts';
 import { withInterruptCleanup } from '../environment.ts';
@@ -140,8 +141,8 @@ async function candidateFromCluster(cli: Cli): Promise<Candidate> {
 }
 
 async function localPlatform(): Promise<Platform> {
-  // The build embeds this file with a valid platform name.
-  return (await readFile(join(import.meta.dirname, 'platform'), 'utf8')) as Platform;
+  // Only the standalone executable upgrades itself.
+  return (await currentBuild())?.platform as Platform;
 }
 
 type BuiltProgram = ExecutableView & { readonly sha256: string; readonly size_bytes: number };

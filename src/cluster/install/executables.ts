@@ -18,9 +18,10 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import type { ExecutableFile, ExecutableFiles } from '../../lib/ports/process.ts';
 import { formatSize } from '../../lib/size.ts';
 import { isSingleExecutable, subprocessArguments } from '../../lib/subprocess.ts';
+import { currentBuild } from '../../lib/system/build-info.ts';
 import { startProgram } from '../../lib/system/programs.ts';
 import { releaseUrl as ownReleaseUrl, version } from '../../lib/version.ts';
-import { currentPlatform, type Environment } from './runtimes.ts';
+import type { Environment } from './runtimes.ts';
 import { hashOf, signerOf, signLocalBuild, verifyExecutable } from './signed-file.ts';
 import {
   ensureLocalBuildKey,
@@ -192,7 +193,7 @@ export class ExecutableBuildCache implements ExecutableFiles {
     this.#stopping.signal.throwIfAborted();
     const { bavail, frsize } = await statfs(this.#directory);
     if (bavail * frsize < this.#freeBytesMin) throw diskFull(platform, this.#freeBytesMin);
-    const isRunning = platform === (await currentPlatform());
+    const isRunning = platform === (await currentBuild())?.platform;
     if (isRunning) await copyFile(runningExecutable, path);
     if (this.#signer !== null && this.#signer !== (await localBuildPublicKey(this.#home))) {
       if (!isRunning) await this.#copyRelease(platform, path, this.#signer);

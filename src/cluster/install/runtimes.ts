@@ -1,11 +1,16 @@
 /** Provides the Bun runtime that goes into the executable of each platform. */
 
-import { mkdir, readFile, writeFile } from 'node:fs/promises';
+import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import manifest from '../../../package.json' with { type: 'json' };
 import { executableSuffix, type Platform } from '../../lib/executable.ts';
-import { isSingleExecutable } from '../../lib/subprocess.ts';
-import { ProgramError, runProgram } from '../../lib/system/programs.ts';
+import { currentBuild } from '../../lib/system/build-info.ts';
+import {
+  findProgram,
+  helperEnvironment,
+  ProgramError,
+  runProgram,
+} from '../../lib/system/programs.ts';
 
 export type Environment = Readonly<Record<string, string | undefined>>;
 
@@ -61,10 +66,13 @@ export const runtimePackages: Readonly<Record<Platform, RuntimePackage>> = {
   },
 };
 
-/** Returns the running executable's platform, or undefined if this is not the standalone executable. */
-export async function currentPlatform(): Promise<string | undefined> {
-  if (!isSingleExecutable(import.meta.url)) return undefined;
-  return await readFile(join(import.meta.dirname, 'platform'), 'utf8');
+/** Whether this process runs from source, on the platform's runtime from `node_modules`. */
+export function isOwnRuntime(platform: Platform): boolean {
+  return process.execPath.endsWith(`/${pathInPackages(platform)}`);
+}
+
+function pathInPackages(platform: Platform): string {
+  return join(runtimePackages[platform].name, 'bin', `bun${executableSuffix(platform)}`);
 }
 
 /**
@@ -78,44 +86,82 @@ export async function runtimeFor(
   directory: string,
   env: Environment,
 ): Promise<string> {
-  const runtime = runtimePackages[platform];
-  const path = join(runtime.name, 'bin', `bun${executableSuffix(platform)}`);
-  if (platform === (await currentPlatform()) || process.execPath.endsWith(`/${path}`))
+  const own = await currentBuild();
+  // An executable with machine code has only a part of the runtime, without the package manager.
+  if (isOwnRuntime(platform) || (own?.platform === platform && !own.isMachineCode))
     return process.execPath;
-  await install(runtime, directory, env);
-  return join(directory, 'node_modules', path);
+  await mkdir(directory);
+  const prepare = own?.isMachineCode ? npmInstaller : bunInstaller;
+  await install(await prepare(runtimePackages[platform], directory), directory, env);
+  return join(directory, 'node_modules', pathInPackages(platform));
 }
 
-/** Runs Bun's package manager with a lock file, which makes it reject a package with another hash. */
-async function install(
+/**
+ * A command that installs a runtime from a lock file, and so rejects a package with another hash. The entry
+ * has no `os` or `cpu` restriction, so the package is installed on every platform. The cache is empty,
+ * because cached packages are not verified again.
+ */
+interface Installer {
+  readonly program: string;
+  readonly args: readonly string[];
+  readonly env: Environment;
+}
+
+async function bunInstaller(
   { name, integrity }: RuntimePackage,
+  directory: string,
+): Promise<Installer> {
+  const version = manifest.optionalDependencies[name];
+  const project = { dependencies: { [name]: version } };
+  const packages = { [name]: [`${name}@${version}`, '', {}, integrity] };
+  const lock = { lockfileVersion: 1, workspaces: { '': project }, packages };
+  await writeFile(join(directory, 'package.json'), JSON.stringify(project));
+  await writeFile(join(directory, 'bun.lock'), JSON.stringify(lock));
+  return {
+    program: process.execPath,
+    args: ['install', '--frozen-lockfile', '--ignore-scripts'],
+    env: { BUN_BE_BUN: '1', BUN_INSTALL_CACHE_DIR: join(directory, 'cache') },
+  };
+}
+
+/** A signed release builds no executables, so only the owner of a clone needs npm for this. */
+async function npmInstaller(
+  { name, integrity }: RuntimePackage,
+  directory: string,
+): Promise<Installer> {
+  const program = findProgram('npm');
+  if (program === undefined) throw new Error('an executable with machine code needs npm for this');
+  const version = manifest.optionalDependencies[name];
+  const project = { dependencies: { [name]: version } };
+  const packages = { '': project, [`node_modules/${name}`]: { version, integrity } };
+  await writeFile(join(directory, 'package.json'), JSON.stringify(project));
+  await writeFile(
+    join(directory, 'package-lock.json'),
+    JSON.stringify({ lockfileVersion: 3, packages }),
+  );
+  const args = ['ci', '--ignore-scripts', '--no-audit', '--cache', join(directory, 'cache')];
+  return { program, args, env: helperEnvironment };
+}
+
+async function install(
+  { program, args, env }: Installer,
   directory: string,
   inherited: Environment,
 ): Promise<void> {
-  const version = manifest.optionalDependencies[name];
-  const project = { dependencies: { [name]: version } };
-  // The entry has no `os` or `cpu` restriction, so the package is installed on every platform.
-  const packages = { [name]: [`${name}@${version}`, '', {}, integrity] };
-  const lock = { lockfileVersion: 1, workspaces: { '': project }, packages };
-  await mkdir(directory);
-  await writeFile(join(directory, 'package.json'), JSON.stringify(project));
-  await writeFile(join(directory, 'bun.lock'), JSON.stringify(lock));
-  // The cache must be empty, because cached packages are not verified again.
-  const env = { ...inherited, BUN_BE_BUN: '1', BUN_INSTALL_CACHE_DIR: join(directory, 'cache') };
-  const args = ['install', '--frozen-lockfile', '--ignore-scripts'];
   const stopping = new AbortController();
   const stop = () => stopping.abort();
   process.once('SIGTERM', stop);
   try {
-    await runProgram(process.execPath, args, {
+    await runProgram(program, args, {
       cwd: directory,
-      env,
+      env: { ...inherited, ...env },
       timeoutMs: null,
       signal: stopping.signal,
     });
   } catch (cause) {
     const output = cause instanceof ProgramError ? cause.output.stderr : '';
-    const [, reason = 'the download failed'] = /^error: (.*)$/m.exec(output) ?? [];
+    const [, reason = 'the download failed'] =
+      /^(?:error:|npm error(?! code)) (.*)$/m.exec(output) ?? [];
     throw new Error(reason, { cause });
   } finally {
     process.off('SIGTERM', stop);

@@ -1,8 +1,10 @@
 /** Connects remote upgrades to the host, and restarts the daemon in place. */
+
 import type { Upgrader } from '../../cluster/install/ports.ts';
 import { installedPath } from '../../cluster/install/remote-upgrade.ts';
 import { platforms } from '../../lib/executable.ts';
 import { subprocessArguments } from '../../lib/subprocess.ts';
+import { currentBuild } from '../../lib/system/build-info.ts';
 import { isLentMachine } from '../../lib/system/machine-mode.ts';
 import type { DaemonArguments } from '../../platform/config/read-config.ts';
 import type { Host } from '../host.ts';
@@ -11,7 +13,7 @@ export function createUpgrader(host: Host, home: string, restart: () => void): U
   return {
     obstacle: async () => (await host.upgrades.obstacle()) ?? (await keyObstacle(home)),
     async platform() {
-      const current = await (await import('../../cluster/install/runtimes.ts')).currentPlatform();
+      const current = (await currentBuild())?.platform;
       return platforms.find((platform) => platform === current) ?? null;
     },
     runningHash: async () =>
