@@ -37,6 +37,7 @@ or any part of a path.
   --only STAGE[,STAGE]   run only these stages
   --list                 list the selected stages and files instead of running them
   --all-seeds            in npm test, run the simulations and fuzzers at full length, as CI does
+  --aot                  compile the executable to machine code, as a whole full or machines tier does
   --coverage             report line coverage, and write coverage/lcov.info
   --no-install           do not install missing system packages
 
@@ -97,6 +98,8 @@ async function main() {
   if (process.getuid?.() === 0) process.once('exit', trackSharedDirectories(scratch));
   const reasons = unmetNeeds(chosen);
   const runnable = chosen.filter(({ name }) => !reasons.has(name));
+  // A run of a few files would spend most of its time on the build.
+  const isMachineCode = options.aot ?? ('testsRelease' in tier && patterns.length === 0);
   const coverage = options.coverage ? new Map() : undefined;
   const { outcomes, flaky } = await runStages(chosen, {
     root,
@@ -106,7 +109,7 @@ async function main() {
     coverage,
     testName: options.name,
     isShort: tier === tiers.portable && !options['all-seeds'],
-    ...startBuilds(runnable, runtime, scratch, portableEnv),
+    ...startBuilds(runnable, runtime, scratch, portableEnv, isMachineCode),
     jobsAtOnce: coreCount,
     extraJobs: { max: Math.ceil(extraJobsPerCore * coreCount), mayStart: hasSpareCpu },
   });
@@ -127,15 +130,18 @@ async function main() {
  * @param {string} runtime
  * @param {string} directory receives the executable
  * @param {NodeJS.ProcessEnv} env additional environment variables
+ * @param {boolean} isMachineCode
  */
-function startBuilds(stages, runtime, directory, env) {
+function startBuilds(stages, runtime, directory, env, isMachineCode) {
   const options = { cwd: root, env: { ...process.env, ...env }, minutesMax: 5 };
   const site = stages.some(({ readsSite }) => readsSite)
     ? buildSite(runtime, options)
     : Promise.resolve();
   if (!stages.some((stage) => needsExecutable(stage, filesOf(stage, root), root))) return { site };
   // The executable embeds the site.
-  const program = site.then(() => buildExecutable(runtime, join(directory, 'muster'), options));
+  const program = site.then(() =>
+    buildExecutable(runtime, join(directory, 'muster'), options, isMachineCode),
+  );
   return { site, program };
 }
 
@@ -149,6 +155,7 @@ function parseCommandLine() {
         name: { type: 'string', short: 't' },
         list: { type: 'boolean' },
         'all-seeds': { type: 'boolean' },
+        aot: { type: 'boolean' },
         coverage: { type: 'boolean' },
         'no-install': { type: 'boolean' },
         help: { type: 'boolean', short: 'h' },

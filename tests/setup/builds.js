@@ -46,15 +46,16 @@ export async function buildSite(runtime, options) {
  * @param {string} runtime
  * @param {string} program the path to create
  * @param {Parameters<typeof run>[2]} options
+ * @param {boolean} isMachineCode as in a release; the build then takes a minute longer
  * @returns {Promise<string | undefined>} its path; undefined if the build fails, in which case
  *   tests run Muster from source
  */
-export async function buildExecutable(runtime, program, options) {
+export async function buildExecutable(runtime, program, options, isMachineCode) {
   const platform = `${process.platform}-${process.arch}`;
   const consoleBuild = await run(runtime, [join('tools', 'console.ts')], options);
   const executableBuild = await run(
     runtime,
-    [join('src', 'main.ts'), '__program', platform, program],
+    [join('src', 'main.ts'), '__program', platform, program, ...(isMachineCode ? ['--aot'] : [])],
     options,
   );
   if (executableBuild.exitCode === 0 && existsSync(program)) return program;

@@ -8,6 +8,7 @@
  *   other stages run completely
  * @property {readonly import('./system-packages.js').PackageName[]} [unusedPackages] packages that only
  *   the files outside the subsets use
+ * @property {boolean} [testsRelease] the executable is compiled to machine code, as in a release
  */
 import { stages } from './stages.js';
 
@@ -134,6 +135,7 @@ export const tiers = {
   },
   full: {
     command: 'npm run test:full',
+    testsRelease: true,
     stages: [...checkStages, ...portableStages, ...systemStages, 'peers', 'machines'],
     subsets: {
       guest: (file) => !isOlderSystemd(file),
@@ -149,6 +151,7 @@ export const tiers = {
   },
   machines: {
     command: 'npm run test:machines',
+    testsRelease: true,
     stages: ['guest', 'machines'],
     subsets: { guest: isOlderSystemd },
   },
