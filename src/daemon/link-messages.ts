@@ -91,6 +91,7 @@ const sentToUntrusted: ReadonlySet<MessageType> = new Set([
     'task_cancel',
     'task_preempt',
     'task_recall',
+    'builds_cancel',
     'timeout_request',
     'job_signal_request',
     'attempt_deleted',

@@ -108,6 +108,7 @@ export const lines: readonly string[] = [
   line('task_result', { ...ref, status: 'completed', execution_time: 1, result }),
   line('task_preempt', { ...ref, reason: 'preempted' }),
   line('task_recall', { ...ref, reason: 'moved' }),
+  line('builds_cancel', { account: 'user:ada' }),
   line('task_cancel', { ...ref, signal: 'SIGTERM', stale: true }),
   line('log_request', { ...ref, stream_id: 's', stream: 'stdout', offset_bytes: 0, follow: true }),
   line('retained_list_request', { ...ref, path: 'out/*', packed: true }),

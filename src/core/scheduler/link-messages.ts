@@ -185,6 +185,11 @@ export const taskMessages = defineMessages({
     data: { ...AttemptRef, reason: text(4096) },
   },
 
+  /** Kills the account's installations and detached setup commands, which belong to no task. */
+  builds_cancel: {
+    data: { account: text(512) },
+  },
+
   /** Gives a running attempt a longer timeout. The node stores it before it responds. */
   timeout_request: {
     data: { ...AttemptRef, timeout_ms: SafeCount },

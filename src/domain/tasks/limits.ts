@@ -87,7 +87,7 @@ export const taskLimits = {
   environmentRetentionMs: 7 * 24 * 3_600_000,
   /**
    * Time for which a setup command continues after its task has moved to another node, or its program has
-   * ended.
+   * ended. A node continues only the newest one of each account.
    */
   detachedSetupMsMax: 3_600_000,
   /** Time after its last use at which a node deletes a cached input or synced directory. */

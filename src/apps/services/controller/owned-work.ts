@@ -1,11 +1,14 @@
 /** Lists and stops the work of an owner: tasks, job arrays, schedules and services. */
+
 import type { OwnedWork } from '../../../cluster/accounts/controller/user-operations.ts';
 import type { JobArrays } from '../../../core/tasks/arrays/controller/arrays.ts';
+import { cancelBuilds } from '../../../core/tasks/controller/cancel-builds.ts';
 import type { Queue } from '../../../core/tasks/controller/queue.ts';
 import type { Schedules } from '../../../core/tasks/schedules/controller.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { toMusterError } from '../../../lib/errors.ts';
 import type { Owned } from '../../../lib/principals.ts';
+import type { Links } from '../../../platform/link/controller/links.ts';
 import { commitWith } from '../../../platform/store/controller/collection.ts';
 import { replicaSpecs, type ServiceRecord } from '../model/service.ts';
 import type { Services } from './services.ts';
@@ -17,7 +20,7 @@ export interface WorkSources {
   readonly queue: Pick<Queue, 'dispatcher' | 'cancel'>;
 }
 
-export function ownedWork(sources: WorkSources): OwnedWork {
+export function ownedWork(sources: WorkSources, links: Pick<Links, 'sendTo'>): OwnedWork {
   const { services, arrays, schedules, queue } = sources;
   const servicesOf = (owner: string) =>
     services.all.filter((service) => service.owner === owner && !service.isStopped);
@@ -33,6 +36,7 @@ export function ownedWork(sources: WorkSources): OwnedWork {
         ...tasks.filter(isOwn).map(({ id }) => `task ${id}`),
       ];
     },
+    cancelBuilds: (account) => cancelBuilds(links, queue.dispatcher, account),
     async stop(owner, reason) {
       await Promise.all([
         ...servicesOf(owner).map((one) => services.save({ ...one, isStopped: true }, commitWith())),

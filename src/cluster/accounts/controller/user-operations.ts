@@ -19,6 +19,8 @@ export interface OwnedWork {
   /** Describes each piece of work that runs or will run, such as `service web`. */
   activeOf(owner: string): readonly string[];
   stop(owner: string, reason: string): Promise<void>;
+  /** Stops the installations and setup commands that the account's ended tasks have left on nodes. */
+  cancelBuilds(account: string): void;
 }
 
 export interface UserDeps {
@@ -179,10 +181,12 @@ export function userOperations({
           suggestion: `run muster users remove ${name} with --work stop or --work keep`,
         });
       }
+      const account = identities.principalIdOf(owner);
       const revocations = () => identities.revokeCreatedBy({ kind: 'user', id: name });
       const user = await users.remove(name, commit.with(revocations));
       onLimitsChanged();
       if (action === 'stop') await work.stop(owner, `the user ${name} was removed`);
+      if (action !== 'keep') work.cancelBuilds(account);
       await onUserRemoved();
       return viewOf(user);
     },

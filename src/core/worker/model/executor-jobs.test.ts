@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
-import { success } from '../../scheduler/testing/cluster.ts';
+import { message, success } from '../../scheduler/testing/cluster.ts';
 import { TestWorker } from '../testing.ts';
 
 const job = { taskId: 'job', attempt: 1, leaseMs: 0, isNodeJob: true, spec: { command: ['sh'] } };
@@ -64,4 +64,28 @@ test('a detached setup command has a time limit', () => {
   worker.ack('t/1/result');
   worker.advance(taskLimits.detachedSetupMsMax);
   assert.deepEqual(worker.done(), ['SIGTERM t/1']);
+});
+
+test('an account has only its newest detached setup command', () => {
+  const worker = detached();
+  worker.assign('next');
+  worker.start('next');
+  worker.done();
+  const ending = { status: 'cancelled', reason: 'cancelled' } as const;
+  worker.handle({ type: 'detached', taskId: 'next', attempt: 1, ending });
+  assert.deepEqual(worker.done(), ['SIGKILL t/1', 'cancelled next/1: cancelled']);
+});
+
+test('the controller can kill the builds of an account, and spares its tasks and other accounts', () => {
+  const worker = detached();
+  worker.assign('task', 1, { resources: { cpus: 0 } });
+  const spec = { ...job.spec, resources: { cpus: 0 } };
+  for (const account of ['ada', 'ben']) {
+    worker.executor.admitJob(worker.nowMs, { ...job, taskId: account, account, spec });
+    worker.start(account);
+  }
+  worker.done();
+  const draft = { message_type: 'builds_cancel', data: { account: 'ada' } } as const;
+  worker.handle({ type: 'message', message: message(draft) });
+  assert.deepEqual(worker.done(), ['SIGKILL t/1', 'SIGKILL ada/1']);
 });

@@ -380,6 +380,12 @@ export class Executor {
         return this.#cancelled(nowMs, message.data);
       case 'task_preempt':
         return this.#preempt(nowMs, message.data);
+      case 'builds_cancel':
+        return this.#killBuilds(
+          nowMs,
+          message.data.account,
+          (it) => it.isDetached === true || it.assignment.isNodeJob === true,
+        );
       case 'ack':
         return this.#acknowledged(nowMs, message.data.original_message_id);
       case 'error':
@@ -890,6 +896,8 @@ export class Executor {
     const { ending } = input;
     const isRecalled = ending.status === 'returned';
     const outcome = reportedOutcome({ ending, isRecalled }, { exit_code: null, execution_ms: 0 });
+    // A detached setup command is outside every quota, so an account has only its newest one.
+    this.#killBuilds(nowMs, tracked.assignment.account, (other) => other.isDetached === true);
     tracked.isDetached = true;
     tracked.result = attemptResult(tracked.assignment, ending, outcome, false);
     if (tracked.timeoutLeftMs === null)
@@ -897,6 +905,16 @@ export class Executor {
     else tracked.timeoutLeftMs = Math.min(tracked.timeoutLeftMs, taskLimits.detachedSetupMsMax);
     this.#release(tracked);
     this.#sendResult(nowMs, tracked);
+  }
+
+  #killBuilds(
+    nowMs: number,
+    account: string | undefined,
+    isBuild: (it: TrackedAttempt) => boolean,
+  ): void {
+    for (const tracked of this.#tracked.values())
+      if (tracked.assignment.account === account && isBuild(tracked) && mayRun(tracked))
+        this.#end(nowMs, tracked, 'cancelled', 'the build was cancelled', 'SIGKILL');
   }
 
   /** Whether the attempt must not launch its command, because its result has been reported. */
