@@ -7,18 +7,24 @@ A test compares them with ``src/cli/tasks/packages/sendable-files.ts``.
 from __future__ import annotations
 
 import os
+import re
 from pathlib import Path
 
 from ._api import MusterError
 from ._scan import has_secret_name
 
 ARCHIVES = (".whl", ".tar.gz", ".zip")
+#: Outside the project, only these names are taken for packages and for lists of them.
+_DISTRIBUTION_NAME = re.compile(r"(\.whl|-\d+\.\d[^/]*\.(tar\.gz|zip))$")
+_REQUIREMENTS_NAME = re.compile(r"(requirements|constraints)[^/]*(/[^/]+)?\.(txt|in)$")
 
 
 def check_archive(path: Path) -> None:
     """Accepts a package archive."""
     real = path.resolve()
-    _check(path, real.name.endswith(ARCHIVES) and real.is_file(), "it is not a package archive (.whl, .tar.gz or .zip)")
+    is_own = real.name.endswith(ARCHIVES) and _is_in_project(real, Path.cwd().resolve())
+    problem = "it is not a package archive (.whl, .tar.gz or .zip) that is in the project or has a version in its name"
+    _check(path, real.is_file() and (is_own or bool(_DISTRIBUTION_NAME.search(real.as_posix()))), problem)
 
 
 def check_project(path: Path) -> None:
@@ -33,8 +39,9 @@ def check_included_file(path: Path, directory: Path) -> None:
     ``directory`` is that of the dependency file that the user named.
     """
     real = path.resolve()
-    is_accepted = real.is_file() and (real.name.endswith((".txt", ".in")) or _is_in_project(real, directory.resolve()))
-    _check(path, is_accepted, "it is neither a file of the project nor a .txt or .in file")
+    is_accepted = bool(_REQUIREMENTS_NAME.search(real.as_posix())) or _is_in_project(real, directory.resolve())
+    problem = "it is neither a file of the project nor named like requirements.txt or constraints.txt"
+    _check(path, real.is_file() and is_accepted, problem)
 
 
 def _is_in_project(real: Path, directory: Path) -> bool:

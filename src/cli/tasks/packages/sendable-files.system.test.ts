@@ -52,7 +52,9 @@ const machine = {
   'repo/.env': 'PRIVATE',
   'repo/pins': 'pinned',
   'repo/app/wheels/own-1.whl': 'wheel',
-  'base.txt': 'shared',
+  'home/passwords.txt': 'PRIVATE',
+  'home/tax-2026.zip': 'PRIVATE',
+  'requirements/base.txt': 'shared',
   'lib/setup.py': 'source',
 };
 const requirements = (text: string) => ({ 'requirements.txt': text });
@@ -75,6 +77,8 @@ const cases: Readonly<Record<string, Case>> = {
     expected: notProject,
   },
   'an included file elsewhere': { files: requirements(`-r ROOT/${config}`), expected: notIncluded },
+  'a text elsewhere': { files: requirements('-r ROOT/home/passwords.txt'), expected: notIncluded },
+  'an archive elsewhere': { files: requirements('ROOT/home/tax-2026.zip'), expected: notArchive },
   'an included secret of the project': { files: requirements('-c ../.env'), expected: secret },
   'an included file of Git': { files: requirements('-r ../.git/config'), expected: notIncluded },
   'a source of a lock': { files: lock('directory = "ROOT/home/.aws"'), expected: notProject },
@@ -108,7 +112,7 @@ const cases: Readonly<Record<string, Case>> = {
     expected: /source/,
   },
   'everyday references': {
-    files: requirements('-r ../../base.txt\n-c ../pins\n-e ../../lib\n-f ./wheels'),
+    files: requirements('-r ../../requirements/base.txt\n-c ../pins\n-e ../../lib\n-f ./wheels'),
     expected: /shared[^]*pinned(?=[^]*source)(?=[^]*wheel\b)/,
   },
   'an option whose value is also a directory': {

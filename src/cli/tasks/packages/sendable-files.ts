@@ -14,12 +14,19 @@ import { withSlashes } from '../../../lib/operating-system.ts';
 
 export const archiveName = /\.(whl|tar\.gz|zip)$/;
 
+/** Outside the project, only these names are taken for packages and for lists of them. */
+const distributionName = /(\.whl|-\d+\.\d[^/]*\.(tar\.gz|zip))$/;
+const requirementsName = /(requirements|constraints)[^/]*(\/[^/]+)?\.(txt|in)$/;
+
 /** Accepts a package archive. */
 export function checkArchive(path: string): void {
   check(
     path,
-    (real) => archiveName.test(real) && statSync(real).isFile(),
-    'it is not a package archive (.whl, .tar.gz or .zip)',
+    (real) =>
+      (distributionName.test(withSlashes(real)) ||
+        (archiveName.test(real) && isInProject(real, '.'))) &&
+      statSync(real).isFile(),
+    'it is not a package archive (.whl, .tar.gz or .zip) that is in the project or has a version in its name',
   );
 }
 
@@ -37,12 +44,12 @@ export function checkProject(path: string): void {
  * @param named The dependency file that the user named.
  */
 export function checkIncludedFile(path: string, named: string): void {
-  const isInProject = (real: string) =>
-    isInside(real, projectOf(named)) && !real.split(sep).includes('.git');
   check(
     path,
-    (real) => statSync(real).isFile() && (/\.(txt|in)$/.test(real) || isInProject(real)),
-    'it is neither a file of the project nor a .txt or .in file',
+    (real) =>
+      statSync(real).isFile() &&
+      (requirementsName.test(withSlashes(real)) || isInProject(real, dirname(named))),
+    'it is neither a file of the project nor named like requirements.txt or constraints.txt',
   );
 }
 
@@ -57,9 +64,12 @@ function check(path: string, isAccepted: (real: string) => boolean, problem: str
   });
 }
 
-/** Returns the Git root above a file, or else its directory. A home directory is never a project. */
-function projectOf(file: string): string | undefined {
-  const directory = realPathOf(dirname(file));
+function isInProject(real: string, directory: string): boolean {
+  return isInside(real, projectOf(realPathOf(directory))) && !real.split(sep).includes('.git');
+}
+
+/** Returns the Git root above a directory, or else the directory. A home directory is never a project. */
+function projectOf(directory: string): string | undefined {
   const home = existsSync(homedir()) ? realPathOf(homedir()) : homedir();
   if (isInside(home, directory)) return undefined;
   for (let it = directory; !isInside(home, it) && dirname(it) !== it; it = dirname(it))
