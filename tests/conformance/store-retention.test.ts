@@ -80,6 +80,21 @@ storeTest(
   },
 );
 
+storeTest('the tasks of a spared owner are pruned only down to an equal share', async (store) => {
+  const old = Array.from({ length: 100 }, (_, n) => finishedTask(n, { owner: 'alice' }));
+  const flood = Array.from({ length: 300 }, (_, n) => finishedTask(100 + n, { owner: 'ben' }));
+  await store.commit([...old, ...flood].map(insert));
+  const pruneTo = async (finishedTasksMax: number, sparedOwners: readonly string[]) => {
+    while (
+      (await store.prune({ finishedTasksMax, auditMax: 0, perOwnerMin: 10, sparedOwners })) > 0
+    );
+    return await idsOf(store);
+  };
+  const ids = (...tasks: (typeof old)[]) => tasks.flat().map(({ id }) => id);
+  assert.deepEqual(await pruneTo(200, ['alice']), ids(old, flood.slice(200)));
+  assert.deepEqual(await pruneTo(100, ['alice', 'ben']), ids(old.slice(50), flood.slice(250)));
+});
+
 storeTest(
   "a heavy user's history does not evict another user's guaranteed share",
   async (store) => {

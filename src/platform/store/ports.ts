@@ -116,6 +116,8 @@ export interface Retention {
    * however many other owners create. Default: 0.
    */
   readonly perOwnerMin?: number;
+  /** Owners who keep an equal share of `finishedTasksMax`, instead of only `perOwnerMin` tasks. */
+  readonly sparedOwners?: readonly string[];
   /**
    * Size limit for finished tasks. Above it, the oldest tasks of the owner who uses the most space
    * are deleted. Absent means no limit.

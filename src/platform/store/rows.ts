@@ -405,6 +405,13 @@ function optionalJson(value: unknown): string | null {
   return value === null ? null : json(value);
 }
 
+/** The limits of one table. See `Retention` in ports.ts. */
+export interface RowBounds {
+  readonly max: number;
+  readonly perOwnerMin: number;
+  readonly sparedOwners?: readonly string[] | undefined;
+}
+
 /**
  * Returns how many of each owner's rows may be pruned from an oversized table. Each owner's newest
  * `perOwnerMin` rows are protected from the activity of other owners. With many owners, the protected
@@ -413,12 +420,15 @@ function optionalJson(value: unknown): string | null {
  */
 export function evictableRows(
   held: ReadonlyMap<string, number>,
-  { max, perOwnerMin }: { readonly max: number; readonly perOwnerMin: number },
+  { max, perOwnerMin, sparedOwners }: RowBounds,
 ): Map<string, number> {
-  const protectedRows = Math.min(perOwnerMin, Math.floor(max / Math.max(1, held.size)));
+  const equalShare = Math.floor(max / Math.max(1, held.size));
+  const spared = new Set(sparedOwners);
+  const protectedRows = (owner: string) =>
+    spared.has(owner) ? equalShare : Math.min(perOwnerMin, equalShare);
   return new Map(
     [...held]
-      .map(([owner, rows]) => [owner, rows - protectedRows] as const)
+      .map(([owner, rows]) => [owner, rows - protectedRows(owner)] as const)
       .filter(([, rows]) => rows > 0),
   );
 }

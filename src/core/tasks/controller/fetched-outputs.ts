@@ -61,7 +61,16 @@ export class FetchedOutputs {
     return new Set((await this.#deps.store.document(collection, id)) as number[] | undefined);
   }
 
-  /** Deletes the records of tasks that have left the history, or whose owner has no copy any more. */
+  /** Marks the task's other outputs as unfetched, because their owner has no copy any more. */
+  async keepOnly(id: string, positions: ReadonlySet<number>): Promise<void> {
+    await this.#writing;
+    const before = await this.positionsOf(id);
+    const body = [...before.intersection(positions)];
+    if (body.length < before.size)
+      await this.#deps.store.commit([{ kind: 'document.put', collection, id, body }]);
+  }
+
+  /** Deletes the records of tasks that have left the history. */
   async forget(ids: readonly string[]): Promise<void> {
     await this.#writing;
     for (let at = 0; at < ids.length; at += writesMax) {

@@ -1,4 +1,5 @@
 /** Tests for the garbage collection of task files. */
+
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { mkdtemp, rm, utimes } from 'node:fs/promises';
@@ -12,6 +13,7 @@ import type { Clock } from '../../../lib/ports/clock.ts';
 import { createMemoryStore } from '../../../platform/store/testing/memory-store.ts';
 import { finishedTask, insert } from '../../../platform/store/testing/records.ts';
 import { FileBlobs } from '../../task-files/blob-store.ts';
+import { largestOwnerFirst } from '../model/eviction.ts';
 import { type FileRetentionPolicy, Retention } from './retention.ts';
 
 const directories: string[] = [];
@@ -286,6 +288,25 @@ test('the size limit and a default prune spare the outputs that were never fetch
   assert.deepEqual(await run(), ['oldest', 'unfetched']);
   assert.deepEqual(await run(dayMs), ['oldest', 'unfetched']);
   assert.deepEqual(retention.risks, []);
+});
+
+test('a report of missing outputs leaves the stored ones fetched', async () => {
+  const { retention, run } = await overflowingStore({ bytesMax: sizeBytes });
+  await retention.fetched.keepOnly(finishedTask(2).id, new Set([0]));
+  assert.deepEqual(await run(), ['oldest', 'unfetched']);
+});
+
+test('the last resort takes the outputs of the largest owner first', () => {
+  const files = ['ada1', 'ben1', 'input', 'ben2'].map((sha256) => ({
+    sha256,
+    diskBytes: 1,
+    usedAt: 0,
+  }));
+  const ordered = largestOwnerFirst(files, (name) => /^(ada|ben)/.exec(name)?.[0]);
+  assert.deepEqual(
+    ordered.map(({ sha256 }) => sha256),
+    ['input', 'ben1', 'ben2', 'ada1'],
+  );
 });
 
 test('an alert precedes the expiry of an unfetched output', async () => {

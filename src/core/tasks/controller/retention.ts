@@ -20,6 +20,7 @@ import {
   ageRisk,
   diskRisk,
   firstBytes,
+  largestOwnerFirst,
   type ResultsRisk,
   selectEvictions,
   totalBytes,
@@ -133,6 +134,8 @@ export class Retention {
   hasRun = false;
   /** The results of the last scan. */
   #risks: Readonly<Record<'age' | 'disk', readonly ResultsRisk[]>> = { age: [], disk: [] };
+  /** The owners of unfetched outputs at the last scan. An output is deleted with the record of its task. */
+  #ownersWithResults: readonly string[] | undefined;
   /** Since when `#risks.disk` has had an entry, in monotonic ms. */
   #warnedMs = Number.POSITIVE_INFINITY;
   #isDiskWanted = false;
@@ -401,10 +404,18 @@ export class Retention {
     this.#isHurried = false;
     const finishedTasksMax = taskLimits.finishedTasksMax;
     const auditMax = taskLimits.auditEntriesMax;
-    const perOwnerMin = taskLimits.historyPerOwnerMin;
+    const sparedOwners = this.#ownersWithResults;
+    // Until the first scan, any owner may have results.
+    const perOwnerMin = sparedOwners ? taskLimits.historyPerOwnerMin : finishedTasksMax;
     const limits = await this.#updateLimits();
     const bytesMax = Math.min(taskLimits.historyBytesMax, limits.historyBytes.value);
-    const bounds = { finishedTasksMax, auditMax, perOwnerMin, bytesMax };
+    const bounds = {
+      finishedTasksMax,
+      auditMax,
+      perOwnerMin,
+      bytesMax,
+      sparedOwners: sparedOwners ?? [],
+    };
     // A full disk rejects these commits until files have been deleted.
     await this.#deps.scheduleHistory?.prune().catch(this.#onError);
     while (!this.#isStopped && (await store.prune(bounds)) > 0);
@@ -441,7 +452,12 @@ export class Retention {
       replaceable.length === 0 &&
       this.#needsDiskSpace &&
       clock.now() - this.#warnedMs >= pruneIntervalMs;
-    const selected = isLastResort ? firstBytes(free, Math.max(1, -this.roomBytes)) : replaceable;
+    const selected = isLastResort
+      ? firstBytes(
+          largestOwnerFirst(free, (sha256) => unfetched.get(sha256)?.owner),
+          Math.max(1, -this.roomBytes),
+        )
+      : replaceable;
     const toDelete = new Set(selected.map(({ sha256 }) => sha256));
     // `#sweep` keeps a file that has been used since it was listed above.
     const usedBefore = isShort ? now : settledBefore;
@@ -463,6 +479,9 @@ export class Retention {
   #publish(unfetched: readonly UnfetchedFile[], ageMsMax: number): void {
     const { clock, uploads } = this.#deps;
     uploads.setUnfetched(unfetched);
+    this.#ownersWithResults = [
+      ...new Set(unfetched.flatMap((it) => (it.isExpected ? it.owner : []))),
+    ];
     const disk = diskRisk(unfetched);
     const age = Number.isFinite(ageMsMax) ? ageRisk(unfetched, clock.wallNow(), ageMsMax) : [];
     this.#risks = { age, disk };

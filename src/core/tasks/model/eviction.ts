@@ -58,6 +58,20 @@ export function selectEvictions(
   return [...expired, ...firstBytes(replaceable, excessBytes - totalBytes(expired))];
 }
 
+/**
+ * Puts the files of the owner with the most unfetched bytes first, so that one user's outputs cannot push out
+ * another's. The order is otherwise kept.
+ */
+export function largestOwnerFirst(
+  files: readonly StoredFile[],
+  ownerOf: (sha256: string) => string | undefined,
+): readonly StoredFile[] {
+  const groups = Map.groupBy(files, ({ sha256 }) => ownerOf(sha256));
+  const sizeOf = (owner: string | undefined, own: readonly StoredFile[]) =>
+    owner === undefined ? Number.MAX_SAFE_INTEGER : totalBytes(own);
+  return [...groups].sort((a, b) => sizeOf(...b) - sizeOf(...a)).flatMap(([, own]) => own);
+}
+
 function describe(files: readonly UnfetchedFile[]): string {
   const works = [...new Set(files.map(({ work }) => work))];
   const more = works.length > namesShownMax ? ` and ${works.length - namesShownMax} more` : '';

@@ -1,6 +1,6 @@
 /** Selects the rows of the PostgreSQL store that exceed the retention limits. */
 import type { Retention } from '../ports.ts';
-import { evictableRows, takeEvictable } from '../rows.ts';
+import { evictableRows, type RowBounds, takeEvictable } from '../rows.ts';
 import type { Read } from './queries.ts';
 
 /** Rows deleted per `prune` call. A batch of this size delays waiting commits by a few milliseconds. */
@@ -27,13 +27,19 @@ export async function selectExpired(read: Read, retention: Retention) {
     finishedTasksMax,
     auditMax,
     perOwnerMin = 0,
+    sparedOwners,
     bytesMax = Number.POSITIVE_INFINITY,
   } = retention;
   const large = Number.isFinite(bytesMax) ? await oldestLarge(read, bytesMax) : [];
   const tasks =
     large.length > 0
       ? large
-      : await oldest(read, finishedTasks, { max: finishedTasksMax, perOwnerMin }, rowsPerPrune);
+      : await oldest(
+          read,
+          finishedTasks,
+          { max: finishedTasksMax, perOwnerMin, sparedOwners },
+          rowsPerPrune,
+        );
   const audit = await oldest(
     read,
     auditLog,
@@ -46,7 +52,7 @@ export async function selectExpired(read: Read, retention: Retention) {
 async function oldest(
   read: Read,
   { source, owner, order }: History,
-  bounds: { readonly max: number; readonly perOwnerMin: number },
+  bounds: RowBounds,
   countMax: number,
 ): Promise<readonly number[]> {
   if (countMax === 0) return [];

@@ -6,7 +6,7 @@ import type { DatabaseSync } from 'node:sqlite';
 import { type ErrorData, toErrorData } from '../../../lib/errors.ts';
 import type { Call, FailedCall } from '../group-commit.ts';
 import type { Retention } from '../ports.ts';
-import { evictableRows, takeEvictable } from '../rows.ts';
+import { evictableRows, type RowBounds, takeEvictable } from '../rows.ts';
 import { backupDatabase } from './backup.ts';
 import { Ballast, diskFullAwareCommitter, retryOnDiskFull } from './ballast.ts';
 import { createCommitter, createWriter } from './commit.ts';
@@ -166,8 +166,8 @@ function createPruner(database: DatabaseSync): Pruner {
   const write = createWriter(database);
 
   function select(retention: Retention): Call {
-    const { finishedTasksMax, auditMax, perOwnerMin = 0 } = retention;
-    const bounds = { max: finishedTasksMax, perOwnerMin };
+    const { finishedTasksMax, auditMax, perOwnerMin = 0, sparedOwners } = retention;
+    const bounds = { max: finishedTasksMax, perOwnerMin, sparedOwners };
     const large = oldestLarge(retention.bytesMax ?? Number.POSITIVE_INFINITY);
     const tasks = large.length > 0 ? large : oldestFinished(finishedTasks(), bounds, rowsPerPrune);
     const linesMax = rowsPerPrune - tasks.length;
@@ -224,7 +224,7 @@ function createChooser(database: DatabaseSync, countsSql: string, oldest: string
   const rows = database.prepare(oldest);
   // Counting is expensive, so count once and subtract the deleted rows.
   let evictable = new Map<string, number>();
-  return (count: number, bounds: { max: number; perOwnerMin: number }, countMax: number) => {
+  return (count: number, bounds: RowBounds, countMax: number) => {
     if (count <= bounds.max) evictable = new Map();
     const excess = Math.min(count - bounds.max, countMax);
     if (excess <= 0) return [];

@@ -28,6 +28,7 @@ import {
   firstTaskRows,
   outputMarker,
   type Row,
+  type RowBounds,
   type StoredDocument,
   type TaskColumn,
   takeEvictable,
@@ -226,7 +227,7 @@ const rowsPerPrune = 500;
  * deleted.
  */
 export function prune(tables: Tables, retention: Retention): number {
-  const { finishedTasksMax, auditMax, perOwnerMin = 0 } = retention;
+  const { finishedTasksMax, auditMax, perOwnerMin = 0, sparedOwners } = retention;
   const finished = [...tables.tasks]
     .map(([id, row]) => ({
       id,
@@ -235,7 +236,11 @@ export function prune(tables: Tables, retention: Retention): number {
     }))
     .filter(({ finishedAt }) => finishedAt !== null)
     .toSorted((a, b) => Number(a.finishedAt) - Number(b.finishedAt));
-  const tasks = oldestOf(finished, ({ owner }) => owner, { max: finishedTasksMax, perOwnerMin });
+  const tasks = oldestOf(finished, ({ owner }) => owner, {
+    max: finishedTasksMax,
+    perOwnerMin,
+    sparedOwners,
+  });
   for (const { id } of tasks) {
     tables.tasks.delete(id);
     tables.attempts.delete(id);
@@ -256,7 +261,7 @@ export function prune(tables: Tables, retention: Retention): number {
 function oldestOf<Item>(
   items: readonly Item[],
   ownerOf: (item: Item) => string,
-  bounds: { readonly max: number; readonly perOwnerMin: number },
+  bounds: RowBounds,
 ): readonly Item[] {
   const held = Map.groupBy(items, ownerOf);
   const evictable = evictableRows(
