@@ -21,6 +21,7 @@ const elfMachines = new Map([
   [183, 'arm64'],
   [243, 'riscv64'],
 ]);
+const unknownMachine = 'unknown';
 
 /** Reads up to `headBytes` of a file in the working directory. Undefined if there is no such file. */
 type HeadReader = (path: string) => Promise<Buffer | undefined>;
@@ -38,6 +39,8 @@ export async function explainStartFailure(
   const [program = ''] = command;
   const head = await readHead(posix.normalize(program));
   const machine = head && machineOf(head);
+  if (machine === unknownMachine)
+    return `${program} is built for another architecture than this node's`;
   if (machine !== undefined && machine !== process.arch)
     return `${program} is built for ${machine}, but this node is ${process.arch}; use --arch ${machine}`;
   if (exitCode === notFound) {
@@ -77,11 +80,10 @@ async function findWindowsScript(
   return undefined;
 }
 
-/**
- * The architecture of an ELF executable, or undefined if the file is not ELF or the value is
- * unknown.
- */
+/** The architecture of an ELF executable, or undefined if the file is not ELF. */
 function machineOf(head: Buffer): string | undefined {
   if (head.length < 20 || head.toString('latin1', 0, 4) !== '\x7fELF') return undefined;
-  return elfMachines.get(head[5] === 2 ? head.readUInt16BE(18) : head.readUInt16LE(18));
+  return (
+    elfMachines.get(head[5] === 2 ? head.readUInt16BE(18) : head.readUInt16LE(18)) ?? unknownMachine
+  );
 }

@@ -61,7 +61,7 @@ test('every other line behaves as it does without the check, and counts as start
   }
 });
 
-test('a program for another architecture has not started, unless the line has run something else', (t) => {
+test('a program for another architecture has not started, unless the line has run something else', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'foreign-'));
   t.after(() => rmSync(directory, { recursive: true }));
   const tool = join(directory, 'tool');
@@ -71,10 +71,19 @@ test('a program for another architecture has not started, unless the line has ru
   const foreignIn = (...command: string[]) => {
     // Like a sandbox, `env` starts the command with execvp.
     const { status, stderr } = run(['env', ...command]);
-    return foreignProgramOf({ taskId: 't1', spec: { command } }, status, stderr);
+    return foreignProgramOf(
+      { taskId: 't1', spec: { command } },
+      status,
+      stderr,
+      async (path) => path === tool,
+    );
   };
-  assert.equal(foreignIn(tool, '3'), tool);
-  assert.equal(foreignIn('sh', '-c', `${tool} 3 && echo done`), tool);
-  assert.equal(foreignIn('sh', '-c', `true && ${tool}`), undefined);
-  assert.equal(foreignIn('sh', '-c', `true; ${tool}`), undefined);
+  assert.equal(await foreignIn(tool, '3'), tool);
+  assert.equal(await foreignIn('sh', '-c', `${tool} 3 && echo done`), tool);
+  assert.equal(await foreignIn('sh', '-c', `true && ${tool}`), undefined);
+  assert.equal(await foreignIn('sh', '-c', `true; ${tool}`), undefined);
+  const script = join(directory, 'script');
+  writeFileSync(script, '#!/bin/sh\ntrue\necho `(`\n', { mode: 0o755 });
+  assert.equal(await foreignIn(script), undefined);
+  assert.equal(await foreignIn('awk', '{print $1 +* 2}'), undefined);
 });

@@ -52,29 +52,39 @@ export function missingProgramOf(
 }
 
 /**
- * The errors for a program that the kernel cannot execute: those of dash and bash, that of runc, and that of
+ * The errors for a program that the kernel cannot execute: those of dash and bash, that of runc, and those of
  * a shell to which `execvp` has passed the binary as a script. The group is the program.
  */
 const formatErrors = [
   /^(?:\S*\/)?(?:ba|da|z)?sh: (?:(?:line )?\d+: )?(?:exec: )?(\S+): (?:cannot execute binary file: )?Exec format error\n$/,
   /^exec (\S+): exec format error\n$/,
   /^(\S+): \1: cannot execute binary file\n$/,
-  /^(\S+): (?:line )?1: (?:[Ss]yntax error|\W*ELF)/,
+  /^(\S+): (?:line )?1: \W*ELF/,
+  // An installed program is not a script with a syntax error.
+  /^(\/(?:usr|opt|s?bin)\/\S+): (?:line )?1: [Ss]yntax error/,
 ];
+/** A user's script can end like this too, even after it has run some commands. */
+const syntaxError = /^(\S+): (?:line )?1: [Ss]yntax error/;
 
-/** Returns the command's first program if that is built for another architecture, so that nothing has run. */
-export function foreignProgramOf(
+/**
+ * Returns the command's first program if that is built for another architecture, so that nothing has run.
+ * @param isForeignFile Reads the header of a file in the working directory.
+ */
+export async function foreignProgramOf(
   { spec }: Checked,
   exitCode: number | null,
   stderr: string,
-): string | undefined {
+  isForeignFile: (path: string) => Promise<boolean>,
+): Promise<string | undefined> {
   if (exitCode === 0 || exitCode === null) return undefined;
   const isScript = scriptOf(spec.command) !== undefined;
   const program = isScript ? firstProgramOf(spec) : spec.command[0];
-  const named = formatErrors.map((pattern) => pattern.exec(stderr)?.[1]).find(Boolean);
-  return program !== undefined && named !== undefined && basename(named) === basename(program)
-    ? program
-    : undefined;
+  if (program === undefined) return undefined;
+  const matches = (pattern: RegExp) =>
+    basename(pattern.exec(stderr)?.[1] ?? '') === basename(program);
+  const isForeign =
+    formatErrors.some(matches) || (matches(syntaxError) && (await isForeignFile(program)));
+  return isForeign ? program : undefined;
 }
 
 function basename(path: string): string {

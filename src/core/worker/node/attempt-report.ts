@@ -70,8 +70,11 @@ export async function readReport(
   const ignoresOom = exit.exitCode === 0 && assignment.spec.on_oom === 'continue';
   const errorText = exit.exitCode === 0 ? '' : Buffer.from(stderr.tail_base64, 'base64').toString();
   const missing = missingProgramOf(assignment, exit.exitCode, errorText);
+  const isForeignFile = (path: string) => hasForeignHeader(workFiles, assignment, path);
   const foreign =
-    stdout.size_bytes === 0 ? foreignProgramOf(assignment, exit.exitCode, errorText) : undefined;
+    stdout.size_bytes === 0
+      ? await foreignProgramOf(assignment, exit.exitCode, errorText, isForeignFile)
+      : undefined;
   const neverRan = exit.neverRan === true || (missing ?? foreign) !== undefined;
   const failure = ignoresOom
     ? undefined
@@ -132,6 +135,19 @@ interface Symptoms {
   /** See `foreignProgramOf`. */
   readonly foreign: string | undefined;
   readonly neverRan: boolean;
+}
+
+/** Never rejects. */
+async function hasForeignHeader(
+  workFiles: WorkFiles,
+  assignment: Exited['assignment'],
+  path: string,
+): Promise<boolean> {
+  // A shell's status for a syntax error has no other diagnosis.
+  const failed = { command: [path], files: [], exitCode: 2, neverRan: false };
+  return (
+    (await workFiles.explainStartFailure(assignment, failed).catch(() => undefined)) !== undefined
+  );
 }
 
 /** Diagnoses a failed command, for causes that the submitter could not see in its output. */
