@@ -33,9 +33,15 @@ function machine() {
   });
 
   /** Starts a job, and returns a function that fails it and resolves with the code of its failure. */
-  function start(taskId: string, spec: Partial<TaskSpec> = {}, bytes = 900 * mib) {
+  function start(taskId: string, spec: Partial<TaskSpec> = {}, bytes = 900 * mib, account = 'ada') {
     const finished = new AbortController();
-    const assignment = { taskId, attempt: 1, leaseMs: 0, spec: { command: ['work'], ...spec } };
+    const assignment = {
+      taskId,
+      attempt: 1,
+      leaseMs: 0,
+      account,
+      spec: { command: ['work'], ...spec },
+    };
     sizes.set(taskId, bytes);
     clock.advance(1);
     // The hook reads no other field of an attempt or its report.
@@ -72,6 +78,27 @@ test('a node with little memory left stops its youngest job, one at a time, but 
   assert.deepEqual(await poll(100), ['middle']);
   await endMiddle();
   assert.deepEqual(await poll(100), []);
+});
+
+test('a node stops a job of the account that uses the most memory', async () => {
+  const { start, poll } = machine();
+  start('large', {}, 3000 * mib, 'ben');
+  start('young', {}, 60 * mib);
+  assert.deepEqual(await poll(100), ['large']);
+});
+
+test('a silent failure after an OOM kill is blamed only on a machine that was short of memory', async () => {
+  const { state, start, poll } = machine();
+  const exit = { exitCode: 1, usage: { anon_peak_bytes: 500 * mib } };
+  for (const [availableMb, code] of [
+    [2048, undefined],
+    [300, 'out_of_memory'],
+  ] as const) {
+    const end = start('wrapper');
+    await poll(availableMb);
+    state.oomKills += 1;
+    assert.equal(await end(exit), code);
+  }
 });
 
 test('a node spares services, terminals, small jobs, and jobs with a limit or without a restart', async () => {

@@ -3,7 +3,8 @@
  * of memory or disk space has caused.
  *
  * With swap, a machine thrashes long before the kernel kills anything. When little memory is available, this
- * hook therefore kills the youngest such job. It spares the only job, and any job that could not run again.
+ * hook therefore kills the youngest such job of the account that uses the most. It spares the only job, and
+ * any job that could not run again.
  */
 
 import { memoryReserveOf } from '../../../../domain/nodes/resources.ts';
@@ -93,6 +94,8 @@ class MemoryGuard {
   #isPolling = false;
   #oomKills = 0;
   #lastOomKillMs = Number.NEGATIVE_INFINITY;
+  /** The results of the polls that can precede a kill within `killWindowMs`. */
+  #recentAvailableBytes: readonly number[] = [];
 
   constructor(deps: ShortageDeps) {
     this.#deps = deps;
@@ -124,7 +127,11 @@ class MemoryGuard {
     if (usage.oom_kills !== undefined) return true;
     // A script whose child was killed exits with a status of its own.
     const hasKill = signal === 'SIGKILL' || /\b(Killed|SIGKILL)\b/.test(stderrOf(report));
-    if (!hasKill && (usage.anon_peak_bytes ?? 0) < jobBytesMin) return false;
+    // The machine also counts the kills at other cgroups' limits. A silent failure is therefore blamed on
+    // it only if it has just had less room than the job was using.
+    const peakBytes = usage.anon_peak_bytes ?? 0;
+    const wasShort = peakBytes >= Math.max(jobBytesMin, Math.min(...this.#recentAvailableBytes));
+    if (!hasKill && !wasShort) return false;
     this.#measure();
     return this.#deps.clock.now() - this.#lastOomKillMs < killWindowMs;
   }
@@ -145,6 +152,8 @@ class MemoryGuard {
   async #poll(): Promise<void> {
     try {
       const memory = this.#jobs.size > 0 ? this.#measure() : undefined;
+      const recent = this.#recentAvailableBytes.slice(-killWindowMs / pollMs);
+      this.#recentAvailableBytes = memory ? [...recent, memory.availableBytes] : [];
       const reserveBytes = memory ? memoryReserveOf(memory.totalBytes) : 0;
       if (memory && memory.availableBytes < reserveBytes) await this.#relieve(reserveBytes);
     } catch (error) {
@@ -168,10 +177,14 @@ class MemoryGuard {
     );
     // If the jobs hold so little, other programs have caused the shortage.
     if (large.length < 2 || large.reduce((sum, { bytes }) => sum + bytes, 0) < reserveBytes) return;
+    const accounts = Map.groupBy(large, ({ assignment }) => assignment.account);
+    const accountBytes = ({ assignment }: Job) =>
+      accounts.get(assignment.account)?.reduce((sum, { bytes }) => sum + bytes, 0) ?? 0;
     const [youngest] = large
       .filter(({ assignment: { spec } }) => isInterruptedByShortage(spec))
       .filter(({ assignment: { spec } }) => spec.restart !== 'no' && !hasMemoryLimit(spec))
-      .sort((a, b) => b.startedMs - a.startedMs);
+
+      .sort((a, b) => accountBytes(b) - accountBytes(a) || b.startedMs - a.startedMs);
     if (youngest === undefined) return;
     const { taskId, attempt } = youngest.assignment;
     log.info('stopping the youngest job, because little memory is available', { taskId, attempt });
