@@ -40,6 +40,8 @@ _BUFFERED_BYTES_MAX = 64 << 20
 _BUFFERED_BATCHES_MAX = 1000
 #: A call fails after its worker has died this many times while running only that call.
 _CRASHES_MAX = 3
+#: A call fails after it has been interrupted for lack of memory this often, as a task does (`shortageRerunsMax`).
+_SHORTAGES_MAX = 10
 #: Limit on consecutive workers that exit before the client can connect.
 _START_FAILURES_MAX = 3
 #: The causes of a failed start that another worker on the same node would meet again.
@@ -62,6 +64,8 @@ class Batch(NamedTuple):
     calls: list[Any]
     #: Number of times that a worker has died while running exactly this batch.
     crashes: int = 0
+    #: Number of times that its node has run out of memory.
+    shortages: int = 0
     #: Whether the batch has been taken back from a slow link. That happens at most once.
     was_recalled: bool = False
 
@@ -162,9 +166,8 @@ class Dispatcher(abc.ABC):
                 if batch is not None:
                     try:
                         self._call(slot, worker, batch)
-                    except AttemptLost as lost:
-                        if lost.is_out_of_memory:
-                            self._report_shortage(worker.origin.node)
+                    except AttemptLost:
+                        continue
                     except WorkerExited as exited:
                         slot.worker = None
                         self._check_cancelled(exited)
@@ -278,13 +281,6 @@ class Dispatcher(abc.ABC):
             notice = f'muster: waiting for the environment on node "{node}"; to watch its build, run: {command}'
             print(notice, file=sys.stderr)
 
-    def _report_shortage(self, node: str) -> None:
-        with self._changed:
-            if node not in self._small_nodes:
-                self._small_nodes.add(node)
-                notice = f'node "{node}" ran out of memory; it gets fewer workers, and the interrupted calls run again'
-                print(f"muster: {notice}", file=sys.stderr)
-
     def _can_proceed(self, slot: Slot) -> bool:
         return bool(self._waiting) or self._stopped.is_set()
 
@@ -326,6 +322,12 @@ class Dispatcher(abc.ABC):
         except _Recalled:
             worker.disconnect()
             return Response(0)
+        except AttemptLost as lost:
+            if lost.is_out_of_memory:
+                self._handle_shortage(batch, worker.origin.node)
+            else:
+                self._requeue([batch])
+            raise
         except WorkerExited as exited:
             if not (exited.is_fault or exited.is_stopped) and time.time() - sent_at > ABSENCE_SECONDS_MIN:
                 notice = f'the worker on node "{worker.origin.node}" exited while it could not reach this program'
@@ -360,6 +362,18 @@ class Dispatcher(abc.ABC):
         with self._changed:
             self._waiting.extendleft(reversed(batches))
             self._changed.notify_all()
+
+    def _handle_shortage(self, batch: Batch, node: str) -> None:
+        with self._changed:
+            if node not in self._small_nodes:
+                self._small_nodes.add(node)
+                notice = f'node "{node}" ran out of memory; it gets fewer workers, and the interrupted calls run again'
+                print(f"muster: {notice}", file=sys.stderr)
+        if batch.shortages < _SHORTAGES_MAX:
+            self._requeue([batch._replace(shortages=batch.shortages + 1)])
+        else:
+            text = f'call {batch.start} ran out of memory {batch.shortages + 1} times, last on node "{node}"'
+            self._handle_failure(batch, self._crash_class(text))
 
     def _handle_crash(self, batch: Batch, exited: WorkerExited) -> None:
         crashes = batch.crashes + exited.is_fault

@@ -1,5 +1,7 @@
 """Tests of the function worker pool. They need no cluster."""
 
+import contextlib
+import io
 import pickle
 import threading
 import unittest
@@ -9,7 +11,8 @@ from unittest import mock
 
 from muster import MusterError, _data
 from muster._dispatch import Calls, Slot, decode
-from muster._functions import Functions, Response, Stopped
+from muster._functions import AttemptLost, Functions, Response, Stopped
+from muster._package_hints import Origin
 from muster._pickles import Function
 from muster._worker import absence_seconds
 
@@ -90,6 +93,17 @@ class Workers(unittest.TestCase):
         with mock.patch.object(threading.Thread, "join", side_effect=lambda _: stopped.set()):
             self.assertRaises(Stopped, self.pool.acquire, {}, stopped=stopped)
         self.assertEqual(self.api.requests, [])
+
+    def test_a_call_that_always_runs_out_of_memory_is_repeated_ten_times(self) -> None:
+        calls = Calls(self.pool, abs, [1], {}, workers=1, is_unary=True)
+        calls._feed()
+        lost = AttemptLost({"attempts": [{"attempt": 1, "reason_code": "out_of_memory"}]}, 1)
+        worker = mock.Mock(origin=Origin(node="pi"), call=mock.Mock(side_effect=lost))
+        with contextlib.redirect_stderr(io.StringIO()) as stderr:
+            while calls._waiting:
+                self.assertRaises(AttemptLost, calls._send, worker, calls._function, calls._waiting.popleft())
+        self.assertEqual((worker.call.call_count, stderr.getvalue().count('"pi" ran out of memory')), (11, 1))
+        self.assertIn("ran out of memory 11 times", str(calls._responses[0].error))
 
     def test_input_continues_if_the_batch_size_grows_while_a_batch_is_read(self) -> None:
         def items() -> Any:
