@@ -6,7 +6,7 @@ import { splitCompose, translateDockerCommand } from './docker/spellings.ts';
  * of the group is optional on a command line.
  */
 export const groupedCommands: Readonly<Record<string, readonly string[]>> = {
-  tasks: ['plan', 'fetch', 'rerun', 'receipt'],
+  tasks: ['plan', 'fetch', 'receipt'],
   services: ['certificates'],
   nodes: ['top', 'gpus', 'shell', 'network', 'pools'],
   admin: [

@@ -24,6 +24,7 @@ export const equivalentCommands = table(`
   sftp: sftp NAME.muster, after muster ssh config >> ~/.ssh/config
   diff: muster deploy --dry-run, or muster apply --dry-run
   kill: muster exec NAME -- kill -s SIGNAL PID, or muster stop to end the work
+  rerun: muster retry TASK
   salloc: muster run -it
   rsync: rsync -e 'muster ssh', or muster cp
 `);

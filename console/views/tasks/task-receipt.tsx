@@ -1,8 +1,8 @@
 /** The Receipt tab of the task panel. */
 import { useSignal } from '@preact/signals';
 import { Download } from 'lucide-preact';
-import type { ComparisonView, ReceiptView } from '../../../src/client/client.ts';
-import { request } from '../../api/api.ts';
+import type { ComparisonView, ReceiptView, TaskView } from '../../../src/client/client.ts';
+import { call, request } from '../../api/api.ts';
 import { useEndpoint } from '../../api/live.ts';
 import { useAction } from '../../api/use-action.ts';
 import { ErrorMessage, LoadingOrError } from '../../components/feedback.tsx';
@@ -84,7 +84,8 @@ function Comparison({ taskId }: { readonly taskId: string }) {
   const { error, isBusy, run } = useAction();
   const compare = async () => {
     result.value = null;
-    let task = await request('POST /tasks/:id/rerun', { id: taskId });
+    const options = { body: { elsewhere: true }, idempotencyKey: crypto.randomUUID() };
+    let task = await call<TaskView>('POST', `/tasks/${taskId}/retry`, options);
     while (!endStates.includes(task.state))
       task = await request('GET /tasks/:id/wait', { id: task.id, timeout_ms: 5000 });
     result.value = await request('GET /tasks/:id/compare', { id: taskId, with: task.id });

@@ -1,7 +1,8 @@
-/** Handlers for `muster receipt show`, `muster receipt export` and `muster rerun`. */
+/** Handlers for `muster receipt show`, `muster receipt export` and `muster tasks retry --compare`. */
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { fileError } from '../../client/errors.ts';
+import type { RetryChanges } from '../../core/tasks/model/retry-changes.ts';
 import type { ComparisonView, ReceiptView } from '../../core/tasks/receipts/api.ts';
 import { signedBytes, sigstoreBundle } from '../../core/tasks/receipts/model/envelope.ts';
 import { shellWords } from '../../lib/command-text.ts';
@@ -11,10 +12,9 @@ import type { Cli } from '../cli.ts';
 import { onInterrupt } from '../environment.ts';
 import { viewOf } from '../render/column.ts';
 import { waitFor } from '../tasks/actions.ts';
-import { endNotice, printStatus, signalExitCode, taskExitCode } from '../tasks/notices.ts';
+import { endNotice, printStatus, signalExitCode } from '../tasks/notices.ts';
 import { prepareDirectory } from '../tasks/outputs.ts';
 import { isFile } from '../tasks/prepare-spec.ts';
-import { taskEndView } from '../tasks/views.ts';
 import { exportedNames, sha256OfFile } from './files.ts';
 
 type Arguments = readonly string[];
@@ -129,22 +129,16 @@ async function waitOrCancel(cli: Cli, id: string) {
   return { task, signal };
 }
 
-export async function rerun(
-  cli: Cli,
-  [id = '']: Arguments,
-  { compare }: { readonly compare?: boolean },
-): Promise<number> {
+/** Repeats a task on another node. Returns 0 if the two results are identical, or else 1. */
+export async function retryAndCompare(cli: Cli, id: string, changes: RetryChanges): Promise<number> {
   // Resolve a name now, because the new task gets the same name.
   const original = await cli.request('GET /tasks/:id', { id });
-  const submitted = await cli.request('POST /tasks/:id/rerun', { id: original.id });
+  const client = await cli.client();
+  const submitted = await client.retryTask(original.id, { ...changes, elsewhere: true });
   const { task, signal } = await waitOrCancel(cli, submitted.id);
   const notice = endNotice(task);
   if (notice) await cli.note(notice);
   if (signal !== undefined) return signalExitCode(signal);
-  if (!compare) {
-    await cli.showList(taskEndView, [task], '');
-    return taskExitCode(task);
-  }
   const comparison = await cli.request('GET /tasks/:id/compare', {
     id: original.id,
     with: task.id,

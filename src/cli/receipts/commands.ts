@@ -1,15 +1,9 @@
-/** Command definitions for `receipt` and `rerun`. */
+/** Command definitions for `receipt`. */
 import { group, leaf, type MusterCommand, type Run } from '../command.ts';
 
-/** Defines `receipt` and `rerun`. */
+/** Defines `receipt`. */
 export function define(program: MusterCommand, run: Run): void {
   const actions = () => import('./actions.ts');
-
-  leaf(program, 'rerun <task>', 'run a finished task again on another node, and wait for it', [
-    ['muster rerun 4f1c09ab --compare', 'list the files that differ; exit with 1 if any do'],
-  ])
-    .option('--compare', 'compare the outputs, standard output and exit code of the two runs')
-    .remoteAction(run(async () => (await actions()).rerun));
 
   const receipt = group(
     program,

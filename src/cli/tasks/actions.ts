@@ -14,7 +14,7 @@ import { isTerminal, type TaskState } from '../../domain/tasks/states.ts';
 import { counted } from '../../lib/counted-names.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import { type ErrorCode, MusterError, toMusterError } from '../../lib/errors.ts';
-import { elementOf, isArrayId } from '../../lib/ids.ts';
+import { isArrayId } from '../../lib/ids.ts';
 import { printable } from '../../lib/printable.ts';
 import { formatSize } from '../../lib/size.ts';
 import {
@@ -25,7 +25,7 @@ import {
   showNewestArrays,
   waitForArray,
 } from '../arrays/actions.ts';
-import { resolveArrayId, withWholeArrays } from '../arrays/find-array.ts';
+import { resolveArrayId } from '../arrays/find-array.ts';
 import type { Cli } from '../cli.ts';
 import { originOf } from '../origin.ts';
 import { showProgress } from '../progress.ts';
@@ -425,38 +425,6 @@ export async function updateTask(
   if (cli.format === 'json') await cli.writeJson(task);
   else
     await cli.note(`${task.name ?? task.id} may now run for ${formatDuration(timeout)} in total`);
-}
-
-type RetryOptions = Partial<
-  Record<'cpus' | 'memory' | 'disk' | 'gpus' | 'gpuMemory' | 'timeout', number>
->;
-
-export async function retryTasks(cli: Cli, ids: Arguments, options: RetryOptions): Promise<void> {
-  const { resourcesOf } = await import('./spec.ts');
-  const resources = resourcesOf(options);
-  const changes = {
-    ...(resources && { resources }),
-    ...(options.timeout !== undefined && { timeout_ms: options.timeout }),
-  };
-  const client = await cli.client();
-  const work = async (id: string): Promise<TaskEnd> => {
-    const array = await resolveArrayId(client, id);
-    const parent = elementOf(id)?.array;
-    if (parent)
-      await cli.note(
-        `muster: this retry is a separate task; to complete ${parent} and its later steps, run: muster retry ${parent}`,
-      );
-    if (array === null) return await client.retryTask(id, changes);
-    const retried = await client.request('POST /arrays/:id/retry', { id: array, ...changes });
-    await cli.note(
-      `muster: when it has ended, download its files with: muster fetch ${retried.id}`,
-    );
-    return endOfArray(retried);
-  };
-  const { done, failure } = await forEach(await withWholeArrays(client, ids), work);
-  if (cli.format === 'table') await cli.out.write(done.map(({ id }) => `${id}\n`).join(''));
-  else await cli.showList(taskEndView, done, '');
-  if (failure) throw failure;
 }
 
 /** Concurrent cancellations share their commits on the controller. */

@@ -219,10 +219,16 @@ function withWaitFlags(command: MusterCommand): MusterCommand {
 }
 
 function defineRetry(tasks: MusterCommand, run: Run): void {
-  leaf(tasks, 'retry <task...>', 'resubmit tasks as new tasks', [
-    ['muster tasks retry 01hf3k', 'prints the ID of the new task'],
-    ['muster tasks retry train --memory 32g', 'after it ran out of memory'],
-  ])
+  leaf(
+    tasks,
+    'retry <task...>',
+    'run tasks again as new tasks, or the failed items of job arrays',
+    [
+      ['muster tasks retry 01hf3k', 'prints the ID of the new task'],
+      ['muster tasks retry train --memory 32g', 'after it ran out of memory'],
+      ['muster tasks retry 01hf3k --compare', 'list the files that differ on another node'],
+    ],
+  )
     .number('--cpus <n>', 'new CPU reservation and limit', {
       min: 0.01,
       max: 4096,
@@ -233,7 +239,12 @@ function defineRetry(tasks: MusterCommand, run: Run): void {
     .number('--gpus <n>', 'new number of GPUs', { min: 0, max: 64 })
     .resourceSize('--gpu-memory <size>', 'new GPU memory reservation')
     .duration('--timeout <duration>', 'new time limit per attempt')
-    .remoteAction(run(async () => (await import('./actions.ts')).retryTasks));
+    .option('--elsewhere', 'repeat a finished task from its start on another node, with a receipt')
+    .option(
+      '--compare',
+      'like --elsewhere, then wait; exit with 1 if the outputs, standard output or exit code differ',
+    )
+    .remoteAction(run(async () => (await import('./retry.ts')).retryTasks));
   leaf(tasks, 'update <task>', 'extend the timeout of a waiting or running task', [
     ['muster tasks update train --timeout 12h', 'in total, counted from its start'],
   ])

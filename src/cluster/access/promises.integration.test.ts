@@ -116,7 +116,7 @@ const exemptions: Readonly<Record<string, RegExp>> = {
   'only ends, delays or repeats what was admitted':
     /^DELETE|\/(cancel|pause|resume|revoke|timeout|scale|restart|acknowledge|reports)$/,
   'creates its tasks or services like a generated request':
-    /\/(projects|slurm|command|rerun|spawn)/,
+    /\/(projects|slurm|command|spawn)/,
   'needs real files or a second node':
     /\/volumes\/\{id\}\/(archive|move|replication|promote|backup-settings)$/,
 };

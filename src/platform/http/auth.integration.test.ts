@@ -166,7 +166,6 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['GET', '/api/v1/tasks/none/receipt', 'viewer'],
   ['GET', `/api/v1/receipts/${'0'.repeat(64)}`, 'viewer'],
   ['GET', '/api/v1/tasks/none/compare?with=none', 'viewer'],
-  ['POST', '/api/v1/tasks/none/rerun', 'submitter'],
   ['GET', '/api/v1/usage', 'viewer'],
   ['GET', '/api/v1/nodes/none/failure-plan', 'viewer'],
   ['GET', '/api/v1/pools', 'viewer'],

@@ -1,4 +1,4 @@
-/** End-to-end tests of receipts, `--reuse`, `rerun` and `--verify`, with one faulty node. */
+/** End-to-end tests of receipts, `--reuse`, `retry --compare` and `--verify`, with one faulty node. */
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
@@ -187,24 +187,24 @@ describe('receipts', () => {
     assert.deepEqual(await sweep('--fresh-sandbox'), [false, false]);
   });
 
-  test('rerun names the files that differ on another node', async () => {
+  test('retry --compare names the files that differ on another node', async () => {
     await expect('run', '--name', 'suspect', '--on', 'faulty', ...train);
-    const { exitCode, stdout } = await muster('rerun', 'suspect', '--compare');
+    const { exitCode, stdout } = await muster('retry', 'suspect', '--compare');
     assert.match(stdout, /differ\n.*standard output +changed\nmodel.pt +changed/s);
     assert.equal(exitCode, 1);
     await expect('run', '--name', 'plain', '--on=-faulty', '--no-stdin', '--', 'echo', 'same');
-    assert.match((await expect('rerun', 'plain', '--compare')).stdout, /are identical/);
+    assert.match((await expect('retry', 'plain', '--compare')).stdout, /are identical/);
   });
 
-  test('Ctrl-C cancels the task that rerun has started', async () => {
+  test('Ctrl-C cancels the task that retry --compare has started', async () => {
     const script = 'test "$MUSTER_NODE" = honest || { echo started; exec sleep 600; }';
     await expect('run', '--name', 'slow', '--on', 'honest', '--no-stdin', '--', 'sh', '-c', script);
-    const rerun = controller.start(['rerun', 'slow', '--compare']);
+    const retry = controller.start(['retry', 'slow', '--compare']);
     await until('the new task runs', async () =>
       (await muster('logs', 'slow')).stdout.includes('started'),
     );
-    rerun.signal('SIGINT');
-    const { exitCode, stderr } = await rerun.ended;
+    retry.signal('SIGINT');
+    const { exitCode, stderr } = await retry.ended;
     assert.match(stderr, /cancelled/);
     assert.equal(exitCode, 130);
   });

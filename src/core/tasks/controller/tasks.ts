@@ -43,7 +43,7 @@ import { checkFields } from '../admission/steps.ts';
 import { type tasks as endpoints, type TaskView, waitMsMax } from '../api/tasks.ts';
 import type { JobArrays } from '../arrays/controller/arrays.ts';
 import type { Checkpoints } from '../checkpoints/controller.ts';
-import { type RetryChanges, withRetryChanges } from '../model/retry-changes.ts';
+import { specForAnotherNode, type TaskRetry, withRetryChanges } from '../model/retry-changes.ts';
 import { continuePipeline, type FailedStep } from '../pipelines/controller/continuation.ts';
 import type { Pipelines } from '../pipelines/controller.ts';
 import { checkProducer } from '../pipelines/model.ts';
@@ -440,25 +440,25 @@ export class TaskOperations {
    * Submits a new task with the same spec. It keeps the original owner, so that another user's
    * program does not gain access to the caller's caches and memory regions.
    * @param key An idempotency key, as for `submit`.
-   * @param change A function derives the new spec from the task. Otherwise, the new task resumes from the
-   *   checkpoint of a task that has ended without completing, and its pipeline continues.
+   * @param request Without `elsewhere`, the new task resumes from the checkpoint of a task that has ended
+   *   without completing, and its pipeline continues.
    */
   async retry(
     caller: AuthenticatedCaller,
     id: string,
     key?: string,
-    change: RetryChanges | ((task: TaskRecord) => TaskSpec) = {},
+    request: TaskRetry = {},
   ): Promise<TaskView> {
     const task = await this.findAuthorised(caller, id);
-    const spec =
-      typeof change === 'function'
-        ? change(task)
-        : withRetryChanges(await this.#resumedSpec(task), change);
+    const base = request.elsewhere
+      ? specForAnotherNode(task, task.nodeId ? this.#deps.enrolment.node(task.nodeId) : undefined)
+      : await this.#resumedSpec(task);
+    const spec = withRetryChanges(base, request);
     // The name belongs to the job array, and would otherwise lead to this separate task.
     const { name: _, ...unnamed } = spec;
     const isElement = task.group?.kind === 'array';
     const retried = await this.#resubmit(caller, task, isElement ? unnamed : spec, key);
-    if (typeof change !== 'function' && isTerminal(task.state) && task.state !== 'completed')
+    if (!request.elsewhere && isTerminal(task.state) && task.state !== 'completed')
       await this.continuePipeline(caller, task, retried.id);
     return retried;
   }

@@ -1,4 +1,4 @@
-/** API schemas and endpoints for receipts, and for running a task again to compare its result. */
+/** API schemas and endpoints for receipts, and for comparing the results of two tasks. */
 
 import { Usage } from '../../../domain/tasks/outcome.ts';
 import { Sha256 } from '../../../domain/tasks/spec.ts';
@@ -11,7 +11,6 @@ import {
   refTo,
 } from '../../../platform/http/api/endpoint.ts';
 import { differenceKinds } from '../../scheduler/votes.ts';
-import { Task } from '../api/tasks.ts';
 import { Envelope } from './model/envelope.ts';
 
 const Files = Type.Array(Type.Object({ path: Type.String(), sha256: Type.String() }));
@@ -73,13 +72,6 @@ export const receipts = defineEndpoints('tasks', {
     role: 'viewer',
     input: { id: Sha256 },
     output: refTo(Receipt),
-  }),
-  rerun: endpoint({
-    route: 'POST /tasks/:id/rerun',
-    summary: 'Run a finished task again on another node, with a receipt',
-    role: 'owner',
-    input: { id: Id },
-    output: refTo(Task),
   }),
   compare: endpoint({
     route: 'GET /tasks/:id/compare',

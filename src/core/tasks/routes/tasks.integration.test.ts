@@ -55,6 +55,17 @@ test('a task runs on a node, and its result and attempts can be read', async () 
   );
 });
 
+test('a retry with `elsewhere` excludes the node of a finished task, and requires a result', async () => {
+  const { id } = await submit({ queue_if_unsatisfiable: true });
+  const assignment = await worker.run();
+  assert.equal((await post(`/tasks/${id}/retry`, { elsewhere: true })).status, 409);
+  worker.end(assignment, {});
+  await get(`/tasks/${id}/wait`);
+  const { text } = await post(`/tasks/${id}/retry`, { elsewhere: true });
+  // The only other node has no driver.
+  assert.match(text, /UNSATISFIABLE/);
+});
+
 test('a wait that times out returns the current state of the task', async () => {
   const { id } = await submit(parked);
   const response = await get(`/tasks/${id}/wait?timeout_ms=30`);

@@ -22,7 +22,7 @@ import type { FileOperations } from '../controller/files.ts';
 import type { LiveTaskOperations } from '../controller/live-tasks.ts';
 import type { TaskOperations } from '../controller/tasks.ts';
 import { taskFilterOf } from '../controller/tasks.ts';
-import { retryFields } from '../model/retry-changes.ts';
+import { TaskRetry } from '../model/retry-changes.ts';
 
 const Batch = Type.Object(
   { tasks: Type.Array(refTo(Spec), { minItems: 1, maxItems: taskLimits.batchTasksMax }) },
@@ -175,12 +175,12 @@ function retryRoute(app: App, tasks: TaskOperations): void {
       schema: {
         ...routeMetadata(
           'tasks',
-          'Submit a new task with the same spec, or with other resources',
+          'Run a task again as a new task, optionally with other resources or on another node',
           'owner',
         ),
         params: IdParams,
         headers: SubmitHeaders,
-        body: Type.Object(retryFields, closed),
+        body: TaskRetry,
         response: jsonResponses(201, refTo(Task)),
       },
     },

@@ -2,11 +2,9 @@
 
 import type { Authoriser } from '../../../../cluster/access/controller.ts';
 import type { Enrolment } from '../../../../cluster/membership/enrolment/controller/enrolment.ts';
-import type { NodeRecord } from '../../../../domain/nodes/node-record.ts';
 import { isRegularFile } from '../../../../domain/tasks/file-tree.ts';
 import type { AttemptOutcome } from '../../../../domain/tasks/outcome.ts';
-import { assignedSpec, type TaskRecord } from '../../../../domain/tasks/records.ts';
-import type { TaskSpec } from '../../../../domain/tasks/spec.ts';
+import type { TaskRecord } from '../../../../domain/tasks/records.ts';
 import { endedStates, isTerminal } from '../../../../domain/tasks/states.ts';
 import { MusterError } from '../../../../lib/errors.ts';
 import type { Clock } from '../../../../lib/ports/clock.ts';
@@ -14,9 +12,9 @@ import { isoTime } from '../../../../lib/wall-time.ts';
 import type { Call } from '../../../../platform/controller.ts';
 import type { Operations } from '../../../../platform/http/api/endpoint.ts';
 import type { Store } from '../../../../platform/store/ports.ts';
-import { elsewhere } from '../../../scheduler/placement/selector.ts';
 import { differences } from '../../../scheduler/votes.ts';
 import type { TaskOperations } from '../../controller/tasks.ts';
+import { noResult } from '../../model/retry-changes.ts';
 import type { receipts as endpoints, ReceiptView } from '../api.ts';
 import { verifiedEnvelope } from './signature.ts';
 
@@ -63,10 +61,6 @@ export class ReceiptOperations {
           'the file may have been changed, or its task may have been pruned from the history',
       });
     },
-    rerun: ({ id }, { caller }) =>
-      this.#deps.tasks.retry(caller, id, undefined, (task) =>
-        rerunSpec(task, this.#deps.enrolment.node(task.nodeId ?? '')),
-      ),
     compare: async ({ id, with: otherId }, { caller }) => {
       const { tasks } = this.#deps;
       const first = await tasks.findReadable(caller, id, endedStates);
@@ -132,7 +126,7 @@ export class ReceiptOperations {
     if (!node || !verified) {
       throw new MusterError('CONFLICT', 'the signature of the receipt is not valid', {
         details: `node ${node?.name ?? task.nodeId} did not sign the spec and the result that are stored for ${id}`,
-        suggestion: `do not trust the result; check it with: muster rerun ${id} --compare`,
+        suggestion: `do not trust the result; check it with: muster tasks retry ${id} --compare`,
       });
     }
     return {
@@ -158,38 +152,6 @@ export class ReceiptOperations {
       spec_salt: receipt.salt,
     };
   }
-}
-
-/** The spec of a task that repeats this one on another node. */
-function rerunSpec(task: TaskRecord, node: NodeRecord | undefined): TaskSpec {
-  if (!isTerminal(task.state) || task.outcome === null || node === undefined) throw noResult(task);
-  if (task.spec.lifetime === 'service') {
-    throw new MusterError('CONFLICT', 'a replica of a service cannot be run again as a task', {
-      suggestion: 'use muster services restart',
-    });
-  }
-  const {
-    reuse: _reuse,
-    verify: _verify,
-    queue_if_unsatisfiable: _queue,
-    ...spec
-  } = assignedSpec(task);
-  const { role_max: roleMax } = task.spec;
-  return {
-    ...spec,
-    ...(roleMax && { role_max: roleMax }),
-    receipt: true,
-    requirements: elsewhere(spec, node),
-  };
-}
-
-function noResult({ id, state }: TaskRecord): MusterError {
-  return new MusterError('CONFLICT', 'the task has no result', {
-    details: `${id} is ${state}`,
-    suggestion: isTerminal(state)
-      ? `see: muster tasks show ${id}`
-      : `wait for it: muster tasks wait ${id}`,
-  });
 }
 
 function tooManySearches(): MusterError {
