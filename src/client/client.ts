@@ -87,7 +87,7 @@ export type { UsageReportView } from '../core/tasks/usage/api.ts';
 export type { LendingChange } from '../domain/nodes/lending-change.ts';
 export type { LendingRules } from '../domain/nodes/lending-rules.ts';
 export type { ApiRole } from '../domain/roles.ts';
-export type { FileRef, TaskSpec } from '../domain/tasks/spec.ts';
+export type { FileRef, RequestedSpec as TaskSpec } from '../domain/tasks/spec.ts';
 export { type ErrorCode, MusterError } from '../lib/errors.ts';
 export type { LogLineView } from '../lib/log-line.ts';
 export type {

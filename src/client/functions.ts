@@ -8,7 +8,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { Script } from 'node:vm';
 import type { WebSocket } from 'ws';
 import type { TaskView } from '../core/tasks/api/tasks.ts';
-import type { TaskSpec } from '../domain/tasks/spec.ts';
+import type { RequestedSpec } from '../domain/tasks/spec.ts';
 import { isTerminal } from '../domain/tasks/states.ts';
 import { MusterError } from '../lib/errors.ts';
 import { Notifier } from '../lib/notifier.ts';
@@ -42,7 +42,7 @@ export interface CallOptions {
   /** Number of workers. Defaults to the number of CPUs in the cluster. */
   readonly workers?: number;
   /** Task settings for each worker, such as resources, node or image. */
-  readonly task?: Partial<TaskSpec>;
+  readonly task?: Partial<RequestedSpec>;
   /** Aborts the calls in progress. */
   readonly signal?: AbortSignal;
   /** Called with the number of completed calls. */
@@ -110,13 +110,13 @@ class Worker {
   /** While the cluster is unreachable, repeats the submission for `retryMs`. */
   static async start(
     transport: Transport,
-    spec: Partial<TaskSpec>,
+    spec: Partial<RequestedSpec>,
     { signal, retryMs }: StartOptions,
   ): Promise<Worker> {
     const token = randomBytes(16).toString('hex');
     const run =
       'command -v node >/dev/null && exec node -e "$MUSTER_WORKER"; exec bun -e "$MUSTER_WORKER"';
-    const task: TaskSpec = {
+    const task: RequestedSpec = {
       name: program.name,
       replace_after_ms: 5000,
       ...spec,
@@ -414,7 +414,7 @@ export class Functions {
     return Math.max(1, Math.min(workersMax, Math.floor(resources.cpus_total)));
   }
 
-  async #take(task: Partial<TaskSpec>, options: StartOptions): Promise<Worker> {
+  async #take(task: Partial<RequestedSpec>, options: StartOptions): Promise<Worker> {
     const at = this.#idle.findIndex(([spec]) => spec === JSON.stringify(task));
     const [found] = at < 0 ? [] : this.#idle.splice(at, 1);
     if (found) return found[1];
@@ -423,7 +423,7 @@ export class Functions {
     return await Worker.start(this.#transport, task, options);
   }
 
-  #keep(task: Partial<TaskSpec>, worker: Worker): void {
+  #keep(task: Partial<RequestedSpec>, worker: Worker): void {
     worker.disconnect();
     this.#idle.push([JSON.stringify(task), worker]);
     this.#keptAtMs = performance.now();

@@ -1,13 +1,13 @@
 /** Converts options with the names of the flags of `muster run` to a task spec. */
 import { parseMount, parseVolume } from '../domain/tasks/mount-options.ts';
-import type { TaskSpec } from '../domain/tasks/spec.ts';
+import type { RequestedSpec } from '../domain/tasks/spec.ts';
 import { parseDuration } from '../lib/duration.ts';
 import { parseSize } from '../lib/size.ts';
 import type { MusterClient } from './muster-client.ts';
 import { syncDirectory } from './sync/sync-directory.ts';
 
 /** Sizes and durations are written as on the command line: `512m`, `1h30m`. Spec fields are also accepted. */
-export interface TaskOptions extends Omit<TaskSpec, 'command' | 'sync'> {
+export interface TaskOptions extends Omit<RequestedSpec, 'command' | 'sync'> {
   readonly on?: string;
   readonly cpus?: number;
   readonly memory?: string;
@@ -31,7 +31,7 @@ export async function taskSpec(
   client: MusterClient,
   command: readonly string[],
   options: TaskOptions = {},
-): Promise<TaskSpec> {
+): Promise<RequestedSpec> {
   const {
     on,
     cpus,

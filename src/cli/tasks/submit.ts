@@ -10,7 +10,7 @@ import {
   withImpliedDependencies,
 } from '../../core/scheduler/dependencies.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
-import { TaskSpec } from '../../domain/tasks/spec.ts';
+import { RequestedSpec, type TaskSpec } from '../../domain/tasks/spec.ts';
 import { shellWords } from '../../lib/command-text.ts';
 import { MusterError, reworded, toMusterError } from '../../lib/errors.ts';
 import { jsonErrorLine } from '../../lib/json-syntax.ts';
@@ -250,8 +250,12 @@ function readJob(source: Source, fields: Fields, flags: ReturnType<typeof flagsO
   for (const [key, value] of Object.entries(fields)) {
     const flag = flags.get(key.replaceAll('_', '-'));
     if (key === 'command') command = wordsOf(source, value);
-    else if (isFields(value) || (flag === undefined && Object.hasOwn(TaskSpec.properties, key))) {
-      if (!Object.hasOwn(TaskSpec.properties, key)) throw unknownKey(source, key, value, flags);
+    else if (
+      isFields(value) ||
+      (flag === undefined && Object.hasOwn(RequestedSpec.properties, key))
+    ) {
+      if (!Object.hasOwn(RequestedSpec.properties, key))
+        throw unknownKey(source, key, value, flags);
       spec[key] = value;
     } else if (flag === undefined) throw unknownKey(source, key, value, flags);
     else options[flag.attributeName()] = valueOf(source, key, flag, value);
@@ -299,7 +303,7 @@ function unknownKey(
   value: unknown,
   flags: ReadonlyMap<string, unknown>,
 ): MusterError {
-  const known = ['command', ...Object.keys(TaskSpec.properties), ...flags.keys()];
+  const known = ['command', ...Object.keys(RequestedSpec.properties), ...flags.keys()];
   return invalid(
     source.path,
     `line ${lineOf(source, key, value)}: unknown key ${JSON.stringify(key.slice(0, 64))}`,

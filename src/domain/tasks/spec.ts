@@ -1,7 +1,6 @@
 /**
- * The schema of a task spec. It is the body of `POST /api/v1/tasks`, the stored spec and, with
- * inputs resolved, the payload of `task_assign`. Fields are in snake case because the same object
- * is used in the API, the store and the control link.
+ * The schemas of a task spec. `RequestedSpec` is the body of `POST /api/v1/tasks`. `TaskSpec` adds the
+ * controller's fields, and is the stored spec and, with inputs resolved, the payload of `task_assign`.
  */
 
 import { optional, type Static, Type } from '../../lib/schema.ts';
@@ -254,7 +253,8 @@ export const notifiedStates = ['running', 'completed', 'failed', 'timeout', 'can
 /** The name of a notification channel. `all` and `browser` are built in. */
 export const ChannelName = Type.String({ pattern: '^[a-z0-9][a-z0-9-]{0,31}$' });
 
-export const TaskSpec = Type.Object(
+/** The fields that a caller may set. The API publishes this schema under the name `TaskSpec`. */
+export const RequestedSpec = Type.Object(
   {
     name: Type.Optional(text(taskLimits.taskNameLengthMax, 'display name')),
     driver: Type.Optional(Type.Enum(['exec'], { default: 'exec' })),
@@ -292,7 +292,8 @@ export const TaskSpec = Type.Object(
         },
         {
           additionalProperties: false,
-          description: 'set for an admin’s host paths, and for a Compose project with privileges',
+          description:
+            'admins only: ties work with unshared host paths or privileges to a project and a node',
         },
       ),
       env: Type.Record(
@@ -410,15 +411,6 @@ export const TaskSpec = Type.Object(
         },
       ),
       project_network: ProjectNetwork,
-      container_id: name(
-        64,
-        'set by the controller on the replicas of a project: those with the same id keep the files of their container',
-      ),
-      stop_before: Type.Array(Type.String({ minLength: 1, maxLength: 64 }), {
-        maxItems: 1024,
-        description:
-          'services that a node stops only after this task when it shuts down, in addition to `links`',
-      }),
       health: Type.Object(
         {
           ...optional({
@@ -705,7 +697,7 @@ export const TaskSpec = Type.Object(
       placement: Type.Enum([...placements], {
         description:
           'pack: the fullest node that fits; spread: the emptiest node, away from other tasks of the same group. ' +
-          'Default: the emptiest node',
+          'Default: the fastest node that has room for a job, and otherwise the least loaded one',
       }),
       priority: Type.Enum(['low', 'normal', 'high', 'urgent']),
       private: Type.Boolean({
@@ -751,10 +743,6 @@ export const TaskSpec = Type.Object(
       }),
       on_disconnect: Type.Enum(['reschedule', 'exclusive', 'wait']),
       replace_after_ms: Type.Integer({ minimum: 1000, maximum: taskLimits.timeoutMsMax }),
-      untrusted_node: name(
-        64,
-        'set by the controller: the untrusted node that `requirements.node` names',
-      ),
       allow_untrusted: Type.Boolean({
         description:
           'allow untrusted nodes, which can read the task and forge its results; has no effect with secrets, volumes or links',
@@ -772,10 +760,6 @@ export const TaskSpec = Type.Object(
         maximum: taskLimits.verifyNodesMax,
         description: 'run the task on different nodes until this many report the same result',
       }),
-      role_max: Type.Enum([...apiRoles], {
-        description:
-          'highest role that policies and nodes see for this work; the controller sets it for a memory ticket, which has a lower role than its key',
-      }),
       queue_if_unsatisfiable: Type.Boolean({
         description: 'queue the task even if no known node could ever run it',
       }),
@@ -783,7 +767,33 @@ export const TaskSpec = Type.Object(
   },
   closed,
 );
+export type RequestedSpec = Static<typeof RequestedSpec>;
+
+/** The fields that only the controller sets. The API neither accepts nor returns them. */
+const controllerFields = optional({
+  container_id: name(64, 'the replicas with the same id keep the files of their container'),
+  stop_before: Type.Array(Type.String({ minLength: 1, maxLength: 64 }), {
+    maxItems: 1024,
+    description:
+      'services that a node stops only after this task when it shuts down, in addition to `links`',
+  }),
+  untrusted_node: name(64, 'the untrusted node that `requirements.node` names'),
+  role_max: Type.Enum([...apiRoles], {
+    description:
+      'highest role that policies and nodes see for work from a memory ticket, which has a lower role than its key',
+  }),
+});
+
+export const TaskSpec = Type.Object({ ...RequestedSpec.properties, ...controllerFields }, closed);
 export type TaskSpec = Static<typeof TaskSpec>;
+
+/** Returns the spec as the API shows it, which a caller can submit again. */
+export function withoutControllerFields(spec: TaskSpec): RequestedSpec {
+  const shown = { ...spec };
+  for (const field of Object.keys(controllerFields)) Reflect.deleteProperty(shown, field);
+  return shown;
+}
+
 /** The outcome that a task requires of a dependency. */
 export type DependencyCondition = NonNullable<TaskSpec['after']>[string];
 

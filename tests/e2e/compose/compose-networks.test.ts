@@ -116,11 +116,6 @@ describe('projects with an external network', () => {
           ),
           ['5:6:644', '70:71:2750', '70:71:700', '70:71:644'],
         );
-        const { id } = await (await node.client()).submitTask({
-          command: ['true'],
-          container_id: 'stolen',
-        });
-        assert.doesNotMatch(JSON.stringify(await node.task(id)), /stolen/);
       }
       for (const { name } of [wiki, proxy]) await change('projects', 'remove', name);
       await node.powerOff();

@@ -2,6 +2,7 @@
 
 import { randomUUID } from 'node:crypto';
 import { assertLossWasShown, lossIdFor } from '../../../domain/changes/loss-id.ts';
+import { withoutControllerFields } from '../../../domain/tasks/spec.ts';
 import { mountedVolumesOf, volumesOf } from '../../../domain/tasks/storage-spec.ts';
 import { compareNames } from '../../../lib/compare-names.ts';
 import { MusterError } from '../../../lib/errors.ts';
@@ -124,7 +125,7 @@ export class ProjectOperations {
       const node = (service.member?.isColocated ? nodeId : null) ?? service.dataNode?.nodeId;
       const spec = oneOffSpec(service, node, randomUUID().slice(0, 8));
       return {
-        spec: scheduled ? specForSchedule(spec) : spec,
+        spec: scheduled ? specForSchedule(spec) : withoutControllerFields(spec),
         dependencies: allDependenciesOf(service, members),
       };
     },

@@ -3,6 +3,7 @@
 import { randomUUID } from 'node:crypto';
 import { specWithoutSecrets } from '../../../core/tasks/controller/task-views.ts';
 import { checkPlan, type PlanConsent } from '../../../domain/changes/plan.ts';
+import { withoutControllerFields } from '../../../domain/tasks/spec.ts';
 import { compareNames } from '../../../lib/compare-names.ts';
 import { isoTimeOrNull } from '../../../lib/wall-time.ts';
 import type { Call } from '../../../platform/controller.ts';
@@ -70,7 +71,8 @@ export class ServiceOperations {
     show: ({ id }, { caller }) => {
       const service = this.validation.find(id);
       const seesAll = this.#deps.access.may(caller, 'service.readSpec', service);
-      const spec = seesAll ? service.spec : specWithoutSecrets(service.spec);
+      const shown = withoutControllerFields(service.spec);
+      const spec = seesAll ? shown : specWithoutSecrets(shown);
       const versions = earlierVersions(service).map((version) => ({
         version: version.generation,
         image: version.spec.image ?? null,
@@ -88,14 +90,17 @@ export class ServiceOperations {
       const [replica] = queue.dispatcher.tasksInGroup(service.id);
       const node =
         (project ? project.nodeId : null) ?? service.dataNode?.nodeId ?? replica?.record.nodeId;
-      return debugSpec(service, node ?? undefined, randomUUID().slice(0, 8));
+      return withoutControllerFields(
+        debugSpec(service, node ?? undefined, randomUUID().slice(0, 8)),
+      );
     },
     definition: ({ id }, { caller }) => {
       const service = this.validation.findAuthorised(caller, id);
       const { access } = this.#deps;
       access.require(caller, 'service.readSpec', service);
       access.requireEntrust(caller, service, `the service ${id}`, 'sign in as its owner');
-      return definitionOf(service);
+      const definition = definitionOf(service);
+      return { ...definition, spec: withoutControllerFields(definition.spec) };
     },
     history: ({ id, show_values: wantsValues }, { caller }) => {
       const service = this.validation.findAuthorised(caller, id);

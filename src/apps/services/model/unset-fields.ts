@@ -1,5 +1,5 @@
 /** Removes fields from the spec of a service, for a partial update. */
-import { TaskSpec } from '../../../domain/tasks/spec.ts';
+import { RequestedSpec, type TaskSpec } from '../../../domain/tasks/spec.ts';
 import { hostMountsOf, volumesOf } from '../../../domain/tasks/storage-spec.ts';
 import { MusterError } from '../../../lib/errors.ts';
 
@@ -16,7 +16,7 @@ const maps = [
   'container',
 ] as const;
 /** The controller sets these, or they restrict the service. */
-const fixed = ['command', 'name', 'lifetime', 'role_max', 'host_access', 'project_network'];
+const fixed = ['command', 'name', 'lifetime', 'host_access', 'project_network'];
 
 /** @param fields Named as in a plan. An absent field is ignored, so that a request can be repeated. */
 export function withoutFields(spec: TaskSpec, fields: readonly string[]): TaskSpec {
@@ -24,7 +24,11 @@ export function withoutFields(spec: TaskSpec, fields: readonly string[]): TaskSp
   for (const field of fields) {
     const [name = '', key] = field.split(/\.(.*)/s);
     const rest = key === undefined ? {} : withoutEntry(result, name, key);
-    if (rest === undefined || fixed.includes(name) || !Object.hasOwn(TaskSpec.properties, name)) {
+    if (
+      rest === undefined ||
+      fixed.includes(name) ||
+      !Object.hasOwn(RequestedSpec.properties, name)
+    ) {
       throw new MusterError(
         'INVALID_ARGUMENT',
         `cannot unset ${JSON.stringify(field.slice(0, 80))}`,

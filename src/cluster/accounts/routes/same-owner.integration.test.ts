@@ -125,11 +125,21 @@ test('policies see the role of the credential, not the higher role of its key', 
   await admin(200, 'POST policies', { name: 'p', source: rule('admit', 'user.role == "admin"') });
   t.after(() => admin(200, 'DELETE policies/p'));
   const { id }: { id: string } = await full(201, 'POST tasks', task);
-  const spec = { ...task, role_max: 'admin' };
-  await low(403, 'POST tasks', spec);
+  await low(403, 'POST tasks', task);
   await low(403, `POST tasks/${id}/retry`, {});
-  await low(403, 'POST arrays', { spec, array: { first: 1, last: 2 } });
-  await low(403, 'POST schedules', { cron: '0 3 1 1 *', spec });
+  await low(403, 'POST arrays', { spec: task, array: { first: 1, last: 2 } });
+  await low(403, 'POST schedules', { cron: '0 3 1 1 *', spec: task });
+});
+
+test('the API neither accepts nor shows the fields that the controller sets', async () => {
+  const [full, low] = await keyAndTicket();
+  for (const field of ['role_max', 'untrusted_node', 'container_id'])
+    await full(400, 'POST tasks', { ...task, [field]: 'admin' });
+  const { id }: { id: string } = await low(201, 'POST tasks', task);
+  assert.equal(cluster.queue.dispatcher.task(id)?.spec.role_max, 'submitter');
+  const { spec }: { spec: object } = await low(200, `GET tasks/${id}`);
+  const copy: { id: string } = await low(201, 'POST tasks', spec);
+  for (const one of [id, copy.id]) await low(200, `POST tasks/${one}/cancel`, {});
 });
 
 test('a ticket reaches no node that is reserved for the role of its key', async () => {

@@ -4,7 +4,7 @@ import { timedSpec } from '../../../domain/tasks/assignment.ts';
 import { type AttemptOutcome, attemptReasonCodes } from '../../../domain/tasks/outcome.ts';
 import type { AttemptRecord, TaskRecord } from '../../../domain/tasks/records.ts';
 import { submittedCommand } from '../../../domain/tasks/slurm-command.ts';
-import type { VolumeMount } from '../../../domain/tasks/spec.ts';
+import { type VolumeMount, withoutControllerFields } from '../../../domain/tasks/spec.ts';
 import { definedFields, pick } from '../../../lib/pick.ts';
 import { isoTime, isoTimeOrNull } from '../../../lib/wall-time.ts';
 import type { Estimate } from '../../scheduler/placement/run-history.ts';
@@ -129,7 +129,7 @@ export function taskDetailView(
     has_receipt: (task.outcome?.receipt ?? task.outcome?.reused_from) !== undefined,
     request_id: task.origin?.requestId ?? null,
     trace_id: (task.origin?.span ?? task.origin?.parent)?.traceId ?? null,
-    spec: task.spec,
+    spec: withoutControllerFields(task.spec),
     attempts: attempts.map((attempt) => attemptView(attempt, nodeNames)),
   };
 }

@@ -4,7 +4,7 @@ import type { Authoriser } from '../../../cluster/access/controller.ts';
 import { checkPlan, planChange } from '../../../domain/changes/plan.ts';
 import { comparableSpec, specLosses } from '../../../domain/changes/spec-changes.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
-import type { TaskSpec } from '../../../domain/tasks/spec.ts';
+import { type TaskSpec, withoutControllerFields } from '../../../domain/tasks/spec.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { pick } from '../../../lib/pick.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
@@ -155,7 +155,7 @@ export function scheduleOperations(
           overlap,
           missed,
           ...(isPaused && { paused: true }),
-          spec: { ...spec, name },
+          spec: { ...withoutControllerFields(spec), name },
         }),
       ),
     plan: async (request, { caller }) => (await prepare(request, caller))().plan,
