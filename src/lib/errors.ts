@@ -94,6 +94,7 @@ export const reasonCodes = [
   'store_damaged',
   'unconfirmed_loss',
   'untrusted_node',
+  'work_not_lent',
   'wrong_repository_password',
 ] as const;
 

@@ -15,7 +15,7 @@ import { taskLimits } from '../../domain/tasks/limits.ts';
 import { specWithReceived } from '../../domain/tasks/received-inputs.ts';
 import type { AttemptKey } from '../../execution/ports.ts';
 import { canonicalJson } from '../../lib/canonical-json.ts';
-import { MusterError } from '../../lib/errors.ts';
+import { hasReason, MusterError } from '../../lib/errors.ts';
 import { exactPattern } from '../../lib/glob.ts';
 import { descriptor } from '../../lib/linux/mount-api.ts';
 import { packedTimesBytesMax, unpackTimes } from '../../lib/packed-times.ts';
@@ -47,7 +47,7 @@ import {
 import { checked, receiveDescriptors, streamOf } from './read-descriptors.ts';
 import { withoutInputs } from './retained-selection.ts';
 import { Snapshots } from './snapshots.ts';
-import { descriptorsPerCallMax, notLentMessage, workOutputs } from './work-protocol.ts';
+import { descriptorsPerCallMax, workOutputs } from './work-protocol.ts';
 
 export interface WorkFilesDeps {
   readonly directories: AttemptDirectories;
@@ -451,7 +451,7 @@ export class ProcessWorkFiles implements WorkFiles {
       try {
         return await call(process, nameOf(key));
       } catch (error) {
-        if (!(error instanceof Error) || error.message !== notLentMessage) throw error;
+        if (!hasReason(error, 'work_not_lent')) throw error;
         await this.#directories.lendWork(key);
         return await call(process, nameOf(key));
       }

@@ -24,9 +24,6 @@ const nowMs = Type.Number();
 /** The most descriptors that one call or result carries. */
 export const descriptorsPerCallMax = 32;
 
-/** The message of the error with which the file process rejects a working directory that it does not have. */
-export const notLentMessage = 'the working directory is not available to the file process';
-
 /** The daemon checks results against these schemas, because a task may have compromised the process. */
 export const workOutputs = {
   environment: Type.Object(optional({ name: Name, changedPath: Text })),

@@ -7,7 +7,7 @@ import { type Dispatch, dispatchTo } from '../../../lib/rpc/operations.ts';
 import { tooManyFiles } from '../../../lib/system/descriptor-passing.ts';
 import { explainStartFailure, headBytes } from '../failed-start.ts';
 import { isTreeOfKind, syncTimeOf } from '../model/trees.ts';
-import { notLentMessage, workProtocol } from '../work-protocol.ts';
+import { workProtocol } from '../work-protocol.ts';
 import { collectFiles, collectTree, missingOutputs } from './collect-files.ts';
 import { environmentRoots, findEnvironment, SetupWatch } from './environments.ts';
 import { extractArchive } from './extract-archive.ts';
@@ -26,7 +26,11 @@ export function workOperations(root: string, descriptors: Descriptors): Dispatch
     const found = lstatSync(path, { throwIfNoEntry: false });
     // The mount point of a view belongs to root, and is all that remains of the view after a reboot.
     if (found?.isDirectory() && found.uid === (process.getuid?.() ?? found.uid)) return `${path}/`;
-    throw new MusterError('NOT_FOUND', notLentMessage);
+    throw new MusterError(
+      'NOT_FOUND',
+      'the working directory is not available to the file process',
+      { reason: { code: 'work_not_lent' } },
+    );
   };
   return dispatchTo(workProtocol, {
     ping: () => descriptors.receive(),
