@@ -293,9 +293,15 @@ export class Controllers {
 
   /** Returns the view once replication has reached its final state, or after `settleMsMax`. */
   async #settled(): Promise<ControllersView> {
-    const { clock } = this.#deps;
+    const { clock, leadership } = this.#deps;
     const endMs = clock.now() + settleMsMax;
-    while (!isSettled(this.view()) && !this.#isStopped && clock.now() < endMs)
+    const hasSettled = () =>
+      isSettled(
+        leadership.engine(),
+        this.set.controllers.map((each) => leadership.statusOf(each.node_id)),
+        leadership.fileStatus(),
+      );
+    while (!hasSettled() && !this.#isStopped && clock.now() < endMs)
       await new Promise<void>((resolve) => clock.after(settleCheckMs, resolve));
     return this.view();
   }

@@ -1,7 +1,7 @@
 /** The latest reports of the other controllers. */
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { EtcdReplication, Follower } from './etcd-replication.ts';
-import { type ControllerStatus, etcdStartingProblem } from './model/overview.ts';
+import type { ControllerStatus } from './model/overview.ts';
 import { isShared } from './model/shared-settings.ts';
 import { pollWaitMs, type Report } from './peer-operations.ts';
 
@@ -45,7 +45,6 @@ export class Followers {
       report?.settings[key] !== undefined &&
       !(report.sharedSettings && isShared(key)) &&
       report.settings[key] !== own.settings[key];
-    const isStarting = this.#etcd?.isVoter(nodeId) && report?.isEtcdReady === false;
     return {
       version: report?.version ?? null,
       isVoter: this.#etcd?.isVoter(nodeId) ?? true,
@@ -57,7 +56,8 @@ export class Followers {
         : null,
       isDiskUnprotected: report?.isDiskUnprotected ?? false,
       differingSettings: Object.keys(own.settings).filter(isDifferent),
-      problem: report?.problem ?? (isStarting ? etcdStartingProblem : null),
+      isEtcdStarting: report?.isEtcdReady === false && this.#etcd?.isVoter(nodeId) === true,
+      problem: report?.problem ?? null,
     };
   }
 

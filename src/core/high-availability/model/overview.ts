@@ -28,6 +28,8 @@ export interface ControllerStatus {
   readonly settingsProblem?: string | null;
   /** Its disk is slow, and the write cache cannot be limited. */
   readonly isDiskUnprotected?: boolean;
+  /** It is a voter, but its etcd member is not ready yet. */
+  readonly isEtcdStarting?: boolean;
   readonly problem: string | null;
 }
 
@@ -50,12 +52,6 @@ export const leaderStatus: ControllerStatus = {
   differingSettings: [],
   problem: null,
 };
-
-interface Overview {
-  readonly engine: StoreEngine;
-  readonly single_copy_files: number | null;
-  readonly controllers: Readonly<ReturnType<typeof describeControllers>['controllers']>;
-}
 
 /** Builds the response of `GET /controllers`. */
 export function describeControllers(
@@ -110,13 +106,15 @@ export function describeControllers(
   };
 }
 
-const copyingProblem = 'it is still copying the cluster state';
-export const etcdStartingProblem = 'its etcd member is starting';
+function isCopying(engine: StoreEngine, { hasKeys, lagEntries }: ControllerStatus): boolean {
+  return !hasKeys || (engine === 'etcd' && lagEntries === null);
+}
 
 function problemOf(engine: StoreEngine, status: ControllerStatus): string | null {
   if (!status.isOnline) return 'it is not responding';
-  const isCopying = !status.hasKeys || (engine === 'etcd' && status.lagEntries === null);
-  return status.problem ?? (isCopying ? copyingProblem : null);
+  if (status.problem !== null) return status.problem;
+  if (status.isEtcdStarting) return 'its etcd member is starting';
+  return isCopying(engine, status) ? 'it is still copying the cluster state' : null;
 }
 
 function singleCopyWarning(count: number): string {
@@ -131,19 +129,18 @@ function standbyWarning(name: string, controllerCount: number): string {
 }
 
 /** Whether the controllers have their copies, etcd has started, and the number of voters is final. */
-export function isSettled({
-  engine,
-  controllers,
-  single_copy_files: singleCopies,
-}: Overview): boolean {
+export function isSettled(
+  engine: StoreEngine,
+  statuses: readonly ControllerStatus[],
+  { singleCopies }: FileStatus,
+): boolean {
   if (singleCopies !== 0) return false;
   // Do not wait for an offline etcd voter, because the remaining voters can complete the change.
-  const isCopying = controllers.some(
-    ({ problem, online, voter }) =>
-      problem === copyingProblem ||
-      problem === etcdStartingProblem ||
-      (!online && (!voter || engine === 'postgres')),
+  const isChanging = statuses.some((status) =>
+    status.isOnline
+      ? status.problem === null && (status.isEtcdStarting || isCopying(engine, status))
+      : !status.isVoter || engine === 'postgres',
   );
-  const voterCount = controllers.filter(({ voter }) => voter).length;
-  return !isCopying && (engine === 'postgres' || voterCount === voterCountFor(controllers.length));
+  const voterCount = statuses.filter(({ isVoter }) => isVoter).length;
+  return !isChanging && (engine === 'postgres' || voterCount === voterCountFor(statuses.length));
 }
