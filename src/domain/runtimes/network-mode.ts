@@ -30,7 +30,7 @@ export function hostNetworkRuleOf(text: string): HostNetworkRule {
   return hostNetworkRules.find((rule) => rule === text) ?? 'forbid';
 }
 
-export const hostNetworkNotPermitted =
+const hostNetworkNotPermitted =
   'the host network requires permission (muster users limit USER --host-network), unless the node sets worker.host_network = "everyone"';
 
 /**

@@ -1,9 +1,6 @@
 /** Types that explain a placement decision, and the error for a task that no node can ever run. */
 
-import {
-  hostNetworkCommand,
-  hostNetworkNotPermitted,
-} from '../../../domain/runtimes/network-mode.ts';
+import { hostNetworkCommand } from '../../../domain/runtimes/network-mode.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { suggestionFor } from '../../../lib/suggestions.ts';
 import { selectorFieldNames } from './selector.ts';
@@ -96,10 +93,11 @@ export function tooFewNodes(
   needed: number,
   available: number,
   excluded: readonly NodeVerdict[],
+  lacksPermissionOn: (node: string) => boolean,
 ): MusterError {
   const closed = excluded.flatMap(({ node, rules }) => {
     const failed = rules.filter(({ pass }) => !pass);
-    return failed.length === 1 && failed[0]?.rule === 'network' ? { node, ...failed[0] } : [];
+    return failed.length === 1 && failed[0]?.rule === 'network' ? node : [];
   });
   const details = [
     `--nodes ${needed} needs ${needed === 1 ? '1 node' : `${needed} nodes`}, and ${available} of the cluster’s ${available + excluded.length} could run the job`,
@@ -112,8 +110,8 @@ export function tooFewNodes(
         'lower --nodes or the requirements, add a node with muster nodes invite, or wait for one with --queue-if-unsatisfiable',
     });
   }
-  const needPermission = closed.filter(({ detail }) => detail.includes(hostNetworkNotPermitted));
-  const names = shortList(closed.map(({ node }) => node));
+  const needPermission = closed.filter(lacksPermissionOn);
+  const names = shortList(closed);
   return new MusterError('UNSATISFIABLE', 'a multi-node job needs the host network', {
     details,
     suggestion: hostNetworkSuggestion(names, available + needPermission.length >= needed),

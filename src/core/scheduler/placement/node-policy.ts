@@ -160,6 +160,18 @@ export function networkRefusal(
   return `${cause}, and ${refusal}`;
 }
 
+/** Whether the node refuses the task's network only because its owner lacks an admin's permission. */
+export function lacksHostNetworkPermission(
+  policy: NodePolicy,
+  levels: ReadonlySet<IsolationLevel> | readonly IsolationLevel[],
+  demand: PolicyDemand,
+): boolean {
+  return (
+    networkRefusal(policy, levels, demand) !== null &&
+    networkRefusal(policy, levels, { ...demand, hasHostNetwork: true }) === null
+  );
+}
+
 /** Returns what must change so that a task for which `chooseNetwork` returns `host` gets its own network. */
 function isolationRemedy(
   { isHost }: NetworkDemand,

@@ -1,13 +1,10 @@
 /** Finds the change that would let a task run, if every node fails a permanent rule. */
 import { missingShare } from '../../../domain/nodes/shares.ts';
-import {
-  hostNetworkCommand,
-  hostNetworkNotPermitted,
-} from '../../../domain/runtimes/network-mode.ts';
+import { hostNetworkCommand } from '../../../domain/runtimes/network-mode.ts';
 import { isPortableSystem } from '../../../lib/operating-system.ts';
 import type { Candidate } from './candidate.ts';
 import type { Demand } from './demand.ts';
-import { networkRefusal } from './node-policy.ts';
+import { lacksHostNetworkPermission } from './node-policy.ts';
 import { firstMissingShare, rules, unregisteredNodeRules } from './rules.ts';
 
 type Remedy = (node: Candidate, demand: Demand) => string;
@@ -38,7 +35,7 @@ export const remedies: Readonly<Record<string, Remedy>> = {
     `use a port above 1023, or ${network?.isHost ? 'remove --host-network' : `run \`sudo muster setup\` on ${name}`}`,
   network(node, demand) {
     if (!demand.network?.isHost) return setUp(node, demand);
-    return networkRefusal(node.policy, node.isolationLevels, demand) === hostNetworkNotPermitted
+    return lacksHostNetworkPermission(node.policy, node.isolationLevels, demand)
       ? `an admin can run: ${hostNetworkCommand()}`
       : 'run the work without the host network';
   },

@@ -63,6 +63,7 @@ import {
   impossibleTask,
   tooFewNodes,
 } from '../../scheduler/placement/explanation.ts';
+import { lacksHostNetworkPermission } from '../../scheduler/placement/node-policy.ts';
 import { explainExcluded } from '../../scheduler/placement/place.ts';
 import { type ClusterPolicy, PolicyRejection } from '../../scheduler/placement/task-policy.ts';
 import { trustNeedOf } from '../../scheduler/placement/trust.ts';
@@ -640,9 +641,16 @@ export class Queue implements NodeTracker {
     const workers = [...this.dispatcher.nodes()].filter(
       (it) => it.contact.expectsLink && !it.removed,
     );
-    const excluded = explainExcluded(workers, this.dispatcher.demandFor(spec, owner));
+    const demand = this.dispatcher.demandFor(spec, owner);
+    const excluded = explainExcluded(workers, demand);
     const available = workers.length - excluded.length;
-    if (available < needed) throw tooFewNodes(needed, available, excluded);
+    if (available >= needed) return;
+    const unpermitted = new Set(
+      workers
+        .filter((it) => lacksHostNetworkPermission(it.policy, it.isolationLevels, demand))
+        .map(({ name }) => name),
+    );
+    throw tooFewNodes(needed, available, excluded, (name) => unpermitted.has(name));
   }
 
   /** Throws RESOURCE_EXHAUSTED if the queue has no capacity for `count` tasks with this spec. */
