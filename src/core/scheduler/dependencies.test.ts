@@ -3,9 +3,9 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import {
-  isUnsatisfiedDependency,
   resolveDependencyNames,
   topologicalOrder,
+  wasBlockedByDependency,
 } from './dependencies.ts';
 import { newRecord, TestCluster } from './testing/cluster.ts';
 
@@ -89,9 +89,7 @@ test('a failed dependency cancels a chain of dependents of any length', () => {
     /dependency .*:ok is not satisfied: .* ended as cancelled/,
   );
   assert.equal(cluster.state('rescue'), 'queued');
-});
-
-test('a stored cancellation by a dependency keeps its meaning', () => {
-  assert.ok(isUnsatisfiedDependency('dependency a:ok is not satisfied: a ended as failed'));
-  assert.ok(!isUnsatisfiedDependency('cancelled by user:ann'));
+  const wasBlocked = (id: string) =>
+    wasBlockedByDependency(cluster.stored.get(id) ?? assert.fail());
+  assert.deepEqual([first, 't0', last].map(wasBlocked), [false, true, true]);
 });

@@ -2,6 +2,7 @@
  * Task dependencies (`after`): resolves names to ids, rejects cycles and releases waiting tasks.
  */
 
+import type { TaskRecord } from '../../domain/tasks/records.ts';
 import type { DependencyCondition, TaskSpec } from '../../domain/tasks/spec.ts';
 import { isTerminal, type TaskState } from '../../domain/tasks/states.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -14,12 +15,13 @@ function isSatisfied(required: DependencyCondition, state: TaskState): boolean {
   return required === 'ok' ? state === 'completed' : state === 'failed' || state === 'timeout';
 }
 
-/** Part of the stored format: a task without an attempt has no field for a code. */
-const unsatisfiedPrefix = 'dependency ';
-
-/** Whether `Dependents` gave this reason for a cancellation. */
-export function isUnsatisfiedDependency(reason: string | null): boolean {
-  return reason?.startsWith(unsatisfiedPrefix) ?? false;
+/** Whether `Dependents` cancelled the task. A requested cancellation has a `cancelReason`. */
+export function wasBlockedByDependency({
+  state,
+  attempt,
+  cancelReason,
+}: Pick<TaskRecord, 'state' | 'attempt' | 'cancelReason'>): boolean {
+  return state === 'cancelled' && attempt === 0 && cancelReason === null;
 }
 
 /** Returns the work that depends on `id` directly or indirectly, each after its own dependencies. */
@@ -80,7 +82,7 @@ export class Dependents {
         if (!isSatisfied(required, state))
           yield [
             task,
-            `${unsatisfiedPrefix}${name}:${required} is not satisfied: ${name} ended as ${state}`,
+            `dependency ${name}:${required} is not satisfied: ${name} ended as ${state}`,
           ];
         else if (pendingDependencies.size === 0) yield [task, null];
       }

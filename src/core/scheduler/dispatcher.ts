@@ -670,8 +670,8 @@ export class Dispatcher {
 
   #cancelOne(at: Moment, task: ActiveTask, reason: string, signal: Signal): void {
     const { record } = task;
-    if (!task.isPlaced && !isHeld(record)) return this.#tasks.cancelled(at, task, reason);
     record.cancelReason ??= reason;
+    if (!task.isPlaced && !isHeld(record)) return this.#tasks.cancelled(at, task, reason);
     this.#outbox.changedSilently(task);
     if (!task.isPlaced) return;
     const node = record.nodeId === null ? undefined : this.#nodes.get(record.nodeId);

@@ -35,10 +35,7 @@ export interface TaskRecord extends Owned {
   state: TaskState;
   /** Human-readable reason for the current state. */
   reason: string | null;
-  /**
-   * Human-readable reason for a requested cancellation, set while the attempt is still being
-   * stopped.
-   */
+  /** Human-readable reason for a requested cancellation. The attempt may still be stopping. */
   cancelReason: string | null;
   /**
    * Number of the current or last attempt, or 0 before the first. Reports from nodes include this

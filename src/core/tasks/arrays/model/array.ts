@@ -75,6 +75,8 @@ export interface ArrayProgress {
   readonly isOpen: boolean;
   /** Why a dependency can never be satisfied, or null if the array is not blocked. */
   readonly blockedBecause: string | null;
+  /** `blockedBecause` is instead the reason for which a caller cancelled the waiting element. */
+  readonly isBlockedOnRequest?: boolean;
   /** Time of the submission or latest retry, and the value of `ended` at that time. */
   readonly since: { readonly at: number; readonly ended: number };
   readonly endedAt: number | null;
@@ -201,7 +203,7 @@ export function valuesOf(array: ArrayRecord, index: number): readonly string[] {
 }
 
 type EndedElement = Pick<TaskRecord, 'state' | 'attempt' | 'reason'> &
-  Partial<Pick<TaskRecord, 'nodeId' | 'outcome' | 'assignedAt'>>;
+  Partial<Pick<TaskRecord, 'nodeId' | 'outcome' | 'assignedAt' | 'cancelReason'>>;
 
 /**
  * Accumulates the changes to one array during one scheduler tick. The caller stores `progress` and
@@ -360,16 +362,17 @@ export class ArrayTurn {
    */
   end(
     index: number,
-    { state, attempt, reason, nodeId, outcome, assignedAt }: EndedElement,
+    { state, attempt, reason, cancelReason, nodeId, outcome, assignedAt }: EndedElement,
   ): number {
     const position = positionOfIndex(this.#array, index);
     const { done, failed, cancelled, ended } = this.progress;
     const isFirst =
       awaitsDependencies(this.#array, this.progress) && !isSkipped(this.#array, index);
+    const blocked = { blockedBecause: reason, isBlockedOnRequest: Boolean(cancelReason) };
     const counted = {
       ...this.progress,
       ended: ended + 1,
-      ...(isFirst && (attempt > 0 ? { isOpen: true } : { blockedBecause: reason })),
+      ...(isFirst && (attempt > 0 ? { isOpen: true } : blocked)),
     };
     if (state === 'completed') {
       const outputBytes = (outcome?.outputs ?? []).reduce(

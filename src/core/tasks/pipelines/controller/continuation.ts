@@ -11,7 +11,7 @@ import { commitWith } from '../../../../platform/store/controller/collection.ts'
 import { scanTasks } from '../../../../platform/store/controller/scan-tasks.ts';
 import {
   dependentsOf,
-  isUnsatisfiedDependency,
+  wasBlockedByDependency,
   withDependencyIds,
 } from '../../../scheduler/dependencies.ts';
 import type { Admission } from '../../admission/admission.ts';
@@ -25,7 +25,7 @@ const batchMsMax = 60_000;
 export type FailedStep = Pick<TaskRecord, 'id' | 'owner' | 'createdAt'>;
 
 /** Its spec has only `after`, because an owner can have very many cancelled tasks. */
-type CancelledStep = Pick<TaskRecord, 'id' | 'reason' | 'group' | 'spec'>;
+type CancelledStep = Pick<TaskRecord, 'id' | 'spec'> & { readonly wasBlocked: boolean };
 
 interface ContinuationDeps {
   readonly access: Authoriser;
@@ -62,19 +62,24 @@ export async function continuePipeline(
     { limit: taskLimits.finishedTasksMax, order: 'oldest' },
   );
   const steps: CancelledStep[] = [];
-  for await (const { id, reason, group, spec } of cancelled)
-    if (spec.after) steps.push({ id, reason, group, spec: { command: [], after: spec.after } });
-  const isBlocked = (array: ArrayRecord) =>
-    array.cancelReason === null && isUnsatisfiedDependency(arrays.progressOf(array).blockedBecause);
+  for await (const task of cancelled) {
+    const { after } = task.spec;
+    const wasBlocked = !task.group && wasBlockedByDependency(task);
+    if (after) steps.push({ id: task.id, wasBlocked, spec: { command: [], after } });
+  }
+  const isBlocked = (array: ArrayRecord) => {
+    const { blockedBecause, isBlockedOnRequest } = arrays.progressOf(array);
+    return array.cancelReason === null && blockedBecause !== null && !isBlockedOnRequest;
+  };
   const blocked = [
-    ...steps.filter(({ reason, group }) => !group && isUnsatisfiedDependency(reason)),
+    ...steps.filter(({ wasBlocked }) => wasBlocked),
     ...arrays.all.filter((array) => array.owner === owner && isBlocked(array)),
   ];
   const earlier = await failedRetryOf(deps, failed.id, steps);
   const ids = new Map([[failed.id, retryId]]);
   for (const step of dependentsOf(failed.id, blocked)) {
     if (!Object.keys(step.spec.after ?? {}).some((id) => ids.has(id))) continue;
-    const work = 'reason' in step ? await queue.task(step.id) : step;
+    const work = 'wasBlocked' in step ? await queue.task(step.id) : step;
     if (work === undefined) continue;
     try {
       access.require(caller, 'task.manage', work);
