@@ -12,7 +12,7 @@ export async function loadBackupChoices(signal: AbortSignal) {
     request('GET /session', {}, { signal }),
     request('GET /nodes', {}, { signal }),
     request('GET /secrets', {}, { signal }),
-    request('GET /volume-backups', {}, { signal }),
+    request('GET /application-backups', {}, { signal }),
     request('GET /projects', {}, { signal }),
     request('GET /services', {}, { signal }),
     request('GET /volumes', {}, { signal }),
@@ -71,9 +71,9 @@ export class TypedSecrets {
 
 /** Deletes the settings that a failed first backup has left, if any. */
 export async function withdrawBackup(id: string, to: string): Promise<void> {
-  const all = await request('GET /volume-backups', {});
+  const all = await request('GET /application-backups', {});
   if (!all.some((it) => it.name === id && it.succeeded_at === null)) return;
-  await request('DELETE /volumes/:id/backup', { id, to }).catch((error: unknown) => {
+  await request('DELETE /applications/:id/backup-settings', { id, to }).catch((error: unknown) => {
     if (toApiError(error).code !== 'NOT_FOUND') throw error;
   });
 }

@@ -35,7 +35,7 @@ export function useClusterHealth(isOnOverview: boolean): void {
   const arrays =
     useEndpoint('GET /arrays', { page_size: arraysMax }, pollMs).data.value?.items ?? [];
   const joinRequests = useEndpoint('GET /nodes/requests', {}, pollMs).data.value ?? [];
-  const backups = useEndpoint('GET /volume-backups', {}, backupsPollMs).data.value ?? [];
+  const backups = useEndpoint('GET /application-backups', {}, backupsPollMs).data.value ?? [];
   const store = status.value?.store;
   useEffect(() => {
     if (data === null || alerts === null || services === undefined) return;

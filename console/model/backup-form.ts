@@ -6,8 +6,8 @@ import type { InputOf, OutputOf } from '../../src/client/client.ts';
 import { parseDuration } from '../../src/lib/duration.ts';
 import { pick } from '../../src/lib/pick.ts';
 
-export type BackupSettings = OutputOf<'GET /volumes/:id/backup'>[number];
-export type RestoreInput = InputOf<'POST /volumes/:id/restore'>;
+export type BackupSettings = OutputOf<'GET /applications/:id/backup-settings'>[number];
+export type RestoreInput = InputOf<'POST /applications/:id/restore'>;
 
 /** Splits the text of a field at commas. */
 export const itemsOf = (text: string): string[] =>

@@ -2,7 +2,7 @@
 import { isDeployment } from '../../src/apps/volumes/model/progress.ts';
 import type { OutputOf, ServiceView } from '../../src/client/client.ts';
 
-type Operation = OutputOf<'GET /volume-operations/:id'>;
+type Operation = OutputOf<'GET /data-operations/:id'>;
 
 /** An undo loses all later writes, so an older one is only offered in the list of operations. */
 const undoBannerMs = 24 * 3_600_000;

@@ -48,7 +48,7 @@ export interface ClusterFacts {
   readonly gpus: readonly ListedGpuView[];
   /** Newest first. */
   readonly arrays: readonly JobArrayView[];
-  readonly backups: OutputOf<'GET /volume-backups'>;
+  readonly backups: OutputOf<'GET /application-backups'>;
   readonly joinRequests: OutputOf<'GET /nodes/requests'>;
 }
 

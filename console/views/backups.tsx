@@ -31,13 +31,13 @@ export function Backups() {
 
 /** The state of the automatic backups, and the recovery key. */
 function ClusterBackups() {
-  const { data, error, refresh } = useEndpoint('GET /backups');
+  const { data, error, refresh } = useEndpoint('GET /controller-backups');
   const key = useSignal<string | null>(null);
   const action = useAction();
   const backups = data.value;
   if (backups === null) return <LoadingOrError error={error.value} />;
   const { state, summary, newest, problem } = backups;
-  const backUp = () => action.run(() => request('POST /backups', {}).then(refresh));
+  const backUp = () => action.run(() => request('POST /controller-backups', {}).then(refresh));
   const showKey = () =>
     action.run(async () => {
       key.value = (await request('POST /recovery-key', {})).recovery_key;

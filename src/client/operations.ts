@@ -1,5 +1,5 @@
 /** Waits for an operation that the controller runs. The CLI and the console share it. */
-import type { VolumeOperationView } from '../apps/volumes/api.ts';
+import type { DataOperationView } from '../apps/volumes/api.ts';
 import { MusterError } from '../lib/errors.ts';
 import type { MusterClient } from './muster-client.ts';
 
@@ -20,11 +20,11 @@ const isTransient = (error: unknown) =>
 export async function waitForOperation(
   client: Pick<MusterClient, 'request'>,
   id: string,
-  onProgress?: (operation: VolumeOperationView | null) => unknown,
-): Promise<VolumeOperationView> {
+  onProgress?: (operation: DataOperationView | null) => unknown,
+): Promise<DataOperationView> {
   for (let reachedMs = performance.now(); ; ) {
     try {
-      const operation = await client.request('GET /volume-operations/:id/wait', {
+      const operation = await client.request('GET /data-operations/:id/wait', {
         id,
         timeout_ms: progressMs,
       });
@@ -49,7 +49,7 @@ export async function waitForOperation(
 
 /** Throws CONFLICT if the operation has failed or was cancelled. */
 export function requireSuccess(
-  { kind, name, state, error }: VolumeOperationView,
+  { kind, name, state, error }: DataOperationView,
   suggestion?: string,
 ): void {
   if (error === null) return;

@@ -345,15 +345,15 @@ test('a listed repository selects its own secrets, and large data gets a choice'
   };
   const respond = (url: string, data: object, times = 100) =>
     page.route(url, (route) => route.fulfill({ json: { status: 'success', data } }), { times });
-  await respond('**/volume-backups', [far, saved]);
+  await respond('**/application-backups', [far, saved]);
   await button('Add a destination…').click();
   await dialog.getByLabel(/^Destination/).selectOption(far.to);
   assert.equal(await dialog.getByLabel(/^Password/).inputValue(), 'FAR');
   assert.equal(await dialog.getByLabel(/^Login/).inputValue(), 'FAR_LOGIN');
   await button('Cancel').click();
 
-  await respond('**/volumes/shop/backup', failed, 1);
-  await respond('**/volume-operations/x', failed);
+  await respond('**/applications/shop/backup', failed, 1);
+  await respond('**/data-operations/x', failed);
   await button('Back up now').click();
   const repeated = page.waitForRequest((it) => it.postData()?.includes('live') ?? false);
   await button('Copy live').click();
@@ -369,7 +369,7 @@ test('a loss can be accepted, and the question of a restore has no default', asy
   const sizes = [{ source: 'shop_data', bytes: 1 << 30, excluded: [], shrunkBytes: 0 }];
   const error = lossText({ sizes }, 'shop', saved.to, []);
   const data = [{ ...saved, state: 'degraded', error, has_loss: true }];
-  await page.route('**/volume-backups', (route) =>
+  await page.route('**/application-backups', (route) =>
     route.fulfill({ json: { status: 'success', data } }),
   );
   await page.reload();

@@ -151,7 +151,7 @@ test('the promotion of a copy states what is lost', async () => {
     age_ms: 120_000,
     error: null,
   };
-  await page.route('**/volume-replications', (route) =>
+  await page.route('**/replications', (route) =>
     route.fulfill({ json: { status: 'success', data: [replication] } }),
   );
   await page.goto(`${muster.origin}/volumes`);

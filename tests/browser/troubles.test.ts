@@ -83,7 +83,7 @@ test('a sentence with a command stays in one piece in a table on a phone', async
   await showPath(page, '/overview');
   await tileOf('vault-1').getByText('notes').waitFor();
   await storageNode(demo.cluster, 'vault-2');
-  await demo.post('/volumes/notes/replication', { to: 'vault-2' });
+  await demo.post('/applications/notes/replication', { to: 'vault-2' });
   await page.setViewportSize({ width: 390, height: 900 });
   await showPath(page, '/volumes');
   await page.locator('td[data-title="Failover"] code').first().waitFor();

@@ -119,7 +119,7 @@ describe('a cluster that the baseline has created', () => {
       await signExecutable(path, { platform: 'linux-x64', version: await versionOf(path) }, key);
     await createCluster(baseline);
     await nas.run(`cp "$(ls ${pi.home}/backups/*.age | tail -n 1)" automatic.tar.gz.age`);
-    listed = await listedValues(nas);
+    listed = await listedValues(nas, { isBaseline: true });
   });
   after(async () => {
     await stopMachines();

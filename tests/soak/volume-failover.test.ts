@@ -104,7 +104,9 @@ describe('automatic failover', () => {
         const isInStep = watch(source, text);
         const isReceiving = watch(standby, '\0receive\0rest\0');
         await until(`${step} has begun`, async () => {
-          await (await third.client()).request('POST /volumes/:id/replication', { id: 'shop' });
+          await (await third.client()).request('POST /applications/:id/replication', {
+            id: 'shop',
+          });
           for (let polls = 0; polls < 1000; polls++, await delay(2)) if (isInStep()) return true;
           return false;
         });

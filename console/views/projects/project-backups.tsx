@@ -15,7 +15,7 @@ import { BackupState, BackupTable } from '../volumes/volume-backups.tsx';
 
 interface Props {
   readonly project: ProjectView;
-  readonly backups: OutputOf<'GET /volume-backups'>;
+  readonly backups: OutputOf<'GET /application-backups'>;
 }
 
 export function ProjectBackups({

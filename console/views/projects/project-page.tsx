@@ -83,7 +83,7 @@ export function ProjectPage({ name }: { readonly name: string }) {
 
 function Content({ project }: ProjectProps) {
   const { name, node, services } = project;
-  const { data, error, refresh } = useEndpoint('GET /volume-backups');
+  const { data, error, refresh } = useEndpoint('GET /application-backups');
   const backups = data.value?.filter((it) => it.name === name);
   const tab = query.value.get('tab') ?? 'log';
   const member = services.find(({ key }) => key === query.value.get('service'));

@@ -40,7 +40,7 @@ export function BackUpNow({
 }: Pick<Props, 'onClose'> & { readonly backup: Backup }) {
   return (
     <Dialog title={`Back up ${id} to ${sanitise(to)}`} isWide onClose={onClose}>
-      <Loaded load={() => request('POST /volumes/:id/backup', { id, to })} onCancel={onClose}>
+      <Loaded load={() => request('POST /applications/:id/backup', { id, to })} onCancel={onClose}>
         {(started) => <OperationProgress started={started} onClose={onClose} />}
       </Loaded>
     </Dialog>
@@ -56,10 +56,12 @@ export function BackupDialog({ name, to, onClose }: Props & { readonly to?: stri
     const own = choices.backups.filter((it) => it.name === id);
     const origin = to ?? (own.find((it) => it.succeeded_at !== null) ?? own[0])?.to;
     const all = origin
-      ? await request('GET /volumes/:id/backup', { id }, { signal }).catch((error: unknown) => {
-          if (to || toApiError(error).code !== 'PERMISSION_DENIED') throw error;
-          return [];
-        })
+      ? await request('GET /applications/:id/backup-settings', { id }, { signal }).catch(
+          (error: unknown) => {
+            if (to || toApiError(error).code !== 'PERMISSION_DENIED') throw error;
+            return [];
+          },
+        )
       : [];
     return { id, choices, origin, saved: all.find((it) => it.to === origin) };
   };
@@ -133,7 +135,7 @@ function Settings({
     if (added.value !== null) await withdrawBackup(id, added.value);
     const started = await loss.send((consent) =>
       send((options) =>
-        request('POST /volumes/:id/backup', { ...settings, ...options, ...consent }),
+        request('POST /applications/:id/backup', { ...settings, ...options, ...consent }),
       ),
     );
     if (isNew) added.value = to;

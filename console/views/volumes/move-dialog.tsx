@@ -28,7 +28,7 @@ function Move({ name: id, choices, onClose }: Props & { readonly choices: Backup
   const hasBackup = (node: string) =>
     choices.backups.some(({ name, to }) => name === id && to.split(':')[0] === node);
   const node = useSignal(others.find((it) => !hasBackup(it)) ?? others[0] ?? '');
-  const start = () => request('POST /volumes/:id/move', { id, node: node.value, stop: true });
+  const start = () => request('POST /applications/:id/move', { id, node: node.value, stop: true });
   return (
     <OperationForm action="Move" isLocked={others.length === 0} start={start} onClose={onClose}>
       {others.length === 0 ? (

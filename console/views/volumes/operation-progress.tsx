@@ -14,7 +14,7 @@ import { Message } from '../../components/message.tsx';
 import { State, Verdict } from '../../components/state.tsx';
 import { escapeInvisible } from '../../model/format.ts';
 
-export type Operation = OutputOf<'GET /volume-operations/:id'>;
+export type Operation = OutputOf<'GET /data-operations/:id'>;
 
 const progressMs = 1000;
 
@@ -86,7 +86,7 @@ export function OperationProgress({
 }) {
   const current = useSignal(started);
   const { id } = current.value;
-  const { data, error } = useEndpoint('GET /volume-operations/:id', { id }, progressMs);
+  const { data, error } = useEndpoint('GET /data-operations/:id', { id }, progressMs);
   const operation = data.value?.id === id ? data.value : current.value;
   useEffect(() => {
     if (operation.error !== null) onFailed?.();
@@ -150,10 +150,10 @@ function LargeDataChoice({
   if (oversized === undefined) return null;
   const { to, data } = oversized;
   const choose = async (choice: 'stop' | 'live') => {
-    const saved = await request('GET /volumes/:id/backup', { id });
+    const saved = await request('GET /applications/:id/backup-settings', { id });
     const live = [...(saved.find((it) => it.to === to)?.live ?? []), ...data];
     const change = choice === 'live' ? { live } : { stop: true };
-    onStarted(await request('POST /volumes/:id/backup', { id, to, ...change }));
+    onStarted(await request('POST /applications/:id/backup', { id, to, ...change }));
   };
   return (
     <div class="notice">
@@ -199,7 +199,7 @@ export function CancelButton({
 }) {
   const { isBusy, error, run } = useAction();
   if (state !== 'running' || is_committed) return null;
-  const cancel = async () => void (await request('POST /volume-operations/:id/cancel', { id }));
+  const cancel = async () => void (await request('POST /data-operations/:id/cancel', { id }));
   return (
     <>
       <button type="button" disabled={isBusy} onClick={() => void run(cancel)}>

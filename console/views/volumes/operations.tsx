@@ -16,7 +16,7 @@ const recentMax = 10;
 
 /** The operations of one application or of all, oldest first. The dialog outlives its button. */
 function useOperations(name?: string) {
-  const { data } = useEndpoint('GET /volume-operations');
+  const { data } = useEndpoint('GET /data-operations');
   const all = (data.value ?? []).filter(
     (it) => name === undefined || it.name === name || it.services.includes(name),
   );

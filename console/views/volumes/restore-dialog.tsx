@@ -28,7 +28,7 @@ interface Closable {
 /** A repository, as the fields of a request, and its snapshots. */
 interface Source {
   readonly repository: Partial<RestoreInput>;
-  readonly snapshots: OutputOf<'POST /volume-snapshots'>;
+  readonly snapshots: OutputOf<'POST /backup-repositories/snapshots'>;
   /** Whether data that an earlier restore has set aside is still on the node of the present data. */
   readonly mayUndo?: boolean;
 }
@@ -85,7 +85,7 @@ async function savedSource(
   signal: AbortSignal,
 ): Promise<Source> {
   const [snapshots, volumes] = await Promise.all([
-    request('POST /volume-snapshots', { id, from }, { signal }),
+    request('POST /backup-repositories/snapshots', { id, from }, { signal }),
     request('GET /volumes', {}, { signal }),
   ]);
   return {
@@ -108,7 +108,7 @@ function SelectRepository({
   const list = () =>
     send(async (options) => {
       const repository = { from, ...options };
-      const snapshots = await request('POST /volume-snapshots', {
+      const snapshots = await request('POST /backup-repositories/snapshots', {
         ...repository,
         ...(id && { id }),
       });
@@ -241,7 +241,7 @@ function Restore({
       ...chosen,
     };
     try {
-      planned.value = { input, plan: await request('POST /volumes/:id/restore/plan', input) };
+      planned.value = { input, plan: await request('POST /applications/:id/restore/plan', input) };
       question.value = null;
     } catch (thrown) {
       const { message, approvals, choices } = toApiError(thrown);

@@ -14,7 +14,7 @@ import type { RestoreInput } from '../../model/backup-form.ts';
 import { dateAndTime, escapeInvisible, sanitise, size } from '../../model/format.ts';
 import type { Operation } from './operation-progress.tsx';
 
-export type RestorePlan = OutputOf<'POST /volumes/:id/restore/plan'>;
+export type RestorePlan = OutputOf<'POST /applications/:id/restore/plan'>;
 
 /** Only a restore that deletes files requires the user to type its name. */
 export function ConfirmPlan({
@@ -32,7 +32,7 @@ export function ConfirmPlan({
   const lost = overwrittenBy(plan);
   const isInPlace = lost.length > 0;
   const start = async () =>
-    onStarted(await request('POST /volumes/:id/restore', { ...input, in_place: lost }));
+    onStarted(await request('POST /applications/:id/restore', { ...input, in_place: lost }));
   return (
     <Form
       action={isInPlace ? 'Restore in place' : 'Restore'}

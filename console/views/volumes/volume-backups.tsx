@@ -48,7 +48,7 @@ const withNote = (text: JSX.Element | string, note: string | false) => (
   </div>
 );
 
-type Row = OutputOf<'GET /volume-backups'>[number];
+type Row = OutputOf<'GET /application-backups'>[number];
 
 function AcceptLoss({ backup, onClose }: { readonly backup: Row; readonly onClose: () => void }) {
   // The row is refreshed while the dialog is open.
@@ -58,7 +58,9 @@ function AcceptLoss({ backup, onClose }: { readonly backup: Row; readonly onClos
       title={`Accept the loss in the backup of ${id}?`}
       action="Accept and back up"
       onClose={onClose}
-      onConfirm={() => request('POST /volumes/:id/backup', { id, to, accept_loss: true, loss_id })}
+      onConfirm={() =>
+        request('POST /applications/:id/backup', { id, to, accept_loss: true, loss_id })
+      }
     >
       <p>
         <Message text={error ?? ''} />
@@ -77,7 +79,7 @@ export function BackupTable({
   onChanged,
   children,
 }: {
-  readonly backups: OutputOf<'GET /volume-backups'>;
+  readonly backups: OutputOf<'GET /application-backups'>;
   readonly onChanged: () => void;
   readonly children: JSX.Element;
 }) {
@@ -145,7 +147,10 @@ export function BackupTable({
               action="Turn off"
               onClosed={onChanged}
               onConfirm={() =>
-                request('DELETE /volumes/:id/backup', { id: backup.name, to: backup.to })
+                request('DELETE /applications/:id/backup-settings', {
+                  id: backup.name,
+                  to: backup.to,
+                })
               }
             >
               <p>The existing backups are kept, and “Restore from a repository” finds them.</p>
@@ -165,10 +170,10 @@ export function BackupTable({
 
 /** Loaded on request, because the nodes measure their repositories. */
 function NodeRepositories({ onClose }: { readonly onClose: () => void }) {
-  const load = (signal: AbortSignal) => request('GET /volume-repositories', {}, { signal });
+  const load = (signal: AbortSignal) => request('GET /backup-repositories', {}, { signal });
   const { data, error, refresh } = useLive('repositories', load, repositoriesRefreshMs);
   const remove = (id: string) =>
-    request('DELETE /volume-repositories/:id', { id, confirm_losses: true }).then(refresh);
+    request('DELETE /backup-repositories/:id', { id, confirm_losses: true }).then(refresh);
   return (
     <Dialog title="Repositories on nodes" onClose={onClose}>
       {data.value === null ? (
@@ -204,7 +209,7 @@ function NodeRepositories({ onClose }: { readonly onClose: () => void }) {
 }
 
 export function ApplicationBackups() {
-  const { data, error, refresh } = useEndpoint('GET /volume-backups');
+  const { data, error, refresh } = useEndpoint('GET /application-backups');
   if (data.value === null) return <LoadingOrError error={error.value} />;
   return (
     <>

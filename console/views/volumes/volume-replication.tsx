@@ -29,7 +29,7 @@ interface DialogProps {
 }
 
 export function Replications() {
-  const { data, refresh } = useEndpoint('GET /volume-replications');
+  const { data, refresh } = useEndpoint('GET /replications');
   const dialogsOf = ({ state, losses }: Replication) =>
     [
       ...(state === 'held' ? [['Accept source…', AcceptSource] as const] : []),
@@ -107,7 +107,7 @@ function Replicate({ replication, onClose }: Partial<DialogProps> & Pick<DialogP
     `${(replication?.max_pause_ms ?? serviceLimits.copyPauseMsDefault) / 1000}s`,
   );
   const send = async () =>
-    await request('POST /volumes/:id/replication', {
+    await request('POST /applications/:id/replication', {
       id: name.value,
       to: to.value,
       every_ms: parseDuration(every.value),
@@ -158,7 +158,7 @@ function Promote({ replication: current, onClose }: DialogProps) {
   const skipsFinalCopy = useSignal(false);
   const usesLastCopy = skipsFinalCopy.value || !isOnline;
   const send = () =>
-    request('POST /volumes/:id/promote', { id, last_copy: usesLastCopy, to: to ?? undefined });
+    request('POST /applications/:id/promote', { id, last_copy: usesLastCopy, to: to ?? undefined });
   return (
     <Confirm
       title={`Promote the copy of ${id}?`}
@@ -182,7 +182,7 @@ function Promote({ replication: current, onClose }: DialogProps) {
 }
 
 function TurnOff({ replication: { name: id }, onClose }: DialogProps) {
-  const send = () => request('DELETE /volumes/:id/replication', { id });
+  const send = () => request('DELETE /applications/:id/replication', { id });
   return (
     <Confirm title={`Stop replicating ${id}?`} action="Turn off" onClose={onClose} onConfirm={send}>
       <p>The copy is deleted. Services with automatic failover restart once.</p>
@@ -191,7 +191,7 @@ function TurnOff({ replication: { name: id }, onClose }: DialogProps) {
 }
 
 function AcceptSource({ replication: { name: id }, onClose }: DialogProps) {
-  const send = () => request('POST /volumes/:id/replication', { id, accept_source: true });
+  const send = () => request('POST /applications/:id/replication', { id, accept_source: true });
   return (
     <Confirm
       title={`Keep the current files of ${id}?`}
@@ -208,7 +208,7 @@ function AcceptSource({ replication: { name: id }, onClose }: DialogProps) {
 }
 
 function Acknowledge({ replication: { name: id, losses }, onClose }: DialogProps) {
-  const send = () => request('POST /volumes/:id/acknowledge', { id });
+  const send = () => request('POST /applications/:id/replication/acknowledge', { id });
   return (
     <Confirm
       title={`End the alert for ${id}?`}

@@ -13,15 +13,15 @@ import {
   asynchronousNote,
   BackupSummary,
   copyOptions,
+  DataOperation,
   LiveParts,
   partsField,
   StopServices,
   textField,
-  VolumeOperation,
 } from '../volumes/api.ts';
 import { type Retention, retentionOf } from './model/retention.ts';
 
-const Snapshot = namedObject('VolumeSnapshot', {
+const Snapshot = namedObject('Snapshot', {
   id: Type.String(),
   name: Type.String({ description: 'the project, service or volume' }),
   created_at: Time,
@@ -61,7 +61,7 @@ function auditDetails(address: string | undefined, options: RepositoryOptions): 
   return [...secrets, address?.replace(/\/\/.*@/, '//')].filter(Boolean).join(' ');
 }
 
-const Backup = namedObject('VolumeBackup', {
+const Backup = namedObject('ApplicationBackup', {
   ...BackupSummary.properties,
   owner: Type.String(),
   kind: Type.Enum(['project', 'service', 'volume']),
@@ -87,7 +87,7 @@ const Backup = namedObject('VolumeBackup', {
 });
 export type DataBackupView = Wire<typeof Backup>;
 
-const NodeRepository = namedObject('VolumeRepository', {
+const NodeRepository = namedObject('BackupRepository', {
   id: Type.String({ description: '`NAME@NODE`' }),
   size_bytes: Type.Integer(),
   is_used: Type.Boolean({ description: 'whether backup settings refer to it' }),
@@ -218,12 +218,12 @@ export type RestoreRequest = Wire<typeof RestoreRequest>;
 
 export const applicationBackups = defineEndpoints('services', {
   backUp: endpoint({
-    route: 'POST /volumes/:id/backup',
+    route: 'POST /applications/:id/backup',
     summary: 'Back up a project, service or volume, and save its backup settings',
     description: `Each repository has its own settings, and omitted ones keep their values. Without \`to\`, uses the repositories that have a schedule, or else all. A server requires permission for the host network. ${asynchronousNote}`,
     role: 'owner',
     input: BackupRequest.properties,
-    output: refTo(VolumeOperation),
+    output: refTo(DataOperation),
     audit: (request) => ({
       action: 'volume.backup',
       subject: request.id,
@@ -231,20 +231,20 @@ export const applicationBackups = defineEndpoints('services', {
     }),
   }),
   backups: endpoint({
-    route: 'GET /volume-backups',
+    route: 'GET /application-backups',
     summary: 'List the projects, services and volumes that are backed up, once for each repository',
     role: 'viewer',
     output: Type.Array(refTo(Backup)),
   }),
   backupSettings: endpoint({
-    route: 'GET /volumes/:id/backup',
+    route: 'GET /applications/:id/backup-settings',
     summary: 'Show the backup settings of a project, service or volume',
     role: 'owner',
     input: { id: ApplicationField },
     output: Type.Array(BackupSettings),
   }),
   configureBackup: endpoint({
-    route: 'POST /volumes/:id/backup-settings',
+    route: 'POST /applications/:id/backup-settings',
     summary: 'Replace the backup settings for one repository, without starting a backup',
     role: 'owner',
     input: { id: ApplicationField, ...BackupSettings.properties, confirm_losses: ConfirmLosses },
@@ -256,7 +256,7 @@ export const applicationBackups = defineEndpoints('services', {
     }),
   }),
   forgetBackup: endpoint({
-    route: 'DELETE /volumes/:id/backup',
+    route: 'DELETE /applications/:id/backup-settings',
     summary: 'Delete the backup settings of a project, service or volume',
     description: 'Without `to`, for all repositories. Their snapshots are kept.',
     role: 'owner',
@@ -265,7 +265,7 @@ export const applicationBackups = defineEndpoints('services', {
     audit: ({ id }) => ({ action: 'volume.backup.off', subject: id }),
   }),
   snapshots: endpoint({
-    route: 'GET /volumes/:id/snapshots',
+    route: 'GET /applications/:id/snapshots',
     summary: 'List the snapshots of a project, service or volume, oldest first',
     description: 'Reads the repository of its last backup.',
     role: 'owner',
@@ -273,7 +273,7 @@ export const applicationBackups = defineEndpoints('services', {
     output: Type.Array(refTo(Snapshot)),
   }),
   snapshotsIn: endpoint({
-    route: 'POST /volume-snapshots',
+    route: 'POST /backup-repositories/snapshots',
     summary: 'List the snapshots in a repository, oldest first',
     description:
       'Sends the named secrets to that repository. Without `id`, lists all projects, services and volumes.',
@@ -287,15 +287,15 @@ export const applicationBackups = defineEndpoints('services', {
     }),
   }),
   repositories: endpoint({
-    route: 'GET /volume-repositories',
+    route: 'GET /backup-repositories',
     summary: 'List the repositories in the data directories of the online nodes',
     description: 'Only admins see those of other accounts.',
     role: 'submitter',
     output: Type.Array(refTo(NodeRepository)),
   }),
   removeRepository: endpoint({
-    route: 'DELETE /volume-repositories/:id',
-    summary: 'Delete such a repository with all its snapshots',
+    route: 'DELETE /backup-repositories/:id',
+    summary: 'Delete a repository in a node’s data directory, with all its snapshots',
     description: 'Fails while backup settings refer to it.',
     role: 'owner',
     input: { id: textField('`NAME@NODE`', 512), confirm_losses: ConfirmLosses },
@@ -303,7 +303,7 @@ export const applicationBackups = defineEndpoints('services', {
     audit: ({ id }) => ({ action: 'volume.repository.remove', subject: id }),
   }),
   planRestore: endpoint({
-    route: 'POST /volumes/:id/restore/plan',
+    route: 'POST /applications/:id/restore/plan',
     summary: 'Show what a restore would replace, and the space that it needs',
     description:
       'Changes no data or service, but creates a missing owner, approved grants and missing secrets.',
@@ -317,12 +317,12 @@ export const applicationBackups = defineEndpoints('services', {
     }),
   }),
   restore: endpoint({
-    route: 'POST /volumes/:id/restore',
+    route: 'POST /applications/:id/restore',
     summary: 'Restore a project, service or volume from a snapshot',
     description: `Stops the services, and sets the present data aside. Fails with the reason \`needs_choice\` if the snapshot or a path outside the project is in doubt. The backup needs the same approvals as a deployment. ${asynchronousNote}`,
     role: 'owner',
     input: RestoreRequest.properties,
-    output: refTo(VolumeOperation),
+    output: refTo(DataOperation),
     audit: (request) => ({
       action: 'volume.restore',
       subject: request.into ?? request.id,

@@ -143,7 +143,7 @@ export async function storageNode(
 export function untilEnded(client: TestClient, key: string, id: string) {
   return until('the operation has ended', async () => {
     const { data }: { data: { state: string; error: string | null; warnings: string[] } } = (
-      await client.call('GET', `/api/v1/volume-operations/${id}`, { key })
+      await client.call('GET', `/api/v1/data-operations/${id}`, { key })
     ).json;
     return data.state !== 'running' && data;
   });

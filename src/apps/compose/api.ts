@@ -23,7 +23,7 @@ import { History, PendingOperation, Service, SkipBackup } from '../services/api.
 import { serviceLimits } from '../services/limits.ts';
 import { serviceStates } from '../services/model/service.ts';
 import { sourceOptions } from '../services/projects/model/project.ts';
-import { VolumeOperation } from '../volumes/api.ts';
+import { DataOperation } from '../volumes/api.ts';
 
 export const Project = namedObject('Project', {
   name: Type.String(),
@@ -416,7 +416,7 @@ export const projects = defineEndpoints('services', {
     route: 'DELETE /projects/:id',
     summary: 'Remove a project with its services and secrets',
     description:
-      'Stops the services, dependants first. Returns at once. `GET /volume-operations/{id}/wait` returns the result.',
+      'Stops the services, dependants first. Returns at once. `GET /data-operations/{id}/wait` returns the result.',
     role: 'owner',
     input: {
       id: Id,
@@ -431,7 +431,7 @@ export const projects = defineEndpoints('services', {
         }),
       ),
     },
-    output: refTo(VolumeOperation),
+    output: refTo(DataOperation),
     audit: ({ id }) => ({ action: 'project.remove', subject: id }),
   }),
 });

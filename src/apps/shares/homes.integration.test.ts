@@ -77,14 +77,14 @@ test("the pre-backup command of a demoted admin no longer runs in another's serv
   const { task_id: id } = await worker.run();
   await accepted(anna, 'users/olga/role', { role: 'admin' });
   await accepted(olga, 'secrets', { name: 'RESTIC_PASSWORD', value: 'password' });
-  await accepted(olga, 'volumes/state/backup-settings', { to: 'nas', pre_command: 'id' });
+  await accepted(olga, 'applications/state/backup-settings', { to: 'nas', pre_command: 'id' });
   await accepted(anna, 'users/olga/role', { role: 'submitter' });
   await until(
     'the replica runs',
     async () => (await get(`tasks/${id}`)).json.data['state'] === 'running',
   );
-  await accepted(anna, 'volumes/state/backup', {});
+  await accepted(anna, 'applications/state/backup', {});
   await until('the backup has failed', async () =>
-    /olga may no longer/.test((await get('volume-backups')).text),
+    /olga may no longer/.test((await get('application-backups')).text),
   );
 });

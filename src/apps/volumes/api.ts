@@ -1,4 +1,4 @@
-/** API schema and endpoints for volumes and caches. */
+/** API schema and endpoints for volumes and caches, and for moving and replicating applications. */
 
 import { driverLimits } from '../../domain/runtimes/limits.ts';
 import { nullable, optional, Time, Type, type Wire } from '../../lib/schema.ts';
@@ -25,7 +25,7 @@ const operationKind = Type.Enum([
   'removal',
 ]);
 
-export const VolumeOperation = namedObject('VolumeOperation', {
+export const DataOperation = namedObject('DataOperation', {
   id: Type.String(),
   kind: operationKind,
   undoes: Type.Optional({ ...operationKind, description: 'for a restore that is an undo' }),
@@ -80,7 +80,7 @@ export const VolumeOperation = namedObject('VolumeOperation', {
   started_at: Time,
   ended_at: nullable(Time),
 });
-export type VolumeOperationView = Wire<typeof VolumeOperation>;
+export type DataOperationView = Wire<typeof DataOperation>;
 
 export const textField = (description: string, maxLength = 4096) =>
   Type.String({ minLength: 1, maxLength, pattern: '^[^\\u0000]*$', description });
@@ -90,7 +90,7 @@ const failover = Type.Enum(['manual', 'auto'], {
     '`auto` needs three controllers, and stops the services while their node has no controller',
 });
 
-export const Replication = namedObject('VolumeReplication', {
+export const Replication = namedObject('Replication', {
   name: Type.String({ description: 'the volume, project or service for which it was set up' }),
   from: nullable(
     Type.String({ description: 'node that runs the application; null if it was removed' }),
@@ -130,7 +130,7 @@ export const Replication = namedObject('VolumeReplication', {
 export type ReplicationView = Wire<typeof Replication>;
 
 /** What a volume shows of a backup that covers it. */
-export const BackupSummary = namedObject('VolumeBackupSummary', {
+export const BackupSummary = namedObject('BackupSummary', {
   name: Type.String(),
   data: Type.Array(Type.String(), { description: 'the volumes and host paths that it covers' }),
   to: Type.String({ description: 'the repository' }),
@@ -181,7 +181,7 @@ export const Volume = namedObject('Volume', {
         'the volume or path that had these files until a copy, which may be older, replaced them',
     }),
   }),
-  operation: Type.Union([refTo(VolumeOperation), Type.Null()], {
+  operation: Type.Union([refTo(DataOperation), Type.Null()], {
     description: 'the running or the last operation',
   }),
   created_at: Time,
@@ -250,7 +250,7 @@ export const replaceOptions = optional({
 });
 
 export const asynchronousNote =
-  'Returns at once. `GET /volume-operations/{id}/wait` returns the result.';
+  'Returns at once. `GET /data-operations/{id}/wait` returns the result.';
 const operationId = textField('an id, or a name for its running or last operation', 256);
 
 export const volumes = defineEndpoints('services', {
@@ -270,7 +270,7 @@ export const volumes = defineEndpoints('services', {
     audit: ({ id }) => ({ action: 'volume.remove', subject: id }),
   }),
   move: endpoint({
-    route: 'POST /volumes/:id/move',
+    route: 'POST /applications/:id/move',
     summary: 'Move a project, service or volume to another node',
     description: asynchronousNote,
     role: 'owner',
@@ -279,33 +279,33 @@ export const volumes = defineEndpoints('services', {
       node: textField('name or id of the new node', 256),
       stop: Type.Optional(StopServices),
     },
-    output: refTo(VolumeOperation),
+    output: refTo(DataOperation),
     audit: ({ id, node }) => ({ action: 'volume.move', subject: id, details: node }),
   }),
   replications: endpoint({
-    route: 'GET /volume-replications',
+    route: 'GET /replications',
     summary: 'List the replicated applications',
     role: 'viewer',
     output: Type.Array(refTo(Replication)),
   }),
   replication: endpoint({
-    route: 'GET /volumes/:id/replication',
+    route: 'GET /applications/:id/replication',
     summary: 'Show the replication that covers a volume, project or service',
     role: 'viewer',
     input: { id: ApplicationField },
     output: refTo(Replication),
   }),
   replicate: endpoint({
-    route: 'POST /volumes/:id/replication',
+    route: 'POST /applications/:id/replication',
     summary: 'Copy the data of an application to another node, now and at an interval',
     description: `Omitted settings keep their values. ${asynchronousNote}`,
     role: 'owner',
     input: ReplicateRequest.properties,
-    output: refTo(VolumeOperation),
+    output: refTo(DataOperation),
     audit: ({ id, to = '' }) => ({ action: 'volume.replicate', subject: id, details: to }),
   }),
   stopReplication: endpoint({
-    route: 'DELETE /volumes/:id/replication',
+    route: 'DELETE /applications/:id/replication',
     summary: 'End a replication, and delete its copy',
     description: 'Sets aside the parts that the source may lack. Fails if the copy is held.',
     role: 'owner',
@@ -314,7 +314,7 @@ export const volumes = defineEndpoints('services', {
     audit: ({ id }) => ({ action: 'volume.replicate.off', subject: id }),
   }),
   acknowledge: endpoint({
-    route: 'POST /volumes/:id/acknowledge',
+    route: 'POST /applications/:id/replication/acknowledge',
     summary: 'End the alert about the possible losses of a replication',
     role: 'owner',
     input: { id: ApplicationField },
@@ -322,7 +322,7 @@ export const volumes = defineEndpoints('services', {
     audit: ({ id }) => ({ action: 'volume.acknowledge', subject: id }),
   }),
   promote: endpoint({
-    route: 'POST /volumes/:id/promote',
+    route: 'POST /applications/:id/promote',
     summary: 'Move a replicated application to the node that has its copy',
     description: asynchronousNote,
     role: 'owner',
@@ -336,24 +336,24 @@ export const volumes = defineEndpoints('services', {
       ),
       to: Type.Optional(textField('fail unless the copy is on the node with this name', 256)),
     },
-    output: refTo(VolumeOperation),
+    output: refTo(DataOperation),
     audit: ({ id }) => ({ action: 'volume.promote', subject: id }),
   }),
   operations: endpoint({
-    route: 'GET /volume-operations',
+    route: 'GET /data-operations',
     summary: 'List the running and recent operations on data, oldest first',
     role: 'viewer',
-    output: Type.Array(refTo(VolumeOperation)),
+    output: Type.Array(refTo(DataOperation)),
   }),
   operation: endpoint({
-    route: 'GET /volume-operations/:id',
+    route: 'GET /data-operations/:id',
     summary: 'Show an operation on data',
     role: 'viewer',
     input: { id: operationId },
-    output: refTo(VolumeOperation),
+    output: refTo(DataOperation),
   }),
   waitForOperation: endpoint({
-    route: 'GET /volume-operations/:id/wait',
+    route: 'GET /data-operations/:id/wait',
     summary: 'Wait for an operation on data',
     description:
       'Returns when it has ended, or after the timeout. Its outcome survives a restart of the controller.',
@@ -362,15 +362,15 @@ export const volumes = defineEndpoints('services', {
       id: operationId,
       timeout_ms: Type.Optional(Type.Integer({ minimum: 0, maximum: 60_000, default: 30_000 })),
     },
-    output: refTo(VolumeOperation),
+    output: refTo(DataOperation),
   }),
   cancelOperation: endpoint({
-    route: 'POST /volume-operations/:id/cancel',
+    route: 'POST /data-operations/:id/cancel',
     summary: 'Cancel an operation on data, and start the services that it stopped',
     description: `Fails with 409 once the operation is committed. ${asynchronousNote}`,
     role: 'owner',
     input: { id: operationId },
-    output: refTo(VolumeOperation),
+    output: refTo(DataOperation),
     audit: ({ id }) => ({ action: 'volume.operation.cancel', subject: id }),
   }),
 });

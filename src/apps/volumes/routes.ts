@@ -22,7 +22,7 @@ import {
   sendChunks,
   streamingRoutes,
 } from '../../platform/http/streams.ts';
-import { copyOptions, replaceOptions, VolumeOperation } from './api.ts';
+import { copyOptions, DataOperation, replaceOptions } from './api.ts';
 import type { volumeTransfersModule } from './controller-module.ts';
 
 const params = Type.Object({ id: VolumeName });
@@ -93,7 +93,7 @@ export function addVolumeRoutes(
             params,
             querystring: Type.Object({ ...replaceOptions, ...projectOptions }, closed),
             body: uploadBody,
-            response: jsonResponses(200, refTo(VolumeOperation)),
+            response: jsonResponses(200, refTo(DataOperation)),
           },
         },
         async (request, reply) => {

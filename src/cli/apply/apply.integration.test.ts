@@ -91,7 +91,7 @@ test('an export has no secret values, matches its schema, and changes nothing wh
   ])
     await old.muster(line);
   await old.post('alerts/rules/node_offline', { hold_ms: 123_000 });
-  await old.post('volumes/data/backup-settings', { to: 'nas', schedule: '@yearly' });
+  await old.post('applications/data/backup-settings', { to: 'nas', schedule: '@yearly' });
   await old.post(
     'services',
     { name: 'theirs', replicas: 0, spec: { command: ['a'] } },

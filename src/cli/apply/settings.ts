@@ -159,20 +159,23 @@ export const backup: Kind<Documents['backup']> = {
   directory: 'backups',
   async list(cli, skip) {
     const found = [];
-    for (const id of new Set((await cli.request('GET /volume-backups')).map((it) => it.name))) {
+    for (const id of new Set(
+      (await cli.request('GET /application-backups')).map((it) => it.name),
+    )) {
       const repositories = await cli
-        .request('GET /volumes/:id/backup', { id })
+        .request('GET /applications/:id/backup-settings', { id })
         .catch(skipping(id, skip));
       if (!repositories) continue;
       found.push({
         document: { kind: 'backup' as const, name: id, repositories },
-        remove: () => cli.request('DELETE /volumes/:id/backup', { id }),
+        remove: () => cli.request('DELETE /applications/:id/backup-settings', { id }),
       });
     }
     return found;
   },
   async plan({ name: id, repositories }, { cli }) {
-    const find = () => cli.request('GET /volumes/:id/backup', { id }).catch(skipping(id));
+    const find = () =>
+      cli.request('GET /applications/:id/backup-settings', { id }).catch(skipping(id));
     const stored = (await find()) ?? [];
     const entries = repositories.map((fields) => {
       // The controller adds the node to a directory.
@@ -203,12 +206,16 @@ export const backup: Kind<Documents['backup']> = {
       for (const { settings, keepsFewer } of entries) {
         const request = { id, ...settings, confirm_losses: keepsFewer };
         saved.add(
-          (await onceDataExists(() => cli.request('POST /volumes/:id/backup-settings', request)))
-            .to,
+          (
+            await onceDataExists(() =>
+              cli.request('POST /applications/:id/backup-settings', request),
+            )
+          ).to,
         );
       }
       for (const { to } of dropped)
-        if (!saved.has(to)) await cli.request('DELETE /volumes/:id/backup', { id, to });
+        if (!saved.has(to))
+          await cli.request('DELETE /applications/:id/backup-settings', { id, to });
     });
     return {
       ...plan,
@@ -239,20 +246,20 @@ export const replication: Kind<Documents['replication']> = {
   directory: 'replications',
   async list(cli, skip) {
     const found = [];
-    for (const it of await cli.request('GET /volume-replications')) {
+    for (const it of await cli.request('GET /replications')) {
       const { name: id, owner } = it;
       if (it.to === null) skip(id, new MusterError('CONFLICT', 'the node of its copy was removed'));
       else
         found.push({
           owner,
           document: { kind: 'replication' as const, name: id, ...replicationFields(it) },
-          remove: () => cli.request('DELETE /volumes/:id/replication', { id }),
+          remove: () => cli.request('DELETE /applications/:id/replication', { id }),
         });
     }
     return found;
   },
   async plan({ kind: _kind, name: id, ...fields }, { cli }) {
-    const find = () => cli.request('GET /volumes/:id/replication', { id }).catch(skipping(id));
+    const find = () => cli.request('GET /applications/:id/replication', { id }).catch(skipping(id));
     const read = () => find().then((it) => it && replicationFields(it));
     const stored = await find();
     const settings = {
@@ -262,7 +269,7 @@ export const replication: Kind<Documents['replication']> = {
       to: (stored?.from === fields.to && stored.to) || fields.to,
     };
     return await planLocally(id, settings, read, () =>
-      onceDataExists(() => cli.request('POST /volumes/:id/replication', { id, ...settings })),
+      onceDataExists(() => cli.request('POST /applications/:id/replication', { id, ...settings })),
     );
   },
 };

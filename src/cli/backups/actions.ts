@@ -41,13 +41,13 @@ const backupsView: View<BackupsView> = {
   ],
 };
 
-export const showBackups = showing(backupsView, (cli) => cli.request('GET /backups'));
+export const showBackups = showing(backupsView, (cli) => cli.request('GET /controller-backups'));
 
 export async function runBackup(cli: Cli): Promise<void> {
-  let view = await cli.request('POST /backups');
+  let view = await cli.request('POST /controller-backups');
   while (view.is_running) {
     await delay(pollMs);
-    view = await cli.request('GET /backups');
+    view = await cli.request('GET /controller-backups');
   }
   const where = view.newest ? ` to ${view.newest.location}` : '';
   if (view.problem === null)

@@ -156,7 +156,7 @@ export const setDraining =
     if (enabled)
       return await noteHoldings(cli, await cli.request('GET /nodes/:id', { id }).catch(() => node));
     for (const { name, to, is_away: isAway } of await cli
-      .request('GET /volume-replications')
+      .request('GET /replications')
       .catch(() => []))
       if (isAway && to === node.name)
         await cli.note(

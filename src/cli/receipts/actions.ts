@@ -65,7 +65,7 @@ function usageText(usage: ReceiptView['usage']): string | null {
 
 async function findReceipt(cli: Cli, taskOrFile: string): Promise<ReceiptView> {
   return isFile(taskOrFile) || taskOrFile.includes('/')
-    ? await cli.request('GET /receipts/:id', { id: await sha256OfFile(taskOrFile) })
+    ? await cli.request('GET /receipts/:sha256', { sha256: await sha256OfFile(taskOrFile) })
     : await cli.request('GET /tasks/:id/receipt', { id: taskOrFile });
 }
 
@@ -130,7 +130,11 @@ async function waitOrCancel(cli: Cli, id: string) {
 }
 
 /** Repeats a task on another node. Returns 0 if the two results are identical, or else 1. */
-export async function retryAndCompare(cli: Cli, id: string, changes: RetryChanges): Promise<number> {
+export async function retryAndCompare(
+  cli: Cli,
+  id: string,
+  changes: RetryChanges,
+): Promise<number> {
   // Resolve a name now, because the new task gets the same name.
   const original = await cli.request('GET /tasks/:id', { id });
   const client = await cli.client();

@@ -110,7 +110,7 @@ export async function backUpVolume(
       throw new MusterError('INVALID_ARGUMENT', 'name the project, service or volume to back up');
     await cli.showList(
       backupView,
-      await cli.request('GET /volume-backups'),
+      await cli.request('GET /application-backups'),
       'no backups; start one with: muster backup NAME --to DESTINATION',
     );
     return 0;
@@ -118,7 +118,10 @@ export async function backUpVolume(
   if (off) {
     if (hasSettings)
       throw new MusterError('INVALID_ARGUMENT', '--off cannot be combined with backup settings');
-    const { warnings = [] } = await cli.request('DELETE /volumes/:id/backup', { id, to });
+    const { warnings = [] } = await cli.request('DELETE /applications/:id/backup-settings', {
+      id,
+      to,
+    });
     await cli.note(
       `muster: ${id} is no longer backed up${to ? ` to ${to}` : ''}; its snapshots are kept`,
     );
@@ -127,7 +130,7 @@ export async function backUpVolume(
   }
   return await withPassword(cli, id, flags, async () => {
     const started = await confirmingLosses(cli, flags, (consent) =>
-      cli.request('POST /volumes/:id/backup', {
+      cli.request('POST /applications/:id/backup', {
         id,
         to,
         origin_node_id: originOf(cli),
@@ -153,7 +156,7 @@ export async function backUpVolume(
 /** Offers the choices for data that is too large to stage, if that has failed the operation. */
 async function chooseForLargeData(cli: Cli, operationId: string): Promise<BackupFlags | undefined> {
   if (!canPrompt(cli)) return undefined;
-  const failed = await cli.request('GET /volume-operations/:id', { id: operationId });
+  const failed = await cli.request('GET /data-operations/:id', { id: operationId });
   if (failed.oversized === undefined) return undefined;
   const { to, data: oversized } = failed.oversized;
   await cli.note(printable(`There is no room for a consistent copy of ${oversized.join(', ')}.`));
@@ -161,7 +164,7 @@ async function chooseForLargeData(cli: Cli, operationId: string): Promise<Backup
     await cli.note(`  ${choice}: ${effect}`);
   const answer = await promptLine('Choose for this and later backups [live/stop/Cancel] ');
   if (answer !== 'live') return answer === 'stop' ? { to, stop: true } : undefined;
-  const saved = await cli.request('GET /volumes/:id/backup', { id: failed.name });
+  const saved = await cli.request('GET /applications/:id/backup-settings', { id: failed.name });
   return { to, live: [...(saved.find((it) => it.to === to)?.live ?? []), ...oversized] };
 }
 
@@ -179,13 +182,13 @@ export async function manageRepositories(
     });
     await cli.showList(
       view,
-      await cli.request('GET /volume-repositories'),
+      await cli.request('GET /backup-repositories'),
       'no online node has a repository in its data directory',
     );
     return 0;
   }
   const removed = await confirmingLosses(cli, flags, (consent) =>
-    cli.request('DELETE /volume-repositories/:id', { id, ...consent }),
+    cli.request('DELETE /backup-repositories/:id', { id, ...consent }),
   );
   if (removed === null) return 1;
   await cli.note(`muster: removed the repository ${id}`);
@@ -216,8 +219,8 @@ export async function listSnapshots(
   });
   const snapshots = await withPassword(cli, id, flags, () =>
     from
-      ? cli.request('POST /volume-snapshots', { ...source, from, ...(id && { id }) })
-      : cli.request('GET /volumes/:id/snapshots', { id }),
+      ? cli.request('POST /backup-repositories/snapshots', { ...source, from, ...(id && { id }) })
+      : cli.request('GET /applications/:id/snapshots', { id }),
   );
   await cli.showList(view, snapshots, `the repository has no snapshots${id && ` of ${id}`}`);
 }
@@ -320,7 +323,7 @@ export async function restoreVolume(
   const plan = await withPassword(cli, id, flags, () =>
     withApprovals(cli, { allow, yes }, () =>
       withChoices(cli, { id, request: options, yes }, () =>
-        cli.request('POST /volumes/:id/restore/plan', { id, ...options }),
+        cli.request('POST /applications/:id/restore/plan', { id, ...options }),
       ),
     ),
   );
@@ -332,7 +335,7 @@ export async function restoreVolume(
       ? requireConfirmation(cli, 'a restore in place needs confirmation')
       : confirm(cli, `Restore ${into ?? id}?`, true);
   if (!yes && !(await isConfirmed())) return 1;
-  const started = await cli.request('POST /volumes/:id/restore', {
+  const started = await cli.request('POST /applications/:id/restore', {
     id,
     ...options,
     ...(plan.snapshot && { snapshot: plan.snapshot }),
@@ -349,7 +352,7 @@ export async function restoreVolume(
   if (
     options.from &&
     !into &&
-    !(await cli.request('GET /volume-backups')).some(({ name }) => name === id)
+    !(await cli.request('GET /application-backups')).some(({ name }) => name === id)
   )
     await cli.note(
       `muster: no backup of ${id} is scheduled on this cluster; see muster backup --help`,

@@ -2,7 +2,7 @@
 
 import { restoreCommand } from '../../apps/backups/model/restore-text.ts';
 import type { ServiceView } from '../../apps/services/api.ts';
-import type { VolumeOperationView } from '../../apps/volumes/api.ts';
+import type { DataOperationView } from '../../apps/volumes/api.ts';
 import { outcomeText, progressText } from '../../apps/volumes/model/progress.ts';
 import { requireSuccess, waitForOperation } from '../../client/operations.ts';
 import { printable } from '../../lib/printable.ts';
@@ -11,7 +11,7 @@ import { showStatus } from '../progress.ts';
 import { type Fields, viewOf } from '../render/column.ts';
 import { withInterruptNote } from '../services/deployment.ts';
 
-const fields: Fields<VolumeOperationView> = {
+const fields: Fields<DataOperationView> = {
   id: [],
   name: {},
   kind: { title: 'operation', text: ({ kind, undoes }) => (undoes ? `undo of ${undoes}` : kind) },
@@ -33,7 +33,7 @@ const fields: Fields<VolumeOperationView> = {
 export const operationView = viewOf('id', fields);
 
 export const listOperations = listing(
-  viewOf<VolumeOperationView>('id', {
+  viewOf<DataOperationView>('id', {
     ...fields,
     id: {},
     started_at: { title: 'started' },
@@ -43,27 +43,27 @@ export const listOperations = listing(
       mayShrink: true,
     },
   }),
-  (cli) => cli.request('GET /volume-operations'),
+  (cli) => cli.request('GET /data-operations'),
   'no recent backups, restores, moves or other operations',
 );
 
 export const waitOperation = changing(
   operationView,
   async (cli, id) =>
-    untilSucceeded(cli, (await cli.request('GET /volume-operations/:id', { id })).id),
+    untilSucceeded(cli, (await cli.request('GET /data-operations/:id', { id })).id),
   (it) => `the ${outcomeText(it)}`,
 );
 
 export const cancelOperation = changing(
   operationView,
   async (cli, id) =>
-    untilEnded(cli, (await cli.request('POST /volume-operations/:id/cancel', { id })).id),
+    untilEnded(cli, (await cli.request('POST /data-operations/:id/cancel', { id })).id),
   (it) => `the ${outcomeText(it)}`,
 );
 
-async function untilEnded(cli: Cli, id: string): Promise<VolumeOperationView> {
+async function untilEnded(cli: Cli, id: string): Promise<DataOperationView> {
   const status = showStatus(cli);
-  const show = (it: VolumeOperationView | null) =>
+  const show = (it: DataOperationView | null) =>
     it?.progress
       ? status.set(
           it.progress.step,
@@ -97,13 +97,13 @@ export async function untilSucceeded(cli: Cli, id: string, suggestion?: string) 
   return operation;
 }
 
-export async function printWarnings(cli: Cli, { warnings }: VolumeOperationView): Promise<void> {
+export async function printWarnings(cli: Cli, { warnings }: DataOperationView): Promise<void> {
   for (const warning of warnings) await cli.note(`muster: warning: ${warning}`);
 }
 
 /** The service with the version that the operation has deployed, even if that is already rolled back. */
 export function asDeployedBy(
-  { started_at: startedAt }: VolumeOperationView,
+  { started_at: startedAt }: DataOperationView,
   service: ServiceView,
 ): ServiceView {
   const { failure } = service;

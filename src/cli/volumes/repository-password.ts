@@ -42,7 +42,7 @@ export async function withPassword<Result>(
 
 /** Saved settings name their own secret. */
 async function isSaved(cli: Cli, id: string, repository: string): Promise<boolean> {
-  const backups = await cli.request('GET /volume-backups').catch(() => []);
+  const backups = await cli.request('GET /application-backups').catch(() => []);
   return backups.some(({ name, to }) => name === id && `:${to}`.endsWith(`:${repository}`));
 }
 

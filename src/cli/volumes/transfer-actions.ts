@@ -8,7 +8,7 @@ import { pipeline } from 'node:stream/promises';
 import { createGunzip, createGzip } from 'node:zlib';
 import { type DataBackupView } from '../../apps/backups/api.ts';
 import { sharingNotesOf } from '../../apps/backups/model/backup-text.ts';
-import type { ReplicationView, VolumeOperationView } from '../../apps/volumes/api.ts';
+import type { DataOperationView, ReplicationView } from '../../apps/volumes/api.ts';
 import {
   failoverWarning,
   lossText,
@@ -42,7 +42,7 @@ interface CopyFlags {
 /** Waits for an operation, and reports its success with the sentence. */
 export async function follow(
   cli: Cli,
-  started: VolumeOperationView,
+  started: DataOperationView,
   sentence: string,
   stop = false,
 ): Promise<void> {
@@ -50,7 +50,7 @@ export async function follow(
   if (stop) await untilServicesReady(cli, started.name);
 }
 
-const lastOperation = (cli: Cli, id: string) => cli.request('GET /volume-operations/:id', { id });
+const lastOperation = (cli: Cli, id: string) => cli.request('GET /data-operations/:id', { id });
 
 /** Like `untilAllReady`, for the services of a project, service or volume. */
 export async function untilServicesReady(cli: Cli, volume: string): Promise<number> {
@@ -174,7 +174,7 @@ export async function moveVolume(
 ) {
   await follow(
     cli,
-    await cli.request('POST /volumes/:id/move', { id, node, ...definedFields({ stop }) }),
+    await cli.request('POST /applications/:id/move', { id, node, ...definedFields({ stop }) }),
     `moved ${id} to ${node}`,
     stop,
   );
@@ -214,8 +214,8 @@ export async function showProtection(cli: Cli, name: string): Promise<void> {
   if (cli.format !== 'table' || cli.quiet) return;
   // A key's scopes may exclude these endpoints.
   const [backups, replications] = await Promise.all([
-    cli.request('GET /volume-backups').catch(() => []),
-    cli.request('GET /volume-replications').catch(() => []),
+    cli.request('GET /application-backups').catch(() => []),
+    cli.request('GET /replications').catch(() => []),
   ]);
   const show = async <Row extends { readonly name: string }>(
     title: string,
@@ -288,32 +288,28 @@ export async function replicateVolume(
     if (hasSettings || off || acknowledge)
       throw new MusterError('INVALID_ARGUMENT', 'name the volume, project or service to replicate');
     const empty = 'no replications; start one with: muster volumes replicate NAME --to NODE';
-    return await cli.showList(
-      replicationView,
-      await cli.request('GET /volume-replications'),
-      empty,
-    );
+    return await cli.showList(replicationView, await cli.request('GET /replications'), empty);
   }
   if (acknowledge) {
-    await cli.request('POST /volumes/:id/acknowledge', { id });
+    await cli.request('POST /applications/:id/replication/acknowledge', { id });
     if (!hasSettings && !off)
       return await cli.note('muster: acknowledged; the data that was set aside is kept');
   }
   if (off) {
     if (hasSettings)
       throw new MusterError('INVALID_ARGUMENT', '--off cannot be combined with other settings');
-    const { warnings } = await cli.request('DELETE /volumes/:id/replication', { id });
+    const { warnings } = await cli.request('DELETE /applications/:id/replication', { id });
     for (const warning of warnings) await cli.note(`muster: warning: ${warning}`);
     return await cli.note(`muster: ${id} is no longer replicated`);
   }
-  const started = await cli.request('POST /volumes/:id/replication', { id, ...settings });
+  const started = await cli.request('POST /applications/:id/replication', { id, ...settings });
   if (failover === 'auto') await cli.note(`muster: warning: ${failoverWarning}`);
   await untilSucceeded(
     cli,
     started.id,
     `Muster will retry; to end that, run: muster volumes replicate ${id} --off`,
   );
-  const replication = await cli.request('GET /volumes/:id/replication', { id });
+  const replication = await cli.request('GET /applications/:id/replication', { id });
   await cli.showChange(
     replicationView,
     replication,
@@ -328,11 +324,11 @@ export async function promoteVolume(
   [id = '']: Arguments,
   { yes, lastCopy }: { readonly yes?: boolean; readonly lastCopy?: boolean },
 ): Promise<number> {
-  const before = await cli.request('GET /volumes/:id/replication', { id });
+  const before = await cli.request('GET /applications/:id/replication', { id });
   const usesLastCopy = lastCopy === true || !before.is_source_online;
   await cli.note(promotionText(before, usesLastCopy));
   if (!yes && !(await requireConfirmation(cli, 'a promotion needs confirmation'))) return 1;
-  const started = await cli.request('POST /volumes/:id/promote', {
+  const started = await cli.request('POST /applications/:id/promote', {
     id,
     last_copy: usesLastCopy,
     to: before.to ?? undefined,
@@ -342,7 +338,7 @@ export async function promoteVolume(
     started.id,
     usesLastCopy ? undefined : 'if the current files are lost, pass --last-copy',
   );
-  const after = await cli.request('GET /volumes/:id/replication', { id: before.name });
+  const after = await cli.request('GET /applications/:id/replication', { id: before.name });
   await cli.showChange(replicationView, after, `${after.name} is now on ${after.from}`);
   await cli.note(`muster: ${after.last_promotion}`);
   return await untilAllReady(cli, after.services);

@@ -258,7 +258,7 @@ const scenarios: Readonly<Record<Action, Scenario>> = {
     const repository = { to: 'first:/srv/restic', password_secret: await newSecret() };
     return [
       ...submissions({ ...plain, mounts: { '/srv/photos': '/photos' } }),
-      ann.tries(`POST volumes/${await newVolume()}/backup`, repository),
+      ann.tries(`POST applications/${await newVolume()}/backup`, repository),
     ];
   },
   async 'volume.storeServiceData'() {
@@ -268,8 +268,8 @@ const scenarios: Readonly<Record<Action, Scenario>> = {
   async 'volume.manage'() {
     const name = await newVolume();
     return [
-      bob.tries(`POST volumes/${name}/backup`),
-      bob.tries(`POST volumes/${name}/replication`, { to: 'first' }),
+      bob.tries(`POST applications/${name}/backup`),
+      bob.tries(`POST applications/${name}/replication`, { to: 'first' }),
       bob.tries(`DELETE volumes/${name}`),
     ];
   },
@@ -283,12 +283,12 @@ const scenarios: Readonly<Record<Action, Scenario>> = {
   async 'backup.manage'() {
     const name = await newVolume();
     const repository = { to: 'first', password_secret: await newSecret() };
-    await ann.create(`POST volumes/${name}/backup-settings`, repository);
-    return [bob.tries(`DELETE volumes/${name}/backup`)];
+    await ann.create(`POST applications/${name}/backup-settings`, repository);
+    return [bob.tries(`DELETE applications/${name}/backup-settings`)];
   },
   async 'backup.useServer'() {
     const repository = { to: 's3:https://s3.example.org/b', password_secret: await newSecret() };
-    return [ann.tries(`POST volumes/${await newVolume()}/backup`, repository)];
+    return [ann.tries(`POST applications/${await newVolume()}/backup`, repository)];
   },
 
   'grant.offer': async () => [

@@ -105,20 +105,19 @@ const generators: Readonly<Record<string, (step: Step) => object>> = {
     access: step.kind === 'secret' ? 'read' : 'write',
   }),
   'POST /grants/accept': grant,
-  'POST /volumes/{id}/backup': repository,
-  'POST /volumes/{id}/restore': () => ({ confirm_losses: true }),
+  'POST /applications/{id}/backup': repository,
+  'POST /applications/{id}/restore': () => ({ confirm_losses: true }),
 };
 
 /** Why the other changing endpoints that non-admins can call have no generator. */
 const exemptions: Readonly<Record<string, RegExp>> = {
   'changes no work':
-    /\/(plan|check|lookup|ping|pull|fetched|volume-snapshots)$|\/(blobs|session|sign|login|user|memory|notif)/,
+    /\/(plan|check|lookup|ping|pull|fetched|snapshots)$|\/(blobs|session|sign|login|user|memory|notif)/,
   'only ends, delays or repeats what was admitted':
     /^DELETE|\/(cancel|pause|resume|revoke|timeout|scale|restart|acknowledge|reports)$/,
-  'creates its tasks or services like a generated request':
-    /\/(projects|slurm|command|spawn)/,
+  'creates its tasks or services like a generated request': /\/(projects|slurm|command|spawn)/,
   'needs real files or a second node':
-    /\/volumes\/\{id\}\/(archive|move|replication|promote|backup-settings)$/,
+    /\/(volumes|applications)\/\{id\}\/(archive|move|replication|promote|backup-settings)$/,
 };
 
 test('every changing endpoint has a generator or an exemption', async () => {
@@ -161,7 +160,8 @@ async function send(by: Caller, route: string, json: object = {}) {
   assert.ok(!by.isAdmin || status !== 403, `an admin was denied ${route}: ${text}`);
   if (status >= 400) return undefined;
   const { id }: { id: string } = body.data;
-  if (path.startsWith('/volumes') && (await untilEnded(client, key, id)).error) return undefined;
+  if (path.startsWith('/applications') && (await untilEnded(client, key, id)).error)
+    return undefined;
   return { id, allow };
 }
 
@@ -178,7 +178,7 @@ async function perform(route: string, step: Step): Promise<void> {
   const { by, slot } = step;
   const [, collection = ''] = route.split('/');
   const kind = (
-    { services: 'service', volumes: 'service', secrets: 'secret', grants: step.kind } as const
+    { services: 'service', applications: 'service', secrets: 'secret', grants: step.kind } as const
   )[collection];
   const work = created.get(collection + slot);
   const name = kind ? nameOf(kind, slot) : (work?.id ?? 'none');
@@ -310,9 +310,9 @@ const property = fc.asyncProperty(
       const slot = run + drawn.slot;
       const step = { by, other, kind, slot, spec: specOf(by, use(run + drawn.usedSlot)) };
       if (route === 'recover') {
-        await perform('POST /volumes/{id}/backup', step);
+        await perform('POST /applications/{id}/backup', step);
         await lose(slot);
-        await perform('POST /volumes/{id}/restore', { ...step, by: anna });
+        await perform('POST /applications/{id}/restore', { ...step, by: anna });
       } else await perform(route, step);
       checkLaunches();
     }
@@ -329,6 +329,10 @@ for (let batch = 0; batch < 8; batch++)
     }));
 
 test('the sequences have reached restores, updates and grants', () => {
-  for (const route of ['POST /volumes/{id}/restore', 'POST /services/{id}/update', 'POST /grants'])
+  for (const route of [
+    'POST /applications/{id}/restore',
+    'POST /services/{id}/update',
+    'POST /grants',
+  ])
     assert.ok(succeeded.has(route), route);
 });

@@ -113,7 +113,7 @@ test('root on a standby controller acts as the oldest admin', async () => {
   assert.equal((created.json.data as TaskView).owner, 'user:owner');
   worker.end(await worker.run());
   // The node handles a backup request itself, so it never reaches the controller's disk.
-  await local.call('POST', '/api/v1/backup', { json: { directory: '/x' } });
+  await local.call('POST', '/api/v1/node/backup', { json: { directory: '/x' } });
   assert.deepEqual(hostCalls.splice(0), ['backup /x']);
   assert.deepEqual(cluster.hostCalls, []);
 });

@@ -24,7 +24,8 @@ const webhookServer = `Bun.serve({ port: 8099, hostname: '0.0.0.0', async fetch(
   return new Response();
 } }); console.log('listening')`;
 
-const backupsOf = async (node: MusterNode) => (await node.client()).request('GET /backups');
+const backupsOf = async (node: MusterNode) =>
+  (await node.client()).request('GET /controller-backups');
 const archivesIn = (path: string) => readdirSync(path).filter((name) => name.endsWith('.age'));
 const controllersOf = ({ home }: MusterNode) =>
   JSON.parse(readFileSync(membershipPath(home), 'utf8')) as {

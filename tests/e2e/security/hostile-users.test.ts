@@ -60,7 +60,7 @@ describe('hostile users', () => {
     );
     await accepted('eve', 'secrets', { name: 'EVE_PASSWORD', value: 'pw' });
     const backup = { to: 'controller', password_secret: 'EVE_PASSWORD', pre_command: 'id' };
-    const backedUp = await post('eve', 'volumes/state/backup', backup);
+    const backedUp = await post('eve', 'applications/state/backup', backup);
     await accepted('admin', 'projects/tool/stop');
     const started = await post('eve', 'projects/tool/start');
     assert.deepEqual([needsAdmin.test(backedUp), needsAdmin.test(started)], [true, true]);
@@ -135,10 +135,10 @@ describe('hostile users', () => {
     await accepted('eve', 'secrets', { name: 'RESTIC_PASSWORD', value: 'known to eve' });
     await createVolume('admin', 'payroll');
     assert.match(
-      await post('admin', 'volumes/payroll/backup', { to: 'controller' }),
+      await post('admin', 'applications/payroll/backup', { to: 'controller' }),
       /the secret RESTIC_PASSWORD belongs to key:eve/,
     );
     await createVolume('eve', 'notes');
-    await accepted('admin', 'volumes/notes/backup', { to: 'controller' });
+    await accepted('admin', 'applications/notes/backup', { to: 'controller' });
   });
 });

@@ -81,7 +81,7 @@ describeForControllers('services that are newer than the backup', (count) => {
     key = await old.expect('recovery-key', 'show');
     await old.expect('admin', 'backup', join(bed.directory, 'backup'));
     await old.expect('auto-backup', 'run');
-    const { newest } = await (await old.client()).request('GET /backups');
+    const { newest } = await (await old.client()).request('GET /controller-backups');
     if (newest?.location === 'two') assert.fail('the first worker should keep the backups');
     archive = join(one.home, 'backups', newest?.name ?? '');
     await deploy('idle', 'v1', '--on=two', '--idle=10s');

@@ -101,7 +101,7 @@ export async function runHistory(
   /** Waits for an operation, and returns its error or null. */
   const errorOf = ({ id: operation }: { readonly id: string }) =>
     until('the operation has ended', async () => {
-      const view = await client.request('GET /volume-operations/:id/wait', { id: operation });
+      const view = await client.request('GET /data-operations/:id/wait', { id: operation });
       return view.state !== 'running' && view;
     }).then(({ error }) => error);
 
@@ -144,13 +144,13 @@ export async function runHistory(
     async configure(words) {
       const retention = { keep_last: 1, keep_daily: 0, keep_weekly: 0, keep_monthly: 0 };
       const settings = { id, to: keeper.name, max_pause_ms: 60_000, ...retention, ...words };
-      await client.request('POST /volumes/:id/backup-settings', settings);
+      await client.request('POST /applications/:id/backup-settings', settings);
     },
     async backUp(acceptsLoss) {
       const request = { id, accept_loss: acceptsLoss };
-      const error = await errorOf(await client.request('POST /volumes/:id/backup', request));
+      const error = await errorOf(await client.request('POST /applications/:id/backup', request));
       assert.match(error ?? 'no repository', /no repository/);
-      const all = await client.request('GET /volume-backups');
+      const all = await client.request('GET /application-backups');
       return all.find(({ name }) => name === id)?.state ?? '';
     },
     async lose(what) {
@@ -162,7 +162,7 @@ export async function runHistory(
       try {
         const request = { id, ...options, confirm_losses: true };
         assert.equal(
-          await errorOf(await client.request('POST /volumes/:id/restore', request)),
+          await errorOf(await client.request('POST /applications/:id/restore', request)),
           null,
         );
         return 'restored';

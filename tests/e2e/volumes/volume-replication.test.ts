@@ -129,7 +129,7 @@ describe('a replicated project', () => {
     // Another user had confirmed the same promotion, which must not reverse it.
     const again = { id: 'shop_data', last_copy: true, to: 'main' };
     await assert.rejects(
-      (await main.client()).request('POST /volumes/:id/promote', again),
+      (await main.client()).request('POST /applications/:id/promote', again),
       /the copy of shop_data is not on main/,
     );
     assert.ok((await untilShop(main)).found >= acknowledged);

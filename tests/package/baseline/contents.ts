@@ -11,11 +11,13 @@ const routes: Readonly<Record<string, readonly string[]>> = {
   // A description is wording, which any release can change.
   'alerts/rules': ['description'],
   'alerts/silences': [],
+  'application-backups': [],
   arrays: [],
   'arrays/g1/elements': [],
   ca: [],
   certificates: [],
   cluster: [],
+  'data-operations': [],
   grants: [],
   'image-updates': [],
   'join/codes': [],
@@ -38,6 +40,7 @@ const routes: Readonly<Record<string, readonly string[]>> = {
   projects: ['usage'],
   'projects/shop/history': [],
   'projects/shop/source': [],
+  replications: ['age_ms'],
   schedules: [],
   'schedules/definitions': [],
   secrets: [],
@@ -52,10 +55,14 @@ const routes: Readonly<Record<string, readonly string[]>> = {
   'tasks/train/checkpoint': [],
   'user-invitations': [],
   users: [],
-  'volume-backups': [],
-  'volume-operations': [],
-  'volume-replications': ['age_ms'],
   volumes: ['size_bytes', 'age_ms'],
+};
+
+/** The names that routes had in the baseline, before the API was first released. */
+const baselineRoutes: Readonly<Record<string, string>> = {
+  'application-backups': 'volume-backups',
+  'data-operations': 'volume-operations',
+  replications: 'volume-replications',
 };
 
 /** Yields the path and the value of each scalar in a JSON value. */
@@ -68,10 +75,14 @@ function* leavesOf(
 }
 
 /** Returns lines such as `users.0.name = "ben"`. */
-export async function listedValues({ home, run }: Installation): Promise<ReadonlySet<string>> {
+export async function listedValues(
+  { home, run }: Installation,
+  { isBaseline = false } = {},
+): Promise<ReadonlySet<string>> {
   const lines = new Set<string>();
   for (const [route, volatile] of Object.entries(routes)) {
-    const request = `curl -sS --fail-with-body --unix-socket ${nodeSocketPath(home)} http://node/api/v1/${route}`;
+    const name = (isBaseline && baselineRoutes[route]) || route;
+    const request = `curl -sS --fail-with-body --unix-socket ${nodeSocketPath(home)} http://node/api/v1/${name}`;
     for (const [path, value] of leavesOf(JSON.parse(await run(request)).data, [route])) {
       if (!path.some((key) => volatile.includes(key)))
         lines.add(`${path.join('.')} = ${JSON.stringify(value)}`);

@@ -121,7 +121,9 @@ test('each repository has its own schedule, state and snapshots', async () => {
     [1, 2, 1],
   );
   assert.equal(await muster('snapshots two -q'), `${snapshotsIn('/remote').join('\n')}\n`);
-  const elsewhere = await post('volumes/two/restore/plan', { snapshot: snapshotsIn('/usb')[0] });
+  const elsewhere = await post('applications/two/restore/plan', {
+    snapshot: snapshotsIn('/usb')[0],
+  });
   assert.equal(elsewhere.status, 200, elsewhere.text);
   await muster('backup two --off --to /usb');
   assert.deepEqual(
@@ -147,7 +149,7 @@ test('a shorter retention deletes nothing until it is confirmed, also after --of
   for (let count = 0; count < 4; count++) await muster(`backup old --to /old ${noPeriods}`);
   assert.match(await muster('backup old --keep-last 3', 2), /delete 2 of the 4 snapshots.*--yes/s);
   assert.match(
-    (await post('volumes/old/backup-settings', { to: '/old', keep_last: 3 })).text,
+    (await post('applications/old/backup-settings', { to: '/old', keep_last: 3 })).text,
     /unconfirmed_loss/,
   );
   assert.equal(recordsOf('old')[0]?.retention.keep_last, 7);
@@ -212,7 +214,7 @@ test('saved settings lose the rights that their author has lost', async () => {
     [{ to: '/rights', ...own }, /no longer use .rights/],
     [{ to: 's3:host/b', ...own, s3_key_id_secret: 'ANN', s3_key_secret: 'ANN' }, /host network/],
   ] as const;
-  for (const [settings] of cases) await asAnn('volumes/rights-data/backup-settings', settings);
+  for (const [settings] of cases) await asAnn('applications/rights-data/backup-settings', settings);
   await muster('backup rights-data');
   await muster('users role ann submitter');
   for (const [{ to }, refusal] of cases)
@@ -247,7 +249,7 @@ test('a stalled backup is visible, and its cancellation starts the services agai
   assert.match(await muster('volumes show slow-data'), /operation.state\W+running/i);
   const colleague = { key: await cluster.key('submitter'), json: {} };
   assert.equal(
-    (await client.call('POST', '/api/v1/volume-operations/slow/cancel', colleague)).status,
+    (await client.call('POST', '/api/v1/data-operations/slow/cancel', colleague)).status,
     403,
   );
   await muster('volumes cancel slow');
@@ -255,7 +257,7 @@ test('a stalled backup is visible, and its cancellation starts the services agai
   assert.equal(recordsOf('slow')[0]?.error, undefined);
   await muster('wait slow');
 
-  await post('volumes/slow/backup');
+  await post('applications/slow/backup');
   await untilStalled('slow');
   await muster('backup slow --off');
   assert.match(await muster('volumes wait slow', 1), /was cancelled/);
@@ -290,7 +292,7 @@ async function backedUpProject(name: string) {
     return service()?.isProven;
   });
   await outcomeOf(
-    post(`volumes/${name}/backup-settings`, {
+    post(`applications/${name}/backup-settings`, {
       to: `/${name}`,
       keep_last: 1,
       keep_daily: 0,
@@ -430,13 +432,13 @@ test('operations name their undos, and offer only what still exists', async () =
 test('an update waits for a running backup, and does not overwrite a later change', async () => {
   const service = await backedUpProject('wiki');
   stallBackups();
-  await post('volumes/wiki/backup');
+  await post('applications/wiki/backup');
   await untilStalled('wiki');
   const pending = deployProject('wiki', 2);
   await pending;
   await outcomeOf(deployProject('wiki', 3, { skip_backup: true }));
   node.intercept = () => undefined;
-  await post('volume-operations/wiki/cancel');
+  await post('data-operations/wiki/cancel');
   assert.match((await outcomeOf(pending))?.error ?? '', /the plan for wiki is out of date/);
   assert.equal(service()?.spec.image, 'db:3');
 });
@@ -534,7 +536,7 @@ test('data that has shrunk raises the alert and stops the pruning, but no update
     /--exclude '\*.tmp' --exclude film_data; .* muster backup film --to nas:.film --accept-loss/,
   );
   assert.match(await muster('snapshots film'), /100 MiB.*49 MiB +- +shrunk/s);
-  const { json } = await post('volumes/film/restore/plan');
+  const { json } = await post('applications/film/restore/plan');
   assert.partialDeepStrictEqual(json, {
     reason_code: 'needs_choice',
     choices: [{ fields: { snapshot: good } }],
@@ -798,14 +800,14 @@ test('the owner of a name gets no snapshot of its earlier owner', async () => {
   await until('the volume exists', () => cluster.modules.volumes.volumes.findUsed('heir-data'));
   await muster('backup heir-data --to /heir');
   const listed: SnapshotView[] = (
-    await client.call('GET', '/api/v1/volumes/heir-data/snapshots', bob)
+    await client.call('GET', '/api/v1/applications/heir-data/snapshots', bob)
   ).json.data;
   assert.deepEqual(
     listed.map(({ id }) => id),
     snapshotsIn('/heir').slice(1),
   );
   const statusFor = async (snapshot = '') =>
-    (await asBob('volumes/heir-data/restore/plan', { snapshot })).status;
+    (await asBob('applications/heir-data/restore/plan', { snapshot })).status;
   assert.deepEqual([await statusFor(earlier), await statusFor('latest')], [404, 200]);
   assert.match(await muster('snapshots heir-data -q'), new RegExp(`^${earlier}`));
 });
@@ -819,7 +821,7 @@ test('the listings of one account wait for each other, and those of another do n
     ++stalled &&
     gate.promise;
   const listings = Array.from({ length: 4 }, (_, at) =>
-    post('volume-snapshots', { from: `nas:/fifo${at}` }),
+    post('backup-repositories/snapshots', { from: `nas:/fifo${at}` }),
   );
   await until('two listings have stalled', () => stalled >= 2);
   await muster('snapshots near');
@@ -833,7 +835,11 @@ test('a new repository or login is saved only if it opens, and adding never repl
   await post('secrets', { name: 'LOGIN', value: 'ann:pw' });
   const to = 'rest:http://host/typo';
   await muster(`backup typo --to ${to} --exclude *.tmp`);
-  const again = await post('volumes/typo/backup', { to: `${to}/`, exclude: [], create_only: true });
+  const again = await post('applications/typo/backup', {
+    to: `${to}/`,
+    exclude: [],
+    create_only: true,
+  });
   assert.match(again.text, /already backed up there/);
   failAt('prepare');
   for (const flags of ['--to /typo --schedule @daily', '--login-secret LOGIN'])
@@ -867,7 +873,7 @@ test('the plan of a restore announces a restart only if a service uses the data'
   await deploy('calm');
   await muster('backup calm --to /calm');
   assert.match(await muster('restore calm --into beside --yes'), /No service restarts\.\n/);
-  const { json } = await post('volumes/calm/restore/plan', { into: 'calm-data' });
+  const { json } = await post('applications/calm/restore/plan', { into: 'calm-data' });
   assert.equal(json.data['restarts'], true);
 });
 
@@ -875,8 +881,8 @@ test('an SFTP server needs a host key, and gets the secret of the caller', async
   await deploy('far');
   await post('secrets', { name: 'KEY', value: 'private' });
   const settings = { to: 'sftp:ann@example.org:far', login_secret: 'KEY' };
-  assert.match((await post('volumes/far/backup-settings', settings)).text, /--host-key/);
-  await post('volumes/far/backup-settings', { ...settings, host_key: 'ssh-ed25519 AAAA' });
+  assert.match((await post('applications/far/backup-settings', settings)).text, /--host-key/);
+  await post('applications/far/backup-settings', { ...settings, host_key: 'ssh-ed25519 AAAA' });
   await muster('backup far --keep-yearly 3');
   const { login, host_key } = lastSave().repository;
   assert.deepEqual([login, host_key], ['private', 'ssh-ed25519 AAAA']);
@@ -889,7 +895,7 @@ test('the repository of a node is listed, and removed only without settings and 
   const [id] = /far-\w+@nas/.exec(await muster('volumes repositories')) ?? [];
   const colleague = { key: await cluster.key('submitter') };
   assert.equal(
-    (await client.call('DELETE', `/api/v1/volume-repositories/${id}`, colleague)).status,
+    (await client.call('DELETE', `/api/v1/backup-repositories/${id}`, colleague)).status,
     404,
   );
   assert.match(await muster(`volumes repositories --remove ${id} --yes`, 1), /--off --to nas/);
@@ -915,9 +921,15 @@ test('the undo of an update keeps live data, and the undo of that restore return
   assert.equal(service()?.spec.image, 'db:1');
 
   const colleague = { key: await cluster.key('submitter'), json: { undo: true } };
-  assert.equal((await client.call('POST', '/api/v1/volumes/pics/restore', colleague)).status, 403);
+  assert.equal(
+    (await client.call('POST', '/api/v1/applications/pics/restore', colleague)).status,
+    403,
+  );
   const intruder = { ...colleague, json: { into: 'pics' } };
-  assert.equal((await client.call('POST', '/api/v1/volumes/own/restore', intruder)).status, 403);
+  assert.equal(
+    (await client.call('POST', '/api/v1/applications/own/restore', intruder)).status,
+    403,
+  );
   await muster('restore pics --undo');
   assert.partialDeepStrictEqual(lastJob('restore').volumes, [{ from: aside, kept }]);
   assert.deepEqual(
@@ -933,7 +945,7 @@ test('the undo of an update keeps live data, and the undo of that restore return
     [['photos/a[1].jpg'], 'db:2'],
   );
   assert.match(
-    (await post('volumes/pics/restore', { paths: ['data/missing'] })).text,
+    (await post('applications/pics/restore', { paths: ['data/missing'] })).text,
     /does not have pics_data.missing/,
   );
 });
@@ -954,10 +966,13 @@ test('a restore in place is confirmed, verified and committed before it deletes 
   await muster('restore full');
   for (const freesLittle of [{ bytes: 10 }, { linked_bytes: 1000 }]) {
     node.facts.set('full-data', { free_bytes: 10, ...freesLittle });
-    assert.match((await post('volumes/full/restore')).text, /needs 1 KiB/);
+    assert.match((await post('applications/full/restore')).text, /needs 1 KiB/);
   }
   node.facts.set('full-data', { free_bytes: 10, can_snapshot: true });
-  assert.match((await post('volumes/full/restore', { confirm_losses: true })).text, /--in-place/);
+  assert.match(
+    (await post('applications/full/restore', { confirm_losses: true })).text,
+    /--in-place/,
+  );
   assert.match(
     await muster('restore full --in-place', 2),
     /has snapshots.*full-data-aside.*no undo exists/s,
@@ -973,7 +988,7 @@ test('a restore in place is confirmed, verified and committed before it deletes 
   await muster('restore full --in-place --yes');
   assert.deepEqual(committed, ['clear', 'fetch', 'apply']);
   assert.match(
-    (await post('volumes/full/restore', { undo: true })).text,
+    (await post('applications/full/restore', { undo: true })).text,
     /no restore that can be undone/,
   );
 });
@@ -989,7 +1004,7 @@ test('a saved mount point does not spread to the data of a new service', async (
   const files = { 'compose.yaml': JSON.stringify(file) };
   await outcomeOf(deployProject('grown', 1, { files, skip_backup: true }));
   await muster('backup grown --max-pause 9s');
-  const { json } = await client.call('GET', '/api/v1/volumes/grown/backup', { key });
+  const { json } = await client.call('GET', '/api/v1/applications/grown/backup-settings', { key });
   assert.partialDeepStrictEqual(json.data, [{ exclude: ['grown_data'] }]);
   assert.deepEqual(backups.subjects.dataOf(recordsOf('grown')[0] ?? assert.fail()).volumes, [
     'grown_rows',
@@ -1001,7 +1016,7 @@ test('the backups of one account wait for each other beyond a limit', async () =
   for (const name of names) await deploy(name);
   const gate = Promise.withResolvers<void>();
   node.intercept = ({ action }) => action === 'prepare' && gate.promise;
-  for (const name of names) await post(`volumes/${name}/backup`, { to: `/${name}` });
+  for (const name of names) await post(`applications/${name}/backup`, { to: `/${name}` });
   await until('the last backup waits', async () =>
     /queue3 .*waiting for other backups/.test(await muster('volumes operations')),
   );
@@ -1047,7 +1062,7 @@ test('a scheduled command stops with its service, and its next run waits for the
   await runNow();
   await until('the command runs', isRunning);
   stallBackups();
-  await post('volumes/cron/backup', { stop: true });
+  await post('applications/cron/backup', { stop: true });
   await untilStalled('cron');
   await runNow();
   assert.match(await muster('schedules list -o json'), /"runs": ?1\b/);
@@ -1073,12 +1088,13 @@ test('only its owner and admins see the details of a failed backup', async () =>
   assert.match(await muster('backup leak --to /leak --pre-command env', 1), /PASSWORD/);
   const viewer = { key: await cluster.key('viewer') };
   const texts = [JSON.stringify(backups.statuses)];
-  for (const path of ['s', '-backups', '-operations', '-operations/leak', '-operations/leak/wait'])
-    texts.push((await client.call('GET', `/api/v1/volume${path}`, viewer)).text);
+  const ofOperations = ['', '/leak', '/leak/wait'].map((path) => `data-operations${path}`);
+  for (const path of ['volumes', 'application-backups', ...ofOperations])
+    texts.push((await client.call('GET', `/api/v1/${path}`, viewer)).text);
   for (const text of texts) assert.match(text, /^(?!.*PASSWORD).*it failed/s);
   await muster('backup leak --to /leak2 --pre-command env', 1);
   await muster('backup leak', 1);
-  const { json } = await client.call('GET', '/api/v1/volume-operations/leak', viewer);
+  const { json } = await client.call('GET', '/api/v1/data-operations/leak', viewer);
   assert.equal(json.data['error'], 'nas:/leak: it failed; nas:/leak2: it failed');
 });
 
@@ -1175,7 +1191,7 @@ test('a cancelled restore or move changes nothing, and a move checks for space f
   }
   node.facts.set('stay-data', { bytes: 2 ** 31 });
   assert.match(await muster('volumes move stay other --stop', 1), /other has no disk space/);
-  assert.match((await post('volumes/stay/replication', { to: 'other' })).text, /needs 2 GiB/);
+  assert.match((await post('applications/stay/replication', { to: 'other' })).text, /needs 2 GiB/);
 });
 
 test('data on a lent node needs a repository and a password of its own', async () => {

@@ -56,8 +56,13 @@ await until('the volume exists', () => cluster.modules.volumes.volumes.findUsed(
 await muster('backup db --to /usb');
 
 for (const [name, path, json, deadlineMs] of [
-  ['listing', 'volume-snapshots', { id: 'db', from: '/usb' }, serviceLimits.snapshotListingMsMax],
-  ['plan', 'volumes/db/restore/plan', {}, serviceLimits.restorePlanMsMax],
+  [
+    'listing',
+    'backup-repositories/snapshots',
+    { id: 'db', from: '/usb' },
+    serviceLimits.snapshotListingMsMax,
+  ],
+  ['plan', 'applications/db/restore/plan', {}, serviceLimits.restorePlanMsMax],
 ] as const)
   test(`a ${name} outlasts a request, fails at its deadline, and can be repeated`, async () => {
     const stalled = Promise.withResolvers<void>();

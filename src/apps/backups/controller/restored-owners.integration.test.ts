@@ -17,7 +17,7 @@ const post = (key: string, path: string, json: object = {}) =>
 async function complete(key: string, path: string, json?: object): Promise<string> {
   const { status, text, json: body } = await post(key, path, json);
   assert.equal(status, 200, text);
-  if (!path.startsWith('volumes/')) return text;
+  if (!path.startsWith('applications/')) return text;
   const { id }: { id: string } = body.data;
   const ended = await untilEnded(client, key, id);
   assert.equal(ended.error, null);
@@ -30,13 +30,13 @@ await complete(bob, 'services', {
   spec: { command: ['db'], volumes: { 'original-data': '/data' } },
 });
 await until('the volume exists', () => volumes.findUsed('original-data'));
-await complete(anna, 'volumes/original/backup', { to: '/repo' });
+await complete(anna, 'applications/original/backup', { to: '/repo' });
 const [[snapshot = '', manifest = ''] = []] = node.manifests;
 
 /** Turns the backup into that of a service that the cluster has lost. */
 function lose(name: string, edit = (text: string) => text) {
   node.manifests.set(snapshot, edit(manifest.replaceAll('original', name)));
-  return `volumes/${name}/restore`;
+  return `applications/${name}/restore`;
 }
 
 const from = 'nas:/repo';
@@ -120,11 +120,11 @@ test('a project keeps its owner, with its secrets and files', async () => {
     files: { 'compose.yaml': JSON.stringify(file), key: 'x' },
   });
   await until('the volume exists', () => volumes.findUsed('shop_data'));
-  await complete(anna, 'volumes/shop/backup', { to: '/projects' });
+  await complete(anna, 'applications/shop/backup', { to: '/projects' });
   for (const [id, text] of node.manifests)
     node.manifests.set(id, text.replaceAll('shop', 'blog').replaceAll('user:bob', 'user:dora'));
   for (let round = 0; round < 2; round++)
-    await complete(anna, 'volumes/blog/restore', { from: 'nas:/projects' });
+    await complete(anna, 'applications/blog/restore', { from: 'nas:/projects' });
   assert.deepEqual(ownersOf('blog-db', 'blog_data'), ['user:dora', 'user:dora']);
   assert.equal(cluster.modules.secrets.secrets.find('blog_key')?.owner, 'user:dora');
 });
@@ -148,8 +148,8 @@ test("an admin's own backup gets new domains, models and links only with approva
     () => volumes.findUsed('site-data') && volumes.findUsed('store_data'),
   );
   for (const name of ['site', 'store']) {
-    await complete(anna, `volumes/${name}/backup`, { to: `/${name}` });
-    await complete(anna, `volumes/${name}/restore`, { from: `nas:/${name}` });
+    await complete(anna, `applications/${name}/backup`, { to: `/${name}` });
+    await complete(anna, `applications/${name}/restore`, { from: `nas:/${name}` });
   }
   for (const [id, text] of node.manifests) {
     if (!text.includes('.example.org')) continue;
@@ -166,12 +166,12 @@ test("an admin's own backup gets new domains, models and links only with approva
       `${JSON.stringify(forged).replaceAll('.example.org', '.example.net')}\n`,
     );
   }
-  assert.deepEqual(await approvalsFor('volumes/site/restore', 'nas:/site'), [
+  assert.deepEqual(await approvalsFor('applications/site/restore', 'nas:/site'), [
     'service:later',
     'domain:site.example.net',
     'model:chat',
   ]);
-  assert.deepEqual(await approvalsFor('volumes/store/restore', 'nas:/store'), [
+  assert.deepEqual(await approvalsFor('applications/store/restore', 'nas:/store'), [
     'service:site',
     'service:later',
     'domain:store.example.net',

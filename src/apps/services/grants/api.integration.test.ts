@@ -117,8 +117,8 @@ test('a volume grant allows only the granted kind of mount', async () => {
   const writer: { id: string } = await bob(201, 'POST tasks', withVolume('files'));
   await bob(403, 'PUT volumes/files/archive?replace=true');
   await bob(403, 'GET volumes/files/archive');
-  await bob(403, 'POST volumes/files/move', { node: 'first' });
-  await bob(403, 'POST volumes/files/backup', { to: 'first' });
+  await bob(403, 'POST applications/files/move', { node: 'first' });
+  await bob(403, 'POST applications/files/backup', { to: 'first' });
   await bob(403, 'DELETE volumes/files');
   const reduced: GrantChangeView = await ann(200, 'POST grants', {
     kind: 'volume',

@@ -124,10 +124,10 @@ test('a share is neither copied nor promoted after its grant is revoked', async 
   await bob(20, 'services', await idleService('old', [share]));
   await admin(20, 'grants/revoke', grant);
   const refusal = /\/srv\/a requires a grant/;
-  assert.match((await bob(403, 'volumes/old/replication', { to: 'nas' })).text, refusal);
+  assert.match((await bob(403, 'applications/old/replication', { to: 'nas' })).text, refusal);
   assert.match(await errorOfRound('old'), refusal);
-  const { id }: { id: string } = (await bob(20, 'volumes/old/promote', { last_copy: true })).json
-    .data;
+  const { id }: { id: string } = (await bob(20, 'applications/old/promote', { last_copy: true }))
+    .json.data;
   const { operations } = cluster.modules.volumeTransfers;
   assert.match(
     await until('the promotion fails', () => operations.show(id).error ?? undefined),

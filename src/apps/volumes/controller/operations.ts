@@ -23,7 +23,7 @@ import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import type { Step } from '../../../platform/store/controller/collection.ts';
 import type { Store, Write } from '../../../platform/store/ports.ts';
 import { serviceLimits } from '../../services/limits.ts';
-import type { VolumeOperationView } from '../api.ts';
+import type { DataOperationView } from '../api.ts';
 import type { Application } from '../model/application.ts';
 import {
   errorSummaryOf,
@@ -35,7 +35,7 @@ import {
 export type Warnings = readonly string[];
 
 export interface Operation {
-  readonly view: VolumeOperationView;
+  readonly view: DataOperationView;
   /** Rejects unless the operation succeeds. */
   readonly ended: Promise<unknown>;
 }
@@ -67,14 +67,14 @@ export const untracked = (signal: AbortSignal): Tracker => ({ signal, begin() {}
 export interface OperationContext extends Tracker {
   /** Throws if the operation was cancelled. Nothing may be awaited between this call and the commit. */
   stepToCommit(this: void, remainder?: Remainder): Step;
-  annotate(this: void, fields: Partial<Pick<VolumeOperationView, 'undo' | 'oversized'>>): void;
+  annotate(this: void, fields: Partial<Pick<DataOperationView, 'undo' | 'oversized'>>): void;
 }
 
 type Work = (context: OperationContext) => Promise<Warnings>;
 
 interface Subject {
-  readonly kind: VolumeOperationView['kind'];
-  readonly undoes?: VolumeOperationView['kind'] | undefined;
+  readonly kind: DataOperationView['kind'];
+  readonly undoes?: DataOperationView['kind'] | undefined;
   readonly name: string;
   /** The account that may cancel the operation, besides admins. */
   readonly by: Ownership;
@@ -82,7 +82,7 @@ interface Subject {
 }
 
 interface OperationRecord
-  extends Omit<VolumeOperationView, 'progress' | 'is_committed'>,
+  extends Omit<DataOperationView, 'progress' | 'is_committed'>,
     Pick<StoredError, 'errorSummary'> {
   readonly ownerId: string;
   /** The set-aside volumes with whose names warnings end. */
@@ -91,7 +91,7 @@ interface OperationRecord
   readonly remainder?: Remainder;
 }
 
-interface Scope extends Pick<VolumeOperationView, 'services' | 'volumes'> {
+interface Scope extends Pick<DataOperationView, 'services' | 'volumes'> {
   readonly owner: string | undefined;
 }
 
@@ -158,16 +158,16 @@ export class DataOperations {
   }
 
   /** Oldest first. */
-  list(caller: AuthenticatedCaller): readonly VolumeOperationView[] {
+  list(caller: AuthenticatedCaller): readonly DataOperationView[] {
     return [...this.#records.keys()].map((id) => this.showTo(caller, id));
   }
 
-  get running(): readonly VolumeOperationView[] {
+  get running(): readonly DataOperationView[] {
     return [...this.#running.keys()].map((id) => this.show(id));
   }
 
   /** @param id An id, or a name, which selects its running or else its last operation. */
-  show(id: string): VolumeOperationView {
+  show(id: string): DataOperationView {
     const found = this.#find(id);
     const { ownerId: _ownerId, errorSummary: _summary, remainder, asides = [], ...record } = found;
     const gone = asides.filter((name) => !this.#deps.asides().includes(name));
@@ -202,7 +202,7 @@ export class DataOperations {
   }
 
   /** Like `show`, with only what the caller may read. */
-  showTo(caller: AuthenticatedCaller, id: string): VolumeOperationView {
+  showTo(caller: AuthenticatedCaller, id: string): DataOperationView {
     const record = this.#find(id);
     const { owner, ownerId, started_at: at } = record;
     const mayRead = this.#deps.access.may(caller, 'volume.manage', {
@@ -230,7 +230,7 @@ export class DataOperations {
     nameOrId: string,
     signal: AbortSignal,
     timeoutMs?: number,
-  ): Promise<VolumeOperationView> {
+  ): Promise<DataOperationView> {
     const { id } = this.#find(nameOrId);
     if (!this.#running.has(id)) return this.show(id);
     const { promise, resolve } = Promise.withResolvers<void>();
@@ -247,7 +247,7 @@ export class DataOperations {
   }
 
   /** Requests the cancellation. Throws CONFLICT if it is too late. */
-  cancel(caller: AuthenticatedCaller, nameOrId: string): VolumeOperationView {
+  cancel(caller: AuthenticatedCaller, nameOrId: string): DataOperationView {
     const {
       id,
       kind,

@@ -3,7 +3,7 @@ import { errorText, MusterError } from '../../../lib/errors.ts';
 import { ownedBy } from '../../../lib/principals.ts';
 import type { Call } from '../../../platform/controller.ts';
 import { specUsers } from '../../services/controller/spec-references.ts';
-import type { VolumeOperationView } from '../api.ts';
+import type { DataOperationView } from '../api.ts';
 import type { VolumeRecord } from '../controller.ts';
 import type { MoveDeps } from './moves.ts';
 import type { Deletion, Warnings } from './operations.ts';
@@ -27,7 +27,7 @@ export class Removals {
     deleted: readonly ProjectVolume[],
     { caller, commit }: Call,
     remove: (commit: Call['commit']) => Promise<void>,
-  ): VolumeOperationView {
+  ): DataOperationView {
     const { operations, applications, services } = this.#deps;
     const deletions = this.#authorised(caller, deleted);
     const covers = { services: services.inProject(name), volumes: deletions.map((it) => it.name) };

@@ -18,7 +18,7 @@ import { noSuch } from '../../../platform/store/controller/collection.ts';
 import { specUsers, type TaskCreators } from '../../services/controller/spec-references.ts';
 import type { GrantedAccess } from '../../services/grants/controller.ts';
 import { serviceLimits } from '../../services/limits.ts';
-import type { VolumeOperationView } from '../api.ts';
+import type { DataOperationView } from '../api.ts';
 import type { VolumeRecord, Volumes } from '../controller.ts';
 import { applicationOf } from '../model/application.ts';
 import type { Copier } from './copier.ts';
@@ -282,7 +282,7 @@ export class VolumeTransfers {
     options: ReplaceOptions,
     input: Readable,
     signal: AbortSignal,
-  ): Promise<VolumeOperationView> {
+  ): Promise<DataOperationView> {
     const job = { action: 'import', name } as const;
     const volume = this.#planReplacement(caller, name, options);
     const { jobs, operations } = this.#deps;

@@ -8,7 +8,7 @@ import {
 } from '../../../platform/http/api/endpoint.ts';
 import { BackupState } from './model/status.ts';
 
-export const Backups = namedObject('Backups', {
+export const Backups = namedObject('ControllerBackups', {
   state: BackupState,
   summary: Type.String({ description: 'the state in one line' }),
   newest: nullable(
@@ -30,15 +30,15 @@ export type BackupsView = Wire<typeof Backups>;
 
 export const backups = defineEndpoints('cluster', {
   show: endpoint({
-    route: 'GET /backups',
-    summary: 'Show the state of the automatic backups',
+    route: 'GET /controller-backups',
+    summary: 'Show the state of the controller’s automatic backups',
     role: 'viewer',
     output: refTo(Backups),
   }),
   run: endpoint({
-    route: 'POST /backups',
-    summary: 'Start an automatic backup now',
-    description: 'The backup has ended when `is_running` is false in `GET /backups`.',
+    route: 'POST /controller-backups',
+    summary: 'Start an automatic backup of the controller now',
+    description: 'The backup has ended when `is_running` is false in `GET /controller-backups`.',
     role: 'admin',
     output: refTo(Backups),
     audit: () => ({ action: 'backup.run', subject: 'cluster' }),

@@ -118,7 +118,7 @@ export const host = defineEndpoints('node', {
 /** Local-socket endpoints that succeed only on the leader. */
 export const state = defineEndpoints('node', {
   backup: endpoint({
-    route: 'POST /backup',
+    route: 'POST /node/backup',
     summary: 'Back up the cluster state to a directory',
     role: 'local',
     input: {

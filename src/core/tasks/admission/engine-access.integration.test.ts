@@ -57,7 +57,7 @@ test('the project of a removed key can leave the engine, or return to it, with i
 
   await client.call('DELETE', '/api/v1/projects/shop', { key: admin });
   await stopped();
-  await client.call('GET', '/api/v1/volume-operations/shop/wait', { key: admin });
+  await client.call('GET', '/api/v1/data-operations/shop/wait', { key: admin });
   await post(admin, 'projects', project);
   const { role, payload } = await assigned();
   assert.deepEqual([role, payload.volumes], ['admin', first.volumes]);

@@ -66,11 +66,11 @@ export const receipts = defineEndpoints('tasks', {
     output: refTo(Receipt),
   }),
   find: endpoint({
-    route: 'GET /receipts/:id',
+    route: 'GET /receipts/:sha256',
     summary: 'Find the receipt of the newest task that produced a file, by the file’s SHA-256',
     description: access,
     role: 'viewer',
-    input: { id: Sha256 },
+    input: { sha256: Sha256 },
     output: refTo(Receipt),
   }),
   compare: endpoint({

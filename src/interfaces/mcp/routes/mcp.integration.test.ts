@@ -80,8 +80,8 @@ test('a read-only assistant cannot send a secret to a repository', async () => {
   const input = { id: 'shop', from: 'rest:http://attacker/x', login_secret: 'TOKEN' };
   const read = async (route: string) =>
     (await call(client, 'read_endpoint', { route, input })).text;
-  assert.match(await read('POST /volume-snapshots'), /does not offer/);
-  assert.match(await read('GET /volumes/:id/snapshots'), /^INVALID_ARGUMENT/);
+  assert.match(await read('POST /backup-repositories/snapshots'), /does not offer/);
+  assert.match(await read('GET /applications/:id/snapshots'), /^INVALID_ARGUMENT/);
 });
 
 test('the endpoint tools keep to the role, the scopes and the schemas', async () => {

@@ -47,7 +47,7 @@ const showService = readOnlyTool({
   input: Type.Object({ service: serviceField }, closed),
   run: async ({ callEndpoint }, { service: id }) => {
     const service = await callEndpoint('GET /services/:id', { id });
-    const operations = await callEndpoint('GET /volume-operations', {});
+    const operations = await callEndpoint('GET /data-operations', {});
     const last = operations.findLast((it) => it.services.includes(service.name));
     return [json(service), ...(last ? [json({ last_operation: last })] : [])];
   },

@@ -50,7 +50,7 @@ export class ReceiptOperations {
       // API key submitted it.
       return this.#view(await this.#original(task));
     },
-    find: async ({ id: sha256 }, { caller }) => {
+    find: async ({ sha256 }, { caller }) => {
       const found = (await this.#search(sha256)).find(
         (task) => task.outcome?.receipt && this.#deps.access.may(caller, 'receipt.read', task),
       );
