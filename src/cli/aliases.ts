@@ -214,9 +214,9 @@ export function composeVariables(argv: readonly string[]): Readonly<Record<strin
   return splitCompose(composeWords(argv) ?? []).variables;
 }
 
-/** Makes the commands for the node in a suggestion keep their meaning in a project's directory. */
+/** Makes `muster up` in a suggestion keep its meaning in a project's directory. */
 export function withSystemCommands(text: string): string {
-  return text.replace(/(?<!=)\bmuster (?=(up|down)\b)/g, 'muster system ');
+  return text.replace(/(?<!=)\bmuster (?=up\b)/g, 'muster system ');
 }
 
 /**

@@ -147,7 +147,7 @@ test('a second node in the same data directory is rejected, but up --detach is i
   assert.equal(code, 1);
   assert.match(
     stderr,
-    /^ERROR: a node is already running.*\nCode: CONFLICT\n.*\nSuggestion: .*muster down/,
+    /^ERROR: a node is already running.*\nCode: CONFLICT\n.*\nSuggestion: .*muster system down/,
   );
 });
 

@@ -126,7 +126,7 @@ export async function checkRestart(host: Host): Promise<void> {
   // Windows has no execve(2).
   if (isWindows)
     throw new MusterError('UNSATISFIABLE', 'a node on Windows cannot restart itself', {
-      suggestion: 'run muster down, then muster up --detach; tasks keep running',
+      suggestion: 'run muster system down, then muster system up --detach; tasks keep running',
     });
   const next = await host.nextConfig();
   exportSettings(next);
@@ -138,7 +138,7 @@ export async function checkRestart(host: Host): Promise<void> {
   if (!needsCapability) return;
   throw new MusterError('INVALID_CONFIG', 'a restart cannot apply the new configuration', {
     details: `only root can permit ports below ${firstUnprivilegedPort}`,
-    suggestion: 'stop and start the node as root: muster down && muster up',
+    suggestion: 'stop and start the node as root: muster system down && muster system up',
   });
 }
 

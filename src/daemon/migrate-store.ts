@@ -33,7 +33,7 @@ export async function migrateStore(
       'the store cannot be migrated while the controller is running',
       {
         details: error.details,
-        suggestion: 'stop it first; its tasks keep running: muster down',
+        suggestion: 'stop it first; its tasks keep running: muster system down',
       },
     );
   });

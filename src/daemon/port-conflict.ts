@@ -37,7 +37,7 @@ export async function explainPortConflict(error: unknown, config: Config): Promi
     return new MusterError('UNAVAILABLE', `port ${port} is already in use by ${node}`, {
       details: `that node listens on ${where}`,
       suggestion:
-        'use that node, or stop it with Ctrl-C or `muster down`; for a test cluster beside it, run: muster lab',
+        'use that node, or stop it with Ctrl-C or `muster system down`; for a test cluster beside it, run: muster lab',
       cause,
     });
   }

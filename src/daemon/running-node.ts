@@ -149,7 +149,7 @@ export class RunningNode {
     }
   }
 
-  /** Begins to stop the node, as `muster down` does. */
+  /** Begins to stop the node, as `muster system down` does. */
   async shutdown(options: ShutdownOptions): Promise<void> {
     await this.#node.shutdown(options);
   }

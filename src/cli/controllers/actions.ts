@@ -140,7 +140,7 @@ function nextSteps(home: string, unknown: readonly string[]): readonly string[] 
       ? []
       : [
           `These nodes joined after the backup: ${names(unknown)}`,
-          '  For each, run `muster nodes invite` here. On that node, run `muster down`, then `muster join --new-identity CODE`.',
+          '  For each, run `muster nodes invite` here. On that node, run `muster system down`, then `muster join --new-identity CODE`.',
         ]),
   ];
 }

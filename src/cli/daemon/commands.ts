@@ -76,9 +76,12 @@ export function define(program: MusterCommand, run: Run): void {
     .action(run(async () => (await import('./join.ts')).join));
 
   leaf(program, 'down', 'stop the local node; its tasks keep running', [
-    ['muster down', 'the next `muster up` reattaches to running tasks'],
-    ['muster down --stop-tasks', 'let tasks and services save their data, as before a reboot'],
-    ['muster down --kill-tasks', 'kill its tasks too'],
+    ['muster system down', 'the next `muster system up` reattaches to running tasks'],
+    [
+      'muster system down --stop-tasks',
+      'let tasks and services save their data, as before a reboot',
+    ],
+    ['muster system down --kill-tasks', 'kill its tasks too'],
   ])
     .option('--stop-tasks', 'first stop its tasks in dependency order, with their grace periods')
     .option('--kill-tasks', 'also kill its tasks, and stop its gateway and memory servers')

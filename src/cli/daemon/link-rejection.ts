@@ -43,7 +43,7 @@ async function reasonFrom(client: MusterClient, signal: AbortSignal): Promise<st
   // After a power cut, the controller takes a few seconds to give up on this machine's previous daemon.
   const own = Object.values(networkInterfaces()).flat();
   if (own.some((it) => it?.address === other)) return undefined;
-  return `the machine at ${other} has the same identity, because its disk or data directory was copied; stop one of the two, or run here: ${commandName()} down && ${commandName()} join --new-identity CODE`;
+  return `the machine at ${other} has the same identity, because its disk or data directory was copied; stop one of the two, or run here: ${commandName()} system down && ${commandName()} join --new-identity CODE`;
 }
 
 /** The link of a removed node is closed without a reason, which only the API returns. */

@@ -19,7 +19,6 @@ import { errorText, MusterError, reworded, succeeds, toMusterError } from '../..
 import { printable } from '../../lib/printable.ts';
 import { runtimeFlags } from '../../lib/subprocess.ts';
 import { type Cli, commandName } from '../cli.ts';
-import { isInProject } from '../compose/compose-directory.ts';
 import { digitsText } from '../nodes/views.ts';
 import { whileNoting } from '../progress.ts';
 import { confirm } from '../prompt.ts';
@@ -76,11 +75,11 @@ async function startAsService(cli: Cli, options: StartOptions): Promise<boolean>
     ...daemonArguments(options).filter((word) => word.startsWith('--')),
     ...(await settingsAmong(variables.map(([name, value = '']) => `${name}=${value}`))),
   ];
-  const stop = downCommand(cli);
+  const stop = downCommand();
   if (settings.length > 0) {
     const muster = `${cli.env['SUDO_USER'] ? 'sudo ' : ''}${commandName()} system`;
     await cli.note(
-      `starting outside systemd, because the service would ignore ${settings.join(', ')}; to return to it, run: ${muster} down && ${muster} up --detach`,
+      `starting outside systemd, because the service would ignore ${settings.join(', ')}; to return to it, run: ${muster} system down && ${muster} system up --detach`,
     );
     return false;
   }
@@ -114,7 +113,8 @@ function rejectSecondNode({ env, home }: Cli): void {
   });
 }
 
-const downCommand = (cli: Cli) => `${commandName()} ${isInProject(cli) ? 'system down' : 'down'}`;
+/** In a project's directory, a plain `down` would stop the project. */
+const downCommand = () => `${commandName()} system down`;
 
 /** Makes `up --detach` idempotent for scripts: succeeds if the node is already running. */
 async function succeedIfRunning(cli: Cli, error: unknown): Promise<number> {
@@ -125,7 +125,7 @@ async function succeedIfRunning(cli: Cli, error: unknown): Promise<number> {
   const membership = await readLocalMembership(cli);
   // No node is running, so the CONFLICT error has another cause.
   if (!isUp || membership === null) throw error;
-  const hint = `to apply different flags, first run: ${downCommand(cli)}`;
+  const hint = `to apply different flags, first run: ${downCommand()}`;
   await cli.note(`node ${printable(membership.node.name)} is already running; ${hint}`);
   await warnIfRejected(cli);
   return 0;
@@ -198,7 +198,7 @@ export async function startNode(
     const background = { args, timeoutMs, secrets, home, detached: true, onReport };
     const { child, logPath } = await whileStarting(startInBackground(cli, background));
     child.unref();
-    await welcome(downCommand(cli));
+    await welcome(downCommand());
     await cli.note(`log: ${logPath}`);
     return 0;
   }
@@ -284,7 +284,7 @@ async function stopDaemon(cli: Cli, options: DownOptions): Promise<readonly stri
   const timeoutMs = options.timeout ?? downTimeoutMs + (options.stopTasks ? stopAllMsMax : 0);
   await whileNoting(cli, 'still stopping', waitForExit(lockPath, daemon, timeoutMs));
   if (running.tasks_left_running > 0 && !options.killTasks)
-    return [...leftRunning(running), stopHint(cli)];
+    return [...leftRunning(running), stopHint()];
   // Idle runners, and servers that were ended, exit shortly after the daemon.
   const isExiting = ({ kind }: Survivor) => kind === 'workloads' || options.killTasks;
   const deadline = performance.now() + survivorExitMsMax;
@@ -293,7 +293,7 @@ async function stopDaemon(cli: Cli, options: DownOptions): Promise<readonly stri
     await delay(pollMs);
     survivors = await findSurvivors(cli);
   }
-  return survivors.length === 0 ? [] : [survivorsText(survivors), stopHint(cli)];
+  return survivors.length === 0 ? [] : [survivorsText(survivors), stopHint()];
 }
 
 /**
@@ -321,7 +321,7 @@ async function stopSurvivors(
     const suggestion = `${survivorsText(survivors)}, but its data directory cannot be read; use sudo, or run: kill ${survivors.map(({ pid }) => pid).join(' ')}`;
     throw reworded(error, { suggestion });
   }
-  if (!options.stopTasks && !options.killTasks) return [survivorsText(survivors), stopHint(cli)];
+  if (!options.stopTasks && !options.killTasks) return [survivorsText(survivors), stopHint()];
   await cli.note(`the daemon has exited, but ${survivorsText(survivors)}; stopping everything …`);
   const { home } = cli;
   const args = await (await cli.daemonCode.commands()).lastListenerArguments(home);
@@ -331,8 +331,7 @@ async function stopSurvivors(
   return await stopDaemon(cli, { ...options, killTasks: true });
 }
 
-const stopHint = (cli: Cli) =>
-  `stop everything with: ${downCommand(cli)} --stop-tasks --kill-tasks`;
+const stopHint = () => `stop everything with: ${downCommand()} --stop-tasks --kill-tasks`;
 
 export async function restart(
   cli: Cli,

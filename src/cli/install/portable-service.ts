@@ -140,7 +140,7 @@ export async function installService(cli: Cli, _: Arguments, options: Options): 
   }
   if (await isUp(cli)) {
     throw new MusterError('CONFLICT', 'the node is already running', {
-      suggestion: `stop the node first (its tasks keep running): ${commandName()} down`,
+      suggestion: `stop the node first (its tasks keep running): ${commandName()} system down`,
     });
   }
   await manager.install();

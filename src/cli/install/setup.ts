@@ -173,7 +173,7 @@ async function startChange(
   const how =
     hasSystemd || hasOpenRc
       ? `now and at every boot, as ${hasSystemd ? unitName : 'an OpenRC service'}`
-      : 'now; without systemd, have your init system run `muster up --detach` and `muster down --stop-tasks`';
+      : 'now; without systemd, have your init system run `muster system up --detach` and `muster system down --stop-tasks`';
   return {
     description: `${isNew ? 'create a new cluster, and ' : ''}run the node ${how}`,
     async apply() {

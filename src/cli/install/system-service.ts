@@ -215,7 +215,7 @@ async function requireNoOtherNode(cli: Cli, scope: ServiceScope): Promise<void> 
   if (!isUp) return;
   throw new MusterError('CONFLICT', 'the node is already running outside systemd', {
     details: cli.home,
-    suggestion: `stop the node first (its tasks keep running): ${commandName()} down`,
+    suggestion: `stop the node first (its tasks keep running): ${commandName()} system down`,
   });
 }
 

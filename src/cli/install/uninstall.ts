@@ -194,7 +194,7 @@ async function assertNothingRuns(cli: Cli): Promise<void> {
   if (survivors.length === 0) return;
   throw new MusterError('CONFLICT', `the node is down, but ${survivorsText(survivors)}`, {
     details: `processes ${abbreviate(survivors.map(({ pid }) => String(pid)))}`,
-    suggestion: `first run: ${commandName()} down --stop-tasks; if that fails, reboot`,
+    suggestion: `first run: ${commandName()} system down --stop-tasks; if that fails, reboot`,
   });
 }
 

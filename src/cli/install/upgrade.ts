@@ -47,7 +47,7 @@ export async function upgrade(
 ): Promise<number> {
   if (!options.all && portableSystem !== null) {
     throw new MusterError('UNSATISFIABLE', 'Muster cannot upgrade itself on Windows or macOS', {
-      suggestion: `wait for running tasks, run muster down, replace ${process.execPath}, and start the node`,
+      suggestion: `wait for running tasks, run muster system down, replace ${process.execPath}, and start the node`,
     });
   }
   if (!options.all) return await upgradeThisNode(cli, path, options).then(() => 0);

@@ -146,7 +146,7 @@ export class Node implements Host {
         suggestion:
           controllers.length > 1
             ? `first run: muster controllers remove ${node.name}`
-            : 'to delete the cluster, stop the node (muster down) and delete its MUSTER_HOME',
+            : 'to delete the cluster, stop the node (muster system down) and delete its MUSTER_HOME',
       });
     }
     const running = this.worker?.tasks.worker.activeCount ?? 0;

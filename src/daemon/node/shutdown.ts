@@ -4,7 +4,7 @@ import { toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 
-/** Deadline for all steps together. It is shorter than the time that `muster down` waits. */
+/** Deadline for all steps together. It is shorter than the time that `muster system down` waits. */
 export const totalTimeoutMs = 5000;
 /** Time that a step gets even after the deadline, so that the store can still close. */
 const stepTimeoutMsMin = 250;

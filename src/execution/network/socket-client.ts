@@ -226,6 +226,6 @@ function shareSocketOf({ fd }: DescriptorMessage): number {
 
 function unavailableError(): MusterError {
   return new MusterError('UNAVAILABLE', 'the privileged process of this node does not respond', {
-    suggestion: 'restart the node as root: muster down, then muster up',
+    suggestion: 'restart the node as root: muster system down, then muster system up',
   });
 }

@@ -41,7 +41,7 @@ export async function assertDataFormat(home: string): Promise<void> {
     'the data directory is from an incompatible version of Muster',
     {
       details: `${home} is unchanged; ${location}`,
-      suggestion: `use the version that created it; or stop its workloads with that version (muster down --stop-tasks), and move its files aside: ${moves.join(' && ')}`,
+      suggestion: `use the version that created it; or stop its workloads with that version (muster system down --stop-tasks), and move its files aside: ${moves.join(' && ')}`,
     },
   );
 }

@@ -77,6 +77,6 @@ async function isListening(socketPath: string): Promise<boolean> {
 function alreadyRunning(home: string, details: string): MusterError {
   return new MusterError('CONFLICT', `a node is already running in ${home}`, {
     details,
-    suggestion: 'use that node, stop it with `muster down`, or set a different MUSTER_HOME',
+    suggestion: 'use that node, stop it with `muster system down`, or set a different MUSTER_HOME',
   });
 }

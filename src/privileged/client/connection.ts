@@ -145,7 +145,7 @@ export class PrivilegedConnection {
   #unreachable(cause: unknown): MusterError {
     return new MusterError('UNAVAILABLE', 'the privileged process of this node is not running', {
       details: `cannot connect to ${this.#path}`,
-      suggestion: 'restart the node as root: muster down && muster up',
+      suggestion: 'restart the node as root: muster system down && muster system up',
       cause,
     });
   }

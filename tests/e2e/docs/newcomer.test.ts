@@ -105,7 +105,7 @@ describe('a new user with a fresh clone', () => {
     assert.match(stdout, /Console +https:\/\/10\.77\.0\.\d+:7443\/signin\?token=\S+/);
     assert.match(stdout, /Join +.*muster join muster1-\S+/);
     assert.match(stdout, /Try +\.\/muster run -- uname -a/);
-    assert.match(stdout, /Stop +\.\/muster down/);
+    assert.match(stdout, /Stop +\.\/muster system down/);
   });
 
   test('a second muster up reports that the node is already running', async () => {

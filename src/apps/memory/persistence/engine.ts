@@ -90,7 +90,8 @@ export function openRegions(file: RegionsFile): RegionsEngine {
     // before the corruption.
     throw new MusterError('INTERNAL', 'the write-ahead log of persistent regions is corrupt', {
       details: `${path}-wal: at least ${lost} transactions were committed after the corrupt part`,
-      suggestion: 'to recover the earlier state, run muster down --kill-tasks and delete that file',
+      suggestion:
+        'to recover the earlier state, run muster system down --kill-tasks and delete that file',
     });
   }
   const reserve = new Ballast(path);

@@ -261,6 +261,7 @@ export class RegionStore {
 function unreadable(count: number, directory: string): MusterError {
   return new MusterError('INTERNAL', `${count} regions on the disk cannot be read`, {
     details: `the regions are corrupt, or ${directory}/key is not the key that encrypted them`,
-    suggestion: 'restore the key file, run `muster down --kill-tasks` and start Muster again',
+    suggestion:
+      'restore the key file, run `muster system down --kill-tasks` and start Muster again',
   });
 }

@@ -33,7 +33,7 @@ const limitersMax = 10_000;
 
 /**
  * How long the response to a completed action waits for its entry, which a store without a majority never
- * commits. It is shorter than the daemon's shutdown, so that `muster down` gets its response.
+ * commits. It is shorter than the daemon's shutdown, so that `muster system down` gets its response.
  */
 const entryWaitMsMax = 3000;
 

@@ -194,9 +194,12 @@ export class Worker {
     this.#isStopped = true;
     // The attempts are outside the unit's cgroup, so `systemctl status` does not list them.
     if (this.activeCount > 0)
-      this.#deps.log.info('tasks keep running; to stop them, run: muster down --stop-tasks', {
-        tasks: this.activeCount,
-      });
+      this.#deps.log.info(
+        'tasks keep running; to stop them, run: muster system down --stop-tasks',
+        {
+          tasks: this.activeCount,
+        },
+      );
     this.#stopping.abort();
     this.#cancelTimer();
     for (const { finished } of this.#attempts.values()) finished.abort();

@@ -58,7 +58,7 @@ export async function lockOutControllers(statement: Statement): Promise<void> {
   if (holder !== null) {
     throw new MusterError('CONFLICT', 'a controller is using the PostgreSQL database', {
       details: `node ${holder} holds the leader lease`,
-      suggestion: 'stop every controller with muster down, then try again',
+      suggestion: 'stop every controller with muster system down, then try again',
     });
   }
   // Wait for a commit that started before the lease expired.

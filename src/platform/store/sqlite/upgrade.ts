@@ -88,7 +88,8 @@ function copyLiveStore(path: string, copy: string): void {
     if (generationOf(path) === before) return;
   }
   throw new MusterError('UNAVAILABLE', 'the store changes too quickly to be copied', {
-    suggestion: 'try again when fewer tasks are starting, or stop the node first: muster down',
+    suggestion:
+      'try again when fewer tasks are starting, or stop the node first: muster system down',
   });
 }
 

@@ -83,6 +83,7 @@ export class ClonedControllerGuard {
 function secondController(at: string): MusterError {
   return new MusterError('CONFLICT', 'another controller is running with the same identity', {
     details: `the controller at ${at} has run longer, so this one stopped; its data is unchanged`,
-    suggestion: 'to use this controller instead, first run `muster down` on the other machine',
+    suggestion:
+      'to use this controller instead, first run `muster system down` on the other machine',
   });
 }
