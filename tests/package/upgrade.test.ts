@@ -58,7 +58,12 @@ async function buildLaterVersion(): Promise<void> {
   edit('package.json', /"version": "[^"]+"/, '"version": "99.0.0"');
   edit('src/platform/store/sqlite/migrate.ts', /baseline,\n/, `$&'9000-next': "${migration}",`);
   edit('src/platform/link/model/messages.ts', /(linkVersion(Min)? = )\d+/g, '$1 999');
-  // The setting stays in the table, because other code reads it.
+  // The retired and the unknown setting stay in the table, because other code reads them.
+  edit(
+    'src/platform/config/model/settings.ts',
+    /retiredSettings: .* = new Map\(\[/,
+    "$&['otlp.traces', 'remove it'],",
+  );
   edit(
     'src/platform/config/model/config.ts',
     /!retiredSettings\.has\(key\) &&/,
@@ -105,7 +110,7 @@ describe('an upgrade to a later version', () => {
   test('replaces nothing if the new version rejects a setting', async () => {
     writeFileSync(join(nas.home, 'muster.toml'), 'otlp.ca_file = "/etc/ca.pem"\n');
     await assertRefused(/nothing was replaced.*unknown setting otlp\.ca_file/s);
-    writeFileSync(join(nas.home, 'muster.toml'), 'alerts.ntfy = "https://example.org/topic"\n');
+    writeFileSync(join(nas.home, 'muster.toml'), 'otlp.traces = "off"\n');
   });
 
   test('checks the file of --config, whose relative path survives a restart', async () => {
@@ -129,7 +134,7 @@ describe('an upgrade to a later version', () => {
     assert.match(await nas.run('muster status'), /99\.0\.0/);
     assert.match(
       await nas.run('muster doctor || true'),
-      /warning +the retired setting alerts\.ntfy/,
+      /warning +the retired setting otlp\.traces/,
     );
   });
 

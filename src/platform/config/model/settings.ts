@@ -745,21 +745,8 @@ export const settings: readonly (Setting & { readonly key: SettingKey })[] = tab
   }),
 );
 
-const channelsAdvice = 'create a channel with: muster alerts channels create';
-
 /**
- * The settings that no longer exist, by key, with their replacements. They cause a warning instead of an
- * error, so that an upgraded node starts. Never remove an entry.
+ * The settings that were removed after 0.1.0, by key, with their replacements. They cause a warning instead
+ * of an error, so that an upgraded node starts. Never remove an entry.
  */
-export const retiredSettings: ReadonlyMap<string, string> = new Map([
-  ['alerts.command', channelsAdvice],
-  ['alerts.email_from', channelsAdvice],
-  ['alerts.email_to', channelsAdvice],
-  ['alerts.ntfy', channelsAdvice],
-  ['alerts.smtp', channelsAdvice],
-  ['alerts.smtp_password_file', channelsAdvice],
-  ['alerts.webhook', channelsAdvice],
-  ['alerts.webhook_secret_file', channelsAdvice],
-  ['oidc.operators', 'list these users in oidc.admins or oidc.submitters'],
-  ['pam.operators', 'list these accounts in pam.admins or pam.submitters'],
-]);
+export const retiredSettings: ReadonlyMap<string, string> = new Map([]);
