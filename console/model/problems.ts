@@ -16,11 +16,13 @@ import type {
 } from '../../src/client/client.ts';
 import {
   driftSMax,
+  failedDisks,
   isDown,
   isLinkSlow,
   isMemoryFull,
   nearlyFullDisks,
 } from '../../src/core/nodes/inventory/model/node-columns.ts';
+import { diskFailureTexts } from '../../src/domain/nodes/disk-failure.ts';
 import { commandText } from '../../src/lib/command-text.ts';
 import { remedyOf } from '../../src/observability/alerts/model/remedies.ts';
 import { count, linkSpeed, percent, plural, sanitise } from './format.ts';
@@ -179,6 +181,10 @@ export function nodeProblems(node: NodeView, gpus: readonly ListedGpuView[]): re
   const lostGpus = gpus.filter((gpu) => gpu.node_id === node.id && gpu.state !== 'ok');
   return [
     !isUp && problem('node_offline', `${name} is ${node.state}`, node.state === 'offline'),
+    ...failedDisks(node).map(({ mountPoint, failure }) => {
+      const text = `the file system ${sanitise(mountPoint)} on ${name} ${diskFailureTexts[failure]}`;
+      return { ...problem('disk_failed', text, true), mountPoint };
+    }),
     ...nearlyFullDisks(node).map(({ mount_point: mountPoint, usage }) => {
       const disk = mountPoint === undefined ? 'task disk' : `file system ${sanitise(mountPoint)}`;
       return {

@@ -1,6 +1,7 @@
 /** The interfaces through which a worker runs attempts, and manages their images, volumes and terminals. */
 
 import type { Duplex, Readable, Writable } from 'node:stream';
+import type { DiskFailure } from '../domain/nodes/disk-failure.ts';
 import type { ShareIdentity, ShareUser } from '../domain/nodes/share-identity.ts';
 import type { Writers } from '../domain/nodes/shares.ts';
 import type { BuildOptions } from '../domain/runtimes/build-options.ts';
@@ -498,6 +499,8 @@ export interface DriverLoad {
   readonly outputLoss?: OutputLoss;
   /** The mount points of a service whose host directory is no longer the one at its path. */
   readonly replacedMounts?: readonly string[];
+  /** A mount point of a service whose file system has failed. */
+  readonly failedMount?: { readonly target: string; readonly failure: DiskFailure };
 }
 
 export interface DriverExit {

@@ -30,6 +30,8 @@ export const pathExemptions: Readonly<Record<string, string>> = {
     'acts on single names in directories that it holds open',
   'src/execution/mounts/check-mounts.ts':
     'inspects a path in a shared directory, asynchronously because the file system may hang',
+  'src/execution/mounts/disk-failure.ts':
+    'opens only files in /sys and /proc, and queries mount points',
   'src/execution/mounts/mount-stage.ts':
     'creates mount points in a directory that only root can write',
   'src/execution/mounts/mounted-directories.ts':

@@ -2,6 +2,7 @@
 
 import { useSignal } from '@preact/signals';
 import type { NodeDetailView } from '../../../src/client/client.ts';
+import { diskFailureTexts } from '../../../src/domain/nodes/disk-failure.ts';
 import { pruneEffects } from '../../../src/observability/disks/model/kinds.ts';
 import { request } from '../../api/api.ts';
 import { isAdmin } from '../../api/identity.ts';
@@ -23,7 +24,15 @@ export function NodeDisks({ node: { id, metrics } }: { readonly node: NodeDetail
   const own = usage === undefined ? [] : [{ mount_point: 'Data directory', usage, free_bytes }];
   return (
     <Card title="Disks">
-      {[...own, ...others].map((disk) => (
+      {others.map(
+        ({ mount_point: path, failure }) =>
+          failure && (
+            <div key={path} class="device">
+              <b>{sanitise(path)}</b> <span class="danger">{diskFailureTexts[failure]}</span>
+            </div>
+          ),
+      )}
+      {[...own, ...others.filter(({ failure }) => !failure)].map((disk) => (
         <div key={disk.mount_point} class="device">
           <b>{sanitise(disk.mount_point)}</b>{' '}
           <FullnessText usage={disk.usage}>

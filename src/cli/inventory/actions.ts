@@ -105,6 +105,7 @@ const loadListView = viewOf<AttemptLoad>('task_id', {
   cpu_ms: [],
   output_loss: [],
   replaced_mount: [],
+  failed_mount: [],
   memory_bytes: { title: 'memory', as: formatSize, align: 'right' },
 });
 

@@ -3,6 +3,7 @@
 import type { JoinRequestView } from '../../cluster/membership/enrolment/api.ts';
 import type { GpuView, LendingView, NodeDetailView, NodeView } from '../../core/nodes/api/nodes.ts';
 import { speedLabel } from '../../core/nodes/inventory/model/network-link.ts';
+import { diskFailureTexts } from '../../domain/nodes/disk-failure.ts';
 import { asleepCause, type NodeState } from '../../domain/nodes/liveness.ts';
 import { formatSpeed } from '../../domain/nodes/speed.ts';
 import { gpuFailures } from '../../domain/runtimes/gpu-runtimes.ts';
@@ -318,7 +319,12 @@ const liveColumns = columnsOf<Metrics>({
   file_systems: {
     title: 'other file systems',
     value: ({ file_systems: all }) =>
-      all?.map((it) => `${it.mount_point} ${percent(it.usage)} used`).join(', ') ?? null,
+      all
+        ?.map(
+          ({ mount_point: path, usage, failure }) =>
+            `${path} ${failure ? diskFailureTexts[failure] : `${percent(usage)} used`}`,
+        )
+        .join(', ') ?? null,
   },
   load_average: {
     title: 'load',

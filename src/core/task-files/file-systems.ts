@@ -5,11 +5,13 @@
  * The kernel answers statfs(2) on a mount point from memory, so no disk wakes. Network file systems are never
  * touched. A FUSE server can hang, so only a child process queries it.
  */
+
 import { readlink, statfs } from 'node:fs/promises';
 import { isAbsolute, join, resolve } from 'node:path';
 import { clusterLimits } from '../../domain/cluster/limits.ts';
 import type { FileSystemUsage } from '../../domain/nodes/inventory.ts';
 import { isInside } from '../../domain/nodes/shares.ts';
+import { diskFailureOf } from '../../execution/mounts/disk-failure.ts';
 import { type Mount, mountOf, readMounts } from '../../lib/linux/mount-table.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { runProgram } from '../../lib/system/programs.ts';
@@ -39,7 +41,7 @@ export class FileSystems {
     this.#clock = clock;
   }
 
-  /** Includes the disks that are mounted below the paths, and omits that of the attempts directory. */
+  /** Includes the disks that are mounted below the paths, and that of the attempts directory if it fails. */
   async measure(paths: readonly string[]): Promise<FileSystemUsage[]> {
     const mounts = readMounts();
     const volumes = join(this.#attemptsDirectory, 'volumes');
@@ -56,17 +58,24 @@ export class FileSystems {
     const isBelow = ({ mountPoint, type }: Mount) =>
       type !== 'tmpfs' && real.some((path) => isInside(mountPoint, path));
     const used = [
-      ...real.flatMap((path) => mountOf(mounts, path) ?? []),
+      ...[own, ...real].flatMap((path) => mountOf(mounts, path) ?? []),
       ...visible.filter(isBelow),
     ]
       .filter(({ type }) => kernelTypes.test(type) || fuseTypes.test(type))
-      .filter(({ device }) => device !== mountOf(mounts, own)?.device)
       .filter(({ mountPoint }) => mountPoint.length <= mountPointLengthMax)
       .toSorted((a, b) => a.mountPoint.length - b.mountPoint.length);
     const distinct = [...Map.groupBy(used, ({ device }) => device).values()]
       .flatMap(([first]) => first ?? [])
       .slice(0, clusterLimits.devicesPerNodeMax);
-    return (await Promise.all(distinct.map((mount) => this.#usageOf(mount)))).flat();
+    const measured = distinct.map(async (mount) => {
+      const failure = await this.#inTime(diskFailureOf(mount));
+      if (failure === undefined)
+        return mount.device === mountOf(mounts, own)?.device ? [] : await this.#usageOf(mount);
+      const [usage] = await this.#usageOf(mount);
+      const unknown = { mount_point: mount.mountPoint, total_bytes: 0, free_bytes: 0, usage: 0 };
+      return [{ ...unknown, ...usage, failure }];
+    });
+    return (await Promise.all(measured)).flat();
   }
 
   async #usageOf(mount: Mount): Promise<FileSystemUsage[]> {

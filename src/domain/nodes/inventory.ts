@@ -8,6 +8,7 @@ import { clusterLimits } from '../cluster/limits.ts';
 import { GpuTest } from '../runtimes/gpu-runtimes.ts';
 import { taskLimits } from '../tasks/limits.ts';
 import { outputLosses } from '../tasks/output-loss.ts';
+import { diskFailures } from './disk-failure.ts';
 import { speedRange } from './speed.ts';
 
 const text = (max: number) => Type.String({ maxLength: max });
@@ -131,12 +132,17 @@ export const OwnFootprint = Type.Object({
 });
 export type OwnFootprint = Static<typeof OwnFootprint>;
 
-/** A local file system with users' data, other than that of the data directory. */
+export const FileSystemFailure = Type.Enum([...diskFailures], {
+  description: 'why the file system no longer works; absent while it does',
+});
+
+/** A local file system with users' data. That of the data directory is listed only if it has failed. */
 export const FileSystemUsage = Type.Object({
   mount_point: text(1024),
   total_bytes: Count,
   free_bytes: Count,
   usage: Percent,
+  failure: Type.Optional(FileSystemFailure),
 });
 export type FileSystemUsage = Static<typeof FileSystemUsage>;
 
@@ -217,6 +223,12 @@ export const AttemptLoad = Type.Object({
       maxLength: 4096,
       description: 'a mount point of this replica whose host directory is no longer at its path',
     }),
+  ),
+  failed_mount: Type.Optional(
+    Type.Object(
+      { target: Type.String({ maxLength: 4096 }), failure: FileSystemFailure },
+      { description: 'a mount point of this replica whose file system has failed' },
+    ),
   ),
 });
 export type AttemptLoad = Static<typeof AttemptLoad>;

@@ -885,14 +885,11 @@ export class ExecDriver implements Driver, RuntimeImages {
     if (!attempt) return {};
     const { isService, pipes } = attempt.facts.record;
     const outputLoss = isService && pipes ? this.#parts.outputs?.lossOf(pipes) : undefined;
-    const replacedMounts = this.#volumes.mounted.replacedTargetsOf(
-      attemptName(key),
-      this.#clock.now(),
-    );
+    const mountProblems = this.#volumes.mounted.problemsOf(attemptName(key), this.#clock.now());
     return {
       ...currentLoad(attempt),
       ...(outputLoss && { outputLoss }),
-      ...(replacedMounts.length > 0 && { replacedMounts }),
+      ...mountProblems,
     };
   }
 

@@ -74,7 +74,7 @@ test('a later daemon notices a replaced directory, but not a replaced file', {
   await rename(data, `${data}.old`);
   await mkdir(data);
   assert.equal(await mounted.isReplaced(data), true);
-  assert.deepEqual(mounted.replacedTargetsOf('task.1', 0), ['/data']);
+  assert.deepEqual(mounted.problemsOf('task.1', 0), { replacedMounts: ['/data'] });
   await rename(`${data}.old`, data);
   await until('the problem ends', async () => !(await mounted.isReplaced(data)));
 });

@@ -1,19 +1,24 @@
 /**
  * Notices that a host directory or volume which a replica has mounted is no longer the one at its path: it
- * was moved or deleted, or its disk was mounted again. A bind mount stays with the earlier directory.
+ * was moved or deleted, or its disk was mounted again. A bind mount stays with the earlier directory. It
+ * also notices that the file system of the directory has failed.
  *
  * The check wakes no disk, and no caller waits for it. The mount table reveals another file system. Only
  * on a local one is the inode compared too, whose path the bind mount keeps in the kernel's cache.
  */
+
 import { constants, fstatSync, readFileSync, readlinkSync } from 'node:fs';
 import { lstat } from 'node:fs/promises';
 import { basename } from 'node:path';
+import type { DiskFailure } from '../../domain/nodes/disk-failure.ts';
 import { overlaps } from '../../domain/nodes/shares.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { descriptor } from '../../lib/linux/mount-api.ts';
 import { type Mount, mountOf, readMounts } from '../../lib/linux/mount-table.ts';
 import { type Static, Type } from '../../lib/schema.ts';
 import { matches } from '../../lib/validate.ts';
+import type { DriverLoad } from '../ports.ts';
+import { diskFailureOf } from './disk-failure.ts';
 
 /** In the directory of the attempt, for later daemons. */
 const listFile = 'mounted-directories';
@@ -35,6 +40,7 @@ const MountedList = Type.Array(MountedDirectory);
 
 interface Watched extends MountedDirectory {
   isReplaced?: boolean;
+  failure?: DiskFailure | undefined;
   /** The lookup that is running. A failing disk can block it. */
   lookup?: Promise<void> | undefined;
 }
@@ -77,14 +83,21 @@ export class MountedDirectories {
     this.#attempts.delete(attempt);
   }
 
-  /** The mount points whose directory was replaced at the last check. Starts the next one if it is due. */
-  replacedTargetsOf(attempt: string, nowMs: number): readonly string[] {
+  /** The mount points that had a problem at the last check. Starts the next one if it is due. */
+  problemsOf(attempt: string, nowMs: number): Pick<DriverLoad, 'replacedMounts' | 'failedMount'> {
     const own = this.#attempts.get(attempt) ?? [];
     if (own.length > 0 && nowMs - this.#checkedMs >= checkMs) {
       this.#checkedMs = nowMs;
       checkAll([...this.#attempts.values()].flat()).catch(() => undefined);
     }
-    return own.flatMap(({ target, isReplaced }) => (isReplaced ? target : []));
+    const replacedMounts = own.flatMap(({ target, isReplaced }) => (isReplaced ? target : []));
+    const [failedMount] = own.flatMap(({ target, failure }) =>
+      failure ? { target, failure } : [],
+    );
+    return {
+      ...(replacedMounts.length > 0 && { replacedMounts }),
+      ...(failedMount && { failedMount }),
+    };
   }
 
   /** Checks now whether a replica has a replaced directory at, in or around the path. */
@@ -112,6 +125,7 @@ async function checkAll(all: readonly Watched[]): Promise<void> {
 async function check(watched: Watched, mount: Mount | undefined): Promise<void> {
   // An automounter removes an idle mount, and returns the same file system at the next use.
   if (mount === undefined || mount.type === 'autofs') return;
+  watched.failure = mount.device === watched.device ? await diskFailureOf(mount) : undefined;
   if (mount.device !== watched.device || !localTypes.test(mount.type)) {
     watched.isReplaced = mount.device !== watched.device;
     return;

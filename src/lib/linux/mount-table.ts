@@ -10,6 +10,10 @@ export interface Mount {
   readonly mountPoint: string;
   /** Whether the kernel ignores the setuid and setgid bits of its programs. */
   readonly isNosuid: boolean;
+  /** Whether the options of this mount allow writes. The file system may still be read-only. */
+  readonly isWritable: boolean;
+  /** The options of the file system, which all of its mounts have in common. */
+  readonly superOptions: readonly string[];
   readonly type: string;
   /** For NFS, the server and the path of the mounted file on it. */
   readonly source: string;
@@ -21,9 +25,18 @@ export function readMounts(): readonly Mount[] {
   return lines.map((line) => {
     const fields = line.split(' ').map((field) => field.replace(/\\([0-7]{3})/g, decode));
     const [, , device = '', root = '', mountPoint = '', options = ''] = fields;
-    const [type = '', source = ''] = fields.slice(fields.indexOf('-') + 1);
-    const isNosuid = options.split(',').includes('nosuid');
-    return { device, root, mountPoint, isNosuid, type, source };
+    const [type = '', source = '', superOptions = ''] = fields.slice(fields.indexOf('-') + 1);
+    const has = (option: string) => options.split(',').includes(option);
+    const flags = { isNosuid: has('nosuid'), isWritable: has('rw') };
+    return {
+      device,
+      root,
+      mountPoint,
+      ...flags,
+      superOptions: superOptions.split(','),
+      type,
+      source,
+    };
   });
 }
 

@@ -519,4 +519,23 @@ describe('volumes on a disk of their own', () => {
       await node.expect('restart', 'notes');
     }
   });
+
+  test('the node and its service report a disk that fails with I/O errors', async () => {
+    // The device shrinks below its file system, so every write fails.
+    const breakDisk = `disk=$(stat -c %m "$0"); truncate -s 0 "$disk.img"
+      losetup -c "$(findmnt -no SOURCE "$disk")"
+      for name in first second; do touch "$0/$name" && sync -f "$0" || true; done`;
+    await node.machine.expect('sh', '-ec', breakDisk, disk);
+    const reports = {
+      'why notes': /the volume notes on node nas has I\/O errors[^]*fsck/,
+      'nodes metrics nas': /volumes +has I\/O errors/,
+      alerts: /disk_failed[^]*volumes on nas has I\/O errors/,
+    };
+    for (const [line, cause] of Object.entries(reports))
+      await until(`muster ${line} names the cause`, async () => {
+        const { stdout, stderr } = await node.muster(line.split(' '));
+        assert.match(stdout + stderr, cause);
+        return true;
+      });
+  });
 });

@@ -16,6 +16,7 @@ import { type DependencyWait, toleratedRestarts } from '../projects/model/coordi
 import {
   connectionRefused,
   dependencyBlocked,
+  diskFailed,
   failedAttempt,
   failureCodeOf,
   isAfterStart,
@@ -231,7 +232,7 @@ function toleratedFailures(code: ProblemCode): number {
   return isAfterStart(code) ? toleratedRestarts : 1;
 }
 
-/** The replaced mounts, refused connections and lost output of a running replica. */
+/** The failed and replaced mounts, refused connections and lost output of a running replica. */
 function runProblems(service: string, replica: Replica, { tasks, gateways }: Evidence): Problem[] {
   const { taskId, attempt, spec, hostPorts, isReady, stateMs, listening } = replica;
   const node = tasks.node(replica.nodeId ?? '');
@@ -258,13 +259,16 @@ function runProblems(service: string, replica: Replica, { tasks, gateways }: Evi
   // The last measurements of a disconnected node may no longer be true.
   const loads = node.contact.session === null ? [] : node.loads;
   const load = loads.find((it) => it.task_id === taskId && it.attempt === attempt);
-  const replaced =
-    load?.replaced_mount &&
+  const mountAt = (point: string) =>
     [
       ...hostMountsOf(spec),
       ...volumesOf(spec).map(({ name, target }) => ({ source: `the volume ${name}`, target })),
-    ].find(({ target }) => target === load.replaced_mount);
+    ].find(({ target }) => target === point);
+  const replaced = load?.replaced_mount && mountAt(load.replaced_mount);
+  const { target, failure } = load?.failed_mount ?? {};
+  const failed = target && mountAt(target);
   return [
+    ...(failed && failure ? [diskFailed(service, node.name, failed, failure)] : []),
     ...(replaced ? [mountReplaced(service, node.name, replaced)] : []),
     ...refused,
     ...(load?.output_loss ? [outputLost(node.name, load.output_loss)] : []),

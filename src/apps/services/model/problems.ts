@@ -3,6 +3,11 @@
  * of them apply.
  */
 
+import {
+  type DiskFailure,
+  diskFailureRemedy,
+  diskFailureTexts,
+} from '../../../domain/nodes/disk-failure.ts';
 import { type Listeners, listenersText } from '../../../domain/tasks/listeners.ts';
 import type { ExitCause } from '../../../domain/tasks/outcome.ts';
 import type { OutputLoss } from '../../../domain/tasks/output-loss.ts';
@@ -26,6 +31,7 @@ export const problemCodes = [
   'connection_refused',
   'output_lost',
   'mount_replaced',
+  'disk_failed',
 ] as const;
 export type ProblemCode = (typeof problemCodes)[number];
 
@@ -243,6 +249,22 @@ export function mountReplaced(
     message: `${source} on node ${node} was replaced, or its disk was unmounted, and the replica still has the earlier directory at ${target}`,
     summary: `a directory that it mounts on node ${node} was replaced, or its disk was unmounted`,
     remedy: `check that the path has the right files, including any that the replica has written since, and run: muster restart ${service}`,
+    isFatal: false,
+  };
+}
+
+export function diskFailed(
+  service: string,
+  node: string,
+  { source, target }: { readonly source: string; readonly target: string },
+  failure: DiskFailure,
+): Problem {
+  return {
+    code: 'disk_failed',
+    values: { node, target, cause: failure },
+    message: `the file system of ${source} on node ${node} ${diskFailureTexts[failure]}`,
+    summary: `a file system that it mounts on node ${node} ${diskFailureTexts[failure]}`,
+    remedy: `${diskFailureRemedy(node)}; finally, run: muster restart ${service}`,
     isFatal: false,
   };
 }

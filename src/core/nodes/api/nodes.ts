@@ -3,6 +3,7 @@
 import { clusterLimits } from '../../../domain/cluster/limits.ts';
 import {
   AttemptLoad,
+  FileSystemFailure,
   Gpu,
   MachineProfile,
   SystemMetrics,
@@ -113,9 +114,16 @@ export const Node = namedObject('Node', {
     Type.Number({ description: 'percent used of the disk that holds task data' }),
   ),
   file_systems: Type.Optional(
-    Type.Array(Type.Object({ mount_point: Type.String(), usage: Type.Number() }), {
-      description: 'percent used of the other local file systems that hold data of users',
-    }),
+    Type.Array(
+      Type.Object({
+        mount_point: Type.String(),
+        usage: Type.Number(),
+        failure: Type.Optional(FileSystemFailure),
+      }),
+      {
+        description: 'percent used of the other local file systems that hold data of users',
+      },
+    ),
   ),
   temperature: nullable(Type.Number({ description: '°C, hottest sensor' })),
   nic_mbps: nullable(Type.Integer({ description: 'negotiated link speed' })),

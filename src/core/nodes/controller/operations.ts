@@ -345,9 +345,10 @@ export function nodeView(node: NodeStatus): NodeView {
     cpu_usage: node.metrics.cpu_usage ?? null,
     memory_usage: node.metrics.memory_usage ?? null,
     disk_usage: node.metrics.disk_usage ?? null,
-    file_systems: (node.metrics.file_systems ?? []).map(({ mount_point, usage }) => ({
+    file_systems: (node.metrics.file_systems ?? []).map(({ mount_point, usage, failure }) => ({
       mount_point,
       usage: Math.round(usage),
+      ...(failure && { failure }),
     })),
     temperature: node.metrics.temperature ?? null,
     nic_mbps: nic?.speed_mbps ?? null,

@@ -4,7 +4,14 @@ import { test } from 'node:test';
 import type { Mount } from '../../../lib/linux/mount-table.ts';
 import { nosuidRemedy } from './support.ts';
 
-const disk = { root: '/', isNosuid: false, type: 'ext4', source: '/dev/sda1' };
+const disk = {
+  root: '/',
+  isNosuid: false,
+  isWritable: true,
+  superOptions: [],
+  type: 'ext4',
+  source: '/dev/sda1',
+};
 const remedy = (directory: string, ...others: readonly Partial<Mount>[]) =>
   nosuidRemedy(
     directory,

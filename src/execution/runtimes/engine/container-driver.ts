@@ -606,16 +606,13 @@ export class ContainerDriver implements Driver, RuntimeImages {
     const attempt = this.#find(key);
     const outputLoss = attempt?.outputLoss;
     const { volumes, clock } = this.#options;
-    const replacedMounts = volumes.mounted.replacedTargetsOf(
-      `${key.taskId}.${key.attempt}`,
-      clock.now(),
-    );
+    const mountProblems = volumes.mounted.problemsOf(`${key.taskId}.${key.attempt}`, clock.now());
     const { cpuMs, memoryBytes } = attempt ? measure(attempt) : {};
     return Promise.resolve({
       ...(cpuMs !== undefined && { cpuMs }),
       ...(memoryBytes !== undefined && { memoryBytes }),
       ...(outputLoss && { outputLoss }),
-      ...(replacedMounts.length > 0 && { replacedMounts }),
+      ...mountProblems,
     });
   }
 

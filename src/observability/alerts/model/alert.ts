@@ -122,7 +122,9 @@ export const AlertSchema = Type.Object({
   node_id: nullableText,
   service: Type.Optional(Type.String({ description: 'only for the rules about services' })),
   mount_point: Type.Optional(
-    Type.String({ description: 'only for `disk_full`; absent for the disk that holds task data' }),
+    Type.String({
+      description: 'only for `disk_failed`, and for `disk_full` unless the disk holds task data',
+    }),
   ),
   text: Type.String({
     description:

@@ -8,6 +8,7 @@ import {
 import type { NodeStatus } from '../../../core/scheduler/node-status.ts';
 import type { ScheduleHealth } from '../../../core/tasks/schedules/model.ts';
 import { caExpiryText, caRenewalAdvice } from '../../../domain/cluster/certificates.ts';
+import { diskFailureTexts } from '../../../domain/nodes/disk-failure.ts';
 import type { Gpu } from '../../../domain/nodes/inventory.ts';
 import { printable } from '../../../lib/printable.ts';
 import type { AlertRuleName } from './rules.ts';
@@ -26,7 +27,7 @@ export interface Reading {
   readonly value: number | null;
   /** A description of the value, shown to users. */
   readonly text: string;
-  /** The file system of a `disk_full` reading. Absent for the disk that holds task data. */
+  /** The file system of the reading. For `disk_full`, absent for the disk that holds task data. */
   readonly mountPoint?: string;
   /** The node whose absence causes the value. */
   readonly offlineNodeId?: string | undefined;
@@ -161,6 +162,18 @@ function nodeReadings(node: NodeStatus, isStarting: boolean): readonly Reading[]
         mountPoint: path,
         value: measured(usage),
         text: printable(`the file system ${path} on ${name} is ${percent(usage)} full`),
+      }),
+    ),
+    ...(metrics.file_systems ?? []).map(
+      ({ mount_point: path, failure }): Reading => ({
+        ...about,
+        subject: `${node.id} ${path}`,
+        rule: 'disk_failed',
+        mountPoint: path,
+        value: measured(Number(failure !== undefined)),
+        text: printable(
+          `the file system ${path} on ${name} ${failure ? diskFailureTexts[failure] : 'works'}`,
+        ),
       }),
     ),
     {

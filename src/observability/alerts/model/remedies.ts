@@ -1,4 +1,5 @@
 /** The next step for each alert whose text does not contain one. */
+import { diskFailureRemedy } from '../../../domain/nodes/disk-failure.ts';
 import type { AlertRuleName } from './rules.ts';
 
 const remedies: Readonly<Partial<Record<AlertRuleName, (node: string) => string>>> = {
@@ -9,6 +10,7 @@ const remedies: Readonly<Partial<Record<AlertRuleName, (node: string) => string>
   gpu_lost: (node) => `Run \`muster doctor\` on ${node}. A lost GPU usually needs a reboot.`,
   disk_full: (node) =>
     `See what uses the space with \`muster df --verbose --on ${node}\`, and free some with \`muster prune\`.`,
+  disk_failed: (node) => `To repair it, ${diskFailureRemedy(node)}.`,
   memory_full: (node) =>
     `Find the largest tasks with \`muster top --sort memory --filter ${node}\`.`,
   clock_drift: (node) => `Turn on time synchronisation (NTP) on ${node}.`,
@@ -31,7 +33,7 @@ export function remedyOf(
   mountPoint?: string,
 ): string | undefined {
   // `muster prune` frees space only in the data directory.
-  if (mountPoint !== undefined)
+  if (rule === 'disk_full' && mountPoint !== undefined)
     return `Delete or move files on that file system, or enlarge it. \`muster df --on ${node}\` shows its free space.`;
   return remedies[rule]?.(node);
 }

@@ -28,6 +28,7 @@ export const alertRuleNames = [
   'node_fault',
   'virtual_ip_lost',
   'results_at_risk',
+  'disk_failed',
 ] as const;
 export type AlertRuleName = (typeof alertRuleNames)[number];
 
@@ -109,6 +110,15 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleDefinition>> = 
     holdMs: 10 * minuteMs,
     recoveryMs: minuteMs,
   },
+  disk_failed: {
+    about: 'a file system with data has I/O errors, has become read-only or has lost its disk',
+    unit: null,
+    threshold: 0,
+    thresholdMax: 0,
+    margin: 0,
+    holdMs: 0,
+    recoveryMs: minuteMs,
+  },
   memory_full: {
     about: 'memory usage',
     unit: '%',
@@ -164,7 +174,7 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleDefinition>> = 
     recoveryMs: minuteMs,
   },
   service_degraded: {
-    about: 'a service is ready, but a port cannot open, refuses connections, or output is lost',
+    about: 'a service is ready, but has a problem with a port, a mount or its output',
     unit: null,
     threshold: 0,
     thresholdMax: 0,

@@ -3,6 +3,7 @@
  * displays and exports them.
  */
 
+import type { DiskFailure } from '../../../../domain/nodes/disk-failure.ts';
 import { asleepCause } from '../../../../domain/nodes/liveness.ts';
 import { counted } from '../../../../lib/counted-names.ts';
 import type { Fields } from '../../../../lib/filter.ts';
@@ -15,6 +16,7 @@ type Facts<Name extends string, Value> = Readonly<Record<Name, Value>>;
 interface Disk {
   readonly mount_point?: string;
   readonly usage: number;
+  readonly failure?: DiskFailure;
 }
 
 /** The fields of the API's `Node` that the lists use. */
@@ -226,6 +228,12 @@ export function nearlyFullDisks(node: ListedNode): readonly Disk[] {
   return disksOf(node).filter(({ usage }) => isNearlyFull(usage));
 }
 
+export function failedDisks({ file_systems: all = [] }: ListedNode) {
+  return all.flatMap(({ mount_point: mountPoint, failure }) =>
+    failure && mountPoint ? { mountPoint, failure } : [],
+  );
+}
+
 /** The limit is the default of the `memory_full` alert. The sample of a node that is not online is stale. */
 export function isMemoryFull({ state, memory_usage: percent }: ListedNode): boolean {
   return state === 'online' && (percent ?? 0) > 95;
@@ -235,7 +243,8 @@ export function isMemoryFull({ state, memory_usage: percent }: ListedNode): bool
 export function problemCountOf(node: ListedNode): number {
   const hasDrift = Math.abs(node.clock_drift_s ?? 0) > driftSMax;
   const count = isDown(node) ? 1 : Number(hasDrift) + Number(isLinkSlow(node));
-  return count + nearlyFullDisks(node).length + Number(isMemoryFull(node));
+  const disks = nearlyFullDisks(node).length + failedDisks(node).length;
+  return count + disks + Number(isMemoryFull(node));
 }
 
 /** Null unless the node is online, because its last sample may be from an earlier boot. */

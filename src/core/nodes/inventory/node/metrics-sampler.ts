@@ -169,6 +169,7 @@ export class MetricsSampler {
         ...(memoryBytes === undefined ? {} : { memory_bytes: Math.round(memoryBytes) }),
         ...(outputLoss && { output_loss: outputLoss }),
         ...(replacedMounts?.[0] && { replaced_mount: replacedMounts[0] }),
+        ...(load.failedMount && { failed_mount: load.failedMount }),
       };
     });
   }
