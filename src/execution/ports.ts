@@ -474,7 +474,7 @@ export interface Launch {
    */
   readonly diskBytes?: number;
   /**
-   * True under `on_disconnect: exclusive`. The supervisor kills the attempt when its lease expires
+   * True under `on_disconnect: exclusive`. The runner kills the attempt when its lease expires
    * (see `Driver.renewLease`), even if the daemon is dead.
    */
   readonly leased: boolean;
@@ -513,7 +513,7 @@ export interface DriverExit {
   readonly neverRan?: boolean;
   /** A mount of a served share was abandoned, so some writes may still be in transit. */
   readonly hasLostShare?: boolean;
-  /** The supervisor was killed or the machine restarted, so the real exit status is unknown. */
+  /** The runner was killed or the machine restarted, so the real exit status is unknown. */
   readonly interrupted: boolean;
   /** Unix time in milliseconds. */
   readonly startedAt: number;

@@ -185,9 +185,9 @@ export const subprocesses = {
     purpose: "Runs a command from the console's terminal, with a memory limit",
     lifetime: 'One command',
   },
-  __supervisor: {
-    title: 'Supervisor',
-    entry: 'src/execution/runtimes/portable/supervisor.ts',
+  __runner: {
+    title: 'Portable runner',
+    entry: 'src/execution/runtimes/portable/runner.ts',
     user: 'caller',
     purpose: 'Replaces the runner on Windows and macOS',
     lifetime: 'One attempt',

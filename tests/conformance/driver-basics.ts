@@ -248,11 +248,11 @@ export function stdinTests(subject: DriverSubject, level: IsolationLevel): void 
   });
 
   if (!subject.isPortable)
-    test(title('a command never sees end of file because its supervisor dies'), async (t) => {
+    test(title('a command never sees end of file because its runner dies'), async (t) => {
       const world = await sharedWorld(t, subject);
       if (!needsLevel(t, world, level)) return;
       const attempt = await launchHalfFed(world, atLevel, uniqueSeconds());
-      process.kill(await subject.supervisorPid(attempt.directory), 'SIGKILL');
+      process.kill(await subject.runnerPid(attempt.directory), 'SIGKILL');
       assert.equal((await attempt.exited).interrupted, true);
       assert.equal(await attempt.stdout(), 'half');
     });

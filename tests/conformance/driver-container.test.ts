@@ -61,7 +61,7 @@ const subjectWith = (env: () => NodeJS.ProcessEnv, clock = createSystemClock()) 
       clock,
       log,
     }),
-  supervisorPid: () => Promise.reject(new Error('not needed')),
+  runnerPid: () => Promise.reject(new Error('not needed')),
   daemonCommand: ['false'] as const,
 });
 const subject = subjectWith(() => engine.env);

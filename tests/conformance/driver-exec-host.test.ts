@@ -239,7 +239,7 @@ test('an exit caused by host shutdown counts as an interruption, not as a result
   const { key, directory, stdout } = await first.launch(['sh', '-c', script]);
   await until('the command is ready', async () => (await stdout().catch(() => '')) !== '');
   await first.driver.stop();
-  // Signal the supervisor first, so that it receives SIGTERM while it is still waiting for the
+  // Signal the runner first, so that it receives SIGTERM while it is still waiting for the
   // attempt.
   process.kill((await recordOf(directory)).runner.pid, 'SIGTERM');
   for (const pid of await pidsWith(seconds)) process.kill(pid, 'SIGTERM');

@@ -41,7 +41,7 @@ const subjectWith = (usesOciRuntime: boolean): DriverSubject => ({
       clock: createSystemClock(),
       log: { debug: silent, info: silent, warn: console.warn, error: console.error },
     }),
-  supervisorPid: async (directory) => (await recordOf(directory)).runner.pid,
+  runnerPid: async (directory) => (await recordOf(directory)).runner.pid,
   daemonCommand: [process.execPath, join(import.meta.dirname, 'driver-daemon.ts')],
 });
 

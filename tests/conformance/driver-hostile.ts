@@ -58,10 +58,10 @@ export function ownUidTests(subject: DriverSubject, level: IsolationLevel): void
       env: { PATH: '/usr/bin:/bin', TOKEN: 'secret' },
     });
     await victim.started;
-    const supervisor = await subject.supervisorPid(victim.directory);
+    const runner = await subject.runnerPid(victim.directory);
     const script = `cd '${victim.directory}' && pwd; cat '${victim.directory}'/*; cat '${victim.directory}/work/x';
       echo x >'${victim.directory}/work/x'; cat /proc/[0-9]*/environ | tr '\\0' '\\n' | grep TOKEN;
-      kill -9 ${supervisor} && echo killed; kill -9 -1`;
+      kill -9 ${runner} && echo killed; kill -9 -1`;
     const attack = await world.run(['sh', '-c', script], atLevel);
     assert.equal(attack.stdout, '');
     await world.driver.signal(victim.key, 'SIGTERM');
@@ -251,7 +251,7 @@ export function forgeryTests(subject: DriverSubject): void {
     await writeFile(join(open, 'seen'), '');
     for (const path of [open, join(open, 'seen')]) await chmod(path, 0o777);
     t.after(() => rm(open, { recursive: true }));
-    // The command shares its supervisor's uid and impersonates it, then waits for the next attempt
+    // The command shares its runner's uid and impersonates it, then waits for the next attempt
     // on that uid.
     const script = `
 import ctypes, glob, os, time
@@ -307,14 +307,14 @@ while out >= 0:
     assert.equal(stdout, 'intact\nintact\n');
   });
 
-  test(title('a command that stops its supervisor can still be killed'), {
+  test(title('a command that stops its runner can still be killed'), {
     skip: needsRoot,
   }, async (t) => {
     const world = await makeWorld(t, subject);
     const script = 'kill -STOP $PPID; echo stopped; sleep 30';
     const attempt = await world.launch(['sh', '-c', script]);
     await attempt.started;
-    await until('the supervisor is stopped', async () => (await attempt.stdout()) === 'stopped\n');
+    await until('the runner is stopped', async () => (await attempt.stdout()) === 'stopped\n');
     await world.driver.signal(attempt.key, 'SIGKILL');
     assert.equal((await attempt.exited).signal, 'SIGKILL');
   });

@@ -32,7 +32,7 @@ const subject = {
   name: 'exec',
   create: (attemptsDirectory: string) =>
     new ExecDriver({ attemptsDirectory, clock: createSystemClock(), log, usesOciRuntime: false }),
-  supervisorPid: () => Promise.reject(new Error('not needed')),
+  runnerPid: () => Promise.reject(new Error('not needed')),
   daemonCommand: ['false'] as const,
 };
 

@@ -110,7 +110,7 @@ export function limitTests(subject: DriverSubject, level: IsolationLevel): void 
     assert.equal(exit.exitCode, 0);
     const [soft, hard] = stdout.split(' ').map(Number);
     assert.equal(soft, hard);
-    // The limit includes an allowance for the supervisor's processes.
+    // The limit includes an allowance for the runner's processes.
     assert.ok(soft && soft >= defaultProcessLimit() && soft < defaultProcessLimit() + 12, stdout);
   });
 

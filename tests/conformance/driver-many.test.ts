@@ -49,7 +49,7 @@ for (const level of process.getuid?.() === 0
         assert.equal((await attempt.exited).exitCode, index % 100);
         assert.equal(await attempt.stdout(), `number ${index}\n`);
       }
-      // Sequential batches reuse the same supervisors.
+      // Sequential batches reuse the same runners.
       for (let round = 0; round < 4; round++) await batch(8, round === 0);
       const seen: unknown[] = [];
       await until('descriptor and child counts return to the baseline', async () => {

@@ -134,7 +134,7 @@ for fd in 1, 2:
     assert.deepEqual([interrupted, reason], [true, 'its output could no longer be captured']);
   });
 
-  test(title('the supervisor and the output copier resume after SIGSTOP'), async (t) => {
+  test(title('the runner and the output copier resume after SIGSTOP'), async (t) => {
     const world = await makeWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
     const script = 'echo begun; until [ -e go ]; do sleep 0.1; done; echo end';
@@ -142,7 +142,7 @@ for fd in 1, 2:
     await until('the command has started', async () => (await attempt.stdout()) === 'begun\n');
     const helpers = await copiersOf(world.root);
     assert.equal(helpers.length, 1);
-    for (const pid of [await subject.supervisorPid(attempt.directory), ...helpers])
+    for (const pid of [await subject.runnerPid(attempt.directory), ...helpers])
       process.kill(pid, 'SIGSTOP');
     await writeFile(join(attempt.directory, 'work', 'go'), '');
     assert.equal((await attempt.exited).exitCode, 0);

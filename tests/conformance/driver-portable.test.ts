@@ -26,7 +26,7 @@ const subject: DriverSubject = {
     Object.assign(new PortableDriver({ attemptsDirectory, clock: createSystemClock(), env: {} }), {
       pullImage: () => assert.fail('this driver runs no images'),
     }),
-  supervisorPid: async (directory) =>
+  runnerPid: async (directory) =>
     Number(JSON.parse(await readFile(join(directory, claimFile), 'utf8')).pid),
   daemonCommand: ['false'],
   isPortable: true,

@@ -120,30 +120,30 @@ export function processTests(subject: DriverSubject, level: IsolationLevel): voi
     },
   );
 
-  test(title('killing the supervisor ends the attempt and marks it interrupted'), async (t) => {
+  test(title('killing the runner ends the attempt and marks it interrupted'), async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
     const seconds = uniqueSeconds();
     const attempt = await world.launch(['sh', '-c', `${processTreeScript(seconds)} wait`], atLevel);
     await until('all descendants have started', async () => (await sleepers(seconds)) === 4);
-    process.kill(await subject.supervisorPid(attempt.directory), 'SIGKILL');
+    process.kill(await subject.runnerPid(attempt.directory), 'SIGKILL');
     const exit = await attempt.exited;
     assert.equal(exit.interrupted, true);
     assert.equal(exit.exitCode, null);
-    assert.equal(exit.reason, 'the supervisor process was killed');
+    assert.equal(exit.reason, 'the runner process was killed');
     await until('all descendants have exited', async () => (await sleepers(seconds)) === 0);
     assert.equal((await world.run(['sh', '-c', 'exit 4'], atLevel)).exit.exitCode, 4);
   });
 
-  test(title('the supervisor survives termination signals other than SIGKILL'), async (t) => {
+  test(title('the runner survives termination signals other than SIGKILL'), async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
     const script = 'echo ready; read line; echo "$line"; exit 9';
     const attempt = await world.launch(['sh', '-c', script], { ...atLevel, stdin: true });
     await hasWritten(attempt, 'ready\n');
-    const supervisor = await subject.supervisorPid(attempt.directory);
+    const runner = await subject.runnerPid(attempt.directory);
     for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGQUIT', 'SIGPIPE'] as const) {
-      process.kill(supervisor, signal);
+      process.kill(runner, signal);
     }
     (await world.driver.stdin(attempt.key)).end('go on\n');
     assert.equal((await attempt.exited).exitCode, 9);

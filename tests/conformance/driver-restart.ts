@@ -153,8 +153,8 @@ export function restartTests(subject: DriverSubject, level: IsolationLevel): voi
   const fed = uniqueSeconds();
   const leased = uniqueSeconds();
   const lone = uniqueSeconds();
-  const killSupervisor = async ({ directory }: AttemptRef) => {
-    process.kill(await subject.supervisorPid(directory), 'SIGKILL');
+  const killRunner = async ({ directory }: AttemptRef) => {
+    process.kill(await subject.runnerPid(directory), 'SIGKILL');
   };
   const times = { wentAt: 0, endedBy: 0 };
   const gracefulScript = "trap 'echo bye; exit 8' TERM; echo ready; while :; do sleep 0.2; done";
@@ -223,15 +223,15 @@ export function restartTests(subject: DriverSubject, level: IsolationLevel): voi
       },
     },
     {
-      title: 'the next daemon detects a supervisor that was killed in the meantime',
+      title: 'the next daemon detects a runner that was killed in the meantime',
       script: `setsid sleep ${lost} & sleep ${lost}`,
       ready: () =>
         until('both processes run', async () => (await countWith(`sleep\0${lost}`)) >= 2),
-      whileDown: killSupervisor,
+      whileDown: killRunner,
       async check(_next, { exited }) {
         const exit = await exited;
         assert.deepEqual([exit.exitCode, exit.interrupted], [null, true]);
-        assert.equal(exit.reason, 'the supervisor process was killed');
+        assert.equal(exit.reason, 'the runner process was killed');
         await untilNoneWith(lost);
       },
     },
@@ -270,13 +270,13 @@ export function restartTests(subject: DriverSubject, level: IsolationLevel): voi
       },
     },
     {
-      title: 'a leased attempt is killed when both its daemon and its supervisor die',
+      title: 'a leased attempt is killed when both its daemon and its runner die',
       script: `setsid sleep ${lone} & sleep ${lone}`,
       more: { leased: true, leaseMs: 600_000 },
       ready: () =>
         until('both processes run', async () => (await countWith(`sleep\0${lone}`)) >= 2),
       async whileDown(ref) {
-        await killSupervisor(ref);
+        await killRunner(ref);
         await untilNoneWith(`sleep\0${lone}`);
       },
       async check(_next, { exited }) {

@@ -26,8 +26,8 @@ import { timeoutMs, until } from '../support/until.ts';
 export interface DriverSubject {
   readonly name: string;
   create(attemptsDirectory: string): Driver & RuntimeImages;
-  /** Returns the pid of the supervisor, which records the attempt's exit for a later daemon. */
-  supervisorPid(directory: string): Promise<number>;
+  /** Returns the pid of the runner, which records the attempt's exit for a later daemon. */
+  runnerPid(directory: string): Promise<number>;
   /** Executable and arguments of a daemon that implements the protocol of `driver-daemon.ts`. */
   readonly daemonCommand: readonly [string, ...string[]];
   /** The portable driver uses sockets for standard streams, and does not count unread input. */

@@ -332,7 +332,7 @@ export const targets: readonly Target[] = [
   },
   { name: 'sizes', samples: corpora.sizes, check: (input) => checkNumber(input, parseSize) },
   { name: 'server-sent events', samples: corpora.events, check: checkEvents },
-  { name: 'supervisor status files', samples: corpora.runnerFiles, check: checkRunnerFiles },
+  { name: 'runner status files', samples: corpora.runnerFiles, check: checkRunnerFiles },
   { name: 'nvidia-smi output', samples: corpora.gpuLines, check: checkGpuLine },
   {
     name: 'remote memory frames',

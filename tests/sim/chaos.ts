@@ -62,7 +62,7 @@ export class Chaos {
     this.#every(faults.daemonCrashMs, () => this.#terminateDaemon('crash'));
     this.#every(faults.daemonStopMs, () => this.#terminateDaemon('stop'));
     this.#every(faults.daemonStallMs, () => this.#stallDaemon());
-    this.#every(faults.supervisorKillMs, () => this.#killSupervisor());
+    this.#every(faults.runnerKillMs, () => this.#killRunner());
     this.#every(faults.machineCrashMs, () => this.#crashMachine());
     this.#every(faults.machineSleepMs, () => this.#sleep());
     this.#every(faults.linkCutMs, () => this.#machine().daemon?.link?.cut());
@@ -157,7 +157,7 @@ export class Chaos {
     this.#undoAfter(this.#pauseMs(), () => daemon.resume(0));
   }
 
-  #killSupervisor(): void {
+  #killRunner(): void {
     const machine = this.#machine();
     if (machine.isAsleep) return;
     const processes = [...machine.processes].filter(({ isAlive }) => isAlive);

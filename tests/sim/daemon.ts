@@ -286,7 +286,7 @@ export class Daemon {
 
   #ended({ assignment, exit }: Process): void {
     const { taskId, attempt } = assignment;
-    const reason = exit === null ? 'its supervisor was lost' : 'the lease of the attempt expired';
+    const reason = exit === null ? 'its runner was lost' : 'the lease of the attempt expired';
     const interrupted = exit?.isLeaseExpired ?? true;
     const outcome = {
       exit_code: exit?.exitCode ?? null,

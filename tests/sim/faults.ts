@@ -10,10 +10,10 @@ export interface Faults {
   readonly daemonCrashMs: number;
   /** The daemon shuts down gracefully, notifies the controller and restarts. */
   readonly daemonStopMs: number;
-  /** The daemon stalls while its supervisors and processes keep running. */
+  /** The daemon stalls while its runners and processes keep running. */
   readonly daemonStallMs: number;
-  /** A supervisor is killed together with its process. */
-  readonly supervisorKillMs: number;
+  /** A runner is killed together with its process. */
+  readonly runnerKillMs: number;
   /** A machine loses power and reboots. */
   readonly machineCrashMs: number;
   /** A machine is suspended. */
@@ -76,7 +76,7 @@ export function randomFaults(random: Random): Faults {
     daemonCrashMs: meanMs(10_000, 10 * minute),
     daemonStopMs: meanMs(20_000, 20 * minute),
     daemonStallMs: meanMs(20_000, 20 * minute),
-    supervisorKillMs: meanMs(10_000, 10 * minute),
+    runnerKillMs: meanMs(10_000, 10 * minute),
     machineCrashMs: meanMs(30_000, 20 * minute),
     machineSleepMs: meanMs(30_000, 20 * minute),
     linkCutMs: meanMs(5000, 10 * minute),
@@ -110,7 +110,7 @@ export const noFaults: Faults = {
   daemonCrashMs: Number.POSITIVE_INFINITY,
   daemonStopMs: Number.POSITIVE_INFINITY,
   daemonStallMs: Number.POSITIVE_INFINITY,
-  supervisorKillMs: Number.POSITIVE_INFINITY,
+  runnerKillMs: Number.POSITIVE_INFINITY,
   machineCrashMs: Number.POSITIVE_INFINITY,
   machineSleepMs: Number.POSITIVE_INFINITY,
   linkCutMs: Number.POSITIVE_INFINITY,

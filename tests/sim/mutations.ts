@@ -195,13 +195,13 @@ export const mutations: readonly Mutation[] = [
     to: 'const isLeased = tracked === undefined',
   },
   {
-    name: 'a supervisor starts with a full lease instead of the remaining time',
+    name: 'a runner starts with a full lease instead of the remaining time',
     file: executor,
     from: 'return tracked ? this.#leaseEndMs(tracked) - nowMs : 0;',
     to: 'return tracked && isExclusive(tracked) ? this.#timing.leaseMs : Number.POSITIVE_INFINITY;',
   },
   {
-    name: 'a supervisor is given no lease',
+    name: 'a runner is given no lease',
     file: executor,
     from: 'return tracked ? this.#leaseEndMs(tracked) - nowMs : 0;',
     to: 'return Number.POSITIVE_INFINITY;',

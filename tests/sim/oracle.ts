@@ -267,13 +267,13 @@ export class Oracle {
   }
 
   /**
-   * Called when a supervisor enforces lease expiry. Fails if the daemon should have done so first.
+   * Called when a runner enforces lease expiry. Fails if the daemon should have done so first.
    */
-  supervisorKilled({ key, machine }: Process): void {
+  runnerKilled({ key, machine }: Process): void {
     const { daemon } = machine;
     if (!daemon || daemon.host.isPaused) return;
     if (this.#world.nowMs - daemon.enforcesLeaseSinceMs < 2 * watchdogMs) return;
-    // Suspend delays the daemon's timers, whereas the supervisor reads the clock.
+    // Suspend delays the daemon's timers, whereas the runner reads the clock.
     if (this.#world.nowMs - machine.wokeMs < lateMsMax) return;
     this.#world.fail(`${machine.id} did not stop ${key} when its lease expired`);
   }

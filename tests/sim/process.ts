@@ -1,4 +1,4 @@
-/** A simulated task process and its supervisor. */
+/** A simulated task process and its runner. */
 
 import type { Signal } from '../../src/core/scheduler/outbox.ts';
 import type { Assignment } from '../../src/domain/tasks/assignment.ts';
@@ -30,13 +30,13 @@ export interface Exit {
   readonly exitCode: number | null;
   readonly signal?: string;
   readonly runMs: number;
-  /** Whether the supervisor killed the process because its lease expired. */
+  /** Whether the runner killed the process because its lease expired. */
   readonly isLeaseExpired: boolean;
 }
 
 /** Time after which a process with ports accepts connections. */
 export const listenMs = 3000;
-/** Maximum time for a supervisor to detect lease expiry. */
+/** Maximum time for a runner to detect lease expiry. */
 export const watchdogMs = 1000;
 /** Maximum time for a daemon to detect that a process has exited. */
 export const detectionMsMax = 20;
@@ -48,7 +48,7 @@ const graceSlackMs = 1;
 export const killMsMax = 2000;
 
 /**
- * A process and its supervisor. The supervisor outlives the daemon, writes the exit status to disk,
+ * A process and its runner. The runner outlives the daemon, writes the exit status to disk,
  * and kills the process when its lease expires.
  */
 export class Process {
@@ -60,7 +60,7 @@ export class Process {
   readonly #behaviour: Behaviour;
   startedMs = -1;
   endedMs = -1;
-  /** Null while the process runs, and also if its supervisor died with it. */
+  /** Null while the process runs, and also if its runner died with it. */
   exit: Exit | null = null;
   /** Lease expiry on the machine's clock, or null if the process needs no lease. */
   #leaseUntilMs: number | null;
@@ -134,7 +134,7 @@ export class Process {
   }
 
   /**
-   * Ends the process without an exit status, as when its supervisor is killed or the machine loses
+   * Ends the process without an exit status, as when its runner is killed or the machine loses
    * power.
    */
   vanish(): void {
@@ -169,13 +169,13 @@ export class Process {
   }
 
   /**
-   * The supervisor's watchdog, which checks the lease every second, and thus soon after a resume.
+   * The runner's watchdog, which checks the lease every second, and thus soon after a resume.
    */
   #watch(): void {
     if (this.hasEnded) return;
     if (this.#overdueMs >= 0) {
       if (!this.#isSignalled && this.#overdueMs > daemonMsMax)
-        this.machine.environment.oracle.supervisorKilled(this);
+        this.machine.environment.oracle.runnerKilled(this);
       this.#die('SIGKILL', killMsMax, true);
     }
     this.machine.kernel.after(watchdogMs, () => this.#watch());

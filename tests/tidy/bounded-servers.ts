@@ -13,7 +13,7 @@ const server = /\bcreate\w*Server\((?!\))(?=[^]*\.listen\()|\bBun\.(?:listen|ser
 const privateServers = new Set([
   'src/client/function-worker.ts',
   'src/execution/mounts/nfs/main.ts',
-  'src/execution/runtimes/portable/supervisor.ts',
+  'src/execution/runtimes/portable/runner.ts',
   'src/apps/gateway/proxy/project-resolver.ts',
   'src/lib/system/detached-processes.ts',
   'src/privileged/main.ts',

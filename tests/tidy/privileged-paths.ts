@@ -20,7 +20,7 @@ export const pathExemptions: Readonly<Record<string, string>> = {
     'runs only on Windows and macOS, with the same rights as a task',
   'src/execution/runtimes/portable/portable-driver.ts':
     'runs only on Windows and macOS, with the same rights as a task',
-  'src/execution/runtimes/portable/supervisor.ts':
+  'src/execution/runtimes/portable/runner.ts':
     'runs only on Windows and macOS, with the same rights as a task',
   'src/execution/exec-driver/host/host.ts':
     "creates the driver's own directory and checks its ancestors",

@@ -116,7 +116,7 @@ function verdictOn(
   const isEarly = ending.status === 'timeout' && executionMs < (spec.timeout_ms ?? 0);
   if (isKnown && (wasKilled || isEarly)) return { status: 'failed', reason };
   // The process ended before its timeout and has no known exit status. This means that its
-  // supervisor process killed it when the lease expired, and the daemon did not notice. Report the
+  // runner process killed it when the lease expired, and the daemon did not notice. Report the
   // attempt as lost.
   if (interrupted && isEarly) return { status: 'lost', reason };
   return ending;

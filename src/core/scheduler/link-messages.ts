@@ -146,7 +146,7 @@ export const taskMessages = defineMessages({
       ...AttemptRef,
       /**
        * How the attempt ended. `lost` means that the outcome is unknown, because the attempt's
-       * supervisor process was killed, the lease expired or the machine restarted. `returned` means
+       * runner process was killed, the lease expired or the machine restarted. `returned` means
        * that the machine's owner stopped lending it to the cluster, that the attempt waited too long in
        * its bundle, or that it was recalled. `preempted` follows `task_preempt`.
        */

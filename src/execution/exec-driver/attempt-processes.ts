@@ -13,7 +13,7 @@ import {
 } from '../../lib/system/process-table.ts';
 import type { AttemptKey } from '../ports.ts';
 import { idsPerContainer } from '../runtimes/runc/model/id-ranges.ts';
-import { type Attempt, supervisorPid } from './attempt.ts';
+import { type Attempt, pidOfRunner } from './attempt.ts';
 import type { ExecHost } from './host/host-types.ts';
 
 /** One scan of the machine's processes. Their uids and environments are read on first use. */
@@ -50,18 +50,18 @@ export const scanProcesses = sharedRead(async () => new ProcessScan(await readPr
 
 /**
  * Returns the pids of the processes in an attempt's sandbox, without bwrap's own two. The process
- * tree is: supervisor → bwrap → bwrap's init or the item runner → command → children.
+ * tree is: runner → bwrap → bwrap's init or the item runner → command → children.
  */
 export function insideSandbox(
   table: readonly ProcessStat[],
-  supervisor: number,
+  runnerPid: number,
   { facts: { record }, hasEnded }: Attempt,
 ): number[] {
   // The runner may have started its next attempt while the table was being read.
   if (hasEnded) return [];
   const childrenOf = (parents: readonly number[]) =>
     table.filter(({ parentPid }) => parents.includes(parentPid)).map(({ pid }) => pid);
-  const inits = childrenOf(childrenOf([supervisor]));
+  const inits = childrenOf(childrenOf([runnerPid]));
   const entered = record.terminal ? inits.flatMap((init) => enteredBeside(table, init)) : [];
   return [...inits, ...entered].flatMap((top) => descendants(table, top));
 }
@@ -93,11 +93,11 @@ function pidNamespace(pid: number): string | undefined {
  */
 export async function sharedUidProcesses(
   attempt: Attempt,
-  supervisor: number,
+  runnerPid: number,
   scan: ProcessScan,
 ): Promise<Set<number>> {
   const marked = await scan.pidsMarkedWith(attempt.name);
-  return new Set([...descendants(scan.table, supervisor), ...marked]);
+  return new Set([...descendants(scan.table, runnerPid), ...marked]);
 }
 
 /**
@@ -129,33 +129,33 @@ function isContainerUser({ facts: { record, uid } }: Attempt, hostId: number): b
 
 /** Returns the processes in the attempt's sandbox, excluding those of bwrap. */
 export async function sandboxProcesses(host: ExecHost, attempt: Attempt) {
-  const supervisor = supervisorPid(attempt, host.bootId);
-  if (supervisor === undefined) return [];
+  const runnerPid = pidOfRunner(attempt, host.bootId);
+  if (runnerPid === undefined) return [];
   const table = (await scanProcesses()).table.filter(({ isZombie }) => !isZombie);
-  const inside = new Set(insideSandbox(table, supervisor, attempt));
+  const inside = new Set(insideSandbox(table, runnerPid, attempt));
   return table.filter(({ pid }) => inside.has(pid));
 }
 
-/** Returns the processes of an attempt without a sandbox, excluding the supervisor and the lease guard. */
+/** Returns the processes of an attempt without a sandbox, excluding the runner and the lease guard. */
 export async function hostProcesses(host: ExecHost, attempt: Attempt) {
-  const supervisor = supervisorPid(attempt, host.bootId);
-  if (supervisor === undefined) return [];
+  const runnerPid = pidOfRunner(attempt, host.bootId);
+  if (runnerPid === undefined) return [];
   const scan = await scanProcesses();
   const table = scan.table.filter(({ isZombie }) => !isZombie);
   const { uid } = attempt.facts;
   const all =
     uid === undefined
-      ? await sharedUidProcesses(attempt, supervisor, scan)
+      ? await sharedUidProcesses(attempt, runnerPid, scan)
       : new Set(scan.pidsOfUid(uid));
-  // Exclude the lease guard and its `sleep` child. The guard is a fork of the supervisor, so both
+  // Exclude the lease guard and its `sleep` child. The guard is a fork of the runner, so both
   // have the same command line.
-  const children = table.filter(({ parentPid }) => parentPid === supervisor);
-  const supervisorCommand = await commandLine(supervisor);
+  const children = table.filter(({ parentPid }) => parentPid === runnerPid);
+  const runnerCommand = await commandLine(runnerPid);
   for (const { pid } of children) {
-    if ((await commandLine(pid)) !== supervisorCommand) continue;
+    if ((await commandLine(pid)) !== runnerCommand) continue;
     for (const guard of [pid, ...descendants(table, pid)]) all.delete(guard);
   }
-  return table.filter(({ pid }) => pid !== supervisor && all.has(pid));
+  return table.filter(({ pid }) => pid !== runnerPid && all.has(pid));
 }
 
 async function commandLine(pid: number): Promise<string> {

@@ -16,7 +16,7 @@ import {
 import { helperEnvironment } from '../../lib/system/programs.ts';
 import type { CommandDescriptor, Entry, EntryMode, TerminalCommand } from '../pty/ports.ts';
 import { helperRootOptions } from '../runtimes/bubblewrap/system-view.ts';
-import { type Attempt, directoryName, supervisorPid } from './attempt.ts';
+import { type Attempt, directoryName, pidOfRunner } from './attempt.ts';
 import { enterFilterFile, namespacesFilterFile } from './host/host.ts';
 import type { ExecHost } from './host/host-types.ts';
 import {
@@ -123,9 +123,9 @@ function settingsScript({ user, workdir, env = [] }: ExecSettings): readonly str
 async function runningCommand(host: ExecHost, attempt: Attempt, clock: Clock): Promise<number> {
   let emptyPolls = 0;
   for (let tries = 0; tries < setUpTries && !attempt.hasEnded; tries++) {
-    const supervisor = supervisorPid(attempt, host.bootId);
-    if (supervisor === undefined) break;
-    const found = await commandProcess(attempt, supervisor);
+    const runnerPid = pidOfRunner(attempt, host.bootId);
+    if (runnerPid === undefined) break;
+    const found = await commandProcess(attempt, runnerPid);
     if (found !== undefined) {
       if ((await readEnvironment(found)) !== '' || emptyPolls === emptyPollsMax) return found;
       emptyPolls += 1;
@@ -137,13 +137,13 @@ async function runningCommand(host: ExecHost, attempt: Attempt, clock: Clock): P
   });
 }
 
-async function commandProcess(attempt: Attempt, supervisor: number): Promise<number | undefined> {
+async function commandProcess(attempt: Attempt, runnerPid: number): Promise<number | undefined> {
   const table = await readProcessTable();
   const childrenOf = (parent: number | undefined) =>
     table.filter((it) => it.parentPid === parent && !it.isZombie).map(({ pid }) => pid);
-  // Skip the lease guard, a sibling of the command that is forked from the supervisor and never
+  // Skip the lease guard, a sibling of the command that is forked from the runner and never
   // calls exec.
-  const outermost = await firstThatExecuted(childrenOf(supervisor), supervisor);
+  const outermost = await firstThatExecuted(childrenOf(runnerPid), runnerPid);
   if (!isSandboxed(attempt.facts.record.isolationLevel) || outermost === undefined)
     return outermost;
   const [init] = childrenOf(outermost);
@@ -210,7 +210,7 @@ async function sandboxEntry(
     { kind: 'file', path: join(host.attemptsDirectory, filterFile) },
   ];
   // The sandbox has no capabilities over its runner's network namespace, so join that one first.
-  const runner = supervisorPid(attempt, host.bootId) ?? pid;
+  const runner = pidOfRunner(attempt, host.bootId) ?? pid;
   const isOfRunner = (await otherNamespaces(runner)).includes('net');
   const isRootless = isOfRunner && attempt.facts.uid === undefined;
   if (isRootless) descriptors.push({ kind: 'parent-user-namespace', pid: runner });

@@ -42,7 +42,7 @@ import {
   type FoundEnd,
   findAttempt,
   findEnd,
-  supervisorPid,
+  pidOfRunner,
 } from './attempt.ts';
 import { ownerOf } from './attempt-processes.ts';
 import { AttemptWatch, currentLoad, currentUsage } from './attempt-watch.ts';
@@ -316,14 +316,14 @@ export class ExecDriver implements Driver, RuntimeImages {
   }
 
   /**
-   * Sends SIGCONT to the supervisors and the output copier. If one of them had been suspended with
+   * Sends SIGCONT to the runners and the output copier. If one of them had been suspended with
    * SIGSTOP, its attempts would never end.
    */
   #wakeHelpers(attempts: readonly Attempt[]): void {
     this.#parts.outputs?.wake();
     for (const attempt of attempts) {
-      const supervisor = supervisorPid(attempt, this.#parts.host.bootId);
-      if (supervisor !== undefined) sendSignal(supervisor, 'SIGCONT');
+      const runnerPid = pidOfRunner(attempt, this.#parts.host.bootId);
+      if (runnerPid !== undefined) sendSignal(runnerPid, 'SIGCONT');
     }
   }
 
@@ -636,7 +636,7 @@ export class ExecDriver implements Driver, RuntimeImages {
         this.#holdStart(attempt, cancel);
       },
       ended: () => this.#track(this.#runnerReported(attempt, runner)),
-      died: () => void this.#endOfSupervisor(attempt),
+      died: () => void this.#endOfRunner(attempt),
     });
   }
 
@@ -676,7 +676,7 @@ export class ExecDriver implements Driver, RuntimeImages {
     this.#giveDirectory(attempt);
     const end = await findEnd(this.#parts.host, attempt, false).catch(() => undefined);
     if (end) return this.#end(attempt, { ...end, endedAt });
-    attempt.interruptReason ??= 'its supervisor could not record it; the disk may be full';
+    attempt.interruptReason ??= 'its runner could not record it; the disk may be full';
     await runner.kill();
     this.#end(attempt, { report: undefined, endedAt });
   }
@@ -715,8 +715,8 @@ export class ExecDriver implements Driver, RuntimeImages {
     if (this.#isStopped || attempt.hasEnded) return;
     attempt.reportStart?.();
     if (hasAllStdin) return void this.#pollAdopted(attempt);
-    const supervisor = supervisorPid(attempt, this.#parts.host.bootId);
-    if (supervisor !== undefined) sendSignal(supervisor, 'SIGKILL');
+    const runnerPid = pidOfRunner(attempt, this.#parts.host.bootId);
+    if (runnerPid !== undefined) sendSignal(runnerPid, 'SIGKILL');
     this.#end(attempt, { report: undefined, endedAt: attempt.wallNow(this.#clock) });
   }
 
@@ -724,12 +724,12 @@ export class ExecDriver implements Driver, RuntimeImages {
   async #pollAdopted(attempt: Attempt): Promise<void> {
     // Check whether the runner is alive before reading its report. In the other order, a runner
     // that reports and exits between the two checks would appear to have died without a report.
-    const runnerPid = supervisorPid(attempt, this.#parts.host.bootId);
+    const runnerPid = pidOfRunner(attempt, this.#parts.host.bootId);
     const { directory, uid, record } = attempt.facts;
     // Treat an unreadable report as missing, which leaves the exit status unknown.
     const reported = await findEnd(this.#parts.host, attempt, false).catch(() => undefined);
     if (reported) return this.#end(attempt, reported);
-    if (runnerPid === undefined) return await this.#endOfSupervisor(attempt);
+    if (runnerPid === undefined) return await this.#endOfRunner(attempt);
     if (record.pipes !== undefined && !attempt.hasEnded && !this.#isStopped)
       this.#parts.outputs?.reattach(record.pipes, {
         directory,
@@ -751,7 +751,7 @@ export class ExecDriver implements Driver, RuntimeImages {
    * Ends an attempt whose runner has died. The runner may have written an exit report first, or the
    * lease guard may have killed it. Never rejects.
    */
-  async #endOfSupervisor(attempt: Attempt): Promise<void> {
+  async #endOfRunner(attempt: Attempt): Promise<void> {
     this.#giveDirectory(attempt);
     const endedAt = attempt.wallNow(this.#clock);
     const end = await findEnd(this.#parts.host, attempt, true).catch(() => undefined);
@@ -762,7 +762,7 @@ export class ExecDriver implements Driver, RuntimeImages {
   #lossReason(attempt: Attempt): string {
     return this.#isOfOtherBoot(attempt)
       ? 'the machine was restarted'
-      : 'the supervisor process was killed';
+      : 'the runner process was killed';
   }
 
   #isOfOtherBoot({ facts: { adoptedFrom } }: Attempt): boolean {

@@ -95,7 +95,7 @@ test('bwrap exec failures map to shell statuses, and setup failures to null', ()
 });
 
 test('an interrupted attempt has neither status nor signal, whatever was reported', () => {
-  const interruptReason = 'the supervisor process was killed';
+  const interruptReason = 'the runner process was killed';
   assert.deepEqual(exitOf(0, { interruptReason }), [null, undefined, interruptReason]);
 });
 

@@ -157,7 +157,7 @@ export interface AttemptFindings {
   readonly report: RunnerReport | undefined;
   /** Why the driver killed the attempt, e.g. `output limit of 5 bytes exceeded`. */
   readonly killReason?: string;
-  /** Why the real exit status is unknown, e.g. `its supervisor was killed`. */
+  /** Why the real exit status is unknown, e.g. `its runner was killed`. */
   readonly interruptReason?: string;
   /** Some output could not be written because the disk was full. */
   readonly isOutputLost: boolean;

@@ -15,7 +15,7 @@ import {
 import { runProgram } from '../../lib/system/programs.ts';
 import { type StopSignal, signalNumber } from '../images/model/documents.ts';
 import type { Driver } from '../ports.ts';
-import { type Attempt, supervisorPid } from './attempt.ts';
+import { type Attempt, pidOfRunner } from './attempt.ts';
 import { insideSandbox, scanProcesses, sharedUidProcesses } from './attempt-processes.ts';
 import type { ExecHost } from './host/host-types.ts';
 
@@ -63,13 +63,13 @@ export async function signalAttempt(
   signal: AnySignal,
   select: Selector = (_table, inside) => inside,
 ): Promise<void> {
-  const supervisor = supervisorPid(attempt, host.bootId);
-  if (supervisor === undefined || attempt.hasEnded) return;
-  if (signal === 'SIGKILL') return killMainProcess(attempt, supervisor);
+  const runnerPid = pidOfRunner(attempt, host.bootId);
+  if (runnerPid === undefined || attempt.hasEnded) return;
+  if (signal === 'SIGKILL') return killMainProcess(attempt, runnerPid);
   if (isSandboxed(attempt.facts.record.isolationLevel))
-    return signalSandbox(clock, attempt, supervisor, signal, select);
+    return signalSandbox(clock, attempt, runnerPid, signal, select);
   if (attempt.facts.uid !== undefined) return signalUid(host, attempt.facts.uid, signal);
-  const pids = await sharedUidProcesses(attempt, supervisor, await scanProcesses());
+  const pids = await sharedUidProcesses(attempt, runnerPid, await scanProcesses());
   for (const pid of pids) sendSignal(pid, signalNumber(signal));
 }
 
@@ -77,15 +77,15 @@ export async function signalAttempt(
  * Kills the main process. The runner then kills the remaining processes and reports the exit. In a
  * sandbox the main process is bwrap, whose death kills everything inside.
  */
-async function killMainProcess(attempt: Attempt, supervisor: number): Promise<void> {
+async function killMainProcess(attempt: Attempt, runnerPid: number): Promise<void> {
   // Resume the runner first. A command that shares its uid could have suspended it with SIGSTOP.
-  sendSignal(supervisor, 'SIGCONT');
+  sendSignal(runnerPid, 'SIGCONT');
   const main = attempt.mainPid === undefined ? undefined : readProcessStat(attempt.mainPid);
-  if (main?.parentPid === supervisor) return sendSignal(main.pid, 'SIGKILL');
+  if (main?.parentPid === runnerPid) return sendSignal(main.pid, 'SIGKILL');
   const { table } = await scanProcesses();
   // The runner may have started its next attempt during the scan.
   if (attempt.hasEnded) return;
-  for (const { pid, parentPid } of table) if (parentPid === supervisor) sendSignal(pid, 'SIGKILL');
+  for (const { pid, parentPid } of table) if (parentPid === runnerPid) sendSignal(pid, 'SIGKILL');
 }
 
 /**
@@ -94,13 +94,13 @@ async function killMainProcess(attempt: Attempt, supervisor: number): Promise<vo
 async function signalSandbox(
   clock: Clock,
   attempt: Attempt,
-  supervisor: number,
+  runnerPid: number,
   signal: AnySignal,
   select: Selector,
 ): Promise<void> {
   for (let tries = 0; tries < sandboxTries && !attempt.hasEnded; tries++) {
     const { table } = await scanProcesses();
-    const inside = insideSandbox(table, supervisor, attempt);
+    const inside = insideSandbox(table, runnerPid, attempt);
     for (const pid of select(table, inside)) sendSignal(pid, signalNumber(signal));
     if (inside.length > 0) return;
     await pause(clock, sandboxRetryMs);

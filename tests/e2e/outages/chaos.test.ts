@@ -30,7 +30,7 @@ const batchEveryMs = 1500;
 /** Duration of the single network partition that outlasts a lease. */
 const longCutMs = 33_000;
 
-describeForControllers('tasks while daemons, supervisors and links fail', (controllerCount) => {
+describeForControllers('tasks while daemons, runners and links fail', (controllerCount) => {
   const taskCount = taskCounts[controllerCount];
   let bed: TestBed;
   let controller: MusterNode;
@@ -222,7 +222,7 @@ describeForControllers('tasks while daemons, supervisors and links fail', (contr
       nodes.map(({ cpus_reserved, tasks_running }) => [cpus_reserved, tasks_running]),
       nodes.map(() => [0, 0]),
     );
-    await until('all supervisors are idle', () =>
+    await until('all runners are idle', () =>
       bed.nodes.every(({ machine }) => machine.busyRunners().length === 0),
     );
   });

@@ -1,5 +1,5 @@
 /**
- * End-to-end tests of recovery from killed daemons and supervisors, lost machines and full disks.
+ * End-to-end tests of recovery from killed daemons and runners, lost machines and full disks.
  */
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
@@ -107,7 +107,7 @@ describeForControllers('process and machine failures', (controllerCount) => {
     assert.equal(await controller.expect('tasks', 'logs', running.id), 'begin 1\nend 1\n');
   });
 
-  test('an attempt whose supervisor is killed is marked lost, cleaned up and retried', async () => {
+  test('an attempt whose runner is killed is marked lost, cleaned up and retried', async () => {
     const running = await start('orphan', worker);
     const [runner] = worker.machine.busyRunners();
     assert.ok(runner);
@@ -119,7 +119,7 @@ describeForControllers('process and machine failures', (controllerCount) => {
     assert.deepEqual([task.state, task.attempt, task.exit_code], ['failed', 2, 5]);
     const { attempts = [] } = await controller.task(running.id);
     assert.equal(attempts[0]?.state, 'lost');
-    assert.match(attempts[0]?.reason ?? '', /supervisor/);
+    assert.match(attempts[0]?.reason ?? '', /runner/);
   });
 
   test('a killed controller loses no acknowledged task and restarts no running task', async () => {

@@ -100,7 +100,7 @@ export class Chaos {
         },
       },
       {
-        name: 'kill -9 of a busy supervisor',
+        name: 'kill -9 of a busy runner',
         weight: 4,
         run: async (node, random) => {
           const runners = node.machine.busyRunners();
@@ -108,7 +108,7 @@ export class Chaos {
         },
       },
       {
-        name: 'SIGSTOP of a busy supervisor, never resumed',
+        name: 'SIGSTOP of a busy runner, never resumed',
         weight: 2,
         run: async (node, random) => {
           const runners = node.machine.busyRunners();

@@ -185,7 +185,7 @@ export class Machine {
     throw new Error(`${program} ${args.join(' ')} on ${this.name}: ${stdout}${stderr}`);
   }
 
-  /** Returns the supervisors that are currently running an attempt. */
+  /** Returns the runners that are currently running an attempt. */
   busyRunners(): readonly Process[] {
     const all = this.processes();
     const parents = new Set(all.map(({ parentPid }) => parentPid));

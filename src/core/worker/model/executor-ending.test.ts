@@ -318,7 +318,7 @@ test('leaseLeftMs returns the remaining lease of an attempt', () => {
   assert.ok(left('t') <= 0);
 });
 
-test('the supervisor receives the latest lease when the process starts', () => {
+test('the runner receives the latest lease when the process starts', () => {
   const worker = new TestWorker();
   worker.lease();
   worker.assign('t', 1, exclusive);
@@ -351,7 +351,7 @@ test('the result of an adopted attempt is sent when the link connects', () => {
   assert.deepEqual(worker.done(), ['completed t/1']);
 });
 
-test('the supervisor enforces the lease of an adopted exclusive attempt until the first renewal', () => {
+test('the runner enforces the lease of an adopted exclusive attempt until the first renewal', () => {
   const worker = new TestWorker();
   worker.adopt('t', 1, exclusive);
   worker.start('t');

@@ -165,12 +165,12 @@ test('results are reported as completed, failed or lost', () => {
   worker.done();
   worker.end('a');
   worker.fail('b');
-  worker.end('c', 1, { ...success, reason: 'the supervisor process was killed' }, true);
+  worker.end('c', 1, { ...success, reason: 'the runner process was killed' }, true);
   worker.end('d', 1, { ...success, reason: 'output limit' });
   assert.deepEqual(worker.done(), [
     'completed a/1',
     'failed b/1',
-    'lost c/1: the supervisor process was killed',
+    'lost c/1: the runner process was killed',
     'failed d/1: output limit',
   ]);
 });

@@ -365,7 +365,7 @@ export class Executor {
 
   /** Returns when the attempt must be killed unless the lease is renewed, or Infinity if never. */
   #leaseEndMs(tracked: TrackedAttempt): number {
-    // A restarted daemon has no lease yet. Until it gets one, the attempt's supervisor process
+    // A restarted daemon has no lease yet. Until it gets one, the attempt's runner process
     // enforces the previous lease.
     const isLeased = isExclusive(tracked) && Number.isFinite(this.#leaseUntilMs);
     if (!isLeased) return Number.POSITIVE_INFINITY;
@@ -737,7 +737,7 @@ export class Executor {
     // `#applyLending` pauses it again: the previous daemon may have died before it finished pausing
     // it.
     if (input.isPaused && !this.#shouldPause) tracked.timeoutLeftMs = leftMs;
-    // The attempt's supervisor process was given the lease deadline at launch. The lease may have
+    // The attempt's runner process was given the lease deadline at launch. The lease may have
     // been renewed since then, so send it the current deadline.
     this.#renewOne(nowMs, tracked);
     this.#applyLending(nowMs, tracked);
@@ -1222,7 +1222,7 @@ export type ExecutorCommand =
     }
   /** The executor is finished with the attempt, so its directory moves to the history. */
   | { readonly type: 'retire'; readonly taskId: string; readonly attempt: number }
-  /** Extend the time for which the supervisor lets the process run without the daemon. */
+  /** Extend the time for which the runner lets the process run without the daemon. */
   | {
       readonly type: 'renew';
       readonly taskId: string;

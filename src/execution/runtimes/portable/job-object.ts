@@ -1,6 +1,6 @@
 /**
- * The `ProcessTree` of Windows: a Job Object. The supervisor joins the job itself before it starts the
- * command, so no descendant ever runs outside it. Windows ends the job when the supervisor exits.
+ * The `ProcessTree` of Windows: a Job Object. The runner joins the job itself before it starts the
+ * command, so no descendant ever runs outside it. Windows ends the job when the runner exits.
  */
 
 import { dlopen } from 'bun:ffi';
@@ -113,7 +113,7 @@ export class JobObject implements ProcessTree {
       processes += 1;
       memoryBytes += Number(counters.readBigUInt64LE(16));
     });
-    // User and kernel time in units of 100 ns. They include the supervisor's own.
+    // User and kernel time in units of 100 ns. They include the runner's own.
     const times = this.#query(JobObjectBasicAccountingInformation, 48);
     const jobMs = Number(times.readBigUInt64LE(0) + times.readBigUInt64LE(8)) / 10_000;
     const { user, system } = process.cpuUsage();
@@ -130,7 +130,7 @@ export class JobObject implements ProcessTree {
     return result;
   }
 
-  /** Calls `visit` with a handle to each process in the job, except the supervisor. */
+  /** Calls `visit` with a handle to each process in the job, except the runner. */
   #forEach(visit: (handle: bigint, pid: number) => unknown): void {
     const list = this.#query(JobObjectBasicProcessIdList, 8 + 8 * listedMax);
     for (let index = 0; index < list.readUInt32LE(4); index++) {

@@ -1,4 +1,4 @@
-/** The driver of Windows and macOS. It runs each attempt under a supervisor process, without a sandbox. */
+/** The driver of Windows and macOS. It runs each attempt under a runner process, without a sandbox. */
 
 import { hash } from 'node:crypto';
 import { once } from 'node:events';
@@ -47,7 +47,7 @@ export interface PortableDriverOptions {
 export class PortableDriver implements Driver {
   readonly name = 'exec';
   readonly #options: PortableDriverOptions;
-  /** By attempt name. Null while the supervisor is starting. */
+  /** By attempt name. Null while the runner is starting. */
   readonly #attempts = new Map<string, Connection | null>();
   /** Launches in progress. A signal, pause or renewal waits for its launch, so that it is not lost. */
   readonly #launches = new Map<string, Promise<unknown>>();
@@ -93,9 +93,9 @@ export class PortableDriver implements Driver {
     checkLaunch(launch, env, attemptsDirectory);
     if (existsSync(join(directory, claimFile))) throw alreadyLaunched(key);
     const leaseEndMs = clock.now() + leaseMs;
-    const connection = await this.#attach(key, () => this.#startSupervisor(directory));
+    const connection = await this.#attach(key, () => this.#startRunner(directory));
     if (connection === null) {
-      throw new MusterError('UNAVAILABLE', 'the supervisor process of the attempt did not start', {
+      throw new MusterError('UNAVAILABLE', 'the runner process of the attempt did not start', {
         suggestion: 'check that the node has free memory, and that MUSTER_HOME is a short path',
       });
     }
@@ -139,10 +139,10 @@ export class PortableDriver implements Driver {
     return connection;
   }
 
-  async #startSupervisor(directory: string): Promise<Connection | null> {
+  async #startRunner(directory: string): Promise<Connection | null> {
     const address = this.#addressOf(directory);
     if (!isWindows) await rm(address, { force: true });
-    const args = [...subprocessArguments('__supervisor', import.meta.url), directory, address];
+    const args = [...subprocessArguments('__runner', import.meta.url), directory, address];
     const child = startProgram(process.execPath, args, {
       cwd: this.#options.attemptsDirectory,
       env: { ...longRunningEnvironment, ...(isWindows && this.#options.env) },
@@ -154,12 +154,12 @@ export class PortableDriver implements Driver {
       once(child.stdout, 'data').then(() => true),
       once(child, 'exit').then(() => false),
     ]);
-    // Connect only after the supervisor reports that it is listening. On Windows, another user could
+    // Connect only after the runner reports that it is listening. On Windows, another user could
     // create a pipe with this name first and receive the task's secrets.
     const connection = isListening ? await Connection.open(address) : null;
     child.stdout.destroy();
     child.unref();
-    // A supervisor that has received no launch exits when its standard input closes.
+    // A runner that has received no launch exits when its standard input closes.
     void Promise.resolve(connection?.closed).then(() => child.stdin.destroy());
     return connection;
   }
@@ -171,7 +171,7 @@ export class PortableDriver implements Driver {
     return join(this.#options.attemptsDirectory, 'sockets', name);
   }
 
-  /** Reports the start of an attempt, and its exit once the supervisor has gone. */
+  /** Reports the start of an attempt, and its exit once the runner has gone. */
   #follow(
     key: AttemptKey,
     directory: string,
@@ -190,7 +190,7 @@ export class PortableDriver implements Driver {
     });
   }
 
-  /** Cleans up after a supervisor that recorded no exit. On Windows, its job has ended with it. */
+  /** Cleans up after a runner that recorded no exit. On Windows, its job has ended with it. */
   async #abandon(directory: string): Promise<DriverExit> {
     if (!isWindows) {
       new ProcessGroup(basename(directory)).signal('SIGKILL');
@@ -198,7 +198,7 @@ export class PortableDriver implements Driver {
     }
     const endedAt = this.#options.clock.wallNow();
     const { startedAt = endedAt } = (await readRecord<Claim>(directory, claimFile)) ?? {};
-    const reason = 'the supervisor process was killed';
+    const reason = 'the runner process was killed';
     return {
       exitCode: null,
       reason,
@@ -266,14 +266,14 @@ export class PortableDriver implements Driver {
   ownerOf = async () => undefined;
 }
 
-/** A connection to a supervisor. It closes when the supervisor exits. */
+/** A connection to a runner. It closes when the runner exits. */
 class Connection {
   readonly closed: Promise<void>;
   readonly #socket: Socket;
   readonly #pending = new Map<number, (response: Response) => void>();
   #lastId = 0;
 
-  /** Resolves with null if no supervisor listens at the address. */
+  /** Resolves with null if no runner listens at the address. */
   static async open(address: string): Promise<Connection | null> {
     const socket = connect(address);
     const connection = new Connection(socket);
@@ -329,7 +329,7 @@ function checkLaunch(launch: Launch, env: Readonly<Record<string, string>>, root
 
 async function readRecord<Content>(directory: string, name: string): Promise<Content | undefined> {
   try {
-    // The supervisor wrote this file. A task could too, but it has all of the daemon's rights anyway.
+    // The runner wrote this file. A task could too, but it has all of the daemon's rights anyway.
     return JSON.parse(await readFile(join(directory, name), 'utf8')) as Content;
   } catch {
     return undefined;

@@ -8,7 +8,7 @@ export interface TreeUsage {
   readonly memoryBytes: number;
 }
 
-/** A command and all of its descendants. A supervisor process has exactly one. */
+/** A command and all of its descendants. A runner process has exactly one. */
 export interface ProcessTree {
   /** A command that cannot be started is reported by the child's `error` event, or by a throw. */
   spawn(

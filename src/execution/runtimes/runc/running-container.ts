@@ -15,7 +15,7 @@ import {
   sendSignal,
 } from '../../../lib/system/process-table.ts';
 import { helperEnvironment } from '../../../lib/system/programs.ts';
-import { type Attempt, supervisorPid } from '../../exec-driver/attempt.ts';
+import { type Attempt, pidOfRunner } from '../../exec-driver/attempt.ts';
 import type { ExecHost, OciPrograms } from '../../exec-driver/host/host-types.ts';
 import { readTerminalCommand } from '../../exec-driver/launch/launch-script.ts';
 import { attemptOomScore, shellQuote } from '../../exec-driver/runner/runner.ts';
@@ -74,7 +74,7 @@ export async function firstProcess(
   const { directory, record } = attempt.facts;
   const launcher = record.container?.launcher;
   if (launcher && !isAlive(launcher, host.bootId)) return undefined;
-  const top = launcher?.pid ?? supervisorPid(attempt, host.bootId);
+  const top = launcher?.pid ?? pidOfRunner(attempt, host.bootId);
   using files = Directory.find(directory);
   const first = readProcessStat(Number((await files?.read(pidFile, 16))?.bytes ?? Number.NaN));
   // Accept the pid only if it descends from the attempt's process. It may have been reused, and the pid

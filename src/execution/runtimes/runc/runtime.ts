@@ -3,7 +3,7 @@
 import { join } from 'node:path';
 import { MusterError } from '../../../lib/errors.ts';
 import { helperEnvironment } from '../../../lib/system/programs.ts';
-import { type Attempt, supervisorPid } from '../../exec-driver/attempt.ts';
+import { type Attempt, pidOfRunner } from '../../exec-driver/attempt.ts';
 import { scanProcesses } from '../../exec-driver/attempt-processes.ts';
 import { defaultProcessLimit } from '../../exec-driver/host/process-limit.ts';
 import { noSupport } from '../../exec-driver/host/self-test.ts';
@@ -30,7 +30,7 @@ const rlimitBytesMin = 192 << 20;
 
 export function runcRuntime({ host, clock }: RuntimeContext): Runtime {
   async function processes(attempt: Attempt) {
-    if (supervisorPid(attempt, host.bootId) === undefined) return [];
+    if (pidOfRunner(attempt, host.bootId) === undefined) return [];
     const table = (await scanProcesses()).table.filter(({ isZombie }) => !isZombie);
     const first = await firstProcess(host, attempt);
     return first ? containerProcesses(table, first.pid) : [];

@@ -1,4 +1,4 @@
-/** The messages between the portable driver and a supervisor, and the files that a supervisor writes. */
+/** The messages between the portable driver and a runner, and the files that a runner writes. */
 
 export type AttemptSignal = 'SIGTERM' | 'SIGKILL' | 'SIGINT' | 'SIGHUP' | 'SIGUSR1' | 'SIGUSR2';
 
@@ -8,14 +8,14 @@ export const claimFile = 'supervisor.json';
 export const exitFile = 'exit.json';
 
 export interface Claim {
-  /** The supervisor's process id. */
+  /** The runner's process id. */
   readonly pid: number;
   /** Unix time in milliseconds. */
   readonly startedAt: number;
 }
 
-/** It contains secrets, so it is sent over the supervisor's socket and never stored. */
-export interface SupervisedLaunch {
+/** It contains secrets, so it is sent over the runner's socket and never stored. */
+export interface RunnerLaunch {
   readonly command: readonly string[];
   readonly env: Readonly<Record<string, string>>;
   readonly hasStdin: boolean;
@@ -26,7 +26,7 @@ export interface SupervisedLaunch {
 }
 
 export type Request =
-  | { readonly kind: 'launch'; readonly launch: SupervisedLaunch }
+  | { readonly kind: 'launch'; readonly launch: RunnerLaunch }
   | { readonly kind: 'adopt' | 'measure' | 'endStdin' }
   | { readonly kind: 'signal'; readonly signal: AttemptSignal }
   | { readonly kind: 'pause'; readonly isPaused: boolean }

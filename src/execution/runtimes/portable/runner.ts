@@ -2,7 +2,7 @@
  * The process that supervises one attempt of the portable driver. It outlives the daemon, writes the logs,
  * and enforces the lease and the limits on output and disk space.
  *
- * States: waiting → running → exited. A waiting supervisor exits, and leaves no files, if its daemon exits
+ * States: waiting → running → exited. A waiting runner exits, and leaves no files, if its daemon exits
  * or another daemon tries to adopt it. Otherwise it writes `claimFile` first and `exitFile` last.
  */
 import type { ChildProcessWithoutNullStreams } from 'node:child_process';
@@ -24,7 +24,7 @@ import {
   exitFile,
   type Request,
   type Response,
-  type SupervisedLaunch,
+  type RunnerLaunch,
 } from './model/protocol.ts';
 import type { ProcessTree } from './ports.ts';
 import { ProcessGroup } from './process-group.ts';
@@ -51,21 +51,21 @@ export async function main(
   for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGQUIT'] as const)
     process.on(signal, () => {});
   const tree = isWindows ? new JobObject(systemEnv) : new ProcessGroup(basename(directory));
-  const supervisor = new Supervisor(directory, tree);
-  const server = createServer((socket) => supervisor.serve(socket));
+  const runner = new Runner(directory, tree);
+  const server = createServer((socket) => runner.serve(socket));
   server.maxConnections = daemonsMax;
   await once(server.listen(address), 'listening');
   process.stdin
     .on('error', () => {})
-    .on('close', () => supervisor.exitIfWaiting())
+    .on('close', () => runner.exitIfWaiting())
     .resume();
   process.stdout.on('error', () => {}).write('ready\n');
-  await supervisor.done.promise;
+  await runner.done.promise;
   server.close();
   return 0;
 }
 
-class Supervisor {
+class Runner {
   readonly done = Promise.withResolvers<void>();
   readonly #clock = createSystemClock();
   readonly #directory: string;
@@ -75,7 +75,7 @@ class Supervisor {
   /** The connection that streams standard input, until it has sent all of it. */
   #feeder: Socket | undefined;
   #leaseEndMs: number | null = null;
-  /** Replaces the command's own exit status, because the supervisor has ended the command. */
+  /** Replaces the command's own exit status, because the runner has ended the command. */
   #ending: Ending | undefined;
   /** After a signal that can be handled, descendants may finish their shutdown. */
   #isGraceful = false;
@@ -144,7 +144,7 @@ class Supervisor {
     };
   }
 
-  #launch(launch: SupervisedLaunch, socket: Socket): void {
+  #launch(launch: RunnerLaunch, socket: Socket): void {
     const startedAt = this.#clock.wallNow();
     this.#start = { wallMs: startedAt, ms: this.#clock.now() };
     this.#write(claimFile, { pid: process.pid, startedAt });
@@ -168,7 +168,7 @@ class Supervisor {
   }
 
   /** Starts the command before its first `await`, so that later requests find it running. */
-  async #run(launch: SupervisedLaunch): Promise<Ending> {
+  async #run(launch: RunnerLaunch): Promise<Ending> {
     const open = (name: string) => openSync(join(this.#directory, name), 'a', 0o600);
     const logs = { stdout: open('stdout'), stderr: open('stderr') };
     mkdirSync(join(this.#directory, 'tmp'), { recursive: true });
