@@ -55,7 +55,7 @@ const suspectStreakMin = 3;
 const chanceMax = 0.01;
 /**
  * How many successes of the array each probe waits for after the node's last failure. A node that has worked
- * gets more probes, because a series of bad items is then the likelier cause.
+ * gets more probes, because a run of bad items is then the likelier cause.
  */
 const probeSchedules = { unproven: [1, 16], proven: [1, 2, 4, 16, 128] };
 /** The first probe waits at most this long, because the good items may take hours. */

@@ -114,16 +114,16 @@ export class Experience {
     };
     const reportedOf = (id: string) =>
       isCpuBound(demand) ? (this.#nodes.speeds.reported.get(id) ?? 1) : 1;
-    const seriesId = group?.kind === 'array' ? group.id : '';
+    const cohortId = group?.kind === 'array' ? group.id : '';
     const kind = kindOf(account, template);
-    this.#history.record(kind, outcome, { seriesId, run, reportedOf });
+    this.#history.record(kind, outcome, { cohortId, run, reportedOf });
     // An untrusted node could keep the work off the other nodes by reporting a large peak.
     if (this.#nodes.get(nodeId)?.isUntrusted) return;
     const peakBytes = outcome.usage?.anon_peak_bytes ?? 0;
     this.#memory.add(kind, peakBytes);
     // Even small items must replace the estimate that the array has inherited from its kind.
-    if (seriesId !== '')
-      this.#memory.add(seriesId, peakBytes, this.#memory.get(kind) !== undefined);
+    if (cohortId !== '')
+      this.#memory.add(cohortId, peakBytes, this.#memory.get(kind) !== undefined);
   }
 }
 

@@ -1,18 +1,18 @@
 /** The speeds of nodes for one kind of task, where run times contradict the nodes' reports. */
 import { setNewest } from '../../../lib/set-newest.ts';
-import { comparableMsMin, type Run, RunSeries } from './run-series.ts';
+import { comparableMsMin, type Run, RunCohort } from './run-cohort.ts';
 import { noSpeeds, type Speeds } from './speeds.ts';
 
 /** A node that counts as slow gets few tasks, so nothing might ever show that it has recovered. */
 const lifetimeMs = 24 * 3_600_000;
 /** Each change discards cached rankings, so smaller ones are not published. */
 const changeFactorMin = 1.1;
-const seriesMax = 4;
+const cohortsMax = 4;
 const nodesMax = 64;
 
 interface Finding {
   readonly speed: number;
-  readonly seriesId: string;
+  readonly cohortId: string;
   /** On the controller's wall clock. */
   readonly foundAt: number;
 }
@@ -20,26 +20,26 @@ interface Finding {
 export class LearnedSpeeds {
   /** Replaced whenever it changes, so that its identity can be the key of a cache. */
   speeds: Speeds = noSpeeds;
-  readonly #series = new Map<string, RunSeries>();
+  readonly #cohorts = new Map<string, RunCohort>();
   readonly #findings = new Map<string, Finding>();
 
   /** @param reportedOf Returns the speed that a node has without any run time. */
-  add(seriesId: string, run: Run, reportedOf: (nodeId: string) => number): void {
-    const series = this.#series.get(seriesId) ?? new RunSeries();
-    setNewest(this.#series, seriesId, series, seriesMax);
-    series.add(run);
+  add(cohortId: string, run: Run, reportedOf: (nodeId: string) => number): void {
+    const cohort = this.#cohorts.get(cohortId) ?? new RunCohort();
+    setNewest(this.#cohorts, cohortId, cohort, cohortsMax);
+    cohort.add(run);
     if (run.totalMs < comparableMsMin && this.#findings.size === 0) return;
     for (const [nodeId, { foundAt }] of this.#findings)
       if (run.endedAt - foundAt > lifetimeMs) this.#findings.delete(nodeId);
-    const { referenceId, others = [] } = series.compare() ?? {};
+    const { referenceId, others = [] } = cohort.compare() ?? {};
     const unit = reportedOf(referenceId ?? '');
     this.#findings.delete(referenceId ?? '');
     for (const { nodeId, ratio, contradicts } of others) {
       const earlier = this.#findings.get(nodeId);
       if (contradicts(reportedOf(nodeId) / unit)) {
-        const finding = { speed: ratio * unit, seriesId, foundAt: run.endedAt };
+        const finding = { speed: ratio * unit, cohortId, foundAt: run.endedAt };
         setNewest(this.#findings, nodeId, finding, nodesMax);
-      } else if (earlier && (earlier.seriesId === seriesId || contradicts(earlier.speed / unit)))
+      } else if (earlier && (earlier.cohortId === cohortId || contradicts(earlier.speed / unit)))
         this.#findings.delete(nodeId);
     }
     this.#publish();

@@ -3,7 +3,7 @@ import type { AttemptOutcome } from '../../../domain/tasks/outcome.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { setNewest } from '../../../lib/set-newest.ts';
 import { LearnedSpeeds } from './learned-speeds.ts';
-import type { Run } from './run-series.ts';
+import type { Run } from './run-cohort.ts';
 import { noSpeeds, type Speeds } from './speeds.ts';
 
 /** Weight of the newest run in the moving average. */
@@ -64,10 +64,10 @@ export class RunHistory {
     kind: string,
     { execution_ms: ms, usage }: AttemptOutcome,
     {
-      seriesId,
+      cohortId,
       run,
       reportedOf,
-    }: { seriesId: string; run: Run; reportedOf: (nodeId: string) => number },
+    }: { cohortId: string; run: Run; reportedOf: (nodeId: string) => number },
   ): void {
     const known: KindHistory = this.#kinds.get(kind) ?? {
       runs: 0,
@@ -82,7 +82,7 @@ export class RunHistory {
       peakDecay * known.memoryPeakBytes,
       Math.min(usage?.memory_peak_bytes ?? 0, memoryBytesMax),
     );
-    known.learned.add(seriesId, run, reportedOf);
+    known.learned.add(cohortId, run, reportedOf);
     this.hasSpeeds ||= known.learned.speeds.size > 0;
     setNewest(known.runMs, run.nodeId, before + newestWeight * (runMs - before), nodesPerKindMax);
     setNewest(this.#kinds, kind, known, kindsMax);

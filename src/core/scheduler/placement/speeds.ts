@@ -1,6 +1,6 @@
 /**
  * Compares the speeds of nodes. The nodes' own reports are the starting point, and run times correct them for
- * each kind of task (see run-series.ts).
+ * each kind of task (see run-cohort.ts).
  *
  * Invariants: a speed only reorders nodes, and no untrusted node counts as faster than the typical trusted
  * one.

@@ -53,7 +53,7 @@ const sizeToleranceBytes = 256;
 export function findIncompleteStep(files: readonly FileState[]): string | undefined {
   const stepOf = ({ path }: FileState) => numberedStep.exec(path)?.[0] ?? '';
   // Only the step's number may differ, so that the shards of one step are not compared with each other.
-  const seriesOf = (step: string) =>
+  const withoutNumber = (step: string) =>
     step.replace(/(checkpoint|ckpt|step|epoch|iter)[-_=]?\d+/gi, '$1');
   const [newest] = files.toSorted((a, b) => b.modifiedAt - a.modifiedAt);
   const latest = newest && stepOf(newest);
@@ -67,7 +67,7 @@ export function findIncompleteStep(files: readonly FileState[]): string | undefi
     other.length > own.length ||
     0.9 * bytesOf(other) > (ownBytes === 0 ? 0 : ownBytes + sizeToleranceBytes);
   const earlier = [...steps].filter(
-    ([step]) => step !== latest && seriesOf(step) === seriesOf(latest),
+    ([step]) => step !== latest && withoutNumber(step) === withoutNumber(latest),
   );
   return earlier.length > 0 && earlier.every(([, other]) => isLarger(other)) ? latest : undefined;
 }

@@ -1,6 +1,6 @@
 /**
- * Compares nodes by the run times of one *series*: the items of one job array, or the single tasks of one
- * kind. Runs of different series are never compared, because their inputs may differ in size.
+ * Compares nodes by the run times of one *cohort*: the items of one job array, or the single tasks of one
+ * kind. Runs of different cohorts are never compared, because their inputs may differ in size.
  *
  * The sizes of the tasks are unknown, so a difference counts only if it exceeds what the spread of the run
  * times explains (Welch's t-test, on their logarithms). One large task raises the spread as much as the mean,
@@ -31,9 +31,9 @@ export interface Run {
   readonly executionMs: number;
   /** The time from the assignment to the result, which includes transfers. */
   readonly totalMs: number;
-  /** Whether a node fetches or builds something once, for all tasks of the series. */
+  /** Whether a node fetches or builds something once, for all tasks of the cohort. */
   readonly hasSharedPreparation: boolean;
-  /** Whether another task of the series has been running on the node for at least as long. */
+  /** Whether another task of the cohort has been running on the node for at least as long. */
   readonly isOutlasted: boolean;
 }
 
@@ -48,7 +48,7 @@ interface NodeRuns {
   readonly firstEndedAt: number;
 }
 
-/** How one node compares with the series' reference node. */
+/** How one node compares with the cohort's reference node. */
 export interface Comparison {
   readonly nodeId: string;
   /** Its speed divided by that of the reference. */
@@ -57,7 +57,7 @@ export interface Comparison {
   contradicts(this: void, ratio: number): boolean;
 }
 
-export class RunSeries {
+export class RunCohort {
   readonly #nodes = new Map<string, NodeRuns>();
 
   add(run: Run): void {
