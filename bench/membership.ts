@@ -46,7 +46,7 @@ interface Figures {
 interface IdleCost {
   readonly bytesPerSecond: number;
   /** Percent of one core. */
-  readonly cpuShare: number;
+  readonly cpuPercent: number;
   readonly megabytes: number;
 }
 
@@ -88,7 +88,7 @@ async function idleCost(agents: readonly GossipAgent[]): Promise<IdleCost> {
   const perNode = idleSeconds * agents.length;
   return {
     bytesPerSecond: (loopbackBytes() - before.bytes) / perNode,
-    cpuShare: (cpu() - before.cpuMs) / 10 / perNode,
+    cpuPercent: (cpu() - before.cpuMs) / 10 / perNode,
     megabytes: residentMegabytes(agents[0]?.process.pid ?? 0),
   };
 }
@@ -105,12 +105,12 @@ function print(kind: string, size: number, all: readonly Figures[]): void {
   const seconds = (ms: number | undefined) => ((ms ?? 0) / 1000).toFixed(2);
   const joined = all.map(({ joinMs }) => joinMs).toSorted((a, b) => a - b);
   const failed = all.flatMap(({ failedMs }) => failedMs).toSorted((a, b) => a - b);
-  const { bytesPerSecond = 0, cpuShare = 0, megabytes = 0 } = all[0]?.idle ?? {};
+  const { bytesPerSecond = 0, cpuPercent = 0, megabytes = 0 } = all[0]?.idle ?? {};
   console.log(
     `${kind.padEnd(6)} ${String(size).padStart(2)} nodes: ` +
       `converged in ${seconds(joined[joined.length >> 1])} s, ` +
       `failed p50 ${seconds(failed[failed.length >> 1])} max ${seconds(failed.at(-1))} s; ` +
-      `idle ${bytesPerSecond.toFixed(0)} B/s, ${cpuShare.toFixed(2)} % of a core, ` +
+      `idle ${bytesPerSecond.toFixed(0)} B/s, ${cpuPercent.toFixed(2)} % of a core, ` +
       `${megabytes.toFixed(0)} MB`,
   );
 }

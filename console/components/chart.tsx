@@ -9,7 +9,7 @@ import './chart.css';
 
 export const chartUnits = {
   /** Up to 100 %. */
-  share: { format: percent, max: 100 },
+  percentage: { format: percent, max: 100 },
   /** 100 % is one core. */
   cores: { format: percent },
   bytes: { format: size, isBinary: true },

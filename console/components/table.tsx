@@ -248,7 +248,7 @@ function Cell<Row>({
 }) {
   const value = column.value(row);
   const content = column.cell?.(row) ?? (value === null ? '–' : sanitise(String(value)));
-  const share = isRepeated ? null : (column.share?.(row) ?? null);
+  const meter = isRepeated ? null : (column.meter?.(row) ?? null);
   const level = column.level?.(row);
   const classes = [
     column.isNumber ? 'number' : '',
@@ -259,8 +259,8 @@ function Cell<Row>({
   ];
   return (
     <td class={classes.join(' ')} data-title={column.title} onMouseEnter={titleIfTruncated}>
-      {share === null ? null : (
-        <span class="bar" style={{ '--share': `${Math.min(100, Math.max(0, share))}%` }} />
+      {meter === null ? null : (
+        <span class="bar" style={{ '--meter': `${Math.min(100, Math.max(0, meter))}%` }} />
       )}
       {children}
       {href === undefined ? (
@@ -347,7 +347,7 @@ export interface Column<Row> {
   /** Renders the cell. Defaults to the value. */
   cell?(row: Row): ComponentChildren;
   /** A percentage, drawn as a bar behind the value. */
-  share?(row: Row): number | null;
+  meter?(row: Row): number | null;
   level?(row: Row): Level | undefined;
 }
 

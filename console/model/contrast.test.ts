@@ -8,8 +8,8 @@ const styles = readFileSync(new URL('../styles.css', import.meta.url), 'utf8');
 /** Relative luminance (WCAG 2.2) of a colour such as `#1f2328`, from 0 (black) to 1 (white). */
 function luminance(colour: string): number {
   const [red = 0, green = 0, blue = 0] = [1, 3, 5].map((index) => {
-    const share = Number.parseInt(colour.slice(index, index + 2), 16) / 255;
-    return share <= 0.04045 ? share / 12.92 : ((share + 0.055) / 1.055) ** 2.4;
+    const fraction = Number.parseInt(colour.slice(index, index + 2), 16) / 255;
+    return fraction <= 0.04045 ? fraction / 12.92 : ((fraction + 0.055) / 1.055) ** 2.4;
   });
   return 0.2126 * red + 0.7152 * green + 0.0722 * blue;
 }

@@ -49,9 +49,9 @@ export interface TimeAxis {
   readonly ticks: readonly { readonly ms: number; readonly place: number }[];
 }
 
-/** A pause is shortened if it is longer than both of these: a time, and a share of the busy time. */
+/** A pause is shortened if it is longer than both of these: a time, and a fraction of the busy time. */
 const pauseMsMin = 1000;
-const pauseShareMin = 0.1;
+const pauseFractionMin = 0.1;
 /** The width of one pause, and of all pauses together, in percent. */
 const pauseWidthMax = 3;
 const pausesWidthMax = 24;
@@ -74,7 +74,7 @@ export function axisOf(attempts: readonly Attempt[]): TimeAxis {
   }
   const totalOf = (some: typeof gaps) => some.reduce((sum, { ms }) => sum + ms, 0);
   const busyMs = untilMs - fromMs - totalOf(gaps);
-  const long = gaps.filter(({ ms }) => ms > Math.max(pauseMsMin, pauseShareMin * busyMs));
+  const long = gaps.filter(({ ms }) => ms > Math.max(pauseMsMin, pauseFractionMin * busyMs));
   const width = Math.min(pauseWidthMax, pausesWidthMax / long.length);
   const shownMs = Math.max(1, untilMs - fromMs - totalOf(long));
   const msPerPercent = shownMs / (100 - width * long.length);

@@ -255,7 +255,7 @@ function ClusterSummary({ isOnOverview }: { readonly isOnOverview: boolean }) {
 
 function NodeSummary({ totals }: { readonly totals: NodeListTotals }) {
   const { nodes, nodes_online: online, gpus, vram_bytes: vram } = totals;
-  const vramShare = vram === 0 ? null : (100 * totals.vram_used_bytes) / vram;
+  const vramPercent = vram === 0 ? null : (100 * totals.vram_used_bytes) / vram;
   const areAllOnline = online === nodes;
   return (
     <>
@@ -272,7 +272,7 @@ function NodeSummary({ totals }: { readonly totals: NodeListTotals }) {
       </a>
       {gpus === 0 ? null : (
         <a href="/hardware" class="wide">
-          <b>{plural(gpus, 'GPU')}</b>, {percent(vramShare)} VRAM
+          <b>{plural(gpus, 'GPU')}</b>, {percent(vramPercent)} VRAM
         </a>
       )}
     </>

@@ -2,8 +2,8 @@
 import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import { useAction } from '../api/use-action.ts';
+import { CopyText, QrCode } from '../components/copy.tsx';
 import { ErrorMessage } from '../components/feedback.tsx';
-import { CopyText, QrCode } from '../components/share.tsx';
 import { type Level, Verdict } from '../components/state.tsx';
 import { Summary } from '../components/summary.tsx';
 import { stepsFor, trustSteps } from '../model/trust-steps.ts';

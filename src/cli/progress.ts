@@ -23,13 +23,13 @@ export interface ProgressState {
 /** Formats a line such as `sending data.csv [######      ] 25 % 3 MiB of 12 MiB, 2s left`. */
 export function progressLine(state: ProgressState, width: number): string {
   const { label, done, total, elapsedMs, unit } = state;
-  const share = total === 0 ? 1 : Math.min(1, done / total);
-  const filled = Math.round(share * barWidth);
+  const fraction = total === 0 ? 1 : Math.min(1, done / total);
+  const filled = Math.round(fraction * barWidth);
   const bar = '#'.repeat(filled) + ' '.repeat(barWidth - filled);
-  const leftMs = share > 0 && share < 1 ? (elapsedMs * (1 - share)) / share : 0;
+  const leftMs = fraction > 0 && fraction < 1 ? (elapsedMs * (1 - fraction)) / fraction : 0;
   const left = elapsedMs > 1000 && leftMs > 0 ? `, ${formatDuration(leftMs)} left` : '';
   const amounts = `${unit(done)} of ${unit(total)}`;
-  return truncateText(`${label} [${bar}] ${Math.floor(share * 100)} % ${amounts}${left}`, width);
+  return truncateText(`${label} [${bar}] ${Math.floor(fraction * 100)} % ${amounts}${left}`, width);
 }
 
 export interface Progress {

@@ -15,9 +15,9 @@ const refreshMs = 10_000;
 
 /** The pattern selects series by name. Its group is the index of a GPU. */
 const charts = [
-  ['CPU', /^cpu_usage$/, chartUnits.share],
-  ['Memory', /^memory_usage$/, chartUnits.share],
-  ['GPU utilisation', /^gpu(\d+)_utilization$/, chartUnits.share],
+  ['CPU', /^cpu_usage$/, chartUnits.percentage],
+  ['Memory', /^memory_usage$/, chartUnits.percentage],
+  ['GPU utilisation', /^gpu(\d+)_utilization$/, chartUnits.percentage],
   ['Network received', /^network_in_/, chartUnits.rate],
   ['Disk written', /^disk_write_/, chartUnits.rate],
   ['CPU temperature', /^temperature$/, chartUnits.temperature],

@@ -17,7 +17,7 @@ import {
   freeCapacityText,
   fullnessLevel,
   linkLevel,
-  memoryShare,
+  memoryPercent,
   temperatureLevel,
   userText,
   warningsOf,
@@ -72,7 +72,7 @@ const definitions: readonly ServerColumn<HardwareRow, typeof nodeListColumns.har
     tooltip: 'Used and total GPU memory. To filter, use vram>8g.',
     isNumber: true,
     cell: (row) => (row.gpu === null ? '–' : memoryText(row)),
-    share: ({ gpu }) => memoryShare(gpu),
+    meter: ({ gpu }) => memoryPercent(gpu),
   },
   {
     key: 'util',
@@ -80,7 +80,7 @@ const definitions: readonly ServerColumn<HardwareRow, typeof nodeListColumns.har
     tooltip: 'GPU utilisation.',
     isNumber: true,
     cell: ({ gpu }) => integer(gpu?.utilization),
-    share: ({ gpu }) => gpu?.utilization ?? null,
+    meter: ({ gpu }) => gpu?.utilization ?? null,
   },
   {
     key: 'temp',
@@ -98,7 +98,7 @@ const definitions: readonly ServerColumn<HardwareRow, typeof nodeListColumns.har
     isGroupLevel: true,
     isHiddenByDefault: true,
     cell: ({ node }) => memoryText({ node, gpu: null }),
-    share: ({ node }) => node.memory_usage,
+    meter: ({ node }) => node.memory_usage,
     level: ({ node }) => fullnessLevel(node.memory_usage),
   },
   {
@@ -118,7 +118,7 @@ const definitions: readonly ServerColumn<HardwareRow, typeof nodeListColumns.har
     isNumber: true,
     isGroupLevel: true,
     cell: ({ node }) => integer(fullestDiskUsage(node)),
-    share: ({ node }) => fullestDiskUsage(node),
+    meter: ({ node }) => fullestDiskUsage(node),
     level: ({ node }) => fullnessLevel(fullestDiskUsage(node)),
   },
   {
@@ -150,7 +150,7 @@ const definitions: readonly ServerColumn<HardwareRow, typeof nodeListColumns.har
     isGroupLevel: true,
     isHiddenByDefault: true,
     cell: ({ node }) => integer(node.cpu_usage),
-    share: ({ node }) => node.cpu_usage,
+    meter: ({ node }) => node.cpu_usage,
   },
   {
     key: 'bottleneck',

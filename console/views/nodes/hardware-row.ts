@@ -11,7 +11,7 @@ import type { Level } from '../../components/state.tsx';
 import { linkSpeed, ownerName, plural, sanitise, size } from '../../model/format.ts';
 
 /** GPU memory usage in percent; null if unknown. */
-export function memoryShare(gpu: InventoryGpuView | null): number | null {
+export function memoryPercent(gpu: InventoryGpuView | null): number | null {
   const { memory_used_bytes: used = null, memory_total_bytes: total = null } = gpu ?? {};
   return used === null || total === null || total === 0 ? null : (100 * used) / total;
 }

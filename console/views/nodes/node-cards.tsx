@@ -10,7 +10,7 @@ import type { HardwareRow } from '../../api/live-tables.ts';
 import { FullnessMeter, FullnessText } from '../../components/meter.tsx';
 import { celsius, percent, sanitise } from '../../model/format.ts';
 import { GpuUsers, memoryText, modelOf, NodeStateWithWarnings } from './hardware-columns.tsx';
-import { freeCapacityText, memoryShare, temperatureLevel } from './hardware-row.ts';
+import { freeCapacityText, memoryPercent, temperatureLevel } from './hardware-row.ts';
 
 /** One card per node, with a line for each GPU. */
 export function NodeCards({
@@ -61,7 +61,7 @@ export function NodeCards({
 /** Shows a GPU and its users. For a row without a GPU, shows the system memory instead. */
 function Processor({ row }: { readonly row: HardwareRow }) {
   const { node, gpu } = row;
-  const share = gpu === null ? node.memory_usage : memoryShare(gpu);
+  const percentage = gpu === null ? node.memory_usage : memoryPercent(gpu);
   const temperature = gpu === null ? node.temperature : gpu.temperature;
   if (gpu === null && node.memory_usage === null) return null;
   if (gpu?.used_by.length === 0) {
@@ -76,15 +76,15 @@ function Processor({ row }: { readonly row: HardwareRow }) {
   return (
     <div class="processor">
       <Line left={gpu === null ? 'RAM' : modelOf(gpu)}>
-        <FullnessText usage={gpu === null ? share : null}>{memoryText(row)} GiB</FullnessText>
+        <FullnessText usage={gpu === null ? percentage : null}>{memoryText(row)} GiB</FullnessText>
         {temperature === null ? null : (
           <span class={temperatureLevel(temperature) ?? ''}> · {celsius(temperature)}</span>
         )}
       </Line>
       {gpu === null ? (
-        <FullnessMeter label="Memory usage" usage={share} />
+        <FullnessMeter label="Memory usage" usage={percentage} />
       ) : (
-        <meter max={100} value={share ?? 0} aria-label="GPU memory usage" />
+        <meter max={100} value={percentage ?? 0} aria-label="GPU memory usage" />
       )}
       {gpu === null && node.tasks_running === 0 ? null : <GpuUsers {...row} />}
     </div>

@@ -19,18 +19,18 @@ interface ChartSpec {
   readonly lines: readonly (readonly [name: RegExp, label: string])[];
 }
 
-const { share, rate, temperature } = chartUnits;
+const { percentage, rate, temperature } = chartUnits;
 const charts: readonly ChartSpec[] = [
   {
     title: 'CPU and memory',
-    unit: share,
+    unit: percentage,
     lines: [
       [/^cpu_usage$/, 'CPU'],
       [/^memory_usage$/, 'Memory'],
     ],
   },
-  { title: 'GPU utilisation', unit: share, lines: [[/^gpu(\d+)_utilization$/, 'GPU $1']] },
-  { title: 'GPU memory', unit: share, lines: [[/^gpu(\d+)_memory_usage$/, 'GPU $1']] },
+  { title: 'GPU utilisation', unit: percentage, lines: [[/^gpu(\d+)_utilization$/, 'GPU $1']] },
+  { title: 'GPU memory', unit: percentage, lines: [[/^gpu(\d+)_memory_usage$/, 'GPU $1']] },
   {
     title: 'Network',
     unit: rate,

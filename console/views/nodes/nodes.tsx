@@ -211,7 +211,7 @@ const definitions: readonly ServerColumn<ListedNodeView, typeof nodeListColumns.
     tooltip: 'CPUs reserved by tasks, and total CPUs.',
     isNumber: true,
     cell: ({ cpus, cpus_reserved: reserved }) => (cpus === 0 ? '–' : `${reserved} / ${cpus}`),
-    share: ({ cpus, cpus_reserved: reserved }) => (cpus === 0 ? null : (100 * reserved) / cpus),
+    meter: ({ cpus, cpus_reserved: reserved }) => (cpus === 0 ? null : (100 * reserved) / cpus),
   },
   {
     key: 'speed',
@@ -230,7 +230,7 @@ const definitions: readonly ServerColumn<ListedNodeView, typeof nodeListColumns.
       node.memory_bytes === 0
         ? '–'
         : `${gibibytes(node.memory_reserved_bytes)} / ${gibibytes(node.memory_bytes)}`,
-    share: (node) =>
+    meter: (node) =>
       node.memory_bytes === 0 ? null : (100 * node.memory_reserved_bytes) / node.memory_bytes,
   },
   {
@@ -246,7 +246,7 @@ const definitions: readonly ServerColumn<ListedNodeView, typeof nodeListColumns.
     tooltip: 'Latest usage across all CPUs.',
     isNumber: true,
     cell: (node) => node.cpu_usage?.toFixed(0) ?? '–',
-    share: (node) => node.cpu_usage,
+    meter: (node) => node.cpu_usage,
   },
   {
     key: 'trend',
@@ -260,7 +260,7 @@ const definitions: readonly ServerColumn<ListedNodeView, typeof nodeListColumns.
     tooltip: 'Latest memory usage.',
     isNumber: true,
     cell: (node) => node.memory_usage?.toFixed(0) ?? '–',
-    share: (node) => node.memory_usage,
+    meter: (node) => node.memory_usage,
     level: (node) => fullnessLevel(node.memory_usage),
   },
   {

@@ -5,9 +5,9 @@ import { describeGatewaySettings } from '../../../src/apps/gateway/model/access-
 import type { ProjectPlanView } from '../../../src/client/client.ts';
 import { pastedFiles } from '../../api/projects.ts';
 import { editors } from '../../components/code-editor.tsx';
+import { CopyText } from '../../components/copy.tsx';
 import { Message } from '../../components/message.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
-import { CopyText } from '../../components/share.tsx';
 import { type Level, Verdict } from '../../components/state.tsx';
 import { escapeInvisible, plural, sanitise } from '../../model/format.ts';
 import { Diff } from '../services/changes.tsx';

@@ -3,9 +3,9 @@
 import { signal } from '@preact/signals';
 import { request, unwrapForm } from '../../api/api.ts';
 import { navigate } from '../../api/location.ts';
+import { CopyText } from '../../components/copy.tsx';
 import { bindField, TextField } from '../../components/form.tsx';
 import { Panel } from '../../components/panel.tsx';
-import { CopyText } from '../../components/share.tsx';
 import { changedSettings, unsetGatewayForm } from '../../model/gateway-form.ts';
 import { emptyService, serviceSpecOf } from '../../model/service-form.ts';
 import { type ServiceTemplate, serviceTemplates } from '../../model/service-templates.ts';

@@ -2,11 +2,11 @@
 import { useSignal } from '@preact/signals';
 import type { ApiRole, InvitationView, JoinCodeView } from '../../../src/client/client.ts';
 import { request, unwrapForm } from '../../api/api.ts';
+import { CopyText } from '../../components/copy.tsx';
 import { Confirm, ConfirmButton, Dialog } from '../../components/dialog.tsx';
 import { Empty } from '../../components/feedback.tsx';
 import { SelectField, TextField } from '../../components/form.tsx';
 import { type PlainColumn, PlainTable } from '../../components/plain-table.tsx';
-import { CopyText } from '../../components/share.tsx';
 import { Summary } from '../../components/summary.tsx';
 import { ago, sanitise, until } from '../../model/format.ts';
 import { JoinCommands } from '../nodes/invite.tsx';

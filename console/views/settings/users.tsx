@@ -283,7 +283,7 @@ function SetLimits({
   readonly user: UserView;
   readonly onClose: () => void;
 }) {
-  const share = useSignal(String(weight));
+  const weightText = useSignal(String(weight));
   const running = useSignal(maxRunning === null ? '' : String(maxRunning));
   const cpus = useSignal(quotas.max_cpus?.toString() ?? '');
   const memory = useSignal(withUnit(quotas.max_memory_bytes, sizeUnits));
@@ -300,7 +300,7 @@ function SetLimits({
         const limitOf = ({ value }: typeof cpus, parse: (text: string) => number = Number) =>
           value.trim() === '' ? null : parse(value.trim());
         const input = {
-          weight: Number(share.value),
+          weight: Number(weightText.value),
           max_running: limitOf(running),
           max_cpus: limitOf(cpus),
           max_memory_bytes: limitOf(memory, parseSize),
@@ -314,7 +314,7 @@ function SetLimits({
       <TextField
         label="Fair-share weight"
         name="weight"
-        value={share}
+        value={weightText}
         inputMode="decimal"
         pattern="[0-9]+([.][0-9]+)?"
         hint="When the cluster is full, weight 2 gets twice the resources of weight 1."

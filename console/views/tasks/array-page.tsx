@@ -7,7 +7,7 @@ import type {
   JobArrayElementView,
   JobArrayView,
 } from '../../../src/client/client.ts';
-import { describeShortages } from '../../../src/core/tasks/arrays/model/node-shares.ts';
+import { describeShortages } from '../../../src/core/tasks/arrays/model/node-totals.ts';
 import { commandText } from '../../../src/lib/command-text.ts';
 import { request } from '../../api/api.ts';
 import { mayManage } from '../../api/identity.ts';
@@ -140,7 +140,7 @@ function Progress({ array }: ArrayProps) {
           </li>
         ))}
       </ul>
-      <NodeShares array={array} />
+      <NodeBreakdown array={array} />
       {array.state !== 'failed' && array.reason !== null && (
         <p>
           <Message text={array.reason} />
@@ -161,13 +161,13 @@ function Progress({ array }: ArrayProps) {
   );
 }
 
-/** Each node's share of the completed elements, and the nodes that were avoided. */
-function NodeShares({ array: { nodes = [], done: total } }: ArrayProps) {
+/** Each node's part of the completed elements, and the nodes that were avoided. */
+function NodeBreakdown({ array: { nodes = [], done: total } }: ArrayProps) {
   const shortages = describeShortages(nodes);
   if ((nodes.length < 2 || total === 0) && shortages.length === 0) return null;
   const working = nodes.filter(({ done }) => done > 0);
   return (
-    <div class="node-shares">
+    <div class="node-totals">
       <ul class="plain" aria-label="Completed tasks by node">
         {working.slice(0, sharesMax).map(({ node, done }) => (
           <li key={node}>
@@ -180,7 +180,7 @@ function NodeShares({ array: { nodes = [], done: total } }: ArrayProps) {
         )}
       </ul>
       {nodes
-        .filter((share) => share.avoided_because !== undefined)
+        .filter((entry) => entry.avoided_because !== undefined)
         .slice(0, sharesMax)
         .map(({ node, avoided_because: error = '' }) => (
           <p key={node}>

@@ -9,7 +9,7 @@ const outOfMemory = 2;
 /**
  * The fraction of GPU memory that is never lent, because the usage of other programs fluctuates.
  */
-const reservedShare = 0.05;
+const reservedFraction = 0.05;
 const testBytes = 1 << 16;
 
 /** Loads NVIDIA's driver library. The `_v2` symbols are the API of CUDA 3.2 and 4.0 onwards. */
@@ -92,7 +92,7 @@ export class CudaMemory implements DeviceMemory {
     const free = new BigUint64Array(1);
     const total = new BigUint64Array(1);
     if (!this.#check(this.#driver.cuMemGetInfo_v2(free, total))) return 0;
-    return Math.max(0, Number(free[0]) - Number(total[0]) * reservedShare);
+    return Math.max(0, Number(free[0]) - Number(total[0]) * reservedFraction);
   }
 
   take(size: number): DeviceBuffer | null {

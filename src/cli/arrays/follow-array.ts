@@ -7,7 +7,7 @@ import type { OutputStreamName } from '../../core/tasks/api/logs.ts';
 import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import type { JobArrayResultView, JobArrayView } from '../../core/tasks/arrays/api.ts';
 import { resultsMax } from '../../core/tasks/arrays/limits.ts';
-import { describeNodeShares } from '../../core/tasks/arrays/model/node-shares.ts';
+import { describeNodeTotals } from '../../core/tasks/arrays/model/node-totals.ts';
 import { shellWords } from '../../lib/command-text.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
@@ -201,8 +201,8 @@ export async function followArray(
     if (reusedCount > 0) await cli.note(`muster: reused ${reusedCount} of ${array.count} results`);
     await options.files?.noteDirectory(array);
     if (undeclared) await cli.note(undeclared);
-    const shares = describeNodeShares(array.nodes);
-    if (shares !== null) await cli.note(`muster: ${printable(shares)}`);
+    const totals = describeNodeTotals(array.nodes);
+    if (totals !== null) await cli.note(`muster: ${printable(totals)}`);
     const culprit = decisiveRank(ranks);
     const hints = await hintsFor(
       cli,

@@ -151,23 +151,23 @@ function fitSections(
   availableLines: number,
 ): readonly string[] {
   let left = availableLines;
-  const shares = new Map<Section, number>();
+  const heights = new Map<Section, number>();
   const byNeed = sections.toSorted((a, b) => a.count - b.count);
   for (const [at, section] of byNeed.entries()) {
-    const share = Math.min(section.count + overhead, Math.floor(left / (byNeed.length - at)));
-    shares.set(section, share);
-    left -= share;
+    const rows = Math.min(section.count + overhead, Math.floor(left / (byNeed.length - at)));
+    heights.set(section, rows);
+    left -= rows;
   }
   return sections.flatMap((section) =>
-    truncateSection(section, sections.length === 1 ? offset : 0, shares.get(section) ?? 0),
+    truncateSection(section, sections.length === 1 ? offset : 0, heights.get(section) ?? 0),
   );
 }
 
 /** Lines per section besides its rows: a blank line and the header. */
 const overhead = 2;
 
-function truncateSection(section: Section, offset: number, share: number): readonly string[] {
-  const availableLines = share - overhead;
+function truncateSection(section: Section, offset: number, rows: number): readonly string[] {
+  const availableLines = rows - overhead;
   if (availableLines < 1) return [];
   const from = Math.min(offset, Math.max(0, section.count - availableLines));
   const isTruncated = section.count - from > availableLines;

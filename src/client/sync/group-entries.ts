@@ -21,11 +21,11 @@ export function groupEntries<Entry extends ArchiveEntry>(entries: readonly Entry
 function groupsOf<Entry extends ArchiveEntry>(entries: readonly Entry[], targetBytes: number) {
   const groups: Entry[][] = [[]];
   for (const entry of entries) {
-    const share = (entry.sizeBytes + entryCostBytes) / targetBytes;
+    const fraction = (entry.sizeBytes + entryCostBytes) / targetBytes;
     // A large file has its own archive, so that a change to its neighbour does not send it again.
-    if (share >= 1) groups.push([]);
+    if (fraction >= 1) groups.push([]);
     groups.at(-1)?.push(entry);
-    if (fractionOf(entry.path) < share) groups.push([]);
+    if (fractionOf(entry.path) < fraction) groups.push([]);
   }
   return groups.filter((group) => group.length > 0);
 }

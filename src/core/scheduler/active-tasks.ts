@@ -53,8 +53,8 @@ export interface QueueCapacity {
  * Returns the queue capacity at which unfinished tasks use at most a quarter of the given memory.
  */
 export function queueCapacityFor(memoryBytes: number): QueueCapacity {
-  const share = Math.min(1, memoryBytes / 4 / slotLength / taskLimits.activeTasksMax);
-  const of = (places: number) => Math.floor(share * places);
+  const fraction = Math.min(1, memoryBytes / 4 / slotLength / taskLimits.activeTasksMax);
+  const of = (places: number) => Math.floor(fraction * places);
   return { total: of(taskLimits.activeTasksMax), perOwner: of(taskLimits.activeTasksPerOwnerMax) };
 }
 
@@ -726,14 +726,14 @@ export class QueueSlotBudget {
    * @param share A factor for the queue's limits. With a value above 1, tasks can start even when
    *   submitted tasks have filled the queue.
    */
-  take(owner: string, spec: TaskSpec, requested: number, share = 1): number {
+  take(owner: string, spec: TaskSpec, requested: number, fraction = 1): number {
     const givenBefore = this.#grantedByOwner.get(owner) ?? 0;
     const own = this.#tasks.slotsUsedBy(owner) + givenBefore;
     const all = this.#tasks.usedSlots + this.#granted;
     const each = slotsOf(spec);
     const free = Math.min(
-      share * this.#capacity.total - all,
-      share * this.#capacity.perOwner - own,
+      fraction * this.#capacity.total - all,
+      fraction * this.#capacity.perOwner - own,
     );
     const count = Math.max(0, Math.min(requested, Math.floor(free / each)));
     this.#granted += count * each;

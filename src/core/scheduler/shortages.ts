@@ -35,7 +35,7 @@ import { jobsOn } from './vacancies.ts';
 /** A node counts as larger only by this factor, because equal machines report slightly different sizes. */
 const largerFactor = 1.1;
 /** Other jobs are no company if they use less than this part of the node's memory. */
-const companyShareMin = 0.1;
+const companyFractionMin = 0.1;
 /** Results arrive in any order, so a job that has ended this recently may have caused the shortage. */
 const companyMs = 5000;
 /** A job was still growing when it was stopped, so it expects this much more than its peak. */
@@ -75,7 +75,7 @@ export function misfitOn(sources: Sources, task: Contender, node: SchedulerNode)
     return misfit(slots === 0 ? 'too small' : 'crowded', ceiling.resource);
   const { jobs, services } = usesOn(sources, node);
   if (bytesTogether([use, ...jobs, ...services]) <= usableBytesOf(node)) return null;
-  const hasCompany = slots > 0 || bytesTogether(jobs) > companyShareMin * usableBytesOf(node);
+  const hasCompany = slots > 0 || bytesTogether(jobs) > companyFractionMin * usableBytesOf(node);
   return misfit(hasCompany ? 'crowded' : 'too small');
 }
 
@@ -178,7 +178,7 @@ function hadCompany(sources: Sources, at: Moment, task: ActiveTask, node: Schedu
   );
   const hasSibling =
     task.array !== undefined && others.some((it) => it.array?.id === task.array?.id);
-  return hasSibling || usedBytes > companyShareMin * usableBytesOf(node);
+  return hasSibling || usedBytes > companyFractionMin * usableBytesOf(node);
 }
 
 function slotsNow(ceiling: Ceiling, { results }: ArrayRun): number {

@@ -5,9 +5,9 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import type { AttemptStorage } from './attempt-storage.ts';
 
 /** Maximum fraction of the disk for the logs of finished attempts, and again for their undeclared files. */
-const diskShareMax = 1 / 10;
+const diskFractionMax = 1 / 10;
 /** The low-disk threshold is this fraction of the disk, clamped to the two bounds below. */
-const lowDiskShare = 1 / 20;
+const lowDiskFraction = 1 / 20;
 const lowDiskBytesMin = 2 * taskLimits.diskFreeBytesMin;
 const lowDiskBytesMax = 128 << 20;
 
@@ -86,7 +86,9 @@ export class RetainedLogs {
   #isFull(): boolean {
     if (this.#retained.size > this.#deps.countMax) return true;
     if (this.#retained.size <= 1) return false;
-    return this.#bytes > Math.min(this.#deps.bytesMax, diskShareMax * diskOf(this.#deps).sizeBytes);
+    return (
+      this.#bytes > Math.min(this.#deps.bytesMax, diskFractionMax * diskOf(this.#deps).sizeBytes)
+    );
   }
 
   /**
@@ -113,7 +115,7 @@ export class RetainedLogs {
   #missingBytes(): number {
     const { sizeBytes, freeBytes } = diskOf(this.#deps);
     const thresholdBytes = Math.min(
-      Math.max(lowDiskShare * sizeBytes, lowDiskBytesMin),
+      Math.max(lowDiskFraction * sizeBytes, lowDiskBytesMin),
       lowDiskBytesMax,
     );
     return thresholdBytes - freeBytes;
@@ -225,7 +227,7 @@ export class RetainedWork {
   async applyQuota(): Promise<void> {
     if (this.#undeclared.size <= 1) return;
     const { sizeBytes, freeBytes } = diskOf(this.#deps);
-    const bytesMax = Math.min(diskShareMax * sizeBytes, freeBytes);
+    const bytesMax = Math.min(diskFractionMax * sizeBytes, freeBytes);
     for (const oldest of this.#undeclared.keys()) {
       const { size: count } = this.#undeclared;
       const fits =

@@ -45,7 +45,7 @@ export const memoryLimits = {
    * Fraction of a node's lent memory that one owner's regions can use. Further allocations fail
    * with QUOTA.
    */
-  memoryOwnerShareMax: 0.9,
+  memoryOwnerFractionMax: 0.9,
   /** Characters in the node selector of a new region. */
   memorySelectorLengthMax: 512,
   /** Regions per node shown in a listing. */

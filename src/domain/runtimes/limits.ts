@@ -66,7 +66,7 @@ export const driverLimits = {
    * Fraction of a node's disk that caches must leave free. Below it, the least recently used caches
    * are deleted.
    */
-  cachesFreeShareMin: 0.1,
+  cachesFreeFractionMin: 0.1,
   /**
    * Disk space that a running task with a cache must leave free. Below it, the task is terminated.
    */

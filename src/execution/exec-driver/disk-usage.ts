@@ -13,7 +13,7 @@ import type { Attempt } from './attempt.ts';
  * Scans use at most this fraction of one CPU. Because a scan of a slow disk takes long but uses
  * little CPU, the pause after a scan also lasts at least as long as the scan did.
  */
-const cpuShareMax = 1 / 20;
+const cpuFractionMax = 1 / 20;
 /** A scan runs only if the disk's free space has changed by at least this much. */
 const changeBytesMin = 1 << 20;
 /**
@@ -84,7 +84,7 @@ export class DiskUsageMonitor {
     const nowMs = clock.now();
     // Delay the next scan in proportion to this scan's CPU time. Elapsed time would overstate the
     // cost, because on a busy machine a scan spends most of its time waiting.
-    this.#dueMs = nowMs + Math.max((cpuMs + filesCpuMs) / cpuShareMax, nowMs - startedMs);
+    this.#dueMs = nowMs + Math.max((cpuMs + filesCpuMs) / cpuFractionMax, nowMs - startedMs);
     const isFull = bavail * frsize < driverLimits.cachesFreeBytesMin;
     for (const attempt of order) {
       const { directory, record } = attempt.facts;

@@ -115,7 +115,7 @@ export class CacheClaims {
       using volumes = Directory.open(this.#volumes.path);
       const { blocks, bavail, bsize } = volumes.statfs();
       const roomKib = Math.floor(
-        ((bavail - blocks * driverLimits.cachesFreeShareMin) * bsize) / 1024,
+        ((bavail - blocks * driverLimits.cachesFreeFractionMin) * bsize) / 1024,
       );
       const mounts = [
         '--ro-bind',

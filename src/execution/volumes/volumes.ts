@@ -256,7 +256,7 @@ export class VolumeDirectories {
     for (const { name, usedAt, isHeld } of oldestFirst) {
       const { blocks, bavail } = volumes.statfs();
       const isUnused = wallMs - usedAt > driverLimits.cacheDaysMax * dayMs;
-      const isFull = bavail < blocks * driverLimits.cachesFreeShareMin;
+      const isFull = bavail < blocks * driverLimits.cachesFreeFractionMin;
       if ((isUnused || (isFull && !isHeld)) && !this.#users.has(name)) await this.remove(name);
     }
   }

@@ -64,7 +64,7 @@ import type { RemoteProcesses } from './remote-processes.ts';
 import { MemoryServer } from './server.ts';
 
 /** The fraction of the machine's memory that regions must leave free for the machine's owner. */
-const reservedShare = 0.05;
+const reservedFraction = 0.05;
 /** Timeout for requests to the cluster. */
 const clusterTimeoutMs = 15_000;
 /** How long a successful authentication can be reused while the cluster is unreachable. */
@@ -428,7 +428,7 @@ class RunningMemory {
    */
   #freeBytes(): number {
     const untouched = Math.max(0, (this.#regions?.usedBytes ?? 0) - process.memoryUsage.rss());
-    return freemem() - untouched - totalmem() * reservedShare;
+    return freemem() - untouched - totalmem() * reservedFraction;
   }
 
   /** Reports usage to the daemon whenever it changes, because task placement depends on it. */

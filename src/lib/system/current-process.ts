@@ -8,7 +8,7 @@ const checkMs = 15_000;
 /**
  * CPU share below which the process counts as idle. A full collection pauses it for about 50 ms.
  */
-const idleShareMax = 0.05;
+const idleFractionMax = 0.05;
 /** Collect only if the heap has grown by this factor since the last collection. */
 const growthMin = 1.5;
 
@@ -23,8 +23,8 @@ export function returnIdleMemory(clock: Clock): () => void {
   let cancel = clock.after(checkMs, check);
   function check(): void {
     const { user, system } = process.cpuUsage(before.cpu);
-    const share = (user + system) / 1000 / Math.max(1, clock.now() - before.atMs);
-    if (share < idleShareMax && heapBytes() > settledBytes * growthMin) {
+    const fraction = (user + system) / 1000 / Math.max(1, clock.now() - before.atMs);
+    if (fraction < idleFractionMax && heapBytes() > settledBytes * growthMin) {
       Bun.gc(true);
       settledBytes = heapBytes();
     }

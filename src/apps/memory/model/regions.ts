@@ -134,7 +134,7 @@ export class Regions {
 
   /** The quota of one owner. All unauthenticated clients count as one owner. */
   get ownBytesMax(): number {
-    return Math.floor(this.lentBytes * memoryLimits.memoryOwnerShareMax);
+    return Math.floor(this.lentBytes * memoryLimits.memoryOwnerFractionMax);
   }
 
   allocate(user: RegionUser, requested: RegionRequest, label: string, now: number): number {

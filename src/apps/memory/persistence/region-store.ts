@@ -21,7 +21,7 @@ const chunksMax = 128;
 const retryMs = 1000;
 const settlesSeconds = taskLimits.clockGracePeriodMs / 1000;
 /** The fraction of the disk that persistent regions must leave free. */
-const reservedShare = 0.05;
+const reservedFraction = 0.05;
 
 export interface RegionStoreDeps {
   /** The data directory (MUSTER_HOME). */
@@ -68,7 +68,7 @@ export class RegionStore {
       const { blocks, bavail, frsize } = statfsSync(this.#deps.home);
       const stored = statSync(this.#path, { throwIfNoEntry: false })?.size ?? 0;
       const unwritten = this.#deps.regions.persistent.bytes + bytes - stored;
-      return bavail * frsize - Math.max(bytes, unwritten) > blocks * frsize * reservedShare;
+      return bavail * frsize - Math.max(bytes, unwritten) > blocks * frsize * reservedFraction;
     } catch {
       return false;
     }

@@ -17,7 +17,7 @@ const pingTimeoutMs = 5000;
 /** Keeps each chunk of a listing far below the size limit of a frame. */
 const listingChunkBytes = 256 << 10;
 /** A controller accepts third and further copies until files use this fraction of its disk. */
-const spareCopiesDiskShare = 1 / 4;
+const spareCopiesDiskFraction = 1 / 4;
 
 /** @param mayDelete Whether the caller is the leader that this controller follows. */
 export function fileHandlers(
@@ -62,7 +62,7 @@ async function storeCopy(
 ): Promise<void> {
   const { bytes, diskBytes, freeBytes } = local.usage;
   let roomBytes = freeBytes - Math.min(clusterLimits.fileCopiesKeepFreeBytes, diskBytes / 20);
-  if (isSpare) roomBytes = Math.min(roomBytes, diskBytes * spareCopiesDiskShare - bytes);
+  if (isSpare) roomBytes = Math.min(roomBytes, diskBytes * spareCopiesDiskFraction - bytes);
   try {
     const { created } = await local.put(sha256, body, taskLimits.blobBytesMax, (written) => {
       roomBytes -= written;

@@ -35,11 +35,11 @@ const remoteShareCost = 1;
 function costOf(node: Candidate, demand: Demand, table: SlownessTable | null): number {
   const { capacity, reserved, gpus } = node;
   const { resources } = demand;
-  const share = (used: number, total: number) => (total > 0 ? used / total : 0);
+  const fraction = (used: number, total: number) => (total > 0 ? used / total : 0);
   const load = Math.max(
-    share(reserved.milliCpus + resources.milliCpus, capacity.milliCpus),
-    share(reserved.memoryBytes + resources.memoryBytes, capacity.memoryBytes),
-    gpus.count === 0 ? 0 : share(gpus.heldCount + (demand.gpus?.count ?? 0), gpus.count),
+    fraction(reserved.milliCpus + resources.milliCpus, capacity.milliCpus),
+    fraction(reserved.memoryBytes + resources.memoryBytes, capacity.memoryBytes),
+    gpus.count === 0 ? 0 : fraction(gpus.heldCount + (demand.gpus?.count ?? 0), gpus.count),
   );
   const isCold = demand.caches.length > 0 && demand.caches.some((name) => !node.caches?.has(name));
   const penalties = riskOf(node, demand) + (isCold ? coldCacheCost : 0);

@@ -106,8 +106,8 @@ function reportedSpeeds(nodes: readonly Reporter[]): Speeds {
 }
 
 /** The result of the benchmark. Unlike a difference in that, a quota is never noise. */
-function unthrottled({ value, quota_share: share = 1 }: SpeedReport): number {
-  return value / share;
+function unthrottled({ value, quota_share: fraction = 1 }: SpeedReport): number {
+  return value / fraction;
 }
 
 /** Limits the speeds around the median of the trusted nodes, which a node without a speed gets too. */

@@ -94,7 +94,7 @@ export function nodesToWake(
     const fitting = usable.filter(
       (node) => !node.hasRegistered || (couldEverFit([node], task.demand) && !task.avoids(node)),
     );
-    const loadOf = (node: Node) => (used.get(node) ?? 0) + shareOf(task, node);
+    const loadOf = (node: Node) => (used.get(node) ?? 0) + fractionOf(task, node);
     const node =
       fitting.find((one) => used.has(one) && loadOf(one) <= 1) ??
       fitting.find((one) => !used.has(one));
@@ -104,7 +104,10 @@ export function nodesToWake(
 }
 
 /** The task's largest share of any resource of the node. */
-function shareOf({ demand: { resources, gpus }, needsOwnNode }: WaitingTask, node: Node): number {
+function fractionOf(
+  { demand: { resources, gpus }, needsOwnNode }: WaitingTask,
+  node: Node,
+): number {
   if (needsOwnNode || !node.hasRegistered) return 1;
   const gpuShare = gpus?.memoryBytes === null ? gpus.count / node.gpus.count : 0;
   return Math.max(

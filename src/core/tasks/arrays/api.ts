@@ -19,7 +19,7 @@ import { resultsMax, talliedNodesMax } from './limits.ts';
 
 export const arrayStates = ['queued', 'running', 'completed', 'failed', 'cancelled'] as const;
 
-const NodeShare = Type.Object({
+const NodeTotals = Type.Object({
   node: Type.String(),
   done: Type.Integer({ minimum: 0, description: 'number of elements that have completed on it' }),
   failed_attempts: Count,
@@ -73,7 +73,7 @@ export const JobArray = namedObject('JobArray', {
   cancelled: Count,
   running: Count,
   nodes: Type.Optional(
-    Type.Array(NodeShare, {
+    Type.Array(NodeTotals, {
       description: `the results on the first ${talliedNodesMax} nodes that had any, largest share first`,
     }),
   ),

@@ -22,7 +22,7 @@ import type { TaskOperations } from './tasks.ts';
 const progressIntervalMs = 60_000;
 const progressBytesMin = 1 << 20;
 /** On a node with a transfer cap, an image may get only this fraction of the cap. */
-const capShareMin = 1 / 64;
+const capFractionMin = 1 / 64;
 /**
  * After a trusted node has offered the image, how long to wait for the responses of the other
  * nodes. The wait is limited because a stalled node never responds.
@@ -128,7 +128,7 @@ export class Images {
     );
     return Math.max(
       progressIntervalMs,
-      (1000 * progressBytesMin) / (capShareMin * Math.min(...caps)),
+      (1000 * progressBytesMin) / (capFractionMin * Math.min(...caps)),
     );
   }
 

@@ -42,9 +42,9 @@ const clockJumpMs = 3600 * 1000;
  * Fraction of the disk that the task history may use. Task files have the same limit, unless
  * `files.keep_max` is set.
  */
-const diskShare = 1 / 4;
+const diskFraction = 1 / 4;
 /** Fraction of the stored bytes to delete in each round while disk space is low. */
-const lowDiskShare = 1 / 10;
+const lowDiskFraction = 1 / 10;
 /**
  * The free space, as a fraction of the disk and at most, that job arrays leave unused. Below it, replaceable
  * files are deleted, and an alert precedes the deletion of unfetched outputs.
@@ -344,7 +344,7 @@ export class Retention {
     return (this.#limits ?? this.#ownLimits()).fileBytes.value;
   }
 
-  #ownLimits(share = diskShare): RetentionLimits {
+  #ownLimits(share = diskFraction): RetentionLimits {
     const { blobs, fileRetention, nodeId } = this.#deps;
     const { bytesMax, ageMsMax, isAgeConfigured = false } = fileRetention;
     const shareBytes = Math.floor(blobs.usage.diskBytes * share);
@@ -445,7 +445,7 @@ export class Retention {
     );
     const bytes = totalBytes(files);
     const replaceable = selectEvictions(free, (sha256) => !unfetched.has(sha256), {
-      excessBytes: Math.max(bytes - this.bytesMax, isShort ? bytes * lowDiskShare : 0),
+      excessBytes: Math.max(bytes - this.bytesMax, isShort ? bytes * lowDiskFraction : 0),
       expiredBefore: isAgeKnown ? now - ageMsMax : Number.NEGATIVE_INFINITY,
     });
     const isLastResort =

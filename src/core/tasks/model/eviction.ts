@@ -28,7 +28,7 @@ export interface ResultsRisk {
 }
 
 /** The last part of `files.keep_for`, during which an unfetched output raises an alert. */
-const warningShare = 1 / 10;
+const warningFraction = 1 / 10;
 const namesShownMax = 5;
 
 export const totalBytes = (files: readonly StoredFile[]): number =>
@@ -92,7 +92,7 @@ export function ageRisk(
   now: number,
   ageMsMax: number,
 ): readonly ResultsRisk[] {
-  const warningMs = ageMsMax * warningShare;
+  const warningMs = ageMsMax * warningFraction;
   const old = files.filter((file) => file.isExpected && file.usedAt < now - ageMsMax + warningMs);
   if (old.length === 0) return [];
   const text = `${describe(old)} will expire within ${formatDuration(warningMs)} without a download; run: muster fetch ${old[0]?.work}`;

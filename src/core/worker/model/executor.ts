@@ -78,7 +78,7 @@ type Phase = 'starting' | 'running' | 'exited' | 'ended';
  * Delay before sending `task_accepted`, as a fraction of the resend interval, like TCP's delayed
  * ACK. Most attempts start within that time, and their `task_progress` message implies acceptance.
  */
-const acceptDelayShare = 1 / 10;
+const acceptDelayFraction = 1 / 10;
 
 interface TrackedAttempt {
   assignment: Assignment;
@@ -453,7 +453,8 @@ export class Executor {
     this.#waiting.delete(assignment.taskId);
     const rejectionReason = this.#rejectionReason(nowMs, demand, assignment);
     if (rejectionReason !== null) return this.#reject(assignment, rejectionReason);
-    this.#track(assignment, demand).acceptAtMs = nowMs + this.#timing.resendMs * acceptDelayShare;
+    this.#track(assignment, demand).acceptAtMs =
+      nowMs + this.#timing.resendMs * acceptDelayFraction;
     this.#commands.push({ type: 'launch', assignment });
   }
 

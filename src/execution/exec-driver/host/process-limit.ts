@@ -8,8 +8,12 @@ let limit: number | undefined;
 /** Libraries size their thread pools by the machine's CPUs. A fork bomb must still leave pids for others. */
 export function defaultProcessLimit(): number {
   const { processesPerCpuDefault: perCpu } = driverLimits;
-  const shareOf = (name: string) =>
+  const portionOf = (name: string) =>
     Math.floor(Number(readControl('/proc/sys/kernel', name) ?? Infinity) / 4);
-  limit ??= Math.min(perCpu * availableParallelism(), shareOf('pid_max'), shareOf('threads-max'));
+  limit ??= Math.min(
+    perCpu * availableParallelism(),
+    portionOf('pid_max'),
+    portionOf('threads-max'),
+  );
   return Math.max(perCpu, limit);
 }

@@ -43,7 +43,7 @@ export interface LiveListEvent<
 /**
  * If this fraction of the rows changed, sending the whole column is shorter than listing the rows.
  */
-const wholeColumnShare = 0.5;
+const wholeColumnFraction = 0.5;
 
 /**
  * Tracks a table and computes its updates. Rows are identified by key; values are compared as JSON.
@@ -120,7 +120,7 @@ export class LiveTable<Row extends object> {
     return this.#columns.flatMap((column, at) => {
       const rows = changed[at] ?? [];
       if (rows.length === 0) return [];
-      if (rows.length < wholeColumnShare * this.#numbers.size) {
+      if (rows.length < wholeColumnFraction * this.#numbers.size) {
         return [[column, { rows, values: rows.map((row) => this.#rows[row]?.[at]) }] as const];
       }
       const present = this.#rows.filter((row) => row !== null);

@@ -12,7 +12,7 @@ import type { Committer } from './commit.ts';
 import { fromSqliteError } from './database.ts';
 
 /** The ballast takes at most this fraction of the disk. */
-const diskShareMax = 1 / 20;
+const diskFractionMax = 1 / 20;
 
 /** Returns the path of a database's ballast file. */
 export function ballastPath(database: string): string {
@@ -54,7 +54,7 @@ export class Ballast {
   #write(sizeFor: (size: number, freeBytes: number) => number): void {
     try {
       const { blocks, bavail, frsize } = statfsSync(dirname(this.#path));
-      const size = Math.floor(Math.min(this.#bytesMax, blocks * frsize * diskShareMax));
+      const size = Math.floor(Math.min(this.#bytesMax, blocks * frsize * diskFractionMax));
       this.#exists = statSync(this.#path, { throwIfNoEntry: false })?.size === size;
       const bytes = this.#exists ? 0 : sizeFor(size, bavail * frsize);
       if (bytes === 0) return;

@@ -125,7 +125,7 @@ const rowsPerPrune = 500;
  */
 const largeRowsPerPrune = 50;
 /** The file is vacuumed when free pages exceed both a quarter of the file and 4 MiB. */
-const freeShareMax = 1 / 4;
+const freeFractionMax = 1 / 4;
 const freePagesMin = 1024;
 /** Pages vacuumed per call: 2 MiB, which also takes a few milliseconds. */
 const pagesPerPrune = 512;
@@ -181,7 +181,7 @@ function createPruner(database: DatabaseSync): Pruner {
   function prune(retention: Retention): number {
     const deletions = select(retention);
     if (deletions.length > 0) transact(database, () => deletions.forEach(write));
-    if (freePages() > Math.max(pages() * freeShareMax, freePagesMin)) {
+    if (freePages() > Math.max(pages() * freeFractionMax, freePagesMin)) {
       database.exec(`pragma incremental_vacuum(${pagesPerPrune})`);
     }
     return deletions.length;

@@ -474,7 +474,7 @@ class PendingRequests {
  * After startup, the first unicast requests to peers are sent after this fraction of the usual
  * interval. Peers that multicast does not reach are then found quickly.
  */
-const firstDigestShare = 0.1;
+const firstDigestFraction = 0.1;
 
 /**
  * Schedules the multicast heartbeats and the periodic unicast requests to peers (digest rounds).
@@ -491,7 +491,7 @@ class Schedule {
     this.#timing = timing;
     this.#uint32 = uint32;
     this.#heartbeatAtMs = isSilent ? Infinity : now;
-    this.#digestAtMs = isSilent ? Infinity : now + firstDigestShare * this.#digestInterval();
+    this.#digestAtMs = isSilent ? Infinity : now + firstDigestFraction * this.#digestInterval();
   }
 
   wakeAt(): number {

@@ -319,7 +319,7 @@ const series = {
   /** Mean of all GPUs, in percent. */
   gpu_utilization: ({ gpus = [] }) => meanOf(gpus.map(({ utilization }) => utilization)),
   /** Percent of the combined memory of all GPUs. */
-  gpu_memory_usage: ({ gpus = [] }) => memoryShare(gpus),
+  gpu_memory_usage: ({ gpus = [] }) => memoryPercent(gpus),
   /** Temperature of the hottest GPU, in °C. */
   gpu_temperature: ({ gpus = [] }) => largestOf(gpus.map(({ temperature }) => temperature)),
   /** Number of sampled attempts. */
@@ -345,7 +345,7 @@ type Gpus = NonNullable<DataOf<'metrics'>['gpus']>;
 function gpuSeries(gpu: Gpus[number]): (readonly [GpuSeriesName, number | undefined])[] {
   return [
     [`gpu${gpu.id}_utilization`, gpu.utilization],
-    [`gpu${gpu.id}_memory_usage`, memoryShare([gpu])],
+    [`gpu${gpu.id}_memory_usage`, memoryPercent([gpu])],
     [`gpu${gpu.id}_temperature`, gpu.temperature],
   ];
 }
@@ -365,7 +365,7 @@ function largestOf(values: readonly (number | undefined)[]): number | undefined 
   return counted.length === 0 ? undefined : Math.max(...counted);
 }
 
-function memoryShare(gpus: Gpus): number | undefined {
+function memoryPercent(gpus: Gpus): number | undefined {
   let used = 0;
   let total = 0;
   for (const { memory_used_bytes: bytes, memory_total_bytes: size } of gpus) {

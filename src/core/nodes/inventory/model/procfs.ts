@@ -46,8 +46,8 @@ export function pciName(list: string, vendorId: string, deviceId: string): strin
  * some task waited for the resource. Undefined if the kernel does not report it.
  */
 export function parsePressure(text: string): number | undefined {
-  const share = numberOf(/^some .*?\bavg10=(\d+(?:\.\d+)?)/m.exec(text)?.[1]);
-  return share === undefined ? undefined : Math.min(100, share);
+  const percentage = numberOf(/^some .*?\bavg10=(\d+(?:\.\d+)?)/m.exec(text)?.[1]);
+  return percentage === undefined ? undefined : Math.min(100, percentage);
 }
 
 /** Parses the three load averages in `/proc/loadavg`. */

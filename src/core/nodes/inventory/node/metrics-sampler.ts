@@ -160,11 +160,11 @@ export class MetricsSampler {
       const name = `${taskId}.${attempt}`;
       if (cpuMs !== undefined)
         this.#cpuSamples.set(name, nextCpuSample(before.get(name), cpuMs, atMs));
-      const share = this.#cpuSamples.get(name)?.percent;
+      const percentage = this.#cpuSamples.get(name)?.percent;
       return {
         task_id: taskId,
         attempt,
-        ...(share === undefined ? {} : { cpu_percent: share }),
+        ...(percentage === undefined ? {} : { cpu_percent: percentage }),
         ...(cpuMs === undefined ? {} : { cpu_ms: Math.round(cpuMs) }),
         ...(memoryBytes === undefined ? {} : { memory_bytes: Math.round(memoryBytes) }),
         ...(outputLoss && { output_loss: outputLoss }),

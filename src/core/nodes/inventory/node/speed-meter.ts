@@ -11,7 +11,7 @@ const intervalsMs = [10_000, 60_000, 600_000];
 const intervalMsMax = 3_600_000;
 /** Each new report makes the controller compare all nodes again, so a smaller gain is ignored. */
 const gainMin = 1.05;
-const quotaShareMin = 0.001;
+const quotaFractionMin = 0.001;
 
 interface SpeedMeterDeps {
   readonly clock: Clock;
@@ -40,10 +40,10 @@ export class SpeedMeter {
     if (setting !== null) return { value: Number(setting), is_measured: false };
     if (this.#best === 0) return undefined;
     // A round of the benchmark is too short to be throttled, and a quota can change at any time.
-    const share = Math.min(1, Math.max(quotaShareMin, this.#deps.quotaPerCpu()));
-    const speed = Number((this.#best * share).toPrecision(2));
+    const fraction = Math.min(1, Math.max(quotaFractionMin, this.#deps.quotaPerCpu()));
+    const speed = Number((this.#best * fraction).toPrecision(2));
     const value = Math.min(speedRange.maximum, Math.max(speedRange.minimum, speed));
-    return { value, is_measured: true, ...(share < 1 && { quota_share: share }) };
+    return { value, is_measured: true, ...(fraction < 1 && { quota_share: fraction }) };
   }
 
   /** Returns before the first measurement. */

@@ -112,7 +112,7 @@ export class LiveMetrics {
     const rate = (kind: 'network' | 'disk', direction: 'inBytes' | 'outBytes') =>
       trafficPerSecond(before[kind], counters[kind], direction, elapsedMs);
     return {
-      ...some('cpu_usage', cpuShare(before.cpu, counters.cpu)),
+      ...some('cpu_usage', cpuPercent(before.cpu, counters.cpu)),
       ...some('network_in_bytes_per_s', rate('network', 'inBytes')),
       ...some('network_out_bytes_per_s', rate('network', 'outBytes')),
       ...some('disk_read_bytes_per_s', rate('disk', 'inBytes')),
@@ -169,7 +169,7 @@ export class LiveMetrics {
  * Returns CPU usage in percent. Undefined if the kernel's counters decreased, which can happen
  * after CPU hotplug or with iowait.
  */
-export function cpuShare(
+export function cpuPercent(
   before: CpuTimes | undefined,
   now: CpuTimes | undefined,
 ): number | undefined {

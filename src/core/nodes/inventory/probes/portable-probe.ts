@@ -8,7 +8,7 @@ import { nameOf, percentOf } from '../../../../lib/text-fields.ts';
 import type { CpuTimes } from '../model/procfs.ts';
 import type { Probe } from '../ports.ts';
 import { readSoftwareChangedAt } from './installed-software.ts';
-import { cpuShare, readDiskSpace } from './live-metrics.ts';
+import { cpuPercent, readDiskSpace } from './live-metrics.ts';
 import { knownTools } from './machine-profile.ts';
 import type { PortableSensors } from './portable-sensors.ts';
 
@@ -80,7 +80,7 @@ export class PortableProbe implements Probe {
     ]);
     const before = this.#cpuTimes;
     this.#cpuTimes = readCpuTimes();
-    const cpuUsage = cpuShare(before, this.#cpuTimes);
+    const cpuUsage = cpuPercent(before, this.#cpuTimes);
     return {
       ...(cpuUsage !== undefined && { cpu_usage: cpuUsage }),
       memory_usage: percentOf(Math.max(0, totalmem() - availableBytes), totalmem()),

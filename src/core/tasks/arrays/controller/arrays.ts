@@ -229,7 +229,7 @@ export class JobArrays implements Reconciler {
     );
     const evicted: ArrayRecord[] = [];
     while (count >= arraysMax || bytes > bytesMax) {
-      const [oldest] = largestShare(ended.values());
+      const [oldest] = largestGroup(ended.values());
       if (oldest === undefined) {
         throw tooManyArrays(
           `${count} job arrays are unfinished, and their item lists total ${bytes} bytes`,
@@ -420,7 +420,7 @@ function errorOf({ attempt, reason, outcome, state }: AttemptRecord, task: TaskR
  * Returns the arrays of the owner who uses the largest share of the limits, or [] if there are
  * none. Evicting from that owner stops one user from displacing the arrays of others.
  */
-function largestShare(all: Iterable<readonly ArrayRecord[]>): readonly ArrayRecord[] {
+function largestGroup(all: Iterable<readonly ArrayRecord[]>): readonly ArrayRecord[] {
   const arraysMax = taskLimits.arraysMax;
   const arrayListsBytesMax = taskLimits.arrayListsBytesMax;
   const shareOf = (arrays: readonly ArrayRecord[]) =>

@@ -52,7 +52,7 @@ import {
   positionOfIndex,
 } from '../model/array.ts';
 import { indexesOf } from '../model/index-ranges.ts';
-import { nodeSharesOf } from '../model/node-shares.ts';
+import { nodeTotalsOf } from '../model/node-totals.ts';
 import { hasPlaceholder } from '../model/placeholders.ts';
 import { filledLengthMax, itemLength, pathTemplatesOf } from '../model/template.ts';
 import { type ArchiveReader, noOutput, writeArrayArchive } from './archive.ts';
@@ -547,7 +547,7 @@ export class ArrayOperations {
       cancelled,
       running,
       ...(progress.nodes && {
-        nodes: nodeSharesOf(progress.nodes, (id) => this.#deps.tasks.nameOfNode(id)),
+        nodes: nodeTotalsOf(progress.nodes, (id) => this.#deps.tasks.nameOfNode(id)),
       }),
       max_running: array.maxRunning,
       remaining_ms: isPaused ? null : this.#remainingMs(array, progress),

@@ -25,7 +25,7 @@ const pollMs = 2000;
 /** An output is expected to be this much larger than the average, which also covers partly used blocks. */
 const slack = 1.25;
 /** Only this fraction of the space is used at once, so that fewer tasks run as it shrinks. */
-const concurrentShare = 1 / 2;
+const concurrentFraction = 1 / 2;
 const gateReason = 'waiting for space to store the outputs';
 
 function pauseReason(id: string, limit: 'disk' | 'quota'): string {
@@ -112,6 +112,6 @@ export class OutputThrottle {
     const room = this.#storage?.roomFor(array);
     const fitting = room ? room.bytes / (slack * (outputBytes / done)) : Number.POSITIVE_INFINITY;
     if (!room || fitting >= array.count - done - failed - cancelled) return unlimited;
-    return { slots: fitting < 1 ? 0 : Math.ceil(fitting * concurrentShare), limit: room.limit };
+    return { slots: fitting < 1 ? 0 : Math.ceil(fitting * concurrentFraction), limit: room.limit };
   }
 }

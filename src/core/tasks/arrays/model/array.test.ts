@@ -12,7 +12,7 @@ import {
   elementsPerBlock,
   newProgress,
 } from './array.ts';
-import { nodeSharesOf } from './node-shares.ts';
+import { nodeTotalsOf } from './node-totals.ts';
 
 function array(changes: Partial<ArrayRecord> = {}): ArrayRecord {
   return {
@@ -181,7 +181,7 @@ function avoidedAfter(results: readonly Result[]): readonly string[] {
       turn.end(index, { state: 'completed', attempt: 1, reason: null, nodeId, assignedAt: index });
     else turn.countFailure(index, { nodeId, assignedAt: index }, error, exitCode);
   }
-  return nodeSharesOf(turn.progress.nodes ?? {}, (id) => id).flatMap((share) =>
+  return nodeTotalsOf(turn.progress.nodes ?? {}, (id) => id).flatMap((share) =>
     share.avoided_because === undefined ? [] : share.node,
   );
 }

@@ -21,7 +21,7 @@ import { verifiedEnvelope } from './signature.ts';
 /** A search for a file considers this many of the newest tasks that produced it. */
 const candidatesMax = 100;
 /** The largest fraction of time spent on searches, which scan the task history and delay commits. */
-const searchShare = 1 / 10;
+const searchFraction = 1 / 10;
 /** How long a search may wait for its turn. */
 const searchWaitMsMax = 30_000;
 
@@ -106,7 +106,8 @@ export class ReceiptOperations {
       tookMs = clock.now() - startMs;
       return items;
     });
-    const pause = () => new Promise<void>((resolve) => clock.after(tookMs / searchShare, resolve));
+    const pause = () =>
+      new Promise<void>((resolve) => clock.after(tookMs / searchFraction, resolve));
     this.#searchTurn = search.then(pause, () => {});
     return await search;
   }

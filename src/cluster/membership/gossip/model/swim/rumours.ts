@@ -401,8 +401,8 @@ export class Suspicion {
     }
     this.#confirmers.add(accuser);
     this.#confirmations += 1;
-    const share = Math.log(this.#confirmations + 1) / Math.log(this.#confirmationsExpected + 1);
-    const lengthMs = Math.max(this.#minMs, this.#maxMs - share * (this.#maxMs - this.#minMs));
+    const fraction = Math.log(this.#confirmations + 1) / Math.log(this.#confirmationsExpected + 1);
+    const lengthMs = Math.max(this.#minMs, this.#maxMs - fraction * (this.#maxMs - this.#minMs));
     this.#timer.cancel();
     const remainingMs = this.#startedAt + lengthMs - this.#timers.now;
     this.#timer = this.#timers.after(Math.max(0, remainingMs), this.#expired);

@@ -1,4 +1,4 @@
-/** How the elements of a job array were shared between the nodes. */
+/** How the elements of a job array were distributed over the nodes. */
 import type { Shortage } from '../../../../domain/tasks/outcome.ts';
 import { formatSize } from '../../../../lib/size.ts';
 import {
@@ -9,7 +9,7 @@ import {
 } from '../../../scheduler/array-results.ts';
 
 /** One node's part of a job array, in the form of the API. */
-export interface NodeShare {
+export interface NodeTotals {
   readonly node: string;
   readonly done: number;
   readonly failed_attempts: number;
@@ -27,11 +27,11 @@ export interface NodeShare {
 /** The number of nodes that a text lists by name. */
 const listedNodesMax = 6;
 
-/** Returns the shares, largest first. */
-export function nodeSharesOf(
+/** Returns the totals, largest first. */
+export function nodeTotalsOf(
   tallies: NodeTallies,
   nameOf: (nodeId: string) => string,
-): readonly NodeShare[] {
+): readonly NodeTotals[] {
   const working = Object.values(tallies).filter(({ done }) => done > 0);
   return Object.entries(tallies)
     .map(([nodeId, tally]) => ({
@@ -69,24 +69,24 @@ function isAtFault(tally: NodeTally, working: readonly NodeTally[]): boolean {
 }
 
 /** Returns a text such as `30 completed on desktop, 8 on laptop`, or null if there is nothing to report. */
-export function describeNodeShares(shares: readonly NodeShare[] = []): string | null {
-  const working = shares.filter(({ done }) => done > 0);
-  const shortages = describeShortages(shares);
-  if (shares.length < 2 || working.length === 0) return shortages.join('; ') || null;
+export function describeNodeTotals(totals: readonly NodeTotals[] = []): string | null {
+  const working = totals.filter(({ done }) => done > 0);
+  const shortages = describeShortages(totals);
+  if (totals.length < 2 || working.length === 0) return shortages.join('; ') || null;
   const counts = working
     .slice(0, listedNodesMax)
     .map(({ node, done }, at) => `${done} ${at === 0 ? 'completed ' : ''}on ${node}`);
   if (working.length > listedNodesMax) counts.push('the rest on other nodes');
-  const avoided = shares
-    .filter((share) => share.avoided_because !== undefined)
+  const avoided = totals
+    .filter((entry) => entry.avoided_because !== undefined)
     .slice(0, listedNodesMax)
     .map(({ node, avoided_because: error }) => `${node} was avoided: ${error}`);
   return [counts.join(', '), ...avoided, ...shortages].join('; ');
 }
 
 /** Returns one clause for each node whose memory or disk limited the array, and one for the reruns. */
-export function describeShortages(shares: readonly NodeShare[]): readonly string[] {
-  const limits = shares.flatMap(({ node, done, limit }) => {
+export function describeShortages(totals: readonly NodeTotals[]): readonly string[] {
+  const limits = totals.flatMap(({ node, done, limit }) => {
     if (limit === undefined) return [];
     const { resource, max_running: count, need_bytes: bytes } = limit;
     const effect = count > 0 ? `ran ${count} at a time` : `was ${done > 0 ? 'later ' : ''}left out`;
@@ -96,7 +96,7 @@ export function describeShortages(shares: readonly NodeShare[]): readonly string
         : `an item needs up to ${formatSize(bytes)} of memory`;
     return `${node} ${effect}, because ${cause}`;
   });
-  const reruns = shares.reduce((sum, share) => sum + (share.reruns ?? 0), 0);
+  const reruns = totals.reduce((sum, entry) => sum + (entry.reruns ?? 0), 0);
   const repeated = `${reruns === 1 ? '1 attempt was' : `${reruns} attempts were`} repeated`;
   const why = limits.length > 0 ? '' : ' for lack of memory or disk space';
   return [...limits.slice(0, listedNodesMax), ...(reruns > 0 ? [repeated + why] : [])];

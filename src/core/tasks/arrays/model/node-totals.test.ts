@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { NodeTallies } from '../../../scheduler/array-results.ts';
-import { describeNodeShares, nodeSharesOf } from './node-shares.ts';
+import { describeNodeTotals, nodeTotalsOf } from './node-totals.ts';
 
-const describe = (tallies: NodeTallies) => describeNodeShares(nodeSharesOf(tallies, (id) => id));
+const describe = (tallies: NodeTallies) => describeNodeTotals(nodeTotalsOf(tallies, (id) => id));
 const failing = { done: 0, failed: 6, error: 'no plugin' };
 
 test('the line names each node, and the error of a node that was avoided', () => {
