@@ -140,7 +140,7 @@ function firstArgument(argv: readonly string[]): number {
   return argv.findIndex(
     (word, index) =>
       !word.startsWith('-') &&
-      !['--format', '-o', '--output', '--cluster', '--timeout'].includes(argv[index - 1] ?? ''),
+      !['--format', '-o', '--output', '--cluster', '--timeout'].includes(argv[index - 1]),
   );
 }
 
@@ -257,7 +257,8 @@ function expandCommand(words: readonly string[], isInProject: boolean): readonly
   // As a default subcommand, it would print the help for `ssh dev df -h`.
   if (
     word === 'ssh' &&
-    !['config', 'proxy', 'connect', ''].includes(rest[firstArgument(rest)] ?? '')
+    rest[firstArgument(rest)] &&
+    !['config', 'proxy', 'connect'].includes(rest[firstArgument(rest)])
   )
     return ['ssh', 'connect', ...rest];
   if (word === 'lend' && lendingRule.test(rest[0] ?? '')) return ['system', 'lend', 'set', ...rest];

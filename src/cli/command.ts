@@ -415,7 +415,7 @@ function prune(command: Command): boolean {
   if (hiddenFlags !== null) {
     // Always hide `--cluster`, because a remote caller is already connected to a cluster.
     const others = ['--cluster', ...hiddenFlags];
-    const visibleOptions = command.options.filter(({ long }) => !others.includes(long ?? ''));
+    const visibleOptions = command.options.filter(({ long }) => !others.includes(long));
     replace(command.options, visibleOptions);
   }
   return hiddenFlags !== null || remaining.length > 0;

@@ -39,7 +39,8 @@ function adviceForFlag(command: Command, word: string): string | undefined {
   const [flag = ''] = word.split('=');
   const equivalent = equivalentFlags.get(flag);
   const [name] = /^[a-z-]+/.exec(equivalent ?? '') ?? [];
-  const exists = command.options.some(({ short, long }) => [short, long].includes(name ?? ''));
+  const exists =
+    name !== undefined && command.options.some(({ short, long }) => [short, long].includes(name));
   return exists ? `did you mean ${equivalent}?` : unsupportedFlags.get(`${command.name()}/${flag}`);
 }
 

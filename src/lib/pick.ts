@@ -18,3 +18,11 @@ export function definedFields<Fields extends object>(fields: Fields): Defined<Fi
   // `Object.fromEntries` loses the key types.
   return Object.fromEntries(entries) as Defined<Fields>;
 }
+
+/** Returns the record's own value for a key, or undefined if the record, the key or the entry is absent. */
+export function lookUp<Value>(
+  record: Readonly<Partial<Record<string, Value>>> | undefined,
+  key: string | null | undefined,
+): Value | undefined {
+  return record && typeof key === 'string' && Object.hasOwn(record, key) ? record[key] : undefined;
+}

@@ -2,6 +2,8 @@
  * Maps the commands and paths of Retire-Cluster, a separate project whose clients Muster
  * supports, to their Muster equivalents, so that errors can suggest the replacement.
  */
+import { lookUp } from './pick.ts';
+
 const legacyCommands: Readonly<Record<string, string>> = {
   cluster: 'muster status',
   device: 'muster nodes',
@@ -25,8 +27,4 @@ export function replacementForLegacyCommand(word: string): string | undefined {
 /** Returns the replacement for a legacy URL path. */
 export function replacementForLegacyPath(path: string): string | undefined {
   return legacyPaths.find(([start]) => path.startsWith(start))?.[1];
-}
-
-function lookUp(names: Readonly<Record<string, string>>, name: string): string | undefined {
-  return Object.hasOwn(names, name) ? names[name] : undefined;
 }

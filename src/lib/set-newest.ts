@@ -8,5 +8,5 @@ export function setNewest<Value>(
 ): void {
   map.delete(key);
   map.set(key, value);
-  if (map.size > sizeMax) map.delete(map.keys().next().value ?? '');
+  if (map.size > sizeMax) map.delete(map.keys().next().value ?? key);
 }

@@ -9,6 +9,7 @@ import { committedSeeds } from './committed-seeds.ts';
 import { docComments } from './doc-comments.ts';
 import { docLinks } from './doc-links.ts';
 import { droppedPromises } from './dropped-promises.ts';
+import { emptyKeys } from './empty-keys.ts';
 import { featureReadmes, fileHeaders } from './file-headers.ts';
 import { generatedDocs } from './generated-docs.ts';
 import { importCycles } from './import-cycles.ts';
@@ -45,6 +46,7 @@ const rules: Readonly<Record<string, Rule>> = {
   'tests use fixed seeds': committedSeeds,
   'promises that may reject are not discarded': droppedPromises,
   'no promise is left unhandled while another is awaited': lateAwaits,
+  'no lookup substitutes the empty string for an absent key': emptyKeys,
   'every cast has a comment': casts,
   'no literal is built only to be spread or destructured': packedLiterals,
   'exports of the model and ports layers are documented': docComments,

@@ -8,6 +8,7 @@ import { checkedPeers } from './checked-peers.ts';
 import { committedSeeds } from './committed-seeds.ts';
 import { docComments } from './doc-comments.ts';
 import { droppedPromises } from './dropped-promises.ts';
+import { emptyKeys } from './empty-keys.ts';
 import { featureOrder } from './feature-order.ts';
 import { generatedDocs } from './generated-docs.ts';
 import { importCycles } from './import-cycles.ts';
@@ -226,6 +227,11 @@ test('checkServerIdentity requires an explicit rejectUnauthorized', () => {
     'src/core/tasks/routes/x.ts:3',
   ]);
   assert.deepEqual(checkedPeers([example('src/core/tasks/routes/x.ts', strict)]), []);
+});
+
+test('an empty string in place of an absent key is reported, and an empty default is not', () => {
+  const code = "nodes.get(task.nodeId ?? '');\nports[names[0] ?? ''];\nnames.get(id) ?? '';";
+  assert.deepEqual(locations(emptyKeys([example('src/x.ts', code)])), ['src/x.ts:1', 'src/x.ts:2']);
 });
 
 test('toISOString is reported outside the CLI', () => {

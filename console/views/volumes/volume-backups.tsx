@@ -101,7 +101,7 @@ export function BackupTable({
             withNote(
               sanitise(it.to),
               [
-                frequencies.get(it.schedule ?? '') ?? sanitise(it.schedule ?? ''),
+                frequencies.get(it.schedule) ?? sanitise(it.schedule ?? ''),
                 ...sharingNotesOf(it),
               ].join('; '),
             ),

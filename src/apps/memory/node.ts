@@ -193,7 +193,7 @@ export class NodeMemory {
       });
       await this.#starting;
     }
-    if (this.#port > 0 && buses?.includes(this.#gpuBus ?? '') !== false) return;
+    if (this.#port > 0 && buses?.includes(this.#gpuBus) !== false) return;
     throw new MusterError('UNAVAILABLE', 'this type of memory is not available on the node', {
       details: this.#port > 0 ? 'the node lends the memory of a different GPU' : this.#problem,
     });

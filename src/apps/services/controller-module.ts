@@ -189,8 +189,7 @@ export function servicesModule(
     const service = services.all.find(({ name }) => name === spec.copy_of);
     if (!service || service.ownerId !== ownerId || service.isStopped) return undefined;
     if (volumes.replicaRule(service, services.all) === 'held') return 'held';
-    const project =
-      service.member?.isColocated && services.findProject(service.project?.name ?? '');
+    const project = service.member?.isColocated && services.findProject(service.project?.name);
     const nodeId = (project ? project.nodeId : null) ?? service.dataNode?.nodeId;
     // Both specs were admitted for this owner, who may run any command in the service.
     return derivedSpec(spec, scheduledSpec(service, nodeId, spec, id));

@@ -213,8 +213,7 @@ export async function followArray(
     );
     // The hint is a guess, which the success of another task refutes.
     const needsChange =
-      hints?.needsChange ||
-      ['not_started', 'packages_failed'].includes(firstFailure?.reason_code ?? '');
+      hints?.needsChange || ['not_started', 'packages_failed'].includes(firstFailure?.reason_code);
     const mayRetry = !needsChange || array.done > 0;
     const isIncomplete = options.files !== undefined && options.files.totals(array).missing > 0;
     if (culprit) await cli.note(rankNotice(id, culprit, mayRetry));

@@ -78,7 +78,7 @@ export class DockerData {
         `label=${label}.project=${project.name}`,
         `${ofCompose}=1`,
       ])) {
-        const draft = drafts.get(Config.Labels[`${label}.service`] ?? '');
+        const draft = drafts.get(Config.Labels[`${label}.service`]);
         if (draft?.replicas !== 1 || Config.Labels[`${label}.oneoff`] === 'True') continue;
         const { key } = draft;
         if (this.#containers.has(key)) continue;

@@ -19,7 +19,7 @@ export async function findSurvivors(cli: Cli): Promise<readonly Survivor[]> {
   for (const pid of (await readdir('/proc').catch(() => [])).map(Number).filter(Boolean)) {
     const words = (await readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => '')).split('\0');
     const isServer = (name: string) =>
-      words.some((word, index) => word === name && homes.includes(words[index + 1] ?? ''));
+      words.some((word, index) => word === name && homes.includes(words[index + 1]));
     const directory = await readlink(`/proc/${pid}/cwd`).catch(() => '');
     // A runner works in the attempts directory, wherever its command goes.
     const isRunner = roots.includes(directory);

@@ -306,7 +306,7 @@ const flagsByKey = new Map([
 
 /** Describes a problem or a note of the generated file by its flag, because the user never sees that file. */
 export function describeByFlag({ key, message }: Diagnostic): string {
-  const flag = flagsByKey.get(/^(?:services\.[^.]+\.)?(\w+)/.exec(key)?.[1] ?? '');
+  const flag = flagsByKey.get(/^(?:services\.[^.]+\.)?(\w+)/.exec(key)?.[1]);
   return flag === undefined ? message : `--${flag}: ${message}`;
 }
 

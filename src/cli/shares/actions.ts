@@ -12,6 +12,7 @@ import {
   shareUserPattern,
 } from '../../domain/nodes/shares.ts';
 import { MusterError } from '../../lib/errors.ts';
+import { lookUp } from '../../lib/pick.ts';
 import type { Cli } from '../cli.ts';
 import { readLending, updateLending } from '../lending/actions.ts';
 import type { View } from '../render/column.ts';
@@ -123,7 +124,7 @@ export async function share(cli: Cli, [directory]: Arguments, flags: ShareFlags)
     node === undefined
       ? await realpath(directory).catch(() => resolve(directory))
       : onNode(directory);
-  if (serving && !Object.hasOwn(before.named_directories ?? {}, name ?? '')) {
+  if (serving && lookUp(before.named_directories, name) === undefined) {
     // A lender has no login. Placement also reports a name that two nodes serve.
     const other = (await cli.request('GET /shares').catch(() => [])).find(
       (one) => one.name === name,

@@ -31,8 +31,7 @@ const volumeFields: Fields<VolumeView> = {
   used_by: { title: 'used by', value: (it) => it.used_by.join(', '), mayShrink: true },
   backup: {
     value: (it) => it.backup?.state ?? null,
-    tone: (it) =>
-      ['failed', 'degraded', 'stale'].includes(it.backup?.state ?? '') ? 'danger' : 'plain',
+    tone: (it) => (['failed', 'degraded', 'stale'].includes(it.backup?.state) ? 'danger' : 'plain'),
   },
   replication: {
     title: 'copy',
@@ -41,7 +40,7 @@ const volumeFields: Fields<VolumeView> = {
         ? `${it.to ?? 'removed node'}: ${it.state}${it.age_ms === null ? '' : `, ${roundedDuration(it.age_ms)} old`}`
         : null,
     tone: (it) =>
-      ['failed', 'late', 'held', 'unreachable'].includes(it.replication?.state ?? '')
+      ['failed', 'late', 'held', 'unreachable'].includes(it.replication?.state)
         ? 'danger'
         : 'plain',
   },

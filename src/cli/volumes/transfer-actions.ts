@@ -67,7 +67,7 @@ export async function untilServicesReady(cli: Cli, volume: string): Promise<numb
  */
 async function untilAllReady(cli: Cli, users: readonly string[]): Promise<number> {
   const names = (await (await cli.client()).all('GET /services'))
-    .filter(({ name, project }) => users.includes(name) || users.includes(project ?? ''))
+    .filter(({ name, project }) => users.includes(name) || users.includes(project))
     .map(({ name }) => name);
   const load = async () => ({
     services: await Promise.all(

@@ -241,7 +241,7 @@ export class Policies {
       }
       const demand = { ...queue.dispatcher.demandFor(spec, owner), policy: null };
       const policy = candidate.forTask(spec, owner, demand.role);
-      const ranOn = queue.dispatcher.node(nodeId ?? '');
+      const ranOn = queue.dispatcher.node(nodeId);
       const key = `${nodeId} ${demandKey({ ...demand, policy })}`;
       if (!effects.has(key)) effects.set(key, effectOf(policy, demand, nodes, ranOn));
       const found = effects.get(key);

@@ -108,7 +108,7 @@ export class ActiveTasks {
     return this.#slotsByOwner.get(owner) ?? 0;
   }
 
-  get(taskId: string): ActiveTask | undefined {
+  get(taskId: string | undefined): ActiveTask | undefined {
     return this.#tasks.get(taskId);
   }
 
@@ -117,7 +117,7 @@ export class ActiveTasks {
   }
 
   /** Returns the unfinished tasks of a group. */
-  tasksInGroup(groupId: string): ReadonlySet<ActiveTask> {
+  tasksInGroup(groupId: string | undefined): ReadonlySet<ActiveTask> {
     return this.#groups.get(groupId) ?? noTasks;
   }
 

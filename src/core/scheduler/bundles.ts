@@ -121,7 +121,7 @@ export class Bundles {
 
   /** Puts a restored or re-adopted task back into its bundle, if that has a reservation. */
   rejoin(task: ActiveTask): void {
-    const bundle = this.#byId.get(task.record.bundle ?? '');
+    const bundle = this.#byId.get(task.record.bundle);
     if (bundle) this.#join(bundle, task);
   }
 

@@ -388,7 +388,7 @@ export class Dispatcher {
     const task = this.#tasks.get(taskId);
     if (!task) return;
     const { policy } = task.demand;
-    const node = this.#nodes.get(earlier?.nodeId ?? '');
+    const node = this.#nodes.get(earlier?.nodeId);
     const isRefused =
       policy && (policy.rejection !== null || !node || policy.permanentRefusal(node));
     this.#tasks.finishLookup(at, task, isRefused ? null : earlier);
@@ -538,7 +538,7 @@ export class Dispatcher {
     this.#preemption.claim(task, plan.node);
     // All ranks of a multi-node job get SIGTERM together, so that they can save a checkpoint together.
     for (const victim of plan.victims.flatMap((one) => this.#tasks.gangOf(one))) {
-      const node = this.#nodes.get(victim.record.nodeId ?? '');
+      const node = this.#nodes.get(victim.record.nodeId);
       if (!node || !victim.isPlaced || victim.preemptionReason !== null) continue;
       const reason = `preempted by the ${claimantKind(task)} ${task.id} (${publicTitle(task.record.spec)})`;
       this.#tasks.preempting(victim, reason);
@@ -654,7 +654,7 @@ export class Dispatcher {
   #requeue(taskId: string, reason: string): void {
     const task = this.#tasks.get(taskId);
     for (const rank of task ? this.#tasks.gangOf(task) : []) {
-      const node = this.#nodes.get(rank.record.nodeId ?? '');
+      const node = this.#nodes.get(rank.record.nodeId);
       if (!node || !rank.isPlaced) continue;
       rank.isRequeued = true;
       this.#tasks.preempting(rank, reason);
@@ -768,7 +768,7 @@ export class Dispatcher {
     const peers = this.#tasks.gangOf(ended).filter((task) => task !== ended);
     if (peers.some(({ record }) => stopsJob(record))) return;
     for (const { isPlaced, record, ref, preemptionReason } of peers) {
-      const node = this.#nodes.get(record.nodeId ?? '');
+      const node = this.#nodes.get(record.nodeId);
       // Many programs treat a second SIGTERM as a request to skip their cleanup.
       if (isPlaced && node && preemptionReason === null)
         this.#send(node, cancelDraft(ref, 'SIGTERM'));
@@ -946,7 +946,7 @@ export class Dispatcher {
   }
 
   #started(at: Moment, task: ActiveTask): void {
-    const node = this.#nodes.get(task.record.nodeId ?? '');
+    const node = this.#nodes.get(task.record.nodeId);
     if (task.record.state === 'assigned') node?.recordTaskStart(task.id, at.nowMs);
     this.#tasks.started(at, task, node?.pauseReason ?? null);
   }
@@ -996,7 +996,7 @@ export class Dispatcher {
     // A daemon that restarted during the grace period does not know why the process has ended.
     if (task.preemptionReason !== null && (state === 'failed' || state === 'rejected'))
       return this.#endAttempt(at, task, 'preempted', task.preemptionReason, outcome);
-    const ran = this.#nodes.get(task.record.nodeId ?? '');
+    const ran = this.#nodes.get(task.record.nodeId);
     if (ran) this.#metering.charge(at.nowMs, ran, task, outcome?.usage?.cpu_ms);
     if (outcome && (state === 'completed' || state === 'failed'))
       this.#bundles.finish(at, task, outcome.execution_ms, state === 'completed');
@@ -1067,7 +1067,7 @@ export class Dispatcher {
     // An older node does not wait at the start barrier, so the command of its rank may have run.
     const mayHaveRun = ({ record }: ActiveTask) =>
       record.spec.nodes !== undefined &&
-      !this.#nodes.get(record.nodeId ?? '')?.features.has(startBarrierFeature);
+      !this.#nodes.get(record.nodeId)?.features.has(startBarrierFeature);
     const mayMove = tried.length > 0 && !this.#tasks.gangOf(task).some(mayHaveRun);
     return { tried, canContinue: mayMove && obstacles.hasUntriedNode(task) };
   }

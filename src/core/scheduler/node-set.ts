@@ -51,7 +51,7 @@ export class NodeSet {
     this.#onNodeOnline = onNodeOnline;
   }
 
-  get(nodeId: string): SchedulerNode | undefined {
+  get(nodeId: string | null | undefined): SchedulerNode | undefined {
     return this.#nodes.get(nodeId);
   }
 

@@ -66,7 +66,7 @@ export interface NodeStatus {
   readonly gpusHeld: number;
   readonly loads: readonly AttemptLoad[];
   /** Returns the tasks that hold the GPU with this UUID. */
-  holdersOf(gpuUuid: string): readonly GpuHolder[];
+  holdersOf(gpuUuid: string | undefined): readonly GpuHolder[];
   /** Number of attempts currently assigned to the node. */
   readonly attemptCount: number;
   /** How many of these attempts are replicas. */

@@ -66,7 +66,7 @@ export class PeerContact {
     const { lifetime, restart, mounts, nodes: ranks } = record.spec;
     // Both copies could write to a mounted directory.
     if (lifetime === 'service' || restart === 'no' || (mounts ?? ranks) !== undefined) return false;
-    const own = nodes.get(this.#ownNodeId ?? '');
+    const own = nodes.get(this.#ownNodeId);
     if (own === undefined || !hasRegistered || nodes.values().drop(2).next().done !== true)
       return false;
     const ranMs = (contact.lastContactWallMs ?? Infinity) - (record.assignedAt ?? 0);

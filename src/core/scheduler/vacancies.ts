@@ -82,7 +82,9 @@ export class Vacancies {
     this.#all = [
       ...this.#all,
       ...nodeIds.flatMap((id) => vacancyOn(id)),
-      ...changingIds.map(taskOf).flatMap((one) => vacancyOn(one?.record.nodeId ?? '', one)),
+      ...changingIds
+        .map(taskOf)
+        .flatMap((one) => (one?.record.nodeId ? vacancyOn(one.record.nodeId, one) : [])),
     ];
   }
 

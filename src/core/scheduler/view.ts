@@ -133,13 +133,13 @@ export class DispatcherView {
   }
 
   /** Returns the unfinished tasks of a group. */
-  tasksInGroup(groupId: string): readonly Readonly<ActiveTask>[] {
+  tasksInGroup(groupId: string | undefined): readonly Readonly<ActiveTask>[] {
     return [...this.#state.tasks.tasksInGroup(groupId)];
   }
 
   /** Whether the task is assigned, but waits on its node for an earlier task of its bundle. */
   waitsInBundle({ id, nodeId }: Pick<TaskRecord, 'id' | 'nodeId'>): boolean {
-    return this.node(nodeId ?? '')?.allocation.waiting.has(id) ?? false;
+    return this.node(nodeId)?.allocation.waiting.has(id) ?? false;
   }
 
   /** How many tasks a job array currently needs for one slot. See bundles.ts. */
@@ -158,7 +158,7 @@ export class DispatcherView {
     return this.#state.nodeSet.values();
   }
 
-  node(nodeId: string): Readonly<SchedulerNode> | undefined {
+  node(nodeId: string | null | undefined): Readonly<SchedulerNode> | undefined {
     return this.#state.nodeSet.get(nodeId);
   }
 
@@ -180,7 +180,7 @@ export class DispatcherView {
   /** Explains why a placed task would not have got its node with this timeout, or returns null. */
   extensionRefusal(id: string, timeoutMs: number): string | null {
     const task = this.#state.tasks.get(id);
-    const node = task?.isPlaced ? this.#state.nodeSet.get(task.record.nodeId ?? '') : undefined;
+    const node = task?.isPlaced ? this.#state.nodeSet.get(task.record.nodeId) : undefined;
     if (task === undefined || node === undefined) return null;
     const { spec, owner } = task.record;
     const demand = this.demandFor({ ...spec, timeout_ms: timeoutMs }, owner);
@@ -362,7 +362,7 @@ export class DispatcherView {
     task: Partial<Pick<TaskRecord, 'id' | 'owner'>> = {},
   ): Explanation {
     const found = this.#explainNodes(wallMs, spec, task);
-    const gate = this.activeTask(task.id ?? '')?.gate;
+    const gate = this.#state.tasks.get(task.id)?.gate;
     if (gate) return { ...found, summary: gate };
     const isHeldByAccount = found.nodes.some(({ rules }) => rules[0]?.rule === 'account');
     if (isHeldByAccount || found.nodes.some(({ fits }) => fits)) return found;
@@ -375,7 +375,7 @@ export class DispatcherView {
     spec: TaskSpec,
     task: Partial<Pick<TaskRecord, 'id' | 'owner'>>,
   ): Explanation {
-    const active = this.#state.tasks.get(task.id ?? '');
+    const active = this.#state.tasks.get(task.id);
     const demand = this.demandFor(spec, task.owner ?? '');
     const contender = active ?? unsubmitted(spec, demand);
     const obstacles = new Obstacles(this.#state, wallMs);

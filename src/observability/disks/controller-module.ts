@@ -135,7 +135,7 @@ export function disksModule(deps: Deps): ControllerModule {
   /** A node knows its shares and the mounts of its attempts, but not those of a service that is down. */
   function dataPaths(): ReadonlyMap<DataPath['nodeId'], readonly DataPath[]> {
     const mounted = services.all.flatMap((service) => {
-      const project = services.findProject(service.project?.name ?? '');
+      const project = services.findProject(service.project?.name);
       const nodeId =
         homeNodeOf(service, project?.nodeId ?? null) ??
         service.dataNode?.nodeId ??

@@ -126,8 +126,7 @@ export async function runDoctorChecks(
   const live = node === 'slow' ? null : node;
   const { joined, problem: readError } = await tools.readJoinedNode();
   // A follower that cannot open its store keeps running as a worker, and the leader lists it as offline.
-  const isRunningNormally =
-    node && !live?.offlineControllerIds.includes(joined?.identity.nodeId ?? '');
+  const isRunningNormally = node && !live?.offlineControllerIds.includes(joined?.identity.nodeId);
   const found =
     readError ?? (isRunningNormally ? (live?.refusal ?? null) : await tools.stateProblem(joined));
   const problem = found && identityProblem(found);
@@ -311,9 +310,7 @@ export async function gatherNetwork(
         : null,
     duplicateAddress: network.duplicate_address,
     localDaemonResponds:
-      localAddress === null
-        ? null
-        : answers.get(localNode?.name ?? '')?.probeResponse === 'directly',
+      localAddress === null ? null : answers.get(localNode?.name)?.probeResponse === 'directly',
     peers: peers.map((peer, i) => ({
       ...peerFacts(peer, network, answers.get(peer.name), servers[i]),
       // A stopped node sends no beacons, so peers cannot have received any.

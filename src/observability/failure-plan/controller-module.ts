@@ -56,7 +56,7 @@ export function failurePlanModule({
     const spec = service
       ? { ...task.spec, requirements: service.spec.requirements ?? {} }
       : task.spec;
-    const replication = replicated.find((one) => one.services.includes(service?.name ?? ''));
+    const replication = replicated.find((one) => one.services.includes(service?.name));
     if (
       service &&
       replication?.to &&
@@ -125,7 +125,7 @@ export function failurePlanModule({
         const stateful = members.find(({ spec }) => hasLocalData(spec));
         const application =
           stateful && applicationOf({ kind: 'service', name: stateful.name }, services.all);
-        const replication = replicated.find((one) => one.services.includes(stateful?.name ?? ''));
+        const replication = replicated.find((one) => one.services.includes(stateful?.name));
         const [fromId] = application ? applications.nodesOf(application) : [];
         const [standby] = trusted
           .filter(
@@ -168,12 +168,12 @@ export function failurePlanModule({
           backup: application && backups.newestElsewhere(name, application, fromId ?? ''),
           obstacle: ofData ?? stuck[0] ?? null,
           isSourceLost: fromId !== undefined && !dispatcher.node(fromId)?.online,
-          nodeWithoutFreezer: [dispatcher.node(fromId ?? ''), standby?.node].find(
+          nodeWithoutFreezer: [dispatcher.node(fromId), standby?.node].find(
             (node) => node?.registration && !node.features.has(freezerFeature),
           )?.name,
           data: standby
             ? {
-                node: dispatcher.node(fromId ?? '')?.name ?? 'a removed node',
+                node: dispatcher.node(fromId)?.name ?? 'a removed node',
                 standby: standby.node.name,
               }
             : null,

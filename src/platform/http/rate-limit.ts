@@ -32,7 +32,7 @@ export function requireWithinRateLimit(
   const user = userOf(caller);
   if (keyId === null && user === null) return;
   const { schema, url } = request.routeOptions;
-  if (principal?.role === 'admin' && recoveryTags.has(schema?.tags?.[0] ?? '')) return;
+  if (principal?.role === 'admin' && recoveryTags.has(schema?.tags?.[0])) return;
   const isUrgent = isUpgrade(request) || urgentRoutes.has(`${method} ${url}`);
   const exceeded = limits.take(keyId, user, isUrgent);
   if (exceeded === null) return;

@@ -19,6 +19,7 @@ import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { tcpOptions } from '../../lib/keepalive.ts';
 import { listenOn } from '../../lib/net/listen-address.ts';
 import { ConnectionLimit, createTlsServer, tlsServerOptions } from '../../lib/net/listeners.ts';
+import { lookUp } from '../../lib/pick.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import type { ChannelAcceptor } from '../../lib/ports/network.ts';
@@ -388,7 +389,7 @@ function createBadRequestHandler(clock: Clock) {
       socket.destroy();
       return;
     }
-    const [status, meaning] = errorResponses[error.code ?? ''] ?? malformed;
+    const [status, meaning] = lookUp(errorResponses, error.code) ?? malformed;
     const body = JSON.stringify(failure(clock, 'none', meaning));
     socket.end(
       [

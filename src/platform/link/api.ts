@@ -175,7 +175,7 @@ export class PendingLinkRequests {
   /** Settles the pending request that this message responds to. Returns false if there is none. */
   acceptResponse(peerId: string, message: LinkMessage): boolean {
     if (message.message_type !== 'ack' && message.message_type !== 'error') return false;
-    const pending = this.#pending.get(message.data.original_message_id ?? '');
+    const pending = this.#pending.get(message.data.original_message_id);
     if (pending?.peerId !== peerId) return false;
     if (message.message_type === 'ack') pending.resolve(message.data.result);
     else pending.reject(errorFrom(message.data));

@@ -332,7 +332,7 @@ export class RestorePlans {
     if (!parts.some(({ isInPlace, facts }) => isInPlace && !facts.is_empty)) return [];
     const sources = parts.map(({ target }) => sourceOf(target));
     const names = this.#deps.volumes.all.flatMap((it) =>
-      it.nodeId === nodeId && sources.includes(it.setAsideFrom ?? '') ? it.name : [],
+      it.nodeId === nodeId && sources.includes(it.setAsideFrom) ? it.name : [],
     );
     const removal = `removing the set-aside volumes ${names.join(', ')} may make enough room`;
     return [`to keep an undo, ${alternatives}`, ...(names.length > 0 ? [removal] : [])];
@@ -624,7 +624,7 @@ export class RestorePlans {
     manifest: Manifest,
   ): string {
     const { transfers, nodeDirectory, repositories } = this.#deps;
-    const current = nodeDirectory.live(currentId ?? '');
+    const current = currentId ? nodeDirectory.live(currentId) : undefined;
     if (node === undefined && current && !current.online)
       throw new MusterError('UNAVAILABLE', `${id} is on ${current.name}, which is not online`, {
         suggestion: `start that node, or switch it off and repeat the command with: --on ${nodeDirectory.find(repositories.anyWorker()).name}`,

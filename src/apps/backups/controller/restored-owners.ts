@@ -221,7 +221,7 @@ function newAddresses(
     ),
     ...hosts.map((host) => `domain:${host}`),
   ];
-  const present = services.find(spec.name ?? '');
+  const present = services.find(spec.name);
   return unapproved(
     namesOf(spec, domains).map((name) => ({
       name,

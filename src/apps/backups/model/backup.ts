@@ -29,7 +29,7 @@ export function parseDestination(text: string): Destination {
   if (/^rest:https?:\/\/[^\s@]+$/.test(text)) return { kind: 'rest', url: address };
   if (text.startsWith('sftp:') && parseSftp(address)) return { kind: 'sftp', url: address };
   const [, node, path] = /^(?:([\w.-]+):)?(\/[^\0]*?[^/\0])\/*$/.exec(text) ?? [];
-  if (path !== undefined && !['s3', 'rest', 'sftp'].includes(node ?? ''))
+  if (path !== undefined && !['s3', 'rest', 'sftp'].includes(node))
     return { kind: 'directory', path, ...(node && { node }) };
   if (/^\w[\w.-]*$/.test(text)) return { kind: 'managed', node: text };
   throw new MusterError('INVALID_ARGUMENT', 'invalid backup destination', {

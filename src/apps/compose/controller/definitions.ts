@@ -78,7 +78,7 @@ async function digestOnNode(
   { name: service, project, member }: ServiceRecord,
   name: string,
 ) {
-  const nodeId = member?.isColocated && services.findProject(project?.name ?? '')?.nodeId;
+  const nodeId = member?.isColocated && services.findProject(project?.name)?.nodeId;
   if (!nodeId) return undefined;
   const response = await links
     .request(nodeId, 'image_tag_request', { service, name })
@@ -194,7 +194,7 @@ export async function needsOf(
 
 /** The access that the present service of that name lacks. */
 function newServiceAccess(deps: ProjectDeps, spec: TaskSpec, names: GatewayNames) {
-  const known = deps.services.find(spec.name ?? '');
+  const known = deps.services.find(spec.name);
   const context: AccessContext = {
     // The restore creates a missing volume, but a link reaches a service that is created later.
     isOutside: (kind, other) => kind !== 'volume' || deps.volumes.find(other) !== undefined,

@@ -101,7 +101,7 @@ function changesOf(
 ) {
   const { services, operations, queue } = input.deps;
   const [before, after] = comparedServices(known, next);
-  const from = queue.dispatcher.node(services.findProject(input.project.name)?.nodeId ?? '');
+  const from = queue.dispatcher.node(services.findProject(input.project.name)?.nodeId);
   const changes = [
     ...diffFields(before, after),
     ...(isMoved ? diffFields({ node: from?.name }, { node: input.placement.node?.name }) : []),

@@ -5,6 +5,7 @@ import type { AccessItem } from '../../../domain/changes/allow.ts';
 import { isInside } from '../../../domain/nodes/shares.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
+import { lookUp } from '../../../lib/pick.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import type { Input } from '../../../platform/http/api/endpoint.ts';
 import type { ServiceRecord } from '../../services/model/service.ts';
@@ -159,7 +160,7 @@ function dataDirectoryOf(
   services: readonly ServiceRecord[],
 ): string | undefined {
   const { node_directory: given, copy, withheld, origin } = request;
-  const { directory } = known?.hosts?.[known.nodeId ?? ''] ?? {};
+  const { directory } = lookUp(known?.hosts, known?.nodeId) ?? {};
   if (given || copy || withheld || origin?.node_id === known?.nodeId) return undefined;
   if (directory === undefined || directory === request.directory) return undefined;
   const mounts = services.flatMap(({ spec }) => hostMountsOf(spec));

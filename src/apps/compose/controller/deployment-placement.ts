@@ -65,7 +65,7 @@ export function placeDeployment(input: DeploymentInput, hosts: Cluster['hosts'])
     adjust: (spec) =>
       inheritImageVolumes(
         allow_untrusted ? { ...spec, allow_untrusted } : spec,
-        services.find(spec.name ?? '') ?? importedVolumes(input, spec.name),
+        services.find(spec.name) ?? importedVolumes(input, spec.name),
       ),
     surroundings: {
       hash,
@@ -129,7 +129,7 @@ function awayPaths(input: DeploymentInput, hosts: Cluster['hosts']) {
   return (bind: Bind): HostPath | undefined => {
     const path = nodePathOf(bind, scope.source.directory, request.node_directory);
     // The node that has the path may be gone.
-    const [source = hosts?.get(request.origin?.node_id ?? '')?.facts.get(path)?.real ?? path] =
+    const [source = hosts?.get(request.origin?.node_id)?.facts.get(path)?.real ?? path] =
       Object.values(known?.hosts ?? {}).flatMap(({ links }) => links[path] ?? []);
     const movedPath = movedPathFor(source, movedPaths);
     if (!movedPath || bind.access === 'copied' || (request.copy && !movedPath.isWritten))

@@ -457,7 +457,7 @@ export class Deployment {
       isPlanOnly,
       imageOf: async (spec, fromRegistry) => {
         const recorded = this.#input.restored?.imageOf(spec);
-        if (mayLeak && !recorded) return services.find(spec.name ?? '')?.image ?? null;
+        if (mayLeak && !recorded) return services.find(spec.name)?.image ?? null;
         const { image, renewal } =
           recorded ?? (await chooseServiceImage(this.#input, spec, isPlanOnly, fromRegistry));
         if (renewal) renewals.set(spec.name, { spec, source: renewal });

@@ -198,7 +198,7 @@ export class ProjectOperations {
       .map((volume) => volumes.find(volume))
       .find((volume) => volume !== undefined && volume.nodeId !== nodeId);
     if (moved === undefined) return;
-    const nameOf = (id: string | null) => queue.dispatcher.node(id ?? '')?.name ?? 'a removed node';
+    const nameOf = (id: string | null) => queue.dispatcher.node(id)?.name ?? 'a removed node';
     throw new MusterError(
       'CONFLICT',
       `the project ${name} runs on ${nameOf(nodeId)}, but its volume ${moved.name} is on ${nameOf(moved.nodeId)}`,
@@ -258,7 +258,7 @@ export class ProjectOperations {
       name,
       state:
         statesByUrgency.find((state) => views.some((view) => view.state === state)) ?? 'stopped',
-      node: queue.dispatcher.node(nodeId ?? '')?.name ?? null,
+      node: queue.dispatcher.node(nodeId)?.name ?? null,
       owner,
       services: views.map((service, at) => ({
         key: records[at]?.member?.key ?? service.name,

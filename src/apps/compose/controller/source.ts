@@ -195,7 +195,7 @@ export function withStoredValues(
   caller: AuthenticatedCaller,
 ): Request {
   if (request.withheld === undefined) return request;
-  const project = deps.services.findProject(request.name ?? '');
+  const project = deps.services.findProject(request.name);
   if (project) checkSourceAccess(deps, caller, project);
   const source = openSource(deps, project);
   const completed = (key: 'files' | 'variables', given: Request['files'] = {}) => {

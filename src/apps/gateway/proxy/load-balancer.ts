@@ -116,7 +116,7 @@ export class LoadBalancer {
 
   /** Returns the route that a host name, with an optional port, selects. */
   routeOfHost(host: string): ServiceRoute | undefined {
-    return this.#services.get(this.serviceAtDomain(host) ?? serviceOfHost(host) ?? '');
+    return this.#services.get(this.serviceAtDomain(host) ?? serviceOfHost(host));
   }
 
   /** Returns the name of the service that has declared this host name with `--domain`. */

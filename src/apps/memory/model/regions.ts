@@ -291,7 +291,7 @@ export class Regions {
     const isOwner =
       this.#owners[slot] === number || (name !== null && this.ownerNameOf(slot) === name);
     if (isOwner) return rights.read | rights.write | rights.own;
-    return this.#grants.get(slot)?.get(name ?? '') ?? 0;
+    return this.#grants.get(slot)?.get(name) ?? 0;
   }
 
   /**

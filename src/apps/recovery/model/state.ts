@@ -73,7 +73,7 @@ export function mergeState(
     else if (newer.documents.has(key) || !keptCollections.some((it) => key.startsWith(`${it}/`)))
       documents.set(key, newer.documents.get(key));
   }
-  const isMerged = ([, { group }]: [string, TaskRecord]) => serviceIds.has(group?.id ?? '');
+  const isMerged = ([, { group }]: [string, TaskRecord]) => serviceIds.has(group?.id);
   const isCurrent = ([id, { attempt }]: [string, TaskRecord]) =>
     !isChanged(id) || attempt > (stored.replicas.get(id)?.attempt ?? Infinity);
   const replicas = new Map([...newer.replicas].filter(isMerged).filter(isCurrent));

@@ -113,8 +113,7 @@ export class ServiceImages {
     const spec = replicaSpec(service);
     const running = this.#runningOf(service);
     if (spec.image === undefined) return [];
-    const project =
-      service.member?.isColocated && services.findProject(service.project?.name ?? '');
+    const project = service.member?.isColocated && services.findProject(service.project?.name);
     const homeId = nodeId ?? (project ? project.nodeId : null);
     const eligible = homeId
       ? [homeId]

@@ -85,8 +85,7 @@ export class ServiceOperations {
       const { access, services, queue } = this.#deps;
       const service = this.validation.findAuthorised(caller, id);
       access.require(caller, 'service.readSpec', service);
-      const project =
-        service.member?.isColocated && services.findProject(service.project?.name ?? '');
+      const project = service.member?.isColocated && services.findProject(service.project?.name);
       const [replica] = queue.dispatcher.tasksInGroup(service.id);
       const node =
         (project ? project.nodeId : null) ?? service.dataNode?.nodeId ?? replica?.record.nodeId;

@@ -163,7 +163,7 @@ export class Services implements Reconciler {
     return this.#services.all().map(([, service]) => service);
   }
 
-  find(name: string): ServiceRecord | undefined {
+  find(name: string | null | undefined): ServiceRecord | undefined {
     return this.#services.get(name);
   }
 
@@ -204,7 +204,7 @@ export class Services implements Reconciler {
     return this.#projects.all().map(([, project]) => project);
   }
 
-  findProject(name: string): ProjectRecord | undefined {
+  findProject(name: string | null | undefined): ProjectRecord | undefined {
     return this.#projects.get(name);
   }
 
@@ -433,7 +433,7 @@ export class Services implements Reconciler {
     for (const id of ids.difference(byId)) this.#stopRemoved(id, tasks, result);
     for (const service of due) {
       const { id, owner } = service;
-      const project = projects.get(service.project?.name ?? '') ?? null;
+      const project = projects.get(service.project?.name) ?? null;
       const state: PlannerInput = {
         ...observeService(service, project?.nodeId ?? null, tasks, at),
         at,
@@ -643,7 +643,7 @@ export class Services implements Reconciler {
   #publishKept(tasks: DispatcherView): void {
     const kept = this.all
       .map((service) => ({
-        nodeId: homeNodeOf(service, this.findProject(service.project?.name ?? '')?.nodeId ?? null),
+        nodeId: homeNodeOf(service, this.findProject(service.project?.name)?.nodeId ?? null),
         containers: keptContainersOf(service),
         images: keptImagesOf(service, tasks.accountOf(service.owner)),
       }))

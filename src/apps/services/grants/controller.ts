@@ -307,7 +307,7 @@ export class GrantedAccess {
 
   /** Whether the task is a replica of a service on which the caller has a grant. */
   coversReplica(caller: Actor, { spec, group }: Pick<TaskRecord, 'spec' | 'group'>): boolean {
-    const service = this.#deps.services.find(spec.name ?? '');
+    const service = this.#deps.services.find(spec.name);
     return (
       service !== undefined && service.id === group?.id && this.coversService(caller, service.name)
     );

@@ -79,7 +79,7 @@ export function diagnose(service: ServiceRecord, evidence: Evidence): Diagnosis 
   const { name, generation, exits = [] } = service;
   const replicas = replicasOf(tasks, service.id, { wallMs }).map((replica) => {
     // The scheduler waits for a node that reboots, but its replicas serve no client meanwhile.
-    if (isPlaced(replica) && tasks.node(replica.nodeId ?? '')?.contact.stopsAttempts)
+    if (isPlaced(replica) && tasks.node(replica.nodeId)?.contact.stopsAttempts)
       return { ...replica, isReady: false, isUnreachable: true };
     const task = replica.state === 'queued' ? tasks.task(replica.taskId) : undefined;
     return task ? { ...replica, reason: tasks.explain(wallMs, task.spec, task).summary } : replica;
@@ -196,7 +196,7 @@ function startProblems(
 ): Problem[] {
   if (replica.isReady) return [];
   const failing = isFailing(replica) ? [failureOf(name, replica)] : [];
-  const node = tasks.node(replica.slot ?? '');
+  const node = tasks.node(replica.slot);
   const isQueued = replica.state === 'queued';
   const isUnplaceable = isQueued && openNodesFor(replica.spec, owner, tasks).length === 0;
   if (node && (replica.isUnreachable || (isUnplaceable && !node.online && !node.removed)))
@@ -235,7 +235,7 @@ function toleratedFailures(code: ProblemCode): number {
 /** The failed and replaced mounts, refused connections and lost output of a running replica. */
 function runProblems(service: string, replica: Replica, { tasks, gateways }: Evidence): Problem[] {
   const { taskId, attempt, spec, hostPorts, isReady, stateMs, listening } = replica;
-  const node = tasks.node(replica.nodeId ?? '');
+  const node = tasks.node(replica.nodeId);
   if (!node || replica.state !== 'running' || replica.isUnreachable || replica.isStopping)
     return [];
   const refusals = isReady && stateMs >= startupMs ? (gateways.get(node.id)?.refusals ?? []) : [];

@@ -297,7 +297,7 @@ function irreplaceable(state: PlannerInput, stop: readonly string[], nodeId: str
     );
     const wanted = Math.min(wantedCountOf(service), service.isEach ? 1 : Infinity);
     if (serving.length > wanted) continue;
-    if (service.isEach && !nodes.openFor(replicaSpec(service)).includes(old.slot ?? '')) continue;
+    if (service.isEach && !nodes.openFor(replicaSpec(service)).includes(old.slot)) continue;
     const slot = service.isEach ? old.slot : String(replicaNumberOf(service, old.spec) ?? 1);
     const shortage = nodes.shortageAfter(old.taskId, specForSlot(state, slot, nodeId));
     if (shortage) kept.set(old.taskId, shortage);

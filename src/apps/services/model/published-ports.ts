@@ -4,6 +4,7 @@ import { publicPortNames, publishAddressOf } from '../../../domain/tasks/port-sp
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { canonicalAddress, isLoopback } from '../../../lib/ip-address.ts';
+import { lookUp } from '../../../lib/pick.ts';
 import { gatewayLimits } from '../../gateway/limits.ts';
 import { type PublishedPort, portText } from '../../gateway/model/routes.ts';
 import type { ServiceRecord } from './service.ts';
@@ -99,7 +100,7 @@ export function checkPublishAddresses(spec: TaskSpec, nodeAddresses: readonly st
 export function isRoutedPort(spec: TaskSpec, name: string): boolean {
   const [routedName] = publicPortNames(spec);
   const port = spec.ports?.[name];
-  const routed = spec.ports?.[routedName ?? ''];
+  const routed = lookUp(spec.ports, routedName);
   const isSameNumber = port?.number !== undefined && port.number === routed?.number;
   return name === routedName || (isSameNumber && port.protocol !== 'udp');
 }

@@ -95,7 +95,7 @@ export function observeService(
       (service.dataNode !== undefined ||
         spec.host_access !== undefined ||
         mountedVolumesOf(spec).length > 0) &&
-      tasks.node(nodeId ?? '')?.closedReason === null;
+      tasks.node(nodeId)?.closedReason === null;
     return {
       service,
       replicas: replicas.map((one) =>
@@ -223,7 +223,7 @@ function hasOwnNetwork(
   { record, readiness, demand }: Readonly<ActiveTask>,
 ): boolean {
   if (readiness) return readiness.has_own_network === true;
-  const node = tasks.node(record.nodeId ?? '');
+  const node = tasks.node(record.nodeId);
   if (node === undefined) return false;
   const level = chooseLevel(node.isolationLevels, demand.isolationLevels);
   return chooseNetwork(demand.network, level, node.policy.network_features) !== 'host';
@@ -235,7 +235,7 @@ export function isExposed(service: ServiceRecord, replica: Replica): boolean {
 }
 
 function needsSubstitute(tasks: DispatcherView, task: Readonly<ActiveTask>): boolean {
-  const node = task.isUnreachable ? tasks.node(task.record.nodeId ?? '') : undefined;
+  const node = task.isUnreachable ? tasks.node(task.record.nodeId) : undefined;
   return node !== undefined && mayRunElsewhere(node, task);
 }
 
@@ -247,7 +247,7 @@ export function areReplicasReported(tasks: DispatcherView, serviceId: string): b
   return tasks.tasksInGroup(serviceId).every((task) => {
     if (needsSubstitute(tasks, task)) return true;
     const { record, isPlaced, readiness } = task;
-    const isRegistered = tasks.node(record.nodeId ?? '')?.registration != null;
+    const isRegistered = tasks.node(record.nodeId)?.registration != null;
     const needsReadiness = record.state === 'running' && reportsReadiness(record.spec);
     return !isPlaced || (isRegistered && (!needsReadiness || readiness !== null));
   });

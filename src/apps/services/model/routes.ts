@@ -63,7 +63,7 @@ function sleepersOf(state: RoutingState, service: ServiceRecord): readonly Route
   if (!isAsleep || sleepers?.version !== sleepVersionOf(service) || state.isFenced?.(service))
     return [];
   return sleepers.replicas
-    .filter(({ nodeId }) => state.tasks.node(nodeId ?? '')?.isUntrusted === false)
+    .filter(({ nodeId }) => state.tasks.node(nodeId)?.isUntrusted === false)
     .map(({ ports, ...task }) => ({
       record: { ...task, spec, cancelReason: null },
       readiness: { ports },

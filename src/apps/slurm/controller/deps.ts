@@ -25,7 +25,7 @@ export interface SlurmDeps {
   readonly admission: Admission;
   readonly nodeDirectory: NodeDirectory;
   readonly links: Links;
-  readonly enrolment: { node(id: string): NodeRecord | undefined };
+  readonly enrolment: { node(id: string | null): NodeRecord | undefined };
   readonly identities: Identities;
   readonly grants: Grants;
   readonly granted: GrantedAccess;

@@ -42,7 +42,7 @@ export async function submitEpilogue(
       ...pick(env, ['SLURM_JOB_NAME', 'SLURM_JOB_USER', 'MUSTER_SLURM_DIRECTORY', 'TZ']),
       ...(array && { SLURM_ARRAY_JOB_ID: job.id, SLURM_ARRAY_TASK_ID: rankOf(task) }),
       SLURM_JOB_ID: id,
-      SLURMD_NODENAME: queue.dispatcher.node(task.nodeId ?? '')?.name,
+      SLURMD_NODENAME: queue.dispatcher.node(task.nodeId)?.name,
       EPILOGUE: redirectScript + epilogueScript,
       FILE: file,
       ENDED_AT: Math.floor(endedAt / 1000),

@@ -81,7 +81,7 @@ export class JobNumbers {
 
   /** Any task can have the variables of a job, so this also compares the work. */
   jobOf({ id, spec, group }: Readonly<TaskRecord>): JobRecord | undefined {
-    const job = this.#jobs.get(spec.env?.['SLURM_JOB_ID'] ?? '');
+    const job = this.#jobs.get(spec.env?.['SLURM_JOB_ID']);
     return job && (this.arrayOf(job)?.id ?? job.key) === (group?.id ?? id) ? job : undefined;
   }
 

@@ -204,7 +204,7 @@ function originOf(deps: SlurmDeps, caller: AuthenticatedCaller, host: string) {
     return { origin, offers: [...offersOf(origin.shares, false), ...remote] };
   }
   const parent = dispatcher.task(parentId);
-  const origin = dispatcher.node(parent?.nodeId ?? '');
+  const origin = dispatcher.node(parent?.nodeId);
   if (!parent || !origin) throw new MusterError('CONFLICT', 'the submitting job has ended');
   const offers = hostMountsOf(parent.spec).map(
     ({ source, target, writable = false }): Offer => ({

@@ -25,7 +25,7 @@ export function findJob(deps: SlurmDeps, token: string, url: string): NamedPrinc
   const task = queue.dispatcher.task(taskId);
   if (!task || task.attempt !== Number(attempt) || !['assigned', 'running'].includes(task.state))
     return undefined;
-  const node = enrolment.node(task.nodeId ?? '');
+  const node = enrolment.node(task.nodeId);
   if (node?.state !== 'active' || queue.dispatcher.node(node.id)?.isLent !== false)
     return undefined;
   if (!numbers.jobOf(task)) return undefined;
@@ -34,7 +34,7 @@ export function findJob(deps: SlurmDeps, token: string, url: string): NamedPrinc
   const message = tokenMessage(context.cluster.id, taskId, task.attempt);
   if (!verify(null, message, key, Buffer.from(signature, 'hex'))) return undefined;
   // Every rank can run a step in the others, and so read their tokens.
-  const ranks = task.spec.nodes ? queue.dispatcher.tasksInGroup(task.group?.id ?? '') : [];
+  const ranks = task.spec.nodes ? queue.dispatcher.tasksInGroup(task.group?.id) : [];
   const nodeIds = ranks.flatMap(({ record }) => record.nodeId ?? []);
   if (nodeIds.some((id) => queue.dispatcher.node(id)?.isLent !== false))
     throw new MusterError('UNAUTHENTICATED', 'a job with a lent machine has no credentials', {

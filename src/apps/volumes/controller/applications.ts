@@ -139,7 +139,7 @@ export class Applications {
     const { volumes, services } = this.#deps;
     const ofPaths = this.#pathMountsOf(application).flatMap(({ service }) => {
       const { member, project, dataNode } = service;
-      if (member?.isColocated) return services.findProject(project?.name ?? '')?.nodeId ?? [];
+      if (member?.isColocated) return services.findProject(project?.name)?.nodeId ?? [];
       const placed = this.replicasOf({ services: [service] }).flatMap(({ isPlaced, record }) =>
         isPlaced ? (record.nodeId ?? []) : [],
       );

@@ -62,7 +62,7 @@ export function applicationOf(
   const belongs = (service: ServiceRecord) =>
     (kind === 'service' && service.name === name) ||
     mountedVolumesOf(locatedSpec(service)).some((volume) => volumes.has(volume)) ||
-    (projects.has(service.project?.name ?? '') &&
+    (projects.has(service.project?.name) &&
       (service.member?.isColocated === true || hasLocalData(service.spec)));
   let services: readonly ServiceRecord[] = [];
   for (

@@ -104,7 +104,7 @@ export class Identities implements IdentitySource {
   memoryNameOf(actor: string): string {
     const holder = actor.startsWith('key:')
       ? this.#keys.findByName(actor.slice('key:'.length))
-      : this.#users.find(userOfActor(actor) ?? '');
+      : this.#users.find(userOfActor(actor));
     return holder?.isSuccessor ? principalId(actor, holder.createdAt) : actor;
   }
 
@@ -169,13 +169,13 @@ export class Identities implements IdentitySource {
     const key = owner.startsWith('key:') && this.#keys.findRemoved(owner.slice('key:'.length));
     if (!key || !ownerId.endsWith(`/${key.createdAt}`)) return this.roleOfAnyOwner(owner);
     const { user = null, role, createdAt } = key;
-    const isUserReplaced = (this.#users.find(user ?? '')?.createdAt ?? 0) > createdAt;
+    const isUserReplaced = (this.#users.find(user)?.createdAt ?? 0) > createdAt;
     return isUserReplaced ? null : (this.roleOf({ user, role }) ?? null);
   }
 
   /** Whether an admin has permitted the host network for an owner such as `user:anna`. */
   hasHostNetwork(owner: string): boolean {
-    return this.#users.find(userOfActor(owner) ?? '')?.hasHostNetwork === true;
+    return this.#users.find(userOfActor(owner))?.hasHostNetwork === true;
   }
 
   /** Whether a cluster user has this name. The account may be disabled. */
@@ -233,7 +233,7 @@ export class Identities implements IdentitySource {
   passwordLoginOf(maker: Creator | null, wallNow: number): string | undefined {
     const key = maker?.kind === 'key' ? this.#keys.byId(maker.id) : undefined;
     // An admin needs the password to remove a stolen login, whose thief could create users anyway.
-    if (key === undefined || this.#isAdmin(key.user ?? '')) return undefined;
+    if (key === undefined || (key.user !== undefined && this.#isAdmin(key.user))) return undefined;
     if (wallNow - key.createdAt > newLoginMs) return key.id;
     const inviter = key.maker?.kind === 'key' ? this.#keys.byId(key.maker.id) : undefined;
     return inviter?.user === key.user ? inviter?.id : undefined;

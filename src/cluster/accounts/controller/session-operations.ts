@@ -76,7 +76,7 @@ export function sessionOperations({
       const current = sessions.list().find(({ id }) => id === sessionIdOf(caller));
       const session = current === undefined ? null : viewOf(current, caller);
       const user = userOf(caller);
-      const hasPassword = users.find(user ?? '')?.password !== undefined;
+      const hasPassword = users.find(user)?.password !== undefined;
       return { kind, actor, role, user, has_password: hasPassword, cluster, session };
     },
     /** Newest first. */

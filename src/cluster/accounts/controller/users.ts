@@ -63,7 +63,7 @@ export class Users {
       .map(([name]) => name);
   }
 
-  find(name: string): UserRecord | undefined {
+  find(name: string | null | undefined): UserRecord | undefined {
     return this.#records.get(name);
   }
 

@@ -28,9 +28,7 @@ export function notableEvents<Event extends TypedEvent>(
   }
   return events.filter(
     (event) =>
-      !routineTypes.has(event.type) ||
-      requeues.has(event) ||
-      last.get(event.task_id ?? '') === event,
+      !routineTypes.has(event.type) || requeues.has(event) || last.get(event.task_id) === event,
   );
 }
 

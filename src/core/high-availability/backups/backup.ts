@@ -148,7 +148,7 @@ async function finishBackup(directory: string, wallNow: number): Promise<readonl
 
 /** Whether a path in a backup is part of the daemon's state, as opposed to the owner's configuration. */
 export function isDaemonState(path: string): boolean {
-  return [...copiedDirectories, storeFileName, 'lending.json'].includes(path.split('/')[0] ?? '');
+  return [...copiedDirectories, storeFileName, 'lending.json'].includes(path.split('/')[0]);
 }
 
 /** Throws CONFLICT unless `names` is empty, so that existing files are never overwritten. */

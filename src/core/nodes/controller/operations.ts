@@ -302,7 +302,7 @@ function gpuViews(node: NodeStatus): GpuView[] {
     node_id: node.id,
     node_state: node.state,
     reserved_by: node
-      .holdersOf(gpu.uuid ?? '')
+      .holdersOf(gpu.uuid)
       .map(({ taskId, memoryBytes }) => ({ task_id: taskId, memory_bytes: memoryBytes })),
     nic_mbps,
     nic_max_mbps,

@@ -228,7 +228,7 @@ export function inventoryNodeView(
     gpus: node.gpus.map((gpu) =>
       gpuView(
         gpu,
-        node.holdersOf(gpu.uuid ?? '').map(({ taskId }) => userOf(taskId)),
+        node.holdersOf(gpu.uuid).map(({ taskId }) => userOf(taskId)),
       ),
     ),
   };

@@ -126,7 +126,7 @@ export class Pools implements ElasticCapacity {
     return pools.toSorted((a, b) => a.createdAt - b.createdAt);
   }
 
-  get(name: string): PoolRecord | undefined {
+  get(name: string | null | undefined): PoolRecord | undefined {
     return this.#pools.get(name);
   }
 
@@ -166,7 +166,7 @@ export class Pools implements ElasticCapacity {
   }
 
   onNodeChanged({ id, poolWorker }: NodeRecord): void {
-    const worker = this.#workers.get(poolWorker ?? '');
+    const worker = this.#workers.get(poolWorker);
     if (worker === undefined) return;
     const live = this.#deps.queue.dispatcher.node(id) ?? this.#nodes.get(worker.id)?.live;
     this.#nodes.set(worker.id, { id, live });
@@ -306,7 +306,7 @@ export class Pools implements ElasticCapacity {
     const { id, state, createdAt, caFingerprint } = worker;
     const currentCa = this.#deps.enrolment.caFingerprint;
     const { id: nodeId, live } = this.#nodes.get(id) ?? {};
-    const isEnrolled = this.#deps.enrolment.node(nodeId ?? '')?.state === 'active';
+    const isEnrolled = this.#deps.enrolment.node(nodeId)?.state === 'active';
     const link = (live?.contact.session ?? null) === null ? 'disconnected' : 'connected';
     const nowMs = this.#deps.clock.now();
     const { joinedMs = nowMs, busyMs = nowMs } = this.#activity.get(id) ?? {};
@@ -379,7 +379,7 @@ export class Pools implements ElasticCapacity {
    * removed or becomes untrusted. They then end themselves.
    */
   async #expelIfProviderIsDistrusted(name: string): Promise<void> {
-    const node = this.#deps.enrolment.node(this.get(name)?.nodeId ?? '');
+    const node = this.#deps.enrolment.node(this.get(name)?.nodeId);
     if (node?.state === 'active' && !node.isUntrusted) return;
     for (const worker of this.workersOf(name).filter(({ joinCodeId }) => joinCodeId !== null)) {
       await this.#expel(worker);
@@ -464,7 +464,7 @@ export class Pools implements ElasticCapacity {
   async #beginStop(id: string, failure: string | null, output = ''): Promise<void> {
     const { clock, log, enrolment } = this.#deps;
     const worker = this.#workers.get(id);
-    const pool = this.get(worker?.pool ?? '');
+    const pool = this.get(worker?.pool);
     if (worker === undefined || pool === undefined) return;
     this.#loops.get(pool.name)?.absentSinceMs.delete(id);
     const steps = [this.#workers.put(id, { ...worker, state: 'stopping' })];

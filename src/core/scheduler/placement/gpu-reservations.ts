@@ -37,7 +37,7 @@ export class GpuReservations {
   }
 
   /** The tasks that hold the GPU. */
-  holdersOf(uuid: string): readonly GpuHolder[] {
+  holdersOf(uuid: string | null | undefined): readonly GpuHolder[] {
     return [...this.#held]
       .filter(([, { uuids }]) => uuids.includes(uuid))
       .map(([taskId, { memoryBytes }]) => ({ taskId, memoryBytes }));

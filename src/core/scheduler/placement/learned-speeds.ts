@@ -31,9 +31,11 @@ export class LearnedSpeeds {
     if (run.totalMs < comparableMsMin && this.#findings.size === 0) return;
     for (const [nodeId, { foundAt }] of this.#findings)
       if (run.endedAt - foundAt > lifetimeMs) this.#findings.delete(nodeId);
-    const { referenceId, others = [] } = cohort.compare() ?? {};
-    const unit = reportedOf(referenceId ?? '');
-    this.#findings.delete(referenceId ?? '');
+    const comparison = cohort.compare();
+    if (comparison === null) return this.#publish();
+    const { referenceId, others } = comparison;
+    const unit = reportedOf(referenceId);
+    this.#findings.delete(referenceId);
     for (const { nodeId, ratio, contradicts } of others) {
       const earlier = this.#findings.get(nodeId);
       if (contradicts(reportedOf(nodeId) / unit)) {

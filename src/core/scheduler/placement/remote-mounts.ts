@@ -90,7 +90,7 @@ function nodeObstacle({ isUntrusted, isEphemeral, features }: Candidate): string
 
 /** A node that mounts a home directory can read the keys in it, and so become its user. */
 function homeObstacle({ isLent }: Candidate, { shares = {} }: ShareServer, name: string) {
-  const isOpen = shares.open_directories?.includes(hostPathOf(shares, name) ?? '');
+  const isOpen = shares.open_directories?.includes(hostPathOf(shares, name));
   return isLent && !isOpen ? 'a lent machine cannot mount a home directory or a hidden one' : null;
 }
 

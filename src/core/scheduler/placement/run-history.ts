@@ -99,7 +99,7 @@ export class RunHistory {
     const peakBytes = known.memoryPeakBytes > 0 ? Math.round(known.memoryPeakBytes) : null;
     return {
       runs: known.runs,
-      runMs: Math.round(known.runMs.get(nodeId ?? '') ?? typicalOf(known)),
+      runMs: Math.round(known.runMs.get(nodeId) ?? typicalOf(known)),
       memoryPeakBytes: peakBytes,
       suggestedMemoryBytes:
         peakBytes && Math.ceil((peakBytes * memoryHeadroom) / memoryStepBytes) * memoryStepBytes,

@@ -187,7 +187,7 @@ function parseWhere(text: string): NodeSelector {
     namesPlatform: parseTerms(text).some(
       ({ field, isNegated, value }) =>
         !isNegated &&
-        ['os', 'platform', 'tags'].includes(field ?? '') &&
+        ['os', 'platform', 'tags'].includes(field) &&
         /^(windows|darwin|macos)\b/i.test(value),
     ),
     problem: tests.length + gpuTests.length === 0 ? (problem ?? 'the selector is empty') : problem,

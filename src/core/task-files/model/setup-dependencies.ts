@@ -37,7 +37,7 @@ export function dependencyRule(
   ]);
   return (path) => {
     if (paths.has(path) || isDependencyFile(path)) return 'content';
-    return groups.has(groupOf(path) ?? '') ? 'existence' : undefined;
+    return groups.has(groupOf(path)) ? 'existence' : undefined;
   };
 }
 

@@ -111,7 +111,7 @@ export class Checkpoints {
   /** All ranks of a multi-node job receive the checkpoint of rank 0, so they resume at the same step. */
   #writerFor(task: TaskRecord): TaskRecord {
     if (!isLaterRank(task)) return task;
-    const ranks = this.#deps.dispatcher.tasksInGroup(task.group?.id ?? '');
+    const ranks = this.#deps.dispatcher.tasksInGroup(task.group?.id);
     return ranks.find(({ record }) => record.group?.index === 0)?.record ?? task;
   }
 

@@ -177,7 +177,7 @@ function arrayRows(deps: JobListDeps, reader: Actor, filter: JobFilter): readonl
       const runningOn = dispatcher
         .tasksInGroup(array.id)
         .filter(({ record }) => isRunning(dispatcher, record))
-        .map(({ record }) => tasks.nameOfNode(record.nodeId ?? ''));
+        .flatMap(({ record: { nodeId } }) => (nodeId === null ? [] : tasks.nameOfNode(nodeId)));
       return arrayRow(deps.viewOfArray(reader, array), array.spec.priority ?? 'normal', runningOn);
     })
     .filter((row) => states === undefined || hasTasksIn(row, states))

@@ -799,7 +799,7 @@ export class Queue implements NodeTracker {
     this.#sendAll(batch.sends);
     this.#reportFinishedDependencies(batch.inserts).catch(this.#onError);
     const at = this.#clock.wallNow();
-    const nodeOf = ({ nodeId }: TaskRecord) => this.#nodes.record(nodeId ?? '')?.name ?? null;
+    const nodeOf = ({ nodeId }: TaskRecord) => (nodeId && this.#nodes.record(nodeId)?.name) ?? null;
     this.#emitEvents(
       batch.changed.map((task) =>
         taskEvent(task, nodeOf(task), at, this.#cancelRequests.get(task.id)),

@@ -14,7 +14,7 @@ import { type ProgramReport, programEndedReason, programOf } from '../programs/m
 const priorityNames = ['normal', 'low', 'normal', 'high', 'urgent'] as const;
 
 /** Returns the name of the node with this id, or null if the node is no longer known. */
-export type NodeNames = (nodeId: string) => string | null;
+export type NodeNames = (nodeId: string | null) => string | null;
 
 /** The view in lists and in the response to a submission. */
 export function taskView(task: TaskRecord, nodeNames: NodeNames): TaskView {

@@ -379,7 +379,7 @@ export class TaskOperations {
       const audited = commit.withAuditFields({ subject: task.id });
       await audited.commit(store, [{ kind: 'task.delete', id: task.id }]);
       const cause = `deleted by ${displayName(caller.principal.actor)}`;
-      const node = this.#nodeName(task.nodeId ?? '');
+      const node = this.#nodeName(task.nodeId);
       events.record([
         { ...taskEvent(task, node, clock.wallNow(), caller.request?.id), what: 'deleted', cause },
       ]);
@@ -451,7 +451,7 @@ export class TaskOperations {
   ): Promise<TaskView> {
     const task = await this.findAuthorised(caller, id);
     const base = request.elsewhere
-      ? specForAnotherNode(task, task.nodeId ? this.#deps.enrolment.node(task.nodeId) : undefined)
+      ? specForAnotherNode(task, this.#deps.enrolment.node(task.nodeId))
       : await this.#resumedSpec(task);
     const spec = withRetryChanges(base, request);
     // The name belongs to the job array, and would otherwise lead to this separate task.

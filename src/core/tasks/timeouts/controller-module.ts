@@ -30,7 +30,7 @@ export function timeoutsModule(
     { nodeId, startedAt, state }: Readonly<TaskRecord>,
     timeoutMs: number,
   ): void {
-    const node = state === 'running' ? dispatcher.node(nodeId ?? '') : undefined;
+    const node = state === 'running' ? dispatcher.node(nodeId) : undefined;
     const remainingMs = node?.remainingMs ?? Infinity;
     if ((startedAt ?? 0) + timeoutMs - clock.wallNow() > remainingMs)
       throw new MusterError(

@@ -86,7 +86,7 @@ export class Usage {
             node: nodeNameOf(row.nodeId),
             day,
           };
-          if (account !== undefined && ![account, `user:${account}`].includes(names.account ?? ''))
+          if (account !== undefined && ![account, `user:${account}`].includes(names.account))
             continue;
           if (node !== undefined && node !== names.node) continue;
           const total = totals.get(names[by]) ?? noAmounts();

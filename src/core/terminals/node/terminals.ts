@@ -1,9 +1,11 @@
 /** The node's side of terminals: opens a PTY on request and connects it to a channel to the controller. */
+
 import { constants } from 'node:os';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import type { AttemptKey, Driver, TerminalRequest, Terminals } from '../../../execution/ports.ts';
 import type { Pty, PtyExit, TerminalSize } from '../../../execution/pty/ports.ts';
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
+import { lookUp } from '../../../lib/pick.ts';
 import type { Log } from '../../../lib/ports/log.ts';
 import type { Channel } from '../../../lib/ports/network.ts';
 import type { DataOf } from '../../../platform/link/model/messages.ts';
@@ -191,7 +193,7 @@ async function sendControl(channel: Channel, control: TerminalControl): Promise<
 /** The exit status that shells report for a signal: 128 plus its number. */
 function signalStatus(signal: string | null): number {
   const numbers: Readonly<Record<string, number>> = constants.signals;
-  return 128 + (numbers[signal ?? ''] ?? 0);
+  return 128 + (lookUp(numbers, signal) ?? 0);
 }
 
 function needsTerminal({ taskId }: AttemptKey): MusterError {

@@ -592,7 +592,7 @@ export class Executor {
     if (closedReason !== null) return closedReason;
     if (this.#lending.isLent && usesHost(spec)) return lentRule;
     if (isolationLevels.size === 0) return 'the node offers no isolation level';
-    const isReserved = this.#bundles.has(assignment.bundle ?? '');
+    const isReserved = this.#bundles.has(assignment.bundle);
     const total = isReserved ? noResources : addResources(this.#reserved, resources);
     if (total.milliCpus > capacity.milliCpus) return 'not enough free CPUs';
     if (total.memoryBytes > capacity.memoryBytes) return 'not enough free memory';

@@ -20,7 +20,7 @@ import type { Launch } from '../../../execution/ports.ts';
 import { privilegedReasons } from '../../../execution/runtimes/engine/model/privileges.ts';
 import { runtimeFor } from '../../../execution/runtimes/model/runtimes.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import { definedFields } from '../../../lib/pick.ts';
+import { definedFields, lookUp } from '../../../lib/pick.ts';
 import type { RecentResults } from '../../../lib/recent-results.ts';
 import { traceHeaders } from '../../../lib/request-context.ts';
 import { withProgramCheck } from '../model/program-check.ts';
@@ -170,7 +170,7 @@ function withPorts(argument: string, ports: Readonly<Record<string, string>>): s
   return argument.replace(
     /\$(?:(PORT|MUSTER_PORT_[A-Z0-9_]+)\b|\{(PORT|MUSTER_PORT_[A-Z0-9_]+)\})/g,
     (text, plain: string | undefined, braced: string | undefined) =>
-      ports[plain ?? braced ?? ''] ?? text,
+      lookUp(ports, plain ?? braced) ?? text,
   );
 }
 

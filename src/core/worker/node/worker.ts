@@ -347,7 +347,7 @@ export class Worker {
   setIdleServices(services: ReadonlyMap<string, readonly string[]>): void {
     this.#idleServices = services;
     for (const { assignment, isAsleep } of this.#saved.all) {
-      const isListed = services.get(assignment.spec.name ?? '')?.includes(assignment.taskId);
+      const isListed = services.get(assignment.spec.name)?.includes(assignment.taskId);
       if (isAsleep && !isListed && !this.#find(assignment)) this.#saved.remove(assignment);
     }
   }
@@ -740,7 +740,7 @@ export class Worker {
   #keepStopped(key: AttemptKey): void {
     const attempt = this.#find(key);
     if (attempt) attempt.isRestartable = false;
-    if (this.#idleServices.has(attempt?.assignment.spec.name ?? '')) this.#saved.putToSleep(key);
+    if (this.#idleServices.has(attempt?.assignment.spec.name)) this.#saved.putToSleep(key);
     else this.#saved.remove(key);
   }
 
@@ -853,7 +853,7 @@ export class Worker {
       finished: attempt.finished.signal,
       reportReadiness: (readiness) => {
         attempt.readiness = readiness;
-        const isEarly = readiness.serves_while_starting && !this.#idleServices.has(spec.name ?? '');
+        const isEarly = readiness.serves_while_starting && !this.#idleServices.has(spec.name);
         this.#setServing(attempt, readiness.is_ready ? 'ready' : isEarly ? 'starting' : 'no');
         this.#sendProgress(key, { readiness });
       },

@@ -49,7 +49,7 @@ export class Collection<Row> {
     return this.#rows.size;
   }
 
-  get(id: string): Row | undefined {
+  get(id: string | null | undefined): Row | undefined {
     return this.#rows.get(id);
   }
 

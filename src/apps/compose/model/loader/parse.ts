@@ -1,4 +1,5 @@
 /** Parses the YAML of a Compose file into values, resolving anchors and interpolating variables. */
+
 import {
   isAlias,
   isMap,
@@ -11,6 +12,7 @@ import {
   type Scalar,
   visit,
 } from 'yaml';
+import { lookUp } from '../../../../lib/pick.ts';
 import { serviceLimits } from '../../../services/limits.ts';
 import { unsetNote } from './env-file.ts';
 import { interpolate } from './interpolate.ts';
@@ -72,7 +74,7 @@ export function parseComposeFile(text: string, file: string, context: ParseConte
   const targets = new Map<unknown, unknown>();
 
   function convert(node: unknown, at: Location, depth: number): Value {
-    const tag = isNode(node) ? mergeTags[node.tag ?? ''] : undefined;
+    const tag = isNode(node) ? lookUp(mergeTags, node.tag) : undefined;
     const empty = new Value(null, at, diagnostics, tag);
     if (!budget.spend(1, at, diagnostics) || tag === 'reset') return empty;
     if (depth > depthMax) return empty.recover(empty, 'the value is nested too deeply');

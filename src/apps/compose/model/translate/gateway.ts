@@ -1,8 +1,10 @@
 /** Translates the gateway settings of a project: those in `x-muster`, and those of the deployment. */
+
 import type { AccessItem } from '../../../../domain/changes/allow.ts';
 import { clusterRoles } from '../../../../domain/roles.ts';
 import { publicPortNames } from '../../../../domain/tasks/port-spec.ts';
 import { isDomainName } from '../../../../lib/domain-name.ts';
+import { lookUp } from '../../../../lib/pick.ts';
 import { findViolation } from '../../../../lib/validate.ts';
 import { gatewayLimits } from '../../../gateway/limits.ts';
 import { AccessRule, ExemptPaths, type SignIn } from '../../../gateway/model/access.ts';
@@ -138,7 +140,7 @@ function readIdle(value: Value): number | null | undefined {
 
 /** The container port behind the service's URL, or undefined if it has no URL. */
 export function routedPortOf({ spec }: Draft): number | undefined {
-  return spec.ports?.[publicPortNames(spec)[0] ?? '']?.number;
+  return lookUp(spec.ports, publicPortNames(spec)[0])?.number;
 }
 
 /** A published database also has a URL, but sign-in would only cut off its clients. */

@@ -133,7 +133,7 @@ export class Neighbours {
 
   /** Whether an online or stale member has this address. */
   hasAddress(host: string, now: number): boolean {
-    return this.#live(this.#ids.get(host) ?? '', now)?.address.host === host;
+    return this.#live(this.#ids.get(host), now)?.address.host === host;
   }
 
   forget(nodeId: string): void {
@@ -142,7 +142,7 @@ export class Neighbours {
     this.#assemblies.delete(nodeId);
   }
 
-  #live(nodeId: string, now: number): Neighbour | undefined {
+  #live(nodeId: string | null | undefined, now: number): Neighbour | undefined {
     const node = this.#nodes.get(nodeId);
     return node !== undefined && presenceOf(node, now) !== 'removed' ? node : undefined;
   }

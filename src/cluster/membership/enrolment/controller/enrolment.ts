@@ -96,7 +96,7 @@ export class Enrolment {
     return this.#registry.all();
   }
 
-  node(id: string): NodeRecord | undefined {
+  node(id: string | null | undefined): NodeRecord | undefined {
     return this.#registry.get(id);
   }
 

@@ -261,7 +261,7 @@ export class Invitations {
   }
 
   #ownLogin({ caller }: Call, isLent: boolean): LoginGrant {
-    const user = this.#deps.accounts().users.find(userOfActor(caller.principal.actor) ?? '');
+    const user = this.#deps.accounts().users.find(userOfActor(caller.principal.actor));
     if (user && !isLent)
       return { user: user.name, userCreatedAt: user.createdAt, role: user.role, isNewUser: false };
     throw new MusterError(

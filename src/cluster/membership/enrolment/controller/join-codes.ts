@@ -217,7 +217,7 @@ export class JoinCodes {
     // Such a login belongs to its node, and ends when the node is removed.
     if (
       invitationKind(record) !== 'user' &&
-      this.#registry.get(record.usedBy ?? '')?.state !== 'active'
+      this.#registry.get(record.usedBy)?.state !== 'active'
     ) {
       throw new MusterError('UNAUTHENTICATED', 'the invited machine has not joined the cluster', {
         suggestion: 'first run: muster join --detach',

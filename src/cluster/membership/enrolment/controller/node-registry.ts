@@ -39,7 +39,7 @@ export class NodeRegistry {
     }
   }
 
-  get(id: string): NodeRecord | undefined {
+  get(id: string | null | undefined): NodeRecord | undefined {
     return this.#nodes.get(id);
   }
 

@@ -1,6 +1,7 @@
 /** Parses GPU information from the DRM files in sysfs. */
 
 import type { Gpu } from '../../../../domain/nodes/inventory.ts';
+import { lookUp } from '../../../../lib/pick.ts';
 import { amountOf, nameOf } from '../../../../lib/text-fields.ts';
 
 /** Contents of a GPU's files under `/sys/class/drm/cardN/device`. Each driver provides a subset. */
@@ -44,7 +45,7 @@ const vendors: Readonly<Record<string, NonNullable<Gpu['vendor']>>> = {
 
 /** Returns the GPU vendor for a PCI vendor id. */
 export function gpuVendor(vendorId: string | undefined): Gpu['vendor'] {
-  return vendors[vendorId?.trim() ?? ''];
+  return lookUp(vendors, vendorId?.trim());
 }
 
 /** Drivers that provide only a framebuffer, or that pass the GPU through to a virtual machine. */

@@ -1,6 +1,7 @@
 /** Interprets sysfs readings of temperature sensors, power supplies and Jetson (Tegra) GPUs. */
 
 import type { Gpu } from '../../../../domain/nodes/inventory.ts';
+import { lookUp } from '../../../../lib/pick.ts';
 import { amountOf, nameOf, numberOf } from '../../../../lib/text-fields.ts';
 import type { MemoryState } from './procfs.ts';
 
@@ -146,7 +147,7 @@ export function parseTegraGpu(
   const clock = amountOf(files.cur_freq);
   const clockMax = amountOf(files.max_freq);
   const temperature = amountOf(files.temp);
-  const capability = capabilities[tegraDevice.exec(device)?.[2] ?? ''];
+  const capability = lookUp(capabilities, tegraDevice.exec(device)?.[2]);
   return {
     id: 0,
     model: `${board} GPU`.slice(0, 128),

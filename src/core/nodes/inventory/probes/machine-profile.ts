@@ -202,7 +202,7 @@ export async function containerOf(files: KernelFiles): Promise<string | undefine
  * visible.
  */
 export async function hasContainerNetwork(files: KernelFiles): Promise<boolean> {
-  if (!['docker', 'podman'].includes((await containerOf(files)) ?? '')) return false;
+  if (!['docker', 'podman'].includes(await containerOf(files))) return false;
   const names = (await files.list('sys/class/net')).filter((name) => name !== 'lo');
   const areVeths = await Promise.all(names.map((name) => isVeth(files, name)));
   return names.length > 0 && !areVeths.includes(false);

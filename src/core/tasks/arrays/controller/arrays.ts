@@ -242,7 +242,7 @@ export class JobArrays implements Reconciler {
     }
     if (own >= arraysMax / 2) throw tooManyArrays(`${own} of your job arrays are unfinished`);
     const ids = new Set(evicted.map(({ id }) => id));
-    const marks = this.#marks.all().filter(([id]) => ids.has(id.split('/')[0] ?? ''));
+    const marks = this.#marks.all().filter(([id]) => ids.has(id.split('/')[0]));
     return [
       ...[...ids].flatMap((id) => [this.#arrays.delete(id), this.#progress.delete(id)]),
       ...marks.map(([id]) => this.#marks.delete(id)),

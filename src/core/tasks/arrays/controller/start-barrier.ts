@@ -30,7 +30,7 @@ export class StartBarrier {
     if (!task?.isPlaced || task.record.attempt !== attempt || task.record.nodeId !== nodeId)
       throw new MusterError('NOT_FOUND', 'the attempt is no longer current');
     this.#preparedAttempts.set(task, attempt);
-    const ranks = this.#dispatcher.tasksInGroup(task.record.group?.id ?? '');
+    const ranks = this.#dispatcher.tasksInGroup(task.record.group?.id);
     const gpuCounts = ranks
       .toSorted((a, b) => rankOf(a.record) - rankOf(b.record))
       .map(({ record }) => this.#nodeOf(record)?.gpus.reservations.of(record.id).length ?? 0);
@@ -59,6 +59,6 @@ export class StartBarrier {
   }
 
   #nodeOf({ nodeId }: Rank['record']) {
-    return this.#dispatcher.node(nodeId ?? '');
+    return this.#dispatcher.node(nodeId);
   }
 }

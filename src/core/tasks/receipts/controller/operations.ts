@@ -122,7 +122,7 @@ export class ReceiptOperations {
         suggestion: 'a task gets a receipt if it has --output or --receipt',
       });
     }
-    const node = this.#deps.enrolment.node(task.nodeId ?? '');
+    const node = this.#deps.enrolment.node(task.nodeId);
     const verified = node && verifiedEnvelope(task, node);
     if (!node || !verified) {
       throw new MusterError('CONFLICT', 'the signature of the receipt is not valid', {

@@ -26,7 +26,7 @@ export interface ReuseDeps {
   readonly clock: Clock;
   readonly log: Log;
   accountOf(owner: string): string;
-  nodeOf(nodeId: string): NodeRecord | undefined;
+  nodeOf(nodeId: string | null): NodeRecord | undefined;
   /** Resolves with undefined if the file is not stored. Marks it as recently used. */
   fileSize(sha256: string): Promise<number | undefined>;
   /** See `Pipelines.digest`. */
@@ -105,7 +105,7 @@ export class Reuse {
     const earlier = typeof id === 'string' ? await store.task(id) : undefined;
     if (earlier?.state !== 'completed' || this.#keyOf(earlier) !== key) return null;
     // A node may have been removed or marked as untrusted because its results were wrong.
-    const node = nodeOf(earlier.nodeId ?? '');
+    const node = nodeOf(earlier.nodeId);
     if (node?.state !== 'active' || !isTrustedFor(node, task.spec)) return null;
     if (verifiedEnvelope(earlier, node) === null) return null;
     const usesNodePrograms = task.spec.image === undefined;

@@ -13,7 +13,7 @@ export function resolverText(
   ];
   const kept = base
     .split('\n')
-    .filter((line) => line !== '' && !replaced.includes(line.trim().split(/\s/)[0] ?? ''));
+    .filter((line) => line !== '' && !replaced.includes(line.trim().split(/\s/)[0]));
   const domains = dns_search?.filter((domain) => domain !== '.') ?? [];
   return [
     ...kept,

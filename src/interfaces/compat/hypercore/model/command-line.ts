@@ -35,7 +35,7 @@ function localCommand([verb, id = 'TASK']: readonly string[]): readonly string[]
     ['list', ['tasks', 'list']],
     ['stop', ['tasks', 'cancel', id]],
     ['attach', ['exec', '--console', id]],
-  ]).get(verb ?? '');
+  ]).get(verb);
 }
 
 /** The defaults of 1 CPU and 512 MB are Hypercore's. */

@@ -41,7 +41,7 @@ export function proofOf(taskIds: readonly string[], signed: Signed) {
   // The node controls this JSON, so every field is checked before use.
   const { attempts } = JSON.parse(signed.statement) as Partial<StateStatement>;
   const load: unknown = Array.isArray(attempts)
-    ? attempts.find((one: { task_id?: string } | null) => taskIds.includes(one?.task_id ?? ''))
+    ? attempts.find((one: { task_id?: string } | null) => taskIds.includes(one?.task_id))
     : undefined;
   if (typeof load !== 'object' || load === null) return undefined;
   const values = Object.entries(load).filter(([, value]) => typeof value !== 'object');
