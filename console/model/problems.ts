@@ -5,6 +5,7 @@
  * condition clears, or when a user acknowledges or silences its alert.
  */
 
+import { backupNeedsAttention } from '../../src/apps/volumes/model/backup-states.ts';
 import type {
   AlertView,
   JobArrayView,
@@ -88,9 +89,7 @@ export function problemsOf(facts: ClusterFacts, nowMs: number): readonly Problem
     ...arrays.map(arrayProblem),
     ...backups
       .filter(
-        ({ state }) =>
-          !['ok', 'pending', 'unreachable'].includes(state) &&
-          !hasAlert({ rule: 'volume_backup' }, null),
+        ({ state }) => backupNeedsAttention(state) && !hasAlert({ rule: 'volume_backup' }, null),
       )
       .map(({ name, to, state }) => ({
         text: `Backup of ${name} to ${to}: ${state}`,

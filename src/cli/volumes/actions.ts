@@ -2,6 +2,7 @@
 
 import { Readable } from 'node:stream';
 import type { VolumeView } from '../../apps/volumes/api.ts';
+import { backupNeedsAttention } from '../../apps/volumes/model/backup-states.ts';
 import { roundedDuration } from '../../apps/volumes/model/replication-text.ts';
 import { findLocalNode } from '../../client/local-node.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -31,7 +32,7 @@ const volumeFields: Fields<VolumeView> = {
   used_by: { title: 'used by', value: (it) => it.used_by.join(', '), mayShrink: true },
   backup: {
     value: (it) => it.backup?.state ?? null,
-    tone: (it) => (['failed', 'degraded', 'stale'].includes(it.backup?.state) ? 'danger' : 'plain'),
+    tone: (it) => (backupNeedsAttention(it.backup?.state) ? 'danger' : 'plain'),
   },
   replication: {
     title: 'copy',

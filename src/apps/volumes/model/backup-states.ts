@@ -8,3 +8,7 @@ export const backupStates = [
   'stale',
   'unreachable',
 ] as const;
+
+/** A repository's machine may be switched off, so `unreachable` counts only once the backup is stale. */
+export const backupNeedsAttention = (state: string | undefined): boolean =>
+  state === 'degraded' || state === 'failed' || state === 'stale';

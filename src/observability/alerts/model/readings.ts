@@ -1,6 +1,7 @@
 /** Converts the cluster's state into the readings that alert rules evaluate. */
 
 import type { ServiceHealth } from '../../../apps/services/model/problems.ts';
+import { backupNeedsAttention } from '../../../apps/volumes/model/backup-states.ts';
 import {
   type BackupState,
   needsAttention,
@@ -98,8 +99,7 @@ export function readingsOf(
     ...(inputs.failover ? [failoverReading(inputs.failover)] : []),
     redundancyReading(inputs.controllers),
     ...(inputs.volumeBackups ?? []).map(({ name, state, summary: text }): Reading => {
-      // The machine of a repository may be switched off. If it stays away, the backup becomes stale.
-      const value = state === 'unreachable' ? 0 : valueOfCopy(state);
+      const value = state === 'pending' ? null : Number(backupNeedsAttention(state));
       return { rule: 'volume_backup', subject: name, node: null, nodeId: null, value, text };
     }),
     ...(inputs.replications ?? []).map(({ name, state, copied_at: at, error }): Reading => {
