@@ -75,13 +75,14 @@ Getting started:
   muster up                    # start a single-node cluster on this machine
   sudo muster setup            # install the helper programs, and start the node at boot
   muster run -- uname -a       # run a command on the cluster
-  muster docker run -d nginx   # Docker's lines work after the word docker
+  muster docker run -d nginx   # run a Docker command on the cluster
   muster nodes invite          # add another machine
   muster lab                   # or try a three-node cluster on this machine
 
 Other common commands:
   muster console               # open the web console, already signed in
   muster users invite ben      # add a person
+  muster retry train           # run a failed task again
   muster gpus                  # list the GPUs of all nodes
   muster backup shop --to nas  # back up a project with its data
   muster restore shop          # restore it from the latest backup

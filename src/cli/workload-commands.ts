@@ -34,7 +34,7 @@ export function define(program: MusterCommand, run: Run): void {
     ['muster pull', 'in a project’s directory; muster deploy then updates to them'],
     ['muster pull postgres:17', 'one image'],
   ]).remoteAction(run(async () => (await import('./services/pull.ts')).pull));
-  leaf(program, 'docker <command> [args...]', 'run a command line of Docker on the cluster', [
+  leaf(program, 'docker <command> [args...]', 'run a Docker command on the cluster', [
     ['muster docker run -d --name db -v db:/var/lib/mysql mysql:8', 'a project with one service'],
     ['muster docker run --on nas --rm -it alpine sh', 'run also takes --on, --allow and --yes'],
     ['muster docker exec db mysql', 'also ps, logs, cp, stop, start, rm, pull, volume and compose'],

@@ -74,8 +74,8 @@ const Backup = namedObject('ApplicationBackup', {
   ),
   has_loss: Type.Boolean({ description: 'whether `error` is a loss that `accept_loss` accepts' }),
   loss_id: Type.Optional(Type.String({ description: 'identifies that loss' })),
-  shares: Type.Union([Type.Enum(['disk', 'node']), Type.Null()], {
-    description: 'what the repository has in common with the data',
+  colocation: Type.Union([Type.Enum(['disk', 'node']), Type.Null()], {
+    description: 'whether the repository is on the same disk or node as the data; null if neither',
   }),
   size_bytes: nullable(Type.Integer({ description: 'the disk space of the data' })),
   added_bytes: nullable(

@@ -57,7 +57,7 @@ export const certificates = defineEndpoints('services', {
       'The private key cannot be read back.',
     role: 'admin',
     input: {
-      name: SecretName,
+      name: { ...SecretName, description: 'name of the certificate' },
       certificate_pem: pem('the certificate, followed by its issuer chain'),
       key_pem: pem('the unencrypted private key'),
     },

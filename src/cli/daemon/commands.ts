@@ -33,8 +33,8 @@ export function addDaemonOptions(command: MusterCommand): MusterCommand {
 /** Defines `up`, `join`, `down`, `restart` and the other commands for the local node. */
 export function define(program: MusterCommand, run: Run): void {
   addDaemonOptions(
-    leaf(program, 'up', 'start the local node; the first start creates a cluster', [
-      ['muster up', 'in the foreground, until Ctrl-C'],
+    leaf(program, 'up', 'start the local node, or the Compose project in this directory', [
+      ['muster up', 'in the foreground, until Ctrl-C; the first start creates a cluster'],
       ['muster up --detach', 'in the background'],
       ['muster up --name nas --bind 192.168.1.10', 'set the name and listen address'],
       ['muster up --http-port 443', 'serve the console on port 443'],
@@ -75,8 +75,8 @@ export function define(program: MusterCommand, run: Run): void {
     )
     .action(run(async () => (await import('./join.ts')).join));
 
-  leaf(program, 'down', 'stop the local node; its tasks keep running', [
-    ['muster system down', 'the next `muster system up` reattaches to running tasks'],
+  leaf(program, 'down', 'stop the local node, or the Compose project in this directory', [
+    ['muster system down', 'always the node; its tasks keep running'],
     [
       'muster system down --stop-tasks',
       'let tasks and services save their data, as before a reboot',

@@ -205,7 +205,7 @@ export const backupView = viewOf<DataBackupView>('name', {
   has_loss: [],
   loss_id: [],
   services: [],
-  shares: [],
+  colocation: [],
   data_read_at: [],
 });
 

@@ -61,7 +61,7 @@ export const controllers = defineEndpoints('cluster', {
   }),
   remove: endpoint({
     route: 'DELETE /controllers/:id',
-    summary: 'Take the controller role from a node',
+    summary: 'Remove the controller role from a node',
     description: 'The node stays in the cluster, and deletes its keys and its copy of the state.',
     role: 'admin',
     input: { id: NodeName },

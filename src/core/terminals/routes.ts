@@ -33,25 +33,25 @@ const AttachQuery = Type.Object(
     ...optional({
       task: Type.String({
         maxLength: 64,
-        description: 'A running task. The terminal opens inside its current attempt',
+        description: 'a running task. The terminal opens inside its current attempt',
       }),
       node: Type.String({
         maxLength: 64,
-        description: 'Node name or ID. The node must allow shell access',
+        description: 'node name or ID. The node must allow shell access',
       }),
       command: Type.String({
         maxLength: taskLimits.terminalCommandLengthMax,
-        description: 'The command and its arguments as a JSON array. Defaults to a shell',
+        description: 'the command and its arguments as a JSON array. Defaults to a shell',
       }),
       settings: Type.String({
         maxLength: taskLimits.terminalCommandLengthMax,
         description:
-          'For a task, a JSON object with any of `user`, `workdir` and `env`, a list of `NAME=VALUE`',
+          'for a task, a JSON object with any of `user`, `workdir` and `env`, a list of `NAME=VALUE`',
       }),
-      pipes: Type.Boolean({ description: 'Run the command with pipes instead of a terminal' }),
+      pipes: Type.Boolean({ description: 'run the command with pipes instead of a terminal' }),
       console: Type.Boolean({
         description:
-          'Connect to the serial console of the task’s microVM instead of running a command',
+          'connect to the serial console of the task’s microVM instead of running a command',
       }),
     }),
     columns: length('Terminal width', 80),
@@ -204,14 +204,14 @@ const Query = Type.Object({
   port: Type.Optional(
     Type.String({
       maxLength: taskLimits.portNameLengthMax,
-      description: 'A port name, or any port number. Defaults to the first declared port',
+      description: 'a port name, or any port number. Defaults to the first declared port',
     }),
   ),
   confirm: Type.Optional(
-    Type.Boolean({ description: 'Send the text message `connected` before any data' }),
+    Type.Boolean({ description: 'send the text message `connected` before any data' }),
   ),
   direct: Type.Optional(
-    Type.Boolean({ description: 'Also request a direct connection to the task’s node' }),
+    Type.Boolean({ description: 'also request a direct connection to the task’s node' }),
   ),
 });
 

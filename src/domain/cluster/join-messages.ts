@@ -82,7 +82,7 @@ export type JoinByCode = Static<typeof JoinByCode>;
 /** An application that needs admin approval. */
 export const JoinByApproval = Type.Object({
   ...application,
-  commitment: hex(32, 'SHA-256 of the nonce that JoinReveal will reveal'),
+  commitment: hex(32, 'SHA-256 of the nonce that `POST /join/requests/{id}/reveal` will reveal'),
 });
 export type JoinByApproval = Static<typeof JoinByApproval>;
 

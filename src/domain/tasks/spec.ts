@@ -598,7 +598,11 @@ export const RequestedSpec = Type.Object(
               maximum: 2 ** 50,
               description: 'memory to reserve (default: 64 MiB); if set, also the memory limit',
             }),
-            disk_bytes: Type.Integer({ minimum: 0, maximum: 2 ** 53 - 1 }),
+            disk_bytes: Type.Integer({
+              minimum: 0,
+              maximum: 2 ** 53 - 1,
+              description: 'disk space that must be free; also the limit on disk usage',
+            }),
             gpus: Type.Integer({
               minimum: 0,
               maximum: 64,
@@ -699,7 +703,9 @@ export const RequestedSpec = Type.Object(
           'pack: the fullest node that fits; spread: the emptiest node, away from other tasks of the same group. ' +
           'Default: the fastest node that has room for a job, and otherwise the least loaded one',
       }),
-      priority: Type.Enum(['low', 'normal', 'high', 'urgent']),
+      priority: Type.Enum(['low', 'normal', 'high', 'urgent'], {
+        description: 'scheduling priority; default: `normal`',
+      }),
       private: Type.Boolean({
         description: 'other submitters cannot read the logs and outputs of the task',
       }),
@@ -741,8 +747,15 @@ export const RequestedSpec = Type.Object(
         description:
           'outcome if the OOM killer terminates a process but the command still exits with 0; default fail',
       }),
-      on_disconnect: Type.Enum(['reschedule', 'exclusive', 'wait']),
-      replace_after_ms: Type.Integer({ minimum: 1000, maximum: taskLimits.timeoutMsMax }),
+      on_disconnect: Type.Enum(['reschedule', 'exclusive', 'wait'], {
+        description:
+          'if the node is disconnected: `reschedule` (default) starts a new attempt, so the task may run twice at once; `exclusive` first waits until the node has killed the attempt; `wait` waits for the node',
+      }),
+      replace_after_ms: Type.Integer({
+        minimum: 1000,
+        maximum: taskLimits.timeoutMsMax,
+        description: 'reschedule the task after its node has been unreachable for this long',
+      }),
       allow_untrusted: Type.Boolean({
         description:
           'allow untrusted nodes, which can read the task and forge its results; has no effect with secrets, volumes or links',

@@ -29,7 +29,7 @@ const NodeDisk = namedObject('NodeDisk', {
         file_systems: FileSystems,
         items: Type.Array(Item, { description: 'largest first' }),
       },
-      { description: 'null while the node is still working; repeat `GET /nodes/:id/disk`' },
+      { description: 'null while the node is still working; repeat `GET /nodes/{id}/disk`' },
     ),
   ),
 });

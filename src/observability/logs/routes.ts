@@ -23,24 +23,24 @@ const NodeLogQuery = Type.Object(
   {
     level: Type.Enum([...logLevels], {
       default: 'info',
-      description: 'Minimum log level',
+      description: 'minimum log level',
     }),
     since_ms: Type.Optional(
       Type.Integer({
         minimum: 0,
         maximum: taskLimits.timeoutMsMax,
-        description: 'Maximum age of the lines to return, in milliseconds',
+        description: 'maximum age of the lines to return, in milliseconds',
       }),
     ),
     lines: Type.Integer({
       minimum: 0,
       maximum: taskLimits.logLinesShownMax,
       default: linesDefault,
-      description: 'Number of recent lines to return',
+      description: 'number of recent lines to return',
     }),
     follow: Type.Boolean({
       default: false,
-      description: 'Also stream new lines, as server-sent events of type `line`',
+      description: 'also stream new lines, as server-sent events of type `line`',
     }),
   },
   closed,

@@ -185,10 +185,10 @@ export const nodeStreamPath = '/stream/nodes';
 /** Query parameters that resume a stream and limit its length. */
 export const liveFields = {
   since: Type.Optional(
-    Type.String({ maxLength: 64, description: 'Resume after this event ID, like Last-Event-ID' }),
+    Type.String({ maxLength: 64, description: 'resume after this event ID, like Last-Event-ID' }),
   ),
   limit: Type.Optional(
-    Type.Integer({ minimum: 0, description: 'End the stream after this many events' }),
+    Type.Integer({ minimum: 0, description: 'end the stream after this many events' }),
   ),
 };
 

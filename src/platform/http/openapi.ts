@@ -23,14 +23,18 @@ const tags = [
   { name: 'tasks', description: 'Tasks, job arrays and schedules' },
   {
     name: 'services',
-    description: 'Long-running services, with their secrets, volumes and certificates',
+    description:
+      'Services and Compose projects, with their secrets, volumes, backups and certificates',
   },
   { name: 'memory', description: 'Remote memory' },
   { name: 'terminals', description: 'Interactive shells in tasks and on nodes' },
   { name: 'commands', description: 'Remote execution of CLI commands' },
   { name: 'files', description: 'Inputs, outputs and standard input of tasks' },
   { name: 'nodes', description: 'Nodes, GPUs and enrolment' },
-  { name: 'cluster', description: 'Cluster status, events, alerts, policies and the CA' },
+  {
+    name: 'cluster',
+    description: 'Cluster status, controllers, events, alerts, policies, pools and the CA',
+  },
   { name: 'keys', description: 'API keys' },
   { name: 'users', description: 'User accounts' },
   { name: 'sessions', description: 'Console sessions' },

@@ -11,7 +11,8 @@ const routes: Readonly<Record<string, readonly string[]>> = {
   // A description is wording, which any release can change.
   'alerts/rules': ['description'],
   'alerts/silences': [],
-  'application-backups': [],
+  // The baseline called the field `colocation` by this name.
+  'application-backups': ['shares'],
   arrays: [],
   'arrays/g1/elements': [],
   ca: [],

@@ -237,7 +237,7 @@ export class VolumeBackups {
       snapshot: record.snapshot ?? null,
       has_loss: hasLoss(history),
       ...(hasLoss(history) && { loss_id: lossIdOf(history) }),
-      shares: sharesNode ? shared : null,
+      colocation: sharesNode ? shared : null,
       size_bytes: record.sizes?.data ?? null,
       added_bytes: record.sizes?.added ?? null,
       repository_bytes: record.sizes?.repository ?? null,

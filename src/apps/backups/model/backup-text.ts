@@ -3,10 +3,11 @@ import { shellWords } from '../../../lib/command-text.ts';
 
 /** Warns of a repository that one failure would destroy together with the data. */
 export const sharingNotesOf = ({
-  shares,
+  colocation,
 }: {
-  readonly shares: 'disk' | 'node' | null;
-}): string[] => (shares === null ? [] : [`the backup is on the same ${shares} as its data`]);
+  readonly colocation: 'disk' | 'node' | null;
+}): string[] =>
+  colocation === null ? [] : [`the backup is on the same ${colocation} as its data`];
 
 /** The warning for turning off a backup, if that leaves only repositories without a schedule. */
 export function lastScheduleNotes(

@@ -9,7 +9,7 @@ import {
 
 export const AuditRow = namedObject('AuditEntry', {
   at: Time,
-  actor: Type.String({ description: 'the caller, e.g. local or key:ci' }),
+  actor: Type.String({ description: 'the caller, e.g. root, user:anna or key:ci' }),
   action: Type.String({ description: 'e.g. node.approve' }),
   subject: Type.String({ description: 'the target of the action' }),
   source: Type.String({ description: 'source address of the request, or local' }),

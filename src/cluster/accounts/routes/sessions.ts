@@ -29,7 +29,7 @@ const SigninBody = Type.Object(
     name: Type.String({ maxLength: 64 }),
     password: Type.String({ maxLength: 4 * platformLimits.passwordLengthMax }),
     remember: Type.Optional(
-      Type.Boolean({ description: 'Keep the session for 30 days instead of 8 hours' }),
+      Type.Boolean({ description: 'keep the session for 30 days instead of 8 hours' }),
     ),
   },
   closed,
@@ -39,7 +39,7 @@ const SignedIn = Type.Object({
   expires_at: Time,
   proof: Type.Optional(
     Type.String({
-      description: 'For browsers: send this in the X-Session-Proof header of every request',
+      description: 'for browsers: send this in the X-Session-Proof header of every request',
     }),
   ),
 });

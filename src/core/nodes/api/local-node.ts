@@ -13,7 +13,7 @@ import {
 import { Lending } from './nodes.ts';
 
 export const Backup = named(
-  'Backup',
+  'ManualBackup',
   Type.Object({ directory: Type.String(), files: Texts, warnings: Type.Optional(Texts) }),
 );
 export type BackupView = Wire<typeof Backup>;

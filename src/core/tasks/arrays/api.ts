@@ -74,7 +74,7 @@ export const JobArray = namedObject('JobArray', {
   running: Count,
   nodes: Type.Optional(
     Type.Array(NodeTotals, {
-      description: `the results on the first ${talliedNodesMax} nodes that had any, largest share first`,
+      description: `the results on the first ${talliedNodesMax} nodes that had any, those with the most completed elements first`,
     }),
   ),
   is_paused: Type.Optional(

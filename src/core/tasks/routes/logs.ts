@@ -37,22 +37,22 @@ import { timeOf } from '../controller/tasks.ts';
 const LogQuery = Type.Object(
   {
     stream: Type.Optional(Type.Enum(['stdout', 'stderr', 'both'])),
-    follow: Type.Boolean({ default: false, description: 'Keep streaming until the task ends' }),
+    follow: Type.Boolean({ default: false, description: 'keep streaming until the task ends' }),
     attempt: Type.Optional(
-      Type.Integer({ minimum: 1, description: 'Defaults to the current attempt' }),
+      Type.Integer({ minimum: 1, description: 'defaults to the current attempt' }),
     ),
     since: Type.Optional(
       Type.String({
         maxLength: 40,
         description:
-          'Omit output from before this ISO 8601 time, and add `time` to each `log` event',
+          'omit output from before this ISO 8601 time, and add `time` to each `log` event',
       }),
     ),
     tail_bytes: Type.Optional(
       Type.Integer({
         minimum: 0,
         maximum: Number.MAX_SAFE_INTEGER,
-        description: 'Return only this many bytes from the end',
+        description: 'return only this many bytes from the end',
       }),
     ),
   },

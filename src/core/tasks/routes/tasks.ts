@@ -37,7 +37,7 @@ export const SubmitHeaders = Type.Object({
       maxLength: taskLimits.idempotencyKeyLengthMax,
       pattern: '^[!-~]+$',
       description:
-        'A unique key for each submission. Repeating a request with the same key and body returns the ' +
+        'a unique key for each submission. Repeating a request with the same key and body returns the ' +
         'original tasks, as long as they are retained',
     }),
   ),

@@ -22,13 +22,13 @@ const CommandBody = Type.Object(
   {
     argv: Type.Array(Type.String({ maxLength: webLimits.commandArgumentLengthMax }), {
       maxItems: webLimits.commandArgumentsMax,
-      description: 'Arguments for `muster`, such as ["nodes", "list"]',
+      description: 'arguments for `muster`, such as ["nodes", "list"]',
     }),
     columns: Type.Optional(
       Type.Integer({
         minimum: 20,
         maximum: taskLimits.terminalDimensionMax,
-        description: 'Terminal width. If omitted, the output is neither coloured nor wrapped',
+        description: 'terminal width. If omitted, the output is neither coloured nor wrapped',
       }),
     ),
   },

@@ -67,7 +67,11 @@ export function addEnrolmentRoutes(
     {
       config: { open: true },
       schema: {
-        ...routeMetadata('joining', 'Get the script that the line of an invitation runs', 'public'),
+        ...routeMetadata(
+          'joining',
+          'Get the script that installs Muster for an invitation',
+          'public',
+        ),
         response: contentResponses('A POSIX shell script', plainText),
       },
     },
