@@ -50,6 +50,18 @@ test('a full data disk is a problem before its alert fires, and not while the al
   await region('Firing').getByText('the condition has cleared').waitFor();
 });
 
+test('a data disk with I/O errors is a problem, and its usage is not shown', async () => {
+  const disk = { mount_point: '/mnt/data', total_bytes: 100, free_bytes: 94, usage: 6 };
+  worker.reportMetrics({ system_metrics: { file_systems: [{ ...disk, failure: 'io_errors' }] } });
+  await showPath(page, '/overview');
+  await problems.filter({ hasText: '/mnt/data on store has I/O errors' }).waitFor();
+  await showPath(page, '/nodes/store');
+  await region('Disks').getByText('has I/O errors').waitFor();
+  assert.doesNotMatch(await region('Disks').innerText(), /used/);
+  worker.reportMetrics({ system_metrics: { file_systems: [disk] } });
+  await region('Disks').getByText('6 % used').waitFor();
+});
+
 test('the overview lists a job array that waits, and separates a reason from the text before it', async () => {
   await showPath(page, '/overview');
   const jobs = region('Running and waiting').getByRole('listitem');
