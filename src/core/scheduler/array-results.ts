@@ -50,7 +50,7 @@ export const standings = {
 export type Standing = keyof typeof standings;
 
 /** A shorter streak is no evidence, because bad items fail quickly and so follow each other in one slot. */
-const suspectStreakMin = 3;
+export const suspectStreakMin = 3;
 /** A streak is no evidence either if the array's usual rate of failures makes it this likely. */
 const chanceMax = 0.01;
 /**
@@ -75,6 +75,8 @@ export interface NodeTally {
   readonly error?: string;
   /** The exit status of that attempt, if it has one. */
   readonly exitCode?: number;
+  /** Present if an attempt of the streak could not start. */
+  readonly hasFailedToStart?: true;
   /** Checksums of the first few distinct causes of the failures. */
   readonly causes?: readonly number[];
   /** The length of the streak, and the time of its first attempt. */

@@ -385,9 +385,8 @@ export class JobArrays implements Reconciler {
       const turn = turns.get(array.id) ?? this.#turnOf(array);
       turns.set(array.id, turn);
       for (const attempt of failed.get(record.id) ?? []) {
-        const exitCode = attempt.outcome?.exit_code ?? null;
         if (shortageOf(attempt.outcome) === null)
-          turn.countFailure(group.index, attempt, errorOf(attempt, record), exitCode);
+          turn.countFailure(group.index, attempt, errorOf(attempt, record));
         else if (!isTerminal(state)) turn.countRerun(attempt.nodeId);
       }
       if (isTerminal(state)) record.rank = turn.end(group.index, record);

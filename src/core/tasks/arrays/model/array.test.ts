@@ -179,7 +179,11 @@ function avoidedAfter(results: readonly Result[]): readonly string[] {
   for (const [index, [nodeId, error, exitCode = 3]] of results.entries()) {
     if (error === null)
       turn.end(index, { state: 'completed', attempt: 1, reason: null, nodeId, assignedAt: index });
-    else turn.countFailure(index, { nodeId, assignedAt: index }, error, exitCode);
+    else {
+      const cause = exitCode === 127 && { reason_code: 'not_started' };
+      const outcome = { exit_code: exitCode, execution_ms: 1, ...cause };
+      turn.countFailure(index, { nodeId, assignedAt: index, state: 'failed', outcome }, error);
+    }
   }
   return nodeTotalsOf(turn.progress.nodes ?? {}, (id) => id).flatMap((share) =>
     share.avoided_because === undefined ? [] : share.node,
@@ -217,4 +221,10 @@ test('a node that breaks midway is named, but not one that got the last, bad ite
   const broken: readonly Result[] = [...times(20, ['pi', null]), ...times(5, ['pi', 'no GPU'])];
   assert.deepEqual(avoidedAfter([...broken, ...successes]), ['pi']);
   assert.deepEqual(avoidedAfter([...successes, ...broken]), []);
+});
+
+test('a node is not named for one or two failed commands, but for one that could not start', () => {
+  for (const count of [1, 2])
+    assert.deepEqual(avoidedAfter([...times(count, ['pi', 'server busy']), ...successes]), []);
+  assert.deepEqual(avoidedAfter([['pi', 'command not found', 127], ...successes]), ['pi']);
 });

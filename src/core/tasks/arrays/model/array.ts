@@ -15,6 +15,7 @@ import type { TaskSpec } from '../../../../domain/tasks/spec.ts';
 import type { Owned } from '../../../../lib/principals.ts';
 import type { RequestContext } from '../../../../lib/request-context.ts';
 import type { NodeLimit, NodeTallies, NodeTally } from '../../../scheduler/array-results.ts';
+import { faultOf } from '../../../scheduler/fault.ts';
 import { talliedCausesMax, talliedErrorLengthMax, talliedNodesMax } from '../limits.ts';
 import { masked } from './failures.ts';
 import { hasPlaceholder } from './placeholders.ts';
@@ -394,7 +395,13 @@ export class ArrayTurn {
 
   #countSuccess(nodeId: string, assignedAt: number): void {
     this.#tally(nodeId, (before) => {
-      const { error: _error, exitCode: _exitCode, streak, ...cleared } = before;
+      const {
+        error: _error,
+        exitCode: _exitCode,
+        hasFailedToStart: _,
+        streak,
+        ...cleared
+      } = before;
       return {
         ...(streak && assignedAt < streak.since ? before : cleared),
         done: before.done + 1,
@@ -406,10 +413,15 @@ export class ArrayTurn {
   /** Records an attempt that has failed or could not start, whether or not its element runs again. */
   countFailure(
     index: number,
-    { nodeId, assignedAt }: Pick<AttemptRecord, 'nodeId' | 'assignedAt'>,
+    {
+      nodeId,
+      assignedAt,
+      state,
+      outcome,
+    }: Pick<AttemptRecord, 'nodeId' | 'assignedAt' | 'state' | 'outcome'>,
     error: string,
-    exitCode: number | null,
   ): void {
+    const exitCode = outcome?.exit_code ?? null;
     const excerpt = error.slice(0, talliedErrorLengthMax);
     this.#tally(nodeId, (before) => {
       const { failed, causes = [], streak = { count: 0, since: assignedAt } } = before;
@@ -418,6 +430,7 @@ export class ArrayTurn {
         error: excerpt,
         ...(before.error === undefined && exitCode !== null && { exitCode }),
         ...before,
+        ...(faultOf(state, outcome) === 'start' && { hasFailedToStart: true }),
         failed: failed + 1,
         streak: { ...streak, count: streak.count + 1 },
         causes: causes.length < talliedCausesMax ? [...new Set([...causes, cause()])] : causes,

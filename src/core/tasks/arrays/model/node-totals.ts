@@ -6,6 +6,7 @@ import {
   mayBeChance,
   type NodeTallies,
   type NodeTally,
+  suspectStreakMin,
 } from '../../../scheduler/array-results.ts';
 
 /** One node's part of a job array, in the form of the API. */
@@ -55,9 +56,14 @@ export function nodeTotalsOf(
     .sort((a, b) => b.done - a.done);
 }
 
-/** The items are at fault instead if they fail on the working nodes in the same way, or often enough. */
+/**
+ * The items are at fault instead if they fail on the working nodes in the same way, or often enough. One or
+ * two failed commands are no evidence, and the scheduler does not avoid a node for them.
+ */
 function isAtFault(tally: NodeTally, working: readonly NodeTally[]): boolean {
-  const { done, failed, causes, streak } = tally;
+  const { done, failed, causes, streak, hasFailedToStart } = tally;
+  const count = streak?.count ?? failed;
+  if (count < suspectStreakMin && !hasFailedToStart) return false;
   const others = working.filter((other) => other !== tally);
   if (others.length === 0 || (done > 0 && !hasBrokenMidway(tally, others))) return false;
   const occursElsewhere = (cause: number) => others.some((other) => other.causes?.includes(cause));
@@ -65,7 +71,7 @@ function isAtFault(tally: NodeTally, working: readonly NodeTally[]): boolean {
     done: a.done + b.done,
     failed: a.failed + b.failed,
   }));
-  return !causes?.every(occursElsewhere) && !mayBeChance(streak?.count ?? failed, elsewhere);
+  return !causes?.every(occursElsewhere) && !mayBeChance(count, elsewhere);
 }
 
 /** Returns a text such as `30 completed on desktop, 8 on laptop`, or null if there is nothing to report. */
