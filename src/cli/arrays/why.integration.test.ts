@@ -32,3 +32,20 @@ test('why lists the failures of a job array by cause, with a command for their l
   );
   assert.equal(JSON.parse(await muster(`why ${id} --format json`)).failed, 3);
 });
+
+const outOfMemory = { exit_code: 137, reason: 'OOM killed', reason_code: 'out_of_memory' };
+
+test('why names the cause for which a completed item has run twice', async () => {
+  const id = (await muster('run --detach --array 1-2 -- train')).trim();
+  const first = await worker.run();
+  const second = await worker.run();
+  worker.end(first, outOfMemory, 'failed');
+  worker.end(second);
+  worker.end(await worker.run());
+  await muster(`wait ${id}`);
+  assert.match(
+    await muster(`why ${first.task_id}`),
+    /^the task is completed; attempt 1 ended on nas: OOM killed/,
+  );
+  assert.match(await muster(`why ${id}`), /1 attempt was repeated for lack of memory$/m);
+});

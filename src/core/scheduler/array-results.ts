@@ -85,6 +85,8 @@ export interface NodeTally {
   readonly succeededAt?: number;
   /** The attempts that ran again, because the node had no memory or disk space left. */
   readonly reruns?: number;
+  /** The resources that those attempts lacked. */
+  readonly rerunCauses?: readonly Shortage[];
   /** What last kept the array from using a free slot there. */
   readonly limit?: NodeLimit;
 }

@@ -39,6 +39,11 @@ const NodeTotals = Type.Object({
         'number of attempts that were repeated, because the node lacked memory or disk space',
     }),
   ),
+  rerun_causes: Type.Optional(
+    Type.Array(Type.Enum([...shortages]), {
+      description: 'the resources that those attempts lacked',
+    }),
+  ),
   limit: Type.Optional(
     Type.Object(
       {

@@ -432,18 +432,19 @@ export class Queue implements NodeTracker {
   }
 
   /** Explains why a task is waiting, for each node. Rejects with NOT_FOUND. */
-  async explain(id: string): Promise<Explanation> {
+  async explain(id: string, nameOf = (nodeId: string) => nodeId): Promise<Explanation> {
     const task = await this.task(id);
     if (!task) throw noSuchTask(id);
     const wallNow = this.#clock.wallNow();
     const explanation = this.dispatcher.explain(wallNow, task.spec, task);
     if (task.state === 'queued') return explanation;
+    const earlier = task.attempt > 1 ? await this.#store.attempts(id) : [];
     const why = causeOf(task)
       .map((part, at) => `${at === 0 ? ':' : ';'} ${part}`)
       .join('');
     return {
       ...explanation,
-      summary: `the task is ${task.state}${why}${backOffOf(task, wallNow)}`,
+      summary: `the task is ${task.state}${why}${backOffOf(task, wallNow)}${historyOf(task, earlier, nameOf)}`,
     };
   }
 
@@ -869,6 +870,27 @@ function causeOf({ state, reason, outcome }: TaskRecord): readonly string[] {
   return [reason, hasExited ? describeExit(failure) : null, failure?.suggestion].flatMap(
     (part) => part ?? [],
   );
+}
+
+/** The number of earlier attempts that an explanation describes. */
+const explainedAttemptsMax = 3;
+
+/** A summary suffix with the causes for which the task has run again, or an empty string. */
+function historyOf(
+  task: TaskRecord,
+  attempts: readonly AttemptRecord[],
+  nameOf: (nodeId: string) => string,
+): string {
+  return attempts
+    .filter(
+      ({ attempt, outcome }) => attempt < task.attempt && outcome?.reason_code !== 'given_back',
+    )
+    .slice(-explainedAttemptsMax)
+    .map(({ attempt, nodeId, state, reason, outcome }) => {
+      const cause = reason ?? (outcome ? describeExit(outcome) : state);
+      return `; attempt ${attempt} ended on ${nameOf(nodeId)}: ${cause}`;
+    })
+    .join('');
 }
 
 /**

@@ -333,7 +333,9 @@ export class TaskOperations {
     },
     explain: async ({ id, limit }, { caller }) => {
       const task = await this.findReadable(caller, id);
-      const { summary, nodes } = await this.#deps.queue.explain(task.id);
+      const { summary, nodes } = await this.#deps.queue.explain(task.id, (node) =>
+        this.nameOfNode(node),
+      );
       const cancellation = this.#pendingCancellation(task);
       return {
         task_id: task.id,

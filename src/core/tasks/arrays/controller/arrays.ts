@@ -385,9 +385,9 @@ export class JobArrays implements Reconciler {
       const turn = turns.get(array.id) ?? this.#turnOf(array);
       turns.set(array.id, turn);
       for (const attempt of failed.get(record.id) ?? []) {
-        if (shortageOf(attempt.outcome) === null)
-          turn.countFailure(group.index, attempt, errorOf(attempt, record));
-        else if (!isTerminal(state)) turn.countRerun(attempt.nodeId);
+        const shortage = shortageOf(attempt.outcome);
+        if (shortage === null) turn.countFailure(group.index, attempt, errorOf(attempt, record));
+        else if (!isTerminal(state)) turn.countRerun(attempt.nodeId, shortage);
       }
       if (isTerminal(state)) record.rank = turn.end(group.index, record);
     }

@@ -10,6 +10,7 @@
 
 import { crc32 } from 'node:zlib';
 import type { AdmittedSpec } from '../../../../domain/tasks/admitted-spec.ts';
+import type { Shortage } from '../../../../domain/tasks/outcome.ts';
 import type { AttemptRecord, TaskRecord } from '../../../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../../../domain/tasks/spec.ts';
 import type { Owned } from '../../../../lib/principals.ts';
@@ -439,8 +440,12 @@ export class ArrayTurn {
   }
 
   /** Records that an element runs again, because the node had no memory or disk space left. */
-  countRerun(nodeId: string): void {
-    this.#tally(nodeId, (before) => ({ ...before, reruns: (before.reruns ?? 0) + 1 }));
+  countRerun(nodeId: string, cause: Shortage): void {
+    this.#tally(nodeId, ({ reruns = 0, rerunCauses = [], ...before }) => ({
+      ...before,
+      reruns: reruns + 1,
+      rerunCauses: [...new Set([...rerunCauses, cause])],
+    }));
   }
 
   recordLimit(nodeId: string, { resource, slots, needBytes }: NodeLimit): void {

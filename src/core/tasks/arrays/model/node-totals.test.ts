@@ -17,8 +17,8 @@ test('the line names each node, and the error of a node that was avoided', () =>
 test('the line reports a lack of memory, even on a single node', () => {
   const limit = { resource: 'memory', slots: 1, needBytes: 600 << 20 } as const;
   assert.equal(
-    describe({ pi: { done: 4, failed: 0, reruns: 2, limit } }),
-    'pi ran 1 at a time, because an item needs up to 600 MiB of memory; 2 attempts were repeated',
+    describe({ pi: { done: 4, failed: 0, reruns: 2, rerunCauses: ['memory'], limit } }),
+    'pi ran 1 at a time, because an item needs up to 600 MiB of memory; 2 attempts were repeated for lack of memory',
   );
 });
 

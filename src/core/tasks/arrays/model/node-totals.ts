@@ -1,5 +1,5 @@
 /** How the elements of a job array were distributed over the nodes. */
-import type { Shortage } from '../../../../domain/tasks/outcome.ts';
+import { type Shortage, shortages } from '../../../../domain/tasks/outcome.ts';
 import { formatSize } from '../../../../lib/size.ts';
 import {
   hasBrokenMidway,
@@ -18,6 +18,7 @@ export interface NodeTotals {
   readonly avoided_because?: string;
   readonly exit_code?: number;
   readonly reruns?: number;
+  readonly rerun_causes?: readonly Shortage[];
   readonly limit?: {
     readonly resource: Shortage;
     readonly max_running: number;
@@ -27,6 +28,7 @@ export interface NodeTotals {
 
 /** The number of nodes that a text lists by name. */
 const listedNodesMax = 6;
+const resourceNames = { memory: 'memory', disk: 'disk space' } satisfies Record<Shortage, string>;
 
 /** Returns the totals, largest first. */
 export function nodeTotalsOf(
@@ -45,6 +47,7 @@ export function nodeTotalsOf(
           ...(tally.exitCode !== undefined && { exit_code: tally.exitCode }),
         }),
       ...(tally.reruns !== undefined && { reruns: tally.reruns }),
+      ...(tally.rerunCauses && { rerun_causes: tally.rerunCauses }),
       ...(tally.limit && {
         limit: {
           resource: tally.limit.resource,
@@ -77,8 +80,8 @@ function isAtFault(tally: NodeTally, working: readonly NodeTally[]): boolean {
 /** Returns a text such as `30 completed on desktop, 8 on laptop`, or null if there is nothing to report. */
 export function describeNodeTotals(totals: readonly NodeTotals[] = []): string | null {
   const working = totals.filter(({ done }) => done > 0);
-  const shortages = describeShortages(totals);
-  if (totals.length < 2 || working.length === 0) return shortages.join('; ') || null;
+  const clauses = describeShortages(totals);
+  if (totals.length < 2 || working.length === 0) return clauses.join('; ') || null;
   const counts = working
     .slice(0, listedNodesMax)
     .map(({ node, done }, at) => `${done} ${at === 0 ? 'completed ' : ''}on ${node}`);
@@ -87,7 +90,7 @@ export function describeNodeTotals(totals: readonly NodeTotals[] = []): string |
     .filter((entry) => entry.avoided_because !== undefined)
     .slice(0, listedNodesMax)
     .map(({ node, avoided_because: error }) => `${node} was avoided: ${error}`);
-  return [counts.join(', '), ...avoided, ...shortages].join('; ');
+  return [counts.join(', '), ...avoided, ...clauses].join('; ');
 }
 
 /** Returns one clause for each node whose memory or disk limited the array, and one for the reruns. */
@@ -98,12 +101,14 @@ export function describeShortages(totals: readonly NodeTotals[]): readonly strin
     const effect = count > 0 ? `ran ${count} at a time` : `was ${done > 0 ? 'later ' : ''}left out`;
     const cause =
       bytes === undefined
-        ? `it ran out of ${resource === 'disk' ? 'disk space' : resource}`
+        ? `it ran out of ${resourceNames[resource]}`
         : `an item needs up to ${formatSize(bytes)} of memory`;
     return `${node} ${effect}, because ${cause}`;
   });
   const reruns = totals.reduce((sum, entry) => sum + (entry.reruns ?? 0), 0);
   const repeated = `${reruns === 1 ? '1 attempt was' : `${reruns} attempts were`} repeated`;
-  const why = limits.length > 0 ? '' : ' for lack of memory or disk space';
+  const causes = new Set(totals.flatMap((entry) => entry.rerun_causes ?? []));
+  const lacked = shortages.filter((resource) => causes.has(resource) || causes.size === 0);
+  const why = ` for lack of ${lacked.map((resource) => resourceNames[resource]).join(' or ')}`;
   return [...limits.slice(0, listedNodesMax), ...(reruns > 0 ? [repeated + why] : [])];
 }
