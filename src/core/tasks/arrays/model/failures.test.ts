@@ -44,3 +44,15 @@ test('only the first values of an item are masked', () => {
     ).length;
   assert.deepEqual([groupCount(7), groupCount(8)], [1, 2]);
 });
+
+test('failures have one cause if they differ in a part of the item, also in their reason', () => {
+  const failures = ['red', 'blue'].map((name, index) => ({
+    index,
+    taskId: name,
+    values: [`in/${name}.jpg`],
+    exitCode: 0,
+    reason: `no file matches in/${name}.png`,
+    stderr: `cannot convert ${name}.jpg to out/${name}.png`,
+  }));
+  assert.equal(groupFailures(failures).length, 1);
+});

@@ -1,5 +1,6 @@
 /** Groups the failed elements of a job array by cause. */
 import { lastErrorOf } from '../../../../domain/tasks/last-error.ts';
+import { taskLimits } from '../../../../domain/tasks/limits.ts';
 
 /** The number of elements that a group names. */
 const examplesMax = 8;
@@ -36,16 +37,26 @@ export function groupFailures(failures: readonly Failure[]) {
 }
 
 function causeOf({ values, exitCode, reason, stderr }: Failure): string {
-  return `${exitCode} ${masked(reason, [])}\n${masked(lastErrorOf(stderr) ?? '', values)}`;
+  return `${exitCode} ${masked(reason, values)}\n${masked(lastErrorOf(stderr) ?? '', values)}`;
 }
 
 /** Replaces the numbers and the item's values in an error, so that similar errors become equal. */
 export function masked(text: string, values: readonly string[]): string {
   let error = text;
-  // A value that is longer than the error cannot match, and would take long to compile.
-  const candidates = values.filter(({ length }) => length > 0 && length <= text.length);
-  // Only a whole word is replaced, because a short value such as "a" also occurs inside others.
-  for (const value of candidates.slice(0, maskedValuesMax))
-    error = error.replaceAll(new RegExp(`(?<![a-z])${RegExp.escape(value)}(?![a-z])`, 'gi'), '0');
+  for (const value of values.slice(0, maskedValuesMax)) {
+    // A form that is longer than the error cannot match, and would take long to compile.
+    const forms = formsOf(value).filter(({ length }) => length > 0 && length <= text.length);
+    if (forms.length === 0) continue;
+    const pattern = forms.map((form) => RegExp.escape(form)).join('|');
+    // Only a whole word is replaced, because a short value such as "a" also occurs inside others.
+    error = error.replaceAll(new RegExp(`(?<![a-z])(?:${pattern})(?![a-z])`, 'gi'), '0');
+  }
   return error.replaceAll(/\d+(\.\d+)?/g, '0');
+}
+
+/** A value as `{}`, `{.}`, `{/}` and `{/.}` insert it. */
+function formsOf(value: string): readonly string[] {
+  if (value.length > taskLimits.pathLengthMax) return [value];
+  const forms = [value, value.slice(value.lastIndexOf('/') + 1)];
+  return [...new Set(forms.flatMap((form) => [form, form.replace(/\.\w+$/, '')]))];
 }
