@@ -3,6 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { ProjectView } from '../apps/compose/api.ts';
 import type { ServiceView } from '../apps/services/api.ts';
 import { isPendingState } from '../apps/services/model/pending-state.ts';
+import { leadingWorker } from '../core/tasks/programs/model.ts';
 import { isTerminal } from '../domain/tasks/states.ts';
 import { MusterError } from '../lib/errors.ts';
 import { isArrayId, isTaskId } from '../lib/ids.ts';
@@ -133,7 +134,8 @@ async function ownTask(client: MusterClient, name: string, scope: Scope) {
   const tasks = (await ifVisible(list())).flat().filter((task) => !task.is_replica);
   const found =
     tasks.find(({ state }) => !isTerminal(state)) ?? (scope === 'all' ? tasks[0] : undefined);
-  return found?.array ?? found?.id;
+  if (found?.program === undefined) return found?.array ?? found?.id;
+  return leadingWorker(tasks.filter(({ program }) => program?.id === found.program?.id)).id;
 }
 
 export function servicesOf(workload: Workload): readonly ServiceView[] {

@@ -10,6 +10,7 @@ import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import type { Store, TaskFilter } from '../../../platform/store/ports.ts';
 import type { JobArrays } from '../arrays/controller/arrays.ts';
 import { newestNamed } from '../arrays/model/array.ts';
+import { leadingWorker, programOf, workersReadMax } from '../programs/model.ts';
 import type { Schedules } from '../schedules/controller.ts';
 import type { Queue } from './queue.ts';
 
@@ -120,7 +121,8 @@ async function ownTask(
   const { items } = await queue.tasks({ owner, group: null }, page);
   const single = items.find(({ group }) => group === null);
   const jobArray = arrays.all.findLast((array) => array.owner === owner);
-  if (jobArray === undefined || jobArray.createdAt < (single?.createdAt ?? 0)) return single;
+  if (jobArray === undefined || jobArray.createdAt < (single?.createdAt ?? 0))
+    return single && (await standIn(queue, single, states));
   return (await queue.tasks({ group: jobArray.id }, { offset: 0, limit: 1 })).items[0] ?? single;
 }
 
@@ -133,7 +135,28 @@ async function taskNamed(
   if ((filter.name?.length ?? 0) > taskLimits.taskNameLengthMax) return undefined;
   const newest = async (of: TaskFilter) =>
     (await queue.tasks(of, { offset: 0, limit: 1 })).items[0];
-  return (await newest({ ...filter, states })) ?? (await newest(filter));
+  const task = (await newest({ ...filter, states })) ?? (await newest(filter));
+  return task && (await standIn(queue, task, states));
+}
+
+/** Replaces a function worker with the one that lists show for its program, preferably in these states. */
+async function standIn(
+  queue: Queue,
+  task: TaskRecord,
+  states: readonly TaskState[],
+): Promise<TaskRecord> {
+  const program = programOf(task);
+  if (program === undefined) return task;
+  const { name } = task.spec;
+  const { items } = await queue.tasks(
+    {
+      owner: task.owner,
+      ...(name !== undefined && { name }),
+      ...(states.includes(task.state) && { states }),
+    },
+    { offset: 0, limit: workersReadMax, bytesMax: taskLimits.taskReadBytesMax },
+  );
+  return leadingWorker([task, ...items.filter((one) => programOf(one) === program)]);
 }
 
 function ambiguousId(prefix: string): MusterError {

@@ -4,7 +4,7 @@ import { endedStates, type TaskState } from '../../../domain/tasks/states.ts';
 import { pick } from '../../../lib/pick.ts';
 import type { LiveJobView, TaskView } from '../api/tasks.ts';
 import type { JobArrayView } from '../arrays/api.ts';
-import { leadingWorker } from '../programs/model.ts';
+import { leadingWorker, runTimeOf } from '../programs/model.ts';
 
 export type JobRow = Omit<LiveJobView, 'position'>;
 
@@ -50,13 +50,6 @@ export function programRow(id: string, workers: readonly TaskView[]): JobRow {
     failed: countOf(failedStates),
   };
   const { state, reason, command, program } = leadingWorker(workers);
-  const [startedAt = null] = workers.flatMap((one) => one.started_at ?? []).toSorted();
-  const endedAt = workers
-    .flatMap((one) => one.ended_at ?? [])
-    .toSorted()
-    .at(-1);
-  const hasRun =
-    counts.running + counts.waiting === 0 && startedAt !== null && endedAt !== undefined;
   return {
     ...pick(first, [...sharedFields, 'priority']),
     ...ofSeveralTasks,
@@ -66,8 +59,7 @@ export function programRow(id: string, workers: readonly TaskView[]): JobRow {
     reason,
     command,
     calls: program?.calls ?? null,
-    started_at: startedAt,
-    execution_ms: hasRun ? Date.parse(endedAt) - Date.parse(startedAt) : null,
+    ...runTimeOf(workers),
     nodes: nodesOf(workers),
     counts,
     remaining_ms: null,

@@ -7,6 +7,8 @@ export const programIdPattern = /^[0-9a-f]{16}$/;
 /** A program sends a report at this interval while it has workers. */
 export const reportIntervalMs = 1000;
 export const functionLengthMax = 100;
+/** The number of tasks with a program's name that are searched for its workers, newest first. */
+export const workersReadMax = 500;
 
 /** One line of JSON. The counts cover all calls of the process. */
 export interface ProgramReport {
@@ -61,6 +63,22 @@ export function leadingWorker<Worker extends { readonly state: TaskState }>(
   return workers.reduce((a, b) =>
     precedence.indexOf(b.state) < precedence.indexOf(a.state) ? b : a,
   );
+}
+
+interface WorkerTimes {
+  readonly started_at: string | null;
+  readonly ended_at: string | null;
+}
+
+/** Returns when the first worker started and, once all have ended, the time until the last one did. */
+export function runTimeOf(workers: readonly WorkerTimes[]) {
+  const [startedAt = null] = workers.flatMap((one) => one.started_at ?? []).toSorted();
+  const ends = workers.flatMap((one) => (one.ended_at === null ? [] : Date.parse(one.ended_at)));
+  const hasRun = startedAt !== null && ends.length === workers.length;
+  return {
+    started_at: startedAt,
+    execution_ms: hasRun ? Math.max(...ends) - Date.parse(startedAt) : null,
+  };
 }
 
 /** Returns a text such as `120 of 400 calls`. */
