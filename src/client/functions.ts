@@ -354,6 +354,7 @@ export class Functions {
     });
     program.function = functionName(remote);
     program.remaining.set(running, callCount);
+    program.abandoned = [];
     this.#reporter.start();
     this.#cancelExitHook ??= beforeExit(() => void this.close());
     const stop = () => void running.stop(signal?.reason);
@@ -367,9 +368,12 @@ export class Functions {
         stopIdle: () => this.#stopIdle(),
       };
       yield* running.results(calls, parts);
+      program.remaining.delete(running);
     } finally {
       signal?.removeEventListener('abort', stop);
       this.#running.delete(running);
+      const left = program.remaining.get(running);
+      if (left !== undefined) program.abandoned.push(left);
       program.remaining.delete(running);
     }
   }

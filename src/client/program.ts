@@ -19,6 +19,8 @@ export const program = {
   doneCount: 0,
   /** For each run in progress, the number of calls that it has left, or null if that is unknown. */
   remaining: new Map<object, number | null>(),
+  /** The same for the runs abandoned since the last one started, so a stopped program looks incomplete. */
+  abandoned: [] as (number | null)[],
 };
 
 /** Returns the name under which lists show a function. */
@@ -45,13 +47,11 @@ export function beforeExit(hook: () => void): () => void {
 }
 
 function reportLine(): string {
-  const { doneCount: done, remaining } = program;
-  const total = remaining
-    .values()
-    .reduce<number | null>(
-      (sum, left) => (sum === null || left === null ? null : sum + left),
-      done,
-    );
+  const { doneCount: done, remaining, abandoned } = program;
+  const total = [...remaining.values(), ...abandoned].reduce<number | null>(
+    (sum, left) => (sum === null || left === null ? null : sum + left),
+    done,
+  );
   const report: ProgramReport = {
     function: program.function,
     calls_done: done,

@@ -452,8 +452,7 @@ class Calls(Dispatcher):
         has_gpu = resources.get("gpus") or resources.get("gpu_memory_bytes")
         if self._workers > 1 and resources.get("cpus", 1) >= 1 and not has_gpu:
             self._pace = Pace(self._pool.node_speeds())
-        program.function = self._name
-        program.count(self, remaining=self._count)
+        program.start(self, self._name, self._count)
         bar = ProgressBar(self._name, self._count)
         bar.is_enabled &= self._progress is None and self._count != 1
         self._start_threads(self._workers)
@@ -483,6 +482,8 @@ class Calls(Dispatcher):
         finally:
             self.stop()
             program.count(self)
+            if self._input_exhausted and self._finished == self._input_count:
+                program.recount()
             bar.close(self._finished, self._seconds)
 
     @property

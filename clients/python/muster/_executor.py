@@ -53,12 +53,11 @@ class _Submissions(Dispatcher):
         with self._changed:
             if self._is_shut_down or self._stopped.is_set():
                 raise self._cancellation or RuntimeError("cannot schedule new futures after shutdown")
-            program.function = function_name(call)
             future.add_done_callback(partial(self._forget_if_cancelled, self._count))
             self._calls[self._count] = (future, call)
             self._waiting.append(Batch(self._count, [()]))
             self._count += 1
-            program.count(self, remaining=len(self._calls))
+            program.start(self, function_name(call), len(self._calls))
             self._changed.notify_all()
             if len(self._slots) < min(self._workers_max, len(self._calls)):
                 self._start_threads(1)

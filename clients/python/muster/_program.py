@@ -63,6 +63,15 @@ class Program:
         self._done = 0
         #: The number of calls that each map or executor has yet to finish, or None if that is unknown.
         self._remaining: dict[int, Optional[int]] = {}
+        #: The total includes abandoned calls, so that a program that is stopped does not look complete.
+        self._total: Optional[int] = 0
+
+    def start(self, source: object, function: str, remaining: Optional[int]) -> None:
+        """Like ``count``, for new calls. The calls that were abandoned earlier leave the total."""
+        with self._lock:
+            self.function = function
+            self.count(source, remaining=remaining)
+            self.recount()
 
     def count(self, source: object, done: int = 0, remaining: Optional[int] = 0) -> None:
         """Adds finished calls, and replaces the number that ``source`` has left."""
@@ -71,6 +80,12 @@ class Program:
             self._remaining[id(source)] = remaining
             if remaining == 0:
                 del self._remaining[id(source)]
+
+    def recount(self) -> None:
+        """Sets the total to the calls that have finished or are still expected."""
+        with self._lock:
+            known = [each for each in self._remaining.values() if each is not None]
+            self._total = self._done + sum(known) if len(known) == len(self._remaining) else None
 
     def report(self, api: Api, is_needed: Callable[[], bool], opened: threading.Event, closed: threading.Event) -> None:
         """Thread body: sends reports until ``closed`` is set or ``is_needed`` returns False.
@@ -101,8 +116,8 @@ class Program:
 
     def _chunk(self) -> bytes:
         with self._lock:
-            known = [each for each in self._remaining.values() if each is not None]
-            total = self._done + sum(known) if len(known) == len(self._remaining) else None
+            # A call of an abandoned map may still finish.
+            total = None if self._total is None else max(self._total, self._done)
             line = json.dumps({"function": self.function, "calls_done": self._done, "calls_total": total}) + "\n"
         return f"{len(line):x}\r\n{line}\r\n".encode()
 

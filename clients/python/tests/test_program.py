@@ -8,7 +8,7 @@ from functools import partial
 from unittest import mock
 
 from muster import _progress
-from muster._program import function_name, program_name
+from muster._program import Program, function_name, program_name
 from muster._worker import call_each
 
 
@@ -28,6 +28,17 @@ class Names(unittest.TestCase):
     def test_function_is_found_inside_its_wrappers(self) -> None:
         for function in (abs, partial(abs, 1), partial(call_each, [(partial(abs), (1,), {})])):
             self.assertEqual(function_name(function), "abs")
+
+
+class Counts(unittest.TestCase):
+    def test_abandoned_calls_stay_in_the_total_until_new_calls_start(self) -> None:
+        for count, total in ((400, b"400"), (None, b"null")):
+            program = Program()
+            program.start(self, "fit", count)
+            program.count(self, done=13)
+            self.assertIn(b'"calls_done": 13, "calls_total": ' + total, program._chunk())
+            program.start(self, "plot", 2)
+            self.assertIn(b'"calls_total": 15', program._chunk())
 
 
 class Bar(unittest.TestCase):

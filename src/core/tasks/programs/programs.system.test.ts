@@ -162,6 +162,7 @@ for (const name of ['climate.py', 'climate.ts'])
     await program.ended;
     assert.match(program.output(), /the remote calls of this program were stopped[^]*cancelled by/);
     assert.equal((await program.untilWorkersEnd()).length, 3);
+    assert.match(await muster(`ps ${name}`), / simulate: 1 of 9 calls$/m);
   });
 
 test('a program that waits for CPUs prints why, and no progress without a terminal', {
