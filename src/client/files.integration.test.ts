@@ -1,10 +1,11 @@
 /** Tests for uploading input files and saving output files. */
 import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { createReadStream } from 'node:fs';
 import { mkdir, mkdtemp, readdir, readFile, rm, stat, symlink, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { Readable } from 'node:stream';
 import { type TestContext, test } from 'node:test';
 import * as fc from '../../tests/support/properties.ts';
@@ -15,6 +16,7 @@ import { MusterError } from '../lib/errors.ts';
 import { connect } from './connect.ts';
 import { describeFile, saveOutput, saveOutputs, uploadFile } from './files.ts';
 import { HttpFailure } from './http-connections.ts';
+import { newPartialPath } from './partial-files.ts';
 import { sendData, startTestNode } from './testing.ts';
 
 const opens = (text: string) => async () => Readable.from(text ? [Buffer.from(text)] : []);
@@ -249,4 +251,14 @@ test('any output path is either written inside the destination or rejected', asy
       assert.deepEqual(await readdir(outer), ['inner']);
     }),
   );
+});
+
+test('a download removes the temporary files of ended processes, but not those in use', async (t) => {
+  const directory = await makeDirectory(t);
+  const inUse = basename(String(await newPartialPath(directory, 'elsewhere')));
+  const left = inUse.replace(`-${process.pid}-`, `-${spawnSync('true').pid}-`);
+  const ofOtherMachine = left.replace(/-\w{8}-/, '-00000000-');
+  for (const name of [inUse, left, ofOtherMachine]) await writeFile(join(directory, name), '');
+  await saveOutput(opens('a'), ref('out', 'a'), directory);
+  assert.deepEqual(new Set(await readdir(directory)), new Set([inUse, ofOtherMachine, 'out']));
 });
