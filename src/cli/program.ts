@@ -80,6 +80,8 @@ Getting started:
   muster lab                   # or try a three-node cluster on this machine
 
 Other common commands:
+  muster fetch g12             # download the output files of a task or job array
+  muster retry g12             # run a task, or the failed items of a job array, again
   muster console               # open the web console, already signed in
   muster users invite ben      # add a person
   muster retry train           # run a failed task again

@@ -40,8 +40,6 @@ export interface FollowArrayOptions {
   readonly files?: ArrayDownload;
   /** Returns the prefix for the output lines of the task with an index. */
   readonly tagOf?: (index: number) => string;
-  /** Returns the values that `muster map` passed to the task with an index. */
-  readonly itemOf?: (index: number) => readonly string[] | undefined;
   /** The command line of `muster map`, for the hint that corrects it. */
   readonly call?: Call;
   /** Do not print the tasks' output. */
@@ -93,8 +91,7 @@ export async function readArray(
         options.onResult?.(result.task);
         const isReported =
           ['failed', 'timeout'].includes(result.task.state) && !array.is_multi_node;
-        if (isReported && !isRepeated && noticesLeft-- > 0)
-          await cli.note(failureNotice(result.task, options));
+        if (isReported && !isRepeated && noticesLeft-- > 0) await cli.note(failureNotice(result));
       }
       await files?.confirm();
       if (results.length === 0) await explainer.explain(array, bar.count);
@@ -232,9 +229,9 @@ function causeOf({ reason, signal, exit_code }: TaskView): string {
   return reason ?? (signal ? `killed by ${signal}` : `exit code ${exit_code}`);
 }
 
-/** Names a failed task by its item, or by its index if the item is not known. */
-function failureNotice(task: TaskView, { itemOf }: FollowArrayOptions): string {
-  const item = shellWords(itemOf?.(task.index ?? 0) ?? []);
+/** Names a failed task by its item, or by its index if it has none. */
+function failureNotice({ task, values = [] }: JobArrayResultView): string {
+  const item = shellWords(values);
   const shown = item.length > itemLengthMax ? `${item.slice(0, itemLengthMax)}…` : item;
   const subject = item === '' ? `index ${task.index}` : `item ${shown}`;
   const where = task.node === null ? '' : ` on ${task.node}`;

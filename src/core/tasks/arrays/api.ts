@@ -126,7 +126,7 @@ export const JobArrayResult = namedObject('JobArrayResult', {
       description: 'whether a retry runs, or has run, the element again',
     }),
     values: Type.Array(Type.String(), {
-      description: 'with `files`: the values of the task’s item',
+      description: 'with `files`, or if the task has not completed: the values of its item',
     }),
     declared_outputs: Type.Array(Type.String(), {
       description: 'with `files`: the `outputs` of the task’s spec',

@@ -440,7 +440,10 @@ export class ArrayOperations {
       if (rank === null) continue;
       expected = indexAfter(index);
       const { stdout = noOutput, stderr = noOutput } = outcome ?? {};
-      const item = hasFiles ? array.items?.[positionOfIndex(array, index)] : undefined;
+      const item =
+        hasFiles || task.state !== 'completed'
+          ? array.items?.[positionOfIndex(array, index)]
+          : undefined;
       const values = item?.text === undefined ? item?.values : [item.text];
       const result = { rank, task: tasks.view(task), stdout, stderr, ...(values && { values }) };
       const withFiles = async () =>
