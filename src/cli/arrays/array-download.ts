@@ -9,6 +9,7 @@ import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import type { JobArrayResultView, JobArrayView } from '../../core/tasks/arrays/api.ts';
 import { isRegularFile } from '../../domain/tasks/file-tree.ts';
 import { shellWords } from '../../lib/command-text.ts';
+import { counted } from '../../lib/counted-names.ts';
 import { errorText, MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import { type Cli, commandName } from '../cli.ts';
@@ -39,8 +40,6 @@ export interface ArrayFetchOptions {
 }
 
 export class ArrayDownload {
-  /** Whether any file has been saved. */
-  hasFiles = false;
   readonly #cli: Cli;
   readonly #client: MusterClient;
   readonly #options: ArrayFetchOptions;
@@ -48,12 +47,21 @@ export class ArrayDownload {
   readonly #isDelivered = new Map<number, boolean>();
   readonly #unconfirmed: FetchedFiles[] = [];
   #noticesLeft = reportedItemsMax;
+  /** Whether a file has been saved outside the directory for failed items. */
+  #hasResults = false;
   #hasExpired = false;
+  /** The number of items that did not complete, but have left files. */
+  #partialCount = 0;
 
   constructor(cli: Cli, client: MusterClient, options: ArrayFetchOptions) {
     this.#cli = cli;
     this.#client = client;
     this.#options = options;
+  }
+
+  /** Whether any file has been saved. */
+  get hasFiles(): boolean {
+    return this.#hasResults || this.#partialCount > 0;
   }
 
   /** The command that repeats this download. */
@@ -115,15 +123,23 @@ export class ArrayDownload {
 
   /** Prints where the files are, unless the user has chosen their paths. */
   async noteDirectory(array: JobArrayView): Promise<void> {
-    if (!this.hasFiles || array.outputs_keyed_by !== 'index') return;
-    await this.#cli.note(
-      `muster: the results are in ${this.#directoryOf(array)}, in one directory per task`,
-    );
+    if (this.#hasResults && array.outputs_keyed_by === 'index')
+      await this.#cli.note(
+        `muster: the results are in ${this.#directoryOf(array, true)}, in one directory per task`,
+      );
+    if (this.#partialCount > 0)
+      await this.#cli.note(
+        `muster: the files of ${counted(this.#partialCount, 'task')} that did not complete are in ${this.#directoryOf(array, false)}`,
+      );
   }
 
-  /** Every job array has the same indexes, so each one gets a directory of its own. */
-  #directoryOf({ id, outputs_keyed_by: keyedBy }: JobArrayView): string {
+  /**
+   * Every job array has the same indexes, so each one gets a directory of its own. The files of a failed item
+   * may be incomplete, so they neither replace a result nor look like one.
+   */
+  #directoryOf({ id, outputs_keyed_by: keyedBy }: JobArrayView, hasCompleted: boolean): string {
     const { directory } = this.#options;
+    if (!hasCompleted) return join(directory, `${id}.failed`);
     return keyedBy === 'index' ? join(directory, id) : directory;
   }
 
@@ -150,7 +166,12 @@ export class ArrayDownload {
       index: String(task.index ?? ''),
       rank: task.index ? `rank-${task.index}` : '',
     };
-    const directory = join(this.#directoryOf(array), subdirectories[array.outputs_keyed_by]);
+    const hasCompleted = task.state === 'completed';
+    if (!hasCompleted && !files.some(isRegularFile)) return;
+    const directory = join(
+      this.#directoryOf(array, hasCompleted),
+      subdirectories[array.outputs_keyed_by],
+    );
     await prepareDirectory(directory);
     if (values && array.outputs_keyed_by === 'index') {
       // Beside the directory, where no output can have the same name.
@@ -165,7 +186,9 @@ export class ArrayDownload {
       return await client.readOutput(task.id, path, cli.openHandover, { willConfirm: true });
     };
     const beforeSave =
-      array.outputs_keyed_by === 'name' ? keepReplaced(cli, array.id, directory) : undefined;
+      hasCompleted && array.outputs_keyed_by === 'name'
+        ? keepReplaced(cli, array.id, directory)
+        : undefined;
     const options = { files, directory, globs, read, beforeSave, array: array.id, signal };
     await fetchOutputs(cli, client, task.id, options).catch((error: unknown) => {
       if (error instanceof MusterError && error.code === 'NOT_FOUND') {
@@ -174,7 +197,8 @@ export class ArrayDownload {
       }
       throw error;
     });
-    this.hasFiles ||= files.some(isRegularFile);
+    if (hasCompleted) this.#hasResults ||= files.some(isRegularFile);
+    else this.#partialCount += 1;
     this.#unconfirmed.push(fetchedFilesOf(task, files, patterns.length > 0));
   }
 
@@ -185,6 +209,6 @@ export class ArrayDownload {
     await prepareDirectory(directory);
     const except = (path: string) => task.outputs.some((file) => file.path === path);
     await fetchRetainedFiles(this.#cli, this.#client, task.id, { glob: null, directory, except });
-    this.hasFiles = true;
+    this.#hasResults = true;
   }
 }

@@ -1,7 +1,7 @@
 /** Tests collecting the results of job arrays on a real node whose file store overflows. */
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
-import { mkdtemp, readdir, rm } from 'node:fs/promises';
+import { mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
@@ -110,4 +110,19 @@ test('a job array pauses at the quota, also after a restart, and continues when 
   const { code, stderr } = await muster(`fetch ${id} --follow`, '', user);
   assert.match(stderr, /12 fetched, 0 failed, 0 missing, 0 unfinished\n$/);
   assert.equal(code, 0);
+});
+
+test('the files of a failed item replace no result, and fetch names the item', async () => {
+  await writeFile(join(directory, 'bad.txt'), 'good\n');
+  const script = 'echo partial >{}.txt; test {} = fine';
+  const args = ['map', '-o', '{}.txt', script, ':::', 'fine', 'bad'];
+  const mapped = await runCli(args, { home, cwd: directory });
+  const [, id = ''] = /retry (g\d+)/.exec(mapped.stderr) ?? assert.fail(mapped.stderr);
+  for (const { stderr } of [mapped, await muster(`fetch ${id}`)]) {
+    assert.match(stderr, /item bad \(task \w+\) failed/);
+    assert.match(stderr, /the files of 1 task that did not complete are in g\d+\.failed$/m);
+  }
+  const paths = ['fine.txt', 'bad.txt', `${id}.failed/bad.txt`];
+  const texts = paths.map((path) => readFile(join(directory, path), 'utf8'));
+  assert.deepEqual(await Promise.all(texts), ['partial\n', 'good\n', 'partial\n']);
 });
