@@ -54,3 +54,11 @@ test('the time of a program lasts from its first start to its last end', () => {
   const [row] = oneForEachProgram([worker(21_000, 23_000), worker(1000, 9000)]);
   assert.equal(row?.execution_ms, 22_000);
 });
+
+test('a worker is not run again without its program', async () => {
+  for (const line of [`retry ${failed}`, `retry ${failed} --elsewhere`, 'start sim.py']) {
+    const { code, stderr } = await muster(line);
+    assert.match(stderr, /a function worker cannot be retried[^]*run sim\.py again/, line);
+    assert.notEqual(code, 0);
+  }
+});

@@ -48,7 +48,7 @@ import { continuePipeline, type FailedStep } from '../pipelines/controller/conti
 import type { Pipelines } from '../pipelines/controller.ts';
 import { checkProducer } from '../pipelines/model.ts';
 import type { Programs } from '../programs/controller.ts';
-import { programIdPattern } from '../programs/model.ts';
+import { programIdPattern, programOf } from '../programs/model.ts';
 import type { Schedules } from '../schedules/controller.ts';
 import type { BlobAccess } from './blob-access.ts';
 import { findTask } from './find-task.ts';
@@ -500,6 +500,12 @@ export class TaskOperations {
     if (spec.nodes !== undefined) {
       throw new MusterError('CONFLICT', 'one rank of a multi-node job cannot be retried alone', {
         suggestion: `retry the job: muster tasks retry ${task.group?.id}`,
+      });
+    }
+    if (programOf(task) !== undefined) {
+      throw new MusterError('CONFLICT', 'a function worker cannot be retried', {
+        details: `${task.id} gets its calls from a program, which starts its own workers`,
+        suggestion: `run ${spec.name ?? 'the program'} again`,
       });
     }
     if (spec.stdin === 'stream') {
