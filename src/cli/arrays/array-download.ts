@@ -12,7 +12,7 @@ import { shellWords } from '../../lib/command-text.ts';
 import { counted } from '../../lib/counted-names.ts';
 import { errorText, MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
-import { type Cli, commandName } from '../cli.ts';
+import type { Cli } from '../cli.ts';
 import {
   confirmFetched,
   fetchedFilesOf,
@@ -25,6 +25,7 @@ import {
   storedOutputs,
 } from '../tasks/outputs.ts';
 import { keepReplaced } from './replaced-files.ts';
+import type { RetryAdvice } from './retry-advice.ts';
 
 /** Number of items with missing files that are reported individually. */
 const reportedItemsMax = 10;
@@ -110,7 +111,7 @@ export class ArrayDownload {
   }
 
   /** Returns the totals, and the command that would complete the result. */
-  summary(array: JobArrayView): string {
+  async summary(array: JobArrayView, advice: RetryAdvice): Promise<string> {
     const { id, ended_at: endedAt, done } = array;
     const { fetched, failed, missing, unfinished } = this.totals(array);
     const totals = `${fetched} fetched, ${failed} failed, ${missing} missing, ${unfinished} unfinished`;
@@ -118,7 +119,9 @@ export class ArrayDownload {
     if (endedAt === null)
       return `${totals}; wait for the rest with: ${this.commandFor(id)} --follow`;
     const needsRetry = this.#hasExpired || failed + unfinished > 0 || this.#isDelivered.size < done;
-    return needsRetry ? `${totals}; run the rest with: ${commandName()} tasks retry ${id}` : totals;
+    return needsRetry
+      ? `${totals}; ${await advice.text(this.#cli, array, 'run the rest')}`
+      : totals;
   }
 
   /** Prints where the files are, unless the user has chosen their paths. */

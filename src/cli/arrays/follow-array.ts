@@ -20,6 +20,7 @@ import { printStatus, signalExitCode, taskExitCode, undeclaredNotice } from '../
 import type { ArrayDownload } from './array-download.ts';
 import { Departure } from './departure.ts';
 import { decisiveRank, followRanks } from './follow-ranks.ts';
+import { RetryAdvice } from './retry-advice.ts';
 
 /** Long-poll timeout for the next result. */
 const waitMs = 20_000;
@@ -180,7 +181,9 @@ export async function followArray(
   let undeclared: string | undefined;
   let firstFailure: TaskView | undefined;
   let lastResult: TaskView | undefined;
+  const advice = new RetryAdvice();
   const onResult = (task: TaskView) => {
+    advice.add(task);
     lastResult = task;
     if (task.state === 'failed') firstFailure ??= task;
     if (task.reused_from !== undefined) reusedCount += 1;
@@ -214,8 +217,8 @@ export async function followArray(
     const mayRetry = !needsChange || array.done > 0;
     const isIncomplete = options.files !== undefined && options.files.totals(array).missing > 0;
     if (culprit) await cli.note(rankNotice(id, culprit, mayRetry));
-    else if (isIncomplete) await cli.note(`muster: ${options.files.summary(array)}`);
-    else await printSummary(cli, array, mayRetry);
+    else if (isIncomplete) await cli.note(`muster: ${await options.files.summary(array, advice)}`);
+    else await printSummary(cli, array, mayRetry ? advice : undefined);
     for (const hint of hints?.lines ?? []) await cli.note(hint);
     if (departure.cancelledBy) return signalExitCode(departure.cancelledBy);
     if (culprit) return taskExitCode(culprit);
@@ -265,15 +268,16 @@ function rankNotice(id: string, task: TaskView, mayRetry: boolean): string {
 
 async function printSummary(
   cli: Cli,
-  { id, state, count, done, failed }: JobArrayView,
-  mayRetry: boolean,
+  array: JobArrayView,
+  advice: RetryAdvice | undefined,
 ): Promise<void> {
+  const { state, count, done, failed } = array;
   if (state === 'completed') return;
   const rest = count - done - failed;
   const others = rest > 0 ? `, ${rest} did not finish` : '';
   const summary =
     failed > 0 ? `${failed} of ${count} failed${others}` : `${rest} of ${count} did not finish`;
-  const retry = mayRetry ? `; retry them with: ${commandName()} tasks retry ${id}` : '';
+  const retry = advice ? `; ${await advice.text(cli, array, 'retry them')}` : '';
   await cli.note(`muster: ${summary}${retry}`);
 }
 

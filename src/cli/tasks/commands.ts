@@ -1,5 +1,6 @@
 /** Command definitions for managing tasks. */
 
+import { Option } from 'commander';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { taskStates } from '../../domain/tasks/states.ts';
 import { forEachName, group, leaf, type MusterCommand, type Run } from '../command.ts';
@@ -224,7 +225,8 @@ function defineRetry(tasks: MusterCommand, run: Run): void {
     'retry <task...>',
     'run tasks again as new tasks, or the failed items of job arrays',
     [
-      ['muster tasks retry 01hf3k', 'prints the ID of the new task'],
+      ['muster tasks retry 01hf3k', 'with its files as they were uploaded; prints the new ID'],
+      ['muster tasks retry g12 --update-inputs', 'after you have corrected an input file'],
       ['muster tasks retry train --memory 32g', 'after it ran out of memory'],
       ['muster tasks retry 01hf3k --compare', 'list the files that differ on another node'],
     ],
@@ -239,12 +241,21 @@ function defineRetry(tasks: MusterCommand, run: Run): void {
     .number('--gpus <n>', 'new number of GPUs', { min: 0, max: 64 })
     .resourceSize('--gpu-memory <size>', 'new GPU memory reservation')
     .duration('--timeout <duration>', 'new time limit per attempt')
+    .addOption(
+      new Option(
+        '--update-inputs',
+        'upload the input files that have changed in the current directory',
+      ).conflicts(['elsewhere', 'compare']),
+    )
     .option('--elsewhere', 'repeat a finished task from its start on another node, with a receipt')
     .option(
       '--compare',
       'like --elsewhere, then wait; exit with 1 if the outputs, standard output or exit code differ',
     )
-    .remoteAction(run(async () => (await import('./retry.ts')).retryTasks));
+    .remoteAction(
+      run(async () => (await import('./retry.ts')).retryTasks),
+      '--update-inputs',
+    );
   leaf(tasks, 'update <task>', 'extend the timeout of a waiting or running task', [
     ['muster tasks update train --timeout 12h', 'in total, counted from its start'],
   ])

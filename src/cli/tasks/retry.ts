@@ -1,17 +1,20 @@
 /** The handler for `muster tasks retry`. */
+import type { TreeEntry } from '../../domain/tasks/spec.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { elementOf } from '../../lib/ids.ts';
 import { endOfArray } from '../arrays/actions.ts';
 import { resolveArrayId, withWholeArrays } from '../arrays/find-array.ts';
-import type { Cli } from '../cli.ts';
+import { type Cli, commandName } from '../cli.ts';
 import { retryAndCompare } from '../receipts/actions.ts';
 import { forEach } from './actions.ts';
+import { changedInputs, describeChanges, namesOf, uploadsOf } from './changed-inputs.ts';
+import { uploadInputs } from './inputs.ts';
 import { resourcesOf } from './spec.ts';
 import { type TaskEnd, taskEndView } from './views.ts';
 
 type RetryOptions = Partial<
   Record<'cpus' | 'memory' | 'disk' | 'gpus' | 'gpuMemory' | 'timeout', number> &
-    Record<'elsewhere' | 'compare', boolean>
+    Record<'elsewhere' | 'compare' | 'updateInputs', boolean>
 >;
 
 export async function retryTasks(
@@ -42,8 +45,18 @@ export async function retryTasks(
       await cli.note(
         `muster: this retry is a separate task; to complete ${parent} and its later steps, run: muster retry ${parent}`,
       );
-    if (array === null) return await client.retryTask(id, changes);
-    const retried = await client.request('POST /arrays/:id/retry', { id: array, ...changes });
+    const inputs = options.updateInputs ? await uploadChanges(cli, id, array) : undefined;
+    const request = { ...changes, ...(inputs && { inputs }) };
+    const stale = inputs ? undefined : await staleInputs(cli, id, array);
+    const retried =
+      array === null
+        ? await client.retryTask(id, request)
+        : await client.request('POST /arrays/:id/retry', { id: array, ...request });
+    if (stale !== undefined)
+      await cli.note(
+        `muster: warning: ${stale}, but this retry uses the uploaded files; to use yours instead, run:\n  ${commandName()} stop ${retried.id}; ${commandName()} wait ${retried.id}; ${commandName()} tasks retry ${retried.id} --update-inputs`,
+      );
+    if ('outputs' in retried) return retried;
     await cli.note(
       `muster: when it has ended, download its files with: muster fetch ${retried.id}`,
     );
@@ -57,4 +70,25 @@ export async function retryTasks(
   else await cli.showList(taskEndView, done, '');
   if (failure) throw failure;
   return 0;
+}
+
+/** Never rejects, because the retry itself reports a wrong id or a missing permission. */
+async function staleInputs(cli: Cli, id: string, array: string | null) {
+  const uploads = uploadsOf(cli, array ?? id, array === null ? 'task' : 'array');
+  return await uploads.then(describeChanges, () => undefined);
+}
+
+/** Uploads the inputs that differ in the current directory. Rejects with INVALID_ARGUMENT if none does. */
+async function uploadChanges(cli: Cli, id: string, array: string | null): Promise<TreeEntry[]> {
+  const { files } = await uploadsOf(cli, array ?? id, array === null ? 'task' : 'array');
+  const changed = await changedInputs(files);
+  if (changed.length === 0)
+    throw new MusterError('INVALID_ARGUMENT', `--update-inputs found no changed input of ${id}`, {
+      details:
+        'it compares each input file of your own work with the same path in the current directory, except those from --sync or a large directory',
+      suggestion:
+        'omit the flag to retry with the uploaded files, or run the original command again',
+    });
+  await cli.note(`muster: uploading the current version of ${namesOf(changed)}`);
+  return await uploadInputs(cli, await cli.client(), changed);
 }

@@ -113,6 +113,7 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['GET', '/api/v1/arrays/g1/results', 'viewer'],
   ['GET', '/api/v1/arrays/g1/elements', 'viewer'],
   ['GET', '/api/v1/arrays/g1/activity', 'viewer'],
+  ['GET', '/api/v1/arrays/g1/inputs', 'submitter'],
   ['GET', '/api/v1/arrays/g1/archive', 'viewer'],
   ['POST', '/api/v1/arrays', 'submitter', { spec, array: { first: 1, last: 1 } }],
   ['POST', '/api/v1/arrays/g999/restart', 'submitter', {}],

@@ -315,6 +315,15 @@ export const arrays = defineEndpoints('tasks', {
     input: { id: Id },
     output: refTo(JobArrayActivity),
   }),
+  inputs: endpoint({
+    route: 'GET /arrays/:id/inputs',
+    summary: 'List the input files that a retry of a job array can replace',
+    description:
+      'These are the common files, and those of the failed and cancelled elements. Files in `sync` or `input_directories` are not listed.',
+    role: 'owner',
+    input: { id: Id },
+    output: Type.Object({ inputs: Type.Array(TreeEntry) }),
+  }),
   cancel: endpoint({
     route: 'POST /arrays/:id/cancel',
     summary: 'Cancel a job array, including elements that have not started',

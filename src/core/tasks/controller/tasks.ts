@@ -43,7 +43,13 @@ import { checkFields } from '../admission/steps.ts';
 import { type tasks as endpoints, type TaskView, waitMsMax } from '../api/tasks.ts';
 import type { JobArrays } from '../arrays/controller/arrays.ts';
 import type { Checkpoints } from '../checkpoints/controller.ts';
-import { specForAnotherNode, type TaskRetry, withRetryChanges } from '../model/retry-changes.ts';
+import {
+  inputReplacer,
+  inputsOfAnotherUser,
+  specForAnotherNode,
+  type TaskRetry,
+  withRetryChanges,
+} from '../model/retry-changes.ts';
 import { continuePipeline, type FailedStep } from '../pipelines/controller/continuation.ts';
 import type { Pipelines } from '../pipelines/controller.ts';
 import { checkProducer } from '../pipelines/model.ts';
@@ -455,7 +461,10 @@ export class TaskOperations {
     const base = request.elsewhere
       ? specForAnotherNode(task, this.#deps.enrolment.node(task.nodeId))
       : await this.#resumedSpec(task);
-    const spec = withRetryChanges(base, request);
+    const { inputs = [] } = request;
+    if (inputs.length > 0 && !this.#deps.access.owns(caller, task))
+      throw inputsOfAnotherUser(task.owner);
+    const spec = inputReplacer(base.inputs ?? [], inputs)(withRetryChanges(base, request));
     // The name belongs to the job array, and would otherwise lead to this separate task.
     const { name: _, ...unnamed } = spec;
     const isElement = task.group?.kind === 'array';

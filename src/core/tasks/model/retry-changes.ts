@@ -1,13 +1,22 @@
 /** Derives the spec of a retry from the earlier task. */
+import { isRegularFile } from '../../../domain/tasks/file-tree.ts';
+import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { assignedSpec, type TaskRecord } from '../../../domain/tasks/records.ts';
-import { TaskSpec } from '../../../domain/tasks/spec.ts';
+import { TaskSpec, TreeEntry } from '../../../domain/tasks/spec.ts';
 import { isTerminal } from '../../../domain/tasks/states.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { optional, type Static, Type } from '../../../lib/schema.ts';
 import { elsewhere } from '../../scheduler/placement/selector.ts';
 
 const { resources, timeout_ms } = TaskSpec.properties;
-export const retryFields = { resources, timeout_ms };
+const inputs = Type.Optional(
+  Type.Array(TreeEntry, {
+    maxItems: taskLimits.arrayFilesMax,
+    description:
+      'uploaded files that replace the input files with the same paths; only the owner may set this',
+  }),
+);
+export const retryFields = { resources, timeout_ms, inputs };
 export type RetryChanges = Pick<TaskSpec, keyof typeof retryFields>;
 
 export const TaskRetry = Type.Object(
@@ -25,7 +34,7 @@ export const TaskRetry = Type.Object(
 export type TaskRetry = Static<typeof TaskRetry>;
 
 /** Resources that `changes` does not name keep their values, except that a count replaces `all_gpus`. */
-export function withRetryChanges(spec: TaskSpec, changes: RetryChanges): TaskSpec {
+export function withRetryChanges(spec: TaskSpec, changes: Omit<RetryChanges, 'inputs'>): TaskSpec {
   const kept = { ...spec.resources };
   if (changes.resources?.gpus !== undefined) delete kept.all_gpus;
   return {
@@ -33,6 +42,39 @@ export function withRetryChanges(spec: TaskSpec, changes: RetryChanges): TaskSpe
     ...(changes.resources && { resources: { ...kept, ...changes.resources } }),
     ...(changes.timeout_ms !== undefined && { timeout_ms: changes.timeout_ms }),
   };
+}
+
+/**
+ * Returns a function that puts the new files into a spec or an item.
+ * @param current The input files of the work that runs again.
+ * @throws INVALID_ARGUMENT unless each new file has the path of exactly one of them.
+ */
+export function inputReplacer(current: readonly TreeEntry[], files: readonly TreeEntry[]) {
+  const paths = new Set(replaceableInputs(current).map(({ path }) => path));
+  const unknown = files.find((file) => !paths.has(file.path) || !isRegularFile(file));
+  if (unknown !== undefined)
+    throw new MusterError('INVALID_ARGUMENT', 'a retry can only replace an input file', {
+      details: `${unknown.path} is not an input file of the tasks that run again, or differs between them`,
+    });
+  const byPath = new Map(files.map((file) => [file.path, file]));
+  const replaced = (file: TreeEntry) => (isRegularFile(file) && byPath.get(file.path)) || file;
+  return <Work extends { readonly inputs?: TreeEntry[] }>(work: Work): Work =>
+    work.inputs ? { ...work, inputs: work.inputs.map(replaced) } : work;
+}
+
+/** Returns each regular file once, unless its path has different contents in different tasks. */
+export function replaceableInputs(entries: readonly TreeEntry[]): readonly TreeEntry[] {
+  return [...Map.groupBy(entries.filter(isRegularFile), ({ path }) => path).values()].flatMap(
+    ([first, ...others]) =>
+      first && others.every(({ sha256 }) => sha256 === first.sha256) ? first : [],
+  );
+}
+
+/** The files would become readable by the owner, and would run with the owner's rights. */
+export function inputsOfAnotherUser(owner: string): MusterError {
+  return new MusterError('PERMISSION_DENIED', 'only the owner can replace input files', {
+    details: `the work belongs to ${owner}`,
+  });
 }
 
 /** Returns the spec that repeats a finished task on a node other than `node`, where it ran. */

@@ -7,7 +7,7 @@ import type { Actor, Authoriser } from '../../../../cluster/access/controller.ts
 import { taskLimits } from '../../../../domain/tasks/limits.ts';
 import type { TaskRecord } from '../../../../domain/tasks/records.ts';
 import { submittedCommand } from '../../../../domain/tasks/slurm-command.ts';
-import type { TaskSpec } from '../../../../domain/tasks/spec.ts';
+import type { TaskSpec, TreeEntry } from '../../../../domain/tasks/spec.ts';
 import { MusterError } from '../../../../lib/errors.ts';
 import { isArrayId } from '../../../../lib/ids.ts';
 import { pick } from '../../../../lib/pick.ts';
@@ -36,7 +36,12 @@ import type { FileOperations } from '../../controller/files.ts';
 import type { Queue } from '../../controller/queue.ts';
 import { restartTasks } from '../../controller/restart.ts';
 import type { TaskOperations } from '../../controller/tasks.ts';
-import { withRetryChanges } from '../../model/retry-changes.ts';
+import {
+  inputReplacer,
+  inputsOfAnotherUser,
+  replaceableInputs,
+  withRetryChanges,
+} from '../../model/retry-changes.ts';
 import { type arrays as endpoints, type JobArrayResultView, type JobArrayView } from '../api.ts';
 import { resultsMax } from '../limits.ts';
 import {
@@ -199,6 +204,10 @@ export class ArrayOperations {
       const array = this.#findReadable(caller, id);
       return readActivity(this.#deps, array, this.#deps.arrays.progressOf(array));
     },
+    inputs: ({ id }, { caller }) => {
+      const array = this.#findForUpdate(caller, id);
+      return { inputs: replaceableInputs(inputsOf(array, this.#failedPositions(array))) };
+    },
     cancel: async ({ id }, { caller, commit }) => {
       const array = this.#findForUpdate(caller, id);
       if (this.#deps.arrays.progressOf(array).endedAt !== null) throw hasEnded(array);
@@ -214,9 +223,10 @@ export class ArrayOperations {
       await restartTasks(queue, tasks, caller.principal.actor);
       return this.#view(array);
     },
-    retry: async ({ id, ...changes }, { caller, commit }) => {
+    retry: async ({ id, inputs = [], ...changes }, { caller, commit }) => {
       const before = this.#findForUpdate(caller, id);
       const gone = await findLostOutputs(this.#deps, before, this.#deps.arrays.progressOf(before));
+      const updated = await this.#withInputs(caller, before, inputs);
       const array = this.#find(before.id);
       const { failed, cancelled, next, endedAt } = this.#deps.arrays.progressOf(array);
       const isLeft = endedAt !== null && next < array.count;
@@ -226,12 +236,13 @@ export class ArrayOperations {
       if (!hasWork && lost.length === 0) throw nothingFailed(array);
       const request = { caller, work: array };
       const skipped = [
-        'defaults',
+        // New files are a new program, which gets at most the rights of the caller's credential.
+        ...(updated ? [] : (['defaults'] as const)),
         'validation',
         ...(changes.resources ? [] : (['quota'] as const)),
       ] as const;
       const spec = this.#deps.admission.admit(
-        withRetryChanges(array.spec, changes),
+        withRetryChanges({ ...array.spec, ...updated?.common }, changes),
         request,
         skipped,
       );
@@ -240,6 +251,7 @@ export class ArrayOperations {
       this.#deps.queue.checkPolicies(spec, array.owner);
       const retried = {
         ...array,
+        ...updated?.list,
         spec,
         cancelReason: null,
         skipped: [],
@@ -251,6 +263,33 @@ export class ArrayOperations {
       return this.#view(this.#find(id));
     },
   };
+
+  /** The positions of the items that have failed or were cancelled. */
+  #failedPositions(array: ArrayRecord): readonly number[] {
+    const resultOf = this.#deps.arrays.resultsOf(array.id, this.#deps.queue.dispatcher);
+    return [...(array.items?.keys() ?? [])].filter(
+      (at) => resultOf(indexOf(array, at)) === 'failed',
+    );
+  }
+
+  /** Validates the new input files of a retry. Resolves with the changed fields, or null without files. */
+  async #withInputs(caller: AuthenticatedCaller, array: ArrayRecord, files: readonly TreeEntry[]) {
+    if (files.length === 0) return null;
+    if (!this.#deps.access.owns(caller, array)) throw inputsOfAnotherUser(array.owner);
+    const positions = this.#failedPositions(array);
+    const replace = inputReplacer(inputsOf(array, positions), files);
+    const failed = new Set(positions);
+    const spec = replace<TaskSpec>(array.spec);
+    const items = array.items?.map((item, at) => (failed.has(at) ? replace(item) : item)) ?? null;
+    const sizes = new Map<string, number>();
+    await this.#checkElement(caller, { ...array, spec, items }, positions[0] ?? 0, sizes);
+    await this.#checkFiles(caller, { ...array, spec, items }, positions, sizes);
+    const addedBytes = JSON.stringify(items).length - JSON.stringify(array.items).length;
+    return {
+      common: spec.inputs && { inputs: spec.inputs },
+      list: { items, listBytes: array.listBytes + addedBytes },
+    };
+  }
 
   /** Opens the results of an array as a ZIP archive. The size is not known in advance. */
   openArchive(caller: AuthenticatedCaller, id: string): ArrayArchive {
@@ -381,15 +420,24 @@ export class ArrayOperations {
         `${lengths.length} elements with up to ${filesPerElement} files each; the limit is ${taskLimits.arrayFilesMax}`,
       );
     }
-    // Only the files still need checking per element. Yield regularly to keep the event loop
-    // responsive.
+    await this.#checkFiles(caller, array, [...lengths.keys()], sizes);
+  }
+
+  /** Validates only the files of these elements. Yields regularly to keep the event loop responsive. */
+  async #checkFiles(
+    caller: AuthenticatedCaller,
+    array: ArrayTemplate,
+    positions: readonly number[],
+    sizes: Map<string, number>,
+  ): Promise<void> {
+    const { inputs = [], outputs = [], task_inputs = [] } = array.spec;
     const files = {
       ...array,
       isShell: false,
       spec: { command: ['true'], inputs, outputs, task_inputs },
     };
-    for (const position of lengths.keys()) {
-      if (position % validationBatchSize === 0) await new Promise(setImmediate);
+    for (const [at, position] of positions.entries()) {
+      if (at % validationBatchSize === 0) await new Promise(setImmediate);
       await this.#checkElement(caller, files, position, sizes);
     }
   }
@@ -611,6 +659,14 @@ function preparationOf(active: readonly { readonly record: TaskRecord }[]): stri
     ({ record }) => record.state === 'assigned' && record.reason !== null,
   );
   return preparing?.record.reason ?? null;
+}
+
+/** The common inputs, and those of the items at these positions. */
+function inputsOf(
+  { spec, items }: ArrayRecord,
+  positions: readonly number[],
+): readonly TreeEntry[] {
+  return [...(spec.inputs ?? []), ...positions.flatMap((at) => items?.[at]?.inputs ?? [])];
 }
 
 function maxOf(numbers: readonly number[]): number {

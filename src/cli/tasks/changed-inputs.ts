@@ -1,0 +1,72 @@
+/** Compares the uploaded inputs of earlier work with the files at the same paths in the current directory. */
+import { stat } from 'node:fs/promises';
+import type { Input } from '../../client/upload-files.ts';
+import { isRegularFile, wholeMs } from '../../domain/tasks/file-tree.ts';
+import type { TreeEntry } from '../../domain/tasks/spec.ts';
+import { localPath } from '../../lib/byte-names.ts';
+import { printable } from '../../lib/printable.ts';
+import type { Cli } from '../cli.ts';
+
+/** Maximum number of file names in a message. */
+const namesShownMax = 3;
+
+export interface Uploads {
+  readonly files: readonly TreeEntry[];
+  /** When the work was submitted, in milliseconds since 1970. */
+  readonly submittedMs: number;
+}
+
+/** Returns no files for the work of another user, who could otherwise choose which local files are read. */
+export async function uploadsOf(cli: Cli, id: string, kind: 'task' | 'array'): Promise<Uploads> {
+  if (cli.remoteCaller !== null) return { files: [], submittedMs: 0 };
+  const work = await cli.request(kind === 'task' ? 'GET /tasks/:id' : 'GET /arrays/:id', { id });
+  const submittedMs = Date.parse(work.created_at);
+  if (!work.is_owner) return { files: [], submittedMs };
+  if (!('outputs' in work))
+    return { files: (await cli.request('GET /arrays/:id/inputs', { id })).inputs, submittedMs };
+  // A task that edits a file in place has changed the local one itself.
+  const outputs = new Set(work.outputs.map(({ path }) => path));
+  const files = (work.spec?.inputs ?? []).filter(
+    (it) => isRegularFile(it) && !outputs.has(it.path),
+  );
+  return { files, submittedMs };
+}
+
+/**
+ * Returns the local files whose content differs from their upload.
+ * @param sinceMs Ignores a file that has not been touched since then. It only has the name of an input.
+ */
+export async function changedInputs(
+  files: readonly TreeEntry[],
+  sinceMs = 0,
+): Promise<readonly Input[]> {
+  const { hashFile, inspectFile } = await import('../../client/files.ts');
+  const changed: Input[] = [];
+  for (const { path, sha256, size_bytes: sizeBytes, modified_at_ms: modifiedMs } of files) {
+    if (/^\/|(^|[\\/])\.\.([\\/]|$)/.test(path)) continue;
+    const local = localPath('.', path);
+    const stats = await stat(local).catch(() => undefined);
+    if (!stats?.isFile() || stats.ctimeMs < sinceMs) continue;
+    const isSame =
+      stats.size === sizeBytes &&
+      (wholeMs(stats.mtimeMs) === modifiedMs || (await hashFile(local)).sha256 === sha256);
+    if (!isSame) changed.push({ localPath: local, file: await inspectFile(local, path) });
+  }
+  return changed;
+}
+
+/** Returns a text such as `a.json has changed since the upload`, or undefined. Never rejects. */
+export async function describeChanges({
+  files,
+  submittedMs,
+}: Uploads): Promise<string | undefined> {
+  const changed = await changedInputs(files, submittedMs).catch(() => []);
+  if (changed.length === 0) return undefined;
+  return `${namesOf(changed)} ${changed.length === 1 ? 'has' : 'have'} changed since the upload`;
+}
+
+export function namesOf(inputs: readonly Input[]): string {
+  const names = inputs.slice(0, namesShownMax).map(({ file }) => file.path);
+  const rest = inputs.length - names.length;
+  return printable(names.join(', ') + (rest > 0 ? ` and ${rest} more` : ''));
+}
