@@ -61,7 +61,7 @@ class JobArray:
         self.info = self._api.json("POST", self._path("cancel"), {})
 
     def retry(self) -> None:
-        """Runs the failed and cancelled elements again."""
+        """Runs the failed and cancelled elements again, with their files as they were uploaded."""
         self.info = self._api.json("POST", self._path("retry"), {})
 
     def _path(self, *more: str) -> str:
