@@ -9,7 +9,8 @@ WORKDIR /build
 COPY package.json package-lock.json .npmrc ./
 RUN npm ci --include=dev
 COPY . .
-RUN npm run build -- linux-$(dpkg --print-architecture | sed s/amd64/x64/) && mv dist/muster-linux-* muster
+# With machine code, the controller would need npm to build the executables of other platforms.
+RUN npm run build -- --no-aot linux-$(dpkg --print-architecture | sed s/amd64/x64/) && mv dist/muster-linux-* muster
 
 FROM debian:bookworm-slim
 RUN apt-get update \

@@ -6,15 +6,26 @@
  *     npm run build                   # executables for all platforms
  *     npm run build -- linux-x64      # the executable for one platform
  *     npm run build -- --package      # no executables; only what the npm package needs
+ *     npm run build -- --no-aot       # bytecode instead of machine code, also for this machine's platform
+ *     npm run build -- --prebuilt DIR # take the executables that another machine has built from DIR
  *
  * The executables are signed if MUSTER_SIGNING_KEY_FILE is the path of an Ed25519 private key in PEM format.
  */
 import { spawnSync } from 'node:child_process';
 import { hash } from 'node:crypto';
-import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  chmodSync,
+  copyFileSync,
+  existsSync,
+  lstatSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { buildExecutable } from '../src/cluster/install/build-executable.ts';
+import { buildExecutable, canCompileMachineCode } from '../src/cluster/install/build-executable.ts';
 import { signExecutable } from '../src/cluster/install/signed-file.ts';
 import { publicKeyOf, readSigningKey } from '../src/cluster/install/signing-keys.ts';
 import { MusterError, toMusterError } from '../src/lib/errors.ts';
@@ -23,7 +34,11 @@ import { version } from '../src/lib/version.ts';
 import { buildConsole } from './console/build-console.ts';
 
 const { values, positionals } = parseArgs({
-  options: { package: { type: 'boolean' } },
+  options: {
+    package: { type: 'boolean' },
+    'no-aot': { type: 'boolean' },
+    prebuilt: { type: 'string' },
+  },
   allowPositionals: true,
 });
 const unknown = positionals.filter((name) => !platforms.some((platform) => platform === name));
@@ -88,7 +103,10 @@ if (values.package !== true) {
 async function build(platform: Platform): Promise<void> {
   const name = executableFileName(platform);
   try {
-    await buildExecutable(platform, join(output, name), process.env);
+    const prebuilt = values.prebuilt && join(values.prebuilt, name);
+    const isMachineCode = !values['no-aot'] && canCompileMachineCode(platform);
+    if (prebuilt && existsSync(prebuilt)) copyExecutable(prebuilt, join(output, name));
+    else await buildExecutable(platform, join(output, name), process.env, isMachineCode);
     if (signingKey) await signExecutable(join(output, name), { platform, version }, signingKey);
     console.log(join('dist', name));
   } catch (error) {
@@ -97,6 +115,13 @@ async function build(platform: Platform): Promise<void> {
     if (existsSync(join(output, name))) console.error(`  dist/${name} is from an earlier build`);
     process.exitCode = 1;
   }
+}
+
+/** A symbolic link could copy the signing key into a release. */
+function copyExecutable(from: string, to: string): void {
+  if (!lstatSync(from).isFile()) throw new Error(`${from} is not a regular file`);
+  copyFileSync(from, to);
+  chmodSync(to, 0o755);
 }
 
 function report({ message, details, suggestion }: MusterError): void {

@@ -6,6 +6,7 @@
  *     npm run release -- --output DIRECTORY --base-image IMAGE
  *     npm run release -- --unsigned --artefact wheel            # no key, and no SHA256SUMS
  *     npm run release -- --include DIRECTORY --artefact deb     # also sign a prebuilt wheel and chart
+ *     npm run release -- --prebuilt DIRECTORY --no-aot          # see tools/build.ts
  *
  * MUSTER_SIGNING_KEY_FILE must be the path of an Ed25519 private key in PEM format.
  */
@@ -40,6 +41,8 @@ async function release(): Promise<void> {
       'base-image': { type: 'string' },
       unsigned: { type: 'boolean' },
       include: { type: 'string' },
+      prebuilt: { type: 'string' },
+      'no-aot': { type: 'boolean' },
     },
   });
   const targets = select('platform', platforms, values.platform);
@@ -79,6 +82,8 @@ async function release(): Promise<void> {
     await run(process.execPath, [
       join(root, 'tools', 'build.ts'),
       ...(executables.length > 0 ? executables : ['--package']),
+      ...(values.prebuilt === undefined ? [] : ['--prebuilt', resolve(values.prebuilt)]),
+      ...(values['no-aot'] ? ['--no-aot'] : []),
     ]);
   }
   for (const [name, artefact] of selected) {

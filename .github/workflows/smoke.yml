@@ -15,7 +15,7 @@ defaults:
   run:
     shell: bash
 jobs:
-  # As in a release, one Linux machine builds the executables for all platforms.
+  # One Linux machine builds the executables for all platforms. Only its own is machine code.
   build:
     runs-on: ubuntu-24.04
     timeout-minutes: 20

@@ -38,7 +38,7 @@ test('the GitHub workflows pass actionlint', { skip }, () => {
 test('the release workflow builds every artefact, and runs no unverified tool next to the key', () => {
   const workflow = readFileSync(join(root, '.github/workflows/release.yml'), 'utf8');
   const built = workflow.match(/(?<=--artefact )\w+/g);
-  assert.deepEqual(built?.toSorted(), Object.keys(artefacts).toSorted());
+  assert.deepEqual([...new Set(built)].toSorted(), Object.keys(artefacts).toSorted());
   const signing = workflow.split(/^ {2}\w+:$/m).find((job) => job.includes('secrets.')) ?? '';
   assert.match(signing, /npm_config_ignore_scripts: 'true'/);
   assert.doesNotMatch(signing, /actions\/setup|curl|micromamba|--artefact (wheel|chart)/);
