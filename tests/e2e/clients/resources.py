@@ -8,6 +8,7 @@ import tarfile
 import threading
 import time
 import unittest
+from contextlib import nullcontext
 from hashlib import sha256
 from pathlib import Path
 from types import SimpleNamespace
@@ -100,7 +101,8 @@ class Tasks(unittest.TestCase):
             archive.addfile(member)
         data = content.getvalue()
         output = {"path": "o.tar", "packed_files": 1, "size_bytes": len(data), "sha256": sha256(data).hexdigest()}
-        api = SimpleNamespace(open=lambda _: io.BytesIO(data))
+        body = SimpleNamespace(is_partial=False, read=io.BytesIO(data).read)
+        api = SimpleNamespace(open=lambda _, headers: nullcontext(body), outlast_outage=lambda step: step())
         self.assertRaisesRegex(muster.MusterError, "damaged", _files.read, api, {"id": "t", "outputs": [output]}, "bomb")
 
     def test_bad_input_is_reported(self):
