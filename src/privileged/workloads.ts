@@ -106,7 +106,12 @@ export function createWorkloads(settings: WorkloadSettings, checks?: RootChecks)
     optDirectories: listOf(config, 'worker.opt_directories'),
     allowsUserNamespaces: textOf(config, 'worker.user_namespaces') === 'on',
   });
-  const containers = { ...common, directory: join(home, 'containers'), env: process.env };
+  const containers = {
+    ...common,
+    directory: join(home, 'containers'),
+    env: process.env,
+    copier: () => exec.outputs,
+  };
   const container = isAtLeast(levelMax, 'container') ? new ContainerDriver(containers) : undefined;
   const routed = container ? routedDriver(exec, container) : exec;
   const gpus = gpuStep(routed, attemptsDirectory, clock);

@@ -13,15 +13,19 @@ import { after, before, describe, type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
 import { FileAttemptDirectories } from '../../src/core/task-files/attempt-directories.ts';
 import { collectFiles } from '../../src/core/task-files/confined/collect-files.ts';
+import { driverDirectoryName } from '../../src/execution/exec-driver/host/host.ts';
 import { defaultProcessLimit } from '../../src/execution/exec-driver/host/process-limit.ts';
+import { OutputPipes } from '../../src/execution/exec-driver/output/output-pipes.ts';
 import { ImageStore } from '../../src/execution/images/image-store.ts';
 import { imageCacheFor } from '../../src/execution/images/testing/image-cache.ts';
 import { adminOf } from '../../src/execution/mounts/share-identity.ts';
 import { LoopbackPorts } from '../../src/execution/network/loopback-ports.ts';
 import { AttemptNetworks } from '../../src/execution/network/network-namespaces.ts';
-import type { DriverCapabilities, Launch } from '../../src/execution/ports.ts';
+import type { DriverCapabilities, DriverEvents, Launch } from '../../src/execution/ports.ts';
 import { ContainerDriver } from '../../src/execution/runtimes/engine/container-driver.ts';
+import { readRecord } from '../../src/execution/runtimes/engine/container-record.ts';
 import { VolumeDirectories } from '../../src/execution/volumes/volumes.ts';
+import type { Clock } from '../../src/lib/ports/clock.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { createSystemRandom } from '../../src/lib/system/random.ts';
 import { makeImage, needsBusybox, type TestImage } from '../support/images.ts';
@@ -50,17 +54,45 @@ const log = { debug: silent, info: silent, warn: console.warn, error: console.er
 const missing = engineSkipReason();
 let engine: TestEngine;
 
-const subjectWith = (env: () => NodeJS.ProcessEnv, clock = createSystemClock()) => ({
-  name: 'container',
-  create: (attemptsDirectory: string) =>
-    new ContainerDriver({
-      networks: new AttemptNetworks(attemptsDirectory),
-      directory: join(attemptsDirectory, 'containers'),
-      env: env(),
-      volumes: new VolumeDirectories(attemptsDirectory),
+/** The driver with an output copier, which it shares with the exec driver on a node. */
+class DriverWithCopier extends ContainerDriver {
+  readonly #outputs: OutputPipes;
+  readonly #root: string;
+
+  constructor(root: string, env: NodeJS.ProcessEnv, clock: Clock) {
+    const outputs = new OutputPipes(
+      { attemptsDirectory: root, uids: undefined },
       clock,
       log,
-    }),
+      silent,
+    );
+    super({
+      networks: new AttemptNetworks(root),
+      directory: join(root, 'containers'),
+      volumes: new VolumeDirectories(root),
+      copier: () => outputs,
+      env,
+      clock,
+      log,
+    });
+    this.#outputs = outputs;
+    this.#root = root;
+  }
+
+  override async start(events: DriverEvents): Promise<DriverCapabilities> {
+    await mkdir(join(this.#root, driverDirectoryName), { recursive: true });
+    await this.#outputs.start();
+    return await super.start(events);
+  }
+
+  override async stop(): Promise<void> {
+    await Promise.all([super.stop(), this.#outputs.stop()]);
+  }
+}
+
+const subjectWith = (env: () => NodeJS.ProcessEnv, clock = createSystemClock()) => ({
+  name: 'container',
+  create: (root: string) => new DriverWithCopier(root, env(), clock),
   runnerPid: () => Promise.reject(new Error('not needed')),
   daemonCommand: ['false'] as const,
 });
@@ -587,6 +619,52 @@ describe('a container image', { skip: missing ?? false }, () => {
     assert.equal(await adopted.stdout(), '1\n2\n');
   });
 
+  test('has no client as a service, and keeps its output and status across restarts', async (t) => {
+    const { world, at: base } = (await start(t, defaultImage, makeWorld)) ?? {};
+    if (!world) return;
+    const wait = (name: string) => `until [ -e ${name} ]; do sleep 0.1; done`;
+    const script = `echo 1; ${wait('a')}; seq 2 30000; echo end >&2; exec >&- 2>&-; ${wait('b')}; exit 5`;
+    const { key, directory, started } = await world.launch(['sh', '-c', script], {
+      ...base,
+      isService: true,
+    });
+    await started;
+    assert.equal((await readRecord(directory))?.client.pid, 0);
+    const second = await restart(t, world);
+    await second.driver.adopt(key, directory);
+    await writeFile(join(directory, 'work', 'a'), '');
+    await until(
+      'the last line arrives',
+      async () => (await second.attempt(key, directory).stderr()) !== '',
+    );
+    await second.driver.stop();
+    await writeFile(join(directory, 'work', 'b'), '');
+    await until('the container has exited', async () => !(await docker('ps')).includes(key.taskId));
+    const third = await restart(t, second);
+    await third.driver.adopt(key, directory);
+    const adopted = third.attempt(key, directory);
+    const exit = await adopted.exited;
+    assert.deepEqual(
+      [exit.exitCode, exit.interrupted, await adopted.stderr()],
+      [5, false, 'end\n'],
+    );
+    const lines = Array.from({ length: 30_000 }, (_, at) => `${at + 1}\n`);
+    assert.ok((await adopted.stdout()) === lines.join(''), 'a line was lost or repeated');
+  });
+
+  test('reports why a service cannot start, and the output of one that exits at once', async (t) => {
+    const { world, at: base } = (await start(t)) ?? {};
+    if (!world) return;
+    const service = { ...base, isService: true };
+    const short = await world.launch(['sh', '-c', 'echo bye; exit 3'], service);
+    const { exitCode, interrupted } = await short.exited;
+    assert.deepEqual([exitCode, interrupted, await short.stdout()], [3, false, 'bye\n']);
+    const failed = await (
+      await world.launch(['true'], { ...service, container: { user: 'absent' } })
+    ).exited;
+    assert.match(failed.reason ?? '', /absent/);
+  });
+
   test('is killed if its record cannot be written', async (t) => {
     const { world, at: base } = (await start(t)) ?? {};
     if (!world) return;
@@ -661,11 +739,17 @@ describe('a container image', { skip: missing ?? false }, () => {
     const { world, at: base } = (await start(t)) ?? {};
     if (!world) return;
     const gracefulScript = 'trap "echo saved; exit 0" TERM; echo up; while :; do sleep 0.1; done';
-    const attempt = await world.launch(['sh', '-c', gracefulScript], base);
-    await until('the command has started', async () => (await attempt.stdout()) === 'up\n');
+    const attempts = [
+      await world.launch(['sh', '-c', gracefulScript], base),
+      await world.launch(['sh', '-c', gracefulScript], { ...base, isService: true }),
+    ];
+    for (const attempt of attempts)
+      await until('the command has started', async () => (await attempt.stdout()) === 'up\n');
     await engine.restart('end');
-    const exit = await attempt.exited;
-    assert.deepEqual([exit.interrupted, exit.reason], [true, 'the container was lost']);
+    for (const { exited } of attempts) {
+      const exit = await exited;
+      assert.deepEqual([exit.interrupted, exit.reason], [true, 'the container was lost']);
+    }
     assert.equal((await docker('ps', '--all', '--quiet')).trim(), '');
   });
 

@@ -234,6 +234,11 @@ export class ExecDriver implements Driver, RuntimeImages {
     };
   }
 
+  /** The output copier, which the container driver shares. Undefined unless this driver has started. */
+  get outputs(): OutputPipes | undefined {
+    return this.#partsOrNull?.outputs;
+  }
+
   #createParts(host: ExecHost, events: DriverEvents): Parts {
     const clock = this.#clock;
     const log = this.#log;

@@ -1,7 +1,7 @@
 /**
  * The output copier, a confined process that `output-pipes.ts` starts. One process copies the output of all
- * attempts from pipes to files, which it receives as descriptors. It outlives the daemon as long as any
- * attempt is running.
+ * attempts from pipes and from Docker's attach streams to files, which it receives as descriptors. It
+ * outlives the daemon as long as any attempt is running.
  */
 
 import { closeSync, readSync, unlinkSync, writeFileSync } from 'node:fs';
@@ -9,13 +9,16 @@ import { clearInterval, setInterval } from 'node:timers';
 import { outputLosses } from '../../../domain/tasks/output-loss.ts';
 import { confine, confinement } from '../../../lib/system/confine.ts';
 import { receiveMessage } from '../../../lib/system/descriptor-passing.ts';
+import { AttachFrames } from './attach-frames.ts';
 import { LogWriter } from './log-writer.ts';
 import {
   type CopyRequest,
   copyDescriptors,
   droppingMarker,
   type FromCopier,
+  type StreamRequest,
   standbyDescriptors,
+  streamDescriptors,
   type ToCopier,
   tagOf,
 } from './output-protocol.ts';
@@ -69,6 +72,7 @@ process.on('SIGTERM', () => {});
 // Messages come only from the driver that started this process.
 process.on('message', (message: ToCopier) => {
   if (message.kind === 'copy') void serve(message);
+  else if (message.kind === 'stream') void serveStream(message);
   else if (message.kind === 'resume') jobs.get(message.id)?.resume();
   else finish(message.id);
 });
@@ -119,7 +123,13 @@ async function serve({ id, lossMarker, isStandby, isService }: CopyRequest): Pro
   jobs.set(id, job);
   sendToDriver({ kind: 'ready', id });
   if (isStandby) await resumed;
-  const showLoss = isService ? () => markDropping(lossMarker, job.streams) : undefined;
+  const showLoss = isService
+    ? () =>
+        markDropping(
+          lossMarker,
+          job.streams.map(({ log }) => log),
+        )
+    : undefined;
   job.streams = [startReading(outPipe, stdout, showLoss), startReading(errPipe, stderr, showLoss)];
   // A copier that was killed may have left a marker.
   showLoss?.();
@@ -132,6 +142,36 @@ async function serve({ id, lossMarker, isStandby, isService }: CopyRequest): Pro
   clearInterval(job.endPollTimer);
   for (const fd of [runner, ...writers]) closeSync(fd);
   sendToDriver({ kind: 'finished', id, isPipeStillOpen: job.isPipeStillOpen });
+}
+
+/** Never rejects. If the stream ends while its container is running, the driver attaches again. */
+async function serveStream({ id, lossMarker }: StreamRequest): Promise<void> {
+  const fds = takeDescriptors(id);
+  if (fds.length < streamDescriptors.length) {
+    for (const fd of fds) closeSync(fd);
+    return sendToDriver({ kind: 'failed', id });
+  }
+  const [socket = -1, outFile = -1, errFile = -1] = fds;
+  const showLoss = (): void => markDropping(lossMarker, [stdout, stderr]);
+  const stdout = new LogWriter(outFile, showLoss);
+  const stderr = new LogWriter(errFile, showLoss);
+  // A copier that was killed may have left a marker.
+  showLoss();
+  sendToDriver({ kind: 'ready', id });
+  const frames = new AttachFrames();
+  try {
+    for await (const chunk of Bun.file(socket).stream()) {
+      const output = frames.split(chunk);
+      await stdout.append(output.stdout);
+      await stderr.append(output.stderr);
+    }
+  } catch {
+    // Docker has reset the connection.
+  }
+  for (const log of [stdout, stderr]) log.end();
+  markDropping(lossMarker, []);
+  for (const fd of fds) closeSync(fd);
+  sendToDriver({ kind: 'finished', id, isPipeStillOpen: false });
 }
 
 /**
@@ -168,8 +208,8 @@ async function copy(stream: CopiedStream, lossMarker: string): Promise<void> {
   }
 }
 
-function markDropping(lossMarker: string, streams: readonly CopiedStream[]): void {
-  const losses = streams.map(({ log }) => log.loss);
+function markDropping(lossMarker: string, logs: readonly LogWriter[]): void {
+  const losses = logs.map(({ loss }) => loss);
   for (const cause of outputLosses)
     setMarker(droppingMarker(lossMarker, cause), losses.includes(cause));
 }

@@ -86,8 +86,12 @@ interface Copier {
   readonly directory: string;
   /** The captures that it has been sent, by request id, each with the function that ends its flight. */
   readonly requests: Map<number, { readonly capture: Capture; readonly arrived: () => void }>;
+  /** The attach streams that it is copying, by request id. */
+  readonly streams: Map<number, (event: FromCopier['kind']) => void>;
   hasServed: boolean;
 }
+
+type OutputHost = Pick<ExecHost, 'attemptsDirectory' | 'uids'>;
 
 /**
  * Pipes for the output of attempts. Redirecting straight to a file would need no helper, but a
@@ -99,7 +103,7 @@ interface Copier {
  * skips to `finished` when all writers close the pipes or the copier fails.
  */
 export class OutputPipes {
-  readonly #host: ExecHost;
+  readonly #host: OutputHost;
   readonly #clock: Clock;
   readonly #log: Log;
   readonly #onLost: (directory: string) => void;
@@ -113,7 +117,7 @@ export class OutputPipes {
   #isStopped = false;
 
   /** @param onLost Called with the directory of an attempt whose pipes will never be read again. */
-  constructor(host: ExecHost, clock: Clock, log: Log, onLost: (directory: string) => void) {
+  constructor(host: OutputHost, clock: Clock, log: Log, onLost: (directory: string) => void) {
     this.#onLost = onLost;
     this.#host = host;
     this.#clock = clock;
@@ -158,6 +162,30 @@ export class OutputPipes {
     );
     void this.#request(capture);
     return { name, ready: capture.ready.promise };
+  }
+
+  /**
+   * Has the copier read a service's attach stream. The caller closes its own descriptors afterwards.
+   * @param name Identifies the stream for `lossOf`.
+   * @param fds See `streamDescriptors`.
+   * @param onEnded Called when the stream or the copier has ended.
+   * @throws UNAVAILABLE if the copier has not taken the stream
+   */
+  async copyStream(name: string, fds: readonly number[], onEnded: () => void): Promise<void> {
+    using _ = await this.#inFlight.take();
+    if (this.#isStopped) throw new MusterError('UNAVAILABLE', 'the exec driver is stopping');
+    const { socket, streams } = (this.#copier ??= this.#startCopier());
+    const id = ++this.#lastRequestId;
+    const ready = Promise.withResolvers<void>();
+    streams.set(id, (event) => {
+      if (event === 'ready') return ready.resolve();
+      streams.delete(id);
+      ready.reject(new MusterError('UNAVAILABLE', 'the output copier has not taken the stream'));
+      onEnded();
+    });
+    for (const fd of fds) sendMessage(socket, { byte: tagOf(id), fd });
+    this.#send({ kind: 'stream', id, lossMarker: name });
+    await ready.promise;
   }
 
   /** Starts the copying of a standby capture, whose logs have moved to `directory`. */
@@ -274,11 +302,11 @@ export class OutputPipes {
     const copier = this.#copier;
     this.#copier = undefined;
     if (!copier?.child.connected) return;
-    const { child, socket, directory } = copier;
+    const { child, socket, directory, streams } = copier;
     const gone = new Promise<void>((resolve) => child.once('exit', () => resolve()));
     child.disconnect();
     closeSync(socket);
-    if (this.#captures.values().some(({ isStandby }) => !isStandby)) return;
+    if (streams.size > 0 || this.#captures.values().some(({ isStandby }) => !isStandby)) return;
     await Promise.race([gone, pause(this.#clock, closeMsMax)]);
     using root = Directory.find(this.#host.attemptsDirectory);
     // The next daemon removes what remains.
@@ -313,9 +341,17 @@ export class OutputPipes {
     const { pid = 0 } = child;
     const startTicks = readProcessStat(pid)?.startTicks ?? 0;
     const directory = join(driverDirectoryName, `pipes-${pid}-${startTicks}`);
-    const copier: Copier = { child, socket, directory, requests: new Map(), hasServed: false };
+    const copier: Copier = {
+      child,
+      socket,
+      directory,
+      requests: new Map(),
+      streams: new Map(),
+      hasServed: false,
+    };
     const gone = () => {
       if (this.#copier === copier) this.#replace(copier);
+      for (const report of copier.streams.values()) report('failed');
     };
     child.on('exit', gone).on('error', gone);
     // The copier has no privileges, but its messages can only name a request that it has been sent.
@@ -351,6 +387,7 @@ export class OutputPipes {
   }
 
   #onMessage(copier: Copier, message: FromCopier | null): void {
+    if (message) copier.streams.get(message.id)?.(message.kind);
     const request = message && copier.requests.get(message.id);
     if (!request) return;
     const { capture } = request;

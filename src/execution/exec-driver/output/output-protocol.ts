@@ -32,8 +32,21 @@ export function tagOf(id: number): number {
   return id % 256;
 }
 
+/**
+ * Requests that Docker's attach stream of a service is copied to its logs, until the stream ends. The
+ * descriptors in `streamDescriptors` precede the request.
+ */
+export interface StreamRequest extends Pick<CopyRequest, 'id' | 'lossMarker'> {
+  readonly kind: 'stream';
+}
+
+export const streamDescriptors = ['socket', 'stdout', 'stderr'] as const;
+
 /** `finish` means that the attempt has ended, so the copier should not wait for any writer that remains. */
-export type ToCopier = CopyRequest | { readonly kind: 'resume' | 'finish'; readonly id: number };
+export type ToCopier =
+  | CopyRequest
+  | StreamRequest
+  | { readonly kind: 'resume' | 'finish'; readonly id: number };
 
 /** After `finished`, all output is in the files, unless the copier has created the loss marker. */
 export type FromCopier =

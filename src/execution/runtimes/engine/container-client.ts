@@ -1,10 +1,21 @@
-/** Runs the detached `docker` or `podman` client process that copies a container's output. */
+/**
+ * Attaches to the output of a container. The output copier reads a service's output from Docker's socket.
+ * Every other container has a detached `docker` or `podman` client process, which costs 11 MB.
+ */
 
 import type { ChildProcess } from 'node:child_process';
 import { closeSync, constants } from 'node:fs';
+import { MusterError } from '../../../lib/errors.ts';
 import { Directory } from '../../../lib/linux/directory.ts';
-import { type ProcessIdentity, readProcessStat } from '../../../lib/system/process-table.ts';
+import { tryLock } from '../../../lib/linux/file-lock.ts';
+import type { Clock } from '../../../lib/ports/clock.ts';
+import {
+  isAlive,
+  type ProcessIdentity,
+  readProcessStat,
+} from '../../../lib/system/process-table.ts';
 import { logBytes, openLog } from '../../exec-driver/output/oldest-output.ts';
+import type { OutputPipes } from '../../exec-driver/output/output-pipes.ts';
 import type { Engine } from './engine.ts';
 
 const statusFile = 'client-status';
@@ -35,6 +46,48 @@ export function startClient(
   const { pid = 0, stdin } = child;
   stdin?.on('error', () => undefined);
   return { identity: { pid, startTicks: readProcessStat(pid)?.startTicks ?? 0, bootId }, child };
+}
+
+export type StreamCopier = Pick<OutputPipes, 'copyStream' | 'lossOf'>;
+
+/** What a record has in place of the client, if the copier reads the container's output. */
+export function noClient(bootId: string): ProcessIdentity {
+  return { pid: 0, startTicks: 0, bootId };
+}
+
+/** Whether the identity is that of a process, unlike the result of `noClient`. */
+export function isClient({ pid }: ProcessIdentity): boolean {
+  return pid !== 0;
+}
+
+/**
+ * Passes the container's attach stream to the copier. The copier also inherits a lock on the log, which
+ * shows any later daemon that it is still writing.
+ *
+ * @param onEnded Called when the stream has ended, unless this process has exited.
+ */
+export async function attachCopier(
+  { engine, copier, clock }: { engine: Engine; copier: StreamCopier; clock: Clock },
+  { directory, name }: { directory: string; name: string },
+  onEnded: () => void,
+): Promise<void> {
+  using attempt = Directory.open(directory);
+  using opened = new DisposableStack();
+  const hold = (fd: number) => opened.adopt(fd, closeSync);
+  const [stdout, stderr] = [hold(openLog(attempt, 'stdout')), hold(openLog(attempt, 'stderr'))];
+  if (!tryLock(stdout)) throw new MusterError('UNAVAILABLE', 'the log cannot be locked');
+  await copier.copyStream(name, [hold(await engine.attach(name, clock)), stdout, stderr], onEnded);
+}
+
+/** Whether the client or the copier may still write to the attempt's logs. */
+export function isAttached(directory: string, client: ProcessIdentity, bootId: string): boolean {
+  if (isClient(client)) return isAlive(client, bootId);
+  using attempt = Directory.find(directory);
+  if (!attempt?.stat('stdout')) return false;
+  using opened = new DisposableStack();
+  return !tryLock(
+    opened.adopt(attempt.openDescriptor('stdout', 'file', constants.O_WRONLY), closeSync),
+  );
 }
 
 /** Completes the last line of both logs, and appends a `gapLine` to stderr. */

@@ -7,14 +7,13 @@ import type { ExecSettings } from '../../../domain/tasks/exec-settings.ts';
 import type { Usage } from '../../../domain/tasks/outcome.ts';
 import { gapLine, type OutputLoss, outputLossOf } from '../../../domain/tasks/output-loss.ts';
 import { toolboxLoader } from '../../../domain/tasks/toolbox.ts';
-import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
+import { errorText, MusterError, succeeds, toMusterError } from '../../../lib/errors.ts';
 import { freezerOf } from '../../../lib/linux/cgroup-freezer.ts';
 import { type UsageReader, usageReaderOf } from '../../../lib/linux/cgroups.ts';
 import { Directory } from '../../../lib/linux/directory.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { pause } from '../../../lib/system/clock.ts';
 import {
-  isAlive,
   type ProcessIdentity,
   readBootId,
   readProcessStat,
@@ -50,7 +49,16 @@ import type { EntryMode, TerminalCommand } from '../../pty/ports.ts';
 import { reopenableTextScript, runCommand } from '../../pty/run-command.ts';
 import { withWrites } from '../../volumes/flush-mounts.ts';
 import type { VolumeDirectories } from '../../volumes/volumes.ts';
-import { markGap, readClientStatus, startClient } from './container-client.ts';
+import {
+  attachCopier,
+  isAttached,
+  isClient,
+  markGap,
+  noClient,
+  readClientStatus,
+  type StreamCopier,
+  startClient,
+} from './container-client.ts';
 import {
   type ContainerRecord,
   persistentOptionsOf,
@@ -75,6 +83,8 @@ const servicePollMs = 1000;
 /** The engine rejects a pause while it restarts, or while a volume snapshot has frozen the container. */
 const pauseRetryMs = 20_000;
 const firstStartPollMs = 200;
+/** How long the copier may take for the last output of a container that is not running. */
+const flushMsMax = 5000;
 const execPollMs = 50;
 const execPollsMax = 200;
 const firstLeaseMs = 30_000;
@@ -88,6 +98,8 @@ interface ContainerDriverOptions extends EngineHostDeps {
   readonly volumes: VolumeDirectories;
   /** Forwards ports into containers and exposes linked services in their networks. */
   readonly networks: AttemptNetworks;
+  /** Without the output copier, services have a client too. */
+  copier(): StreamCopier | undefined;
 }
 
 interface Attempt {
@@ -101,6 +113,8 @@ interface Attempt {
   pid: number;
   /** Absent until `pid` is known. */
   readUsage?: UsageReader;
+  /** Why the engine has rejected the start of a container without a client. */
+  startError?: string;
   /** Ends the wait for the next poll. */
   wake?: () => void;
   /** The most recent measurement. */
@@ -118,8 +132,8 @@ interface Attempt {
 }
 
 /**
- * Runs images with the host's Docker or Podman. The engine owns the container, and an engine client
- * copies its output into the attempt directory. Both keep running while the daemon is down.
+ * Runs images with the host's Docker or Podman. The engine owns the container, and an engine client or
+ * the output copier copies its output into the attempt directory. All keep running while the daemon is down.
  */
 export class ContainerDriver implements Driver, RuntimeImages {
   readonly name = 'container';
@@ -217,12 +231,15 @@ export class ContainerDriver implements Driver, RuntimeImages {
     const { name } = created;
     const place = { directory, name, bootId: this.#bootId };
     const attach = ['start', '--attach', ...(stdin ? ['--interactive'] : [])];
-    const client = startClient(engine, place, attach, stdin);
+    // The stream of a container with a terminal has no frames.
+    const mayUseCopier = launch.isService && !stdin && !launch.container?.tty;
+    const hasCopier = mayUseCopier && (await this.#attachCopier(engine, place));
+    const client = hasCopier ? undefined : startClient(engine, place, attach, stdin);
     const attempt: Attempt = {
       key,
       directory,
       record: {
-        client: client.identity,
+        client: client?.identity ?? noClient(this.#bootId),
         startedAt: this.#options.clock.wallNow(),
         outputBytes,
         ...persistentOptionsOf(launch),
@@ -233,10 +250,10 @@ export class ContainerDriver implements Driver, RuntimeImages {
       pid: 0,
       usage: {},
       leaseRenewal: Promise.resolve(),
-      stdin: client.child.stdin,
+      stdin: client?.child.stdin ?? null,
       launched: Promise.withResolvers<void>(),
     };
-    client.child.once('exit', () => attempt.wake?.());
+    client?.child.once('exit', () => attempt.wake?.());
     try {
       await writeRecord(attempt);
       if (launch.leased) {
@@ -248,7 +265,23 @@ export class ContainerDriver implements Driver, RuntimeImages {
       attempt.interruptReason = `the node could not record it: ${toMusterError(error).message}`;
     }
     this.#attempts.set(basename(directory), attempt);
-    void this.#watch(attempt, 0);
+    const started = hasCopier ? engine.start(name) : Promise.resolve();
+    // Neither step rejects.
+    void started
+      .catch((error: unknown) => (attempt.startError = toMusterError(error).details ?? ''))
+      .then(() => this.#watch(attempt, 0));
+  }
+
+  /** Resolves with false if the container needs a client instead. */
+  async #attachCopier(
+    engine: Engine,
+    place: { directory: string; name: string },
+  ): Promise<boolean> {
+    const { clock } = this.#options;
+    const copier = this.#options.copier();
+    if (copier === undefined || !(await engine.hasSocket())) return false;
+    const wake = () => this.#attempts.get(basename(place.directory))?.wake?.();
+    return await succeeds(attachCopier({ engine, copier, clock }, place, wake));
   }
 
   /**
@@ -293,13 +326,13 @@ export class ContainerDriver implements Driver, RuntimeImages {
     const { clock, log } = this.#options;
     const { key } = attempt;
     const logs = new LogWatch(attempt.directory);
-    const isCopying = () => isAlive(attempt.record.client, this.#bootId);
+    const isCopying = () => isAttached(attempt.directory, attempt.record.client, this.#bootId);
     try {
       let state = await this.#inspectWithRetry(attempt);
       // Back off, because frequent polling would delay the start on a busy machine.
       for (
         let delayMs = firstStartPollMs;
-        state?.Status === 'created' && isCopying();
+        state?.Status === 'created' && isClient(attempt.record.client) && isCopying();
         delayMs *= 1.5
       ) {
         await pause(clock, delayMs);
@@ -317,7 +350,10 @@ export class ContainerDriver implements Driver, RuntimeImages {
       });
       if (attempt.interruptReason !== undefined) await this.signal(key, 'SIGKILL');
       do {
-        while (isCopying()) {
+        // The stream of a container that has not started stays open, unlike a client.
+        const mayEnd = isClient(attempt.record.client) || isLive(state);
+        const endMs = mayEnd ? Number.POSITIVE_INFINITY : clock.now() + flushMsMax;
+        while (isCopying() && clock.now() < endMs) {
           await this.#nextPoll(attempt);
           if (this.#isReleased(attempt)) return;
           if (await logs.poll(attempt.record))
@@ -342,7 +378,7 @@ export class ContainerDriver implements Driver, RuntimeImages {
     }
   }
 
-  /** Resolves early if the client that this process has launched exits. */
+  /** Resolves early if the client or the stream that this process has started ends. */
   #nextPoll(attempt: Attempt): Promise<void> {
     const intervalMs = attempt.record.isService ? servicePollMs : pollMs;
     const poll =
@@ -374,12 +410,12 @@ export class ContainerDriver implements Driver, RuntimeImages {
   }
 
   /**
-   * Starts a new client if the container outlived the previous one, which exits when the engine restarts or
-   * a log cannot be written. Output written in between is lost. Returns whether monitoring should continue.
+   * Attaches again if the container outlived its stream, which ends when the engine restarts or a client
+   * cannot write a log. Output written in between is lost. Returns whether monitoring should continue.
    */
   async #reattach(attempt: Attempt, state: ContainerState | null): Promise<boolean> {
     const { record } = attempt;
-    if (state?.Status !== 'running' && state?.Status !== 'paused') return false;
+    if (!isLive(state)) return false;
     if (record.stdin) attempt.interruptReason ??= stdinDisconnected;
     // The output of a batch task is its result, and must not have a gap.
     if (!record.isService)
@@ -387,7 +423,7 @@ export class ContainerDriver implements Driver, RuntimeImages {
         'output was lost, because the engine restarted or the disk was full';
     if (attempt.isKilled || attempt.interruptReason !== undefined) return false;
     // Docker and Podman cannot attach to a paused container.
-    if (state.Status === 'running') await this.#attachIfWritable(attempt);
+    if (state?.Status === 'running') await this.#attachIfWritable(attempt);
     await pause(this.#options.clock, pollMs);
     return !this.#isReleased(attempt);
   }
@@ -402,9 +438,12 @@ export class ContainerDriver implements Driver, RuntimeImages {
       await markGap(directory, gapLine(attempt.outputLoss ?? 'detached'));
       const place = { directory, name: record.name, bootId: this.#bootId };
       const attach = ['attach', '--no-stdin', '--sig-proxy=false'];
-      client = startClient(engine, place, attach, false).identity;
-      await writeRecord({ directory, record: { ...record, client } });
-      attempt.record = { ...record, client };
+      // The record stays valid, so nothing can fail after the copier has the stream.
+      if (isClient(record.client) || !(await this.#attachCopier(engine, place))) {
+        client = startClient(engine, place, attach, false).identity;
+        await writeRecord({ directory, record: { ...record, client } });
+        attempt.record = { ...record, client };
+      }
       attempt.outputLoss = undefined;
     } catch (error) {
       // The next daemon would not know this client, and would start a second one.
@@ -483,7 +522,7 @@ export class ContainerDriver implements Driver, RuntimeImages {
       },
       ...(killReason !== undefined && { killReason }),
       ...(interruptReason !== undefined && { interruptReason }),
-      ...(neverRan && { startError: state?.Error ?? '' }),
+      ...(neverRan && { startError: state?.Error || (attempt.startError ?? '') }),
       isOutputLost: false,
       oomKills: state?.OOMKilled ? 1 : 0,
       forksRefused: 0,
@@ -497,7 +536,7 @@ export class ContainerDriver implements Driver, RuntimeImages {
     { directory, record }: Attempt,
     { ExitCode }: ContainerState,
   ): Promise<boolean> {
-    if ((await readClientStatus(directory)) !== ExitCode) return false;
+    if (isClient(record.client) && (await readClientStatus(directory)) !== ExitCode) return false;
     const seen = this.#host.engine?.hasRecordedExit(record.name, this.#options.clock.wallNow());
     return (await seen?.catch(() => false)) ?? false;
   }
@@ -604,7 +643,8 @@ export class ContainerDriver implements Driver, RuntimeImages {
 
   load(key: AttemptKey): Promise<DriverLoad> {
     const attempt = this.#find(key);
-    const outputLoss = attempt?.outputLoss;
+    const outputLoss =
+      attempt && (attempt.outputLoss ?? this.#options.copier()?.lossOf(attempt.record.name));
     const { volumes, clock } = this.#options;
     const mountProblems = volumes.mounted.problemsOf(`${key.taskId}.${key.attempt}`, clock.now());
     const { cpuMs, memoryBytes } = attempt ? measure(attempt) : {};
@@ -789,6 +829,10 @@ function noEngine(): never {
 function withArchitectureHint(exit: DriverExit, { madeFor }: ContainerRecord): DriverExit {
   if (madeFor === undefined || exit.exitCode === 0 || exit.reason !== undefined) return exit;
   return { ...exit, reason: `image is for ${madeFor}, but this node is ${process.arch}` };
+}
+
+function isLive(state: ContainerState | null): boolean {
+  return state?.Status === 'running' || state?.Status === 'paused';
 }
 
 /**

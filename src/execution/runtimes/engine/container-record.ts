@@ -26,7 +26,7 @@ export interface ContainerRecord
     | 'imageCheck'
   > {
   readonly name: string;
-  /** The client process that copies the output. It outlives the daemon. */
+  /** The client process that copies the output and outlives the daemon, or else `noClient`. */
   readonly client: ProcessIdentity;
   readonly startedAt: number;
   readonly links?: Readonly<Record<string, number>>;
