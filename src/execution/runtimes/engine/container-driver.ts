@@ -745,7 +745,11 @@ export class ContainerDriver implements Driver, RuntimeImages {
     if (!isAtLeast(launch.isolationLevel, 'container') || engine?.program !== 'docker')
       return undefined;
     const name = `${nameOf(launch.directory)}-network`;
-    const place = { name, node: this.#options.directory };
+    const place = {
+      name,
+      node: this.#options.directory,
+      shimOptions: this.#host.shimOptions(launch),
+    };
     try {
       return { name, ...(await startNetworkContainer(engine, place, launch, address)) };
     } catch (error) {

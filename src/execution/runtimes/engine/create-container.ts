@@ -131,6 +131,7 @@ export class ContainerCreator {
         const place = {
           name,
           cpusWithoutQuota,
+          shimOptions: this.#host.shimOptions(launch),
           engine: engine.program,
           networkName:
             launch.network === 'outbound' && !launch.joinedNetwork

@@ -1,10 +1,12 @@
 /** Detects the host's container engine and tracks its availability. */
 
+import { hash } from 'node:crypto';
 import { backoffMs } from '../../../lib/backoff.ts';
 import { MusterError, succeeds } from '../../../lib/errors.ts';
 import { Directory } from '../../../lib/linux/directory.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
+import type { Launch } from '../../ports.ts';
 import { directoryLabel } from './create-arguments.ts';
 import { describeKernel, Engine, type EngineKernel, findEngine, findNetwork } from './engine.ts';
 import { EngineImages } from './engine-images.ts';
@@ -54,6 +56,14 @@ export class EngineHost {
   /** Null until an engine has been found. It stays set while the engine is unavailable. */
   get engine(): Engine | null {
     return this.#engine;
+  }
+
+  /** The options with which the containers of a project share one of containerd's shims. Each costs 4 MB. */
+  shimOptions({ project }: Pick<Launch, 'project'>): readonly string[] {
+    if (!this.kernel.hasAnnotations || project === undefined) return [];
+    // The directory tells the nodes on one machine apart.
+    const group = hash('sha256', `${this.#deps.directory}/${project.project}`);
+    return [`--annotation=io.containerd.runc.v2.group=${group}`];
   }
 
   get images(): EngineImages | null {

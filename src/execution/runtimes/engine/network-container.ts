@@ -46,7 +46,11 @@ export function bridgesOf(node: string, { project, networks, engine }: ProjectNe
  */
 export async function startNetworkContainer(
   engine: Engine,
-  { name, node }: { readonly name: string; readonly node: string },
+  {
+    name,
+    node,
+    shimOptions,
+  }: { readonly name: string; readonly node: string; readonly shimOptions: readonly string[] },
   launch: Launch,
   address: string,
 ): Promise<{ readonly pid: number; readonly address: string }> {
@@ -68,6 +72,7 @@ export async function startNetworkContainer(
   );
   await engine.request([
     ...['run', '--detach', '--name', name, '--user', `${readerId}:${readerId}`],
+    ...shimOptions,
     ...['--network', bridges[0] ?? 'none', ...names.map((it) => `--network-alias=${it}`)],
     ...hostProgramOptions(launch),
     // Docker gives this container's host name, hosts file and resolv.conf to those that join it.
