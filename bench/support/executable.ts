@@ -7,7 +7,7 @@ import { subprocessArguments } from '../../src/lib/subprocess.ts';
 /** An executable to measure instead of these sources, such as the build of an earlier commit. */
 export const givenExecutable = process.env['MUSTER_BENCH_PROGRAM'];
 
-/** Returns the path of a new executable in `directory`. */
+/** Returns the path of a new executable in `directory`. It is machine code, as in a release. */
 export function buildMuster(directory: string): string {
   const path = join(directory, 'muster');
   if (givenExecutable !== undefined) {
@@ -19,7 +19,7 @@ export function buildMuster(directory: string): string {
   const steps = [
     ['tools/console.ts'],
     ['tools/site.ts', '--if-changed'],
-    [...program, `linux-${process.arch}`, path],
+    [...program, `linux-${process.arch}`, path, '--aot'],
   ];
   for (const args of steps)
     execFileSync(process.execPath, args, { cwd: join(import.meta.dirname, '../..') });
