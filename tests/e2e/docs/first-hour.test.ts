@@ -89,7 +89,9 @@ describe('the first hour', () => {
     const last = blocks.findIndex(({ code }) => code.includes('mem read'));
     assert.ok(first > 0 && last > first);
     const path = { language: 'sh', code: `${/`(export PATH=.*)`/.exec(readme)?.[1]}\n` };
-    await followBlocks(openShell(), [path, ...blocks.slice(first, last + 1)]);
+    // The transcript needs two machines and conda-forge. The peers tier runs its command.
+    const runnable = blocks.slice(first, last + 1).filter(({ language }) => language !== 'console');
+    await followBlocks(openShell(), [path, ...runnable]);
   });
 
   test('a second node names the one that holds its port', async () => {
