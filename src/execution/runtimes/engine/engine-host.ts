@@ -13,6 +13,8 @@ import { EngineImages } from './engine-images.ts';
 
 /** Interval between checks of the engine's availability. */
 const pollMs = 20_000;
+/** The interval while Docker is down after it has worked, because its services cannot start until then. */
+const outagePollMs = 2000;
 /** A test of Podman starts a container, so it is repeated less often. */
 const searchBackoff = { firstMs: pollMs, maxMs: 900_000 };
 
@@ -114,7 +116,8 @@ export class EngineHost {
   }
 
   #schedulePoll(wasAvailable: boolean): void {
-    this.#cancelPoll = this.#deps.clock.after(pollMs, () => {
+    const isDown = !wasAvailable && this.#engine !== null;
+    this.#cancelPoll = this.#deps.clock.after(isDown ? outagePollMs : pollMs, () => {
       void this.#poll(wasAvailable)
         .catch((error: unknown) => {
           this.#deps.log.error('Docker is unavailable', { problem: String(error) });
