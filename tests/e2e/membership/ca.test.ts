@@ -111,7 +111,9 @@ describe('rotating the CA of a running cluster', () => {
     assert.match(stderr, /MUST JOIN AGAIN: away/);
     await untilCa('the rotation has finished', ({ phase }) => phase === 'settled');
     await untilOnline(controller, 2);
-    assert.deepEqual([await acceptsKey(), await isMember(certificate)], [false, false]);
+    assert.equal(await acceptsKey(), false);
+    // The controller stores the phase just before it replaces its TLS context.
+    await until('the old certificate is rejected', async () => !(await isMember(certificate)));
     assert.match(
       (await withKey(key, controller)).stderr,
       /does not belong to this API key's cluster/,
