@@ -62,26 +62,26 @@ while True:
 print(*state, size, flush=True)`;
 
 /**
- * Client that increments a counter in a region until it gets input on stdin, then prints the last
+ * Client that increments a counter in a region until its input ends, and then prints the last
  * value and the region size.
  */
 const count = `import sys, threading, muster
 home, handle = sys.argv[1], int(sys.argv[2], 16)
-last = requests = failed = 0
-stop = threading.Event()
-threading.Thread(target=lambda: (sys.stdin.read(1), stop.set()), daemon=True).start()
+last = requests = 0
+report, stop = threading.Event(), threading.Event()
+report.set()
+threading.Thread(target=lambda: (sys.stdin.readline(), report.set(), sys.stdin.read(), stop.set()), daemon=True).start()
 with muster.connect(home=home) as c:
     while not stop.wait(0.005):
         requests += 1
+        is_reported = report.is_set()
         try:
             now = c.radd(handle, 0)
             assert last < now <= requests, (last, now, requests)
             last = now
-            if failed == 1 or last == 1: print("counts", flush=True)
-            if failed == 1: failed = 2
+            if is_reported: report.clear(); print("counts", flush=True)
         except muster.MusterError as error:
             print(error, file=sys.stderr)
-            failed = failed or 1
     print(last, c.rstat(handle).size, flush=True)`;
 
 /** Client that sends STAT for a handle over TLS with an API key, and prints the error code. */
@@ -216,7 +216,12 @@ describe('remote memory', () => {
     const program = first.machine.start('python3', ['-c', count, first.home, handle], options);
     await until('the client starts counting', () => program.stdout === 'counts\n');
     await killMemoryOf(first);
-    await until('the client resumes counting', () => program.stdout === 'counts\ncounts\n');
+    // A fast failover fails no request, so the client cannot tell when to report again.
+    program.child.stdin?.write('\n');
+    await until('the client resumes counting', () => {
+      assert.equal(program.stdout, 'counts\ncounts\n', program.stderr);
+      return true;
+    });
     await until('both replicas are in sync again', isInSync);
     program.child.stdin?.end('x');
     const { stdout, stderr } = await program.ended;
