@@ -74,7 +74,8 @@ export async function attachCopier(
   using attempt = Directory.open(directory);
   using opened = new DisposableStack();
   const hold = (fd: number) => opened.adopt(fd, closeSync);
-  const [stdout, stderr] = [hold(openLog(attempt, 'stdout')), hold(openLog(attempt, 'stderr'))];
+  const stdout = hold(openLog(attempt, 'stdout'));
+  const stderr = hold(openLog(attempt, 'stderr'));
   if (!tryLock(stdout)) throw new MusterError('UNAVAILABLE', 'the log cannot be locked');
   await copier.copyStream(name, [hold(await engine.attach(name, clock)), stdout, stderr], onEnded);
 }
