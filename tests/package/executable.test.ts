@@ -137,7 +137,9 @@ async function installCopy(name: string, { isSigned = true } = {}) {
 async function build(name: string, ...flags: readonly string[]): Promise<string> {
   const path = join(directory, name);
   const entry = join(root, 'src', 'main.ts');
-  await execute(process.execPath, [entry, '__program', 'linux-x64', path, ...flags]);
+  // The test runner sets this variable, and the bundler would embed it.
+  const env = { ...process.env, NODE_ENV: undefined };
+  await execute(process.execPath, [entry, '__program', 'linux-x64', path, ...flags], { env });
   return path;
 }
 
