@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import * as fc from '../../tests/support/properties.ts';
 import {
   ago,
-  bitRate,
+  byteRate,
   dateAndTime,
   duration,
   escapeInvisible,
@@ -30,13 +30,7 @@ test('formats sizes, durations and counts compactly', () => {
     '1h 1m',
     '1d 1h',
   ]);
-  assert.deepEqual([0, 1000, 124_990, 954_140, 1.25e9].map(bitRate), [
-    '0 kbit/s',
-    '8 kbit/s',
-    '1 Mbit/s',
-    '7.6 Mbit/s',
-    '10 Gbit/s',
-  ]);
+  assert.deepEqual([null, 0, 3072].map(byteRate), ['–', '0 B/s', '3 KiB/s']);
   assert.deepEqual([plural(1, 'node'), plural(1902, 'task')], ['1 node', '1,902 tasks']);
 });
 

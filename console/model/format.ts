@@ -5,7 +5,6 @@ import { displayName } from '../../src/lib/principals.ts';
 
 const dash = '–';
 const textLengthMax = 200;
-const bitRateUnits = ['kbit/s', 'Mbit/s', 'Gbit/s'] as const;
 const sizeUnits = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'] as const;
 
 /** Control characters, zero-width characters and bidirectional text controls. */
@@ -100,16 +99,9 @@ export function linkSpeed(mbps: number | null | undefined): string {
   return mbps < 1000 ? `${mbps}M` : `${rounded(mbps / 1000)}G`;
 }
 
-/** Formats network traffic, for example as `7.6 Mbit/s`. */
-export function bitRate(bytesPerSecond: number | null | undefined): string {
+/** Formats the rate of a disk, a network or a transfer, for example as `12 MiB/s`. */
+export function byteRate(bytesPerSecond: number | null | undefined): string {
   if (bytesPerSecond === null || bytesPerSecond === undefined) return dash;
-  const kilobits = (bytesPerSecond * 8) / 1000;
-  const unit = kilobits < 999.5 ? 0 : kilobits < 999_500 ? 1 : 2;
-  return `${rounded(kilobits / 1000 ** unit)} ${bitRateUnits[unit]}`;
-}
-
-/** Formats the rate of a disk or a transfer, for example as `12 MiB/s`. */
-export function byteRate(bytesPerSecond: number): string {
   return `${size(bytesPerSecond)}/s`;
 }
 

@@ -11,7 +11,14 @@ import type { HardwareRow } from '../../api/live-tables.ts';
 import { Sparkline } from '../../components/chart.tsx';
 import { NodeState } from '../../components/state.tsx';
 import type { Column, ServerColumn } from '../../components/table.tsx';
-import { bitRate, duration, gibibytes, lastSeen, linkSpeed, sanitise } from '../../model/format.ts';
+import {
+  byteRate,
+  duration,
+  gibibytes,
+  lastSeen,
+  linkSpeed,
+  sanitise,
+} from '../../model/format.ts';
 import {
   driftLevel,
   freeCapacityText,
@@ -184,7 +191,7 @@ const definitions: readonly ServerColumn<HardwareRow, typeof nodeListColumns.har
     tooltip: 'Traffic of the whole machine: bytes received and sent on its network adapters.',
     isNumber: true,
     isGroupLevel: true,
-    cell: ({ node }) => bitRate(node.network_bytes_per_s),
+    cell: ({ node }) => byteRate(node.network_bytes_per_s),
   },
   {
     key: 'uptime',

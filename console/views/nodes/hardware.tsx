@@ -5,7 +5,7 @@ import { ListBar, QuickFilters } from '../../components/list-bar.tsx';
 import { Pages } from '../../components/pages.tsx';
 import { isNarrow, Table } from '../../components/table.tsx';
 import { viewState } from '../../components/view-state.ts';
-import { bitRate, plural } from '../../model/format.ts';
+import { byteRate, plural } from '../../model/format.ts';
 import { SectionTabs } from '../navigation.tsx';
 import { columnsWithoutGpus, hardwareColumns } from './hardware-columns.tsx';
 import { hardwareQuickFilters } from './hardware-row.ts';
@@ -39,7 +39,7 @@ export function Hardware() {
           class="muted"
           title="Received and sent by all online machines. Traffic between two of them counts at both ends."
         >
-          Network traffic: {bitRate(totals.network_bytes_per_s)}
+          Network traffic: {byteRate(totals.network_bytes_per_s)}
         </span>
         <AddNodeButton isPrimary />
       </div>
