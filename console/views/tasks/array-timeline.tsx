@@ -13,16 +13,22 @@ const legend = [
   ['completed', 'Completed'],
   ['running', 'Running'],
   ['failed', 'Failed'],
+  ['node-lost', 'Lost with its node'],
   ['stopped', 'Stopped'],
   ['retry', 'Repeated'],
 ] as const;
 
+/** An attempt in any other state was stopped. */
+const classOfState: Readonly<Record<string, string>> = {
+  completed: 'completed',
+  running: 'running',
+  failed: 'failed',
+  timeout: 'failed',
+  lost: 'node-lost',
+};
+
 function classesOf({ state, is_retry: isRetry }: Bar): readonly string[] {
-  const ending = ['failed', 'timeout', 'lost'].includes(state) ? 'failed' : 'stopped';
-  return [
-    state === 'completed' || state === 'running' ? state : ending,
-    ...(isRetry ? ['retry'] : []),
-  ];
+  return [classOfState[state] ?? 'stopped', ...(isRetry ? ['retry'] : [])];
 }
 
 export function ArrayTimeline({ activity }: { readonly activity: JobArrayActivityView }) {
