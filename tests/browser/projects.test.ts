@@ -25,6 +25,12 @@ volumes:
 `;
 
 const button = (name: string) => page.getByRole('button', { name, exact: true });
+
+async function selectFromMenu(name: string): Promise<void> {
+  await page.getByRole('main').getByText('More', { exact: true }).click();
+  await button(name).click();
+}
+
 const dialog = page.getByRole('dialog');
 const log = page.getByRole('log');
 const tab = (name: string) =>
@@ -219,7 +225,7 @@ test('creates, runs and removes a schedule that uses the volumes of a service', 
 });
 
 test('runs a one-off command with the volumes of a service', async () => {
-  await button('Run a command…').click();
+  await selectFromMenu('Run a command…');
   await page
     .getByRole('dialog')
     .getByLabel(/^Service/)
@@ -406,14 +412,14 @@ test('stops, starts, restarts and removes a project with its volumes', async () 
   await members.getByRole('link', { name: 'db', exact: true }).click();
   await page.getByRole('definition').getByRole('link', { name: 'shop' }).click();
   await members.waitFor();
-  await button('Stop').click();
+  await selectFromMenu('Stop');
   await members.getByRole('row', { name: /db stopped 0/ }).waitFor();
   await button('Start').click();
   await members.getByRole('row', { name: /db running 1/ }).waitFor();
   const restarted = page.waitForResponse(/projects\/shop\/restart$/);
   await button('Restart').click();
   assert.equal((await restarted).status(), 200);
-  await button('Remove…').click();
+  await selectFromMenu('Remove…');
   await page.getByLabel('Also delete its volumes and their data: shop_data').check();
   await page.getByLabel(/Type shop/).fill('shop');
   await button('Remove').click();

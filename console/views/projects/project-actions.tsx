@@ -1,5 +1,6 @@
-/** The buttons that start, stop and remove a project, and that run a command in it. */
+/** A project's main button, which starts or restarts it, and the menu with its other actions. */
 import { useSignal } from '@preact/signals';
+import { ChevronDown } from 'lucide-preact';
 import type { ProjectView } from '../../../src/client/client.ts';
 import { request } from '../../api/api.ts';
 import { navigate } from '../../api/location.ts';
@@ -22,42 +23,45 @@ export function ProjectActions({
   const { error, isBusy, run } = useAction();
   const states = project.services.map(({ service }) => service.state);
   const hasEnded = states.some((it) => it === 'stopped' || it === 'failed');
-  const actions = [
-    ['start', 'Start', hasEnded || project.state === 'completed' || project.state === 'sleeping'],
-    ['restart', 'Restart', states.some((it) => it !== 'stopped')],
-    ['stop', 'Stop', states.some((it) => it !== 'stopped')],
-  ] as const;
+  const canStart = hasEnded || project.state === 'completed' || project.state === 'sleeping';
+  const canStop = states.some((it) => it !== 'stopped');
+  const actionButton = (action: 'start' | 'restart' | 'stop', label: string) => (
+    <button
+      type="button"
+      disabled={isBusy}
+      onClick={({ currentTarget }) => {
+        currentTarget.closest('details')?.removeAttribute('open');
+        void run(() => request(`POST /projects/:id/${action}`, { id: project.name })).then(
+          onChanged,
+        );
+      }}
+    >
+      {label}
+    </button>
+  );
   return (
     <>
       <div class="buttons">
-        {actions.map(([action, label, isOffered]) =>
-          isOffered ? (
-            <button
-              key={action}
-              type="button"
-              disabled={isBusy}
-              onClick={() =>
-                void run(() => request(`POST /projects/:id/${action}`, { id: project.name })).then(
-                  onChanged,
-                )
-              }
-            >
-              {label}
+        {canStart ? actionButton('start', 'Start') : actionButton('restart', 'Restart')}
+        <details class="menu">
+          <summary>
+            More <ChevronDown aria-hidden="true" />
+          </summary>
+          <div class="menu-body commands">
+            {canStart && canStop && actionButton('restart', 'Restart')}
+            {canStop && actionButton('stop', 'Stop')}
+            <DialogButton label="Run a command…" onClosed={onChanged}>
+              {(onClose) => <RunOneOff project={project} onClose={onClose} />}
+            </DialogButton>
+            <a href={`/projects/${project.name}?tab=edit&pull=1`}>Update images…</a>
+            <DialogButton label="Move…" onClosed={onChanged}>
+              {(onClose) => <MoveDialog name={project.name} onClose={onClose} />}
+            </DialogButton>
+            <button type="button" class="dangerous" onClick={onRemove}>
+              Remove…
             </button>
-          ) : null,
-        )}
-        <DialogButton label="Run a command…" onClosed={onChanged}>
-          {(onClose) => <RunOneOff project={project} onClose={onClose} />}
-        </DialogButton>
-        <a class="button" href={`/projects/${project.name}?tab=edit&pull=1`}>
-          Update images…
-        </a>
-        <DialogButton label="Move…" onClosed={onChanged}>
-          {(onClose) => <MoveDialog name={project.name} onClose={onClose} />}
-        </DialogButton>
-        <button type="button" class="dangerous" onClick={onRemove}>
-          Remove…
-        </button>
+          </div>
+        </details>
       </div>
       <ErrorMessage error={error} />
     </>
