@@ -13,7 +13,7 @@ async function withWorker(t: TestContext) {
   const cluster = await testCluster();
   t.after(() => cluster.stop());
   const joined = await cluster.join('pi');
-  const worker = new TestWorker(cluster, joined);
+  const worker = new TestWorker(cluster, joined, { capabilities: ['camera'] });
   t.after(() => worker.http.close());
   const isStored = async () => (await cluster.store.documents('last_seen')).length > 0;
   await until('the first contact is stored', isStored);
@@ -31,7 +31,7 @@ async function restartedWith(t: TestContext, id: string, body: unknown) {
   return restarted;
 }
 
-test('an offline node keeps its capacity and its last contact after a crash of the controller', async (t) => {
+test('an offline node keeps its capacity, version, tags and last contact after a crash of the controller', async (t) => {
   const { cluster, record } = await withWorker(t);
   const [stored] = await cluster.store.documents('last_seen');
   const { nodeDirectory } = await restartedWith(t, record.id, stored?.body);
@@ -42,6 +42,18 @@ test('an offline node keeps its capacity and its last contact after a crash of t
     [pi.cpus, pi.memory_bytes, pi.last_seen_at],
     [4, 2 ** 32, nodeView(cluster.nodeDirectory.find('pi')).last_seen_at],
   );
+  const { version } = cluster.nodeDirectory.find('pi');
+  assert.ok(version);
+  assert.deepEqual([pi.version, pi.tags], [version, ['camera']]);
+});
+
+test('a node has an uptime only while it is online', async (t) => {
+  const { cluster, worker, record } = await withWorker(t);
+  const uptime = () => nodeView(cluster.nodeDirectory.find('pi')).uptime_s;
+  worker.reportMetrics({ system_metrics: { uptime: 60 } });
+  await until('the uptime is known', () => uptime() === 60);
+  cluster.nodeDirectory.markAsleep(record.id);
+  await until('the uptime is unknown', () => uptime() === null);
 });
 
 test('the metrics history corrects the time of a node that had long been idle at a crash', async (t) => {

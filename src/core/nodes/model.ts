@@ -17,13 +17,25 @@ export interface LastSeen {
   readonly at: number;
   readonly capacity: Resources;
   readonly gpuCount: number;
+  /** Older records lack the version and the tags. */
+  readonly version?: string;
+  readonly tags?: readonly string[];
 }
 
 /** Returns undefined if the node has not registered with this controller. */
 export function lastSeenOf(live: Readonly<SchedulerNode> | undefined): LastSeen | undefined {
   const at = live?.contact.lastContactWallMs ?? null;
   if (!live || at === null) return undefined;
-  return { at, capacity: live.capacity, gpuCount: live.gpus.count };
+  const { capacity, gpus, registration } = live;
+  return {
+    at,
+    capacity,
+    gpuCount: gpus.count,
+    ...(registration && {
+      version: registration.device_info.version,
+      tags: registration.capabilities,
+    }),
+  };
 }
 
 /**
@@ -55,13 +67,13 @@ export function nodeStatus(
     address,
     ...(live?.online && registration?.virtual_ip && { virtualIp: registration.virtual_ip }),
     gatewayPort: record.isUntrusted ? null : (registration?.gateway_port ?? null),
-    ...versionOf(live),
+    ...versionOf(live, seen),
+    ...(seen?.tags && { tags: seen.tags }),
     profile: registration && {
       platform: registration.device_info.platform,
       os: live?.os ?? '',
       architecture: registration.device_info.architecture,
       hostname: registration.device_info.hostname,
-      tags: registration.capabilities,
       drivers: registration.drivers,
       isolationLevels: registration.isolation_levels.map(levelOfNumber),
       microvm: registration.policy?.microvm,
@@ -70,6 +82,7 @@ export function nodeStatus(
     capacity: seen?.capacity ?? noResources,
     gpuCount: seen?.gpuCount ?? 0,
     ...usageOf(live),
+    metrics: metricsOf(live, state),
     machine: registration?.machine ?? null,
     ...(live?.fault && { fault: live.fault }),
     lastSeenAt: seen?.at ?? null,
@@ -79,16 +92,26 @@ export function nodeStatus(
   };
 }
 
-function versionOf(live: Readonly<SchedulerNode> | undefined) {
+function versionOf(live: Readonly<SchedulerNode> | undefined, seen: LastSeen | undefined) {
   const rejected = live?.contact.rejected;
   if (rejected) return { version: rejected.version, versionProblem: rejected.problem };
-  return { version: live?.registration?.device_info.version ?? null };
+  return { version: seen?.version ?? null };
+}
+
+/** A node that is not online has no uptime, because its machine may be off or may have rebooted. */
+function metricsOf(
+  live: Readonly<SchedulerNode> | undefined,
+  state: Liveness['state'],
+): NodeStatus['metrics'] {
+  const metrics = live?.metrics ?? {};
+  if (state === 'online') return metrics;
+  const { uptime: _, ...others } = metrics;
+  return others;
 }
 
 function usageOf(live: Readonly<SchedulerNode> | undefined) {
   return {
     reserved: live?.reserved ?? noResources,
-    metrics: live?.metrics ?? {},
     gpus: live?.reportedGpus ?? [],
     gpusHeld: live?.gpus.heldCount ?? 0,
     loads: live?.loads ?? [],

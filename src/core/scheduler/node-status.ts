@@ -43,6 +43,8 @@ export interface NodeStatus {
   readonly version: string | null;
   /** Set if the controller rejects that version. */
   readonly versionProblem?: VersionProblem | undefined;
+  /** The tags of the node's latest registration, which may have been with an earlier controller. */
+  readonly tags?: readonly string[];
   /** What the node reported at registration, or null if it has not registered with this controller. */
   readonly profile: NodeProfile | null;
   /** The CPUs and memory that the node offers to tasks. */
@@ -87,7 +89,6 @@ export interface NodeProfile {
   /** The CPU architecture, such as `x64` or `arm64`. */
   readonly architecture: string;
   readonly hostname: string;
-  readonly tags: readonly string[];
   readonly drivers: readonly string[];
   readonly isolationLevels: readonly IsolationLevel[];
   readonly microvm?: MicrovmMode | undefined;

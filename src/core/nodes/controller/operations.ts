@@ -357,7 +357,7 @@ export function nodeView(node: NodeStatus): NodeView {
     network_bytes_per_s: networkRateOf(node.metrics),
     tasks_running: node.attemptCount,
     replicas_running: node.replicaCount,
-    tags: node.profile?.tags ?? [],
+    tags: node.tags ?? [],
     drivers: node.profile?.drivers ?? [],
     isolation_levels: node.profile?.isolationLevels.map(levelNumber) ?? [],
     transfer_bytes_per_second: node.profile?.transferBytesPerSecond ?? null,
