@@ -63,9 +63,9 @@ test('nodes list prints a table, and the same data as JSON, CSV and TSV', async 
   assert.equal(
     table.stdout,
     [
-      'NAME                     STATE    ROLES   ADDRESS        CPUS  SPEED       MEMORY  GPUS  TASKS  ADMIN LOGIN  VERSION  ID',
-      'nas                      online   worker  192.168.1.10  1.5/4   0.4×  1 GiB/8 GiB     -      2  -            0.1.0    n1',
-      '=cmd|\\x1b[31m\\n\\u{202e}  offline  worker  -             1.5/4   0.4×  1 GiB/8 GiB     -      2  -            0.1.0    n2',
+      'NAME                     STATE    ROLES   ADDRESS        CPUS  SPEED       MEMORY  GPUS  TASKS  ADMIN LOGIN',
+      'nas                      online   worker  192.168.1.10  1.5/4   0.4×  1 GiB/8 GiB     -      2  -',
+      '=cmd|\\x1b[31m\\n\\u{202e}  offline  worker  -             1.5/4   0.4×  1 GiB/8 GiB     -      2  -',
       '',
     ].join('\n'),
   );
@@ -274,6 +274,13 @@ test('stop --all cancels only the caller’s tasks, and no replica', async (t) =
   });
   await runCliToCompletion(['stop', '--all', '--yes', '-q'], { home });
   assert.match(requests.join(' '), /owner=ann\S* \S+\/own\/cancel$/);
+});
+
+test('nodes list shows versions that differ, and IDs on request', async (t) => {
+  const older = { ...nas, id: 'n2', name: 'pi', version: '0.0.9' };
+  const { home } = await setup(t, (_, response) => sendData(response, [nas, older]));
+  const { stdout } = await runCli(['nodes', 'list', '--ids'], { home });
+  assert.match(stdout, /VERSION +ID\nnas .* 0\.1\.0 +n1\npi .* 0\.0\.9 +n2\n$/);
 });
 
 test('a closed pipe is not an error', async (t) => {

@@ -11,7 +11,7 @@ import type { NodeView } from '../../core/nodes/api/nodes.ts';
 import { shellWords } from '../../lib/command-text.ts';
 import { errorText, reworded, toMusterError } from '../../lib/errors.ts';
 import { type Cli, commandName } from '../cli.ts';
-import { nodeListView } from '../nodes/views.ts';
+import { nodeTableView } from '../nodes/views.ts';
 import { whileNoting } from '../progress.ts';
 import { assertDemoCanRun, runDemo } from './lab-demo.ts';
 import { startInBackground } from './launch.ts';
@@ -230,7 +230,8 @@ async function inviteFrom(home: string): Promise<string> {
 
 async function printReady(cli: Cli, home: string, count: number): Promise<void> {
   const { url } = await withClient(home, async (client) => {
-    await cli.showList(nodeListView, await untilOnline(client, count), '');
+    const nodes = await untilOnline(client, count);
+    await cli.showList(nodeTableView(nodes), nodes, '');
     return await client.request('POST /signin-links');
   });
   const name = commandName();

@@ -14,30 +14,42 @@ import { type Cli, listing, showing } from '../cli.ts';
 import { canPrompt, confirm, promptLine } from '../prompt.ts';
 import { viewOf, yesNo } from '../render/column.ts';
 import { renderJsonLine } from '../render/json.ts';
-import { digitsText, joinRequestView, machineView, nodeListView, nodeView } from './views.ts';
+import {
+  digitsText,
+  joinRequestView,
+  machineView,
+  nodeListView,
+  nodeTableView,
+  nodeView,
+} from './views.ts';
 
 type Arguments = readonly string[];
 
 export async function listNodes(
   cli: Cli,
   _: Arguments,
-  options: { state?: NodeState; role?: NodeRole; on?: string; watch?: boolean },
+  options: { state?: NodeState; role?: NodeRole; on?: string; watch?: boolean; ids?: boolean },
 ): Promise<void> {
   const { state, role, on: where } = options;
   const client = await cli.client();
   if (options.watch) return watchNodes(cli, client, options);
   const nodes = await client.all('GET /nodes', { state, role, where });
-  await cli.showList(nodeListView, nodes, 'no matching nodes');
+  await showNodes(cli, nodes, options.ids);
   if (cli.format !== 'table') return;
   for (const { name, cause, version_problem: problem } of nodes)
     if (problem) await cli.note(printable(`${name}: ${cause}`));
+}
+
+function showNodes(cli: Cli, nodes: readonly NodeView[], hasIds?: boolean): Promise<void> {
+  const view = cli.format === 'table' ? nodeTableView(nodes, hasIds) : nodeListView;
+  return cli.showList(view, nodes, 'no matching nodes');
 }
 
 /** Reprints the list on every change until interrupted or the output is closed. */
 async function watchNodes(
   cli: Cli,
   client: MusterClient,
-  { state, role }: { readonly state?: string; readonly role?: string },
+  { state, role, ids }: { readonly state?: string; readonly role?: string; readonly ids?: boolean },
 ): Promise<void> {
   let before = '';
   for await (const { nodes, knownBy } of client.followNodes()) {
@@ -55,7 +67,7 @@ async function watchNodes(
         `the controller is unreachable; showing the local view of ${printable(knownBy)}`,
       );
     if (cli.format === 'json') await cli.out.write(shown);
-    else await cli.showList(nodeListView, selected, 'no matching nodes');
+    else await showNodes(cli, selected, ids);
   }
 }
 

@@ -26,6 +26,7 @@ export function define(program: MusterCommand, run: Run): void {
     .choice('--state <state>', 'show only nodes in this state', shownStates)
     .choice('--role <role>', 'show only nodes with this role', roleNames)
     .option('--on <selector>', 'show only nodes that match this node selector')
+    .option('--ids', 'add the ID of each node to the table')
     .addOption(new Option('-w, --watch', 'update the list whenever a node changes').conflicts('on'))
     .remoteAction(run(async () => (await actions()).listNodes));
 

@@ -63,6 +63,7 @@ const speedField = {
   text: ({ speed }: NodeView) => (speed ? formatSpeed(speed) : '-'),
 };
 
+/** Every column of the list of nodes. A table for a person shows those of `nodeTableView`. */
 export const nodeListView: View<NodeView> = {
   id: (node) => node.name,
   columns: columnsOf<NodeView>({
@@ -88,9 +89,18 @@ export const nodeListView: View<NodeView> = {
     tasks_running: { title: 'tasks', align: 'right' },
     admin_logins: { title: 'admin login', value: adminLogins },
     version: { isDroppable: true },
-    id: { mayShrink: true, isDroppable: true },
+    id: {},
   }),
 };
+
+/** Shows the versions only if they differ, and the IDs only on request. */
+export function nodeTableView(nodes: readonly NodeView[], hasIds = false): View<NodeView> {
+  const hasVersions = new Set(nodes.flatMap(({ version }) => version ?? [])).size > 1;
+  const columns = nodeListView.columns.filter(
+    ({ key }) => (key !== 'version' || hasVersions) && (key !== 'id' || hasIds),
+  );
+  return { ...nodeListView, columns };
+}
 
 const nodeFields: Fields<NodeView> = {
   id: {},
