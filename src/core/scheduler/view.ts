@@ -23,7 +23,7 @@ import { type Demand, demandOf, levelsOf, placementRole, priorityOf } from './pl
 import type { ElasticCapacity } from './placement/elastic-capacity.ts';
 import type { Explanation, Refusal } from './placement/explanation.ts';
 import { fitsWithout } from './placement/fits-without.ts';
-import { gapText, gapWithoutConsent } from './placement/isolation-gap.ts';
+import { gapWithoutConsent, type UnisolatedNode } from './placement/isolation-gap.ts';
 import { networkDemandOf } from './placement/node-policy.ts';
 import { couldEverFit, explain, nodesFor, place } from './placement/place.ts';
 import { remedyFor } from './placement/remedy.ts';
@@ -216,17 +216,23 @@ export class DispatcherView {
     };
   }
 
-  /** Returns a notice if the task may get less isolation only because its owner started the node. */
-  isolationNotice(spec: TaskSpec, owner: string): string | null {
+  /**
+   * The nodes on which the task may get less isolation only because its owner is an admin.
+   * @param isKnown Excludes a node before the more expensive test of whether the task fits it.
+   */
+  unisolatedNodes(
+    spec: TaskSpec,
+    owner: string,
+    isKnown: (node: UnisolatedNode) => boolean,
+  ): readonly UnisolatedNode[] {
     const role = placementRole(spec, this.#state.ownerOf(owner).role);
+    if (role !== 'admin') return [];
     const needs = { isolationLevels: levelsOf(spec, role), network: networkDemandOf(spec) };
-    for (const node of this.nodes()) {
+    return [...this.nodes()].flatMap((node) => {
       const gap = gapWithoutConsent(node, needs);
-      if (gap === null || role !== 'admin') continue;
-      if (couldEverFit([node], this.demandFor(spec, owner)))
-        return `your work runs ${gapText[gap]} on ${node.name}, which cannot isolate it; for the cause, run muster doctor there`;
-    }
-    return null;
+      if (gap === null || isKnown({ name: node.name, gap })) return [];
+      return couldEverFit([node], this.demandFor(spec, owner)) ? { name: node.name, gap } : [];
+    });
   }
 
   /** See `unlockedWriterWarning`. */

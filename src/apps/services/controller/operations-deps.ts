@@ -54,6 +54,10 @@ export interface ServiceOperationsDeps
     readonly dispatcher: DispatcherView;
     retryNow(taskId: string): void;
     checkPolicies(spec: TaskSpec, owner: string): void;
-    policyWarnings(specs: readonly TaskSpec[], owner: string): Pick<ServiceView, 'policy_warnings'>;
+    policyWarnings(
+      specs: readonly TaskSpec[],
+      owner: string,
+      isDryRun?: boolean,
+    ): Pick<ServiceView, 'policy_warnings'>;
   };
 }

@@ -13,10 +13,27 @@ export const unisolatedSetting = 'worker.isolation_min = "none"';
 /** What a task would lack on a node, although it did not request that. Both imply the host network. */
 export type IsolationGap = 'sandbox' | 'network';
 
-export const gapText: Readonly<Record<IsolationGap, string>> = {
+const gapText: Readonly<Record<IsolationGap, string>> = {
   sandbox: 'without a sandbox',
   network: 'on the host network',
 };
+
+export interface UnisolatedNode {
+  readonly name: string;
+  readonly gap: IsolationGap;
+}
+
+/** A warning names at most this many nodes. */
+const namesMax = 3;
+
+/** Returns one warning for each kind of gap. */
+export function isolationWarnings(nodes: readonly UnisolatedNode[]): readonly string[] {
+  return [...Map.groupBy(nodes, ({ gap }) => gap)].map(([gap, group]) => {
+    const names = group.slice(0, namesMax).map(({ name }) => name);
+    const others = group.length > namesMax ? ` and ${group.length - namesMax} more` : '';
+    return `your work runs ${gapText[gap]} on ${names.join(', ')}${others}, which cannot isolate it; to fix this, run there: sudo muster setup (muster doctor shows the cause; this warning is not repeated)`;
+  });
+}
 
 type Node = Pick<Candidate, 'isolationLevels' | 'policy'>;
 type Needs = Pick<PolicyDemand, 'isolationLevels' | 'network'>;

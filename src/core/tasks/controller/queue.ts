@@ -63,6 +63,7 @@ import {
   impossibleTask,
   tooFewNodes,
 } from '../../scheduler/placement/explanation.ts';
+import { isolationWarnings, type UnisolatedNode } from '../../scheduler/placement/isolation-gap.ts';
 import { lacksHostNetworkPermission } from '../../scheduler/placement/node-policy.ts';
 import { explainExcluded } from '../../scheduler/placement/place.ts';
 import { type ClusterPolicy, PolicyRejection } from '../../scheduler/placement/task-policy.ts';
@@ -145,6 +146,8 @@ export class Queue implements NodeTracker {
   readonly #observer: TaskObserver | undefined;
   /** The ids of the requests that cancelled unfinished tasks, by task id. */
   readonly #cancelRequests = new Map<string, string>();
+  /** The isolation gaps that this controller has reported, each with the owner and the node. */
+  readonly #reportedGaps = new Set<string>();
   #haveNodesChanged = true;
   #changedGroups = noChangedGroups();
   readonly #nodes: NodeDirectory;
@@ -596,13 +599,26 @@ export class Queue implements NodeTracker {
     if (rejection) throw new PolicyRejection(rejection);
   }
 
-  /** Returns the `policy_warnings` field of the response to a submission, if there are warnings. */
-  policyWarnings(specs: readonly TaskSpec[], owner: string): { policy_warnings?: string[] } {
+  /**
+   * Returns the `policy_warnings` field of the response to a submission, if there are warnings.
+   * An owner is warned once about a node that cannot isolate work, and a dry run does not count.
+   */
+  policyWarnings(
+    specs: readonly TaskSpec[],
+    owner: string,
+    isDryRun = false,
+  ): { policy_warnings?: string[] } {
     const all = specs.flatMap((spec) => this.#policyFor(spec, owner)?.warnings ?? []);
     // The first spec stands for a batch, so that the cost does not grow with its size.
-    const notice = specs[0] && this.dispatcher.isolationNotice(specs[0], owner);
-    if (notice) all.push(notice);
-    if (specs[0]) all.push(...this.dispatcher.lockWarnings(specs[0], owner));
+    const [first] = specs;
+    if (first) {
+      const keyOf = ({ name, gap }: UnisolatedNode) => `${owner} ${name} ${gap}`;
+      const nodes = this.dispatcher.unisolatedNodes(first, owner, (node) =>
+        this.#reportedGaps.has(keyOf(node)),
+      );
+      if (!isDryRun) for (const node of nodes) this.#reportedGaps.add(keyOf(node));
+      all.push(...isolationWarnings(nodes), ...this.dispatcher.lockWarnings(first, owner));
+    }
     return all.length === 0 ? {} : { policy_warnings: [...new Set(all)] };
   }
 
