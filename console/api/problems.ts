@@ -3,20 +3,27 @@
 import { signal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import type { ServiceView } from '../../src/client/client.ts';
-import { isFiring, isMuted, type Problem, problemsOf } from '../model/problems.ts';
+import {
+  arraysMax,
+  countsAsProblem,
+  isFiring,
+  isMuted,
+  type Problem,
+  problemsOf,
+} from '../../src/client/problems.ts';
 import { useEndpoint } from './live.ts';
 import { status, useNodePage } from './live-tables.ts';
 
 export const problemFilter = 'problems>0';
-const nodesMax = 6;
-const arraysMax = 100;
+/** The largest page of the list of nodes. */
+const nodesMax = 100;
 const overviewPollMs = 2000;
 const otherPagesPollMs = 5000;
 const backupsPollMs = 15_000;
 
 interface ClusterHealth {
   readonly problems: readonly Problem[];
-  /** The number of nodes whose problems are left out, in order to keep the list short. */
+  /** The number of nodes whose problems are left out, because they exceed one page. */
   readonly hiddenNodes: number;
   /** The number of firing alerts that are acknowledged or silenced. */
   readonly mutedAlerts: number;
@@ -45,7 +52,7 @@ export function useClusterHealth(isOnOverview: boolean): void {
     clusterHealth.value = {
       problems: problemsOf(facts, Date.now()),
       hiddenNodes: totals.total_items - nodes.length,
-      mutedAlerts: alerts.filter(isFiring).filter(isMuted).length,
+      mutedAlerts: alerts.filter(isFiring).filter(countsAsProblem).filter(isMuted).length,
       services,
     };
   });

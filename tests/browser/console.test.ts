@@ -310,17 +310,15 @@ test('a firing alert reaches a new channel and the top bar, and can be acknowled
   await until('the alert arrives', () =>
     hook.posts.some(({ body }) => body.includes('1 task failed')),
   );
-  await page.getByRole('link', { name: '1 problem' }).click();
-  await page.getByRole('region', { name: 'Needs attention' }).getByText('1 task failed').waitFor();
   await page.getByRole('link', { name: 'Alerts', exact: true }).click();
   await page.getByRole('heading', { name: 'Alerts' }).waitFor();
   const firing = page.getByRole('region', { name: 'Firing' });
   await firing.getByText('1 task failed').waitFor();
+  await firing.getByText('not counted as a problem').waitFor();
   await firing.getByRole('button', { name: 'Acknowledge…' }).click();
   await page.getByLabel('Note (optional)').fill(evil);
   await page.getByRole('dialog').getByRole('button', { name: 'Acknowledge' }).click();
   await firing.getByText(/acknowledged by .*: <img src=x/).waitFor();
-  await page.getByRole('link', { name: '1 problem' }).waitFor({ state: 'detached' });
   await firing.getByRole('button', { name: 'Silence…' }).click();
   await page.getByRole('dialog').getByRole('button', { name: 'Silence' }).click();
   await page.getByRole('button', { name: 'Remove silence' }).click();

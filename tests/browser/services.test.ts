@@ -36,6 +36,10 @@ test('the overview leads to the problem of a service, and to its remedy', async 
   await page.goto(muster.origin);
   await page.getByRole('link', { name: /Service broken: .* status 3: no configuration/ }).click();
   await page.getByText(/Remedy: see:? muster logs broken/).waitFor();
+  await page.goto(`${muster.origin}/alerts`);
+  const problems = page.getByRole('region', { name: 'Needs attention' });
+  await problems.getByRole('link', { name: 'Logs', exact: true }).click();
+  await page.getByText('no configuration', { exact: true }).waitFor();
   await muster.muster('services', 'remove', 'broken', '--yes');
   assert.deepEqual(pageErrors, []);
 });

@@ -2,9 +2,11 @@
 
 import { useSignal } from '@preact/signals';
 import type { AlertRuleView, AlertView, SilenceView } from '../../../src/client/client.ts';
+import { countsAsProblem } from '../../../src/client/problems.ts';
 import { request } from '../../api/api.ts';
 import { isAdmin } from '../../api/identity.ts';
 import { type Live, useEndpoint } from '../../api/live.ts';
+import { clusterHealth } from '../../api/problems.ts';
 import { useAction } from '../../api/use-action.ts';
 import { Confirm, DialogButton } from '../../components/dialog.tsx';
 import { Empty, ErrorMessage, Loading } from '../../components/feedback.tsx';
@@ -12,6 +14,7 @@ import { SelectField, TextField } from '../../components/form.tsx';
 import { Message } from '../../components/message.tsx';
 import { State } from '../../components/state.tsx';
 import { ago, dateAndTime, ownerName, sanitise } from '../../model/format.ts';
+import { Attention } from '../cluster/attention.tsx';
 import { AlertRules, useAlertRules } from './alert-rules.tsx';
 import { AlertChannels } from './channels.tsx';
 
@@ -19,7 +22,7 @@ const resolvedMax = 50;
 /** Poll interval. Silences change rarely. */
 const silencesPollMs = 10_000;
 
-/** Firing, pending and resolved alerts, with silences, rules and notification channels. */
+/** The current problems and the alerts, with silences, rules and notification channels. */
 export function Alerts() {
   const alerts = useEndpoint('GET /alerts');
   const silences = useEndpoint('GET /alerts/silences', {}, silencesPollMs);
@@ -31,6 +34,7 @@ export function Alerts() {
   const inState = (requested: AlertView['state']) =>
     (all ?? []).filter(({ state }) => state === requested);
   const resolved = inState('resolved').slice(0, resolvedMax);
+  const hasProblems = (clusterHealth.value?.problems.length ?? 0) > 0;
   return (
     <main class="alerts">
       <div class="title">
@@ -38,7 +42,10 @@ export function Alerts() {
       </div>
       <ErrorMessage error={alerts.error.value} />
       {all === null && alerts.error.value === null ? <Loading /> : null}
-      {all !== null && inState('firing').length + inState('pending').length === 0 ? (
+      {hasProblems && <Attention />}
+      {all !== null &&
+      !hasProblems &&
+      inState('firing').length + inState('pending').length === 0 ? (
         <Empty title="No active alerts">
           <p class="muted">Alert rules are evaluated every 5 seconds.</p>
         </Empty>
@@ -110,6 +117,7 @@ function Alert({ alert }: { readonly alert: AlertView }) {
         {alert.acknowledged_by === null
           ? ''
           : `; acknowledged by ${ownerName(alert.acknowledged_by)}${noteText(alert.note)}`}
+        {state === 'resolved' || countsAsProblem(alert) ? '' : '; not counted as a problem'}
         {alert.is_silenced ? '; silenced' : ''}
         {alert.is_recovering
           ? '; the condition has cleared, and the alert resolves if it stays clear'

@@ -3,11 +3,11 @@
 import { useSignal } from '@preact/signals';
 import { CircleCheck, CircleX, TriangleAlert } from 'lucide-preact';
 import type { NodeView } from '../../../src/client/client.ts';
+import { nodeProblems, type Problem } from '../../../src/client/problems.ts';
 import { lostSince } from '../../api/api.ts';
 import { clusterHealth, problemFilter } from '../../api/problems.ts';
 import { Message } from '../../components/message.tsx';
 import { plural } from '../../model/format.ts';
-import { nodeProblems, type Problem } from '../../model/problems.ts';
 
 const problemsMax = 6;
 
@@ -46,23 +46,25 @@ function ProblemList({
   readonly hiddenNodes: number;
 }) {
   const isExpanded = useSignal(false);
-  const sorted = problems.toSorted(
-    (a, b) => Number(b.isSevere ?? false) - Number(a.isSevere ?? false),
-  );
-  const shown = isExpanded.value ? sorted : sorted.slice(0, problemsMax);
+  const shown = isExpanded.value ? problems : problems.slice(0, problemsMax);
   return (
     <section
-      class={sorted[0]?.isSevere ? 'card attention severe' : 'card attention'}
+      class={problems.some(({ isSevere }) => isSevere) ? 'card attention severe' : 'card attention'}
       aria-label="Needs attention"
     >
       <h2>Needs attention</h2>
       <ul class="plain">
-        {shown.map(({ text, remedy, href, isSevere }) => (
+        {shown.map(({ text, remedy, href, logHref, isSevere }) => (
           <li key={text}>
             {isSevere ? (
               <CircleX class="danger" role="img" aria-label="Error" />
             ) : (
               <TriangleAlert class="warning" role="img" aria-label="Warning" />
+            )}
+            {logHref && (
+              <a class="button" href={logHref}>
+                Logs
+              </a>
             )}
             {/* Other texts start with a name, whose case must not change. */}
             <a href={href} class={/^(the|an?|no|memory) /.test(text) ? 'sentence' : ''}>

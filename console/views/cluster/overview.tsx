@@ -1,6 +1,7 @@
 /** The Overview page: any problems, the machines, applications, running work and GPU users. */
 
 import { Globe, Play } from 'lucide-preact';
+import { serviceHref } from '../../../src/apps/services/model/service-href.ts';
 import type { LiveJobView, NodeView, ServiceView } from '../../../src/client/client.ts';
 import { fullestDiskUsage, isDown } from '../../../src/core/nodes/inventory/model/node-columns.ts';
 import { request } from '../../api/api.ts';
@@ -20,7 +21,6 @@ import { Card } from '../../components/panel.tsx';
 import { type PlainColumn, PlainTable } from '../../components/plain-table.tsx';
 import { NodeState, State, Verdict } from '../../components/state.tsx';
 import { count, lastSeen, ownerName, percent, sanitise, size } from '../../model/format.ts';
-import { serviceHref } from '../../model/service-href.ts';
 import { GpuUsers, modelOf } from '../nodes/hardware-columns.tsx';
 import { AddNodeButton } from '../nodes/invite.tsx';
 import { ServiceAddresses } from '../services/service-links.tsx';

@@ -2,6 +2,8 @@
 
 import { stat } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
+import type { OutputOf } from '../../client/client.ts';
+import type { Problem } from '../../client/problems.ts';
 import type { NetworkView, UnknownPeerView } from '../../cluster/membership/discovery/api.ts';
 import type { MemberView } from '../../cluster/membership/gossip/api.ts';
 import { formerSettingsDirectory } from '../../core/high-availability/backups/model/archives.ts';
@@ -21,6 +23,7 @@ import { describeDiscovery } from '../daemon/join.ts';
 import { warnIfRejected } from '../daemon/link-rejection.ts';
 import type { Tone } from '../output.ts';
 import { columnsOf, type View, viewOf } from '../render/column.ts';
+import { problemsSection, readProblems } from './problems.ts';
 
 type Arguments = readonly string[];
 
@@ -258,7 +261,12 @@ function controllersText({
   return `${online} of ${total} online, leader ${node.name}; ${outlook}`;
 }
 
-const statusView: View<StatusView> = {
+interface StatusRow extends StatusView {
+  /** Null if they could not be read. */
+  readonly problems: readonly Pick<Problem, 'text' | 'remedy'>[] | null;
+}
+
+const statusView: View<StatusRow> = {
   id: (status) => status.cluster.id,
   columns: [
     {
@@ -314,7 +322,12 @@ const statusView: View<StatusView> = {
         if (firing === 0) return 'none';
         return `${firing}${firing === open ? '' : ` (${open} open)`}; see: ${commandName()} alerts`;
       },
-      tone: ({ alerts }) => (alerts.open > 0 ? 'danger' : 'plain'),
+    },
+    {
+      key: 'problems',
+      value: ({ problems }) => problems?.length ?? null,
+      text: ({ problems }) => String(problems === null ? 'unknown' : problems.length || 'none'),
+      tone: ({ problems }) => (problems?.length ? 'danger' : 'plain'),
     },
     {
       key: 'cpus',
@@ -408,17 +421,22 @@ export async function showStatus(cli: Cli): Promise<void> {
     if (toMusterError(error).code !== 'PERMISSION_DENIED') throw error;
     return undefined;
   });
-  const row = { ...status, applications };
-  await cli.showOne<StatusView>(statusView, row);
-  if (cli.quiet || cli.format !== 'table' || !applications?.length) return;
+  const found = cli.quiet ? null : await readProblems(await cli.client(), status);
+  const problems = found?.map(({ text, remedy }) => ({ text, remedy: remedy ?? null })) ?? null;
+  const row = { ...status, applications, problems };
+  await cli.showOne<StatusRow>(statusView, row);
+  if (!cli.isForPeople) return;
+  await cli.out.write(survivalSection(applications ?? []) + problemsSection(found ?? []));
+}
+
+function survivalSection(applications: OutputOf<'GET /survival'>): string {
+  if (applications.length === 0) return '';
   const width = Math.max(...applications.map(({ name }) => name.length));
   const lines = [...Map.groupBy(applications, (it) => it.command)].flatMap(([command, group]) => [
     ...group.map(({ name, survives, reason }) => `  ${name.padEnd(width)}  ${survives}: ${reason}`),
     ...(command === null ? [] : [`  ${' '.repeat(width)}  run: ${command}`]),
   ]);
-  await cli.out.write(
-    `\nSURVIVES THE LOSS OF ITS MACHINE\n${lines.map((it) => printable(it)).join('\n')}\n`,
-  );
+  return `\nSURVIVES THE LOSS OF ITS MACHINE\n${lines.map((it) => printable(it)).join('\n')}\n`;
 }
 
 /** A discovered machine, which may or may not be a member. */

@@ -17,5 +17,14 @@ async function muster(line: string): Promise<string> {
 test('status prints a command once for all applications that need it', async () => {
   for (const name of ['one', 'two'])
     await muster(`deploy ${name} --detach --queue-if-unsatisfiable -- serve`);
-  assert.match(await muster('status'), /one +no: .*\n +two +no: .*\n +run: muster nodes invite\n$/);
+  assert.match(
+    await muster('status'),
+    /one +no: .*\n +two +no: .*\n +run: muster nodes invite\n\n/,
+  );
+});
+
+test('status counts and lists the problems before an alert fires', async () => {
+  const text = await muster('status');
+  assert.match(text, /^ALERTS +none\nPROBLEMS +3$/m);
+  assert.match(text, /\nNEEDS ATTENTION\n +first is suspect\n.*muster doctor.*\n +Service one: /);
 });

@@ -1,8 +1,8 @@
-/** Tests which problems the top bar and the overview show. */
+/** Tests which problems the console and `muster status` show, and their order. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { AlertView, JobArrayView, NodeView, ServiceView } from '../../src/client/client.ts';
-import { failuresWindowMs } from '../../src/observability/alerts/model/rules.ts';
+import { failuresWindowMs } from '../observability/alerts/model/rules.ts';
+import type { AlertView, JobArrayView, NodeView, ServiceView } from './client.ts';
 import { type ClusterFacts, problemsOf } from './problems.ts';
 
 const nowMs = Date.parse('2027-01-04T12:00:00Z');
@@ -74,13 +74,46 @@ test('a failed job array is a problem until it is old, retried or submitted agai
   assert.deepEqual(links({ arrays: [{ ...again, owner: 'user:bob' }, array()] }), ['/arrays/g1']);
 });
 
-test('job arrays replace the alert about failed tasks if they account for all of them', () => {
+test('a count of failed tasks is not a problem, but a job array that keeps failing is one', () => {
   const arrays = [array({ id: 'g2', state: 'running', ended_at: null, failed: 9 }), array()];
-  const linksWith = (fields: Partial<AlertView>) =>
-    links({ arrays, alerts: [alert({ rule: 'tasks_failed', value: 15, ...fields })] });
-  assert.deepEqual(linksWith({}), ['/arrays/g2', '/arrays/g1']);
-  assert.deepEqual(linksWith({ value: 16 }), ['/tasks?q=state:bad', '/arrays/g2', '/arrays/g1']);
-  assert.deepEqual(linksWith({ acknowledged_by: 'ann', acknowledged_at: minutesAgo(1) }), []);
+  const failures = alert({ rule: 'tasks_failed', value: 45 });
+  assert.deepEqual(links({ alerts: [failures] }), []);
+  assert.deepEqual(links({ arrays, alerts: [failures] }), ['/arrays/g2', '/arrays/g1']);
+  const acknowledged = { ...failures, acknowledged_by: 'ann', acknowledged_at: minutesAgo(1) };
+  assert.deepEqual(links({ arrays, alerts: [acknowledged] }), []);
+});
+
+const serviceWith = (code: ServiceView['problems'][number]['code']) =>
+  view<ServiceView>({
+    name: 'photos',
+    project: null,
+    ready: 0,
+    replicas: 1,
+    problems: [view<ServiceView['problems'][number]>({ code })],
+  });
+
+test('lost data comes first, then nodes and services that are down, and then the rest', () => {
+  const facts = {
+    arrays: [array()],
+    alerts: [alert({ rule: 'gpu_hot', node_id: 'rig' }), alert({ rule: 'data_loss' })],
+    services: [serviceWith('exited')],
+    nodes: [view<NodeView>({ id: 'pi', name: 'pi', state: 'offline' })],
+  };
+  assert.deepEqual(links(facts), [
+    '/alerts',
+    '/nodes/pi',
+    '/services/photos',
+    '/nodes/rig',
+    '/arrays/g1',
+  ]);
+});
+
+test('only a service that has started links to its log', () => {
+  const services = [serviceWith('exited'), serviceWith('unschedulable')];
+  assert.deepEqual(
+    problems({ services }).map(({ logHref }) => logHref),
+    ['/services/photos?tab=log', undefined],
+  );
 });
 
 test('a service is one problem from its first failure until it recovers or is acknowledged', () => {

@@ -1,20 +1,15 @@
 /**
- * Decides which problems the cluster has. The top bar counts them, and the overview lists them.
+ * Decides which problems the cluster has, and their order. The console and `muster status` both
+ * show this list. Its texts can contain control characters.
  *
  * A condition is a problem as soon as it is visible, without the hold time of its alert. It ends when the
  * condition clears, or when a user acknowledges or silences its alert.
  */
 
-import { backupNeedsAttention } from '../../src/apps/volumes/model/backup-states.ts';
-import type {
-  AlertView,
-  JobArrayView,
-  ListedGpuView,
-  NodeView,
-  OutputOf,
-  ServiceView,
-  StatusView,
-} from '../../src/client/client.ts';
+import { isAfterStart } from '../apps/services/model/problems.ts';
+import { serviceHref } from '../apps/services/model/service-href.ts';
+import { backupNeedsAttention } from '../apps/volumes/model/backup-states.ts';
+import { speedLabel } from '../core/nodes/inventory/model/network-link.ts';
 import {
   driftSMax,
   failedDisks,
@@ -22,20 +17,53 @@ import {
   isLinkSlow,
   isMemoryFull,
   nearlyFullDisks,
-} from '../../src/core/nodes/inventory/model/node-columns.ts';
-import { diskFailureTexts } from '../../src/domain/nodes/disk-failure.ts';
-import { commandText } from '../../src/lib/command-text.ts';
-import { remedyOf } from '../../src/observability/alerts/model/remedies.ts';
-import { count, linkSpeed, percent, plural, sanitise } from './format.ts';
-import { serviceHref } from './service-href.ts';
+} from '../core/nodes/inventory/model/node-columns.ts';
+import { diskFailureTexts } from '../domain/nodes/disk-failure.ts';
+import { commandText } from '../lib/command-text.ts';
+import { counted } from '../lib/counted-names.ts';
+import { remedyOf } from '../observability/alerts/model/remedies.ts';
+import { isServiceRule } from '../observability/alerts/model/rules.ts';
+import type {
+  AlertView,
+  GpuView,
+  JobArrayView,
+  NodeView,
+  OutputOf,
+  ServiceView,
+  StatusView,
+} from './client.ts';
 
 /** A job array that has failed is a problem for as long as the `tasks_failed` alert counts a failure. */
 const failedArrayMs = 15 * 60_000;
 
+/** The problems come from the newest job arrays, up to this number. */
+export const arraysMax = 100;
+const nameLengthMax = 200;
+
+/** The kinds of harm, worst first. A node that is down often explains a service that is down. */
+const harms = ['lost_data', 'node_down', 'service_down', 'other'] as const;
+type Harm = (typeof harms)[number];
+
+const harmOfRule: Readonly<Partial<Record<AlertView['rule'], Harm>>> = {
+  data_loss: 'lost_data',
+  disk_failed: 'lost_data',
+  node_offline: 'node_down',
+  controller_unreachable: 'node_down',
+  service_down: 'service_down',
+  virtual_ip_lost: 'service_down',
+};
+
+type GpuState = Pick<GpuView, 'id' | 'node_id' | 'state'>;
+
 export interface Problem {
   readonly text: string;
   readonly remedy?: string | null | undefined;
+  /** The console's page about the problem. */
   readonly href: string;
+  /** The console's page with the log that explains a crash. */
+  readonly logHref?: string;
+  /** The default is `other`. */
+  readonly harm?: Harm | undefined;
   /** Something has stopped working, or an alert is firing. */
   readonly isSevere?: boolean;
   /** The alert rule that reports the same condition once it has lasted. */
@@ -48,7 +76,7 @@ export interface ClusterFacts {
   readonly alerts: readonly AlertView[];
   readonly services: readonly ServiceView[];
   readonly nodes: readonly NodeView[];
-  readonly gpus: readonly ListedGpuView[];
+  readonly gpus: readonly GpuState[];
   /** Newest first. */
   readonly arrays: readonly JobArrayView[];
   readonly backups: OutputOf<'GET /application-backups'>;
@@ -64,29 +92,29 @@ export function isFiring(alert: AlertView): boolean {
   return alert.state === 'firing' && !alert.is_recovering;
 }
 
+/** Failed tasks are part of everyday work, so the alert that counts them only sends notifications. */
+export function countsAsProblem({ rule }: AlertView): boolean {
+  return rule !== 'tasks_failed';
+}
+
+/** Returns the problems of the cluster, with the most harmful first. */
 export function problemsOf(facts: ClusterFacts, nowMs: number): readonly Problem[] {
   const { store, alerts, services, nodes, gpus, backups, joinRequests } = facts;
   const firing = alerts.filter(isFiring);
-  const open = firing.filter((alert) => !isMuted(alert));
+  const open = firing.filter((alert) => countsAsProblem(alert) && !isMuted(alert));
   const failing = services.filter(({ name, problems }) => {
-    const own = firing.filter(({ service }) => service === name);
+    const own = firing.filter((alert) => isAboutService(alert, name));
     return problems.length > 0 && (own.length === 0 || !own.every(isMuted));
   });
   const hasAlert = ({ rule, mountPoint }: Partial<Problem>, nodeId: string | null) =>
     firing.some((it) => it.rule === rule && it.node_id === nodeId && it.mount_point === mountPoint);
-  const arrays = failedArrays(facts, nowMs);
-  const failedInArrays = arrays.reduce((sum, { failed }) => sum + failed, 0);
-  // The problem of a service or a job array is more precise than its alert.
-  const isExplained = ({ rule, service, value }: AlertView) =>
-    rule === 'tasks_failed'
-      ? failedInArrays >= (value ?? 0)
-      : failing.some(({ name }) => name === service);
-  return [
+  // The problem of a service is more precise than its alert.
+  const isExplained = (alert: AlertView) => failing.some(({ name }) => isAboutService(alert, name));
+  return byHarm([
     ...(store?.healthy === false ? [storeProblem(store.message)] : []),
     ...open.filter((alert) => !isExplained(alert)).map(alertProblem),
     ...failing.map(serviceProblem),
     ...nodes.flatMap((node) => nodeProblems(node, gpus).filter((it) => !hasAlert(it, node.id))),
-    ...arrays.map(arrayProblem),
     ...backups
       .filter(
         ({ state }) => backupNeedsAttention(state) && !hasAlert({ rule: 'volume_backup' }, null),
@@ -102,7 +130,19 @@ export function problemsOf(facts: ClusterFacts, nowMs: number): readonly Problem
         remedy: 'Compare its verification digits, then approve or deny it.',
         href: '/nodes',
       })),
-  ];
+    ...failedArrays(facts, nowMs).map(arrayProblem),
+  ]);
+}
+
+function isAboutService({ rule, service }: AlertView, name: string): boolean {
+  return isServiceRule(rule) && service === name;
+}
+
+function byHarm(problems: readonly Problem[]): readonly Problem[] {
+  const rankOf = ({ harm = 'other' }: Problem) => harms.indexOf(harm);
+  return problems.toSorted(
+    (a, b) => rankOf(a) - rankOf(b) || Number(b.isSevere ?? false) - Number(a.isSevere ?? false),
+  );
 }
 
 /**
@@ -132,9 +172,9 @@ function nameOf({ name, command }: JobArrayView): string {
 
 function arrayProblem(array: JobArrayView): Problem {
   const { id, failed, count: total } = array;
-  const name = sanitise(nameOf(array));
+  const name = nameOf(array).slice(0, nameLengthMax);
   return {
-    text: `Job array ${id}${name && ` (${name})`}: ${count(failed)} of ${plural(total, 'task')} failed`,
+    text: `Job array ${id}${name && ` (${name})`}: ${failed} of ${counted(total, 'task')} failed`,
     remedy: 'Its page shows the errors, and can run the failed tasks again.',
     href: `/arrays/${id}`,
   };
@@ -145,47 +185,56 @@ function storeProblem(cause: string | null | undefined): Problem {
     text: 'The database is not writable',
     remedy: cause,
     href: '/controllers',
+    harm: 'node_down',
     isSevere: true,
   };
 }
 
 function alertProblem({ text, remedy, rule, node_id: nodeId }: AlertView): Problem {
-  // The link replaces the remedy, which is a command that lists the same tasks.
-  if (rule === 'tasks_failed') return { text, href: '/tasks?q=state:bad', isSevere: true };
-  return { text, remedy, href: nodeId === null ? '/alerts' : `/nodes/${nodeId}`, isSevere: true };
+  const href = nodeId === null ? '/alerts' : `/nodes/${nodeId}`;
+  return { text, remedy, href, harm: harmOfRule[rule], isSevere: true };
 }
 
 function serviceProblem(service: ServiceView): Problem {
-  const [first] = service.problems;
-  const text = `Service ${service.name}: ${first?.message}`;
+  const { name, problems, ready, replicas } = service;
+  const [first] = problems;
+  const isServiceDown = ready === 0 && replicas > 0;
   return {
-    text,
+    text: `Service ${name}: ${first?.message}`,
     remedy: first?.remedy,
     href: serviceHref(service),
-    isSevere: service.ready === 0 && service.replicas > 0,
+    ...(problems.some(({ code }) => isAfterStart(code)) && {
+      logHref: `/services/${name}?tab=log`,
+    }),
+    harm: isServiceDown ? 'service_down' : 'other',
+    isSevere: isServiceDown,
   };
 }
 
-export function nodeProblems(node: NodeView, gpus: readonly ListedGpuView[]): readonly Problem[] {
-  const name = sanitise(node.name);
+const percent = (value: number | null): string => `${Math.round(value ?? 0)} %`;
+
+/** Returns the problems of one node, with the most harmful first. */
+export function nodeProblems(node: NodeView, gpus: readonly GpuState[]): readonly Problem[] {
+  const name = node.name;
   const href = `/nodes/${node.id}`;
   const problem = (rule: AlertView['rule'], text: string, isSevere = false) => ({
     rule,
     text,
     remedy: remedyOf(rule, name),
     href,
+    harm: harmOfRule[rule],
     isSevere,
   });
   const isUp = !isDown(node);
-  const lostGpus = gpus.filter((gpu) => gpu.node_id === node.id && gpu.state !== 'ok');
-  return [
+  const lostGpus = gpus.filter((gpu) => gpu.node_id === node.id && (gpu.state ?? 'ok') !== 'ok');
+  const all = [
     !isUp && problem('node_offline', `${name} is ${node.state}`, node.state === 'offline'),
     ...failedDisks(node).map(({ mountPoint, failure }) => {
-      const text = `the file system ${sanitise(mountPoint)} on ${name} ${diskFailureTexts[failure]}`;
+      const text = `the file system ${mountPoint} on ${name} ${diskFailureTexts[failure]}`;
       return { ...problem('disk_failed', text, true), mountPoint };
     }),
     ...nearlyFullDisks(node).map(({ mount_point: mountPoint, usage }) => {
-      const disk = mountPoint === undefined ? 'task disk' : `file system ${sanitise(mountPoint)}`;
+      const disk = mountPoint === undefined ? 'task disk' : `file system ${mountPoint}`;
       return {
         ...problem('disk_full', `the ${disk} on ${name} is ${percent(usage)} full`),
         remedy: remedyOf('disk_full', name, mountPoint),
@@ -199,7 +248,7 @@ export function nodeProblems(node: NodeView, gpus: readonly ListedGpuView[]): re
       problem('clock_drift', `the clock on ${name} is off by ${node.clock_drift_s?.toFixed(0)} s`),
     isUp &&
       isLinkSlow(node) && {
-        text: `the network link of ${name} runs at ${linkSpeed(node.nic_mbps)} instead of ${linkSpeed(node.nic_max_mbps)}`,
+        text: `the network link of ${name} runs at ${speedLabel(node.nic_mbps ?? 0)} instead of ${speedLabel(node.nic_max_mbps ?? 0)}`,
         remedy: 'Check its cable and its switch port.',
         href,
       },
@@ -210,5 +259,6 @@ export function nodeProblems(node: NodeView, gpus: readonly ListedGpuView[]): re
         true,
       ),
     ),
-  ].filter((one) => one !== false);
+  ];
+  return byHarm(all.filter((one) => one !== false));
 }
