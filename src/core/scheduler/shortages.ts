@@ -13,7 +13,7 @@
 import { defaultMemoryBytes, memoryReserveOf } from '../../domain/nodes/resources.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { type AttemptOutcome, type Shortage, shortageOf } from '../../domain/tasks/outcome.ts';
-import { hasMemoryLimit } from '../../domain/tasks/shortage.ts';
+import { companyFractionMin, hasMemoryLimit } from '../../domain/tasks/shortage.ts';
 import type { Moment } from '../../domain/tasks/timing.ts';
 import { formatSize } from '../../lib/size.ts';
 import type { ActiveTask, Contender } from './active-task.ts';
@@ -34,8 +34,6 @@ import { jobsOn } from './vacancies.ts';
 
 /** A node counts as larger only by this factor, because equal machines report slightly different sizes. */
 const largerFactor = 1.1;
-/** Other jobs are no company if they use less than this part of the node's memory. */
-const companyFractionMin = 0.1;
 /** Results arrive in any order, so a job that has ended this recently may have caused the shortage. */
 const companyMs = 5000;
 /** A job was still growing when it was stopped, so it expects this much more than its peak. */

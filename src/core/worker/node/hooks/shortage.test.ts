@@ -82,9 +82,17 @@ test('a node with little memory left stops its youngest job, one at a time, but 
 
 test('a node stops a job of the account that uses the most memory', async () => {
   const { start, poll } = machine();
-  start('large', {}, 3000 * mib, 'ben');
+  start('first', {}, 1500 * mib, 'ben');
+  start('second', {}, 1500 * mib, 'ben');
   start('young', {}, 60 * mib);
-  assert.deepEqual(await poll(100), ['large']);
+  assert.deepEqual(await poll(100), ['second']);
+});
+
+test('a node stops small jobs before one that nearly fills it, because that one would fail for good', async () => {
+  const { start, poll } = machine();
+  start('small', {}, 60 * mib);
+  start('large', {}, 3800 * mib);
+  assert.deepEqual(await poll(100), ['small']);
 });
 
 test('a silent failure after an OOM kill is blamed only on a machine that was short of memory', async () => {

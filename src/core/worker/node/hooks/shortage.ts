@@ -10,7 +10,11 @@
 import { memoryReserveOf } from '../../../../domain/nodes/resources.ts';
 import type { Assignment } from '../../../../domain/tasks/assignment.ts';
 import type { AttemptReasonCode } from '../../../../domain/tasks/outcome.ts';
-import { hasMemoryLimit, isInterruptedByShortage } from '../../../../domain/tasks/shortage.ts';
+import {
+  companyFractionMin,
+  hasMemoryLimit,
+  isInterruptedByShortage,
+} from '../../../../domain/tasks/shortage.ts';
 import type { WorkerDriver } from '../../../../execution/ports.ts';
 import { errorText } from '../../../../lib/errors.ts';
 import type { Clock } from '../../../../lib/ports/clock.ts';
@@ -154,15 +158,15 @@ class MemoryGuard {
       const memory = this.#jobs.size > 0 ? this.#measure() : undefined;
       const recent = this.#recentAvailableBytes.slice(-killWindowMs / pollMs);
       this.#recentAvailableBytes = memory ? [...recent, memory.availableBytes] : [];
-      const reserveBytes = memory ? memoryReserveOf(memory.totalBytes) : 0;
-      if (memory && memory.availableBytes < reserveBytes) await this.#relieve(reserveBytes);
+      if (memory && memory.availableBytes < memoryReserveOf(memory.totalBytes))
+        await this.#relieve(memory.totalBytes);
     } catch (error) {
       this.#deps.log.warn('the memory of jobs could not be checked', { problem: errorText(error) });
     }
     this.#pollLater();
   }
 
-  async #relieve(reserveBytes: number): Promise<void> {
+  async #relieve(totalBytes: number): Promise<void> {
     const { driver, log } = this.#deps;
     if (this.#stoppedId !== null) return;
     const started = [...this.#jobs.values()].filter(({ startedMs }) => Number.isFinite(startedMs));
@@ -175,16 +179,24 @@ class MemoryGuard {
     const large = measured.filter(
       ({ assignment, bytes }) => bytes >= jobBytesMin && this.#jobs.has(assignment.taskId),
     );
+    const usedBytes = large.reduce((sum, { bytes }) => sum + bytes, 0);
     // If the jobs hold so little, other programs have caused the shortage.
-    if (large.length < 2 || large.reduce((sum, { bytes }) => sum + bytes, 0) < reserveBytes) return;
+    if (large.length < 2 || usedBytes < memoryReserveOf(totalBytes)) return;
     const accounts = Map.groupBy(large, ({ assignment }) => assignment.account);
     const accountBytes = ({ assignment }: Job) =>
       accounts.get(assignment.account)?.reduce((sum, { bytes }) => sum + bytes, 0) ?? 0;
+    // Such a job comes last. It would not run here again, although it may finish once the others have gone.
+    const isAlone = ({ bytes }: { bytes: number }) =>
+      usedBytes - bytes < companyFractionMin * totalBytes;
     const [youngest] = large
       .filter(({ assignment: { spec } }) => isInterruptedByShortage(spec))
       .filter(({ assignment: { spec } }) => spec.restart !== 'no' && !hasMemoryLimit(spec))
-
-      .sort((a, b) => accountBytes(b) - accountBytes(a) || b.startedMs - a.startedMs);
+      .sort(
+        (a, b) =>
+          Number(isAlone(a)) - Number(isAlone(b)) ||
+          accountBytes(b) - accountBytes(a) ||
+          b.startedMs - a.startedMs,
+      );
     if (youngest === undefined) return;
     const { taskId, attempt } = youngest.assignment;
     log.info('stopping the youngest job, because little memory is available', { taskId, attempt });
