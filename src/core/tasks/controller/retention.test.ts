@@ -318,6 +318,16 @@ test('an alert precedes the expiry of an unfetched output', async () => {
   assert.deepEqual(retention.risks, []);
 });
 
+test('a lookup does not keep a fetched output on a full disk', async () => {
+  const { blobs, run } = await overflowingStore({});
+  const [, , fetched] = await blobs.list();
+  await blobs.stat(fetched?.sha256 ?? assert.fail());
+  const usage = { ...blobs.usage, diskBytes: 20 * sizeBytes, freeBytes: sizeBytes / 2 };
+  Object.defineProperties(blobs, { usage: { value: usage }, isDiskLow: { value: true } });
+  await run(1000);
+  assert.deepEqual(await run(), ['oldest', 'unfetched']);
+});
+
 test('a full disk takes unfetched outputs last, after an alert, and only as many as it needs', async () => {
   const { retention, blobs, run } = await overflowingStore({});
   const usage = { ...blobs.usage, diskBytes: 20 * sizeBytes, freeBytes: sizeBytes / 2 };

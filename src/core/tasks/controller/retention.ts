@@ -440,8 +440,13 @@ export class Retention {
     // A fetched output that nothing has used since its task ended cannot be about to be referenced.
     const isSpent = ({ sha256, usedAt }: BlobInfo) =>
       isShort && usedAt <= (fetchedAt.get(sha256) ?? 0) && !uploads.isAwaited(sha256);
+    // On a full disk, even a recent use does not protect it, because it counts in no quota.
+    const isInTheWay = ({ sha256 }: BlobInfo) =>
+      this.#needsDiskSpace && fetchedAt.has(sha256) && !unfetched.has(sha256);
     const free = files.filter(
-      (file) => !needed.has(file.sha256) && (file.usedAt < settledBefore || isSpent(file)),
+      (file) =>
+        !needed.has(file.sha256) &&
+        (file.usedAt < settledBefore || isSpent(file) || isInTheWay(file)),
     );
     const bytes = totalBytes(files);
     const replaceable = selectEvictions(free, (sha256) => !unfetched.has(sha256), {
