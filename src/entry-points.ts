@@ -29,4 +29,5 @@ export const entryPoints = {
   __connect: () => import('./execution/network/connect-inside.ts'),
   __gpu: () => import('./execution/gpu/self-test.ts'),
   __slurm: () => import('./cli/slurm/program.ts'),
+  __mpi: () => import('./cli/steps/mpi.ts'),
 };

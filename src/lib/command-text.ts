@@ -61,3 +61,8 @@ export interface Reversible {
   readonly apply: Command;
   readonly undo: Command;
 }
+
+/** Removes the comments and the indentation of a shell script that every launch copies. */
+export function compactScript(script: string): string {
+  return script.replace(/^\s*(#.*\n)?/gm, '');
+}

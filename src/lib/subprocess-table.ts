@@ -220,6 +220,14 @@ export const subprocesses = {
     purpose: 'Runs `sbatch`, `squeue` or another command of Slurm',
     lifetime: 'One command',
   },
+  __mpi: {
+    title: 'MPI step server',
+    entry: 'src/cli/steps/mpi.ts',
+    user: 'caller',
+    purpose:
+      'Passes the command of an MPI daemon from rank 0 to another rank, inside a job with `--mpi`',
+    lifetime: 'The start of one job',
+  },
 } as const satisfies Record<`__${string}`, SubprocessDeclaration>;
 
 export type Subprocess = keyof typeof subprocesses;

@@ -101,6 +101,7 @@ export const systemPackages = /** @type {const} */ ({
   'nghttp2-client': 'h2load',
   keepalived: 'keepalived',
   nginx: 'nginx',
+  'openmpi-bin': 'mpiexec.openmpi',
   openssl: 'openssl',
   parallel: 'parallel',
   parsl: 'process_worker_pool.py',

@@ -127,6 +127,7 @@ export const tiers = {
       'libssl-dev',
       'linux-image-amd64',
       'mpich',
+      'openmpi-bin',
       'python3-mpi4py',
       'qemu-system-x86',
       'restic>=0.18',

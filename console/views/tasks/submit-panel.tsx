@@ -270,7 +270,7 @@ export function SubmitPanel() {
           <Summary>Multi-node job</Summary>
           <Fields fields={multiNodeFields} />
           <Checkbox
-            label="Launch with MPICH"
+            label="Launch with MPI"
             isOn={form.usesMpi}
             onChange={(usesMpi) => set({ usesMpi })}
           />

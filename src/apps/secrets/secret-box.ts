@@ -4,6 +4,7 @@ import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { makeAesGcmKey } from '../../cluster/membership/gossip/cipher.ts';
 import type { SecretBox } from '../../cluster/membership/identity/ports.ts';
+import { deriveEcKey } from '../../lib/system/ec-key.ts';
 import { readPrivateFile, syncPath, writePrivateFile } from '../../lib/system/private-files.ts';
 
 const keyBytes = 32;
@@ -26,6 +27,8 @@ export async function openSecretBox(directory: string): Promise<SecretBox> {
   return {
     deriveKey: (purpose) =>
       Buffer.from(hkdfSync('sha256', rawKey, '', purpose, keyBytes)).toString('base64url'),
+    deriveEcKey: (purpose) =>
+      String(deriveEcKey(rawKey, purpose).export({ type: 'sec1', format: 'pem' })),
     seal(name, plain) {
       const nonce = randomBytes(nonceBytes);
       const sealed = key.seal(nonce, Buffer.from(plain), Buffer.from(name));

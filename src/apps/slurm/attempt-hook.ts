@@ -4,6 +4,7 @@ import { httpsAddressesOf } from '../../domain/cluster/controller-set.ts';
 import { hasRole } from '../../domain/roles.ts';
 import type { Assignment } from '../../domain/tasks/assignment.ts';
 import type { Driver } from '../../execution/ports.ts';
+import { compactScript } from '../../lib/command-text.ts';
 import { printable } from '../../lib/printable.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
 import { definedVariables } from './model/allocation.ts';
@@ -24,15 +25,12 @@ interface Deps {
 
 const isJob = ({ spec }: Assignment) => spec.env?.['MUSTER_SLURM_SCRIPT'] !== undefined;
 
-/** Every launch copies the scripts, so they are sent without comments and indentation. */
-const compact = (script: string) => script.replace(/^\s*(#.*\n)?/gm, '');
-
 export const jobScripts = {
-  MUSTER_SLURM_APPTAINER: compact(apptainerScript),
-  MUSTER_SLURM_JOB: compact(jobScript),
-  MUSTER_SLURM_REDIRECT: compact(redirectScript),
-  MUSTER_SLURM_SIGNAL: compact(signalScript),
-  MUSTER_SLURM_SRUN: stepOptionVariables() + compact(srunScript + tasksScript),
+  MUSTER_SLURM_APPTAINER: compactScript(apptainerScript),
+  MUSTER_SLURM_JOB: compactScript(jobScript),
+  MUSTER_SLURM_REDIRECT: compactScript(redirectScript),
+  MUSTER_SLURM_SIGNAL: compactScript(signalScript),
+  MUSTER_SLURM_SRUN: stepOptionVariables() + compactScript(srunScript + tasksScript),
 };
 
 export function slurmHook(
@@ -60,6 +58,7 @@ export function slurmHook(
       const isManaged = !machineMode.isLent();
       return {
         login: { name, home, isTrusted: isManaged && hasRole(role, 'admin') },
+        hasProgram: true,
         env: definedVariables({
           ...jobScripts,
           MUSTER_SLURM_API: isManaged ? JSON.stringify(accessOf(assignment)) : undefined,

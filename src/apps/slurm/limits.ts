@@ -11,9 +11,4 @@ export const slurmLimits = {
   slurmArrayElementsMax: 100_000,
   /** Paths of one job that `sbatch` and `srun` check against the shares. */
   slurmPathsMax: 256,
-  /**
-   * Unauthenticated connections to one node of a multi-node Slurm job. At the limit, the oldest connection of
-   * the address with the most is closed.
-   */
-  slurmStepHandshakesMax: 512,
 } as const;

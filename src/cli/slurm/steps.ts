@@ -1,240 +1,44 @@
 /**
- * Carries the steps of a multi-node job to its other nodes over SSH, without the controller. Both ends run in
- * the job's sandboxes, and authenticate each other with the job's key.
+ * Carries the steps of a multi-node job to its other nodes, through the step server.
  *
  * - `serve` runs on every node but the first, until its last connection has closed.
  * - `hold` runs on the first node, and keeps a connection to each server for as long as the script runs.
- * - `run RANK COMMAND…` opens two channels: `control` has a line with a `Request` and then one for each
- *   signal, and `streams` has the command's standard streams and exit status.
+ * - `run RANK COMMAND…` runs a command on that node.
  */
 import { once } from 'node:events';
 import { existsSync, readFileSync } from 'node:fs';
-import { createConnection, createServer, type Socket } from 'node:net';
-import { createInterface } from 'node:readline';
-import type { Readable, Writable } from 'node:stream';
-import { setTimeout as delay } from 'node:timers/promises';
-import type { Client, ClientChannel, Connection, ServerChannel } from 'ssh2';
-import { slurmLimits } from '../../apps/slurm/limits.ts';
 import { definedVariables } from '../../apps/slurm/model/allocation.ts';
 import { isNodeVariable } from '../../apps/slurm/model/environment.ts';
-import { invalid } from '../../apps/slurm/model/values.ts';
-import { errorText, MusterError } from '../../lib/errors.ts';
-import { addressGroup, FairShare } from '../../lib/fair-share.ts';
-import { tcpOptions } from '../../lib/keepalive.ts';
-import { startProgram } from '../../lib/system/programs.ts';
 import type { Cli } from '../cli.ts';
-import { signalExitCode } from '../tasks/notices.ts';
-import { loadLibrary } from '../terminals/ssh-server.ts';
+import { connect, connectWhenReady, loadJob, runStep, serveSteps } from '../steps/step-server.ts';
 
-interface Request {
-  readonly command: readonly string[];
-  readonly directory: string;
-  readonly env: Readonly<Record<string, string>>;
-}
-
-/** How long the nodes of a job wait for each other to start. */
-const startMsMax = 300_000;
-const retryMs = 250;
-/** The signals that tasks.sh passes on to its tasks. */
-const signals = [
-  'SIGINT',
-  'SIGHUP',
-  'SIGQUIT',
-  'SIGTERM',
-  'SIGUSR1',
-  'SIGUSR2',
-  'SIGURG',
-  'SIGXCPU',
-] as const;
-
-async function loadJob({ env }: Cli) {
-  const library = await loadLibrary();
-  const { MUSTER_SLURM_BIN: directory, MUSTER_SLURM_ADDRESSES: addresses = '' } = env;
-  const privateKey = readFileSync(`${directory}/key.pem`);
-  const key = library.utils.parseKey(privateKey);
-  if (key instanceof Error) throw key;
+/** Resolves with the exit code. */
+export async function runStepCommand(
+  { env, out }: Cli,
+  [mode, rank = env['MUSTER_SLURM_RANK'], ...command]: readonly string[],
+): Promise<number> {
+  const job = await loadJob({
+    privateKey: readFileSync(`${env['MUSTER_SLURM_BIN']}/key.pem`),
+    port: Number(env['MUSTER_SLURM_PORT']),
+    isStopping: () => existsSync(`${env['MUSTER_SLURM_BIN']}/stopping`),
+  });
+  const addresses = env['MUSTER_SLURM_ADDRESSES']?.split(',') ?? [];
+  const host = addresses[Number(rank)] ?? '';
   const variables = (isOfNode: boolean) =>
     definedVariables(
       Object.fromEntries(
         Object.entries(env).filter(([name]) => isNodeVariable(name, env) === isOfNode),
       ),
     );
-  return {
-    library,
-    privateKey,
-    key,
-    variables,
-    addresses: addresses.split(','),
-    port: Number(env['MUSTER_SLURM_PORT']),
-    rank: Number(env['MUSTER_SLURM_RANK']),
-    // The runtime implements this cipher natively.
-    algorithms: { cipher: ['aes128-gcm@openssh.com' as const] },
-    isStopping: () => existsSync(`${directory}/stopping`),
-  };
-}
-type Job = Awaited<ReturnType<typeof loadJob>>;
-
-/** Resolves with the exit code. */
-export async function runStepCommand(
-  cli: Cli,
-  [mode, rank, ...command]: readonly string[],
-): Promise<number> {
-  const job = await loadJob(cli);
-  if (mode === 'run') return await run(job, Number(rank), command);
-  if (mode === 'serve') await serve(job);
-  else await hold(job, cli);
-  return 0;
-}
-
-function connect(job: Job, host: string): Promise<Client> {
-  const { library, port, privateKey, key, algorithms } = job;
-  const hostVerifier = (offered: Buffer) => offered.equals(key.getPublicSSH());
-  const client = new library.Client();
-  return new Promise((resolve, reject) => {
-    client.on('ready', () => resolve(client)).on('error', reject);
-    client.on('close', () => reject(new Error('the connection was closed')));
-    const sock = createConnection({ host, port, ...tcpOptions });
-    client.connect({ sock, username: 'job', privateKey, hostVerifier, algorithms });
-  });
-}
-
-async function hold(job: Job, cli: Cli): Promise<void> {
-  const deadline = AbortSignal.timeout(startMsMax);
-  const reach = async (host: string) => {
-    for (;;) {
-      try {
-        return await connect(job, host);
-      } catch (error) {
-        if (deadline.aborted)
-          throw new MusterError(
-            'UNAVAILABLE',
-            `cannot reach the job on ${host}, port ${job.port}`,
-            {
-              details: errorText(error),
-              suggestion: 'allow TCP connections between the nodes in their firewalls',
-            },
-          );
-        await delay(retryMs);
-      }
-    }
-  };
-  const clients = await Promise.all(job.addresses.slice(1).map(reach));
-  await cli.out.write('ready\n');
-  await Promise.allSettled(clients.map((client) => once(client, 'close')));
-}
-
-/** Unlike `pipe`, this resolves only when the destination has accepted the last byte. */
-async function copy(from: Readable | null, to: Writable): Promise<void> {
-  for await (const bytes of from?.iterator({ destroyOnReturn: false }) ?? [])
-    await new Promise((resolve) => to.write(bytes, resolve));
-}
-
-async function run(job: Job, rank: number, command: readonly string[]): Promise<number> {
-  const host = job.addresses[rank] ?? '';
-  const client = await connect(job, host);
-  const open = (name: string) =>
-    new Promise<ClientChannel>((resolve, reject) => {
-      client.exec(name, (error, channel) => (error ? reject(error) : resolve(channel)));
-    });
-  const [control, streams] = await Promise.all([open('control'), open('streams')]);
-  const request: Request = { command, directory: process.cwd(), env: job.variables(false) };
-  control.write(`${JSON.stringify(request)}\n`);
-  // Each node signals its own processes when the job is stopped.
-  for (const signal of signals)
-    process.on(signal, () => job.isStopping() || control.write(`${signal}\n`));
-  const exit = new Promise<number | null>((resolve) => {
-    streams.on('exit', resolve);
-    client.on('close', () => resolve(null));
-  });
-  // The command need not read all of its input.
-  process.stdin.pipe(streams.on('error', () => {}));
-  const [code] = await Promise.all([
-    exit,
-    copy(streams, process.stdout),
-    copy(streams.stderr, process.stderr),
-  ]);
-  if (code === null)
-    throw new MusterError('UNAVAILABLE', `lost the connection to the step on ${host}`);
-  return code;
-}
-
-function serve(job: Job): Promise<void> {
-  const { library, privateKey, key, algorithms } = job;
-  const { promise, resolve, reject } = Promise.withResolvers<void>();
-  const clients = new Set<Connection>();
-  const handshakes = new FairShare<Socket>(slurmLimits.slurmStepHandshakesMax);
-  const authenticate = (connection: Connection, socket: Socket) => {
-    connection.on('error', () => {});
-    connection.on('authentication', (request) => {
-      if (request.method !== 'publickey' || !request.key.data.equals(key.getPublicSSH()))
-        return request.reject(['publickey']);
-      // Without a signature, the client only queries whether the key would be accepted.
-      const { signature, blob = Buffer.of(), hashAlgo } = request;
-      // Despite its declared type, `verify` can return an Error.
-      const verdict: unknown = !signature || key.verify(blob, signature, hashAlgo);
-      return verdict === true ? request.accept() : request.reject(['publickey']);
-    });
-    connection.on('ready', () => {
-      handshakes.release(socket);
-      clients.add(connection);
-      serveStep(job, connection).catch(() => connection.end());
-    });
-    connection.on('close', () => {
-      // A node that is stopping the job waits only for the steps, and not for `hold`.
-      if (clients.delete(connection) && clients.size <= (job.isStopping() ? 1 : 0)) resolve();
-    });
-  };
-  const server = createServer(tcpOptions, (socket) => {
-    socket.on('error', () => {}).once('close', () => handshakes.release(socket));
-    for (const evicted of handshakes.take(addressGroup(socket.remoteAddress ?? ''), socket))
-      evicted.destroy();
-    // The library does not expose the socket of a connection, so each socket gets its own server.
-    new library.Server({ hostKeys: [privateKey], algorithms }, (connection) =>
-      authenticate(connection, socket),
-    ).injectSocket(socket);
-  });
-  // tasks.sh sends SIGCONT once the tasks have received SIGTERM. With an earlier handler, the node would take
-  // them for workers of this process, and not signal them. See `signalHandlersFirst`.
-  process.on('SIGCONT', () => {
-    if (job.isStopping()) process.on('SIGTERM', () => {});
-  });
-  server.on('error', reject).listen(job.port, job.addresses[job.rank]);
-  return promise;
-}
-
-async function serveStep(job: Job, connection: Connection): Promise<void> {
-  const control = Promise.withResolvers<ServerChannel>();
-  const opened = Promise.withResolvers<ServerChannel>();
-  connection.on('session', (acceptSession) =>
-    acceptSession().on('exec', (accept, _refuse, { command }) =>
-      (command === 'control' ? control : opened).resolve(accept().on('error', () => {})),
-    ),
-  );
-  const streams = await opened.promise;
-  const lines = createInterface({ input: await control.promise });
-  const line = await new Promise<string>((resolve) => lines.once('line', resolve));
-  // The authenticated client is `run` of the same job.
-  const { command, directory, env } = JSON.parse(line) as Request;
-  try {
-    if (!existsSync(directory)) throw invalid(`${directory} exists only on the first node`);
-    const child = startProgram(command[0] ?? '', command.slice(1), {
-      cwd: directory,
-      env: { ...job.variables(true), ...env },
-      stdio: ['pipe', 'pipe', 'pipe'],
-    });
-    lines.on('line', (name) => child.kill(signals.find((signal) => signal === name)));
-    // tasks.sh then kills the tasks.
-    connection.on('close', () => child.kill('SIGABRT'));
-    streams.pipe(child.stdin.on('error', () => streams.resume()));
-    await Promise.all([
-      once(child, 'exit'),
-      copy(child.stdout, streams),
-      copy(child.stderr, streams.stderr),
-    ]);
-    streams.exit(child.exitCode ?? signalExitCode(child.signalCode ?? ''));
-  } catch (error) {
-    streams.stderr.write(`srun: error: ${errorText(error)}\n`);
-    streams.exit(1);
+  if (mode === 'run') {
+    const request = { command, directory: process.cwd(), env: variables(false) };
+    return await runStep(job, { client: await connect(job, host), host }, request);
   }
-  streams.end();
+  if (mode === 'serve') await serveSteps(job, { address: host, env: variables(true) });
+  else {
+    const clients = await Promise.all(addresses.slice(1).map((it) => connectWhenReady(job, it)));
+    await out.write('ready\n');
+    await Promise.allSettled(clients.map((client) => once(client, 'close')));
+  }
+  return 0;
 }

@@ -146,7 +146,7 @@ function rejectBinary(job: {
     );
 }
 
-/** The key with which the nodes of a job authenticate each other. See steps.ts. */
+/** The key with which the nodes of a job authenticate each other. See ../steps/step-server.ts. */
 function newStepKey(): string {
   const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
   return privateKey.export({ type: 'sec1', format: 'pem' }).toString();

@@ -131,12 +131,14 @@ export function rendezvousOf(
     const interfaces = nodes[rank]?.registration?.hardware_specs.network_interfaces ?? [];
     const isLoopback = own.startsWith('127.') || own === '::1';
     const device = isLoopback ? 'lo' : interfaces.find(({ address }) => address === own)?.name;
+    const { milliCpus = 0, memoryBytes = 0 } = nodes[rank]?.capacity ?? {};
     return {
       rank,
       addresses,
       names,
       port,
       has_barrier: true,
+      capacity: { cpus: milliCpus / 1000, memory_bytes: memoryBytes },
       ...(device !== undefined && { interface: device }),
     };
   });

@@ -26,6 +26,8 @@ export const interruptionLengthMax = 512;
 export const recallFeature = 'recall';
 /** The feature of the nodes that send `rank_start_request`. */
 export const startBarrierFeature = 'start_barrier';
+/** The feature of the nodes that use the `step_key` of a `rank_start_request`. */
+export const stepKeyFeature = 'step_key';
 
 /**
  * Selects files in the working directory of a finished attempt. A node retains that directory if
@@ -216,6 +218,8 @@ export const taskMessages = defineMessages({
       may_start: Type.Boolean(),
       /** The number of GPUs of each rank, in rank order. */
       gpu_counts: Type.Array(SafeCount, { maxItems: taskLimits.jobNodesMax }),
+      /** The private key with which the ranks of an MPI job authenticate each other. All or none get it. */
+      step_key: Type.Optional(text(1024)),
     }),
   },
 

@@ -193,6 +193,11 @@ export const taskLimits = {
   verifyNodesMax: 5,
   /** Nodes of one multi-node job (`--nodes`). */
   jobNodesMax: 64,
+  /**
+   * Unauthenticated connections to the step server of a multi-node job, which `srun` and `--mpi` use. At the
+   * limit, the oldest connection of the address with the most is closed.
+   */
+  stepHandshakesMax: 512,
   /** Days of usage history. The oldest day is deleted first. */
   usageDaysMax: 400,
   /** Lost or rejected attempts per task. At the limit, the task fails with that reason. */

@@ -1,5 +1,5 @@
 /**
- * The rules for the spec of a multi-node job, and the environment and command of each of its ranks.
+ * The rules for the spec of a multi-node job, and the environment of each of its ranks.
  * core/scheduler/gang.ts has the scheduling rules.
  */
 import { type Static, Type } from '../../lib/schema.ts';
@@ -19,6 +19,10 @@ export const Rendezvous = Type.Object({
   interface: Type.Optional(Type.String({ maxLength: 64 })),
   /** Whether the controller handles `rank_start_request`. */
   has_barrier: Type.Optional(Type.Boolean()),
+  /** The CPUs and the memory that this rank's node offers to tasks. */
+  capacity: Type.Optional(
+    Type.Object({ cpus: Type.Number({ minimum: 0 }), memory_bytes: Type.Number({ minimum: 0 }) }),
+  ),
 });
 export type Rendezvous = Static<typeof Rendezvous>;
 
@@ -93,18 +97,22 @@ export function peersOf({ rank, names, addresses }: Rendezvous): Peers {
 /** Returns the environment variables of a rank. The spec's `env` overrides them. */
 export function rankVariables(
   spec: TaskSpec,
-  { rank, addresses, port, interface: device }: Rendezvous,
+  { rank, addresses, port, interface: device, capacity }: Rendezvous,
   gpuCount: number,
 ): Readonly<Record<string, string>> {
   const [master = ''] = addresses;
   const size = String(addresses.length);
   const processes = processesOf(spec, gpuCount);
   const isOneEach = processes === 1 && (spec.processes_per_node === 1 || !spec.resources?.all_gpus);
+  const { cpus, memory_bytes: memoryBytes } = { ...capacity, ...spec.resources, ...spec.limits };
   return {
     MUSTER_RANK: String(rank),
     MUSTER_WORLD_SIZE: size,
     MUSTER_HOSTS: addresses.join(','),
     MUSTER_PROCESSES_PER_NODE: String(processes),
+    // An engine would see the whole machine, because a sandbox does not always show its limits.
+    ...(cpus !== undefined && { MUSTER_RANK_CPUS: String(Math.max(1, Math.floor(cpus))) }),
+    ...(memoryBytes && { MUSTER_RANK_MEMORY_BYTES: String(Math.floor(memoryBytes)) }),
     MASTER_ADDR: master,
     MASTER_PORT: String(port),
     NODE_RANK: String(rank),
@@ -119,12 +127,15 @@ export function rankVariables(
     PET_MASTER_ADDR: master,
     PET_MASTER_PORT: String(port),
     PET_LOCAL_ADDR: addresses[rank] ?? '',
-    ...interfaceVariables(device),
+    ...interfaceVariables(device, addresses),
   };
 }
 
 /** By default, gloo uses the address of the host name, which is often 127.0.1.1. */
-export function interfaceVariables(device: string | undefined): Readonly<Record<string, string>> {
+export function interfaceVariables(
+  device: string | undefined,
+  addresses: readonly string[],
+): Readonly<Record<string, string>> {
   if (device === undefined) return {};
   return {
     GLOO_SOCKET_IFNAME: device,
@@ -134,62 +145,19 @@ export function interfaceVariables(device: string | undefined): Readonly<Record<
     UCX_NET_DEVICES: device,
     FI_TCP_IFACE: device,
     // Open MPI tries every interface, including a docker0 that has the same address on all nodes.
-    OMPI_MCA_btl_tcp_if_include: device,
+    // mpirun passes its own value to all nodes, whose interfaces can have other names.
+    OMPI_MCA_btl_tcp_if_include: commonSubnetOf(addresses) ?? device,
   };
 }
 
-/** Open MPI would split this text at a comma. */
-const openMpiRemedy = '--mpi needs a program built for MPICH; or use sbatch with mpirun';
-
-/**
- * Starts an MPICH program without SSH. Rank 0 runs mpiexec, and every rank runs the proxy that mpiexec
- * would otherwise start through SSH. The proxy is restarted every second while its connection is refused,
- * because rank 0 may still be fetching its inputs. Its own `--retries` has no delay between the attempts.
- *
- * `-wdir` and `-genvnone` give each process the directory and the environment of its own node. The
- * processes write to descriptors 7 and 8, so that their output stays in the log of their own rank.
- *
- * Open MPI would run each process as a program of size 1. If its `pml` does not exist, MPI_Init prints that
- * name and fails. Version 4 prints it only if `ess_singleton_isolated` keeps it from starting a daemon.
- */
-const mpiScript = `
-mpiexec=$(command -v mpiexec.hydra) && proxy=$(command -v hydra_pmi_proxy) || {
-  echo "muster: --mpi requires MPICH, but mpiexec.hydra or hydra_pmi_proxy is not on the PATH of $MUSTER_NODE" >&2
-  exit 127
-}
-[ $((MUSTER_WORLD_SIZE * MUSTER_PROCESSES_PER_NODE)) = 1 ] ||
-  export OMPI_MCA_ess_singleton_isolated=1 OMPI_MCA_pml='${openMpiRemedy}'
-exec 7>&1 8>&2
-set -- /bin/sh -c 'exec "$@" >&7 2>&8 7>&- 8>&-' sh "$@"
-join() {
-  waited=0
-  while :; do
-    messages=$("$proxy" --control-port "$MASTER_ADDR:$MASTER_PORT" --rmk user --launcher manual --demux poll \\
-      --pgid 0 --retries 0 --usize -2 --pmi-port 0 --gpus-per-proc -2 --proxy-id "$MUSTER_RANK" 2>&1)
-    status=$?
-    case $messages in *'unable to connect'*'Connection refused'*) sleep 1 ;; *) break ;; esac
-    waited=$((waited + 1))
-    [ $waited != 60 ] ||
-      echo "muster: waiting for rank 0 at $MASTER_ADDR:$MASTER_PORT; if it has started, check its firewall" >&2
-  done
-  [ -z "$messages" ] || printf '%s\\n' "$messages" >&2
-  exit $status
-}
-[ "$MUSTER_RANK" = 0 ] || join
-join &
-hosts= rank=0 total=0
-for count in \${MUSTER_MPI_PROCESSES:-$(yes "$MUSTER_PROCESSES_PER_NODE" | head -n "$MUSTER_WORLD_SIZE")}; do
-  hosts=\${hosts:+$hosts,}rank$rank:$count rank=$((rank + 1)) total=$((total + count))
-done
-status=$({ {
-  MPIEXEC_PORT_RANGE=$MASTER_PORT:$MASTER_PORT "$mpiexec" -launcher manual -localhost "$MASTER_ADDR" \\
-    -hosts "$hosts" -n $total -wdir /proc/self/cwd -genvnone "$@"
-  echo $? >&6
-} | grep -v ^HYDRA_LAUNCH >&2; } 6>&1)
-exit "\${status:-1}"
-`;
-
-/** Returns the command that a rank runs. */
-export function rankCommand({ mpi }: TaskSpec, command: readonly string[]): readonly string[] {
-  return mpi ? ['/bin/sh', '-c', mpiScript, 'sh', ...command] : command;
+/** Returns the smallest subnet, such as `10.0.0.0/30`, with all addresses. It is IPv4, and at most a /8. */
+function commonSubnetOf(addresses: readonly string[]): string | undefined {
+  if (!addresses.every((address) => /^\d+(\.\d+){3}$/.test(address))) return undefined;
+  const [first = 0, ...others] = addresses.map((address) =>
+    address.split('.').reduce((number, byte) => (number << 8) | Number(byte), 0),
+  );
+  const length = Math.clz32(others.reduce((bits, other) => bits | (first ^ other), 0));
+  if (length < 8) return undefined;
+  const network = first & (-1 << (32 - length));
+  return `${[24, 16, 8, 0].map((shift) => (network >>> shift) & 255).join('.')}/${length}`;
 }

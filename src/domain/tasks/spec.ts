@@ -696,7 +696,7 @@ export const RequestedSpec = Type.Object(
           'multi-node jobs only: processes that torchrun or MPI starts on each node; default: one per GPU, or 1',
       }),
       mpi: Type.Boolean({
-        description: 'multi-node jobs only: start the command with MPICH’s mpiexec on all nodes',
+        description: 'multi-node jobs only: start the command with Open MPI or MPICH on all nodes',
       }),
       placement: Type.Enum([...placements], {
         description:

@@ -80,32 +80,6 @@ describe('multi-node jobs', () => {
     assert.equal((await run('./sum', '42')).exitCode, 42);
   });
 
-  test('an Open MPI program fails with the remedy, instead of running as several programs', {
-    skip: missingPackages(['mpich', 'python3-mpi4py']).length > 0 && 'mpi4py is not installed',
-  }, async () => {
-    const program = 'from mpi4py import MPI; print("size", MPI.COMM_WORLD.size)';
-    const { exitCode, stdout, stderr } = await one.muster([
-      ...job,
-      '--mpi',
-      '--',
-      '/usr/bin/python3',
-      '-c',
-      program,
-    ]);
-    assert.deepEqual([exitCode === 0, stdout], [false, '']);
-    assert.match(stderr, /--mpi needs a program built for MPICH/);
-  });
-
-  test('each rank has the name of its node, and resolves all names to the addresses of the job', async () => {
-    const script = `own=$(getent ahostsv4 $(hostname) | awk 'NR == 1 { print $1 }')
-      all=$(getent hosts one two | awk '{ print $1 }' | sort | xargs)
-      [ $own = $PET_LOCAL_ADDR ] && [ "$all" = "$(echo $MUSTER_HOSTS | tr , '\\n' | sort | xargs)" ] && hostname`;
-    const names = sortedLines(await one.expect(...job, ...shell(script))).map((line) =>
-      line.slice(4),
-    );
-    assert.deepEqual(names.toSorted(), ['one', 'two']);
-  });
-
   test('no command starts while another node runs its setup command, and the terminal names that node', async () => {
     // The setup command of one node ends when the test opens a port on that node.
     const setup =

@@ -13,10 +13,11 @@ const threadVariable = /^((OMP|RAYON|JULIA)_NUM_THREADS|GOMAXPROCS|PYTHON_CPU_CO
 
 /** Whether a variable in a job has a value that is valid only on its node. */
 export function isNodeVariable(name: string, env: Options): boolean {
+  const { MUSTER_SLURM_INTERFACE: device, MUSTER_SLURM_ADDRESSES: addresses = '' } = env;
   return (
     /^(MUSTER_(?!SLURM_(PART|LIMITS)$).*|SLURMD_NODENAME|HOSTNAME)$/.test(name) ||
     gpuVariable.test(name) ||
-    interfaceVariables(env['MUSTER_SLURM_INTERFACE'])[name] === env[name]
+    interfaceVariables(device, addresses.split(','))[name] === env[name]
   );
 }
 

@@ -75,6 +75,8 @@ export interface SecretBox {
   open(name: string, sealed: string): string | null;
   /** Returns a secret for one purpose, which reveals nothing about the key or about other purposes. */
   deriveKey(purpose: string): string;
+  /** Like `deriveKey`, but returns a P-256 private key as SEC1 PEM. */
+  deriveEcKey(purpose: string): string;
 }
 
 /** A running controller, as seen by the detection of clones. */

@@ -31,8 +31,15 @@ export function startBarrierHook({ clock, link }: Deps): AttemptHook {
       if (!rendezvous?.has_barrier) return undefined;
       for (let count = 0; !abort.aborted; count++) {
         const response = await report(taskId, attempt);
-        if (response?.may_start)
-          return { env: { ...env, ...processCountsVariable(spec, response.gpu_counts) } };
+        if (response?.may_start) {
+          const { gpu_counts: gpuCounts, step_key: key } = response;
+          // The step server is part of Muster's executable, which may not run in an image.
+          const hasProgram = key !== undefined && spec.image === undefined && spec.nodes !== 1;
+          const variables = { ...env, ...processCountsVariable(spec, gpuCounts) };
+          return hasProgram
+            ? { env: { ...variables, MUSTER_STEP_KEY: key }, hasProgram }
+            : { env: variables };
+        }
         await new Promise<void>((resolve) => clock.after(backoffMs(polling, count), resolve));
       }
       throw abort.reason;

@@ -18,7 +18,12 @@ interface ArraysDeps {
 }
 
 export function arraysModule(
-  { store, clock, blobs }: ControllerContext & { readonly blobs: Blobs },
+  {
+    store,
+    clock,
+    blobs,
+    secretBox,
+  }: ControllerContext & { readonly blobs: Blobs } & Pick<ArrayOperationsDeps, 'secretBox'>,
   { notifications, later }: ArraysDeps,
 ) {
   const arrays = new JobArrays(store, () => later().queue.wake(), notifications, {
@@ -28,7 +33,7 @@ export function arraysModule(
   let created: ArrayOperations | undefined;
   /** Returns the endpoint handlers. Call this only after all modules have been constructed. */
   const operations = () => {
-    created ??= new ArrayOperations({ ...later(), arrays, store, clock, blobs });
+    created ??= new ArrayOperations({ ...later(), arrays, store, clock, blobs, secretBox });
     return created;
   };
   const module: ControllerModule = {

@@ -70,6 +70,8 @@ export interface Prepared extends Fetched {
   readonly inputs?: readonly SmallInput[];
   /** See `Launch.login`. Such an attempt gets no rank variables, because it starts its own processes. */
   readonly login?: Login;
+  /** See `Launch.hasProgram`. */
+  readonly hasProgram?: boolean;
   /** Environment variables, which those of the spec override. */
   readonly env?: Readonly<Record<string, string>>;
   /** Whether the directory is being filled for the setup command. */

@@ -9,12 +9,7 @@ import type { NetworkMode } from '../../../domain/runtimes/network-mode.ts';
 import type { Assignment } from '../../../domain/tasks/assignment.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { progressFile } from '../../../domain/tasks/mount-points.ts';
-import {
-  interfaceVariables,
-  peersOf,
-  rankCommand,
-  rankVariables,
-} from '../../../domain/tasks/multi-node.ts';
+import { interfaceVariables, peersOf, rankVariables } from '../../../domain/tasks/multi-node.ts';
 import { setupVariables } from '../../../domain/tasks/setup.ts';
 import type { Launch } from '../../../execution/ports.ts';
 import { privilegedReasons } from '../../../execution/runtimes/engine/model/privileges.ts';
@@ -26,6 +21,7 @@ import { traceHeaders } from '../../../lib/request-context.ts';
 import { withProgramCheck } from '../model/program-check.ts';
 import type { Prepared } from './attempt-hook.ts';
 import { type LaunchMounts, mountsOf } from './launch-mounts.ts';
+import { rankCommand } from './mpi.ts';
 import type { WorkerDeps } from './worker-deps.ts';
 
 interface LaunchRequest {
@@ -50,6 +46,7 @@ export async function launchSpecOf(deps: WorkerDeps, request: LaunchRequest): Pr
     trees,
     inputs,
     login,
+    hasProgram,
     packageTree,
     installsPackages,
     path = [],
@@ -85,6 +82,7 @@ export async function launchSpecOf(deps: WorkerDeps, request: LaunchRequest): Pr
     ...(packageTree && { packageTree }),
     ...(installsPackages && { installsPackages }),
     ...(login && { login }),
+    ...(hasProgram && { hasProgram }),
     ...(assignment.rendezvous && { peers: peersOf(assignment.rendezvous) }),
     ...(cluster && { cluster }),
     ...mounts,
@@ -126,7 +124,7 @@ function cpuVariables(cpus: number | undefined): Readonly<Record<string, string>
 function peerVariables({ assignment: { spec, rendezvous, gpus = [] }, fetched }: LaunchRequest) {
   if (!rendezvous) return {};
   return fetched.login
-    ? interfaceVariables(rendezvous.interface)
+    ? interfaceVariables(rendezvous.interface, rendezvous.addresses)
     : rankVariables(spec, rendezvous, gpus.length);
 }
 

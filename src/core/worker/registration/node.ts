@@ -27,7 +27,11 @@ import { timingOf } from '../../../platform/config/model/timing.ts';
 import type { DataOf } from '../../../platform/link/model/messages.ts';
 import type { NodeContext } from '../../../platform/node/context.ts';
 import type { Probe } from '../../nodes/inventory/ports.ts';
-import { recallFeature, startBarrierFeature } from '../../scheduler/link-messages.ts';
+import {
+  recallFeature,
+  startBarrierFeature,
+  stepKeyFeature,
+} from '../../scheduler/link-messages.ts';
 import { features } from '../../scheduler/placement/demand.ts';
 import { unisolatedSetting } from '../../scheduler/placement/isolation-gap.ts';
 import { allowsUnisolated } from '../model/isolation-settings.ts';
@@ -116,6 +120,7 @@ export function registration(
       ),
       recallFeature,
       startBarrierFeature,
+      stepKeyFeature,
       ...(isPortable ? [] : [copiesFeature]),
       ...(runs.hasFreezer ? [freezerFeature] : []),
       ...(runs.hasRemoteMounts ? [remoteMountsFeature] : []),

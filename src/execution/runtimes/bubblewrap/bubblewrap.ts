@@ -53,8 +53,8 @@ export interface SandboxSettings {
   readonly itemRunner?: { readonly messageQueuesPath: string } | undefined;
   /** Default: that of the node. */
   readonly hostname?: string | undefined;
-  /** See `loginOptions`. */
-  readonly loginOptions?: readonly string[] | undefined;
+  /** See `loginOptions` and `programOptions`. */
+  readonly extraOptions?: readonly string[] | undefined;
   /** The command's working directory. */
   readonly workdir: string;
   /** Host directories that must stay hidden even if they are inside a mounted one. */
@@ -102,7 +102,7 @@ export function bubblewrapArguments(settings: SandboxSettings): string[] {
       ? ['--perms', '1777', ...tmpfsOptions('/dev/shm', settings)]
       : []),
     ...(settings.hostname === undefined ? [] : ['--hostname', settings.hostname]),
-    ...(settings.loginOptions ?? []),
+    ...(settings.extraOptions ?? []),
     ...['--bind', settings.temporaryDirectory, '/tmp'],
     ...groupDirectory.flatMap((path) => ['--ro-bind', path, '/sys/fs/cgroup']),
     ...Object.entries(settings.readOnlyMounts).flatMap(([mountPath, directory]) => [

@@ -22,7 +22,8 @@ import { hostEntriesOf, readNodeFile } from '../../network/host-names.ts';
 import type { Launch } from '../../ports.ts';
 import type { Exited, Invocation, Place } from '../runtime.ts';
 import { bubblewrapArguments, commandRan, type SandboxSettings } from './bubblewrap.ts';
-import { loginFiles, loginOptions, loginVariables, namespacesOf } from './login.ts';
+import { loginFiles, loginOptions, namespacesOf, sandboxVariables } from './login.ts';
+import { programOptions } from './own-program.ts';
 import type { PreparedImage } from './prepare-image.ts';
 import { sandboxUid, sandboxUser } from './system-view.ts';
 
@@ -55,7 +56,7 @@ export async function invokeSandbox(
   const env = {
     ...ownEnv,
     ...gpuVariables(launch.gpuBinds, ownEnv),
-    ...(launch.login && loginVariables(sandbox.login, launch)),
+    ...sandboxVariables(sandbox.login, launch),
   };
   // The image is read-only, and has no mount points at the files' usual paths.
   const gpuBinds = (launch.gpuBinds ?? [])
@@ -69,7 +70,7 @@ export async function invokeSandbox(
   const options = bubblewrapArguments({
     system: sandbox.system,
     ...sandbox.refreshView(),
-    loginOptions: login.options,
+    extraOptions: [...login.options, ...(launch.hasProgram ? programOptions() : [])],
     hostname: launch.peers?.hostname,
     image,
     user,

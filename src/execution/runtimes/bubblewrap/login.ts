@@ -1,15 +1,12 @@
 /** What a sandbox with a `Login` has in addition: an account, a host name and Muster itself. */
-import { join, resolve } from 'node:path';
-import { fileURLToPath } from 'node:url';
-import { isSingleExecutable, runtimeFlags } from '../../../lib/subprocess.ts';
+import { join } from 'node:path';
 import type { Launch, Login } from '../../ports.ts';
+import { programInSandbox } from './own-program.ts';
 
 export interface LoginHost {
   /** The seccomp filter that permits user namespaces. Undefined unless `worker.user_namespaces` is on. */
   readonly namespacesFilterFile: string | undefined;
 }
-
-const programDirectory = '/run/muster-program';
 
 /**
  * Whether a sandbox may create user namespaces. In one, overlayfs can copy a setuid file from FUSE to a
@@ -58,11 +55,6 @@ export function loginOptions(directory: string, hasNamespaces: boolean): string[
       `/etc/${name}`,
     ]),
     ...(hasNamespaces ? apptainerOptions : []),
-    ...Object.entries(programFiles()).flatMap(([name, path]) => [
-      '--ro-bind-try',
-      path,
-      join(programDirectory, name),
-    ]),
   ];
 }
 
@@ -75,25 +67,13 @@ const apptainerOptions = [
   ]),
 ];
 
-/** The host paths of Muster, by their names in `programDirectory`. A clone's other files stay hidden. */
-function programFiles(): Readonly<Record<string, string>> {
-  if (isSingleExecutable(import.meta.url)) return { muster: process.execPath };
-  const root = fileURLToPath(new URL('../../../..', import.meta.url));
-  const names = ['src', 'node_modules', 'package.json'];
+/** Returns the variables that describe `Launch.login` and `Launch.hasProgram` to the command. */
+export function sandboxVariables(
+  host: LoginHost,
+  launch: Launch,
+): Readonly<Record<string, string>> {
   return {
-    bun: process.execPath,
-    ...Object.fromEntries(names.map((name) => [`package/${name}`, join(root, name)])),
-    // npm may install the dependencies beside the package.
-    ...(resolve(root, '..').endsWith('/node_modules') && { node_modules: resolve(root, '..') }),
-  };
-}
-
-/** `MUSTER_PROGRAM` is the command that runs Muster in the sandbox. Its words are separated by spaces. */
-export function loginVariables(host: LoginHost, launch: Launch): Readonly<Record<string, string>> {
-  return {
-    MUSTER_PROGRAM: isSingleExecutable(import.meta.url)
-      ? `${programDirectory}/muster`
-      : `${programDirectory}/bun ${runtimeFlags.join(' ')} ${programDirectory}/package/src/main.ts`,
-    MUSTER_USER_NAMESPACES: namespacesOf(host, launch),
+    ...(launch.login && { MUSTER_USER_NAMESPACES: namespacesOf(host, launch) }),
+    ...(launch.hasProgram && { MUSTER_PROGRAM: programInSandbox }),
   };
 }

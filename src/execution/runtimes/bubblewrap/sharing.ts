@@ -15,7 +15,7 @@ import { identityOf } from '../../mounts/check-mounts.ts';
 import type { Launch } from '../../ports.ts';
 import type { SandboxSharing } from '../runtime.ts';
 import { invokeSandbox } from './invocation.ts';
-import { loginVariables } from './login.ts';
+import { sandboxVariables } from './login.ts';
 import { sandboxUser } from './system-view.ts';
 
 /** The item runner's files in the sandbox. item-runner.sh also has some of these paths. */
@@ -46,6 +46,7 @@ const sandboxFields = [
   'mountOptions',
   'leased',
   'login',
+  'hasProgram',
   'peers',
   'cluster',
 ] as const;
@@ -151,7 +152,7 @@ export function bubblewrapSharing(host: ExecHost, works: () => boolean): Sandbox
         command: launch.command,
         env: {
           ...commandEnvironment(launch, defaults),
-          ...(launch.login && host.sandbox && loginVariables(host.sandbox.login, launch)),
+          ...(host.sandbox && sandboxVariables(host.sandbox.login, launch)),
         },
         outputs: [inside.stdout, inside.stderr],
         workdir: work,

@@ -2,6 +2,8 @@
 
 import { basename, join } from 'node:path';
 import { isAtLeast } from '../../../domain/runtimes/isolation.ts';
+import { shellWords } from '../../../lib/command-text.ts';
+import { programArguments } from '../../../lib/subprocess.ts';
 import type { Attempt } from '../../exec-driver/attempt.ts';
 import { hostProcesses } from '../../exec-driver/attempt-processes.ts';
 import { enterAttempt } from '../../exec-driver/enter-attempt.ts';
@@ -49,12 +51,17 @@ export function hostProcessRuntime(context: RuntimeContext): Runtime {
       const [innermost] = wrappers.at(-1) ?? [];
       return {
         command: launch.terminal ? terminalPlaceholder(launch.command) : launch.command,
-        env: commandEnvironment(launch, {
-          user,
-          home: work,
-          work,
-          temporary: join(visibleDirectory, 'tmp'),
-        }),
+        env: {
+          ...commandEnvironment(launch, {
+            user,
+            home: work,
+            work,
+            temporary: join(visibleDirectory, 'tmp'),
+          }),
+          ...(launch.hasProgram && {
+            MUSTER_PROGRAM: shellWords([process.execPath, ...programArguments(import.meta.url)]),
+          }),
+        },
         wrapper: wrappers.flat(),
         secretsFile: secretsDirectory && join(secretsDirectory, secretFiles.variables),
         record: innermost === undefined ? {} : { wrapper: basename(innermost) },

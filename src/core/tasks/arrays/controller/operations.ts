@@ -4,6 +4,7 @@
  */
 
 import type { Actor, Authoriser } from '../../../../cluster/access/controller.ts';
+import type { SecretBox } from '../../../../cluster/membership/identity/ports.ts';
 import { taskLimits } from '../../../../domain/tasks/limits.ts';
 import type { TaskRecord } from '../../../../domain/tasks/records.ts';
 import { submittedCommand } from '../../../../domain/tasks/slurm-command.ts';
@@ -94,6 +95,7 @@ export interface ArrayOperationsDeps {
   readonly access: Authoriser;
   readonly admission: Admission;
   readonly blobAccess: Pick<BlobAccess, 'sizesOf'>;
+  readonly secretBox: Pick<SecretBox, 'deriveEcKey'>;
   readonly arrays: JobArrays;
   readonly tasks: TaskOperations;
   readonly store: Store;
@@ -125,7 +127,7 @@ export class ArrayOperations {
 
   constructor(deps: ArrayOperationsDeps) {
     this.#deps = deps;
-    this.barrier = new StartBarrier(deps.queue.dispatcher);
+    this.barrier = new StartBarrier(deps.queue.dispatcher, deps.secretBox);
   }
 
   #warnings(caller: AuthenticatedCaller, { spec, count }: Omit<ArrayRecord, 'id'>, isEach = false) {
