@@ -31,7 +31,8 @@ _KINDS: dict[tuple[str, str], tuple[Callable[[Any], Optional[str]], str]] = {
     ("partd", "Interface"): (
         lambda _: "Dask's shuffle directory",
         'shuffle through tasks instead: dask.config.set({"dataframe.shuffle.method": "tasks"}), '
-        'or groupby(..., shuffle="tasks") for a bag',
+        'or groupby(..., shuffle="tasks") for a bag; '
+        "to run Dask itself on the nodes, see docs/guides/distributed-computing.md",
     ),
     ("multiprocessing", "SharedMemory"): (
         lambda memory: f"the shared memory {memory.name}",

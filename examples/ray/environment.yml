@@ -1,0 +1,3 @@
+dependencies:
+  - python=3.11
+  - ray-core>=2.52

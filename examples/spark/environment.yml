@@ -1,0 +1,4 @@
+dependencies:
+  - python=3.11
+  - pyspark
+  - openjdk=21
