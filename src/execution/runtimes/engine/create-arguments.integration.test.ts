@@ -22,6 +22,7 @@ function textOf(
 ): string {
   const place = {
     cpusWithoutQuota,
+    shimOptions: [],
     name: 'name',
     engine: 'docker',
     mounts: {
