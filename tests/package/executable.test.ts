@@ -137,9 +137,7 @@ async function installCopy(name: string, { isSigned = true } = {}) {
 async function build(name: string, ...flags: readonly string[]): Promise<string> {
   const path = join(directory, name);
   const entry = join(root, 'src', 'main.ts');
-  // The test runner sets this variable, and the bundler would embed it.
-  const env = { ...process.env, NODE_ENV: undefined };
-  await execute(process.execPath, [entry, '__program', 'linux-x64', path, ...flags], { env });
+  await execute(process.execPath, [entry, '__program', 'linux-x64', path, ...flags]);
   return path;
 }
 
@@ -172,8 +170,13 @@ describe('the single executable', () => {
     const again = join(directory, 'again');
     const { path } = await installCopy('builder');
     await execute(path, ['__program', 'linux-x64', again], { cwd: '/' });
-    const isBytecode = (await buildOf(program)) === 'bytecode';
-    assert.equal(hashOf(again), hashOf(isBytecode ? program : await build('bytecode')));
+    if ((await buildOf(program)) === 'bytecode')
+      return assert.equal(hashOf(again), hashOf(program));
+    // Machine code builds bytecode, with a runtime that it downloads.
+    assert.equal(await buildOf(again), 'bytecode');
+    const third = join(directory, 'third');
+    await execute(path, ['__program', 'linux-x64', third], { cwd: '/' });
+    assert.equal(hashOf(third), hashOf(again));
   });
 
   test('works as machine code, and upgrades to bytecode and back', async () => {
