@@ -12,7 +12,7 @@ import type { Running } from './execute.ts';
 import type { Lan } from './lan.ts';
 import type { Machine } from './machine.ts';
 
-const repository = join(import.meta.dirname, '../../..');
+export const repository = join(import.meta.dirname, '../../..');
 const blockEnd = '--- end of block ---';
 
 interface Block {
@@ -48,8 +48,8 @@ export async function resolveLocally(
   await machine.expect('mount', '--bind', hosts, '/etc/hosts');
 }
 
-/** Creates the parts of a clone that the tutorials use. */
-async function createClone(directory: string): Promise<void> {
+/** Creates the parts of a clone that the tutorials and guides use, including `muster` and `sudo`. */
+export async function createClone(directory: string): Promise<void> {
   await mkdir(directory);
   await cp(join(repository, 'examples'), join(directory, 'examples'), { recursive: true });
   const programs = { muster: `exec ${shellWords(musterCommand)} "$@"`, sudo: 'exec "$@"' };
@@ -87,26 +87,30 @@ export async function followTutorial(
   await followBlocks(shell, await codeBlocks(`docs/tutorials/${name}.md`), runPython);
 }
 
+/**
+ * Runs code in a shell that reads its standard input, and returns what the shell has printed meanwhile.
+ * Rejects if the shell exits.
+ */
+export async function runBlock(shell: Running, code: string): Promise<string> {
+  const start = shell.stdout.length;
+  // The redirection stops commands from reading the shell's own input.
+  shell.child.stdin?.write(`{\n${code}} </dev/null\nprintf '\\n%s\\n' '${blockEnd}'\n`);
+  const hasEnded = () => shell.stdout.includes(blockEnd, start);
+  await until(`this block ends:\n${code}`, () => hasEnded() || shell.child.exitCode !== null);
+  assert.ok(hasEnded(), `this block failed:\n${code}`);
+  return shell.stdout.slice(start, shell.stdout.indexOf(blockEnd, start));
+}
+
 /** Runs the blocks in a shell that reads its standard input, and then ends that shell. */
 export async function followBlocks(
   shell: Running,
   blocks: readonly Block[],
   runPython?: TutorialOptions['runPython'],
 ): Promise<void> {
-  async function run(code: string): Promise<string> {
-    const start = shell.stdout.length;
-    // The redirection stops commands from reading the shell's own input.
-    shell.child.stdin?.write(`{\n${code}} </dev/null\nprintf '\\n%s\\n' '${blockEnd}'\n`);
-    const hasEnded = () => shell.stdout.includes(blockEnd, start);
-    await until(`this block ends:\n${code}`, () => hasEnded() || shell.child.exitCode !== null);
-    assert.ok(hasEnded(), `this block failed:\n${code}`);
-    return shell.stdout.slice(start);
-  }
-
   try {
     let output = '';
     for (const { language, code } of blocks) {
-      if (language === 'sh') output = await run(code);
+      if (language === 'sh') output = await runBlock(shell, code);
       else if (language === 'text') assert.match(output, expectedLines(code));
       else if (language === 'python' && runPython) await runPython(code);
       else assert.fail(`the test cannot run this ${language} block:\n${code}`);
