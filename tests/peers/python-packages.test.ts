@@ -230,9 +230,10 @@ describe('packages for Python functions', { skip }, () => {
   });
 
   test("the README's example works", async () => {
-    const example = (await codeBlocks('README.md')).find(({ language }) => language === 'python');
-    const prepare = 'uv venv -q; uv pip install -q numpy "$(muster python-client)"';
-    assert.match(await runInProject(prepare, example?.code ?? ''), /^0\.50\d+$/m);
+    const blocks = await codeBlocks('README.md');
+    const index = blocks.findIndex(({ language }) => language === 'python');
+    const [installation = '', example = ''] = [blocks[index - 1]?.code, blocks[index]?.code];
+    assert.match(await runInProject(installation, example), /^0\.50\d+$/m);
   });
 
   test('the tutorial works in the lab', async () => {

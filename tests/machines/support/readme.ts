@@ -7,10 +7,13 @@ import { type Computer, type Household, lineIn, shellOf } from './household.ts';
 const [guide = ''] = readFileSync(new URL('../../../README.md', import.meta.url), 'utf8').split(
   '## Contributing',
 );
-/** The README's scripts. The first one starts a node from a clone. */
-export const readmeBlocks = [...guide.matchAll(/^```sh\n(.*?)^```$/gms)].map(
-  ([, code = '']) => code,
-);
+/**
+ * The README's scripts. The first one starts a node from a clone. These machines have no package index, so
+ * python-packages.test.ts runs the one that needs pip.
+ */
+export const readmeBlocks = [...guide.matchAll(/^```sh\n(.*?)^```$/gms)]
+  .map(([, code = '']) => code)
+  .filter((code) => !code.includes('pip install'));
 
 export type ReadmeSession = Awaited<ReturnType<typeof startReadmeSession>>;
 
