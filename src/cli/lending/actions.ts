@@ -113,7 +113,10 @@ async function changeLending(cli: Cli, change: LendingChange, node?: string): Pr
   const parts = [
     ...(changed === '' ? [] : [`changed the lending rules (${changed})`]),
     `${node ?? 'this machine'} ${state}`,
-    ...(lending.next_change_at === null ? [] : [`lending ${nextChangeText(lending)}`]),
+    // The reasons of a closed node already include the time at which it opens.
+    ...(lending.is_open && lending.next_change_at !== null
+      ? [`lending ${nextChangeText(lending)}`]
+      : []),
   ];
   await cli.showChange(lendingView, lending, parts.join('; '));
 }

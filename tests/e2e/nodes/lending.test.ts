@@ -99,7 +99,8 @@ describe('lending', () => {
     const id = await controller.submit([], 'sh', '-c', 'echo $MUSTER_NODE; sleep 600');
     await controller.untilTask(id, 'runs', ({ node }) => node === 'laptop');
     await controller.expect('lend', 'on');
-    await laptop.expect('lend', 'off', '--for', '1h');
+    const paused = await laptop.muster(['lend', 'off', '--for', '1h']);
+    assert.match(paused.stderr, /lending is turned off, next at [^;]+$/);
     const moved = await controller.untilTask(
       id,
       'runs on the controller',
