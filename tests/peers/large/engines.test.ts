@@ -1,7 +1,5 @@
 /** Runs the guide's commands for MPI, Dask, Ray and Spark on three unequal nodes, with real packages. */
 import assert from 'node:assert/strict';
-import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
-import { once } from 'node:events';
 import { cp } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, describe, test } from 'node:test';
@@ -12,6 +10,7 @@ import type { MusterNode } from '../../e2e/support/muster-node.ts';
 import { untilOnline, useTestBed } from '../../e2e/support/test-bed.ts';
 import { codeBlocks } from '../../e2e/support/tutorial.ts';
 import { musterCommand } from '../../support/muster-program.ts';
+import { relayConda } from '../conda-relay.ts';
 
 const cpusByNode = { one: 2, two: 1, three: 1 };
 /** Three nodes install each environment on one machine. */
@@ -68,19 +67,12 @@ os.write(1, f"{world.allreduce(sum(range(world.rank, 100, world.size)))} {MPI.ge
 describe('engines on several nodes', { skip: process.getuid?.() !== 0 && 'requires root' }, () => {
   let first: MusterNode;
   let examples: string;
-  let relay: ChildProcess | undefined;
-  after(() => relay?.kill());
+  let stopRelay: (() => void) | undefined;
+  after(() => stopRelay?.());
 
   useTestBed(async (bed) => {
     const mirror = await bed.machine('mirror');
-    const settings = execFileSync('micromamba', ['config', 'list', '--all'], { encoding: 'utf8' });
-    const upstream = /^channel_alias: *(\S+)/m.exec(settings)?.[1] ?? assert.fail(settings);
-    const script = join(import.meta.dirname, 'support/conda-relay.py');
-    const started = spawn('python3', [script, `/proc/${mirror.firstPid}/ns/net`, upstream], {
-      stdio: ['ignore', 'pipe', 'ignore'],
-    });
-    relay = started;
-    await once(started.stdout, 'data');
+    stopRelay = await relayConda(mirror);
     for (const [name, cpus] of Object.entries(cpusByNode)) {
       const node = await bed.node(name);
       await showOwnInterfaces(node);
