@@ -15,6 +15,8 @@ import { createClone, repository, runBlock } from './tutorial.ts';
 const isRecording = process.env['MUSTER_TEST_RECORD'] === 'yes';
 const consoleBlock = /(?<=^```console\n).*?(?=^```$)/gms;
 const commandAndOutput = /^\$ ((?:.*\\\n)*.*\n)((?:(?!\$ ).*\n)*)/gm;
+/** The names of the nodes, and notices that only a slow step prints. */
+const varying = /\b(?:desktop|laptop|nas)\b|^muster: (?:waiting|\w+ keeps running).*/gm;
 
 interface GuideOptions {
   /** Data directory of the machine's running node. */
@@ -31,7 +33,7 @@ interface GuideOptions {
  * notices about a slow step differ between runs, so a stricter comparison would fail at random.
  */
 function resembles(recorded: string, real: string): boolean {
-  const wordsOf = (text: string) => new Set(text.match(/\b[a-z]{2,}\b/gi));
+  const wordsOf = (text: string) => new Set(text.replace(varying, '').match(/\b[a-z]{2,}\b/gi));
   const expected = wordsOf(recorded);
   return expected.size === 0 || expected.intersection(wordsOf(real)).size > expected.size / 2;
 }
