@@ -202,9 +202,11 @@ describe('guides for other systems', () => {
     const steps: { run?: string }[] = (await example('github-actions.yml')).jobs.test.steps;
     const github = steps.flatMap(({ run }) => run ?? []);
     const gitlab = (await example('gitlab-ci.yml'))['cluster-tests'].script;
+    const [, createKey = 'false'] =
+      /^\$ (.*)/.exec(await blocksOf('guides/ci.md', 'console')) ?? [];
     const env = {
       MUSTER_SERVER: `https://${bed.lan.addressOf(controller.machine)}:7443`,
-      MUSTER_API_KEY: (await succeed(controller, await blocksOf('guides/ci.md', 'sh'))).trim(),
+      MUSTER_API_KEY: (await succeed(controller, createKey)).trim(),
     };
     const runner = await bed.machine('runner');
     for (const [exitCode, script] of [github, gitlab].entries()) {
