@@ -1,6 +1,7 @@
 /**
- * A model of docs/guides/application-backups.md, and the histories in which a system is compared with it. The
- * model is a map of paths to contents, and imports nothing from the product.
+ * A model of docs/guides/application-backups.md and the rules in src/apps/backups/README.md, and the
+ * histories in which a system is compared with it. The model is a map of paths to contents, and imports
+ * nothing from the product.
  *
  * A path is `PART/FILE`. The parts that begin with `./` are in the project's directory, those that begin with
  * `../` are libraries beside it, and `db` is a volume. Several end in the same name on purpose.

@@ -45,7 +45,7 @@ describe('trusted proxies', () => {
       await machine.expect('ip', 'route', 'add', 'local', address, 'dev', 'lo');
     const domains = ['--domain', 'tunnel.example.org', '--domain', 'web.example.org'];
     await node.expect('deploy', 'web', '--port', 'http', ...domains, '--', 'python3', '-c', echo);
-    const [recipe, toml] = await codeBlocks('docs/guides/internet.md');
+    const [, recipe, toml] = await codeBlocks('docs/guides/internet.md');
     settings = toml?.code ?? '';
     await writeFile(
       join(machine.directory, 'muster-ca.pem'),

@@ -55,7 +55,7 @@ describe('services', () => {
 
   test('the documented Caddyfile publishes only the listed service, and survives a dead gateway', async () => {
     const { machine } = controller;
-    const [recipe] = await codeBlocks('docs/guides/internet.md');
+    const [, recipe] = await codeBlocks('docs/guides/internet.md');
     const [gateway] = await controller.json<NodeView[]>('nodes', 'list');
     const caddyfile = join(machine.directory, 'Caddyfile');
     await writeFile(

@@ -1,4 +1,4 @@
-/** Serves a test image from a registry at 127.0.0.1:5000 on a test machine. */
+/** Serves a test image from a registry on a test machine, by default at 127.0.0.1:5000. */
 import { until } from '../../support/until.ts';
 import type { Running } from './execute.ts';
 import type { Machine } from './machine.ts';
@@ -30,16 +30,21 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.end_headers()
         if self.command == 'GET': self.wfile.write(body)
     do_HEAD = do_GET
-http.server.ThreadingHTTPServer(('127.0.0.1', int(sys.argv[2])), Handler).serve_forever()
+http.server.ThreadingHTTPServer((sys.argv[3], int(sys.argv[2])), Handler).serve_forever()
 `;
 
-export async function serveImage(machine: Machine, archive: string, port = 5000): Promise<Running> {
-  const server = machine.start('python3', ['-c', registry, archive, String(port)], {
+export async function serveImage(
+  machine: Machine,
+  archive: string,
+  port = 5000,
+  address = '127.0.0.1',
+): Promise<Running> {
+  const server = machine.start('python3', ['-c', registry, archive, String(port), address], {
     isLongRunning: true,
   });
   await until(
     'the registry responds',
-    async () => (await machine.execute('curl', ['-sf', `127.0.0.1:${port}/v2/`])).exitCode === 0,
+    async () => (await machine.execute('curl', ['-sf', `${address}:${port}/v2/`])).exitCode === 0,
   );
   return server;
 }
