@@ -33,6 +33,16 @@ test('why lists the failures of a job array by cause, with a command for their l
   assert.equal(JSON.parse(await muster(`why ${id} --format json`)).failed, 3);
 });
 
+test('tasks list accepts the name of a job array, as why does', async () => {
+  const id = (
+    await muster('run --detach --name sweep --array 1-2 --max-running 1 -- train')
+  ).trim();
+  worker.end(await worker.run());
+  worker.end(await worker.run());
+  await muster(`wait ${id}`);
+  assert.equal((await muster('tasks list --array sweep --quiet')).trim().split('\n').length, 2);
+});
+
 const outOfMemory = { exit_code: 137, reason: 'OOM killed', reason_code: 'out_of_memory' };
 
 test('why names the cause for which a completed item has run twice', async () => {

@@ -107,7 +107,11 @@ export async function listTasks(cli: Cli, _: Arguments, options: ListOptions): P
       ...(owner !== undefined && { owner }),
       ...(isBrief && { state: [...running, ...waiting] }),
     }));
-  const query = { node, owner, name, since: from, array: isGrouped ? 'none' : array };
+  const arrayId =
+    array === undefined || array === 'none'
+      ? array
+      : ((await resolveArrayId(client, array)) ?? array);
+  const query = { node, owner, name, since: from, array: isGrouped ? 'none' : arrayId };
   // Show running tasks first, then waiting ones, however many tasks have ended since.
   const parts = isTable && state === undefined ? [running, waiting, finished] : [state];
   const items: TaskView[] = [];

@@ -101,8 +101,8 @@ function withListFlags(command: MusterCommand): MusterCommand {
     .option('--mine', 'show only tasks of the user or API key that runs this command')
     .option('--name <name>', 'show only tasks with this exact name')
     .option(
-      '--array <id>',
-      'show only tasks of this job array (e.g. g12), or "none" for standalone tasks',
+      '--array <array>',
+      'show only tasks of this job array (an ID such as g12, or a name), or "none" for standalone tasks',
     )
     .addOption(sinceOption('show only tasks created since a time or within a duration'))
     .number('-n, --limit <n>', 'maximum number of tasks (default: 50 in a table, otherwise all)', {
