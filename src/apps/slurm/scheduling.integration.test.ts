@@ -78,7 +78,7 @@ test('a job number stands for its task or job array, and why explains its failur
   await untilShown(single, 'FAILED');
   assert.equal(
     (await get(`tasks/${single}/why`))['summary'],
-    'the task is failed: the process exited with status 2: no logs',
+    'the task has failed: the process exited with status 2: no logs',
   );
   const array = await submit({ array: '3-5:2' });
   for (const attempt of [await worker.run(), await worker.run()]) worker.end(attempt);

@@ -43,7 +43,7 @@ test('the row of a program has the nodes of all of its workers', async () => {
 test('the name of a program resolves to the worker in its row', async () => {
   for (const name of ['sim.py', 'task/sim.py', '@last'])
     assert.equal((await muster(`show -q ${name}`)).stdout.trim(), failed, name);
-  assert.match((await muster('why sim.py')).stdout, /^the task is failed/);
+  assert.match((await muster('why sim.py')).stdout, /^the task has failed/);
 });
 
 test('the time of a program lasts from its first start to its last end', () => {

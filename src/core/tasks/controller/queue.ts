@@ -447,7 +447,7 @@ export class Queue implements NodeTracker {
       .join('');
     return {
       ...explanation,
-      summary: `the task is ${task.state}${why}${backOffOf(task, wallNow)}${historyOf(task, earlier, nameOf)}`,
+      summary: `the task ${stateText(task.state)}${why}${backOffOf(task, wallNow)}${historyOf(task, earlier, nameOf)}`,
     };
   }
 
@@ -907,6 +907,12 @@ function historyOf(
       return `; attempt ${attempt} ended on ${nameOf(nodeId)}: ${cause}`;
     })
     .join('');
+}
+
+/** The predicate of a sentence about a task in this state. */
+function stateText(state: TaskState): string {
+  if (state === 'failed') return 'has failed';
+  return state === 'timeout' ? 'has timed out' : `is ${state}`;
 }
 
 /**
