@@ -111,7 +111,7 @@ export async function backUpVolume(
     await cli.showList(
       backupView,
       await cli.request('GET /application-backups'),
-      'no backups; start one with: muster backup NAME --to DESTINATION',
+      'no backups are set up; start one with: muster backup NAME --to DESTINATION\nfor the snapshots of a removed application, run: muster snapshots NAME',
     );
     return 0;
   }
