@@ -80,6 +80,13 @@ describe('the guides that install packages', { skip }, () => {
       assert.equal(text(`letters/page-${page}.txt`), text(`scans/page-${page}.txt`));
   });
 
+  test('the batch in the README', slow, async () => {
+    const examples = await bed.sharedDirectory('examples');
+    cpSync(scans, join(examples, 'scans'), { recursive: true });
+    await follow('../../README', await bed.sharedDirectory('examples/sweep'), {});
+    assert.match(readFileSync(join(examples, 'scans/page-1.txt'), 'utf8'), /old laptop/);
+  });
+
   test('sync-and-setup', slow, async () => {
     await follow('sync-and-setup', await bed.sharedDirectory('project'), {
       'requirements.txt': 'numpy\n',

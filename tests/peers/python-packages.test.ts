@@ -232,7 +232,7 @@ describe('packages for Python functions', { skip }, () => {
   test("the README's example works", async () => {
     const blocks = await codeBlocks('README.md');
     const index = blocks.findIndex(({ language }) => language === 'python');
-    const [installation = '', example = ''] = [blocks[index - 1]?.code, blocks[index]?.code];
+    const [installation = '', example = ''] = blocks.slice(index - 1).map(({ code }) => code);
     assert.match(await runInProject(installation, example), /^0\.50\d+$/m);
   });
 

@@ -1,10 +1,10 @@
 /**
- * Runs the `console` blocks of a page of docs/guides on a test machine, and checks or records their outputs.
+ * Runs the `console` blocks of a guide on a test machine, and checks or records their outputs.
  *
  * A line that starts with `$ ` is a command, and a backslash continues it. It must exit with 0, or with the
  * code in a comment such as `# exits with 1`. The following lines are its stdout and stderr.
  * With `MUSTER_TEST_RECORD=yes` (`npm run transcripts`), the real outputs replace those in the guide. An
- * output that was shortened by hand with `…` stays as long as it resembles the real one.
+ * output that was shortened by hand with `…` is only checked, because the rest may be a token.
  */
 import assert from 'node:assert/strict';
 import { mkdtemp, readFile, writeFile } from 'node:fs/promises';
@@ -38,7 +38,10 @@ function resembles(recorded: string, real: string): boolean {
   return expected.size === 0 || expected.intersection(wordsOf(real)).size > expected.size / 2;
 }
 
-/** Runs all commands of `docs/guides/NAME.md` in one shell. Rejects at the first that no longer works. */
+/**
+ * Runs all commands of a page in one shell, and rejects at the first that no longer works.
+ * @param name The page's path relative to docs/guides, without `.md`.
+ */
 export async function followGuide(
   machine: Machine,
   name: string,
@@ -70,10 +73,10 @@ export async function followGuide(
     const report = `${name}.md:\n$ ${command}${real}`;
     const expectedCode = /# exits with (\d+)/.exec(command)?.[1] ?? '0';
     assert.equal(exitCode, expectedCode, `the exit code is ${exitCode} in ${report}`);
-    const isSimilar = resembles(recorded, real);
-    if (!isRecording)
-      assert.ok(isSimilar, `run npm run transcripts for the new output in ${report}`);
-    if (isSimilar && recorded.includes('…')) return recorded;
+    if (!isRecording || recorded.includes('…')) {
+      assert.ok(resembles(recorded, real), `the output has changed in ${report}`);
+      return recorded;
+    }
     return real === '' ? '' : `${real}\n`;
   }
 
