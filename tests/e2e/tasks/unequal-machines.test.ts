@@ -31,7 +31,8 @@ describe('unequal machines', () => {
     await desktop.up({ env: { MUSTER_WORKER_CPUS: '2' } });
     const { code } = await (await desktop.client()).request('POST /join/codes');
     const pi = await nodeWith('pi', { render: works, resize: works });
-    await pi.up({ join: code, env: { MUSTER_WORKER_CPUS: '2', MUSTER_WORKER_SPEED: '0.01' } });
+    // The scheduler limits the ratio of two speeds to 256, which a lower one would exceed beside a fast CPU.
+    await pi.up({ join: code, env: { MUSTER_WORKER_CPUS: '2', MUSTER_WORKER_SPEED: '0.04' } });
     await untilOnline(desktop, 2);
   });
 
@@ -39,7 +40,7 @@ describe('unequal machines', () => {
     await until('both nodes have reported a speed', async () =>
       (await desktop.nodes()).every(({ speed }) => speed !== undefined),
     );
-    assert.match(await desktop.expect('nodes', 'list'), /^pi .* 0\.01× /m);
+    assert.match(await desktop.expect('nodes', 'list'), /^pi .* 0\.04× /m);
     const where = await desktop.expect('map', 'echo $MUSTER_NODE # {}', ':::', 'a', 'b', 'c');
     assert.equal(where, 'desktop\n'.repeat(3));
   });
