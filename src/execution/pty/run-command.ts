@@ -98,7 +98,7 @@ export function commandProblem(ending: number | string, output: string): string 
   const [line = ''] = output.trimEnd().split('\n').slice(-1);
   const outcome =
     typeof ending === 'string' ? `was killed by ${ending}` : `exited with status ${ending}`;
-  return `the command ${outcome}${line === '' ? '' : `: ${line.slice(-200)}`}`;
+  return `the command ${outcome}${line === '' ? '' : `: ${line.trim().slice(-200)}`}`;
 }
 
 export function timeoutProblem(timeoutMs: number): string {

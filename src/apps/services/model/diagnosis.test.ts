@@ -183,7 +183,10 @@ test('the result of a health check is withheld during the first seconds', () => 
   report({ is_ready: false, reason: 'nothing is listening on port 80' });
   assert.equal(diagnosis().reason, 'waiting for the health check to pass');
   wait(10_000);
-  assert.equal(diagnosis().reason, 'nothing is listening on port 80');
+  assert.equal(
+    diagnosis().reason,
+    'waiting for the health check to pass: nothing is listening on port 80',
+  );
 });
 
 test('a service runs only once its node has opened its port, and only that node fails a command', () => {
@@ -230,7 +233,7 @@ test('the result of a health check outlasts a new registration of the node', () 
   const { diagnosis, reconnect, wait } = deployed(published);
   wait(10_000);
   reconnect({ is_ready: false, reason: 'status 500', ports: {} });
-  assert.equal(diagnosis().reason, 'status 500');
+  assert.equal(diagnosis().reason, 'waiting for the health check to pass: status 500');
 });
 
 test('a replica that listens on another port than the probed one has a problem without any client', () => {

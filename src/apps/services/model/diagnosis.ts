@@ -155,9 +155,9 @@ function stateOf(
   if (placed[0] && placed.every(({ isUnreachable }) => isUnreachable))
     return { state: 'unreachable', reason: placed[0].reason };
   const waiting = current.find(({ isReady, reason }) => !isReady && reason !== null);
-  const isEarly = waiting?.awaitsHealthCheck && waiting.stateMs < startupMs;
-  const reason = isEarly ? 'waiting for the health check to pass' : (waiting?.reason ?? null);
-  return { state: 'starting', reason };
+  if (!waiting?.awaitsHealthCheck) return { state: 'starting', reason: waiting?.reason ?? null };
+  const detail = waiting.stateMs < startupMs ? '' : `: ${waiting.reason}`;
+  return { state: 'starting', reason: `waiting for the health check to pass${detail}` };
 }
 
 function hasStarted(replica: Replica): boolean {
