@@ -216,7 +216,7 @@ export async function followArray(
       hints?.needsChange || ['not_started', 'packages_failed'].includes(firstFailure?.reason_code);
     const mayRetry = !needsChange || array.done > 0;
     const isIncomplete = options.files !== undefined && options.files.totals(array).missing > 0;
-    if (culprit) await cli.note(rankNotice(id, culprit, mayRetry));
+    if (culprit) await cli.note(await rankNotice(client, id, culprit, mayRetry));
     else if (isIncomplete) await cli.note(`muster: ${await options.files.summary(array, advice)}`);
     else await printSummary(cli, array, mayRetry ? advice : undefined);
     for (const hint of hints?.lines ?? []) await cli.note(hint);
@@ -259,11 +259,20 @@ async function hintsFor(
   return { lines: hint === undefined ? [] : [hint], needsChange: false };
 }
 
-function rankNotice(id: string, task: TaskView, mayRetry: boolean): string {
+async function rankNotice(
+  client: MusterClient,
+  id: string,
+  task: TaskView,
+  mayRetry: boolean,
+): Promise<string> {
   const { index, node, state, reason } = task;
   if (state === 'cancelled') return `muster: job ${id}: ${printable(reason ?? state)}`;
   const retry = mayRetry ? `; retry the job with: ${commandName()} tasks retry ${id}` : '';
-  return printable(`muster: rank ${index} failed on ${node} (${causeOf(task)})${retry}`);
+  // MPI's launcher on rank 0 exits with the status of a failed process on any node.
+  const shown = await client.request('GET /tasks/:id', { id: task.id }).catch(() => undefined);
+  const isLauncher = shown?.spec?.mpi === true && index === 0 && reason === null;
+  const subject = isLauncher ? 'the MPI program failed' : `rank ${index} failed on ${node}`;
+  return printable(`muster: ${subject} (${causeOf(task)})${retry}`);
 }
 
 async function printSummary(

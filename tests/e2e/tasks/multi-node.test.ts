@@ -77,7 +77,9 @@ describe('multi-node jobs', () => {
       '[1] process 3 of rank 1: 10',
     ]);
     // Hydra reports its own failures with the statuses 1 to 7.
-    assert.equal((await run('./sum', '42')).exitCode, 42);
+    const failed = await run('./sum', '42');
+    assert.equal(failed.exitCode, 42);
+    assert.match(failed.stderr, /^muster: the MPI program failed \(exit code 42\)/m);
   });
 
   test('no command starts while another node runs its setup command, and the terminal names that node', async () => {
