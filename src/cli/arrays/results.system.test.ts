@@ -81,6 +81,14 @@ test('the retry of one item does not take over the name of its job array', async
   assert.match((await muster('fetch named')).stderr, new RegExp(`${id}: 2 fetched`));
 });
 
+test('fetch before the first result prints only how to wait', async () => {
+  const id = await succeed('run -d --array 1-2 -o out', 'sleep 600');
+  const { code, stderr } = await muster(`fetch ${id}`);
+  assert.match(stderr, /0 fetched, 0 failed, 0 missing, 2 unfinished; .* fetch g\d+ --follow\n$/);
+  assert.equal(code, 1);
+  await succeed(`tasks cancel ${id}`);
+});
+
 test('fetch counts unfinished items, and fails', async () => {
   const script = '[ $MUSTER_INDEX = 1 ] || sleep 600; echo done > out';
   const id = await succeed('run -d --array 1-3 --max-running 1 -o out', script);
