@@ -130,7 +130,9 @@ for (const [line, leave, logged] of departures)
 test('a job array prints once how to come back, and Ctrl-C cancels it', { skip }, async (t) => {
   const terminal = await openTerminal(t);
   const second = await startArray(terminal, './map');
-  await terminal.untilShown(/keeps running if you close this terminal; .* logs g\d+ --follow/);
+  await terminal.untilShown(
+    /keeps running if you close this terminal, but Ctrl-C cancels it; .* logs g\d+ --follow/,
+  );
   terminal.type('\x03');
   await terminal.untilShown(/cancel all tasks/);
   terminal.type('\n');

@@ -102,7 +102,9 @@ export class Departure {
   async #printHint(): Promise<void> {
     const { id, isMultiNode, comeBack } = this.#array;
     if (isMultiNode || this.#hasEnded || this.#isPrompting || this.cancelledBy) return;
-    await this.#note(`${id} keeps running if you close this terminal; ${comeBack}`);
+    await this.#note(
+      `${id} keeps running if you close this terminal, but Ctrl-C cancels it; ${comeBack}`,
+    );
   }
 
   async #reportDetached(signal: NodeJS.Signals): Promise<number> {
