@@ -8,6 +8,8 @@ for name in CA_FILE SCHEDULER__CERT WORKER__CERT CLIENT__CERT; do
 done
 [ -s /run/secrets/dask.pem ] || { echo 'add --secret dask.pem=/run/secrets/dask.pem' >&2; exit 2; }
 export OMP_NUM_THREADS=1
+# The workers import the modules of your project.
+export PYTHONPATH="$PWD${PYTHONPATH:+:$PYTHONPATH}"
 # Workers would log the end of the job as a lost connection. The program receives the errors of its tasks
 # anyway.
 export DASK_LOGGING="{'distributed': 'warning', 'distributed.worker': 'critical', 'distributed.worker.memory': 'warning'}"

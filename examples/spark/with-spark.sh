@@ -6,6 +6,8 @@ set -eu
 SPARK_CONF_DIR=$(mktemp -d)
 # The web interfaces have no authentication, and listen on SPARK_LOCAL_IP.
 export SPARK_CONF_DIR SPARK_LOCAL_IP=127.0.0.1 PYSPARK_PYTHON=python3
+# The workers import the modules of your project.
+export PYTHONPATH="$PWD${PYTHONPATH:+:$PYTHONPATH}"
 master=spark://$MASTER_ADDR:$MASTER_PORT
 # Java and Python need memory beside the heaps. All executors have one size, so a larger node runs more of
 # them.

@@ -23,9 +23,10 @@ const engines = {
     probe: `
 import os, subprocess, sys
 from distributed import Client
+import own_module
 client = Client()
 client.wait_for_workers(4)
-print(*sorted(client.run(os.getenv, "MUSTER_NODE").values()))
+print(*sorted(client.run(own_module.node).values()))
 subprocess.run("openssl req -x509 -newkey ed25519 -nodes -subj /CN=dask -keyout - >/tmp/own.pem", shell=True, check=True)
 def connects(certificate):
     env = {**os.environ, "DASK_DISTRIBUTED__COMM__TLS__CLIENT__CERT": certificate}
@@ -35,8 +36,9 @@ print("refused", connects("/run/secrets/dask.pem") and not connects("/tmp/own.pe
   ray: {
     program: 'actors.py',
     probe: `
-import os, ray, subprocess, sys
+import os, own_module, ray, subprocess, sys
 ray.init()
+assert all(ray.get([ray.remote(scheduling_strategy="SPREAD")(lambda: own_module.node()).remote() for _ in range(8)]))
 print(*sorted(node["NodeManagerHostname"] for node in ray.nodes() for _ in range(int(node["Resources"]["CPU"]))))
 unknown = subprocess.run([sys.executable, "-c", "import ray; ray.init()"], env={**os.environ, "RAY_AUTH_TOKEN": "wrong"}, capture_output=True)
 print("refused", unknown.returncode != 0 and b"token" in unknown.stderr)`,
@@ -44,12 +46,12 @@ print("refused", unknown.returncode != 0 and b"token" in unknown.stderr)`,
   spark: {
     program: 'query.py',
     probe: `
-import os, subprocess, time
+import os, own_module, subprocess, time
 from pyspark import SparkContext
 context = SparkContext()
 # The driver also has an entry.
 while context._jsc.sc().getExecutorMemoryStatus().size() < 5: time.sleep(1)
-print(*sorted(context.parallelize(range(4), 4).barrier().mapPartitions(lambda _: [os.environ["MUSTER_NODE"]]).collect()))
+print(*sorted(context.parallelize(range(4), 4).barrier().mapPartitions(lambda _: [own_module.node()]).collect()))
 command = ["spark-class", "org.apache.spark.deploy.worker.Worker", "--work-dir", "/tmp/unknown", context.master]
 unknown = subprocess.Popen(command, env={**os.environ, "SPARK_CONF_DIR": "/none"}, stderr=subprocess.PIPE, text=True)
 verdict = next(line for line in unknown.stderr if "Successfully registered" in line or "Failed to connect to master" in line)
@@ -57,6 +59,9 @@ unknown.kill()
 print("refused", "Failed" in verdict)`,
   },
 };
+
+/** A module of the user's project, which the engine's workers must be able to import. */
+const ownModule = 'import os\ndef node(): return os.environ["MUSTER_NODE"]';
 
 const solve = `
 import os
@@ -132,7 +137,7 @@ describe('engines on several nodes', { skip: process.getuid?.() !== 0 && 'requir
       `${name} uses the CPUs of each node, and refuses a peer without the secret`,
       slow,
       async () => {
-        writeTree(examples, { [`${name}/probe.py`]: probe });
+        writeTree(join(examples, name), { 'probe.py': probe, 'own_module.py': ownModule });
         const [, run = ''] = await commands();
         assert.equal(
           await shell(name, run.replace(program, 'probe.py')),
