@@ -1,6 +1,7 @@
 /** Prints the output of all attempts of some tasks as one log, with the reason for each restart. */
 
 import { setTimeout as delay } from 'node:timers/promises';
+import { isOutage } from '../../client/errors.ts';
 import {
   LineBuffer,
   mergeByTime,
@@ -230,7 +231,13 @@ export class LogPrinter {
     if (listAgain === undefined)
       return void (await Promise.all(first.map((one) => this.#follow(one))));
     const failed = Promise.withResolvers<never>();
-    for (let sources = first; ; sources = (await listAgain()).flat()) {
+    // The streams reconnect after an outage, and decide when to give up.
+    const list = () =>
+      listAgain().catch((error: unknown) => {
+        if (isOutage(error)) return [];
+        throw error;
+      });
+    for (let sources = first; ; sources = (await list()).flat()) {
       for (const source of sources) this.#follow(source).catch(failed.reject);
       await Promise.race([delay(newSourcesMs), failed.promise]);
     }

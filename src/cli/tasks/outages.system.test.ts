@@ -9,6 +9,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import { after, before, test } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
 import { until } from '../../../tests/support/until.ts';
 import { nodeSocketPath } from '../../lib/data-directory.ts';
 import { type CliOptions, runCli, startCli } from '../testing.ts';
@@ -193,4 +194,29 @@ test('an upload fails at once if the controller was never reached', async () => 
   const { stderr } = await runCli(args, { cwd: directory });
   assert.match(stderr, /no Muster node is running here/);
   assert.doesNotMatch(stderr, /reconnecting/);
+});
+
+test('following the log of a service continues after a restart of the controller', async (t) => {
+  const script = 'i=0; while :; do echo $((i += 1)); sleep 0.2; done';
+  await muster('deploy', 'counter', '--', 'sh', '-c', script);
+  const follower = startCli(['logs', 'counter', '--follow'], { home });
+  t.after(() => follower.kill());
+  let stdout = '';
+  follower.stdout?.on('data', (data) => (stdout += data));
+  await until('a line has arrived', () => stdout !== '');
+  await stopController('SIGKILL');
+  // The outage must outlast the interval at which the command lists the replicas.
+  await delay(3000);
+  await startController();
+  const lines = () => stdout.split('\n').slice(0, -1);
+  const wanted = lines().length + 20;
+  await until(
+    'more lines have arrived',
+    () => follower.exitCode !== null || lines().length > wanted,
+  );
+  assert.equal(follower.exitCode, null);
+  assert.deepEqual(
+    lines(),
+    lines().map((_, at) => String(at + 1)),
+  );
 });
