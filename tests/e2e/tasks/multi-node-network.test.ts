@@ -38,6 +38,9 @@ os.write(1, f"{socket.gethostname()} {world.allreduce(world.rank + 1)}\\n".encod
   'size.c': `#include <mpi.h>
 int main(void) { int size; MPI_Init(0, 0); MPI_Comm_size(MPI_COMM_WORLD, &size); MPI_Finalize(); return 0; }`,
   'size.sh': 'exec ./size',
+  'crash.c': `#include <mpi.h>
+#include <unistd.h>
+int main(void) { int rank; MPI_Init(0, 0); MPI_Comm_rank(MPI_COMM_WORLD, &rank); if (rank == 1) _exit(42); pause(); }`,
 };
 const sum = '/usr/bin/python3 sum.py';
 
@@ -64,7 +67,8 @@ describe('the network of multi-node jobs', { skip }, () => {
     addresses = nodes.map(({ machine }) => bed.lan.addressOf(machine));
     project = await bed.sharedDirectory('project');
     writeTree(project, files);
-    await one.machine.expect('mpicc.mpich', '-o', join(project, 'size'), join(project, 'size.c'));
+    for (const path of ['size', 'crash'].map((name) => join(project, name)))
+      await one.machine.expect('mpicc.mpich', '-o', path, `${path}.c`);
     await chown(project, 4800, 4800);
     for (const node of nodes)
       await node.expect('shares', 'create', project, '--as', 'project', '--write', '--no-locks');
@@ -142,6 +146,12 @@ describe('the network of multi-node jobs', { skip }, () => {
     });
     const { exitCode, stderr } = await run('--mpi -- /usr/bin/python3 fail.py');
     assert.equal(exitCode, 42, stderr);
+  });
+
+  test('an MPICH process that exits with an error ends the processes that wait for it', async () => {
+    const { exitCode, stderr } = await run('--mpi --timeout 60s -- ./crash');
+    assert.equal(exitCode, 42, stderr);
+    assert.match(stderr, /MPI process 1 on \w+ exited with status 42/);
   });
 
   test('a program under the wrong launcher fails with the remedy, instead of running as several programs', async () => {

@@ -18,9 +18,9 @@ const proxy = `#!/bin/sh
 echo 'unable to connect from "two" to "one" (Connection refused)' >&2
 exit 5`;
 
-test('a rank waits until rank 0 listens, and reports any other failure of its proxy', () => {
+function runSecondRank(script: string) {
   for (const name of ['mpiexec.hydra', 'hydra_pmi_proxy'])
-    writeFileSync(join(directory, name), proxy, { mode: 0o755 });
+    writeFileSync(join(directory, name), script, { mode: 0o755 });
   const [program = '', ...args] = rankCommand({ command: [], mpi: true }, ['true']);
   const env = {
     PATH: `${directory}:/usr/bin:/bin`,
@@ -29,5 +29,15 @@ test('a rank waits until rank 0 listens, and reports any other failure of its pr
     MUSTER_MPI: 'mpich',
   };
   const { status, stderr } = spawnSync(program, args, { cwd: directory, env, encoding: 'utf8' });
-  assert.deepEqual([status, stderr], [3, 'another failure\n']);
+  return [status, stderr];
+}
+
+test('a rank waits until rank 0 listens, and reports any other failure of its proxy', () => {
+  assert.deepEqual(runSecondRank(proxy), [3, 'another failure\n']);
+});
+
+test('a rank leaves the status of the job to rank 0 if mpiexec closes the connection', () => {
+  const message =
+    'HYD_pmcd_pmip_control_cmd_cb (pm/pmiserv/pmip_cb.c:899): assert (!closed) failed';
+  assert.deepEqual(runSecondRank(`#!/bin/sh\necho '${message}' >&2; exit 7`), [0, '']);
 });

@@ -96,8 +96,22 @@ joinMpich() {
     [ $_waited != 60 ] ||
       echo "muster: waiting for rank 0 at $MASTER_ADDR:$MASTER_PORT; if it has started, check its firewall" >&2
   done
+  # If mpiexec has closed the connection, as after MPI_Abort, rank 0 reports the cause and the status.
+  case $_messages in *'control_cmd_cb'*'assert (!closed) failed'*) exit 0 ;; esac
   [ -z "$_messages" ] || printf '%s\n' "$_messages" >&2
   exit $_status
+}
+# Reads the output of mpiexec, and prints the status of the job as soon as it is known.
+firstMpichStatus() {
+  while read -r _word _code _rest; do
+    case $_word in
+      HYDRA_LAUNCH* | Terminated) ;;
+      MUSTER_EXITED) echo "$_code"; return ;;
+      # As under Open MPI, the other processes get a second in which to print their own errors.
+      MUSTER_FAILED) echo "muster: MPI process $_rest exited with status $_code" >&2; sleep 1; echo "$_code"; return ;;
+      *) printf '%s\n' "$_word $_code $_rest" >&2 ;;
+    esac
+  done
 }
 # -wdir and -genvnone give each process the directory and the environment of its own node. The processes write
 # to descriptors 7 and 8, so that their output stays in the log of their own rank.
@@ -114,11 +128,17 @@ runMpich() {
   fi
   [ -z "$_key" ] || serve || exit
   joinMpich &
+  # If a process exits with an error, mpiexec can leave the others waiting for it forever. Each process
+  # therefore has a shell that reports its failure, unless the job is being stopped.
   _status=$({ {
     MPIEXEC_PORT_RANGE=$MASTER_PORT:$MASTER_PORT "$_mpiexec" -launcher manual -localhost "$MASTER_ADDR" -hosts "$_hosts" \
-      -n $_total -wdir /proc/self/cwd -genvnone /bin/sh -c 'exec "$@" >&7 2>&8 7>&- 8>&-' sh "$@"
-    echo $? >&6
-  } | grep -v ^HYDRA_LAUNCH >&2; } 6>&1)
+      -n $_total -wdir /proc/self/cwd -genvnone /bin/sh -c '
+        exec 2>&1; trap : ALRM URG USR1 USR2 XCPU; trap _stopping=1 HUP INT QUIT TERM
+        (exec "$@" >&7 2>&8 7>&- 8>&-); _status=$?
+        [ $_status = 0 ] || [ -n "$_stopping" ] || echo "MUSTER_FAILED $_status $PMI_RANK on $MUSTER_NODE"
+        exit $_status' sh "$@"
+    echo "MUSTER_EXITED $?"
+  } & } | firstMpichStatus)
   exit "${_status:-1}"
 }
 
