@@ -1,6 +1,6 @@
 /** Sends signals to the processes of an attempt, including for a graceful shutdown. */
 
-import { readFileSync } from 'node:fs';
+import { readFileSync, readlinkSync } from 'node:fs';
 import { constants } from 'node:os';
 import { isSandboxed } from '../../domain/runtimes/isolation.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -132,7 +132,9 @@ type EndSignal = 'SIGTERM' | 'SIGINT' | 'SIGHUP';
  * the attempt and kills children that are still saving their work. This function therefore first
  * signals only the processes that have a handler, and waits for them to exit. Meanwhile their
  * ancestors are suspended, so that a shell does not start its next command. The workers of a handler,
- * such as data loaders, do not get SIGTERM, because their death would abort its last step.
+ * such as data loaders, do not get SIGTERM, because their death would abort its last step. Open MPI's
+ * launchers are left alone: a signalled one kills its processes within two seconds, and a suspended one
+ * blocks `MPI_Finalize`.
  *
  * Resolves with the suspended processes, which the caller must resume after it has signalled the
  * remaining ones. Resolves with undefined if the attempt has ended in the meantime.
@@ -148,18 +150,15 @@ async function signalHandlersFirst(
   const workers = new Set(
     signal === 'SIGTERM' ? table.flatMap(({ pid }) => workersOf(table, pid)) : [],
   );
-  const savers = table.filter(({ pid }) => !workers.has(pid) && hasHandler(pid, signal));
+  const candidates = table.filter(({ pid }) => !workers.has(pid) && !isOpenMpiLauncher(pid));
+  const savers = candidates.filter(({ pid }) => hasHandler(pid, signal));
   const isAbove = (pid: number) =>
     descendants(table, pid).some((below) => savers.some((saver) => saver.pid === below));
   const stopped = table.filter(({ isStopped }) => isStopped);
   if (!command || savers.length === 0 || (savers.includes(command) && workers.size === 0))
     return stopped;
-  const waiting = table.filter(
-    (one) =>
-      !savers.includes(one) &&
-      !workers.has(one.pid) &&
-      !savers.includes(command) &&
-      isAbove(one.pid),
+  const waiting = candidates.filter(
+    (one) => !savers.includes(one) && !savers.includes(command) && isAbove(one.pid),
   );
   await send(pidsOf(waiting), 'SIGSTOP');
   const targets = savers.flatMap(({ pid }) => [pid, ...descendants(table, pid)]);
@@ -234,6 +233,15 @@ function hasHandler(pid: number, signal: EndSignal): boolean {
 
 /** Reads the command line, because the name of a process that runs a script is that of the script. */
 const isShell = (pid: number) => /^([^\0]*\/|-)?(ba|da|a|k|z)?sh\0/.test(readProc(pid, 'cmdline'));
+
+/** Reads the executable, because `mpiexec` and `mpirun` can also belong to MPICH. */
+function isOpenMpiLauncher(pid: number): boolean {
+  try {
+    return /\/(orterun|orted|prte|prted)$/.test(readlinkSync(`/proc/${pid}/exe`));
+  } catch {
+    return false;
+  }
+}
 
 function readProc(pid: number, name: string): string {
   try {

@@ -154,6 +154,26 @@ describe('the network of multi-node jobs', { skip }, () => {
     assert.match(stderr, /MPI process 1 on \w+ exited with status 42/);
   });
 
+  test('the processes of Open MPI get one SIGTERM, and the grace period to save and finalise', async () => {
+    writeTree(project, {
+      'save.py': `import os, signal, time
+from mpi4py import MPI
+signals = []
+signal.signal(signal.SIGTERM, lambda *_: signals.append(1))
+os.write(1, b"ready\\n")
+while not signals: time.sleep(0.1)
+time.sleep(4)
+MPI.Finalize()
+os.write(1, b"saved after %d\\n" % len(signals))`,
+    });
+    const job = (await outputOf('--detach --mpi --grace 60s -- /usr/bin/python3 save.py')).trim();
+    const count = async (line: RegExp) => (await one.expect('logs', job)).match(line)?.length;
+    await until('all processes are ready', async () => (await count(/ready/g)) === 3);
+    await one.expect('tasks', 'cancel', job);
+    await one.muster(['tasks', 'wait', job]);
+    assert.equal(await count(/saved after 1/g), 3);
+  });
+
   test('a program under the wrong launcher fails with the remedy, instead of running as several programs', async () => {
     for (const [wrong, script, right] of [
       ['mpich', 'sum.sh', 'openmpi'],
