@@ -79,6 +79,8 @@ const tasks = [
   `! muster map 'test {} = a' ::: a b`,
   `muster run --every '0 3 29 2 *' --name leap -- true`,
   'muster run --detach --name long --on pi --cpus 0.1 --timeout 1h --notify all --notify-on running -- sleep 9999',
+  // A node rejects the update until it has recorded the attempt.
+  'until muster tasks list --name long --state running -q | grep -q .; do sleep 0.2; done',
   'muster tasks update long --timeout 12h',
   `head -c 3000000 /dev/zero | muster run --detach --name next --after long:any --stdin --input in.txt -- sh -c 'cat in.txt; wc -c'`,
   'MUSTER_API_KEY=$(cat ci.key) muster run --input in.txt -- true',

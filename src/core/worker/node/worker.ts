@@ -899,7 +899,10 @@ export class Worker {
       directory === undefined ||
       !this.#executor?.extendTimeout(key, extendedTimeoutMs)
     )
-      throw new MusterError('CONFLICT', 'the task is still starting, or is already being stopped');
+      throw new MusterError(
+        'CONFLICT',
+        'the task is still starting, or is already being stopped; try again once it is running',
+      );
     attempt.assignment = { ...attempt.assignment, extendedTimeoutMs };
     const pauses = { ...attempt.pauses, extendedTimeoutMs };
     attempt.pauses = pauses;
