@@ -151,7 +151,7 @@ export function defineContainerTests(
     withShell(async (shell) => {
       const script = `id -u; id -g; id -G | tr ' ' '\\n' | sort -n | xargs; cat /home/web/key; echo; hostname
       ulimit -Sn; ulimit -Hn; cat /proc/sys/net/core/somaxconn /proc/sys/kernel/msgmax
-      grep -h -e 203.0.113 -e example -e ndots /etc/resolv.conf /etc/hosts | tr '\\t' ' ' | sort
+      grep -h -e 203.0.113 -e example -e ndots: /etc/resolv.conf /etc/hosts | tr '\\t' ' ' | sort
       grep -c 'node$' /etc/hosts; df -k /dev/shm | awk 'NR == 2 { print $2 }'`;
       const lines = await shell(script, {
         user: 'web',
