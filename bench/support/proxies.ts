@@ -12,8 +12,14 @@ import { testCertificates } from '../../src/apps/gateway/testing/gateways.ts';
 import { freePort, isPortTaken } from '../../src/execution/network/free-port.ts';
 import { detachedProcesses } from '../../src/lib/system/detached-processes.ts';
 import { readProcessStat, readProcessTable } from '../../src/lib/system/process-table.ts';
-import { sameUserLauncher } from '../../src/lib/system/server-process.ts';
+import {
+  type ServerLauncher,
+  sameUserLauncher,
+  serverReady,
+  spawnServer,
+} from '../../src/lib/system/server-process.ts';
 import { ensurePackages } from '../../tests/setup/prepare.js';
+import { givenExecutable } from './executable.ts';
 
 const execute = promisify(execFile);
 export const connections = 64;
@@ -187,12 +193,26 @@ https://:${port} {
  * Starts two gateways: one on the replica's node, and one on another node that forwards to the
  * first.
  */
+/** Starts the gateway from the executable that is to be measured, or else from these sources. */
+function gatewayLauncher(directory: string): ServerLauncher {
+  const launcher = sameUserLauncher(directory);
+  const program = givenExecutable;
+  if (program === undefined) return launcher;
+  const wrap = (command: readonly string[]) =>
+    [program, ...command.slice(command.indexOf('__gateway'))] as const;
+  return {
+    ...launcher,
+    start: (kind, listeners) =>
+      serverReady(kind, spawnServer(directory, kind, { libraries: undefined, listeners, wrap })),
+  };
+}
+
 async function startGateways(directory: string, server: number): Promise<readonly Proxy[]> {
   const certificates = await testCertificates();
   const processes = detachedProcesses<ToGateway, FromGateway>(
     directory,
     'gw',
-    sameUserLauncher(directory),
+    gatewayLauncher(directory),
   );
   const [replicaNode, otherNode] = await Promise.all([certificates.node(), certificates.node()]);
   const replica: ServiceReplica = { id: 'task/1', node_id: replicaNode.nodeId, port: server };
