@@ -7,8 +7,11 @@ import type { MusterNode } from '../e2e/support/muster-node.ts';
 
 /** Every code path has run by this time, so later growth indicates a leak. */
 const baselineMinutes = Number(process.env['SOAK_BASELINE_MINUTES'] ?? 5);
-/** Memory has more headroom because JIT-compiled code keeps accumulating after the baseline. */
-const growthMax = { megabytes: 1.25, descriptors: 1.1, threads: 1.1 };
+/**
+ * JIT-compiled code keeps accumulating after the baseline. The runtime starts a few helper threads only
+ * when it first needs them, and a worker has just five threads before that.
+ */
+const growthMax = { megabytes: 1.25, descriptors: 1.1, threads: 1.5 };
 
 /** A daemon's resource usage. */
 interface Usage {
