@@ -47,6 +47,14 @@ test('a task gets its requested grace period, up to the limit of the node', () =
   assert.deepEqual(greedy.done(), ['SIGKILL t/1']);
 });
 
+test('a cancel that the controller repeats after a reconnection sends no second SIGTERM', () => {
+  const worker = running();
+  worker.cancel('t', 1, 'SIGINT');
+  worker.cancel('t');
+  worker.cancel('t');
+  assert.deepEqual(worker.done(), ['SIGINT t/1', 'SIGTERM t/1']);
+});
+
 test('a second cancel does not postpone SIGKILL', () => {
   const worker = running();
   worker.cancel('t');

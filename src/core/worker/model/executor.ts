@@ -88,6 +88,7 @@ interface TrackedAttempt {
   isConcealed: boolean;
   /** Why the attempt is being stopped, or null if it is not. See `attemptResult`. */
   ending: Ending | null;
+  hasReceivedSigterm?: boolean;
   /** When its first process started. */
   firstStartMs?: number;
   /** See `Ending.setupMs`. */
@@ -856,6 +857,9 @@ export class Executor {
     if (data.stale) return this.#abandon(nowMs, tracked, data.signal);
     this.#keepStopped(tracked);
     if (!mayRun(tracked) || tracked.isDetached) return;
+    // The controller repeats a cancellation after every reconnection, and many programs treat a second
+    // SIGTERM as a request to skip their cleanup.
+    if (data.signal === 'SIGTERM' && tracked.hasReceivedSigterm) return;
     this.#end(nowMs, tracked, 'cancelled', 'cancelled', data.signal);
   }
 
@@ -946,6 +950,7 @@ export class Executor {
     signal: Signal,
   ): void {
     const isFirst = tracked.ending === null;
+    if (signal === 'SIGTERM') tracked.hasReceivedSigterm = true;
     const { setupMs = 0 } = tracked;
     const ending = (tracked.ending ??= { status, reason, ...(setupMs > 0 && { setupMs }) });
     const { taskId, attempt, spec } = tracked.assignment;
