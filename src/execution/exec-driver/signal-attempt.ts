@@ -150,7 +150,8 @@ async function signalHandlersFirst(
   const workers = new Set(
     signal === 'SIGTERM' ? table.flatMap(({ pid }) => workersOf(table, pid)) : [],
   );
-  const candidates = table.filter(({ pid }) => !workers.has(pid) && !isOpenMpiLauncher(pid));
+  const launchers = table.filter(({ pid }) => isOpenMpiLauncher(pid));
+  const candidates = table.filter((one) => !workers.has(one.pid) && !launchers.includes(one));
   const savers = candidates.filter(({ pid }) => hasHandler(pid, signal));
   const isAbove = (pid: number) =>
     descendants(table, pid).some((below) => savers.some((saver) => saver.pid === below));
@@ -167,7 +168,9 @@ async function signalHandlersFirst(
     pidsOf(stopped).filter((pid) => targets.includes(pid)),
     'SIGCONT',
   );
-  while (!attempt.hasEnded && savers.some(isRunning)) await pause(clock, shutdownPollMs);
+  // A launcher outlives its local processes while those on other nodes are still saving.
+  const awaited = [...savers, ...launchers.filter(({ pid }) => isAbove(pid))];
+  while (!attempt.hasEnded && awaited.some(isRunning)) await pause(clock, shutdownPollMs);
   return attempt.hasEnded ? undefined : [...waiting, ...stopped].filter(isRunning);
 }
 

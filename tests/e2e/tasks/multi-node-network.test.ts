@@ -162,8 +162,10 @@ signals = []
 signal.signal(signal.SIGTERM, lambda *_: signals.append(1))
 os.write(1, b"ready\\n")
 while not signals: time.sleep(0.1)
-time.sleep(4)
+is_first = MPI.COMM_WORLD.rank == 0
+time.sleep(3)
 MPI.Finalize()
+if not is_first: time.sleep(2)
 os.write(1, b"saved after %d\\n" % len(signals))`,
     });
     const job = (await outputOf('--detach --mpi --grace 60s -- /usr/bin/python3 save.py')).trim();
@@ -171,7 +173,8 @@ os.write(1, b"saved after %d\\n" % len(signals))`,
     await until('all processes are ready', async () => (await count(/ready/g)) === 3);
     await one.expect('tasks', 'cancel', job);
     await one.muster(['tasks', 'wait', job]);
-    assert.equal(await count(/saved after 1/g), 3);
+    const output = await one.expect('logs', job);
+    assert.equal(output.match(/saved after 1/g)?.length, 3, output);
   });
 
   test('a program under the wrong launcher fails with the remedy, instead of running as several programs', async () => {
