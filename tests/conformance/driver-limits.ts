@@ -64,12 +64,14 @@ export function limitTests(subject: DriverSubject, level: IsolationLevel): void 
   test(title('temporary files count against disk, not memory'), async (t) => {
     const world = await makeWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
-    const script = 'head -c 100000000 /dev/zero >$(mktemp) && wc -c $TMPDIR/*';
+    // Synchronous writes, because some kernels before 6.13 kill a cgroup that is full of dirty pages.
+    const write = 'dd if=/dev/zero of=$(mktemp) bs=4000000 count=25 oflag=dsync status=none';
+    const script = `${write} && wc -c $TMPDIR/*`;
     const { exit, stdout } = await world.run(['sh', '-c', script], {
       ...atLevel,
       memoryBytes: 32 << 20,
     });
-    assert.deepEqual([exit.exitCode, stdout.split(' ')[0]], [0, '100000000']);
+    assert.deepEqual([exit.exitCode, stdout.split(' ')[0]], [0, '100000000'], exit.reason);
     const limit = { ...atLevel, diskBytes: 4_000_000 };
     const full = await world.run(['sh', '-c', `${script}; exec sleep 600`], limit);
     assert.equal(full.exit.reason, 'disk limit of 4000000 bytes exceeded');
