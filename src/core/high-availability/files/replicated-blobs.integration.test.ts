@@ -166,6 +166,8 @@ for (const [engine, holders] of [
     assert.deepEqual(cluster.holdersOf(early.sha256), holders);
     cluster.powerOff('b');
     const leader = await cluster.lead('a');
+    // A survey recounts the files, and can miss one that is stored at the same time.
+    await leader.repair.surveyed;
     await late.putIn(leader);
     await until('the files are counted', () => leader.repair.status().singleCopies === 2);
     cluster.powerOn('b');
