@@ -148,6 +148,11 @@ describe('packages for Python functions', { skip }, () => {
       INDEX: url,
       CONDA_CHANNEL_ALIAS: url,
       PIP_INDEX_URL: `${url}/simple`,
+      PIP_TRUSTED_HOST: bed.lan.addressOf(server),
+      // The host's settings can add sources, whose versions the nodes would not find.
+      PIP_CONFIG_FILE: '/dev/null',
+      PIP_EXTRA_INDEX_URL: '',
+      PIP_FIND_LINKS: '',
       UV_DEFAULT_INDEX: `${url}/simple`,
       UV_CACHE_DIR: join(server.directory, 'uv-cache'),
       OTHER_PYTHON: join(prefix, 'bin/python'),
