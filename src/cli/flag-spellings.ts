@@ -125,8 +125,8 @@ function mountFlag(text: string): string | undefined {
 const oneOf = (flags: Readonly<Record<string, string>>) => (value: string) =>
   Object.hasOwn(flags, value) ? flags[value] : undefined;
 
-/** Docker's forms of values. Unlike `translations`, these also apply to flags that the command has. */
-const dockerValues: readonly (readonly [
+/** Other tools' forms of values. Unlike `translations`, these also apply to flags that the command has. */
+const foreignValues: readonly (readonly [
   spellings: string,
   translate: (value: string) => string | undefined,
 ])[] = [
@@ -135,6 +135,7 @@ const dockerValues: readonly (readonly [
   ['--net --network', oneOf({ host: '--host-network', none: '--no-network', bridge: '--network' })],
   ['--platform', oneOf({ 'linux/amd64': '--arch=x64', 'linux/arm64': '--arch=arm64' })],
   ['--pull', oneOf({ always: '--pull' })],
+  ['--header', oneOf({ ':': '--header' })],
   ['--scale', (value) => (count.test(value) ? `--replicas=${value}` : undefined)],
   // A stopped service stays stopped under every policy.
   ['--restart', oneOf({ 'unless-stopped': '--restart=always' })],
@@ -206,8 +207,8 @@ function translateWithValue(
   syntax: Syntax,
 ): readonly string[] | undefined {
   if (needlessFlags.get(syntax.name)?.test(`${spelling}=${value}`)) return [];
-  const docker = dockerValues.find(([names]) => names.split(' ').includes(spelling))?.[1](value);
-  if (docker && optionOf(syntax, docker)) return [docker];
+  const foreign = foreignValues.find(([names]) => names.split(' ').includes(spelling))?.[1](value);
+  if (foreign && optionOf(syntax, foreign)) return [foreign];
   const [, flag = '', pattern, replacement = '$&'] =
     rowsFor(spelling, syntax).find((row) => row[2]?.test(value)) ?? [];
   return pattern && [replacement ? `${flag}=${value.replace(pattern, replacement)}` : flag];

@@ -1,11 +1,13 @@
 /** Interactive prompts, and reading of passwords, secrets and files. */
 
 import { createReadStream } from 'node:fs';
-import { readFile } from 'node:fs/promises';
+import type { Readable } from 'node:stream';
 import { serviceLimits } from '../apps/services/limits.ts';
 import { decodeSecret, withoutLineEnd } from '../domain/tasks/secret-value.ts';
 import { errorText, MusterError, toMusterError } from '../lib/errors.ts';
+import { limits } from '../lib/limits.ts';
 import { printable } from '../lib/printable.ts';
+import { fileTooLarge } from '../lib/size.ts';
 import type { Cli } from './cli.ts';
 
 /** Whether the command is interactive, so that it can prompt the user. */
@@ -70,25 +72,44 @@ export async function confirmingLosses<Result>(
 }
 
 /**
- * Reads a file named on the command line. Rejects with INVALID_ARGUMENT if it cannot be read.
+ * Reads a file named on the command line. Rejects with INVALID_ARGUMENT if it is unreadable or too large.
  * @param what How the error refers to the file.
  */
-export async function readFileArgument(path: string, what = path): Promise<Buffer> {
-  return await readFile(path).catch((error: unknown) => {
+export async function readFileArgument(
+  path: string,
+  what = path,
+  sizeMax: number = limits.textFileBytesMax,
+): Promise<Buffer> {
+  const bytes = await readAtMost(createReadStream(path), sizeMax).catch((error: unknown) => {
     throw new MusterError('INVALID_ARGUMENT', `cannot read ${what}`, {
       details: toMusterError(error).details ?? path,
     });
   });
+  if (bytes === undefined) throw fileTooLarge(path, sizeMax);
+  return bytes;
 }
 
 /**
  * Reads all of stdin. Leaves file descriptor 0 open: otherwise the next file to be opened would get
- * that number, and could later be closed as if it were stdin.
+ * that number, and could later be closed as if it were stdin. Rejects like `readFileArgument`.
  */
-export async function readStdin(): Promise<Buffer> {
+export async function readStdin(sizeMax: number = limits.textFileBytesMax): Promise<Buffer> {
+  const bytes = await readAtMost(createReadStream('', { fd: 0, autoClose: false }), sizeMax);
+  if (bytes === undefined) throw fileTooLarge('standard input', sizeMax);
+  return bytes;
+}
+
+/** Returns undefined as soon as the stream exceeds `sizeMax`. */
+async function readAtMost(stream: Readable, sizeMax: number): Promise<Buffer | undefined> {
+  const chunks: Buffer[] = [];
+  let size = 0;
   // A stream without an encoding yields buffers.
-  const stdin = createReadStream('', { fd: 0, autoClose: false }) as AsyncIterable<Buffer>;
-  return Buffer.concat(await Array.fromAsync(stdin));
+  for await (const chunk of stream as AsyncIterable<Buffer>) {
+    size += chunk.length;
+    if (size > sizeMax) return undefined;
+    chunks.push(chunk);
+  }
+  return Buffer.concat(chunks);
 }
 
 const bytesMax = 4096;

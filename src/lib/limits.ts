@@ -2,6 +2,11 @@
 
 /** Each entry's doc comment becomes its description in docs/reference/limits.md. */
 export const limits = {
+  /**
+   * Size of a text file that the CLI or a client reads, such as a task file, a dependency file or an ignore
+   * file, unless it has a limit of its own. A larger file is rejected.
+   */
+  textFileBytesMax: 4 << 20,
   /** Time for a TLS handshake on the API, control link and gateway ports. The connection then closes. */
   handshakeMsMax: 10_000,
   /**

@@ -42,3 +42,11 @@ export function formatSize(sizeBytes: number): string {
   const rounded = rank === 0 ? Math.round(value) : Math.round(value * 10) / 10;
   return `${rounded} ${binaryNames[rank]}`;
 }
+
+/** The error for a file that is larger than its reader accepts. */
+export function fileTooLarge(name: string, bytesMax: number): MusterError {
+  return new MusterError('INVALID_ARGUMENT', `${name} is too large`, {
+    details: `the limit is ${formatSize(bytesMax)}`,
+    suggestion: 'check that this is the right file, or split it',
+  });
+}

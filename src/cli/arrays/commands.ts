@@ -25,8 +25,8 @@ export function define(program: MusterCommand, run: Run): void {
       ],
       ["muster map 'train --lr {1} --batch {2}' ::: 0.1 0.01 ::: 32 64", 'every combination'],
       [
-        "muster map --colsep , --tag 'ping -c {2} {1}' :::: hosts.csv",
-        'columns, and labelled output',
+        "muster map --csv --header : --tag 'ping -c {count} {host}' :::: hosts.csv",
+        'named columns, and labelled output',
       ],
       ["muster map --input {} 'wc -l {}' < files.txt", 'upload each item’s file'],
       [
@@ -46,12 +46,30 @@ export function define(program: MusterCommand, run: Run): void {
     .repeated('-a, --arg-file <file>', 'read a list from this file, like :::: FILE; - is stdin')
     .option('-0, --null', 'items are separated by NUL, as from find -print0')
     .option('-C, --colsep <regexp>', 'split each item into the columns {1}, {2} …')
+    .addOption(
+      new Option(
+        '--csv',
+        'read the lists as CSV, separated by commas, semicolons or tabs',
+      ).conflicts('null'),
+    )
+    .option('--header', 'the first line names the columns, as in {name}; also written --header :')
     .number('-n, --max-args <n>', 'number of items per task', {
       min: 0,
       max: taskLimits.itemValuesMax,
     })
     .option('--xapply', 'pair the lists and repeat the shorter ones (--link in GNU parallel)')
-    .addOption(arrayOption().conflicts(['null', 'colsep', 'maxArgs', 'xapply', 'tag', 'dryRun']))
+    .addOption(
+      arrayOption().conflicts([
+        'null',
+        'colsep',
+        'csv',
+        'header',
+        'maxArgs',
+        'xapply',
+        'tag',
+        'dryRun',
+      ]),
+    )
     .optionsGroup('Command:')
     .addOption(
       choiceOption(
@@ -76,9 +94,10 @@ export function define(program: MusterCommand, run: Run): void {
     run(async () => (await import('./map.ts')).map),
     '--arg-file',
     '--null',
-    // Forbid the next two flags for remote callers, who could use them to consume the daemon's CPU and
+    // Forbid the next three flags for remote callers, who could use them to consume the daemon's CPU and
     // memory without limit.
     '--colsep',
+    '--csv',
     '--dry-run',
     '--env-from',
     '--input',

@@ -2,9 +2,18 @@
 
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { MusterError } from '../../lib/errors.ts';
+import { decodeExactly, decodeText } from '../../lib/text.ts';
 import type { Cli } from '../cli.ts';
-import { invalidFlagValue } from '../command.ts';
 import { canPrompt, readFileArgument, readStdin } from '../prompt.ts';
+import type { Header } from './column-names.ts';
+import {
+  checkShape,
+  columnPattern,
+  occursMoreThan,
+  parseCsv,
+  type Row,
+  splitColumns,
+} from './columns.ts';
 
 type Words = readonly string[];
 
@@ -12,6 +21,8 @@ export interface ListOptions {
   readonly argFile?: Words;
   readonly null?: boolean;
   readonly colsep?: string;
+  readonly csv?: boolean;
+  readonly header?: boolean;
   readonly maxArgs?: number;
   readonly xapply?: boolean;
 }
@@ -21,6 +32,15 @@ export type Source = { readonly isLinked: boolean } & (
   | { readonly words: Words }
   | { readonly file: string }
 );
+
+/** The values of each task, and with `--header` their names. */
+export interface Table {
+  readonly rows: readonly Words[];
+  readonly header: Header;
+}
+
+/** The items of one list, each split into its columns. */
+type List = readonly Words[];
 
 const separator = /^::::?\+?$/;
 const stdinName = '-';
@@ -45,20 +65,44 @@ export function splitArguments(
   return { command: words.slice(0, marks[0]), sources: [...files, ...given] };
 }
 
-/** Returns the values of each task. Without sources, reads standard input. Throws INVALID_ARGUMENT. */
-export async function readRows(
+/** Reads and combines the lists. Without sources, reads standard input. Throws INVALID_ARGUMENT. */
+export async function readTable(
   cli: Cli,
   given: readonly Source[],
   options: ListOptions,
-): Promise<readonly Words[]> {
-  const { colsep, maxArgs = 1, xapply = false } = options;
-  const pattern = colsep === undefined ? undefined : columnSeparator(colsep);
+): Promise<Table> {
   const sources = given.length > 0 ? given : [{ isLinked: false, file: stdinName }];
   if (sources.filter((source) => 'file' in source && source.file === stdinName).length > 1) {
     throw invalid('only one list can be read from standard input', 'put the others in files');
   }
-  const lists: Words[] = [];
-  for (const source of sources) lists.push(await readList(cli, source, options.null ? '\0' : '\n'));
+  const { colsep, csv, header, xapply } = options;
+  const pattern = colsep === undefined || csv ? undefined : columnPattern(colsep);
+  const lists: List[] = [];
+  const names: string[] = [];
+  const origins: string[] = [];
+  for (const [at, source] of sources.entries()) {
+    const name = 'file' in source ? nameOf(source.file) : `list ${at + 1}`;
+    const isPaired = sources.length > 1 && (xapply || source.isLinked || sources[at + 1]?.isLinked);
+    const items = await readList(cli, source, name, { ...options, isPaired });
+    const rows = pattern ? splitColumns(items, pattern, name) : items;
+    checkShape(rows, name, options);
+    const [first] = rows;
+    if (header && first) {
+      names.push(...first.cells.slice(0, taskLimits.itemValuesMax));
+      origins.push(`line ${first.line} of ${name}`);
+    }
+    lists.push(rows.slice(header ? 1 : 0).map(({ cells }) => cells));
+  }
+  const rows = combine(cli, lists, sources, options);
+  return { rows, header: { names, origin: origins.join(' and ') } };
+}
+
+function combine(
+  cli: Cli,
+  lists: readonly List[],
+  sources: readonly Source[],
+  { maxArgs = 1, xapply = false }: ListOptions,
+): readonly Words[] {
   if (lists.every((list) => list.length === 0)) return [];
   const empty = lists.findIndex((list) => list.length === 0);
   if (empty >= 0) {
@@ -70,35 +114,57 @@ export async function readRows(
   const axes = xapply ? [] : link(lists, sources);
   if (lists.length > 1) checkSize(cli, xapply ? cycledSize(lists) : productSize(axes));
   const rows = xapply ? cycle(lists) : product(axes);
-  const split = pattern ? rows.map((row) => row.flatMap((item) => columns(item, pattern))) : rows;
-  if (maxArgs === 0) return split.map(() => []);
-  return Array.from({ length: Math.ceil(split.length / maxArgs) }, (_, at) =>
-    split.slice(at * maxArgs, (at + 1) * maxArgs).flat(),
+  if (maxArgs === 0) return rows.map(() => []);
+  if (maxArgs === 1) return rows;
+  return Array.from({ length: Math.ceil(rows.length / maxArgs) }, (_, at) =>
+    rows.slice(at * maxArgs, (at + 1) * maxArgs).flat(),
   );
 }
 
-async function readList(cli: Cli, source: Source, delimiter: string): Promise<Words> {
-  if ('words' in source) return source.words.flatMap((word) => word.split(delimiter));
+const nameOf = (file: string) => (file === stdinName ? 'standard input' : file);
+const numbered = (items: Words) => items.map((item, at): Row => ({ line: at + 1, cells: [item] }));
+
+async function readList(
+  cli: Cli,
+  source: Source,
+  name: string,
+  options: ListOptions & { readonly isPaired: boolean | undefined },
+): Promise<readonly Row[]> {
+  if ('words' in source) {
+    // `::: $(cat list.txt)` leaves the CR of a Windows line end in each word.
+    const items = source.words.flatMap((word) =>
+      options.null ? [word] : word.replace(/\r$/, '').split(/\r?\n/),
+    );
+    return options.csv ? parseCsv(items.join('\n'), options.colsep, name) : numbered(items);
+  }
+  const bytes = await readBytes(cli, source.file);
+  const [text, end] = options.null
+    ? [decodeExactly(bytes, name), '\0']
+    : [decodeText(bytes, name, 'save it as UTF-8; if NUL separates the items, add --null'), '\n'];
+  // One more line may be the header.
+  if (occursMoreThan(text, end, taskLimits.arrayElementsMax + (options.header ? 1 : 0))) {
+    throw invalid(`${name} has more than ${taskLimits.arrayElementsMax} items`, 'split the list');
+  }
+  if (options.csv) return parseCsv(text, options.colsep, name);
+  const rows = numbered(text.split(end));
+  if (options.null) return rows.at(-1)?.cells[0] === '' ? rows.slice(0, -1) : rows;
+  const isFilled = ({ cells: [item = ''] }: Row) => item.trim() !== '';
+  // In a paired list, an empty line keeps the later lines with their partners.
+  if (options.isPaired) return text === '' || text.endsWith(end) ? rows.slice(0, -1) : rows;
+  const filled = rows.filter(isFilled);
+  const skipped = rows.find((row) => !isFilled(row) && row.line < (filled.at(-1)?.line ?? 0));
+  if (skipped) await cli.note(`muster: skipping empty lines, from line ${skipped.line} of ${name}`);
+  return filled;
+}
+
+async function readBytes(cli: Cli, file: string): Promise<Uint8Array> {
   if (cli.remoteCaller !== null) {
     throw invalid('local files cannot be read', 'pass the items as arguments: COMMAND ::: a b c');
   }
-  const isStdin = source.file === stdinName;
-  if (isStdin && canPrompt(cli)) {
+  if (file !== stdinName) return await readFileArgument(file, file, taskLimits.arrayListsBytesMax);
+  if (canPrompt(cli))
     await cli.note('enter one item per line, then press Ctrl-D; or pass the items after :::');
-  }
-  const text = utf8(await (isStdin ? readStdin() : readFileArgument(source.file)));
-  if (delimiter !== '\0' && text.includes('\0')) {
-    throw invalid('the list contains NUL characters', 'if they separate the items, add --null');
-  }
-  return text === '' ? [] : (text.endsWith(delimiter) ? text.slice(0, -1) : text).split(delimiter);
-}
-
-function utf8(bytes: Uint8Array): string {
-  try {
-    return new TextDecoder('utf-8', { fatal: true }).decode(bytes);
-  } catch {
-    throw invalid('the list is not valid UTF-8', 'convert the list: iconv -f LATIN1 -t UTF-8 FILE');
-  }
+  return await readStdin(taskLimits.arrayListsBytesMax);
 }
 
 /** The number of combinations, and an upper bound on their mean size. */
@@ -117,9 +183,9 @@ function productSize(axes: readonly (readonly Words[])[]): Size {
   };
 }
 
-function cycledSize(lists: readonly Words[]): Size {
+function cycledSize(lists: readonly List[]): Size {
   const count = Math.max(...lists.map((list) => list.length));
-  const totals = lists.map((list) => bytesOf(list) * Math.ceil(count / list.length));
+  const totals = lists.map((list) => bytesOf(list.flat()) * Math.ceil(count / list.length));
   return { count, rowBytes: totals.reduce((sum, bytes) => sum + bytes, 0) / count };
 }
 
@@ -136,11 +202,11 @@ function checkSize(cli: Cli, { count, rowBytes }: Size): void {
 }
 
 /** Pairs each linked list with the list before it, up to the end of the shorter one. */
-function link(lists: readonly Words[], sources: readonly Source[]): readonly (readonly Words[])[] {
+function link(lists: readonly List[], sources: readonly Source[]): readonly List[] {
   const axes: Words[][] = [];
   for (const [at, list] of lists.entries()) {
     const rows = sources[at]?.isLinked ? axes.pop() : undefined;
-    axes.push(list.slice(0, rows?.length).map((item, row) => [...(rows?.[row] ?? []), item]));
+    axes.push(list.slice(0, rows?.length).map((item, row) => [...(rows?.[row] ?? []), ...item]));
   }
   return axes;
 }
@@ -151,33 +217,9 @@ function product(axes: readonly (readonly Words[])[]): readonly Words[] {
 }
 
 /** Pairs all lists, and repeats the shorter ones. */
-function cycle(lists: readonly Words[]): readonly Words[] {
+function cycle(lists: readonly List[]): readonly Words[] {
   const length = Math.max(...lists.map((list) => list.length));
-  return Array.from({ length }, (_, at) => lists.map((list) => list[at % list.length] ?? ''));
-}
-
-function columnSeparator(text: string): RegExp {
-  const rejected = (details: string) =>
-    invalidFlagValue('--colsep', text, {
-      details,
-      suggestion: String.raw`use a JavaScript regular expression, such as , or '\t' or '\|' or ' +'`,
-    });
-  let pattern: RegExp;
-  try {
-    // Unicode mode rejects the escapes and classes that only Perl has, instead of matching them literally.
-    pattern = new RegExp(text, 'u');
-  } catch {
-    throw rejected('the regular expression is invalid');
-  }
-  if (pattern.test('')) throw rejected('the regular expression matches the empty string');
-  return pattern;
-}
-
-/** Splits an item into columns, and trims ASCII white space from each. */
-function columns(item: string, pattern: RegExp): Words {
-  // A capture group that did not match yields undefined.
-  const parts: readonly (string | undefined)[] = item.split(pattern);
-  return parts.map((part = '') => part.replace(/^[ \t-\r]+|[ \t-\r]+$/g, ''));
+  return Array.from({ length }, (_, at) => lists.flatMap((list) => list[at % list.length] ?? []));
 }
 
 function invalid(message: string, suggestion: string): MusterError {

@@ -24,7 +24,7 @@ before(async () => {
   const files = {
     letters: 'a\nb\n',
     digits: '1\n2\n3',
-    table: ' a , b \nc\n\nd,,\n,e\n',
+    table: ' a , b \nd,\n,e\n',
     tabs: 'a b\tc\r\n',
     nul: 'a\0b\nc\0',
   };
@@ -77,6 +77,8 @@ test('--dry-run prints the same commands as GNU parallel', { skip }, async () =>
     '--colsep , echo {2} {1} {} :::: @table',
     String.raw`--tag -C '\t' echo {2} :::: @tabs`,
     "--colsep '(,)' -n 2 echo {-1} {4} ::: a,b c,d e,f",
+    '--header : echo {a} {b/.} {} ::: a 1 2 ::: b x/y.z',
+    '--header : --colsep , echo {b} {a} ::: a,b 1,2',
     '-n 2 echo {2} {1} {} ::: a b c',
     '-n2 echo {3} {} ::: a b c ::: 1',
     '-n 3 echo {3} ::: a',
@@ -94,7 +96,7 @@ test('--dry-run prints the same commands as GNU parallel', { skip }, async () =>
 test('tasks print the same output as in GNU parallel', { skip }, async () => {
   for (const line of [
     `-j0 'printf [%s] x{}y {2.}' ::: "a 'b" '$(id)' ::: c.d ''`,
-    "--colsep , 'printf [%s] {2} {1}' ::: 'a, b c' d",
+    "--colsep , 'printf [%s] {2} {1}' ::: 'a, b c' d,",
     `--tag -n 2 --quote printf [%s] x{}y ::: 'a b' '"' é`,
     String.raw`--tag printf ::: 'a\nb' '\377\rc\r\n\n' ''`,
     "--tag 'seq {2}' ::: é ::: 30000",

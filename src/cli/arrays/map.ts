@@ -24,7 +24,8 @@ import { taskInputOf } from '../tasks/pipelines.ts';
 import { prepareSpec } from '../tasks/prepare-spec.ts';
 import type { RunOptions } from '../tasks/spec.ts';
 import { runJobArray, submit } from './actions.ts';
-import { type ListOptions, readRows, splitArguments } from './lists.ts';
+import { withPositions } from './column-names.ts';
+import { type ListOptions, readTable, splitArguments } from './lists.ts';
 import { usedExports, withFunctions } from './shell-exports.ts';
 
 type Words = readonly string[];
@@ -37,8 +38,8 @@ interface MapOptions extends Omit<RunOptions, 'tag'>, ListOptions {
 }
 
 /** Runs one task for each item of a list, or for each combination of the items of several lists. */
-export async function map(cli: Cli, words: Words, mapOptions: MapOptions): Promise<number> {
-  const { command: typed, sources } = splitArguments(words, mapOptions);
+export async function map(cli: Cli, words: Words, given: MapOptions): Promise<number> {
+  const { typed, mapOptions, sources, table } = await resolveColumnNames(cli, words, given);
   const { command, ...implied } = mapOptions.quote ? { command: typed } : withWholeScript(typed);
   const { tag: isTagged = false, ...options }: MapOptions = { ...mapOptions, ...implied };
   const { input = [], output = [], maxArgs = 1 } = options;
@@ -54,7 +55,7 @@ export async function map(cli: Cli, words: Words, mapOptions: MapOptions): Promi
   const script = template.join(' ');
   if (isShell) rejectEscapedPlaceholders(script);
 
-  const rows = await readRows(cli, sources, options);
+  const { rows } = table ?? (await readTable(cli, sources, options));
   if (rows.length === 0) {
     await cli.note('muster: the list is empty; nothing to do');
     return 0;
@@ -106,6 +107,23 @@ export async function map(cli: Cli, words: Words, mapOptions: MapOptions): Promi
     tagOf,
     call,
   });
+}
+
+/** With `--header`, reads the lists, because the command and the paths cannot be interpreted without them. */
+async function resolveColumnNames(cli: Cli, words: Words, options: MapOptions) {
+  const { command, sources } = splitArguments(words, options);
+  if (!options.header) return { typed: command, mapOptions: options, sources };
+  const table = await readTable(cli, sources, options);
+  const resolve = (templates: Words = []) =>
+    templates.map((one) =>
+      table.header.names.length > 0 ? withPositions(one, table.header) : one,
+    );
+  const { input, output } = options;
+  const paths = {
+    ...(input && { input: resolve(input) }),
+    ...(output && { output: resolve(output) }),
+  };
+  return { typed: resolve(command), mapOptions: { ...options, ...paths }, sources, table };
 }
 
 /**
@@ -281,7 +299,7 @@ function checkPositions(templates: Words, rows: readonly Words[], batchWidth: nu
   if (word === undefined) return;
   throw invalid(
     `${word} has no value: the highest position is ${width}`,
-    'add a list or --colsep; in a regular expression, write {3,3} instead of {3}',
+    'add a list, --csv or --colsep; in a regular expression, write {3,3} instead of {3}',
   );
 }
 

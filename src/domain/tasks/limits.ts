@@ -30,12 +30,15 @@ export const taskLimits = {
   arraysMax: 1000,
   /**
    * Total size of the element lists of stored job arrays. Enforced in the same way as `arraysMax`.
+   * `muster map` rejects a list file that is larger.
    */
   arrayListsBytesMax: 64 << 20,
-  /** Elements in one job array. */
+  /** Elements in one job array, and lines in one list of `muster map`. */
   arrayElementsMax: 1_000_000,
   /** Values in one item of a job array. A submission with more is rejected. */
   itemValuesMax: 1000,
+  /** Cells in one list of `muster map --csv` or `--colsep`. A list with more is rejected. */
+  listCellsMax: 5_000_000,
   /** Size of the grid that `muster map` builds for a remote caller. A larger one is rejected. */
   remoteCombinationsBytesMax: 1 << 20,
   /**
