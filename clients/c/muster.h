@@ -449,13 +449,17 @@ enum { MUSTER_SECRET_AT = 40, MUSTER_SECRET_LENGTH = 32, MUSTER_NODE_ID_LENGTH =
 #ifdef MUSTER_TLS
 /* Turns a memory ticket into a ticket for the node in the peer's certificate. Returns 0 if that names no node. */
 static int muster_bind_ticket(SSL *tls, char *ticket) {
-  static const char uri[] = "\x86\x2c" "muster:node:"; /* with its DER tag and length */
+  /* Each has its DER tag and length. A cluster uses the second form until it is upgraded. */
+  static const char *const uris[] = {"\x86\x2e" "muster://node/", "\x86\x2c" "muster:node:"};
   unsigned char *der = NULL, secret[MUSTER_SECRET_LENGTH], mask[SHA256_DIGEST_LENGTH];
   unsigned char input[SHA256_DIGEST_LENGTH + MUSTER_NODE_ID_LENGTH], *node_id = input + SHA256_DIGEST_LENGTH;
   int length = i2d_X509(sk_X509_value(SSL_get_peer_cert_chain(tls), 0), &der), found = 0;
-  for (int at = 0; !found && at + (int)strlen(uri) + MUSTER_NODE_ID_LENGTH <= length; at++) {
-    found = memcmp(der + at, uri, strlen(uri)) == 0;
-    if (found) memcpy(node_id, der + at + strlen(uri), MUSTER_NODE_ID_LENGTH);
+  for (size_t form = 0; form < sizeof uris / sizeof *uris; form++) {
+    const char *uri = uris[form];
+    for (int at = 0; !found && at + (int)strlen(uri) + MUSTER_NODE_ID_LENGTH <= length; at++) {
+      found = memcmp(der + at, uri, strlen(uri)) == 0;
+      if (found) memcpy(node_id, der + at + strlen(uri), MUSTER_NODE_ID_LENGTH);
+    }
   }
   OPENSSL_free(der);
   if (!found) return 0;

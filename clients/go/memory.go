@@ -81,7 +81,7 @@ type access struct {
 	Port   int    `json:"port"`
 	Ticket string `json:"ticket"`
 	CA     string `json:"ca_pem"`
-	// Pin is the SHA-256 hash of the certificate of an untrusted node, which the CA does not certify as a server.
+	// Pin is the SHA-256 hash of the certificate of the node. The CA does not certify an untrusted node as a server.
 	Pin string `json:"certificate_sha256"`
 }
 

@@ -190,7 +190,7 @@ const nodeId = 'ab'.repeat(16);
 export const certificates: readonly string[] = [
   JSON.stringify({
     cn: nodeId,
-    alt: `URI:muster:node:${nodeId}, IP Address:10.0.0.1`,
+    alt: `URI:muster://node/${nodeId}, IP Address:10.0.0.1`,
     serial: '0A',
   }),
 ];

@@ -97,6 +97,13 @@ async function assertCredentialsWork(): Promise<void> {
 const shopFiles = () =>
   nas.run('muster exec shop-db -- cat /data/row /uploads/photo /run/secrets/token');
 
+const servedUri = async (address: string) =>
+  /URI:(muster:\D+?)[0-9a-f]{32}/.exec(
+    await nas.run(
+      `openssl s_client -connect ${address}:7443 -CAfile ca.pem -verify_return_error </dev/null 2>/dev/null | openssl x509 -noout -ext subjectAltName`,
+    ),
+  )?.[1];
+
 async function loseController(): Promise<void> {
   await stopMachines();
   rmSync(nas.home, { recursive: true });
@@ -157,6 +164,11 @@ describe('a cluster that the baseline has created', () => {
     await untilServing();
   });
 
+  test('keeps the certificates that the old worker accepts, and names that worker', async () => {
+    assert.equal(await servedUri(controllerAddress), 'muster:node:');
+    assert.match(await nas.run('muster ca show'), /an earlier build runs on pi;/);
+  });
+
   test('lists the same after the upgrade of its worker, whose work continues', async () => {
     listed = await listedValues(nas);
     await nas.run('muster upgrade --all');
@@ -166,6 +178,19 @@ describe('a cluster that the baseline has created', () => {
     const { state, attempt } = await json('muster tasks show long');
     assert.deepEqual({ state, attempt }, { state: 'running', attempt: 1 });
     assert.equal(await nas.run('muster mem read "$(cat region)" --length 5'), 'kept\n');
+  });
+
+  test('gets certificates that Go accepts from the same CA, and still replicates regions', async () => {
+    for (const address of [controllerAddress, '127.0.80.2'])
+      await until(
+        `${address} has renewed`,
+        async () => (await servedUri(address)) === 'muster://node/',
+      );
+    await untilServing();
+    await assertCredentialsWork();
+    // The memory processes are still those of the baseline, because they hold regions.
+    await nas.run(`region=$(muster mem alloc 1m --replicas 2 --lease 1h -q)
+      echo copied | muster mem write "$region"; muster mem free "$region"`);
   });
 
   test('runs the work that was waiting, and has the results of finished work', async () => {

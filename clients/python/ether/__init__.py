@@ -37,8 +37,8 @@ _PING = 0x01
 #: The most that a node forwards in one request for a region on another node.
 _CHUNK_BYTES = 1 << 20
 _TIMEOUT_SECONDS = 60.0
-#: A node's URI in its certificate, with the DER tag and length.
-_NODE_URI = re.compile(rb"\x86\x2cmuster:node:([0-9a-f]{32})")
+#: A node's URI in its certificate, with the DER tag and length. A cluster uses the second form until it is upgraded.
+_NODE_URI = re.compile(rb"\x86(?:\x2emuster://node/|\x2cmuster:node:)([0-9a-f]{32})")
 #: The end of an ALLOC payload that lets the cluster select the node: the flag, any GPU and an empty selector.
 _ANY_NODE = b"\x04\xff\xff\x00"
 

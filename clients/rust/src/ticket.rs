@@ -4,8 +4,9 @@ use std::io;
 
 const SECRET_AT: usize = 40;
 const SECRET_END: usize = 72;
-/// The start of a node's URI in its certificate, with the DER tag and length.
-const NODE_URI: &[u8] = b"\x86\x2cmuster:node:";
+/// The start of a node's URI in its certificate, with the DER tag and length. A cluster uses the second form until
+/// it is upgraded.
+const NODE_URIS: [&[u8]; 2] = [b"\x86\x2emuster://node/", b"\x86\x2cmuster:node:"];
 const NODE_ID_LENGTH: usize = 32;
 
 /// Returns the memory ticket of a key or, given the peer's certificate in DER, the ticket for that node.
@@ -14,9 +15,9 @@ pub fn derive(api_key: &[u8], certificate: Option<&[u8]>) -> io::Result<Vec<u8>>
         Some(both) => both,
         None => return Ok(api_key.iter().copied().take(SECRET_END).collect()),
     };
-    let node_id = certificate
-        .windows(NODE_URI.len() + NODE_ID_LENGTH)
-        .find_map(|bytes| bytes.strip_prefix(NODE_URI))
+    let node_id = NODE_URIS
+        .iter()
+        .find_map(|uri| certificate.windows(uri.len() + NODE_ID_LENGTH).find_map(|bytes| bytes.strip_prefix(*uri)))
         .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the server is not a node; check the address"))?;
     let mask = sha256(&[&sha256(secret), node_id].concat());
     let proof: String = secret.iter().zip(mask).map(|(a, b)| format!("{:02x}", a ^ b)).collect();
@@ -72,9 +73,11 @@ fn sha256(message: &[u8]) -> Vec<u8> {
 fn a_ticket_names_the_node_in_the_certificate() {
     let (prefix, node_id) = ("p".repeat(SECRET_AT), "a".repeat(NODE_ID_LENGTH));
     let key = format!("{prefix}{}", "s".repeat(64)).into_bytes();
-    let certificate = [b"before", NODE_URI, node_id.as_bytes(), b"after"].concat();
     let proof = "3414367d63bf3f229696f8c67c906110b4a9db1950e88f2eb54d98ba825587e3";
-    assert_eq!(derive(&key, Some(&certificate)).unwrap(), format!("{prefix}{node_id}_{proof}").into_bytes());
+    for uri in NODE_URIS {
+        let certificate = [b"before", uri, node_id.as_bytes(), b"after"].concat();
+        assert_eq!(derive(&key, Some(&certificate)).unwrap(), format!("{prefix}{node_id}_{proof}").into_bytes());
+    }
     assert_eq!(derive(&key, None).unwrap(), key[..SECRET_END]);
     assert!(derive(&key, Some(b"the certificate of a service")).is_err());
 }

@@ -7,7 +7,7 @@ import {
   signedBytes,
 } from '../../core/tasks/receipts/model/envelope.ts';
 import { predicateType, statementType } from '../../core/tasks/receipts/model/statement.ts';
-import { nodeIdOfKey, nodeUri } from '../../domain/nodes/node-id.ts';
+import { nodeIdOfKey, opaqueNodeUri } from '../../domain/nodes/node-id.ts';
 import { stdoutName } from '../../domain/tasks/outcome.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
@@ -54,7 +54,7 @@ export async function verifyReceipt(
   const isSigned = signatures.some((signature) =>
     verify(null, signedBytes(payload), key, signature),
   );
-  if (!isSigned || claims.builderId !== nodeUri(nodeId)) {
+  if (!isSigned || claims.builderId !== opaqueNodeUri(nodeId)) {
     await cli.err.write('muster: the receipt was changed, or it was not signed with this key\n');
     return 1;
   }

@@ -17,6 +17,7 @@ import {
 import type { JoinedNode, TestCluster } from './cluster.ts';
 
 export const registration: DataOf<'register'> = {
+  reads_uri_with_host: true,
   link_version: linkVersion,
   device_info: {
     hostname: 'h',

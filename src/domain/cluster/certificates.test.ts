@@ -13,7 +13,7 @@ const id = 'ab'.repeat(16);
 const other = 'cd'.repeat(16);
 const good = {
   subject: { CN: id, OU: 'daemon' },
-  subjectaltname: `URI:muster:node:${id}, DNS:nas.muster.internal, DNS:localhost, IP Address:127.0.0.1`,
+  subjectaltname: `URI:muster://node/${id}, DNS:nas.muster.internal, DNS:localhost, IP Address:127.0.0.1`,
   serialNumber: '00AB12',
 };
 
@@ -38,12 +38,12 @@ test('a certificate must identify exactly one node', () => {
     { ...good, subject: { CN: other, OU: 'daemon' } },
     { ...good, subject: { CN: [id, id] } },
     { ...good, subjectaltname: undefined },
-    { ...good, subjectaltname: `DNS:muster:node:${id}` },
-    { ...good, subjectaltname: `URI:muster:node:${id.toUpperCase()}` },
-    { ...good, subjectaltname: `URI:muster:node:${id}0` },
-    { ...good, subjectaltname: `URI:muster:node:${id}, URI:muster:node:${other}` },
-    { ...good, subjectaltname: `URI:muster:node:${id}, URI:https://x` },
-    { ...good, subjectaltname: `DNS:"a, URI:muster:node:${id}"` },
+    { ...good, subjectaltname: `DNS:muster://node/${id}` },
+    { ...good, subjectaltname: `URI:muster://node/${id.toUpperCase()}` },
+    { ...good, subjectaltname: `URI:muster://node/${id}0` },
+    { ...good, subjectaltname: `URI:muster://node/${id}, URI:muster://node/${other}` },
+    { ...good, subjectaltname: `URI:muster://node/${id}, URI:https://x` },
+    { ...good, subjectaltname: `DNS:"a, URI:muster://node/${id}"` },
     { ...good, serialNumber: '' },
     { ...good, serialNumber: 'x' },
   ];

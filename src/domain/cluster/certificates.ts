@@ -4,7 +4,7 @@
 import { MusterError, type Parsed, parseFailure } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import { isoTime } from '../../lib/wall-time.ts';
-import { nodeIdOfUri } from '../nodes/node-id.ts';
+import { nodeIdOfUri, opaqueNodeUri } from '../nodes/node-id.ts';
 import type { KeyPurpose } from './credentials.ts';
 import { clusterLimits } from './limits.ts';
 
@@ -78,6 +78,11 @@ export function checkNodeIdentity(
       suggestion: 'check the address; it may have been assigned to another machine',
     });
   };
+}
+
+/** Whether the certificate identifies its node by an `opaqueNodeUri`. */
+export function hasOpaqueUri({ subjectaltname = '' }: PeerCertificate): boolean {
+  return subjectaltname.includes(`URI:${opaqueNodeUri('')}`);
 }
 
 /** The organisation (O) in the certificate of a controller's daemon, and in no other certificate. */

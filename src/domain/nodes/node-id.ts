@@ -8,7 +8,9 @@ const nodeIdLength = 32;
 /** Length of a raw Ed25519 public key. */
 export const publicKeyBytes = 32;
 
-const uriPrefix = 'muster:node:';
+/** Go rejects a URI without a host in any certificate of a CA that has name constraints. */
+const uriPrefix = 'muster://node/';
+const opaqueUriPrefix = 'muster:node:';
 
 /** Derives a node id from a raw Ed25519 public key. */
 export function nodeIdOfKey(sha256: Sha256, publicKey: Uint8Array): string {
@@ -25,11 +27,18 @@ export function nodeUri(nodeId: string): string {
   return uriPrefix + nodeId;
 }
 
-/** Extracts the node id from a `nodeUri`. Returns undefined for any other text. */
+/**
+ * The URI without a host. It identifies a node in its receipts, and in the certificates of a cluster that
+ * still has a node which cannot read a `nodeUri`.
+ */
+export function opaqueNodeUri(nodeId: string): string {
+  return opaqueUriPrefix + nodeId;
+}
+
+/** Extracts the node id from a `nodeUri` or an `opaqueNodeUri`. Returns undefined for any other text. */
 export function nodeIdOfUri(uri: string): string | undefined {
-  if (!uri.startsWith(uriPrefix)) return undefined;
-  const id = uri.slice(uriPrefix.length);
-  return isNodeId(id) ? id : undefined;
+  const id = uri.slice(-nodeIdLength);
+  return isNodeId(id) && (uri === nodeUri(id) || uri === opaqueNodeUri(id)) ? id : undefined;
 }
 
 /** Used if the host name does not yield a usable node name. */

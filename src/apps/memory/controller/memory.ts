@@ -312,7 +312,8 @@ export class Memory {
       port,
       ticket,
       ca_pem: this.#deps.caPem(),
-      ...(node.isUntrusted && pin !== undefined && { certificate_sha256: pin }),
+      // A memory process outlasts upgrades, and the pin spares it from reading a later form of certificate.
+      ...(pin !== undefined && { certificate_sha256: pin }),
     };
   }
 

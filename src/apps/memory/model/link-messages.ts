@@ -21,7 +21,7 @@ export const memoryAccessFields = {
   certificate_sha256: Type.Optional(
     Type.String({
       description:
-        'set for an untrusted node, whose certificate TLS clients reject: verify this hash of its DER form instead of the CA',
+        'hash of the node’s certificate in DER form: verify it instead of the CA, because TLS clients reject the certificate of an untrusted node',
     }),
   ),
 };

@@ -61,13 +61,19 @@ export function identityModule(context: NodeContext, deps: IdentityDeps) {
     if (controller()) return;
     // Leave the CAs to `certificate.follow` below, because the node must have a certificate from
     // one of the new CAs before it switches to them.
-    const { ca_pem, former_cas, ...others } = { other_gossip_keys: [], ...info };
+    const {
+      ca_pem,
+      former_cas,
+      issues_uri_with_host = false,
+      ...others
+    } = { other_gossip_keys: [], ...info };
     await changeMembership(({ outbound: _previous, ...current }) => ({ ...current, ...others }));
     gossip.useKeys(gossipKeys(config, membership()));
     await deps.onReachKnown();
     await certificate.follow({
       ...(ca_pem !== undefined && { ca_pem }),
       ...(former_cas !== undefined && { former_cas }),
+      issues_uri_with_host,
     });
   }
 

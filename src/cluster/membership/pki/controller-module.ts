@@ -1,7 +1,9 @@
 /** Controller module for the cluster CA and its rotation. */
 
+import { needsOpaqueUri } from '../../../domain/nodes/node-record.ts';
+import { toMusterError } from '../../../lib/errors.ts';
 import type { ControllerContext, ControllerModule } from '../../../platform/controller.ts';
-import type { Step } from '../../../platform/store/controller/collection.ts';
+import { commitWith, type Step } from '../../../platform/store/controller/collection.ts';
 import type { Keys } from '../../accounts/controller/keys.ts';
 import type { Events } from '../../events/controller.ts';
 import type { Enrolment } from '../enrolment/controller/enrolment.ts';
@@ -51,6 +53,11 @@ export function pkiModule(context: ControllerContext, deps: PkiDeps) {
         return isExpected && id !== node().id && !enrolment.usesCurrentCa(id);
       });
     },
+    nodesNeedingOpaqueUri: () =>
+      later()
+        .enrolment.listNodes()
+        .filter(needsOpaqueUri)
+        .map(({ name }) => name),
     follow: followCa,
     notifyNodes() {
       later().broadcastClusterInfo();
@@ -64,6 +71,18 @@ export function pkiModule(context: ControllerContext, deps: PkiDeps) {
   const module: ControllerModule = {
     start: () => ca.start(),
     stop: () => ca.stop(),
+    onNodeChanged: () => void ca.onNodeChanged(),
+    onRegister(nodeId, { reads_uri_with_host: readsUriWithHost = false }) {
+      const { enrolment } = later();
+      if (readsUriWithHost === (enrolment.node(nodeId)?.readsUriWithHost ?? false)) return [];
+      enrolment
+        .updateNode(nodeId, () => ({ readsUriWithHost }), commitWith())
+        .catch((error: unknown) => {
+          const problem = toMusterError(error).message;
+          log.warn('cannot record which certificates a node accepts', { nodeId, problem });
+        });
+      return [];
+    },
     addEndpoints: (endpoints) =>
       endpoints.add(caEndpoints, caOperations({ ...later(), nodeDirectory, ca })),
   };

@@ -69,6 +69,8 @@ export interface ClusterCaDeps {
   replaceAuthority(replace: (alongside: readonly Write[]) => Promise<void>): Promise<void>;
   /** Whether any connected or reconnecting node still uses a certificate from a previous CA. */
   hasUnmigratedNodes(): boolean;
+  /** The names of the workers, online or not, that would reject a certificate with a `nodeUri`. */
+  nodesNeedingOpaqueUri(): readonly string[];
   /** Updates the local node's certificate and trusted CAs. */
   follow(): Promise<void>;
   /** Sends the current CA state to all connected nodes. */
@@ -101,6 +103,8 @@ export class ClusterCa implements Authority {
   /** Deadline of the current rotation phase on the monotonic clock. See `caEndMs`. */
   #endMs: number | undefined;
   readonly #steps = new Mutex(clusterLimits.enrolmentQueueMax, caQueueFull);
+  /** The value of `issues_uri_with_host` that the nodes have. */
+  #hasAnnouncedHost = true;
   #isStopped = false;
 
   constructor(deps: ClusterCaDeps) {
@@ -132,8 +136,20 @@ export class ClusterCa implements Authority {
   }
 
   /** The CA information that is sent to every node. */
-  get facts(): Required<Pick<ClusterFacts, 'ca_pem' | 'former_cas'>> {
-    return caFacts(this.state, this.certificatePem);
+  get facts(): Required<Pick<ClusterFacts, 'ca_pem' | 'former_cas' | 'issues_uri_with_host'>> {
+    const hasHost = this.nodesNeedingOpaqueUri().length === 0;
+    return { ...caFacts(this.state, this.certificatePem), issues_uri_with_host: hasHost };
+  }
+
+  nodesNeedingOpaqueUri(): readonly string[] {
+    return this.#deps.nodesNeedingOpaqueUri();
+  }
+
+  /** Makes all nodes renew their certificates once the last one accepts a `nodeUri`. Never rejects. */
+  async onNodeChanged(): Promise<void> {
+    const hadHost = this.#hasAnnouncedHost;
+    this.#hasAnnouncedHost = this.facts.issues_uri_with_host;
+    if (this.#hasAnnouncedHost && !hadHost) await this.#propagate();
   }
 
   checkRequest(requestPem: string): Promise<Uint8Array> {
@@ -145,7 +161,8 @@ export class ClusterCa implements Authority {
    * trusted CA. Those peers would reject names outside the previous CA's constraints, so such names
    * go into a second certificate at the end of the PEM.
    */
-  async issue(requestPem: string, subject: CertificateSubject): Promise<IssuedCertificate> {
+  async issue(requestPem: string, requested: CertificateSubject): Promise<IssuedCertificate> {
+    const subject = { ...requested, hasOpaqueUri: !this.facts.issues_uri_with_host };
     const previous = this.state.formerCas.filter((ca) => ca.isTrusted && ca.linkPem !== null);
     const names = (subject.names ?? []).filter((name) => caPermitsName(this.certificatePem, name));
     const known = names.filter((name) =>
@@ -166,6 +183,7 @@ export class ClusterCa implements Authority {
   async start(): Promise<void> {
     const { keys, clock, follow } = this.#deps;
     this.#cluster = { ...this.#cluster, ...resumeCa(this.state, clock.wallNow()) };
+    this.#hasAnnouncedHost = this.facts.issues_uri_with_host;
     await keys.destroyAllExcept(this.fingerprint);
     await follow();
     this.#scheduleCheck();
@@ -365,7 +383,14 @@ function caView({ ca, enrolment, nodeDirectory }: CaOperationsDeps) {
     nodes_total: nodes.length,
     nodes_pending: behind.map(({ id, name, state }) => ({ id, name, state })),
   };
-  return { ...facts, next_steps: caNextSteps(facts) };
+  return { ...facts, next_steps: [...caNextSteps(facts), ...uriSteps(ca.nodesNeedingOpaqueUri())] };
+}
+
+function uriSteps(names: readonly string[]): readonly string[] {
+  if (names.length === 0) return [];
+  return [
+    `Go 1.26 and later reject the certificates of this cluster while an earlier build runs on ${names.join(', ')}; run muster upgrade --all, or remove those nodes`,
+  ];
 }
 
 function caQueueFull(): MusterError {

@@ -4,6 +4,7 @@ import { trustedCas } from '../../../domain/cluster/ca-rotation.ts';
 import {
   caPermitsName,
   hasControllerMark,
+  hasOpaqueUri,
   isValidAt,
   lanNames,
   renewalDue,
@@ -41,7 +42,7 @@ const retryMs = 10_000;
 /** Interval for comparing the local addresses and names with those in the certificate. */
 const addressCheckMs = 10_000;
 
-type CaFacts = Pick<ClusterFacts, 'ca_pem' | 'former_cas'>;
+type CaFacts = Pick<ClusterFacts, 'ca_pem' | 'former_cas' | 'issues_uri_with_host'>;
 
 /** Issues certificates in process, when the controller runs on this machine. */
 export interface Certifier {
@@ -77,6 +78,7 @@ export class NodeCertificate {
   readonly #callbacks: CertificateCallbacks;
   /** The latest CA information from the controller, or null if none has arrived since startup. */
   #clusterCas: CaFacts | null = null;
+  #issuesUriWithHost = false;
   #isHeld = false;
   #cancelCheck: () => void = () => {};
   #cancelAddressCheck: () => void = () => {};
@@ -174,10 +176,14 @@ export class NodeCertificate {
    * @param isHeld Keeps the current certificate for now, because other nodes do not trust the new
    *   CA yet.
    */
-  follow({ ca_pem, former_cas = [] }: CaFacts, isHeld = false): Promise<void> {
+  follow(
+    { ca_pem, former_cas = [], issues_uri_with_host = false }: CaFacts,
+    isHeld = false,
+  ): Promise<void> {
     if (ca_pem === undefined) return Promise.resolve();
     return this.#serialise(async () => {
       this.#clusterCas = { ca_pem, former_cas };
+      this.#issuesUriWithHost = issues_uri_with_host;
       this.#isHeld = isHeld;
       // If the current certificate would become untrusted, renew it before adopting the new CAs.
       if (this.#isSignedBy(trustedCas(this.#clusterCas))) await this.#adopt(this.#clusterCas);
@@ -282,7 +288,7 @@ export class NodeCertificate {
     return !isValid || (isDue && isController) || this.#isOutdated();
   }
 
-  /** Returns true if the certificate does not match the CA, name, role or trust. */
+  /** Returns true if the certificate does not match the CA, name, role, trust or form of URI. */
   #isOutdated(): boolean {
     const { certificate_pem: pem } = this.#context.membership();
     const certificate = new X509Certificate(pem);
@@ -292,8 +298,14 @@ export class NodeCertificate {
     const isController = controllers.some(({ node_id: id }) => id === node.id);
     const hasOutdatedMark =
       !this.#isHeld && hasControllerMark(certificate.toLegacyObject()) !== isController;
+    const hasOutdatedUri =
+      !this.#isHeld && this.#issuesUriWithHost && hasOpaqueUri(certificate.toLegacyObject());
     return (
-      hasOutdatedTrust || hasOutdatedMark || this.#isSignedByOldCa() || this.#hasOutdatedName()
+      hasOutdatedUri ||
+      hasOutdatedTrust ||
+      hasOutdatedMark ||
+      this.#isSignedByOldCa() ||
+      this.#hasOutdatedName()
     );
   }
 

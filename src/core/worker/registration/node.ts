@@ -96,6 +96,7 @@ export function registration(
     ...(config.name.text !== null && { name: config.name.text }),
     ...(reach && { reach }),
     restricted_nodes_sha256: hash('sha256', canonicalText(membership())),
+    reads_uri_with_host: true,
     device_info: { ...device, role: roles.join(','), version },
     hardware_specs: {
       cpu_cores: lending.cpus,

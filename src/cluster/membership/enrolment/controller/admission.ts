@@ -20,7 +20,11 @@ import {
   publicKeyBytes,
   uniqueNodeName,
 } from '../../../../domain/nodes/node-id.ts';
-import type { ClusterRecord, NodeRecord } from '../../../../domain/nodes/node-record.ts';
+import {
+  type ClusterRecord,
+  type NodeRecord,
+  needsOpaqueUri,
+} from '../../../../domain/nodes/node-record.ts';
 import type { NodeRole } from '../../../../domain/nodes/node-roles.ts';
 import type { Creator } from '../../../../domain/roles.ts';
 import { MusterError } from '../../../../lib/errors.ts';
@@ -254,6 +258,8 @@ export class Admission {
       certificateNotAfter: issued.notAfter,
       certificateCa: this.#deps.authority.fingerprint,
       isCertificateUsed: false,
+      // A node can join only if it accepts the controller's certificate.
+      readsUriWithHost: !this.#registry.all().some(needsOpaqueUri),
       addresses,
       joinedAt: known?.joinedAt ?? now,
       removedAt: null,

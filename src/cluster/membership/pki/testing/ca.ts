@@ -40,6 +40,7 @@ export function testClusterCa(
     log: silent,
     keys: new MemoryAuthorityKeys(deps.clock, deps.signing),
     hasUnmigratedNodes: () => false,
+    nodesNeedingOpaqueUri: () => [],
     follow: async () => {},
     notifyNodes: () => {},
     revokeCredentials: () => [],

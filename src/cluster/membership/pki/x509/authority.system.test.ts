@@ -81,7 +81,7 @@ test('a node certificate lists the node id and its private addresses, but no pub
   const x509 = new X509Certificate(certificate.pem);
   assert.equal(
     x509.subjectAltName,
-    `URI:muster:node:${nodeId}, DNS:nas.muster.internal, DNS:localhost, ` +
+    `URI:muster://node/${nodeId}, DNS:nas.muster.internal, DNS:localhost, ` +
       'IP Address:127.0.0.1, IP Address:0:0:0:0:0:0:0:1, IP Address:192.168.1.10, ' +
       'IP Address:FE80:0:0:0:0:0:0:2',
   );

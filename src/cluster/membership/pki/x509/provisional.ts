@@ -1,5 +1,7 @@
 /** Lets a controller certify itself: an election needs valid certificates, and a renewal needs a leader. */
+import { X509Certificate } from 'node:crypto';
 import { trustedCas } from '../../../../domain/cluster/ca-rotation.ts';
+import { hasOpaqueUri } from '../../../../domain/cluster/certificates.ts';
 import type { JoinAnswer } from '../../../../domain/cluster/join-messages.ts';
 import type { Clock } from '../../../../lib/ports/clock.ts';
 import { readAuthorityFiles } from '../../identity/authority-files.ts';
@@ -26,6 +28,12 @@ export async function issueProvisional(
   const { node, cluster } = membership;
   const wallNow = () => clock.wallNow() - backdatedMs;
   const authority = openAuthority({ ...files, domain: cluster.domain, wallNow });
-  const subject = { nodeId: node.id, name: node.name, addresses: [], isController: true };
+  const subject = {
+    nodeId: node.id,
+    name: node.name,
+    addresses: [],
+    isController: true,
+    hasOpaqueUri: hasOpaqueUri(new X509Certificate(membership.certificate_pem).toLegacyObject()),
+  };
   return (await authority.issue(requestPem, subject)).pem;
 }

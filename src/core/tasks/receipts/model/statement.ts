@@ -5,7 +5,7 @@
  * Any change to the output of `statementText` therefore needs a new `facts.version`.
  */
 
-import { nodeUri } from '../../../../domain/nodes/node-id.ts';
+import { opaqueNodeUri } from '../../../../domain/nodes/node-id.ts';
 import { levelNumber } from '../../../../domain/runtimes/isolation.ts';
 import { isRegularFile } from '../../../../domain/tasks/file-tree.ts';
 import type { AttemptOutcome, ReceiptFacts } from '../../../../domain/tasks/outcome.ts';
@@ -73,7 +73,7 @@ export function statementText(
       },
       runDetails: {
         byproducts: isStdoutSubject ? undefined : [stdout],
-        builder: { id: nodeUri(nodeId) },
+        builder: { id: opaqueNodeUri(nodeId) },
         metadata: {
           invocationId: `${taskId}/${attempt}`,
           startedOn: isoTime(facts.started_at),
