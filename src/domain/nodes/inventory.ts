@@ -93,6 +93,8 @@ export const Gpu = Type.Object({
   memory_free_bytes: Type.Optional(Count),
   /** True if the GPU shares system memory. */
   is_memory_unified: Type.Optional(Type.Boolean()),
+  /** True for the graphics of a processor, and false for a card. Reported for AMD and Intel. */
+  is_integrated: Type.Optional(Type.Boolean()),
   utilization: Type.Optional(Percent),
   /** °C */
   temperature: Type.Optional(Reading),

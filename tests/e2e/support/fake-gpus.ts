@@ -102,7 +102,8 @@ export class FakeGpus {
 
 /**
  * Installs an AMD GPU (renderD128) and an Intel GPU (renderD129). As on a real machine, only the group of
- * their devices can open them.
+ * their devices can open them. The files are those of the kernel's amdgpu_vram_mgr.c, amdgpu_pm.c and
+ * xe_device_sysfs.c. Intel's driver has none with the size of the memory.
  */
 export async function plugInDrmGpus(machine: Machine): Promise<void> {
   const script = `${privateDevices}
@@ -112,11 +113,11 @@ export async function plugInDrmGpus(machine: Machine): Promise<void> {
     card() {
       mkdir -p /sys/bus/pci/devices/$1/drm/$2 && cd /sys/bus/pci/devices/$1
       echo 0x030000 >class; echo $3 >vendor; echo 0x1234 >device; echo DRIVER=$4 >uevent
-      mkdir tile0; echo 17179869184 >$5
     }
-    card 0000:03:00.0 renderD128 0x1002 amdgpu mem_info_vram_total
-    echo 0123456789abcdef >unique_id
-    card 0000:04:00.0 renderD129 0x8086 xe tile0/physical_vram_size_bytes
+    card 0000:03:00.0 renderD128 0x1002 amdgpu
+    echo 17179869184 >mem_info_vram_total; echo 0 >mem_busy_percent; echo 0123456789abcdef >unique_id
+    card 0000:04:00.0 renderD129 0x8086 xe
+    echo 300 >vram_d3cold_threshold
     for name in kfd dri/renderD128 dri/renderD129; do mknod -m 660 /dev/$name c 1 3; chgrp 44 /dev/$name; done`;
   await machine.expect('sh', '-c', script, 'sh', machine.directory);
 }

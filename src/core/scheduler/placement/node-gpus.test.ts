@@ -46,6 +46,18 @@ test('a GPU with unified memory is lent', () => {
   assert.equal(lentGpu(silent)?.memoryBytes, 0);
 });
 
+test('an Intel card is lent as a whole, and keeps no sized request from an integrated GPU', () => {
+  const arc = { id: 0, model: 'Arc B580', uuid: 'PCI-x', vendor: 'intel' } as const;
+  assert.equal(lentGpu({ ...arc, is_integrated: true }), undefined);
+  const all = node(
+    { ...arc, is_integrated: false },
+    testGpu(1, { vendor: 'amd', is_integrated: true }),
+  );
+  assert.deepEqual(hold(all, 'a', alone()), ['PCI-x']);
+  assert.equal(hold(all, 'b', alone()), null, 'a task waits for the card');
+  assert.deepEqual(hold(all, 'c', shared(gib)), ['GPU-1']);
+});
+
 test('a broken GPU is reported with its reason', () => {
   const all = node(testGpu(0), testGpu(1, { state: 'lost', problem: 'GPU requires reset' }));
   assert.equal(all.offer, 'usable GPUs on the node: 1; GPU 1 cannot be used: GPU requires reset');

@@ -18,12 +18,13 @@ const lentMemoryBytesMin = 2 ** 30;
  */
 export function lentGpu(gpu: Gpu): LentGpu | undefined {
   const { uuid, memory_free_bytes: freeBytes, is_memory_unified: isUnified = false } = gpu;
-  // Some GPUs that share the system's RAM report no memory size. Treat the size as 0, so that a
-  // task can reserve the whole GPU but cannot request a specific amount of its memory.
-  const memoryBytes = gpu.memory_total_bytes ?? (isUnified ? 0 : undefined);
+  // Intel's cards, and some GPUs that share the system's RAM, report no memory size. Treat the size as 0,
+  // so that a task can reserve the whole GPU but cannot request a specific amount of its memory.
+  const needsNoSize = isUnified || (gpu.vendor === 'intel' && gpu.is_integrated === false);
+  const memoryBytes = gpu.memory_total_bytes ?? (needsNoSize ? 0 : undefined);
   const isUsable = whyNotUsable(gpu) === undefined && gpu.is_mig_enabled !== true;
   if (!isUsable || uuid === undefined || memoryBytes === undefined) return undefined;
-  if (memoryBytes < lentMemoryBytesMin && !isUnified) return undefined;
+  if (memoryBytes < lentMemoryBytesMin && !needsNoSize) return undefined;
   const capability = Number.parseFloat(gpu.compute_capability ?? '');
   const usedByTask = new Map<string, number>();
   for (const { task_id: taskId, memory_bytes: bytes = 0 } of gpu.processes ?? []) {
@@ -52,8 +53,8 @@ export function lentGpu(gpu: Gpu): LentGpu | undefined {
 }
 
 /** NVIDIA's GPUs with unified memory, such as Jetson and DGX Spark, are built for computing. */
-function isIntegrated({ vendor, is_memory_unified: isUnified = false }: Gpu): boolean {
-  return isUnified && (vendor === 'amd' || vendor === 'intel');
+function isIntegrated(gpu: Gpu): boolean {
+  return gpu.is_integrated ?? (gpu.is_memory_unified === true && gpu.vendor === 'amd');
 }
 
 /** A broken card counts, so that its work waits instead of running on the CPU or far more slowly. */
@@ -148,11 +149,15 @@ export class NodeGpus {
     memoryBytes: neededBytes,
     matchesSelector,
   }: Partial<GpuDemand> = {}): Gpu | undefined {
-    return this.#discrete.find(
-      ({ vendor, model, memory_total_bytes: memoryBytes = Infinity }) =>
+    return this.#discrete.find((gpu) => {
+      // Only a broken GPU may turn out to have any size.
+      const memoryBytes = gpu.memory_total_bytes ?? lentGpu(gpu)?.memoryBytes ?? Infinity;
+      const { vendor, model } = gpu;
+      return (
         memoryBytes >= (neededBytes ?? 0) &&
-        matchesSelector?.({ vendor, model, memoryBytes }) !== false,
-    );
+        matchesSelector?.({ vendor, model, memoryBytes }) !== false
+      );
+    });
   }
 
   #isEligible(gpu: LentGpu, demand: GpuDemand): boolean {
@@ -339,5 +344,6 @@ function failureOf({ selfTests = [] }: LentGpu, { runtimes = [] }: GpuDemand): r
 const mebibytes = (bytes: number) => `${Math.round(bytes / 2 ** 20)} MiB`;
 
 function kindText({ memoryBytes, computeCapability }: LentGpu): string {
-  return `${mebibytes(memoryBytes)}, compute capability ${computeCapability ?? 'unknown'}`;
+  const size = memoryBytes === 0 ? 'unknown memory size' : mebibytes(memoryBytes);
+  return `${size}, compute capability ${computeCapability ?? 'unknown'}`;
 }

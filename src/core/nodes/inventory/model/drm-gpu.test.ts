@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { gpuVendor, parseClockLevels, parseDrmGpu } from './drm-gpu.ts';
 import { pciName } from './procfs.ts';
 
-/** Sysfs files of a Radeon RX Vega 56 (amdgpu), from a public capture of a real machine. */
+/** Sysfs files of a Radeon RX Vega 56 (amdgpu), as in the dump in prometheus/procfs (testdata). */
 const vega = {
   vendor: '0x1002\n',
   device: '0x687f\n',
@@ -30,6 +30,7 @@ test('parses the metrics of an AMD GPU', () => {
     bus: '0000:09:00.0',
     driver: 'amdgpu',
     state: 'ok',
+    is_integrated: false,
     memory_total_bytes: 8_573_157_376,
     memory_used_bytes: 1_490_378_752,
     memory_free_bytes: 7_082_778_624,
@@ -44,7 +45,7 @@ test('parses the metrics of an AMD GPU', () => {
 });
 
 test('a large APU reports system memory as unified GPU memory', () => {
-  // Strix Halo, with a 512 MiB VRAM carve-out.
+  // Strix Halo, with a 512 MiB VRAM carve-out. amdgpu_pm.c gives an APU neither of a card's two files.
   const halo = {
     vendor: '0x1002\n',
     device: '0x1586\n',
@@ -59,17 +60,28 @@ test('a large APU reports system memory as unified GPU memory', () => {
   assert.equal(gpu?.memory_free_bytes, 96 * 2 ** 30 - 18_874_368);
   const office = parseDrmGpu(0, 'b', { ...halo, mem_info_gtt_total: '8589934592\n' });
   assert.equal(office?.memory_total_bytes, 2 ** 29, 'a small APU reports only its VRAM');
+  assert.deepEqual([gpu?.is_integrated, office?.is_integrated], [true, true]);
   const card = parseDrmGpu(0, 'b', { ...halo, mem_busy_percent: '0\n' });
   assert.equal(card?.memory_total_bytes, 2 ** 29);
   const old = parseDrmGpu(0, 'b', { ...vega, mem_info_gtt_total: '103079215104\n' });
   assert.equal(old?.memory_total_bytes, 8_573_157_376);
 });
 
-test('reads the memory size of Intel GPUs from their driver-specific files', () => {
-  const arc = { vendor: '0x8086\n', device: '0x56a0\n', uevent: 'DRIVER=xe\n' };
-  const bytes = '17179869184\n';
-  for (const file of [{ physical_vram_size_bytes: bytes }, { lmem_total_bytes: bytes }]) {
-    assert.equal(parseDrmGpu(0, 'b', { ...arc, ...file })?.memory_total_bytes, 2 ** 34);
+test('an Intel GPU has no memory size, and is a card unless it has the address of the processor’s', () => {
+  // The files of xe_gt_freq.c, and of i915's intel_gt_sysfs_pm.c.
+  for (const files of [
+    { uevent: 'DRIVER=xe\n', act_freq: '400\n' },
+    { uevent: 'DRIVER=i915\n', gt_act_freq_mhz: '400\n' },
+  ]) {
+    // A virtual machine can have a card on bus 0.
+    const gpus = ['0000:03:00.0', '0000:00:10.0', '0000:00:02.0'].map((bus) =>
+      parseDrmGpu(0, bus, { vendor: '0x8086\n', device: '0x56a0\n', ...files }),
+    );
+    assert.deepEqual(
+      gpus.map((gpu) => gpu?.is_integrated),
+      [false, false, true],
+    );
+    assert.deepEqual([gpus[0]?.memory_total_bytes, gpus[0]?.clock_mhz], [undefined, 400]);
   }
 });
 

@@ -4,7 +4,10 @@ import type { Gpu } from '../../../../domain/nodes/inventory.ts';
 import { lookUp } from '../../../../lib/pick.ts';
 import { amountOf, nameOf } from '../../../../lib/text-fields.ts';
 
-/** Contents of a GPU's files under `/sys/class/drm/cardN/device`. Each driver provides a subset. */
+/**
+ * Contents of a GPU's files under `/sys/class/drm/cardN/device`. Each driver provides a subset, and Intel's
+ * have no file with the size of the memory. A file that exists but cannot be read is an empty string.
+ */
 export interface DrmFiles {
   /** PCI ids, such as `0x1002`. */
   readonly vendor?: string | undefined;
@@ -18,11 +21,8 @@ export interface DrmFiles {
   /** System memory that the GPU may use (GTT). */
   readonly mem_info_gtt_total?: string | undefined;
   readonly mem_info_gtt_used?: string | undefined;
-  /** Present only on GPUs with dedicated memory. */
+  /** Present only on GPUs with dedicated memory. Unreadable while the GPU is suspended. */
   readonly mem_busy_percent?: string | undefined;
-  /** Memory size on Intel GPUs, for the xe and i915 drivers respectively. */
-  readonly physical_vram_size_bytes?: string | undefined;
-  readonly lmem_total_bytes?: string | undefined;
   readonly gpu_busy_percent?: string | undefined;
   readonly pp_dpm_sclk?: string | undefined;
   readonly pp_dpm_mclk?: string | undefined;
@@ -31,9 +31,11 @@ export interface DrmFiles {
   readonly power1_average?: string | undefined;
   readonly power1_input?: string | undefined;
   readonly power1_cap?: string | undefined;
-  /** Clock speeds in MHz (i915). */
+  /** Clock speeds in MHz of i915, and then of xe. */
   readonly gt_act_freq_mhz?: string | undefined;
   readonly gt_max_freq_mhz?: string | undefined;
+  readonly act_freq?: string | undefined;
+  readonly max_freq?: string | undefined;
 }
 
 /** GPU vendors by PCI vendor id. */
@@ -61,7 +63,8 @@ export function parseDrmGpu(id: number, bus: string, files: DrmFiles): Gpu | und
   const driver = nameOf(/^DRIVER=(.+)$/m.exec(files.uevent ?? '')?.[1])?.slice(0, 64);
   const pciId = `${files.vendor?.trim().slice(2)}:${files.device?.trim().slice(2)}`;
   const unique = /^[0-9a-f]{8,32}$/i.exec(files.unique_id?.trim() ?? '')?.[0];
-  const { total, used, isUnified } = memoryOf(files);
+  const isIntegrated = isIntegratedGpu(driver, bus, files);
+  const { total, used, isUnified } = memoryOf(files, isIntegrated === true);
   return {
     id,
     model: nameOf(files.product_name) ?? `${vendorNames[vendor]} ${pciId}`.slice(0, 128),
@@ -71,6 +74,7 @@ export function parseDrmGpu(id: number, bus: string, files: DrmFiles): Gpu | und
     bus,
     ...(driver === undefined ? {} : { driver }),
     ...stateOf(driver),
+    ...(isIntegrated === undefined ? {} : { is_integrated: isIntegrated }),
     ...(isUnified ? { is_memory_unified: true } : {}),
     ...(total === undefined ? {} : { memory_total_bytes: total }),
     ...(used === undefined ? {} : { memory_used_bytes: used }),
@@ -81,6 +85,15 @@ export function parseDrmGpu(id: number, bus: string, files: DrmFiles): Gpu | und
   };
 }
 
+/** Returns undefined unless the driver is that of AMD or Intel. */
+function isIntegratedGpu(driver: string | undefined, bus: string, files: DrmFiles) {
+  // Intel's processors have their graphics at this address, and its virtual functions beside it.
+  if (driver === 'i915' || driver === 'xe') return bus.startsWith('0000:00:02.');
+  if (driver !== 'amdgpu') return undefined;
+  // amdgpu_pm.c hides `mem_busy_percent` on APUs and on Vega 10, which has a unique id instead.
+  return files.mem_busy_percent === undefined && nameOf(files.unique_id) === undefined;
+}
+
 /** Minimum GTT size for an integrated GPU to be treated as a unified-memory compute GPU. */
 const unifiedBytesMin = 16 * 2 ** 30;
 
@@ -89,14 +102,10 @@ const unifiedBytesMin = 16 * 2 ** 30;
  * can map system memory through the GTT, and its driver uses the larger of the two pools for
  * compute. A discrete GPU also has a GTT, but always reports its VRAM here.
  */
-function memoryOf(files: DrmFiles) {
-  const vram = amountOf(
-    files.mem_info_vram_total ?? files.physical_vram_size_bytes ?? files.lmem_total_bytes,
-  );
+function memoryOf(files: DrmFiles, isIntegrated: boolean) {
+  const vram = amountOf(files.mem_info_vram_total);
   const gtt = amountOf(files.mem_info_gtt_total) ?? 0;
-  // Discrete Vega GPUs lack `mem_busy_percent`, but they have a unique id, which no APU has.
-  const isDiscrete = files.mem_busy_percent !== undefined || nameOf(files.unique_id) !== undefined;
-  const isUnified = !isDiscrete && gtt >= unifiedBytesMin && gtt > (vram ?? 0);
+  const isUnified = isIntegrated && gtt >= unifiedBytesMin && gtt > (vram ?? 0);
   return isUnified
     ? { total: gtt, used: amountOf(files.mem_info_gtt_used), isUnified }
     : { total: vram, used: amountOf(files.mem_info_vram_used), isUnified };
@@ -114,12 +123,12 @@ function stateOf(driver: string | undefined): Pick<Gpu, 'state' | 'problem'> {
 function measurements(files: DrmFiles): Partial<Gpu> {
   const busy = amountOf(files.gpu_busy_percent);
   const temperature = amountOf(files.temp1_input);
-  const watts = microwatts(files.power1_average ?? files.power1_input);
+  const watts = microwatts(files.power1_average) ?? microwatts(files.power1_input);
   const limit = microwatts(files.power1_cap);
   const core = parseClockLevels(files.pp_dpm_sclk);
   const memory = parseClockLevels(files.pp_dpm_mclk);
-  const clock = core?.current ?? amountOf(files.gt_act_freq_mhz);
-  const clockMax = core?.max ?? amountOf(files.gt_max_freq_mhz);
+  const clock = core?.current ?? amountOf(files.gt_act_freq_mhz ?? files.act_freq);
+  const clockMax = core?.max ?? amountOf(files.gt_max_freq_mhz ?? files.max_freq);
   return {
     ...(busy === undefined ? {} : { utilization: Math.min(100, busy) }),
     ...(temperature === undefined ? {} : { temperature: Math.round(temperature / 100) / 10 }),

@@ -19,7 +19,7 @@ import {
   trafficPerSecond,
 } from './procfs.ts';
 
-/** Shortened captures from real machines. */
+/** Shortened, in the formats of the dumps in prometheus/procfs (cpuinfo_test.go and testdata). */
 const x86 = (processor: number, socket: number, core: number) =>
   `processor\t: ${processor}\nvendor_id\t: AuthenticAMD\nmodel name\t: AMD EPYC\n` +
   `physical id\t: ${socket}\ncore id\t\t: ${core}\nflags\t\t: fpu vme hypervisor lahf_lm\n\n`;

@@ -78,6 +78,15 @@ export function pcieSummary(hops: readonly PcieHop[]): PcieSummary | undefined {
   };
 }
 
+/**
+ * Drops the two hops inside an Intel Arc card, which always report 2.5 GT/s and one lane. The card's
+ * real link is that of its outer bridge.
+ */
+export function withoutInnerHops(hops: readonly PcieHop[]): readonly PcieHop[] {
+  const areInner = hops.slice(0, 2).every(({ max }) => max.generation === 1 && max.width === 1);
+  return hops.length > 2 && areInner ? hops.slice(2) : hops;
+}
+
 function usableWidth({ max, current }: PcieHop): number {
   return leastOf(max.width, current.width);
 }

@@ -27,6 +27,15 @@ test('reports the charge and mains state of a laptop', () => {
   assert.deepEqual(powerOf([{ ...battery, status: 'Charging' }]), { battery: 87, mains: true });
 });
 
+// The values are those of the kernel's Documentation/ABI/testing/sysfs-class-power.
+test('a programmable USB supply is mains power, and an unreadable file is not', () => {
+  const battery = { type: 'Battery\n', capacity: '87\n' };
+  const usb = { type: 'USB\n', online: '2\n' };
+  assert.equal(powerOf([{ ...battery, status: 'Discharging\n' }, usb]).mains, true);
+  assert.equal(powerOf([battery, { type: 'Mains\n', online: '0\n' }]).mains, false);
+  assert.equal(powerOf([battery, { type: 'Mains\n' }]).mains, undefined);
+});
+
 test('ignores the battery of a peripheral', () => {
   const mouse = { type: 'Battery', capacity: '5', status: 'Discharging', scope: 'Device' };
   assert.deepEqual(powerOf([mouse]), {});

@@ -66,12 +66,14 @@ export function powerOf(supplies: readonly PowerSupply[]): PowerState {
   const batteries = ofType(/^(Battery|UPS)$/).filter(({ present }) => present?.trim() !== '0');
   if (batteries.length === 0) return {};
   const charge = chargeOf(batteries);
-  const adapters = ofType(/^(Mains|USB|Wireless)/).map(({ online }) => online?.trim() === '1');
-  const isDischarging = batteries.some((battery) => battery.status?.trim() === 'Discharging');
-  const knowsMains = adapters.length > 0 || batteries.some(({ status }) => nameOf(status));
+  // A USB supply with a programmable voltage is online with the value 2.
+  const adapters = ofType(/^(Mains|USB|Wireless)/).flatMap(({ online }) => amountOf(online) ?? []);
+  const statuses = batteries.flatMap(({ status }) => nameOf(status) ?? []);
+  const isSupplied = statuses.length > 0 && !statuses.includes('Discharging');
+  const knowsMains = adapters.length > 0 || statuses.length > 0;
   return {
     ...(charge === undefined ? {} : { battery: charge }),
-    ...(knowsMains ? { mains: adapters.includes(true) || !isDischarging } : {}),
+    ...(knowsMains ? { mains: adapters.some((online) => online > 0) || isSupplied } : {}),
   };
 }
 
@@ -125,20 +127,20 @@ export interface TegraFiles {
 /** Matches GPUs in `/sys/class/devfreq`: the generic name, Nano and TX1, TX2, Xavier and Orin. */
 export const tegraDevice = /(^|\.)(gpu|gm20b|gp10b|gv11b|ga10b)$/;
 
-/** CUDA compute capability by device name, as listed by NVIDIA. */
+/** CUDA compute capability by chip, as listed by NVIDIA: Nano and TX1, TX2, Xavier and Orin. */
 const capabilities: Readonly<Record<string, string>> = {
-  gm20b: '5.3',
-  gp10b: '6.2',
-  gv11b: '7.2',
-  ga10b: '8.7',
+  tegra210: '5.3',
+  tegra186: '6.2',
+  tegra194: '7.2',
+  tegra234: '8.7',
 };
 
 /**
  * Parses a Jetson GPU. Based on NVIDIA's sysfs documentation; not verified against real hardware.
- * @param device Its name in `/sys/class/devfreq`, such as `17000000.ga10b`.
+ * @param chips The device tree's `compatible` strings. The GPU's own name is often only `17000000.gpu`.
  */
 export function parseTegraGpu(
-  device: string,
+  chips: string,
   board: string,
   memory: MemoryState | undefined,
   files: TegraFiles,
@@ -147,7 +149,7 @@ export function parseTegraGpu(
   const clock = amountOf(files.cur_freq);
   const clockMax = amountOf(files.max_freq);
   const temperature = amountOf(files.temp);
-  const capability = lookUp(capabilities, tegraDevice.exec(device)?.[2]);
+  const capability = lookUp(capabilities, /nvidia,(tegra\d+)/.exec(chips)?.[1]);
   return {
     id: 0,
     model: `${board} GPU`.slice(0, 128),

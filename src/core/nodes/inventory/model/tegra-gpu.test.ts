@@ -3,6 +3,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { parseTegraGpu, tegraDevice } from './sensors.ts';
 
+/** As in arch/arm64/boot/dts/nvidia of the kernel. */
+const orin = 'nvidia,p3768-0000+p3767-0005\0nvidia,p3767-0005\0nvidia,tegra234\0';
 const memory = {
   totalBytes: 8 * 2 ** 30,
   availableBytes: 6 * 2 ** 30,
@@ -12,7 +14,7 @@ const memory = {
 
 test('a Jetson GPU shares system memory', () => {
   const files = { load: '253\n', cur_freq: '306000000\n', max_freq: '1020000000', temp: '48562' };
-  assert.deepEqual(parseTegraGpu('17000000.ga10b', 'NVIDIA Jetson Orin Nano', memory, files), {
+  assert.deepEqual(parseTegraGpu(orin, 'NVIDIA Jetson Orin Nano', memory, files), {
     id: 0,
     model: 'NVIDIA Jetson Orin Nano GPU',
     uuid: 'TEGRA-0',
@@ -31,7 +33,7 @@ test('a Jetson GPU shares system memory', () => {
 });
 
 test('omits values whose files are missing', () => {
-  const gpu = parseTegraGpu('57000000.gpu', 'Jetson Nano', undefined, {});
+  const gpu = parseTegraGpu('nvidia,tegra210\0', 'Jetson Nano', undefined, {});
   assert.deepEqual([gpu.memory_total_bytes, gpu.utilization], [undefined, undefined]);
 });
 

@@ -1,4 +1,4 @@
-/** Tests `HostProbe` against fake procfs and sysfs trees. */
+/** Tests `HostProbe` against fake procfs and sysfs trees. ../README.md names the source of each file. */
 import assert from 'node:assert/strict';
 import { rm, writeFile } from 'node:fs/promises';
 import { type networkInterfaces, tmpdir } from 'node:os';

@@ -1,7 +1,7 @@
 /** Tests `MachineGpus` against a fake sysfs tree and a scripted `nvidia-smi`. */
 import assert from 'node:assert/strict';
 import { existsSync, readFileSync } from 'node:fs';
-import { chmod, rm, writeFile } from 'node:fs/promises';
+import { chmod, mkdir, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { until } from '../../../../../tests/support/until.ts';
@@ -14,7 +14,7 @@ import { MachineGpus } from './machine-gpus.ts';
 
 /**
  * The PCI bus of a machine with an RTX 2080 SUPER in a four-lane slot, and an AMD GPU. The file
- * formats come from captures of real machines; the combination is invented.
+ * formats are those of the dump in prometheus/procfs (testdata); the combination is invented.
  */
 const root = 'sys/devices/pci0000:00/0000:00:01.1';
 const link = (at: string, speed: string, width: string) => ({
@@ -47,7 +47,7 @@ const bus = {
   'proc/driver/nvidia/gpus/0000:0c:00.0/information':
     'Model: \t\t NVIDIA GeForce RTX 2080 SUPER\nDevice Minor: \t 0\n',
   'proc/28512/comm': 'ffmpeg\n',
-  // Based on the kernel's KFD documentation.
+  // As in the kernel's kfd_topology.c and kfd_process.c.
   'sys/class/kfd/kfd/topology/nodes/1/gpu_id': '43125\n',
   'sys/class/kfd/kfd/topology/nodes/1/properties': 'simd_count 224\nlocation_id 2304\n',
   'sys/class/kfd/kfd/proc/77/vram_43125': '1073741824\n',
@@ -229,6 +229,89 @@ test('finds a Jetson GPU through sysfs without using nvidia-smi', async () => {
   const { env, devices } = probe.access(['TEGRA-0'], true);
   assert.equal(env['CUDA_VISIBLE_DEVICES'], '0');
   assert.ok(devices.includes('/dev/nvhost-gpu'));
+});
+
+test('finds a Jetson GPU whose driver loads late, and its capability', async () => {
+  // JetPack 6 names the device like this; see jetson_stats, pull requests 867 and 889.
+  const directory = await testTree({
+    'proc/device-tree/model': 'NVIDIA Jetson Orin Nano Developer Kit\0',
+    'proc/device-tree/compatible': 'nvidia,p3767-0005\0nvidia,tegra234\0',
+  });
+  directories.push(directory);
+  const soon = { ...clock, after: (_: number, run: () => void) => clock.after(10, run) };
+  const probe = new MachineGpus({
+    files: new KernelFiles(directory),
+    clock: soon,
+    intervalMs: 100,
+  });
+  probes.push(probe);
+  await probe.start();
+  assert.deepEqual(await probe.gpus(), []);
+  await mkdir(join(directory, 'sys/class/devfreq/17000000.gpu'), { recursive: true });
+  assert.equal((await waitForGpu(probe, () => true)).compute_capability, '8.7');
+});
+
+/** The files of a device, and its entry on the bus. `path` has the addresses from the root port on. */
+function device(path: string, files: Readonly<Record<string, string>>) {
+  const directory = `devices/pci0000:00/${path}`;
+  return Object.fromEntries([
+    [`sys/bus/pci/devices/${path.slice(-12)}`, `->../../../${directory}`],
+    ...Object.entries(files).map(([name, text]) => [`sys/${directory}/${name}`, `${text}\n`]),
+  ]);
+}
+
+test('a suspended Radeon, whose sensors are unreadable, stays a card of the same size', async () => {
+  // See amdgpu_pm_get_access_if_active in the kernel's amdgpu_pm.c. An RX 6700 XT has no unique id.
+  const probe = await machine(
+    '',
+    device('0000:03:00.0', {
+      class: '0x030000',
+      vendor: '0x1002',
+      device: '0x73df',
+      uevent: 'DRIVER=amdgpu',
+      mem_info_vram_total: '12868124672',
+      mem_info_gtt_total: '33500000000',
+      mem_busy_percent: '0',
+    }),
+  );
+  const awake = await probe.gpus();
+  assert.deepEqual(
+    [awake[0]?.is_integrated, awake[0]?.memory_total_bytes],
+    [false, 12_868_124_672],
+  );
+  for (const name of ['mem_busy_percent', 'mem_info_vram_total']) {
+    const path = join(directories.at(-1) ?? '', 'sys/bus/pci/devices/0000:03:00.0', name);
+    await rm(path);
+    await mkdir(path);
+  }
+  assert.deepEqual(await probe.gpus(), awake);
+});
+
+test('an Intel Arc card has the link of its outer bridge, and an NPU is no GPU', async () => {
+  // The links are as in nvtop's pull request 344. The NPU's driver is the kernel's drivers/accel/ivpu.
+  const hop = (speed: string, width: string) => ({
+    max_link_speed: `${speed} GT/s PCIe`,
+    max_link_width: width,
+  });
+  const outer = '0000:00:01.0/0000:01:00.0';
+  const intel = { vendor: '0x8086', device: '0xe20b' };
+  const probe = await machine('', {
+    ...device('0000:00:01.0', hop('16.0', '16')),
+    ...device(outer, hop('16.0', '8')),
+    ...device(`${outer}/0000:02:01.0`, hop('2.5', '1')),
+    ...device(`${outer}/0000:02:01.0/0000:03:00.0`, {
+      ...hop('2.5', '1'),
+      ...intel,
+      class: '0x030000',
+      uevent: 'DRIVER=xe',
+      'tile0/gt0/freq0/act_freq': '400',
+    }),
+    ...device('0000:00:0b.0', { ...intel, class: '0x120000', uevent: 'DRIVER=intel_vpu' }),
+  });
+  assert.deepEqual(
+    (await probe.gpus()).map((gpu) => [gpu.is_integrated, gpu.pcie?.bottleneck, gpu.clock_mhz]),
+    [[false, '4.0 x 8', 400]],
+  );
 });
 
 test('a unified-memory GPU reports the available system memory', async () => {

@@ -71,7 +71,6 @@ export class MachineGpus implements GpuProbe {
 
   async start(): Promise<void> {
     this.#isStopped = false;
-    this.#isJetson = await this.#tegra.find();
     await this.#scanBus();
     if (this.#needsSmi) await this.#firstSeen();
     await this.gpus();
@@ -218,13 +217,15 @@ export class MachineGpus implements GpuProbe {
 
   /** Rescans the PCI bus. Never rejects, because `KernelFiles` reads never reject. */
   async #scanBus(): Promise<void> {
+    // The driver of a Jetson can load after the node has started.
+    this.#isJetson ||= await this.#tegra.find();
     const before = this.#pciDevices.map(({ bus }) => bus).join();
     this.#pciDevices = await this.#pci.find();
     if (this.#pciDevices.some(({ vendor }) => vendor === 'amd')) await this.#kfd.find();
     for (const gpu of this.#pciDevices) {
       // Reading these files would wake the GPU.
       if (gpu.vendor === 'nvidia' && this.#smi.isPaused) continue;
-      const link = await this.#pci.pcie(gpu.bus);
+      const link = await this.#pci.pcie(gpu);
       if (link) this.#links.set(gpu.bus, link);
       this.#devices.set(gpu.bus, await this.#devicesOf(gpu));
     }
@@ -241,6 +242,7 @@ export class MachineGpus implements GpuProbe {
         ));
     if (this.#isStopped) return;
     if (this.#needsSmi && (hasChanged || !neededSmi)) this.#startQueries();
+    if (this.#isJetson && neededSmi) this.#smi.pause();
     this.#cancelScan = this.#deps.clock.after(scanIntervalMs, () => void this.#scanBus());
   }
 
@@ -322,6 +324,8 @@ const tegraDirectory = 'sys/class/devfreq';
 interface TegraLocation {
   readonly device: string;
   readonly board: string;
+  /** The device tree's `compatible` strings. */
+  readonly chips: string;
   /** Path of its thermal zone. */
   readonly zone: string | undefined;
 }
@@ -342,20 +346,21 @@ class TegraGpu {
     // Third-party carrier boards have their own model names, so also check the compatible string.
     if (board === undefined || !/jetson|nvidia,tegra/i.test(`${board} ${chips}`)) return false;
     const device = (await this.#files.list(tegraDirectory)).find((name) => tegraDevice.test(name));
-    this.#location = device === undefined ? null : { device, board, zone: await this.#zone() };
+    this.#location =
+      device === undefined ? null : { device, board, chips, zone: await this.#zone() };
     return this.#location !== null;
   }
 
   async measure(): Promise<Gpu | undefined> {
     if (!this.#location) return undefined;
-    const { device, board, zone } = this.#location;
+    const { device, board, chips, zone } = this.#location;
     const read = (file: string) => this.#files.read(`${tegraDirectory}/${device}/${file}`);
     const [load, current, maxFrequency] = await Promise.all(
       ['device/load', 'cur_freq', 'max_freq'].map(read),
     );
     const temp = zone === undefined ? undefined : await this.#files.read(`${zone}/temp`);
     const memory = memoryNow(this.#files);
-    return parseTegraGpu(device, board, memory, {
+    return parseTegraGpu(chips, board, memory, {
       load,
       cur_freq: current,
       max_freq: maxFrequency,

@@ -9,12 +9,21 @@ import {
   type PcieSummary,
   parsePcieLink,
   pcieSummary,
+  withoutInnerHops,
 } from '../model/pcie-link.ts';
 import { pciName } from '../model/procfs.ts';
 
 const busDirectory = 'sys/bus/pci/devices';
-/** PCI classes of display controllers and processing accelerators. */
-const gpuClass = /^0x(03|12)/;
+/** PCI base classes. AMD's Instinct cards are processing accelerators, but Intel's accelerators are NPUs. */
+const displayClass = '0x03';
+const acceleratorClass = '0x12';
+/** The files whose content never changes. A GPU keeps its identity and size while they are unreadable. */
+const constantFiles = [
+  'product_name',
+  'unique_id',
+  'mem_info_vram_total',
+  'mem_info_gtt_total',
+] as const;
 /** Locations of the PCI id list in common distributions. */
 const pciLists = ['/usr/share/hwdata/pci.ids', '/usr/share/misc/pci.ids'];
 
@@ -32,6 +41,7 @@ export class PciGpus {
    * Cache of inspected devices, whose type never changes. Null means that the device is not a GPU.
    */
   readonly #known = new Map<string, PciGpu | null>();
+  readonly #lastFiles = new Map<string, DrmFiles>();
   readonly #names = new Map<string, string | undefined>();
 
   constructor(files: KernelFiles) {
@@ -41,7 +51,8 @@ export class PciGpus {
   /** Lists the GPUs that are present. Costs one directory listing if nothing has changed. */
   async find(): Promise<readonly PciGpu[]> {
     const present = await this.#files.list(busDirectory);
-    for (const bus of this.#known.keys()) if (!present.includes(bus)) this.#known.delete(bus);
+    for (const known of [this.#known, this.#lastFiles])
+      for (const bus of known.keys()) if (!present.includes(bus)) known.delete(bus);
     for (const bus of present) {
       if (!this.#known.has(bus)) this.#known.set(bus, await this.#inspect(bus));
     }
@@ -52,7 +63,9 @@ export class PciGpus {
     const read = (file: string) => this.#files.read(`${busDirectory}/${bus}/${file}`);
     const [kind, vendorId] = await Promise.all([read('class'), read('vendor')]);
     const vendor = gpuVendor(vendorId);
-    return gpuClass.test(kind ?? '') && vendor !== undefined ? { bus, vendor } : null;
+    const isGpu =
+      kind?.startsWith(displayClass) || (vendor !== 'intel' && kind?.startsWith(acceleratorClass));
+    return isGpu && vendor !== undefined ? { bus, vendor } : null;
   }
 
   /** Samples a GPU from the sysfs files of its kernel driver. */
@@ -64,12 +77,12 @@ export class PciGpus {
   }
 
   /** Summarises the PCIe links from the GPU to the root, including the bottleneck. */
-  async pcie(bus: string): Promise<PcieSummary | undefined> {
+  async pcie({ bus, vendor }: PciGpu): Promise<PcieSummary | undefined> {
     const path = await this.#files.realPath(`${busDirectory}/${bus}`);
     const hops = hopsOf(path ?? '');
     const found = await Promise.all(hops.map((address) => this.#hop(address)));
     const isKnown = found.some(({ max }) => max.generation > 0);
-    return isKnown ? pcieSummary(found) : undefined;
+    return isKnown ? pcieSummary(vendor === 'intel' ? withoutInnerHops(found) : found) : undefined;
   }
 
   /**
@@ -97,11 +110,17 @@ export class PciGpus {
     const [hwmon] = await this.#files.list(`${directory}/hwmon`);
     const cards = await this.#files.list(`${directory}/drm`);
     const card = cards.find((name) => /^card\d+$/.test(name));
-    const read = async (path: string) => this.#files.read(`${directory}/${path}`);
+    const present = await this.#files.list(directory);
+    const read = async (path: string) =>
+      (await this.#files.read(`${directory}/${path}`)) ?? (present.includes(path) ? '' : undefined);
     const found = await Promise.all(
       driverFiles(hwmon, card).map(async ([name, path]) => [name, await read(path)] as const),
     );
-    return Object.fromEntries(found);
+    const last = this.#lastFiles.get(bus);
+    const files: Partial<Record<keyof DrmFiles, string | undefined>> = Object.fromEntries(found);
+    for (const name of constantFiles) if (files[name] === '') files[name] = last?.[name] ?? '';
+    this.#lastFiles.set(bus, files);
+    return files;
   }
 
   async #nameOf(bus: string): Promise<string | undefined> {
@@ -143,10 +162,11 @@ function driverFiles(
     'pp_dpm_mclk',
   ] as const;
   const hwmonFiles = ['temp1_input', 'power1_average', 'power1_input', 'power1_cap'] as const;
-  const drmFiles = ['gt_act_freq_mhz', 'gt_max_freq_mhz', 'lmem_total_bytes'] as const;
+  const drmFiles = ['gt_act_freq_mhz', 'gt_max_freq_mhz'] as const;
   return [
     ...deviceFiles.map((name) => [name, name] as const),
-    ['physical_vram_size_bytes', 'tile0/physical_vram_size_bytes'],
+    ['act_freq', 'tile0/gt0/freq0/act_freq'],
+    ['max_freq', 'tile0/gt0/freq0/max_freq'],
     ...(hwmon === undefined
       ? []
       : hwmonFiles.map((name) => [name, `hwmon/${hwmon}/${name}`] as const)),

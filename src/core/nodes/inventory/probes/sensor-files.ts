@@ -40,7 +40,11 @@ export class SensorFiles {
   async start(): Promise<void> {
     const sensors = [...(await this.#thermalZones()), ...(await this.#hwmons())];
     this.#temperatures = sensors.filter(({ name }) => !driveSensor.test(name));
-    this.#supplies = await this.#files.list('sys/class/power_supply');
+    // Android can list the supplies without letting an app read them.
+    const names = await this.#files.list('sys/class/power_supply');
+    const supplies = await Promise.all(names.map((name) => this.#supply(name)));
+    const isDenied = this.#isTermux && powerOf(supplies).battery === undefined;
+    this.#supplies = isDenied ? [] : names;
   }
 
   /** Returns the temperature in °C, or undefined if there is no sensor. */
