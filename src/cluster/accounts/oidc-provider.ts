@@ -1,5 +1,5 @@
 /** An OpenID Connect relying party: the authorization code flow with PKCE, through `openid-client`. */
-import type { Configuration } from 'openid-client';
+import type { ClientAuth, Configuration } from 'openid-client';
 import { MusterError } from '../../lib/errors.ts';
 import { type Config, listOf, textOf } from '../../platform/config/model/config.ts';
 import type { OidcRoles } from './model/oidc.ts';
@@ -58,8 +58,7 @@ export function createOidcProvider(options: OidcOptions): OidcProvider {
       issuer,
       clientId,
       undefined,
-      // RFC 6749 §2.3.1 requires every provider to support this method.
-      clientSecret === null ? client.None() : client.ClientSecretBasic(clientSecret),
+      clientSecret === null ? client.None() : basicAuthentication(clientSecret),
       // oxlint-disable-next-line typescript/no-deprecated -- used only on loopback
       { timeout: requestTimeoutSeconds, execute: isPlain ? [client.allowInsecureRequests] : [] },
     );
@@ -111,6 +110,17 @@ export function createOidcProvider(options: OidcOptions): OidcProvider {
         });
       }
     },
+  };
+}
+
+/**
+ * HTTP Basic, which RFC 6749 §2.3.1 requires every provider to support. The library's own version also
+ * percent-encodes `-`, `.` and `_`, and Google does not decode them.
+ */
+function basicAuthentication(secret: string): ClientAuth {
+  return (_server, { client_id: id }, _body, headers) => {
+    const credentials = [id, secret].map((text) => encodeURIComponent(text)).join(':');
+    headers.set('authorization', `Basic ${btoa(credentials)}`);
   };
 }
 
