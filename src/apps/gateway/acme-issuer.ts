@@ -2,14 +2,20 @@
 
 import { readFile } from 'node:fs/promises';
 import { Agent } from 'node:https';
+import type { axios as acmeAxios } from 'acme-client';
 import { MusterError } from '../../lib/errors.ts';
+import { Type } from '../../lib/schema.ts';
 import { ProgramError, runProgram } from '../../lib/system/programs.ts';
+import { matches } from '../../lib/validate.ts';
 import { type Config, commandOf, listOf, textOf } from '../../platform/config/model/config.ts';
-import type { AcmeIssuer } from './ports.ts';
+import { AcmeBusyError, type AcmeIssuer } from './ports.ts';
 
 const requestTimeoutMs = 30_000;
 /** The DNS command must wait until the provider's name servers have the record. */
 const dnsCommandTimeoutMs = 5 * 60_000;
+
+/** The body of an error (RFC 8555, 6.7). */
+const Problem = Type.Object({ detail: Type.String() });
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
@@ -45,6 +51,7 @@ export function createAcmeIssuer(options: AcmeOptions): AcmeIssuer {
     async issue({ domain, accountKeyPem, keyPem }) {
       // Most clusters have no domain, so the library is loaded on first use.
       const acme = await import('acme-client');
+      replaceRetries(acme.axios);
       acme.axios.defaults.timeout = requestTimeoutMs;
       acme.axios.defaults.httpsAgent = caFile && new Agent({ ca: await readFile(caFile) });
       const client = new acme.Client({ directoryUrl, accountKey: accountKeyPem, backoffMin: 1000 });
@@ -65,6 +72,35 @@ export function createAcmeIssuer(options: AcmeOptions): AcmeIssuer {
       });
     },
   };
+}
+
+/**
+ * The library would sleep inside a request for as long as the CA demands, which can be days, and would lose
+ * the cause of a network error. The caller schedules the next attempt instead.
+ */
+function replaceRetries({ interceptors }: typeof acmeAxios): void {
+  interceptors.request.clear();
+  interceptors.response.clear();
+  interceptors.response.use(
+    (response) => {
+      const { status, headers } = response;
+      if (status !== 429 && status < 500) return response;
+      const body: unknown = response.data;
+      const detail = matches(Problem, body) ? body.detail : `the CA responded with HTTP ${status}`;
+      throw new AcmeBusyError(
+        detail,
+        retryAfterMs(String(headers['retry-after']), String(headers['date'])),
+      );
+    },
+    (error: Error) => {
+      throw new AcmeBusyError(`cannot reach the CA: ${error.message}`, 0);
+    },
+  );
+}
+
+/** Parses seconds, or a date after that of the response (RFC 9110, 10.2.3). Returns 0 for any other text. */
+function retryAfterMs(text: string, date: string): number {
+  return (/^\d+$/.test(text) ? Number(text) * 1000 : Date.parse(text) - Date.parse(date)) || 0;
 }
 
 async function runDnsCommand(

@@ -197,11 +197,22 @@ export interface AcmeIssuer {
   readonly directoryUrl: string;
   /** Whether it uses DNS-01 challenges. Otherwise gateways respond to HTTP-01 challenges. */
   readonly usesDns: boolean;
-  /** Resolves with the certificate chain as PEM. Rejects with the reason that the CA gave. */
+  /** Resolves with the certificate chain as PEM. Rejects with the CA's reason, or `AcmeBusyError`. */
   issue(order: {
     readonly domain: string;
     readonly accountKeyPem: string;
     /** The private key of the certificate. */
     readonly keyPem: string;
   }): Promise<string>;
+}
+
+/** The CA was unreachable, has failed, or limits the rate of orders. */
+export class AcmeBusyError extends Error {
+  /** The wait that the CA has demanded, or 0. */
+  readonly retryAfterMs: number;
+
+  constructor(message: string, retryAfterMs: number) {
+    super(message);
+    this.retryAfterMs = retryAfterMs;
+  }
 }

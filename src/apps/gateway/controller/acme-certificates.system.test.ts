@@ -1,7 +1,9 @@
 /** Tests the renewal and the failures of ACME certificates against Pebble, with DNS-01 challenges. */
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
+import { once } from 'node:events';
 import { mkdtemp, rm } from 'node:fs/promises';
+import { createServer } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, type TestContext, test } from 'node:test';
@@ -28,13 +30,18 @@ path = 'set-txt' if action == 'present' else 'clear-txt'
 urllib.request.urlopen('${pebble.dnsUrl}/' + path, json.dumps({'host': host, 'value': value}).encode())`,
 ];
 
-async function fixture(context: TestContext, dnsCommand: readonly string[]) {
+async function fixture(
+  context: TestContext,
+  dnsCommand: readonly string[],
+  { directoryUrl = pebble.directoryUrl, domains = [domain] } = {},
+) {
   const store = createMemoryStore();
   await store.open();
   const system = createSystemClock();
   const state = { aheadMs: 0, orders: 0 };
   const real = createAcmeIssuer({
     ...pebble,
+    directoryUrl,
     email: 'admin@example.org',
     dnsCommand,
     env: process.env,
@@ -52,7 +59,7 @@ async function fixture(context: TestContext, dnsCommand: readonly string[]) {
           return real.issue(order);
         },
       },
-      domains: () => [domain],
+      domains: () => domains,
       hasGateway: () => false,
       onChange() {},
     });
@@ -106,4 +113,34 @@ test('the output of a failing DNS command is not shown to users', async (context
   const acme = await start();
   await until('the failure is reported', () => acme.problemOf(domain)?.startsWith('cannot'));
   assert.match(acme.problemOf(domain) ?? '', /acme.dns_command failed with status 3$/);
+});
+
+test('a rate limit is shown with its end, and delays no other domain', async (context) => {
+  // Pebble has no rate limits. This is the response of Boulder, the CA of Let's Encrypt (wfe2/wfe.go).
+  const problem = {
+    type: 'urn:ietf:params:acme:error:rateLimited',
+    detail: 'too many certificates',
+  };
+  const ca = createServer((_, response) =>
+    response.writeHead(429, { 'retry-after': '122400' }).end(JSON.stringify(problem)),
+  ).listen(14_001, '127.0.6.22');
+  await once(ca, 'listening');
+  context.after(() => ca.close());
+  const domains = [domain, 'other.example.org'];
+  const directoryUrl = 'http://127.0.6.22:14001/directory';
+  const { start } = await fixture(context, ['true'], { directoryUrl, domains });
+  const acme = await start();
+  await until('both are ordered', () =>
+    domains.every((it) => acme.problemOf(it)?.startsWith('cannot')),
+  );
+  const [, at = ''] =
+    /too many certificates; the next attempt is at (.+)/.exec(acme.problemOf(domain) ?? '') ?? [];
+  assert.equal(Math.round((Date.parse(at) - Date.now()) / 3600_000), 34);
+});
+
+test('an unreachable CA is reported with the cause', async (context) => {
+  const { start } = await fixture(context, ['true'], { directoryUrl: 'http://127.0.6.22:1/' });
+  const acme = await start();
+  await until('the failure is reported', () => acme.problemOf(domain)?.startsWith('cannot'));
+  assert.match(acme.problemOf(domain) ?? '', /cannot reach the CA: .*ECONNREFUSED/);
 });

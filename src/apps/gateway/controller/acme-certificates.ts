@@ -1,15 +1,17 @@
 /** Obtains and renews the certificates for the public domains of services, one at a time. */
 import { createPublicKey, generateKeyPairSync, hash } from 'node:crypto';
 import type { SecretBox } from '../../../cluster/membership/identity/ports.ts';
+import { formatDuration } from '../../../lib/duration.ts';
 import { toMusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
 import { type Repeater, repeat } from '../../../lib/repeat.ts';
+import { isoTime } from '../../../lib/wall-time.ts';
 import { Collection, commitWith } from '../../../platform/store/controller/collection.ts';
 import type { Store } from '../../../platform/store/ports.ts';
 import { gatewayLimits } from '../limits.ts';
 import type { CustomCertificates } from '../model/custom-certificates.ts';
-import type { AcmeIssuer } from '../ports.ts';
+import { AcmeBusyError, type AcmeIssuer } from '../ports.ts';
 import { type CertificateRecord, expiryOf, readCertificate } from './certificates.ts';
 
 const checkMs = 3600_000;
@@ -17,6 +19,10 @@ const checkMs = 3600_000;
 const noGatewayMs = 1000;
 /** Delays after consecutive failures. Let's Encrypt allows five failures per domain and hour. */
 const retryDelaysMs = [60_000, 4 * 60_000, 16 * 60_000];
+/** Bounds the CA's `Retry-After`. The longest limit of Let's Encrypt counts the orders of a week. */
+const retryMsMax = 7 * 24 * 3600_000;
+/** All other domains wait for an order. It includes two runs of the DNS command. */
+const orderMsMax = 15 * 60_000;
 const accountId = 'account';
 
 interface AcmeRecord extends CertificateRecord {
@@ -25,6 +31,7 @@ interface AcmeRecord extends CertificateRecord {
 
 interface Failure {
   readonly problem: string;
+  readonly hint: string;
   readonly count: number;
   /** On the monotonic clock. */
   readonly retryAtMs: number;
@@ -132,8 +139,7 @@ export class AcmeCertificates {
     const failure = this.#failures.get(domain);
     if (failure === undefined)
       return this.#records.get(domain) ? null : `waiting for a certificate for ${domain}`;
-    const hint = issuer.usesDns ? '' : '; port 80 of the domain must lead to a gateway';
-    return `cannot obtain a certificate for ${domain}: ${failure.problem}${hint}`;
+    return `cannot obtain a certificate for ${domain}: ${failure.problem}${failure.hint}`;
   }
 
   /** Obtains the first certificate that is due. Resolves with the delay until the next one. */
@@ -147,7 +153,7 @@ export class AcmeCertificates {
     if (!issuer.usesDns && !this.#deps.hasGateway()) return noGatewayMs;
     const accountKeyPem = this.#accountKey() ?? (await this.#createAccountKey());
     await this.#obtain(issuer, domain, accountKeyPem).catch((error: unknown) =>
-      this.#noteFailure(domain, error),
+      this.#noteFailure(issuer, domain, error),
     );
     return 0;
   }
@@ -168,7 +174,11 @@ export class AcmeCertificates {
     const { store, clock, log, secretBox, domains } = this.#deps;
     const keyPem = newKeyPem();
     const order = issuer.issue({ domain, accountKeyPem, keyPem });
-    const pem = await Promise.race([order, this.#stopped.promise]);
+    const late = Promise.withResolvers<never>();
+    const cancel = clock.after(orderMsMax, () =>
+      late.reject(new AcmeBusyError(`the order took longer than ${formatDuration(orderMsMax)}`, 0)),
+    );
+    const pem = await Promise.race([order, late.promise, this.#stopped.promise]).finally(cancel);
     if (pem === null) return;
     if (pem.length > gatewayLimits.acmeChainBytesMax)
       throw new Error('the certificate chain is too large');
@@ -193,12 +203,23 @@ export class AcmeCertificates {
     this.#announce();
   }
 
-  #noteFailure(domain: string, error: unknown): void {
+  #noteFailure({ usesDns }: AcmeIssuer, domain: string, error: unknown): void {
     const { clock, log } = this.#deps;
     const problem = (error instanceof Error ? error.message : String(error)).slice(0, 400);
     const count = this.#failures.get(domain)?.count ?? 0;
-    const retryMs = retryDelaysMs[count] ?? checkMs;
-    this.#failures.set(domain, { problem, count: count + 1, retryAtMs: clock.now() + retryMs });
+    const isBusy = error instanceof AcmeBusyError;
+    const demandedMs = isBusy ? Math.min(error.retryAfterMs, retryMsMax) : 0;
+    const retryMs = Math.max(demandedMs, retryDelaysMs[count] ?? checkMs);
+    const portHint = usesDns ? '' : '; port 80 of the domain must lead to a gateway';
+    const hint = isBusy
+      ? `; the next attempt is at ${isoTime(clock.wallNow() + retryMs)}`
+      : portHint;
+    this.#failures.set(domain, {
+      problem,
+      hint,
+      count: count + 1,
+      retryAtMs: clock.now() + retryMs,
+    });
     log.warn('failed to obtain a certificate by ACME', { domain, problem, retryMs });
   }
 
