@@ -116,6 +116,7 @@ export const registrySetup = {
     Type.Object({
       name: Type.String(),
       login: Type.Optional(Type.String()),
+      credentialHelper: Type.Optional(Type.String()),
       isPlainHttp: Type.Boolean(),
     }),
   ).returns<void>(),

@@ -15,12 +15,12 @@ const socket = new Socket({ fd: 3, readable: true, writable: true });
 
 serveUnprivileged(
   dispatchTo(registrySetup, {
-    serve({ name, login, isPlainHttp }) {
+    serve({ name, login, ...session }) {
       const reference = parseImageName(name);
       if (!reference) throw new Error('invalid image name');
       const dispatch = dispatchTo(
         registryOperations,
-        handlersFor(reference, { login, isPlainHttp }),
+        handlersFor(reference, { login, ...session }),
       );
       return new RpcChannel({ input: socket, output: socket, peer: 'the daemon', dispatch }).closed;
     },

@@ -22,7 +22,7 @@ export function registryProcesses(
   return async ({ name, login: given }, socket, abort) => {
     const reference = parseImageName(name);
     if (!reference) throw new MusterError('INVALID_ARGUMENT', `invalid image name: ${name}`);
-    const login = given === undefined ? await loginOf(reference) : given;
+    const own = given === undefined ? await loginOf(reference) : {};
     const helper = startUnprivileged<typeof registrySetup>('__registry', await slots.take(abort), {
       name: 'the process that downloads the image',
       memoryBytesMax: driverLimits.imageProcessBytesMax,
@@ -33,7 +33,8 @@ export function registryProcesses(
     const served = helper.call('serve', {
       name,
       isPlainHttp,
-      ...(typeof login === 'string' && { login }),
+      ...own,
+      ...(typeof given === 'string' && { login: given }),
     });
     void succeeds(served).then(() => helper.kill());
   };

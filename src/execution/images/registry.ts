@@ -37,6 +37,8 @@ interface RegistryResponse {
 export interface RegistrySession {
   /** The Base64 `user:password`. Undefined: access is anonymous. */
   readonly login: string | undefined;
+  /** See `MachineLogin`. */
+  readonly credentialHelper?: string | undefined;
   /** Set if the machine's owner has allowed this registry without TLS. */
   readonly isPlainHttp?: boolean;
   /** The Authorization header for each origin that has demanded one. */
@@ -234,7 +236,12 @@ export class Repository {
     const details = `the registry responded with HTTP ${status}`;
     return status === 429 || status >= 500
       ? busyRegistry(this.#reference, details, status === 429)
-      : noSuchImage(this.#reference, details, status === 401 || status === 403);
+      : noSuchImage(
+          this.#reference,
+          details,
+          status === 401 || status === 403,
+          this.#session.credentialHelper,
+        );
   }
 }
 

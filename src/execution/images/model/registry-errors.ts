@@ -14,8 +14,12 @@ export function noSuchImage(
   reference: ImageReference,
   details: string,
   needsLogin: boolean,
+  credentialHelper?: string,
 ): MusterError {
-  const login = `run docker login on that node, or add --secret NAME=registry:${registryName(reference)}`;
+  const secret = `add --secret NAME=registry:${registryName(reference)}`;
+  const login = credentialHelper
+    ? `the node's docker login is in the credential helper ${credentialHelper}, which Muster does not run, so ${secret}`
+    : `run docker login on that node, or ${secret}`;
   // Most registries do not distinguish a missing image from a private one for anonymous clients.
   return new MusterError('NOT_FOUND', `image not found: ${canonicalImageName(reference)}`, {
     reason: { code: needsLogin ? 'registry_login' : 'image_not_found' },
