@@ -1,7 +1,7 @@
 /** Measures the progress of a volume job. The numbers are estimates, and a failure to get them is ignored. */
 import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
-import type { JobProgress } from './model/jobs.ts';
+import { type JobProgress, problemLengthMax } from './model/jobs.ts';
 import type { ResticStatus } from './model/restic-output.ts';
 
 const reportMs = 1000;
@@ -19,6 +19,8 @@ export class JobMeter implements AsyncDisposable {
   #progress: { bytes?: number; total_bytes?: number } = {};
   #countsOutput = true;
   #activity = 0;
+  /** The latest failure of a request, and the progress at that time. */
+  #retry: { readonly cause: string; readonly bytes: number | undefined } | undefined;
   #restic = { files: 0, readBytes: 0 };
   readonly #report: (progress: JobProgress) => void;
   #sample: (() => number) | undefined;
@@ -38,6 +40,9 @@ export class JobMeter implements AsyncDisposable {
         ...this.#progress,
         ...(this.#sample && { bytes: this.#sample() }),
         ...(this.#activity > 0 && { activity: this.#activity }),
+        ...(this.#retry && {
+          problem: this.#retry.bytes === this.#progress.bytes ? this.#retry.cause : '',
+        }),
       });
       this.#cancel = clock.after(reportMs, tick);
     };
@@ -51,6 +56,11 @@ export class JobMeter implements AsyncDisposable {
   /** Records work that transfers no data, such as a scan. */
   touch(): void {
     this.#activity += 1;
+  }
+
+  /** Reports why the job is waiting, until it transfers data again. */
+  noteRetry(cause: string): void {
+    this.#retry = { cause: cause.slice(0, problemLengthMax), bytes: this.#progress.bytes };
   }
 
   /** The estimator runs beside the job, and only if the job lasts until the next report. */

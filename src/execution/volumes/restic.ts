@@ -14,6 +14,7 @@ import { MountStage } from '../mounts/mount-stage.ts';
 import { isConfined } from '../mounts/share-identity.ts';
 import type { VolumeCopies } from './copies.ts';
 import { watchFreeSpace } from './free-space.ts';
+import type { JobMeter } from './job-meter.ts';
 import { type JobStreams, runSandboxed, type SandboxedCommand } from './job-sandbox.ts';
 import {
   mayCreateRepository,
@@ -23,7 +24,13 @@ import {
   snapshotPaths,
 } from './model/jobs.ts';
 import { workspacePrefix } from './model/patterns.ts';
-import { parseStatus, ResticErrors, reports, tolerated } from './model/restic-output.ts';
+import {
+  parseRetry,
+  parseStatus,
+  ResticErrors,
+  reports,
+  tolerated,
+} from './model/restic-output.ts';
 import { parseSftp } from './model/sftp.ts';
 import resticScript from './restic.sh' with { type: 'text' };
 import { cachePrefix, filesDirectory, type VolumeDirectories } from './volumes.ts';
@@ -104,7 +111,7 @@ export class ResticJobs {
       this.#written.add(location);
       held.defer(() => void this.#written.delete(location));
     }
-    const step = await this.#open(job, place, identity, held);
+    const step = explained(await this.#open(job, place, identity, held), streams.meter);
     if (hasTurn && isLocal(job.repository))
       await step([isWriting(job) ? 'verify-uploads' : 'verify-metadata'], {
         signal: streams.signal,
@@ -255,7 +262,7 @@ export class ResticJobs {
       );
       env.RESTIC_CACHE_DIR = '/cache';
     }
-    const step: Step = (args, streams, options = {}) =>
+    return (args, streams, options = {}) =>
       runSandboxed(
         {
           command: ['sh', '-c', resticScript, 'sh', ...args],
@@ -272,7 +279,6 @@ export class ResticJobs {
         },
         streams,
       );
-    return explained(step);
   }
 
   /** Mounts a repository for restic, which runs as the identity, as a file server requires. */
@@ -321,18 +327,35 @@ export class ResticJobs {
 /** The host paths of a backup have the mount stage of `place` itself. */
 export const repositoryPlace = (place: string) => `${place}-repository`;
 
-/** Gives the errors of a step their reason, and deletes a cache that a power cut has left unreadable. */
-function explained(step: Step): Step {
+/** A wrong key or address fails every attempt, and the user is waiting for the result. */
+const openAttemptsMax = 3;
+
+/**
+ * Gives the errors of a step their reason, reports and limits restic's own retries, and deletes a cache
+ * that a power cut has left unreadable.
+ */
+function explained(step: Step, meter: JobMeter | undefined): Step {
   return async (args, streams, options) => {
     const errors = new ResticErrors();
+    const unopened = new AbortController();
+    let openAttempts = 0;
     const warn = (line: string) => {
       errors.read(line);
+      const retry = parseRetry(line);
+      if (retry) meter?.noteRetry(retry.cause);
+      if (retry?.isOpening && ++openAttempts === openAttemptsMax)
+        unopened.abort(
+          new MusterError('CONFLICT', 'restic cannot open the repository', {
+            details: retry.cause,
+          }),
+        );
       if (!reports('brokenCache', line)) streams.warn?.(line);
     };
     try {
-      await step(args, { ...streams, warn }, options);
+      const signal = AbortSignal.any([streams.signal, unopened.signal]);
+      await step(args, { ...streams, warn, signal }, options);
     } catch (error) {
-      throw errors.explain(error);
+      throw errors.explain(unopened.signal.reason ?? error);
     } finally {
       if (errors.has('brokenCache'))
         await succeeds(step(['clear-cache'], { signal: streams.signal }));

@@ -334,8 +334,8 @@ export class Repositories {
   }
 
   /** Must precede every change. Returns `peer` for `saveData`. */
-  prepare(place: BackupPlace, signal: AbortSignal): Promise<string> {
-    return this.#read(place, { action: 'prepare' }, signal);
+  prepare(place: BackupPlace, signal: AbortSignal, report?: Tracker['report']): Promise<string> {
+    return this.#deps.jobs.read(this.#placed(place, { action: 'prepare' }), signal, [], report);
   }
 
   async saveData(

@@ -1,5 +1,6 @@
 /** Measures and describes the progress and the outcome of an operation on data. */
 import type { JobProgress } from '../../../execution/volumes/model/jobs.ts';
+import { printable } from '../../../lib/printable.ts';
 import { formatSize } from '../../../lib/size.ts';
 import { roundedDuration } from './replication-text.ts';
 
@@ -15,14 +16,14 @@ const rateMsMin = 1000;
 
 /** The rate is the average of the step, so it falls while a transfer stalls. */
 export function progressView(
-  { step, sinceMs, bytes, total_bytes: estimate }: StepProgress,
+  { step, sinceMs, bytes, total_bytes: estimate, problem }: StepProgress,
   nowMs: number,
 ) {
   const elapsedMs = nowMs - sinceMs;
   const total = estimate && estimate >= (bytes ?? 0) ? estimate : null;
   const hasRate = bytes !== undefined && bytes > 0 && elapsedMs >= rateMsMin;
   return {
-    step,
+    step: problem ? `${step} (retrying after: ${printable(problem)})` : step,
     bytes: bytes ?? null,
     total_bytes: total,
     bytes_per_second: hasRate ? Math.round((1000 * bytes) / elapsedMs) : null,

@@ -408,6 +408,8 @@ export async function withResolvedPaths(
   return { job: { ...own, repository: { ...repository, location: path } }, identity };
 }
 
+export const problemLengthMax = 300;
+
 /** An omitted field keeps its value. */
 export const JobProgress = Type.Object(
   optional({
@@ -416,6 +418,8 @@ export const JobProgress = Type.Object(
     added_bytes: ByteCount,
     /** A counter that grows while the job scans or reads files, even if `bytes` does not. */
     activity: ByteCount,
+    /** Why the job is repeating a request to a server. Empty after the job has continued. */
+    problem: Type.String({ maxLength: problemLengthMax }),
   }),
   closed,
 );

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { errorText, MusterError } from '../../../lib/errors.ts';
-import { ResticErrors } from './restic-output.ts';
+import { parseRetry, ResticErrors } from './restic-output.ts';
 
 function reasonOf(...lines: readonly string[]) {
   const errors = new ResticErrors();
@@ -42,4 +42,12 @@ test('a lost connection is not damage, but wrong content is', () => {
 test('an error has one line', () => {
   const error = new MusterError('CONFLICT', 'restic failed', { details: 'first\n\n  second' });
   assert.equal(errorText(new ResticErrors().explain(error)), 'restic failed: first; second');
+});
+
+test('a retry is recognised with its cause', () => {
+  // Printed by restic 0.18.1.
+  const line = `Stat(<config/>) returned error, retrying after 1.491702502s: ${refused}`;
+  assert.deepEqual(parseRetry(line), { cause: refused, isOpening: true });
+  assert.equal(parseRetry(line.replace('Stat(<config/>)', 'Save(<data/0a1b>)'))?.isOpening, false);
+  assert.equal(parseRetry(failedCheck), undefined);
 });

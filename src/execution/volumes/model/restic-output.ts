@@ -40,6 +40,17 @@ type Finding = keyof typeof patterns;
 /** Whether a line or an error of restic reports the finding. */
 export const reports = (finding: Finding, text: string): boolean => patterns[finding].test(text);
 
+/**
+ * Parses the line that restic prints before it repeats a request, which it does for up to 15 minutes. From
+ * version 0.18 on, that includes the first request, for the repository's `config`.
+ */
+export function parseRetry(line: string): { cause: string; isOpening: boolean } | undefined {
+  const [, request, cause] = /^(\S.*?) returned error, retrying after \S+: (.+)/.exec(line) ?? [];
+  return cause === undefined
+    ? undefined
+    : { cause, isOpening: request?.includes('<config/') === true };
+}
+
 /** Collects the error output of one run of restic, of which an error has only the end. */
 export class ResticErrors {
   readonly #lines = new Set<RegExp>();
@@ -77,7 +88,7 @@ const bytesOf = (amount = '', unit = '') =>
 /** With `--json`, restic would also change its error messages, which decide whether a backup is complete. */
 const backupStatus = /^\[[\d:]+\].* (\d+) files ([\d.]+) (\w+), total (\d+) files ([\d.]+) (\w+),/;
 
-export interface ResticStatus extends Omit<JobProgress, 'activity'> {
+export interface ResticStatus extends Omit<JobProgress, 'activity' | 'problem'> {
   /** The number of files that a backup has found, plus the number that it has finished. */
   readonly files?: number;
   /** From the files and from the network. */
