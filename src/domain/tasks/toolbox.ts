@@ -7,8 +7,9 @@ export const toolboxLoader = `${tools}/ld.so`;
 
 /** Starts a shell whose PATH has only the programs of fill-toolbox.sh. */
 export const toolboxShell: readonly string[] = [
-  ...[toolboxLoader, '--library-path', tools, `${tools}/env`, '-i'],
-  ...[`LD_LIBRARY_PATH=${tools}`, `PATH=${tools}/bin`, 'sh'],
+  ...[toolboxLoader, '--library-path', tools, `${tools}/sh`, '-c'],
+  `LD_LIBRARY_PATH=${tools} exec ${tools}/bin/env -i LD_LIBRARY_PATH=${tools} PATH=${tools}/bin sh "$@"`,
+  'sh',
 ];
 
 /** The directories in which distributions install OpenSSH's `sftp-server`. */
