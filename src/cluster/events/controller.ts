@@ -34,6 +34,13 @@ export interface EventCount extends Pick<ClusterEvent, 'kind' | 'what'> {
 /** Maximum number of events read from the log at once for one subscriber. */
 const batchMax = 100;
 
+/** The events in the rules of deploy/alerts.yml. Prometheus sees an increase only after an earlier sample. */
+const alertedEvents = [
+  { kind: 'task', what: 'failed' },
+  { kind: 'task', what: 'timeout' },
+  { kind: 'cluster', what: 'copy_found' },
+] as const;
+
 /** A stream item: an event, or a gap marker that indicates dropped events. */
 export type Followed =
   | { readonly type: 'event'; readonly event: NumberedEvent }
@@ -51,7 +58,9 @@ export class Events {
     cluster: eventLimits.clusterEventsMax,
   });
   readonly #changes = new Notifier();
-  readonly #counts = new Map<string, EventCount>();
+  readonly #counts = new Map<string, EventCount>(
+    alertedEvents.map((event) => [`${event.kind}.${event.what}`, { ...event, count: 0 }]),
+  );
   /**
    * Identifies this run of the controller, to distinguish its event ids from those of earlier runs.
    */

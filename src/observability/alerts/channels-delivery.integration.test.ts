@@ -4,11 +4,13 @@ import { createHmac } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { createServer, type IncomingHttpHeaders } from 'node:http';
-import { type AddressInfo, createServer as createTcpServer } from 'node:net';
+import { type AddressInfo, connect, createServer as createTcpServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
+import { createServer as createTlsServer } from 'node:tls';
+import { testCertificates } from '../../apps/gateway/testing/gateways.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import {
@@ -110,6 +112,24 @@ test('an e-mail is sent with authentication and arrives with its lines intact', 
   assert.match(mail.content, /^Subject: \[home\] nas is offline$/m);
   assert.match(mail.content, /^Auto-Submitted: auto-generated$/m);
   assert.match(mail.content, /FIRING {2}nas is offline\n\.\n/);
+});
+
+test('a mail server on loopback needs no trusted certificate', async (t) => {
+  const plain = await testSmtpServer(t);
+  const { credentials } = await (await testCertificates('127.0.0.1')).node();
+  const options = { key: credentials.keyPem, cert: credentials.certificatePem };
+  const front = createTlsServer(options, (socket) => {
+    const inner = connect(Number(plain.address.split(':')[1]), '127.0.0.1');
+    for (const end of [socket, inner]) end.on('error', () => {});
+    socket.pipe(inner).pipe(socket);
+  }).listen(0, '127.0.0.1');
+  await once(front, 'listening');
+  t.after(() => front.close());
+  const { port } = front.address() as AddressInfo; // A TCP server's address is an AddressInfo.
+  const addresses = { from: 'muster@example.org', to: ['root@example.org'] };
+  const server = `smtps://127.0.0.1:${port}`;
+  await createEmailChannel({ server, password: null, ...addresses }).send(message, never);
+  assert.equal(plain.mails.length, 1);
 });
 
 test('an SMTP rejection is an error, and no authentication is sent without a password', async (t) => {

@@ -253,14 +253,14 @@ interface EmailOptions {
 }
 
 /**
- * Sends messages as plain-text e-mail. With a password, TLS is required unless the server is on
- * loopback.
+ * Sends messages as plain-text e-mail. Unless the server is on loopback, its certificate is verified, and a
+ * password requires TLS.
  */
 export function createEmailChannel({ server, password, from, to }: EmailOptions): ChannelTransport {
   const { protocol, hostname, port, username } = new URL(server);
   const isTls = protocol === 'smtps:';
   const host = hostname.replace(/^\[|\]$/g, '');
-  const isLoopback = host === 'localhost' || host.startsWith('127.') || host === '::1';
+  const isLoopback = host === 'localhost' || /^127(\.\d+){3}$/.test(host) || host === '::1';
   return {
     target: `${to.join(', ')} via ${hostname}`,
     async send(message, signal) {
@@ -271,6 +271,8 @@ export function createEmailChannel({ server, password, from, to }: EmailOptions)
         port: Number(port || (isTls ? 465 : 587)),
         secure: isTls,
         requireTLS: password !== null && !isLoopback,
+        // Postfix and Exim offer STARTTLS with a self-signed certificate by default.
+        tls: { rejectUnauthorized: !isLoopback },
         ...(password !== null && { auth: { user: decodeURIComponent(username), pass: password } }),
         connectionTimeout: connectTimeoutMs,
         greetingTimeout: connectTimeoutMs,

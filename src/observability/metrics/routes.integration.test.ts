@@ -1,5 +1,7 @@
 /** Tests of the Prometheus `/metrics` route. */
 import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { audit } from '../../cluster/membership/enrolment/testing.ts';
 import { testForwardingServer } from '../../daemon/testing/cluster.ts';
@@ -54,6 +56,20 @@ test('a non-controller node forwards the request', async () => {
   assert.match((await remote.call('GET', '/metrics', { key })).text, /^muster_store_healthy 1$/m);
   await remote.close();
   await server.stop();
+});
+
+test('each counter whose increase raises an alert exists before its first event', async () => {
+  const rules = readFileSync(join(import.meta.dirname, '../../../deploy/alerts.yml'), 'utf8');
+  const series = [...rules.matchAll(/increase\((.+?)\[/g)].flatMap(([, selector = '']) => {
+    const [, start, states = ''] = /^(.+,state)=~?"(.+)"}$/.exec(selector) ?? assert.fail(selector);
+    return states.split('|').map((state) => `${start}="${state}"} 0`);
+  });
+  assert.equal(series.length, 3);
+  const lines = (await read()).split('\n');
+  assert.deepEqual(
+    series.filter((line) => !lines.includes(line)),
+    [],
+  );
 });
 
 test('the metrics cover nodes, tasks, gossip and control links', async () => {
