@@ -42,8 +42,10 @@ interface ProgramPlan {
 
 export async function programChanges(cli: Cli): Promise<ProgramPlan> {
   if (await isInstalled(cli)) {
-    const links = isSingleExecutable(import.meta.url) ? linkChanges(cli, process.execPath) : [];
-    return { command: runningCommand(), installs: [], links };
+    if (!isSingleExecutable(import.meta.url))
+      return { command: runningCommand(), installs: [], links: [] };
+    const installs = await labelChanges(process.execPath);
+    return { command: runningCommand(), installs, links: linkChanges(cli, process.execPath) };
   }
   const path = await setupPath();
   await assertNotNewer(path);
@@ -52,6 +54,20 @@ export async function programChanges(cli: Cli): Promise<ProgramPlan> {
     apply: () => (isSingleExecutable(import.meta.url) ? installProgram : buildIfChanged)(cli, path),
   };
   return { command: [path], installs: [install], links: linkChanges(cli, path) };
+}
+
+/** A file moved from a home directory keeps its SELinux label, with which systemd cannot start it. */
+async function labelChanges(path: string): Promise<readonly Change[]> {
+  const restorecon = findProgram('restorecon', '/usr/sbin:/sbin');
+  if (!restorecon) return [];
+  // This only lists the labels that it would change.
+  if ((await runProgram(restorecon, ['-n', '-v', path]).catch(() => '')) === '') return [];
+  return [
+    {
+      description: `restore the SELinux label of ${path}`,
+      apply: () => runProgram(restorecon, [path]),
+    },
+  ];
 }
 
 /** An invitation without sudo installs to ~/.local/bin, which usually comes first on the user's PATH. */

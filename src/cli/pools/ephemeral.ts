@@ -63,7 +63,9 @@ export async function runEphemeralWorker(
   const secrets = { ...settingsOf(cli, options), MUSTER_JOIN: target };
   // Load the code now, because a job's file systems may be gone when it is needed.
   const commands = await cli.daemonCode.commands();
-  const home = await mkdtemp(join(tmpdir(), 'muster-worker-'));
+  const makeIn = (parent: string) => mkdtemp(join(parent, 'muster-worker-'));
+  // The directory holds images and the files of tasks, and /tmp is often in RAM.
+  const home = await makeIn(cli.env['TMPDIR'] ?? '/var/tmp').catch(() => makeIn(tmpdir()));
   let daemon: ChildProcess | undefined;
   let exited: Promise<unknown> = Promise.resolve();
   const forward = (signal: NodeJS.Signals) => void daemon?.kill(signal);
