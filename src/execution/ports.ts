@@ -60,6 +60,9 @@ export interface DriverCapabilities {
   readonly hasFreezer?: boolean;
   /** Whether a project can use Docker's networks. */
   readonly hasEngineNetworks?: boolean;
+  /** See `lacks_engine_egress` and `lacks_uptime` in `NodePolicy`. */
+  readonly lacksEngineEgress?: boolean;
+  readonly lacksUptime?: boolean;
   /** Whether attempts can mount the shares of other nodes. */
   readonly hasRemoteMounts?: boolean;
   /** Absent: at the sandbox level, images run in bubblewrap, without container settings. */

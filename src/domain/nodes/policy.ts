@@ -29,6 +29,10 @@ export const NodePolicy = Type.Object({
   network_features: Type.Array(Type.Enum([...networkFeatures]), {
     maxItems: networkFeatures.length,
   }),
+  /** Set if Docker or Podman has no network that gives outbound access and keeps containers apart. */
+  lacks_engine_egress: Type.Optional(Type.Boolean()),
+  /** Set if the node cannot read /proc/uptime, as on Android. A runner measures a lease with it. */
+  lacks_uptime: Type.Optional(Type.Boolean()),
   /** What images get at the sandbox level. Absent: they run in bubblewrap. */
   oci_features: Type.Optional(
     Type.Array(Type.Enum([...ociFeatures]), { maxItems: ociFeatures.length }),

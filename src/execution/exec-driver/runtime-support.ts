@@ -4,6 +4,7 @@ import type { IsolationLevel } from '../../domain/runtimes/isolation.ts';
 import type { Cgroups } from '../../lib/linux/cgroups.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
+import { readUptimeMs } from '../../lib/system/clock.ts';
 import type { DriverCapabilities } from '../ports.ts';
 import type { Runtime } from '../runtimes/runtime.ts';
 import { addNewPrograms, type HostSettings } from './host/host.ts';
@@ -153,6 +154,7 @@ export class RuntimeSupport {
       ownUid: host.uids !== undefined,
       systemView,
       ...(this.#cgroups?.canFreeze && { hasFreezer: true }),
+      ...(readUptimeMs() === undefined && { lacksUptime: true }),
       ...merged,
     };
   }

@@ -2,7 +2,7 @@
 
 import type { Candidate } from '../../../core/scheduler/placement/candidate.ts';
 import type { Demand } from '../../../core/scheduler/placement/demand.ts';
-import { chooseLevel } from '../../../core/scheduler/placement/node-policy.ts';
+import { chooseLevel, networkDemandOf } from '../../../core/scheduler/placement/node-policy.ts';
 import type { AccessItem } from '../../../domain/changes/allow.ts';
 import { isInside, overlaps } from '../../../domain/nodes/shares.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
@@ -73,7 +73,9 @@ function bindfsWritesOf(
   node: Candidate,
   { spec, isolationLevels, containers }: NodeService,
 ): readonly string[] {
-  const { isEngine } = runtimeFor(chooseLevel(node.isolationLevels, isolationLevels));
+  const { isEngine } = runtimeFor(
+    chooseLevel(node, { isolationLevels, network: networkDemandOf(spec) }),
+  );
   if (isEngine || containers === 0) return [];
   return hostMountsOf(spec).flatMap(({ source, writable }) => (writable ? source : []));
 }

@@ -139,14 +139,14 @@ export class ServiceImages {
     const spec = replicaSpec(service);
     const node = queue.dispatcher.node(nodeId);
     if (spec.image === undefined || node === undefined) return null;
-    const { isolationLevels, role } = queue.dispatcher.demandFor(spec, owner);
+    const { isolationLevels, network, role } = queue.dispatcher.demandFor(spec, owner);
     const tagUse = localTagUse(spec, role);
     const secret = registrySecretOf(spec);
     const request = {
       ...imageOf(spec),
       role,
       account: queue.dispatcher.accountOf(owner),
-      isolation: chooseLevel(node.isolationLevels, isolationLevels),
+      isolation: chooseLevel(node, { isolationLevels, network }),
       prefers_local: tagUse.prefersLocal,
       permit: imageRelay.permit(nodeId, { spec, owner }),
       ...(tagUse.service && { service: tagUse.service }),

@@ -225,7 +225,7 @@ function hasOwnNetwork(
   if (readiness) return readiness.has_own_network === true;
   const node = tasks.node(record.nodeId);
   if (node === undefined) return false;
-  const level = chooseLevel(node.isolationLevels, demand.isolationLevels);
+  const level = chooseLevel(node, demand);
   return chooseNetwork(demand.network, level, node.policy.network_features) !== 'host';
 }
 

@@ -1,15 +1,14 @@
 /** Decides whether a node can apply a task's container settings, and may run it if it is privileged. */
 
-import { type ApiRole, hasRole } from '../../../domain/roles.ts';
+import { hasRole } from '../../../domain/roles.ts';
 import type { ContainerOptions } from '../../../domain/runtimes/container-options.ts';
-import type { IsolationLevel } from '../../../domain/runtimes/isolation.ts';
 import { type OciFeature, ociRequirements } from '../../../domain/runtimes/oci-features.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
 import { privilegedReasons } from '../../../execution/runtimes/engine/model/privileges.ts';
 import { runtimeFor } from '../../../execution/runtimes/model/runtimes.ts';
 import type { Candidate } from './candidate.ts';
-import { chooseLevel } from './node-policy.ts';
+import { chooseLevel, type PolicyDemand } from './node-policy.ts';
 
 export interface ContainerDemand {
   /** What a node needs if it runs the task without a container engine. */
@@ -19,10 +18,8 @@ export interface ContainerDemand {
   readonly isPrivileged: boolean;
 }
 
-interface Demanded {
+interface Demanded extends Pick<PolicyDemand, 'role' | 'isolationLevels' | 'network'> {
   readonly container: ContainerDemand | null;
-  readonly role: ApiRole;
-  readonly isolationLevels: readonly IsolationLevel[] | null;
 }
 
 /** Returns null if the task has no container settings and is not privileged. */
@@ -41,7 +38,7 @@ export function containerDemandOf(spec: TaskSpec): ContainerDemand | null {
 export function containerRefusal(node: Candidate, demand: Demanded): string | null {
   // Without an acceptable level, the rule `isolation` reports the cause.
   if (demand.container === null || demand.isolationLevels?.length === 0) return null;
-  const level = chooseLevel(node.isolationLevels, demand.isolationLevels);
+  const level = chooseLevel(node, demand);
   if (runtimeFor(level).takesContainerSettings) return null;
   // Otherwise the node needs an OCI runtime.
   const { oci_features: available = [] } = node.policy;

@@ -82,6 +82,8 @@ export interface Demand extends PolicyDemand {
   readonly container: ContainerDemand | null;
   /** Null if the task may run on an untrusted node. */
   readonly trustNeed: TrustNeed | null;
+  /** Whether the task must stop when its lease expires. */
+  readonly isLeased: boolean;
   /** Whether the task has `verify`. */
   readonly isVerified: boolean;
   /** Ids of the nodes that have already reported a result for a task with `verify`. */
@@ -178,6 +180,7 @@ export function demandOf(
     timeoutMs: spec.timeout_ms ?? 0,
     driver: spec.driver ?? 'exec',
     features: featuresOf(spec),
+    isLeased: spec.on_disconnect === 'exclusive',
     isVerified: spec.verify !== undefined,
     volumes: mountedVolumesOf(spec),
     mounts: hostMountsOf(spec),
@@ -346,6 +349,7 @@ export function demandKey(demand: Demand): string {
     demand.network && Object.values(demand.network),
     demand.container,
     demand.trustNeed,
+    demand.isLeased,
     demand.isVerified,
     demand.voters,
     demand.policy?.key,

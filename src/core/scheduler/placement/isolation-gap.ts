@@ -46,7 +46,10 @@ export function isolationGap(
   if (offered.size === 0) return null;
   if (requested === null && !offered.has('sandbox')) return 'sandbox';
   if (network === null || network.isHost) return null;
-  const level = chooseLevel(offered, requested);
+  const level = chooseLevel(
+    { isolationLevels: offered, policy },
+    { isolationLevels: requested, network },
+  );
   if (!isSandboxed(level)) return null;
   return chooseNetwork(network, level, policy.network_features) === 'host' ? 'network' : null;
 }

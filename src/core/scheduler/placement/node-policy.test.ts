@@ -10,7 +10,8 @@ import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { Executor } from '../../worker/model/executor.ts';
 import { assignDraft } from '../outbox.ts';
 import { message, newRecord } from '../testing/cluster.ts';
-import { chooseNetwork, defaultPolicy, networkDemandOf } from './node-policy.ts';
+import { demandOf } from './demand.ts';
+import { chooseLevel, chooseNetwork, defaultPolicy, networkDemandOf } from './node-policy.ts';
 
 const ports = { http: {} };
 
@@ -96,4 +97,20 @@ test('a node rejects an assignment that breaks its policy', () => {
   for (const [policy, role, spec, expected] of cases) {
     assert.match(responseTo(policy, role, spec), expected, JSON.stringify([policy, role, spec]));
   }
+});
+
+test('an engine without an isolated network runs only the tasks that need none, or that need it', () => {
+  const node = {
+    isolationLevels: ['none', 'sandbox', 'container'],
+    policy: { lacks_engine_egress: true },
+  } as const;
+  const levelFor = (spec: Partial<TaskSpec>) =>
+    chooseLevel(
+      node,
+      demandOf({ command: ['x'], image: 'a', ...spec }, null, { account: '', role: 'admin' }),
+    );
+  assert.equal(levelFor({}), 'container');
+  assert.equal(levelFor({ host_network: true }), 'container');
+  assert.equal(levelFor({ network: true }), 'sandbox');
+  assert.equal(levelFor({ network: true, isolation: 'container' }), 'container');
 });

@@ -7,7 +7,12 @@
 
 import type { NodePolicy } from '../../../domain/nodes/policy.ts';
 import { type ApiRole, hasRole } from '../../../domain/roles.ts';
-import { type IsolationLevel, isAtLeast, isSandboxed } from '../../../domain/runtimes/isolation.ts';
+import {
+  type IsolationLevel,
+  isAtLeast,
+  isSandboxed,
+  levelNumber,
+} from '../../../domain/runtimes/isolation.ts';
 import {
   hostNetworkRefusal,
   type NetworkFeature,
@@ -87,15 +92,27 @@ export function networkDemandOf(spec: TaskSpec): NetworkDemand | null {
   };
 }
 
-/** Returns the level at which a node runs a task: the highest acceptable one that it offers. */
+/** What a node offers. A `Candidate` is one. */
+interface LevelOffer {
+  readonly isolationLevels: Iterable<IsolationLevel>;
+  readonly policy: Pick<NodePolicy, 'lacks_engine_egress'>;
+}
+
+/**
+ * Returns the level at which a node runs a task: the highest acceptable one that it offers. An engine that
+ * lacks the task's network is the last resort.
+ */
 export function chooseLevel(
-  offered: Iterable<IsolationLevel>,
-  acceptable: readonly IsolationLevel[] | null,
+  { isolationLevels: offered, policy }: LevelOffer,
+  { isolationLevels: acceptable, network }: Pick<PolicyDemand, 'isolationLevels' | 'network'>,
 ): IsolationLevel {
+  const needsEgress = network?.isOutboundInContainer && !network.isHost && !network.isInProject;
+  const rank = (level: IsolationLevel) =>
+    level === 'container' && needsEgress && policy.lacks_engine_egress ? 0 : levelNumber(level);
   let best: IsolationLevel = 'none';
   for (const level of offered) {
     const isAcceptable = acceptable?.includes(level) ?? isAtLeast('sandbox', level);
-    if (isAcceptable && isAtLeast(level, best)) best = level;
+    if (isAcceptable && rank(level) >= rank(best)) best = level;
   }
   return best;
 }
@@ -142,7 +159,10 @@ export function networkRefusal(
   if (network === null && policy.host_network !== 'forbid') return null;
   // Such a task runs nowhere, which the rule `isolation` reports.
   if (acceptable?.length === 0) return null;
-  const level = chooseLevel(levels, acceptable);
+  const level = chooseLevel(
+    { isolationLevels: levels, policy },
+    { isolationLevels: acceptable, network },
+  );
   if (chooseNetwork(network, level, policy.network_features) !== 'host') return null;
   const cannotCreate = 'the node cannot create a network for the task (run muster doctor on it)';
   if (network?.hasLinks) return `${cannotCreate}, and links do not work on the host network`;

@@ -477,3 +477,11 @@ test('a policy against the host network also excludes nodes that would fall back
     assert.equal(place([...nodes, node('b')], request)?.id, 'b', kind);
   }
 });
+
+test('a node that cannot read its uptime gets no task with a lease', () => {
+  const phone = node('phone', { policy: { ...defaultPolicy, lacks_uptime: true } });
+  const passes = (spec: Partial<TaskSpec>) =>
+    rules.find(({ name }) => name === 'features')?.passes(phone, demand(spec));
+  assert.deepEqual([passes({}), passes({ on_disconnect: 'exclusive' })], [true, false]);
+  assert.notEqual(demandKey(demand()), demandKey(demand({ on_disconnect: 'exclusive' })));
+});

@@ -165,8 +165,11 @@ export const rules: readonly Rule[] = [
   {
     name: 'features',
     isPermanent: true,
-    passes: (node, demand) => demand.features.every((name) => node.features.has(name)),
+    passes: (node, demand) =>
+      demand.features.every((name) => node.features.has(name)) && !lacksLease(node, demand),
     describe: (node, demand) => {
+      if (lacksLease(node, demand))
+        return '--on-disconnect exclusive and Slurm jobs need /proc/uptime, which the node cannot read';
       const missing = demand.features.filter((name) => !node.features.has(name));
       if (missing.length === 0) return 'the node supports all requested features';
       if (isPortableSystem(node.platform)) return notOnPortable(node.platform, list(missing));
@@ -514,6 +517,10 @@ function directReachNeed({ features, nodeCount }: Demand): string | null {
   if (nodeCount > 1) return 'a multi-node job';
   const usesMemory = features.includes('memory_inputs') || features.includes('memory_outputs');
   return usesMemory ? 'remote memory' : null;
+}
+
+function lacksLease({ policy }: Candidate, { isLeased }: Demand): boolean {
+  return isLeased && policy.lacks_uptime === true;
 }
 
 /** Features that keep data on a node, or that other nodes depend on. */

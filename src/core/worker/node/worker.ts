@@ -763,8 +763,12 @@ export class Worker {
         details:
           'the engine has the container’s files, and the owner is no longer an admin; to continue outside the engine with only the volumes and mounts, run muster deploy --force-recreate; see docs/concepts/security.md',
       });
+    const policy = { lacks_engine_egress: this.#capabilities?.lacksEngineEgress ?? false };
+    const needs = { isolationLevels: acceptable, network: networkDemandOf(spec) };
     const isolationLevel =
-      kept && acceptable?.includes(kept) ? kept : chooseLevel(offered, acceptable);
+      kept && acceptable?.includes(kept)
+        ? kept
+        : chooseLevel({ isolationLevels: offered, policy }, needs);
     if (isolationLevel === kept && !offered.includes(kept)) {
       const runtime = kept === 'container' ? 'the container engine' : 'runc';
       throw new MusterError(

@@ -144,7 +144,15 @@ export function registration(
  */
 export function policyOf(
   config: Config,
-  { ownUid, networkFeatures = [], ociFeatures, microvm, systemView }: DriverCapabilities,
+  {
+    ownUid,
+    networkFeatures = [],
+    ociFeatures,
+    microvm,
+    systemView,
+    lacksEngineEgress,
+    lacksUptime,
+  }: DriverCapabilities,
   roles: readonly string[],
 ): NodePolicy {
   const defaultRole = !ownUid && roles.includes('controller') ? 'admin' : 'submitter';
@@ -162,6 +170,8 @@ export function policyOf(
     ...(tagCount > 0 && { configured_tags: tagCount }),
     ...(inOpt && inOpt.length <= optDirectoriesMax && { opt_directories: inOpt }),
     network_features: [...networkFeatures],
+    ...(lacksEngineEgress && { lacks_engine_egress: true }),
+    ...(lacksUptime && { lacks_uptime: true }),
     ...(ociFeatures && { oci_features: [...ociFeatures] }),
     ...(microvm && { microvm }),
     ...(transferRate !== undefined && { transfer_bytes_per_second: transferRate }),

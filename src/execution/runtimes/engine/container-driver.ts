@@ -805,7 +805,7 @@ async function commandBesideWithRetry(pid: number, clock: Clock): Promise<readon
 
 function capabilitiesOf(
   { isUsable, hasFailed, problem }: EngineStatus,
-  { engine, kernel }: EngineHost,
+  { engine, kernel, lacksNetwork }: EngineHost,
 ): DriverCapabilities {
   const noQuota = 'Docker reports that the kernel has no CFS quota';
   return {
@@ -815,6 +815,7 @@ function capabilitiesOf(
     limits: 'cgroup-v1',
     ...(hasFailed && { fault: `container: ${problem}` }),
     ...(engine?.program === 'docker' && { hasEngineNetworks: true }),
+    ...(lacksNetwork && { lacksEngineEgress: true }),
     limitations: [
       ...(problem === undefined ? [] : [{ topic: 'container', reason: problem } as const]),
       ...(kernel.cpusWithoutQuota ? [{ topic: 'cpu quota', reason: noQuota } as const] : []),

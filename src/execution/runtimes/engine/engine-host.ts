@@ -72,6 +72,10 @@ export class EngineHost {
     return this.#images;
   }
 
+  get lacksNetwork(): boolean {
+    return this.#network.problem !== undefined;
+  }
+
   /** Resolves with the network that isolates containers from each other. Rejects with UNAVAILABLE. */
   async isolatedNetwork(engine: Engine): Promise<string> {
     if (this.#network.name === undefined) this.#network = await findNetwork(engine);
@@ -144,7 +148,10 @@ export class EngineHost {
     const problem = await docker.problem();
     const isAvailable = problem === null;
     if (this.#isStopped || isAvailable === wasAvailable) return isAvailable;
-    if (isAvailable && this.#engine === null) await this.#use(docker);
+    if (isAvailable && this.#engine === null) {
+      if (await docker.isPodman()) return false;
+      await this.#use(docker);
+    }
     this.#changed({
       isUsable: isAvailable,
       hasFailed: !isAvailable,

@@ -55,6 +55,7 @@ export function routedDriver(exec: Driver, container: ContainerDriver): Driver {
           ...(ofContainer.fault && { fault: ofContainer.fault }),
           ...ofExec,
           ...(ofContainer.hasEngineNetworks && { hasEngineNetworks: true }),
+          ...(ofContainer.lacksEngineEgress && { lacksEngineEgress: true }),
           isolationLevels: [...ofExec.isolationLevels, ...ofContainer.isolationLevels].toSorted(
             (a, b) => levelNumber(a) - levelNumber(b),
           ),
