@@ -5,7 +5,6 @@ import { randomBytes } from 'node:crypto';
 import { basename } from 'node:path';
 import { PassThrough } from 'node:stream';
 import { type ProgramReport, reportIntervalMs } from '../core/tasks/programs/model.ts';
-import { isOutage } from './errors.ts';
 import { apiPath, type Transport } from './transport.ts';
 
 const nameLengthMax = 60;
@@ -69,8 +68,6 @@ export class Reporter {
   readonly #isNeeded: () => boolean;
   #timer: NodeJS.Timeout | undefined;
   #request: { readonly body: PassThrough; readonly done: Promise<void> } | undefined;
-  /** An older controller lacks the endpoint. */
-  #isRejected = false;
 
   constructor(transport: Transport, isNeeded: () => boolean) {
     this.#transport = transport;
@@ -80,7 +77,6 @@ export class Reporter {
   /** Idempotent. */
   start(): void {
     if (this.#timer !== undefined) return;
-    this.#isRejected = false;
     this.#timer = setInterval(() => {
       if (this.#isNeeded()) this.#report();
       else void this.stop();
@@ -103,7 +99,6 @@ export class Reporter {
   }
 
   #report(): void {
-    if (this.#isRejected) return;
     this.#request ??= this.#open();
     if (!this.#request.body.writableNeedDrain) this.#request.body.write(reportLine());
   }
@@ -115,9 +110,8 @@ export class Reporter {
       .open({ method: 'PUT', path, stream: body, responseTimeoutMs: 0, isBackground: true })
       .then(
         (response) => void response.resume(),
-        (error: unknown) => {
-          this.#isRejected = !isOutage(error);
-        },
+        // The next report opens another request.
+        () => {},
       )
       .finally(() => {
         if (this.#request?.body === body) this.#request = undefined;

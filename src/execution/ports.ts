@@ -379,7 +379,7 @@ export interface Launch {
   readonly hasHostAccess?: boolean;
   /** Requires the level `sandbox`, and no image. */
   readonly login?: Login;
-  /** Sets `MUSTER_PROGRAM` to a shell command that runs Muster. Requires no image. */
+  /** Sets `MUSTER_EXECUTABLE` to a shell command that runs Muster. Requires no image. */
   readonly hasProgram?: boolean;
   /** Set for a rank of a multi-node job. It overrides the node's /etc/hosts, except without a sandbox. */
   readonly peers?: Peers;

@@ -17,7 +17,7 @@ from ._api import Api, MusterError, printable
 from ._sockets import is_timeout
 
 _REPORT_SECONDS = 1.0
-#: The pause after the controller has rejected the request, as an older one does.
+#: The pause after the controller has rejected the request, as after the key was revoked.
 _REJECTED_SECONDS = 30.0
 _SEND_SECONDS = 10.0
 _NAME_LENGTH_MAX = 60

@@ -8,7 +8,7 @@ import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { sharesModule } from './controller-module.ts';
 
-const features = ['mounts', 'files', 'lifetime', 'nodes'];
+const features = ['mounts', 'files', 'lifetime', 'nodes', 'step_key'];
 const mount = { source: 'lab/a', target: '/lab' };
 const reader = { mounts: [mount] };
 const writer = { mounts: [{ ...mount, writable: true }] };

@@ -224,7 +224,7 @@ function tasksText({ tasks, jobs }: StatusView): string {
   ] as const;
   const parts = states.filter((state) => tasks[state] > 0);
   const text = parts.map((state) => `${tasks[state]} ${state}`).join(', ') || 'none yet';
-  const replicas = jobs?.replicas_running ?? 0;
+  const replicas = jobs.replicas_running;
   return replicas === 0 ? text : `${text} (including ${counted(replicas, 'running replica')})`;
 }
 

@@ -181,12 +181,8 @@ function headline({ status, at, problem }: TopData, columns: number, paint: Pain
     const text = `▲ ${printable(problem)}; showing data from ${clockTime(at)}`;
     return paint('danger', truncateText(text, Math.max(1, columns)));
   }
-  const { cluster, nodes, tasks, resources, alerts } = status;
-  // An older controller does not count replicas separately.
-  const { running, waiting } = status.jobs ?? {
-    running: tasks.running + tasks.assigned,
-    waiting: tasks.queued + tasks.pending,
-  };
+  const { cluster, nodes, resources, alerts } = status;
+  const { running, waiting } = status.jobs;
   const parts = [
     printable(cluster.name),
     `${nodes.online} of ${nodes.total} nodes online`,

@@ -39,7 +39,7 @@ import { Experience, reasonLengthMax } from './experience.ts';
 import { Shares } from './fair-share.ts';
 import { faultOf } from './fault.ts';
 import { chooseDistinct, failedToPrepare, isHeld, rendezvousOf, stopsJob } from './gang.ts';
-import { type AttemptSummary, startBarrierFeature } from './link-messages.ts';
+import type { AttemptSummary } from './link-messages.ts';
 import { Metering } from './metering.ts';
 import type { NodeInput } from './node-input.ts';
 import { NodeSet } from './node-set.ts';
@@ -1064,12 +1064,7 @@ export class Dispatcher {
     const tried = [...task.failures].flatMap(([id, { fault }]) =>
       fault === 'start' ? (this.#nodes.get(id)?.name ?? id) : [],
     );
-    // An older node does not wait at the start barrier, so the command of its rank may have run.
-    const mayHaveRun = ({ record }: ActiveTask) =>
-      record.spec.nodes !== undefined &&
-      !this.#nodes.get(record.nodeId)?.features.has(startBarrierFeature);
-    const mayMove = tried.length > 0 && !this.#tasks.gangOf(task).some(mayHaveRun);
-    return { tried, canContinue: mayMove && obstacles.hasUntriedNode(task) };
+    return { tried, canContinue: tried.length > 0 && obstacles.hasUntriedNode(task) };
   }
 
   #disconnect(at: Moment, nodeId: string, session: number): void {

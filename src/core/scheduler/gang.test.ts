@@ -2,10 +2,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
-import { newRecord, TestCluster } from './testing/cluster.ts';
+import { traitsOf } from './node-traits.ts';
+import { newRecord, registration, TestCluster } from './testing/cluster.ts';
 import { notStarted, packagesFailed } from './testing/household.ts';
 
-const features = ['nodes', 'preemptible', 'restart', 'start_barrier'];
+const features = ['nodes', 'preemptible', 'restart', 'step_key'];
 
 function startJob(spec: Partial<TaskSpec> = {}, prepare?: (cluster: TestCluster) => void) {
   const cluster = new TestCluster();
@@ -54,19 +55,20 @@ test('a retry uses the node that could not prepare a rank if the job needs it', 
 });
 
 test('a job does not move if the command of another rank may have run', () => {
-  const withOlderNode = (cluster: TestCluster) => {
-    cluster.register('a', { cpus: 1, features: ['nodes'] });
-    withThirdNode(cluster);
-  };
-  for (const [outcome, prepare] of [
-    [notStarted, withThirdNode],
-    [packagesFailed, withOlderNode],
-  ] as const) {
-    const { cluster, states } = startJob({}, prepare);
-    cluster.end('r1', 'failed', outcome);
-    cluster.end('r0', 'cancelled');
-    assert.deepEqual(states(), ['cancelled 1', 'failed 1']);
-  }
+  const { cluster, states } = startJob({}, withThirdNode);
+  cluster.end('r1', 'failed', notStarted);
+  cluster.end('r0', 'cancelled');
+  assert.deepEqual(states(), ['cancelled 1', 'failed 1']);
+});
+
+test('a node that would not wait at the start barrier gets no rank', () => {
+  const featuresOf = (names: readonly string[]) =>
+    traitsOf(registration({ features: names })).features;
+  assert.deepEqual(
+    [...featuresOf(['nodes', 'restart', 'start_barrier'])],
+    ['restart', 'start_barrier'],
+  );
+  assert.ok(featuresOf(['nodes', 'step_key']).has('nodes'));
 });
 
 test('a rank that fails because its peer was reclaimed uses up no retry', () => {

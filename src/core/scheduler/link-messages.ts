@@ -22,11 +22,7 @@ import {
 
 export const interruptionLengthMax = 512;
 
-/** The feature of the nodes that handle `task_recall` and report `is_preparing`. */
-export const recallFeature = 'recall';
-/** The feature of the nodes that send `rank_start_request`. */
-export const startBarrierFeature = 'start_barrier';
-/** The feature of the nodes that use the `step_key` of a `rank_start_request`. */
+/** The feature of the nodes that wait at the start barrier, and use the `step_key` of its response. */
 export const stepKeyFeature = 'step_key';
 
 /**

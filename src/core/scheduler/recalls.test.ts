@@ -3,7 +3,6 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { networkFeatures } from '../../domain/runtimes/network-mode.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
-import { recallFeature } from './link-messages.ts';
 import { defaultPolicy } from './placement/node-policy.ts';
 import { type Registration, TestCluster } from './testing/cluster.ts';
 import { desktop, givenBack, Household, pi, repeated } from './testing/household.ts';
@@ -16,7 +15,7 @@ const film: Partial<TaskSpec> = {
 /** A task on node `far`, which prepares it while the controller's node `own` is idle. */
 function preparing(spec: Partial<TaskSpec>, far: Registration = {}, own: Registration = {}) {
   const cluster = new TestCluster('own');
-  const features = [recallFeature, 'setup', 'restart'];
+  const features = ['setup', 'restart'];
   const policy = { ...defaultPolicy, network_features: [...networkFeatures] };
   cluster.join('far', { features, policy, speed: 1, ...far });
   const id = cluster.add(spec);
@@ -71,7 +70,6 @@ test('a task stays if it has started, or if the other node is slower, full or un
   assert.ok(!preparing(film, {}, { speed: 0.2 }).isRecalled());
   assert.ok(!preparing(film, {}, { cpus: 0 }).isRecalled());
   assert.ok(!preparing({ ...film, setup: 'make' }).isRecalled());
-  assert.ok(!preparing(film, { features: [] }).isRecalled(), 'an older node gets no recall');
 });
 
 test('a task is recalled during its setup command, but not after it', () => {

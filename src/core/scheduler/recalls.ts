@@ -12,7 +12,6 @@ import type { Moment } from '../../domain/tasks/timing.ts';
 import { setNewest } from '../../lib/set-newest.ts';
 import type { ActiveTask } from './active-task.ts';
 import { endsWithItsWork, largeInputBytes } from './experience.ts';
-import { recallFeature } from './link-messages.ts';
 import { type ObstacleSources, Obstacles } from './obstacles.ts';
 import { fitsWithout } from './placement/fits-without.ts';
 import { firstFailedRule } from './placement/place.ts';
@@ -72,7 +71,7 @@ export class Recalls {
     const isPlacedByRule = (spec.nodes ?? spec.placement) !== undefined;
     // The node gives back the tasks of a bundle by itself.
     if (isPlacedByRule || !endsWithItsWork(spec) || node.allocation.waiting.has(task.id)) return;
-    if (node.features.has(recallFeature)) this.#preparing.set(task, { node, sinceMs: nowMs });
+    this.#preparing.set(task, { node, sinceMs: nowMs });
   }
 
   /** Records that the attempt's own command has started, `agoMs` before now. */

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { Readable } from 'node:stream';
+import { stepKeyFeature } from '../../core/scheduler/link-messages.ts';
 import { features } from '../../core/scheduler/placement/demand.ts';
 import type { AttemptOutcome } from '../../domain/tasks/outcome.ts';
 import type { TaggedImage } from '../../execution/ports.ts';
@@ -50,7 +51,7 @@ export const registration: DataOf<'register'> = {
 
 /** The registration of a worker on which services and Compose projects can be placed. */
 export const forServices: Partial<DataOf<'register'>> = {
-  features: [...features],
+  features: [...features, stepKeyFeature],
   policy: {
     min_role: 'submitter',
     host_network: 'permitted',

@@ -21,7 +21,7 @@ import {
 import { serviceUids } from '../../lib/system/service-users.ts';
 import type { ExecHost, Programs } from '../exec-driver/host/host-types.ts';
 import { helperRootOptions } from '../runtimes/bubblewrap/system-view.ts';
-import { type Egress, egress } from './model.ts';
+import { egress } from './model.ts';
 
 /** A network namespace with only a loopback device. It exists as long as it contains a process. */
 export interface EmptyNetwork {
@@ -195,12 +195,16 @@ export async function openEgress(
   pid: number,
   uid: number | undefined,
   { reader }: Pick<ExitPipe, 'reader'>,
-  { range }: Egress = egress,
 ): Promise<void> {
   const { slirp4netns, nsenter, ip } = programs;
   if (!slirp4netns) throw noEgress('slirp4netns is not installed');
   if (!nsenter || !ip) throw noEgress('nsenter or ip (iproute2) is not installed');
-  const options = ['--configure', `--cidr=${range}`, '--mtu=65520', '--disable-host-loopback'];
+  const options = [
+    '--configure',
+    `--cidr=${egress.range}`,
+    '--mtu=65520',
+    '--disable-host-loopback',
+  ];
   const isolation = ['--enable-sandbox', '--enable-seccomp'];
   const command = [slirp4netns, ...options, ...isolation, '--ready-fd=3', '--exit-fd=4'];
   const [program, ...prefix] = withResolverFile(programs, pid, withoutRoot(programs, uid));

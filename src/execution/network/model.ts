@@ -73,6 +73,3 @@ export interface Egress {
 
 /** RFC 6890 reserves 192.0.0.0/24, so no LAN uses it. Its lower half contains `clientAddress`. */
 export const egress: Egress = { range: '192.0.0.128/25', resolver: '192.0.0.131' };
-
-/** The default of slirp4netns, which the routers of earlier versions have. */
-export const formerEgress: Egress = { range: '10.0.2.0/24', resolver: '10.0.2.3' };

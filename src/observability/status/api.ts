@@ -34,14 +34,12 @@ export const Status = namedObject('Status', {
     cancelled: Count,
     timeout: Count,
   }),
-  jobs: Type.Optional(
-    Type.Object(
-      { running: Count, waiting: Count, replicas_running: Count },
-      {
-        description:
-          'the unfinished tasks; unlike in `tasks`, replicas are separate, and an element of a job array waits until its node starts it',
-      },
-    ),
+  jobs: Type.Object(
+    { running: Count, waiting: Count, replicas_running: Count },
+    {
+      description:
+        'the unfinished tasks; unlike in `tasks`, replicas are separate, and an element of a job array waits until its node starts it',
+    },
   ),
   services: Type.Object({
     total: Count,

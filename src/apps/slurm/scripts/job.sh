@@ -29,7 +29,7 @@ printf %s "$MUSTER_SLURM_SIGNAL" >signal.sh
 printf '#!%s\n%s\n%s' "$_bash" "$MUSTER_SLURM_REDIRECT" "$MUSTER_SLURM_SRUN" >srun
 _commands='sbatch squeue sacct scancel sinfo scontrol sacctmgr'
 for _name in $_commands; do
-  printf '#!%s\nMUSTER_SLURM_BIN=%s exec %s __slurm %s "$@"\n' "$_bash" $_bin "$MUSTER_PROGRAM" "$_name" >"$_name"
+  printf '#!%s\nMUSTER_SLURM_BIN=%s exec %s __slurm %s "$@"\n' "$_bash" $_bin "$MUSTER_EXECUTABLE" "$_name" >"$_name"
 done
 for _name in apptainer singularity; do
   command -v $_name >/dev/null || continue
@@ -50,7 +50,7 @@ if [ -n "$MUSTER_SLURM_OUTPUT" ]; then
   # The task's own log gets nothing else, so `muster logs`, `muster why` and the console show this line.
   printf 'stderr is written to %s\n' "$_file" >&2
 fi
-[ "$MUSTER_SLURM_RANK" = 0 ] || exec $MUSTER_PROGRAM __slurm step serve
+[ "$MUSTER_SLURM_RANK" = 0 ] || exec $MUSTER_EXECUTABLE __slurm step serve
 
 # 181 is the status of signal 53, with which Slurm reports that a job could not start.
 cd "$MUSTER_SLURM_DIRECTORY" && _truncate "$MUSTER_SLURM_OUTPUT" "$MUSTER_SLURM_ERROR" &&
@@ -64,7 +64,7 @@ done
 # The subshells keep these helpers from being children for which the script could wait.
 [ -z "$MUSTER_SLURM_TIMER" ] || (unset SLURM_TASK_PID; /bin/sh $_bin/signal.sh $MUSTER_SLURM_TIMER >/dev/null 2>&1 &)
 if [ -n "$MUSTER_SLURM_PORT" ]; then
-  (unset SLURM_TASK_PID; $MUSTER_PROGRAM __slurm step hold &) | read -r _ || exit 181
+  (unset SLURM_TASK_PID; $MUSTER_EXECUTABLE __slurm step hold &) | read -r _ || exit 181
 fi
 
 set -- $_bin/slurm_script "$@"

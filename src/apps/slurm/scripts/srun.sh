@@ -49,7 +49,7 @@ while [ "$1" != -- ]; do
   [[ $_ignored != *" $_option "* ]] || _warned+=("$_option")
   # Slurm applies the remaining options only to a new job.
   case $_option in
-    -h | --help | --usage | -V | --version) exec $MUSTER_PROGRAM __slurm srun "$_option" ;;
+    -h | --help | --usage | -V | --version) exec $MUSTER_EXECUTABLE __slurm srun "$_option" ;;
     -l | --label) _label=1 ;;
     --exclusive | --exact) _exact=1 ;;
     --overlap | -s | --oversubscribe | --external-launcher) _overlap=1 ;;

@@ -72,7 +72,7 @@ _part() (
   # Like Slurm, pass on the umask and the soft limits, such as the stack size that many solvers need.
   MUSTER_SLURM_LIMITS=$(umask -p; for _name in c l n s v; do printf 'ulimit -S -%s ' $_name; ulimit -S -$_name; done)
   export MUSTER_SLURM_LIMITS
-  SLURM_STEP_NUM_TASKS=$_tasks _run $MUSTER_PROGRAM __slurm step run "${_chosen[_member]}" /tmp/.slurm/srun "${_arguments[@]}"
+  SLURM_STEP_NUM_TASKS=$_tasks _run $MUSTER_EXECUTABLE __slurm step run "${_chosen[_member]}" /tmp/.slurm/srun "${_arguments[@]}"
 )
 
 _last=$((_tasks - 1)) _start=_part _members=${#_parts[@]} _pipes=()

@@ -10,7 +10,7 @@ function sharing(path: string, hasSingleWriter: boolean) {
     single_writer_directories: hasSingleWriter ? [path] : [],
     named_directories: { nfs: path },
   };
-  return { features: ['mounts', 'files', 'nodes'], lending: lendingWith(rules) };
+  return { features: ['mounts', 'files', 'nodes', 'step_key'], lending: lendingWith(rules) };
 }
 
 const mounting = (source: string, writable = true) => ({

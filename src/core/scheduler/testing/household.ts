@@ -4,7 +4,6 @@ import { type AttemptOutcome, shortageOf } from '../../../domain/tasks/outcome.t
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { isTerminal } from '../../../domain/tasks/states.ts';
 import type { ArrayTerms } from '../active-task.ts';
-import { recallFeature } from '../link-messages.ts';
 import type { Batch } from '../outbox.ts';
 import { TestCluster } from './cluster.ts';
 
@@ -113,7 +112,7 @@ export class Household extends TestCluster {
       speed = 1 / slowness,
       memoryMb = memoryMbDefault,
     } of machines)
-      this.join(id, { cpus, speed, memoryBytes: memoryMb * 2 ** 20, features: [recallFeature] });
+      this.join(id, { cpus, speed, memoryBytes: memoryMb * 2 ** 20 });
   }
 
   override commit(): Batch {

@@ -1,6 +1,5 @@
 /** Stops the builds that nodes continue for an account after its tasks have ended. */
 import type { Links } from '../../../platform/link/controller/links.ts';
-import { recallFeature } from '../../scheduler/link-messages.ts';
 import type { DispatcherView } from '../../scheduler/view.ts';
 
 /** On a node that is not connected, the builds end at their time limit. */
@@ -9,9 +8,7 @@ export function cancelBuilds(
   dispatcher: Pick<DispatcherView, 'nodes'>,
   account: string,
 ): void {
-  for (const { id, features } of dispatcher.nodes()) {
-    // An older node continues no build without a task.
-    if (!features.has(recallFeature)) continue;
+  for (const { id } of dispatcher.nodes()) {
     try {
       links.sendTo(id, { message_type: 'builds_cancel', data: { account } });
     } catch {

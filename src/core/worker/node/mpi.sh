@@ -5,8 +5,8 @@
 # step server. Without the key, only MPICH works on several nodes, because the command of its daemon is known.
 # An underscore keeps the script's variables apart from those of the job.
 fail() { echo "muster: $1" >&2; exit "${2:-1}"; }
-_key=$MUSTER_STEP_KEY _program=$MUSTER_PROGRAM
-unset MUSTER_STEP_KEY MUSTER_PROGRAM
+_key=$MUSTER_STEP_KEY _program=$MUSTER_EXECUTABLE
+unset MUSTER_STEP_KEY MUSTER_EXECUTABLE
 step() ( export MUSTER_STEP_KEY="$_key"; eval "exec $_program __mpi \"\$@\"" </dev/null )
 
 # Prints the paths of the libraries that a word of the command loads, if it is a program.
@@ -61,7 +61,7 @@ fi
 if [ $_kind = mpich ]; then
   findMpich || fail "the job uses MPICH, but $MUSTER_NODE has no mpiexec.hydra; install the package mpich" 127
 else
-  canUseOpenMpi || fail '--mpi cannot start Open MPI in an image, or before all nodes are upgraded; use --packages openmpi, or build the program for MPICH'
+  canUseOpenMpi || fail '--mpi cannot start Open MPI in an image; use --packages openmpi, or build the program for MPICH'
   findOpenMpi || fail "the job uses Open MPI, but $MUSTER_NODE does not have its mpiexec; install the package openmpi-bin or openmpi" 127
 fi
 

@@ -27,11 +27,7 @@ import { timingOf } from '../../../platform/config/model/timing.ts';
 import type { DataOf } from '../../../platform/link/model/messages.ts';
 import type { NodeContext } from '../../../platform/node/context.ts';
 import type { Probe } from '../../nodes/inventory/ports.ts';
-import {
-  recallFeature,
-  startBarrierFeature,
-  stepKeyFeature,
-} from '../../scheduler/link-messages.ts';
+import { stepKeyFeature } from '../../scheduler/link-messages.ts';
 import { features } from '../../scheduler/placement/demand.ts';
 import { unisolatedSetting } from '../../scheduler/placement/isolation-gap.ts';
 import { allowsUnisolated } from '../model/isolation-settings.ts';
@@ -119,8 +115,6 @@ export function registration(
           (name !== 'links' || runs.policy.network_features.includes('ports')) &&
           (name !== 'project_network' || runs.policy.network_features.includes('projects')),
       ),
-      recallFeature,
-      startBarrierFeature,
       stepKeyFeature,
       ...(isPortable ? [] : [copiesFeature]),
       ...(runs.hasFreezer ? [freezerFeature] : []),

@@ -9,7 +9,6 @@ import { type ProcessIdentity, readProcessStat } from '../../../lib/system/proce
 import { describeFailure, runProgram } from '../../../lib/system/programs.ts';
 import type { ExecHost } from '../../exec-driver/host/host-types.ts';
 import { makeEmptyNetwork, openEgress, openExitPipe } from '../isolated-network.ts';
-import type { Egress } from '../model.ts';
 import {
   egressDevice,
   interfaceCommands,
@@ -63,7 +62,6 @@ export async function createRouter(
   host: NamespaceHost,
   records: ProjectRecords,
   id: string,
-  egress: Egress,
 ): Promise<ProcessIdentity> {
   using exitPipe = await openExitPipe(host);
   const namespace = await makeEmptyNetwork(host.programs, { hasEgress: true });
@@ -74,7 +72,7 @@ export async function createRouter(
       `tuntap add ${tunnelDevice} mode tun multi_queue`,
       `link set ${tunnelDevice} mtu ${projectMtu} up`,
     ]);
-    await openEgress(host.programs, pid, undefined, exitPipe, egress);
+    await openEgress(host.programs, pid, undefined, exitPipe);
     const helper = [
       process.execPath,
       ...subprocessArguments('__sockets', import.meta.url),
@@ -103,16 +101,10 @@ export function hasEgress({ pid }: ProcessIdentity): boolean {
  * Starts a new slirp4netns for a router on a node without root. With root, the holder is outside the user
  * namespace that slirp4netns must enter.
  */
-export async function restartEgress(
-  host: NamespaceHost,
-  { pid }: ProcessIdentity,
-  egress: Egress,
-): Promise<void> {
+export async function restartEgress(host: NamespaceHost, { pid }: ProcessIdentity): Promise<void> {
   // The holder has the other end of the exit pipe as descriptor 3.
   const reader = openSync(`/proc/${pid}/fd/3`, constants.O_RDONLY | constants.O_NONBLOCK);
-  await openEgress(host.programs, pid, undefined, { reader }, egress).finally(() =>
-    closeSync(reader),
-  );
+  await openEgress(host.programs, pid, undefined, { reader }).finally(() => closeSync(reader));
 }
 
 /** Creates an empty namespace for a member, or keeps that of `emptyPid` alive. */

@@ -15,7 +15,7 @@ import { pause } from '../../../lib/system/clock.ts';
 import { attemptName } from '../../exec-driver/attempt.ts';
 import type { AttemptKey, JoinedNetwork, Launch } from '../../ports.ts';
 import { socketsAt } from '../listening-sockets.ts';
-import { egress, formerEgress } from '../model.ts';
+import { egress } from '../model.ts';
 import {
   clientRoutes,
   clientRules,
@@ -197,12 +197,11 @@ export class ProjectNetworks {
         ? identityOf(host, container.pid)
         : await createMemberNamespace(host, router.holder.pid, records.pathOf(id), emptyPid);
       const custom = launch.container?.dns?.filter((one) => !one.includes(':')) ?? [];
-      const { resolver } = router.egress ?? formerEgress;
       const member: MemberRecord = {
         ...common,
         address,
         holder,
-        nameservers: custom.length > 0 ? custom : network.internal ? [] : [resolver],
+        nameservers: custom.length > 0 ? custom : network.internal ? [] : [egress.resolver],
         ...(container && { container: container.name }),
       };
       this.#members.set(id, member);
@@ -287,25 +286,19 @@ export class ProjectNetworks {
    */
   async #routerOf(project: string): Promise<RouterRecord> {
     const found = this.#findRouter(project);
-    if (found && hasEgress(found.holder)) return found;
+    const hasRange = found?.egress?.range === egress.range;
+    if (found && hasRange && hasEgress(found.holder)) return found;
     const { host, records, log } = this.#deps;
     const id = routerId(project);
     if (found) {
-      log.warn('slirp4netns of a project has exited; restarting it', { project });
-      if (process.getuid?.() !== 0)
-        return await restartEgress(host, found.holder, found.egress ?? formerEgress).then(
-          () => found,
-        );
+      if (hasRange) log.warn('slirp4netns of a project has exited; restarting it', { project });
+      if (hasRange && process.getuid?.() !== 0)
+        return await restartEgress(host, found.holder).then(() => found);
       stopHolder(found.holder);
       records.remove(id);
     }
-    // Members that an earlier version has started still use its resolver.
-    const isFormer = this.#localsOf(project).some(
-      (member) => isHeld(member, host.bootId) && member.nameservers.includes(formerEgress.resolver),
-    );
-    const chosen = isFormer ? formerEgress : egress;
-    const holder = await createRouter(host, records, id, chosen);
-    const router = { id, project, holder, egress: chosen };
+    const holder = await createRouter(host, records, id);
+    const router = { id, project, holder, egress };
     this.#applied.delete(project);
     records.write(id, router);
     for (const member of this.#localsOf(project)) {

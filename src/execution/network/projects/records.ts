@@ -26,7 +26,7 @@ export interface RouterRecord {
   readonly project: string;
   /** The process that keeps the namespace alive. */
   readonly holder: ProcessIdentity;
-  /** Default: `formerEgress`. */
+  /** A router with any other range than the current one is replaced. */
   readonly egress?: Egress;
 }
 

@@ -74,6 +74,6 @@ export function sandboxVariables(
 ): Readonly<Record<string, string>> {
   return {
     ...(launch.login && { MUSTER_USER_NAMESPACES: namespacesOf(host, launch) }),
-    ...(launch.hasProgram && { MUSTER_PROGRAM: programInSandbox }),
+    ...(launch.hasProgram && { MUSTER_EXECUTABLE: programInSandbox }),
   };
 }

@@ -59,7 +59,7 @@ export function hostProcessRuntime(context: RuntimeContext): Runtime {
             temporary: join(visibleDirectory, 'tmp'),
           }),
           ...(launch.hasProgram && {
-            MUSTER_PROGRAM: shellWords([process.execPath, ...programArguments(import.meta.url)]),
+            MUSTER_EXECUTABLE: shellWords([process.execPath, ...programArguments(import.meta.url)]),
           }),
         },
         wrapper: wrappers.flat(),

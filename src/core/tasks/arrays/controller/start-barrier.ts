@@ -11,7 +11,6 @@ import { MusterError } from '../../../../lib/errors.ts';
 import type { DataOf } from '../../../../platform/link/model/messages.ts';
 import type { ActiveTask } from '../../../scheduler/active-task.ts';
 import { stopsJob } from '../../../scheduler/gang.ts';
-import { startBarrierFeature, stepKeyFeature } from '../../../scheduler/link-messages.ts';
 import type { DispatcherView } from '../../../scheduler/view.ts';
 
 type Rank = Readonly<ActiveTask>;
@@ -40,11 +39,7 @@ export class StartBarrier {
       .map(({ record }) => this.#nodeOf(record)?.gpus.reservations.of(record.id).length ?? 0);
     // A rank that ends during its preparation stops the job, which must not start in the meantime.
     const isBlocked = ranks.some((it) => this.#isPreparing(it) || stopsJob(it.record));
-    const hasKey =
-      !isBlocked &&
-      jobId !== undefined &&
-      task.record.spec.mpi === true &&
-      ranks.every(({ record }) => this.#nodeOf(record)?.features.has(stepKeyFeature));
+    const hasKey = !isBlocked && jobId !== undefined && task.record.spec.mpi === true;
     return {
       may_start: !isBlocked,
       gpu_counts: gpuCounts,
@@ -63,9 +58,7 @@ export class StartBarrier {
   #isPreparing(rank: Rank): boolean {
     if (!rank.isPlaced || this.#hasArrived(rank)) return false;
     // Only the controller that has assigned a rank knows its rendezvous.
-    const willReport =
-      rank.rendezvous && this.#nodeOf(rank.record)?.features.has(startBarrierFeature);
-    return willReport === true || rank.record.state === 'assigned';
+    return Boolean(rank.rendezvous) || rank.record.state === 'assigned';
   }
 
   #hasArrived(rank: Rank): boolean {
