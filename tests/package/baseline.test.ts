@@ -164,9 +164,8 @@ describe('a cluster that the baseline has created', () => {
     await untilServing();
   });
 
-  test('keeps the certificates that the old worker accepts, and names that worker', async () => {
+  test('keeps the certificates that the old worker accepts', async () => {
     assert.equal(await servedUri(controllerAddress), 'muster:node:');
-    assert.match(await nas.run('muster ca show'), /an earlier build runs on pi;/);
   });
 
   test('lists the same after the upgrade of its worker, whose work continues', async () => {

@@ -53,11 +53,7 @@ export function pkiModule(context: ControllerContext, deps: PkiDeps) {
         return isExpected && id !== node().id && !enrolment.usesCurrentCa(id);
       });
     },
-    nodesNeedingOpaqueUri: () =>
-      later()
-        .enrolment.listNodes()
-        .filter(needsOpaqueUri)
-        .map(({ name }) => name),
+    needsOpaqueUri: () => later().enrolment.listNodes().some(needsOpaqueUri),
     follow: followCa,
     notifyNodes() {
       later().broadcastClusterInfo();

@@ -69,8 +69,8 @@ export interface ClusterCaDeps {
   replaceAuthority(replace: (alongside: readonly Write[]) => Promise<void>): Promise<void>;
   /** Whether any connected or reconnecting node still uses a certificate from a previous CA. */
   hasUnmigratedNodes(): boolean;
-  /** The names of the workers, online or not, that would reject a certificate with a `nodeUri`. */
-  nodesNeedingOpaqueUri(): readonly string[];
+  /** Whether any worker, online or not, would reject a certificate with a `nodeUri`. */
+  needsOpaqueUri(): boolean;
   /** Updates the local node's certificate and trusted CAs. */
   follow(): Promise<void>;
   /** Sends the current CA state to all connected nodes. */
@@ -137,12 +137,8 @@ export class ClusterCa implements Authority {
 
   /** The CA information that is sent to every node. */
   get facts(): Required<Pick<ClusterFacts, 'ca_pem' | 'former_cas' | 'issues_uri_with_host'>> {
-    const hasHost = this.nodesNeedingOpaqueUri().length === 0;
+    const hasHost = !this.#deps.needsOpaqueUri();
     return { ...caFacts(this.state, this.certificatePem), issues_uri_with_host: hasHost };
-  }
-
-  nodesNeedingOpaqueUri(): readonly string[] {
-    return this.#deps.nodesNeedingOpaqueUri();
   }
 
   /** Makes all nodes renew their certificates once the last one accepts a `nodeUri`. Never rejects. */
@@ -383,14 +379,7 @@ function caView({ ca, enrolment, nodeDirectory }: CaOperationsDeps) {
     nodes_total: nodes.length,
     nodes_pending: behind.map(({ id, name, state }) => ({ id, name, state })),
   };
-  return { ...facts, next_steps: [...caNextSteps(facts), ...uriSteps(ca.nodesNeedingOpaqueUri())] };
-}
-
-function uriSteps(names: readonly string[]): readonly string[] {
-  if (names.length === 0) return [];
-  return [
-    `Go 1.26 and later reject the certificates of this cluster while an earlier build runs on ${names.join(', ')}; run muster upgrade --all, or remove those nodes`,
-  ];
+  return { ...facts, next_steps: caNextSteps(facts) };
 }
 
 function caQueueFull(): MusterError {

@@ -40,7 +40,7 @@ export function testClusterCa(
     log: silent,
     keys: new MemoryAuthorityKeys(deps.clock, deps.signing),
     hasUnmigratedNodes: () => false,
-    nodesNeedingOpaqueUri: () => [],
+    needsOpaqueUri: () => false,
     follow: async () => {},
     notifyNodes: () => {},
     revokeCredentials: () => [],
