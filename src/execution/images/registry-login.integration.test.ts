@@ -35,12 +35,12 @@ test('finds a login, or the credential helper that has it', async (t) => {
 });
 
 test('the error of a private image names the helper, and does not advise docker login', () => {
-  const { suggestion } = noSuchImage(
+  const { details, suggestion } = noSuchImage(
     referenceOf('ghcr.io/a/b'),
     '',
     true,
     'docker-credential-pass',
   );
-  assert.match(suggestion ?? '', /docker-credential-pass.*--secret NAME=registry:ghcr\.io$/);
+  assert.match(details ?? '', /docker-credential-pass.*--secret NAME=registry:ghcr\.io$/);
   assert.doesNotMatch(suggestion ?? '', /run docker login/);
 });

@@ -17,13 +17,15 @@ export function noSuchImage(
   credentialHelper?: string,
 ): MusterError {
   const secret = `add --secret NAME=registry:${registryName(reference)}`;
-  const login = credentialHelper
-    ? `the node's docker login is in the credential helper ${credentialHelper}, which Muster does not run, so ${secret}`
-    : `run docker login on that node, or ${secret}`;
+  const login = credentialHelper ? secret : `run docker login on that node, or ${secret}`;
+  // The reason of a failed task has the details, but no suggestion.
+  const unused = credentialHelper
+    ? `; the node's docker login is in the credential helper ${credentialHelper}, which Muster does not run, so ${secret}`
+    : '';
   // Most registries do not distinguish a missing image from a private one for anonymous clients.
   return new MusterError('NOT_FOUND', `image not found: ${canonicalImageName(reference)}`, {
     reason: { code: needsLogin ? 'registry_login' : 'image_not_found' },
-    details,
+    details: details + unused,
     suggestion: needsLogin
       ? `check the name; if it is right, the registry requires a login: ${login}`
       : `check the name; if the image is private, ${login}`,
