@@ -189,11 +189,13 @@ function withoutEngines(lockFile) {
  * @param {readonly string[]} args
  */
 async function npm(directory, args) {
-  // Remove the variables that `npm start` passes to its children, which refer to the outer package.
+  // Remove the variables that npm passes to a script, which refer to the outer package and its location.
   const env = Object.fromEntries(
     Object.entries(process.env).filter(
       ([name]) =>
-        !/^(npm_(package|lifecycle|config_local_prefix|config_prefix)|INIT_CWD)/.test(name),
+        !/^(npm_(package|lifecycle|config_(local_prefix|prefix|global$|location))|INIT_CWD)/.test(
+          name,
+        ),
     ),
   );
   const { error, output } = await runSlowStep(

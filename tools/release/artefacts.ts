@@ -1,5 +1,4 @@
 /** The artefacts of a release, and how each one is built from dist/ and the sources. */
-import { existsSync } from 'node:fs';
 import { copyFile, cp, readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import {
@@ -12,7 +11,6 @@ import { releaseVersion as version } from '../../src/lib/version.ts';
 import { buildDebianPackage, debianPlatforms } from './debian-package.ts';
 import { root, run } from './run.ts';
 import { generateSbom } from './sbom.ts';
-import { shippedPackages } from './shipped-packages.ts';
 
 interface Build {
   /** The directory that receives the finished files. */
@@ -97,23 +95,12 @@ async function buildArchives({ platforms: selected, output, scratch }: Build): P
 }
 
 /**
- * Bundles the dependencies, so that users get the versions that were tested and that the SBOM lists. npm
- * still selects the runtime for the user's platform, which a shrinkwrap file would prevent.
+ * The package bundles its dependencies, so that users get the versions that were tested and that the SBOM
+ * lists. npm still selects the runtime for the user's platform, which a shrinkwrap file would prevent.
  */
-async function buildNpmPackage({ output, scratch }: Build): Promise<void> {
+async function buildNpmPackage({ output }: Build): Promise<void> {
   // dist/ is already built, so `prepack` is skipped.
-  const pack = (directory: string, destination: string) =>
-    run('npm', ['pack', '--ignore-scripts', '--pack-destination', destination, directory]);
-  await pack(root, scratch);
-  await run('tar', ['-xzf', join(scratch, `musterd-${version}.tgz`), '-C', scratch]);
-  const unpacked = join(scratch, 'package');
-  for (const { name, path } of shippedPackages())
-    if (!name.startsWith('@oven/') && existsSync(join(root, path)))
-      await cp(join(root, path), join(unpacked, path), { recursive: true });
-  const manifest = JSON.parse(await readFile(join(unpacked, 'package.json'), 'utf8'));
-  const bundled = { ...manifest, bundleDependencies: Object.keys(manifest.dependencies) };
-  await writeFile(join(unpacked, 'package.json'), `${JSON.stringify(bundled, null, 2)}\n`);
-  await pack(unpacked, output);
+  await run('npm', ['pack', '--ignore-scripts', '--pack-destination', output, root]);
 }
 
 /** Builds the last stage of deploy/Dockerfile around the signed executable. */
