@@ -280,7 +280,7 @@ function NodeSummary({ totals }: { readonly totals: NodeListTotals }) {
 }
 
 function TaskSummary({ status: { jobs } }: { readonly status: StatusView }) {
-  const { running = 0, waiting = 0 } = jobs ?? {};
+  const { running, waiting } = jobs;
   return (
     <>
       <a href="/tasks?q=state:active">

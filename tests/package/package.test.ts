@@ -44,10 +44,12 @@ let packed: Promise<string> | undefined;
 async function pack(): Promise<string> {
   const args = ['pack', '--json', '--pack-destination', directory];
   const { stdout } = await execute('npm', args, { cwd: root, env, maxBuffer: 2 ** 26 });
-  const [{ filename, bundled }] = JSON.parse(stdout.slice(stdout.indexOf('[')));
+  const [{ filename, bundled }]: [{ filename: string; bundled: string[] }] = JSON.parse(
+    stdout.slice(stdout.indexOf('[')),
+  );
   // The runtime depends on the user's platform.
   assert.deepEqual(
-    bundled.filter((name: string) => name.startsWith('@oven/')),
+    bundled.filter((name) => name.startsWith('@oven/')),
     [],
   );
   return join(directory, filename);

@@ -113,6 +113,7 @@ const status: StatusView = {
   services: { total: 0, up: 0, down: [], degraded: [], problems: [] },
   schedules: { total: 0, failing: [] },
   orphans: 0,
+  jobs: { running: 5, waiting: 3, replicas_running: 0 },
   tasks: {
     pending: 1,
     queued: 2,
