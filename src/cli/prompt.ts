@@ -3,7 +3,7 @@
 import { createReadStream } from 'node:fs';
 import type { Readable } from 'node:stream';
 import { serviceLimits } from '../apps/services/limits.ts';
-import { decodeSecret, withoutLineEnd } from '../domain/tasks/secret-value.ts';
+import { withoutLineEnd } from '../domain/tasks/secret-value.ts';
 import { errorText, MusterError, toMusterError } from '../lib/errors.ts';
 import { limits } from '../lib/limits.ts';
 import { printable } from '../lib/printable.ts';
@@ -99,6 +99,18 @@ export async function readStdin(sizeMax: number = limits.textFileBytesMax): Prom
   return bytes;
 }
 
+/** Like `readFileArgument`, for a text file. `-` is stdin. Also rejects invalid text. */
+export async function readTextArgument(
+  path: string,
+  what = path,
+  sizeMax?: number,
+): Promise<string> {
+  const bytes = await (path === '-' ? readStdin(sizeMax) : readFileArgument(path, what, sizeMax));
+  // Loaded lazily, because most invocations read no file.
+  const { decodeText } = await import('../lib/text.ts');
+  return decodeText(bytes, path === '-' ? 'standard input' : path);
+}
+
 /** Returns undefined as soon as the stream exceeds `sizeMax`. */
 async function readAtMost(stream: Readable, sizeMax: number): Promise<Buffer | undefined> {
   const chunks: Buffer[] = [];
@@ -150,7 +162,7 @@ export async function readSecret(cli: Cli, name: string, command: string): Promi
 }
 
 /**
- * Reads a stream byte for byte, except that a single line loses its final newline. Rejects with
+ * Reads text without its byte order mark. A single line also loses its line end. Rejects with
  * INVALID_ARGUMENT for binary data, and for more than any secret can hold.
  */
 export async function secretOf(stream: AsyncIterable<Buffer>): Promise<string> {
@@ -165,7 +177,16 @@ export async function secretOf(stream: AsyncIterable<Buffer>): Promise<string> {
         suggestion: 'keep the file in a volume instead',
       });
   }
-  return withoutLineEnd(decodeSecret(Buffer.concat(chunks)));
+  const { decodeExactly } = await import('../lib/text.ts');
+  try {
+    const text = decodeExactly(Buffer.concat(chunks), 'the value');
+    if (!text.includes('\0')) return withoutLineEnd(text);
+  } catch {
+    // The error below applies.
+  }
+  throw new MusterError('INVALID_ARGUMENT', 'the value is not UTF-8 text', {
+    suggestion: 'save it as UTF-8, or encode it, for example with base64',
+  });
 }
 
 function requireMatch(password: string, again: string): string {

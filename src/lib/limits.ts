@@ -7,6 +7,8 @@ export const limits = {
    * file, unless it has a limit of its own. A larger file is rejected.
    */
   textFileBytesMax: 4 << 20,
+  /** Size of a task file in JSON or JSON Lines. A larger file is rejected. */
+  taskFileBytesMax: 32 << 20,
   /** Time for a TLS handshake on the API, control link and gateway ports. The connection then closes. */
   handshakeMsMax: 10_000,
   /**

@@ -13,6 +13,7 @@ import {
   planProject,
   storedForm,
 } from '../../api/projects.ts';
+import { textOf } from '../../api/text-file.ts';
 import { Approvals } from '../../components/approvals.tsx';
 import { CodeEditor } from '../../components/code-editor.tsx';
 import { ErrorMessage, Loading } from '../../components/feedback.tsx';
@@ -256,13 +257,15 @@ function StoredValues({ form: { texts, environment, stored } }: { readonly form:
 }
 
 function OtherFiles({ files }: { readonly files: readonly File[] }) {
+  const problem = useSignal<ApiError | null>(null);
   const add = async (selected: readonly File[]) => {
+    problem.value = null;
     for (const file of selected) {
       // These have fields, which would otherwise replace them unnoticed.
-      if (file.name === composePathOf(draft.value)) set({ compose: await file.text() });
-      else if (file.name === pastedFiles.variables) set({ variables: await file.text() });
+      if (file.name === composePathOf(draft.value)) set({ compose: await textOf(file) });
+      else if (file.name === pastedFiles.variables) set({ variables: await textOf(file) });
       else if (Object.hasOwn(draft.value.texts, file.name))
-        entry('texts', file.name).value = await file.text();
+        entry('texts', file.name).value = await textOf(file);
       else set({ files: [...draft.value.files.filter(({ name }) => name !== file.name), file] });
     }
   };
@@ -278,13 +281,16 @@ function OtherFiles({ files }: { readonly files: readonly File[] }) {
             type="file"
             multiple
             onChange={({ currentTarget: input }) => {
-              void add([...(input.files ?? [])]);
+              add([...(input.files ?? [])]).catch((error: unknown) => {
+                problem.value = toApiError(error);
+              });
               // Clear the input, which would otherwise show only the latest selection.
               input.value = '';
             }}
           />
         )}
       </Field>
+      <ErrorMessage error={problem.value} />
       <ul class="plain">
         {files.map((file) => (
           <FileLine

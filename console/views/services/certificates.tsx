@@ -4,6 +4,7 @@ import { type Signal, useSignal } from '@preact/signals';
 import { request } from '../../api/api.ts';
 import { isAdmin } from '../../api/identity.ts';
 import { useEndpoint } from '../../api/live.ts';
+import { textOf } from '../../api/text-file.ts';
 import { Confirm, DialogButton, RemoveButton } from '../../components/dialog.tsx';
 import { Field, TextField } from '../../components/form.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
@@ -66,8 +67,8 @@ function NewCertificate({ onClose }: { readonly onClose: () => void }) {
       cancel="Cancel"
       onClose={onClose}
       onConfirm={async () => {
-        const certificatePem = (await certificate.value?.text()) ?? '';
-        const keyPem = (await key.value?.text()) ?? '';
+        const certificatePem = certificate.value ? await textOf(certificate.value) : '';
+        const keyPem = key.value ? await textOf(key.value) : '';
         const input = { name: name.value, certificate_pem: certificatePem, key_pem: keyPem };
         await request('POST /certificates', input);
       }}

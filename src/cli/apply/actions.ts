@@ -1,9 +1,10 @@
 /** Handler for `muster apply`, which selects between configuration, a task file and a policy file. */
 import { stat } from 'node:fs/promises';
 import { MusterError } from '../../lib/errors.ts';
+import { limits } from '../../lib/limits.ts';
 import type { Cli } from '../cli.ts';
 import { flagName } from '../compose/flags.ts';
-import { canPrompt, readFileArgument, readStdin } from '../prompt.ts';
+import { canPrompt, readTextArgument } from '../prompt.ts';
 import type { RunOptions } from '../tasks/spec.ts';
 import type { ApplyFlags } from './apply.ts';
 
@@ -23,13 +24,10 @@ type Options = ApplyFlags &
 
 /** The parser of the chosen type rejects a file that only resembles it. */
 function typeOf(text: string): FileType {
-  if (
-    /^(kind|services):|^\s*\{[^]*"kind"\s*:\s*"(policy|pool|alert|project|service|schedule|backup)"/m.test(
-      text,
-    )
-  )
+  const hasKind = /"kind"\s*:\s*"(policy|pool|alert|project|service|schedule|backup)"/.test(text);
+  if (/^(kind|services):/m.test(text) || (hasKind && /^[ \t]*\{/m.test(text)))
     return 'configuration';
-  return /^\s*\[\[\s*rule\s*\]\]|"(rules|scoring)"\s*:\s*\{/m.test(text) ? 'policy' : 'tasks';
+  return /^[ \t]*\[\[\s*rule\s*\]\]|"(rules|scoring)"\s*:\s*\{/m.test(text) ? 'policy' : 'tasks';
 }
 
 const invalid = (message: string, suggestion: string) =>
@@ -47,7 +45,11 @@ export async function apply(cli: Cli, words: readonly string[], options: Options
   if (path === '-' && canPrompt(cli)) await cli.note('enter the content, then press Ctrl-D');
   const what = options.type === 'tasks' ? 'the task file' : undefined;
   const text = isSingle
-    ? String(await (path === '-' ? readStdin() : readFileArgument(path, what)))
+    ? await readTextArgument(
+        path,
+        what,
+        /\.(ya?ml|toml)$/i.test(path) ? undefined : limits.taskFileBytesMax,
+      )
     : undefined;
   const type = options.type ?? (text === undefined ? 'configuration' : typeOf(text));
   for (const [other, names] of Object.entries(ownFlags)) {

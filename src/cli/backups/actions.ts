@@ -6,7 +6,7 @@ import { needsAttention } from '../../core/high-availability/backups/model/statu
 import { MusterError } from '../../lib/errors.ts';
 import { formatSize } from '../../lib/size.ts';
 import { type Cli, showing } from '../cli.ts';
-import { readFileArgument, readSecret } from '../prompt.ts';
+import { readSecret, readTextArgument } from '../prompt.ts';
 import { timeAndAge, type View } from '../render/column.ts';
 
 const pollMs = 250;
@@ -92,7 +92,7 @@ export async function readRecoveryKey(
       suggestion: 'omit the flag, and enter the key at the prompt',
     });
   }
-  if (file !== undefined) return (await readFileArgument(file)).toString('utf8', 0, 4096);
+  if (file !== undefined) return (await readTextArgument(file)).slice(0, 4096);
   const text = await readSecret(cli, 'Recovery key', command).catch(() => {
     throw new MusterError('INVALID_ARGUMENT', 'this backup needs the recovery key', {
       suggestion: `run the command in a terminal, or pass the key: ${command} --key-file FILE`,

@@ -7,7 +7,7 @@ import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import type { Cli } from '../cli.ts';
 import type { Removal } from '../install/system-service.ts';
-import { readFileArgument, requireConfirmation } from '../prompt.ts';
+import { readTextArgument, requireConfirmation } from '../prompt.ts';
 import { columnsOf, fromNow, localTime, type View } from '../render/column.ts';
 import {
   type AuthorityCertificate,
@@ -203,7 +203,7 @@ async function findAuthority(cli: Cli, file?: string): Promise<AuthorityCertific
     return readAuthority(pem, 'the node’s /ca.pem');
   }
   if (file === '-') return readAuthority(await text(process.stdin), 'standard input');
-  return readAuthority(String(await readFileArgument(file, 'the --file argument')), file);
+  return readAuthority(await readTextArgument(file, 'the --file argument'), file);
 }
 
 /**

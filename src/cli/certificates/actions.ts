@@ -2,7 +2,7 @@
 
 import type { CertificateView } from '../../apps/gateway/api.ts';
 import { type Cli, changing, listing } from '../cli.ts';
-import { readFileArgument } from '../prompt.ts';
+import { readTextArgument } from '../prompt.ts';
 import { viewOf } from '../render/column.ts';
 import { requireUnusedName } from '../secrets/actions.ts';
 
@@ -36,8 +36,8 @@ export async function setCertificate(
   cli: Cli,
   [name = '', certificatePath = '', keyPath = '']: Arguments,
 ): Promise<void> {
-  const pem = String(await readFileArgument(certificatePath));
-  const upload = { name, certificate_pem: pem, key_pem: String(await readFileArgument(keyPath)) };
+  const pem = await readTextArgument(certificatePath);
+  const upload = { name, certificate_pem: pem, key_pem: await readTextArgument(keyPath) };
   const stored = await cli.request('POST /certificates', upload);
   await cli.showChange(
     certificateView,

@@ -1,5 +1,5 @@
 /** Writes a build context as a tar archive. Equal content gives an equal archive, so nothing is rebuilt. */
-import { createReadStream, createWriteStream } from 'node:fs';
+import { createReadStream, createWriteStream, existsSync } from 'node:fs';
 import { lstat, readdir, readFile, readlink } from 'node:fs/promises';
 import { join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
@@ -9,17 +9,17 @@ import { pathWithin } from '../../apps/compose/model/loader/paths.ts';
 import { addedDockerfile } from '../../apps/compose/model/translate/deploy.ts';
 import type { BuildContext } from '../../apps/compose/model/translate/draft.ts';
 import { fileError } from '../../client/errors.ts';
+import { readSmallFile } from '../../client/small-file.ts';
+import { decodeText } from '../../lib/text.ts';
 
 export async function writeBuildContext(
   { directory, dockerfile }: BuildContext,
   destination: string,
 ): Promise<void> {
-  const optional = (path: string) => readFile(path, 'utf8').catch(() => undefined);
-  const ownRules =
-    'path' in dockerfile ? await optional(`${dockerfile.path}.dockerignore`) : undefined;
-  const rules = parseDockerignore(
-    ownRules ?? (await optional(join(directory, '.dockerignore'))) ?? '',
-  );
+  const optional = (path: string) =>
+    existsSync(path) ? decodeText(readSmallFile(path), path) : undefined;
+  const ownRules = 'path' in dockerfile ? optional(`${dockerfile.path}.dockerignore`) : undefined;
+  const rules = parseDockerignore(ownRules ?? optional(join(directory, '.dockerignore')) ?? '');
   const inside = 'path' in dockerfile ? pathWithin(directory, dockerfile.path) : undefined;
   const archive = pack();
   const mtime = new Date(0);

@@ -10,7 +10,7 @@ import { deployText } from '../compose/deploy.ts';
 import { runOneOff } from '../compose/run.ts';
 import { onInterrupt } from '../environment.ts';
 import { originOf } from '../origin.ts';
-import { readFileArgument, requireConfirmation } from '../prompt.ts';
+import { readTextArgument, requireConfirmation } from '../prompt.ts';
 import { outcomeOf, withInterruptNote } from '../services/deployment.ts';
 import { showLogs } from '../tasks/logs.ts';
 import { taskExitCode } from '../tasks/notices.ts';
@@ -114,7 +114,7 @@ async function environmentOf(
 ): Promise<Record<string, string | undefined>> {
   const lines: string[] = [];
   for (const path of flags.get('env-file') ?? []) {
-    const text = new TextDecoder().decode(await readFileArgument(path, 'the --env-file'));
+    const text = await readTextArgument(path, 'the --env-file');
     lines.push(...(text.match(/(?<=^[ \t]*)[^#\s].*/gm) ?? []));
   }
   const pairs = [...lines, ...(flags.get('env') ?? [])].map((entry) => entry.split(/=(.*)/s));

@@ -6,7 +6,7 @@ import { effects } from '../../core/policy/model/replay.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import { type Cli, listing } from '../cli.ts';
-import { readFileArgument, readStdin } from '../prompt.ts';
+import { readTextArgument } from '../prompt.ts';
 import { viewOf } from '../render/column.ts';
 
 type Arguments = readonly string[];
@@ -61,7 +61,7 @@ export async function applyPolicy(cli: Cli, path: string, source: string, option
 }
 
 export async function testPolicy(cli: Cli, [path = '']: Arguments, options: FileOptions) {
-  const source = (path === '-' ? await readStdin() : await readFileArgument(path)).toString();
+  const source = await readTextArgument(path);
   await showEffects(cli, policyOf(path, source, options));
 }
 

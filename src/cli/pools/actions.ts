@@ -17,7 +17,7 @@ import { formatSize } from '../../lib/size.ts';
 import { programArguments } from '../../lib/subprocess.ts';
 import { type Cli, changing, listing } from '../cli.ts';
 import { readLocalMembership } from '../daemon/up-down.ts';
-import { readFileArgument } from '../prompt.ts';
+import { readTextArgument } from '../prompt.ts';
 import { ago, viewOf, yesNo } from '../render/column.ts';
 import { readEnvironment } from '../tasks/prepare-spec.ts';
 
@@ -90,7 +90,7 @@ function invalid(message: string, suggestion: string): MusterError {
 }
 
 async function readPodSpec(path: string): Promise<Record<string, unknown>> {
-  const text = (await readFileArgument(path)).toString();
+  const text = await readTextArgument(path);
   try {
     const spec: unknown = JSON.parse(text);
     if (typeof spec === 'object' && spec !== null && !Array.isArray(spec)) return { ...spec };

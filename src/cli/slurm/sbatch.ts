@@ -1,7 +1,6 @@
 /** `sbatch`: submits a script. */
 
-import { isUtf8 } from 'node:buffer';
-import { readFileSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { basename, resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { optionTables, variableAliases } from '../../apps/slurm/model/manual.ts';
@@ -16,6 +15,7 @@ import { retryWhileUnavailable } from '../../client/reconnecting.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { isArrayId } from '../../lib/ids.ts';
 import type { Cli } from '../cli.ts';
+import { readTextArgument } from '../prompt.ts';
 import { isInJob, type SlurmCommand, usage } from './command.ts';
 import { fitToCluster, jobVariablesHelp, submit } from './submit.ts';
 
@@ -29,7 +29,7 @@ export const sbatch: SlurmCommand = {
     const { wrap } = given;
     if (wrap !== undefined && file !== undefined)
       throw invalid('Script arguments not permitted with --wrap option');
-    const script = wrap === undefined ? readScript(file) : `#!/bin/sh\n${wrap}\n`;
+    const script = wrap === undefined ? await readScript(file) : `#!/bin/sh\n${wrap}\n`;
     const requested = usage(() => {
       const directives = parseOptions(
         optionTables.sbatch,
@@ -71,23 +71,16 @@ function mayRequeue(options: Options, script: string): boolean {
 
 const fileOf = (pattern: string | undefined) => (pattern === 'none' ? '/dev/null' : pattern);
 
-function readScript(file = '/dev/stdin'): string {
-  let bytes: Buffer;
-  try {
-    bytes = readFileSync(file === '/dev/stdin' ? 0 : file);
-  } catch {
-    throw invalid(`Unable to open file ${file}`);
-  }
-  const script = bytes.toString();
+async function readScript(file = '/dev/stdin'): Promise<string> {
+  if (file !== '/dev/stdin' && !existsSync(file)) throw invalid(`Unable to open file ${file}`);
+  const script = await readTextArgument(file === '/dev/stdin' ? '-' : file);
   if (!script.startsWith('#!'))
     throw invalid('the script has no interpreter line', 'start it with a line such as #!/bin/sh');
-  if (script.includes('\r\n'))
-    throw invalid('the script has Windows line endings', 'convert it with dos2unix');
   // The kernel's limit for a variable includes its name.
   const bytesMax = taskLimits.argumentBytesMax - 1024;
-  if (bytes.length <= bytesMax && isUtf8(bytes) && !bytes.includes(0)) return script;
+  if (Buffer.byteLength(script) <= bytesMax) return script;
   throw invalid(
-    `the script must be UTF-8 text of at most ${bytesMax} bytes`,
+    `the script must have at most ${bytesMax} bytes`,
     'submit a short script that runs it',
   );
 }

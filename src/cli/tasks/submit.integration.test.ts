@@ -55,6 +55,19 @@ test('a task file can be a list, a single task or JSON Lines', async () => {
   assert.deepEqual(await commands('x.yml', '- command: [x]'), ['x']);
 });
 
+test('no entry, key or value of a task file is dropped', async () => {
+  for (const [text, details] of [
+    ['retries: 3\ntasks: [{command: a}]', /line 1: the key "retries" stands beside "tasks"/],
+    ['- command: a\n- echo south', /entry 2 is not a task: "echo south"/],
+    ['command: a\nnetwork: maybe', /line 2: network must be true or false/],
+    ['command: a\nname:', /name must be a text/],
+  ] as const)
+    await assert.rejects(readJobs('x.yaml', text), { details }, text);
+  await assert.rejects(readJobs('x.json', '['.repeat(50_000)), { details: /nested too deeply/ });
+  const shared = 'base: &base {network: yes}\ntasks: [{<<: *base, command: a}]';
+  assert.deepEqual((await readJobs('x.yaml', shared))[0]?.options, { network: true });
+});
+
 test('errors name the line and suggest a correction', async () => {
   const problem = async (path: string, text: string) => {
     const error: unknown = await readJobs(path, text).then(

@@ -13,6 +13,7 @@ import { taskLimits } from '../../domain/tasks/limits.ts';
 import { RequestedSpec, type TaskSpec } from '../../domain/tasks/spec.ts';
 import { shellWords } from '../../lib/command-text.ts';
 import { MusterError, reworded, toMusterError } from '../../lib/errors.ts';
+import { isTooDeep } from '../../lib/json-depth.ts';
 import { jsonErrorLine } from '../../lib/json-syntax.ts';
 import { printable } from '../../lib/printable.ts';
 import { suggestionFor } from '../../lib/suggestions.ts';
@@ -174,13 +175,15 @@ export async function readJobs(path: string, text: string): Promise<readonly Job
   }
   const source = { path, text };
   const values = await parse(source);
-  const jobs = values.flatMap((value) => tasksIn(value));
+  const jobs = values.flatMap((value) => tasksIn(source, value));
   if (jobs.length === 0) throw invalid(path, 'the file contains no tasks');
   const flags = flagsOf();
   return jobs.map((job) => readJob(source, job, flags));
 }
 
 async function parse({ path, text }: Source): Promise<readonly unknown[]> {
+  if (!/\.(ya?ml|toml)$/i.test(path) && isTooDeep(text))
+    throw invalid(path, 'the brackets are nested too deeply');
   try {
     if (/\.toml$/i.test(path)) return [parseToml(text)];
     if (/\.(jsonl|ndjson)$/i.test(path)) {
@@ -188,11 +191,7 @@ async function parse({ path, text }: Source): Promise<readonly unknown[]> {
         .split('\n')
         .flatMap((line, at) => (line.trim() === '' ? [] : [lineOfJson(line, at)]));
     }
-    if (/\.ya?ml$/i.test(path)) {
-      const { parse: parseYaml } = await import('yaml');
-      const value: unknown = parseYaml(text, { merge: true });
-      return [value];
-    }
+    if (/\.ya?ml$/i.test(path)) return [await parseYaml(text)];
     const value: unknown = JSON.parse(text);
     return [value];
   } catch (error) {
@@ -201,6 +200,28 @@ async function parse({ path, text }: Source): Promise<readonly unknown[]> {
     const place = line === null ? '' : `line ${line}: `;
     throw invalid(path, `${place}${toMusterError(error).details ?? toMusterError(error).message}`);
   }
+}
+
+/** Omits the keys beside `tasks` that only define an anchor. */
+async function parseYaml(text: string): Promise<unknown> {
+  const { isNode, parseDocument, visit } = await import('yaml');
+  const document = parseDocument(text, { merge: true });
+  const [problem] = [...document.errors, ...document.warnings];
+  if (problem) throw problem;
+  const value: unknown = document.toJS();
+  if (!isFields(value) || value['tasks'] === undefined) return value;
+  const used = new Set<string | undefined>();
+  visit(document, { Alias: (_key, { source }) => void used.add(source) });
+  const definesAnchor = (key: string) => {
+    const node = document.get(key, true);
+    let isUsed = false;
+    if (isNode(node))
+      visit(node, { Value: (_key, { anchor }) => void (isUsed ||= used.has(anchor)) });
+    return isUsed;
+  };
+  return Object.fromEntries(
+    Object.entries(value).filter(([key]) => key === 'tasks' || !definesAnchor(key)),
+  );
 }
 
 function lineOfJson(line: string, at: number): unknown {
@@ -219,11 +240,29 @@ function isFields(value: unknown): value is Fields {
   return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
+/** TOML also has dates. */
+const isTable = (value: unknown) => isFields(value) && !(value instanceof Date);
+
 /** Accepts one task, a list, or a table keyed by name, optionally under a `tasks` key. */
-function tasksIn(value: unknown): readonly Fields[] {
-  if (Array.isArray(value)) return value.filter(isFields);
-  if (!isFields(value)) return [];
-  if (value['tasks'] !== undefined) return tasksIn(value['tasks']);
+function tasksIn(source: Source, value: unknown): readonly Fields[] {
+  if (value === null) return [];
+  if (!isFields(value)) {
+    return (Array.isArray(value) ? value : [value]).map((entry: unknown, at) => {
+      if (isFields(entry)) return entry;
+      const problem = `entry ${at + 1} is not a task: ${JSON.stringify(entry).slice(0, 200)}`;
+      throw invalid(source.path, problem, 'give each task a key named command');
+    });
+  }
+  if (value['tasks'] !== undefined) {
+    const stray = Object.keys(value).find((key) => !/^(tasks|\$schema|x-.*)$/.test(key));
+    if (stray === undefined) return tasksIn(source, value['tasks']);
+    const line = lineOf(source, stray, value[stray]);
+    throw invalid(
+      source.path,
+      `line ${line}: the key ${JSON.stringify(stray.slice(0, 64))} stands beside "tasks"`,
+      'move it into each task; in YAML, tasks can share an anchor with <<',
+    );
+  }
   const named = Object.entries(value).flatMap(([name, one]) =>
     isFields(one) ? [{ name, ...one }] : [],
   );
@@ -281,8 +320,18 @@ function valueOf(
   flag: Command['options'][number],
   value: unknown,
 ): unknown {
-  if (flag.isBoolean()) return value === true;
-  const texts = Array.isArray(value) ? value.map(String) : [String(value)];
+  const values: readonly unknown[] = Array.isArray(value) ? value : [value];
+  const texts = values.map(String);
+  const wrong = (expected: string) =>
+    invalid(source.path, `line ${lineOf(source, key, value)}: ${key} must be ${expected}`);
+  if (flag.isBoolean()) {
+    // YAML 1.1, which many tools follow, also has yes, no, on and off.
+    if (/^(true|yes|on|1)$/i.test(texts.join())) return true;
+    if (/^(false|no|off|0)$/i.test(texts.join())) return false;
+    throw wrong('true or false');
+  }
+  if (values.some((one) => one === null || Array.isArray(one) || isTable(one)))
+    throw wrong('a text, a number or a list of them');
   try {
     return texts.reduce<unknown>(
       // commander passes the parser its own previous result.

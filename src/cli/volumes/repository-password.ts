@@ -1,9 +1,8 @@
 /** Stores the password of a backup repository as a secret, the first time that a command needs it. */
 import { defaultPasswordSecret } from '../../apps/backups/model/backup.ts';
-import { decodeSecret } from '../../domain/tasks/secret-value.ts';
 import { hasReason } from '../../lib/errors.ts';
 import type { Cli } from '../cli.ts';
-import { canPrompt, readFileArgument, readNewPassword, readSecret } from '../prompt.ts';
+import { canPrompt, readNewPassword, readSecret, readTextArgument } from '../prompt.ts';
 
 interface PasswordFlags {
   readonly to?: string;
@@ -56,7 +55,7 @@ async function readIfMissing(cli: Cli, name: string, isNew: boolean) {
     return undefined;
   }
   // restic also prefers the file, and trims it.
-  if (file) return decodeSecret(await readFileArgument(file)).trim();
+  if (file) return (await readTextArgument(file)).trim();
   if (password || !canPrompt(cli)) return password;
   if (!isNew) return await readSecret(cli, 'Repository password', `muster secrets set ${name}`);
   await cli.note(

@@ -22,6 +22,8 @@ export interface LocalPath {
 }
 
 export interface ProjectSource extends Workspace {
+  /** @param isSecret Keeps the file's byte order mark and line ends. */
+  read(path: string, isSecret?: boolean): string | undefined;
   /** The secrets that keep their values in the cluster if their file or variable is missing. */
   readonly withheldSecrets?: readonly string[] | undefined;
   /** Returns undefined if the path does not exist. */

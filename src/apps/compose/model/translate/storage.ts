@@ -240,7 +240,7 @@ export const readSecrets: KeyReader = (value, { spec }, scope) => {
     if (spec.secrets?.[name] !== undefined) item.problem('a service can mount a secret only once');
     spec.secrets = { ...spec.secrets, [name]: target };
     if (isExternal) continue;
-    const text = grant.text ?? scope.source.read(file?.text() ?? '');
+    const text = grant.text ?? scope.source.read(file?.text() ?? '', true);
     scope.secretOrigins.set(name, { file: file?.text(), variable: grant.variable });
     if (text === undefined && grant.isWithheld) continue;
     const bytesMax = serviceLimits.secretBytesMax;
