@@ -80,19 +80,23 @@ storeTest(
   },
 );
 
-storeTest('the tasks of a spared owner are pruned only down to an equal share', async (store) => {
-  const old = Array.from({ length: 100 }, (_, n) => finishedTask(n, { owner: 'alice' }));
-  const flood = Array.from({ length: 300 }, (_, n) => finishedTask(100 + n, { owner: 'ben' }));
-  await store.commit([...old, ...flood].map(insert));
-  const pruneTo = async (finishedTasksMax: number, sparedOwners: readonly string[]) => {
-    while (
-      (await store.prune({ finishedTasksMax, auditMax: 0, perOwnerMin: 10, sparedOwners })) > 0
-    );
+storeTest('kept and recent tasks are not pruned, and kept ones do not count', async (store) => {
+  const tasks = Array.from({ length: 100 }, (_, n) => finishedTask(n));
+  await store.commit(tasks.map(insert));
+  const ids = tasks.map(({ id }) => id);
+  const keptIds = ids.slice(10, 40);
+  const pruneTo = async (finishedTasksMax: number, finishedBefore?: number) => {
+    const retention = {
+      finishedTasksMax,
+      auditMax: 0,
+      keptIds,
+      ...(finishedBefore && { finishedBefore }),
+    };
+    while ((await store.prune(retention)) > 0);
     return await idsOf(store);
   };
-  const ids = (...tasks: (typeof old)[]) => tasks.flat().map(({ id }) => id);
-  assert.deepEqual(await pruneTo(200, ['alice']), ids(old, flood.slice(200)));
-  assert.deepEqual(await pruneTo(100, ['alice', 'ben']), ids(old.slice(50), flood.slice(250)));
+  assert.deepEqual(await pruneTo(20), [...keptIds, ...ids.slice(80)]);
+  assert.deepEqual(await pruneTo(0, tasks[90]?.endedAt ?? 0), [...keptIds, ...ids.slice(90)]);
 });
 
 storeTest(

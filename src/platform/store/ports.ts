@@ -116,8 +116,10 @@ export interface Retention {
    * however many other owners create. Default: 0.
    */
   readonly perOwnerMin?: number;
-  /** Owners who keep an equal share of `finishedTasksMax`, instead of only `perOwnerMin` tasks. */
-  readonly sparedOwners?: readonly string[];
+  /** Finished tasks that are never deleted, and do not count towards `finishedTasksMax`. */
+  readonly keptIds?: readonly string[];
+  /** Only the tasks that finished before this wall-clock time are deleted. Default: all. */
+  readonly finishedBefore?: number;
   /**
    * Size limit for finished tasks. Above it, the oldest tasks of the owner who uses the most space
    * are deleted. Absent means no limit.

@@ -10,7 +10,7 @@ import type {
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { isTerminal } from '../../domain/tasks/states.ts';
 import { MusterError } from '../../lib/errors.ts';
-import type { Write } from './ports.ts';
+import type { Retention, Write } from './ports.ts';
 
 /**
  * A row is a flat list of cells in a fixed order. It shares nothing with the record, is cheap to
@@ -409,7 +409,14 @@ function optionalJson(value: unknown): string | null {
 export interface RowBounds {
   readonly max: number;
   readonly perOwnerMin: number;
-  readonly sparedOwners?: readonly string[] | undefined;
+}
+
+/** Returns the limits of the table of tasks, and the two parameters of the condition for a deletion. */
+export function taskBoundsOf(retention: Retention) {
+  const { finishedTasksMax, perOwnerMin = 0, keptIds = [] } = retention;
+  const { finishedBefore = Number.MAX_SAFE_INTEGER } = retention;
+  const bounds: RowBounds = { max: finishedTasksMax + keptIds.length, perOwnerMin };
+  return { bounds, spared: [JSON.stringify(keptIds), Math.floor(finishedBefore)] as const };
 }
 
 /**
@@ -420,15 +427,12 @@ export interface RowBounds {
  */
 export function evictableRows(
   held: ReadonlyMap<string, number>,
-  { max, perOwnerMin, sparedOwners }: RowBounds,
+  { max, perOwnerMin }: RowBounds,
 ): Map<string, number> {
   const equalShare = Math.floor(max / Math.max(1, held.size));
-  const spared = new Set(sparedOwners);
-  const protectedRows = (owner: string) =>
-    spared.has(owner) ? equalShare : Math.min(perOwnerMin, equalShare);
   return new Map(
     [...held]
-      .map(([owner, rows]) => [owner, rows - protectedRows(owner)] as const)
+      .map(([owner, rows]) => [owner, rows - Math.min(perOwnerMin, equalShare)] as const)
       .filter(([, rows]) => rows > 0),
   );
 }

@@ -30,7 +30,7 @@ export const RetainedFiles = namedObject('RetainedFiles', {
 export const FetchedFiles = Type.Object({
   id: Type.String({ pattern: '^[0-9a-z]{1,64}$', description: 'the full id of the task' }),
   outputs: Type.Array(Count, {
-    maxItems: taskLimits.filesPerTaskMax,
+    maxItems: taskLimits.outputsListedMax,
     description: 'positions in the task’s `outputs`, from 0',
   }),
   is_missing: Type.Optional(

@@ -29,6 +29,8 @@ export function arraysModule(
   const arrays = new JobArrays(store, () => later().queue.wake(), notifications, {
     roomFor: (array) => later().outputStorage.roomFor(array),
     setDiskWanted: (isWanted) => later().outputStorage.setDiskWanted(isWanted),
+    holdsOutputs: (id, endedAt) => later().outputStorage.holdsOutputs(id, endedAt),
+    scan: () => later().outputStorage.scan(),
   });
   let created: ArrayOperations | undefined;
   /** Returns the endpoint handlers. Call this only after all modules have been constructed. */

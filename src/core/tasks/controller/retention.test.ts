@@ -9,11 +9,12 @@ import { Readable } from 'node:stream';
 import { after, test } from 'node:test';
 import { until } from '../../../../tests/support/until.ts';
 import { ManualClock } from '../../../cluster/membership/enrolment/testing.ts';
+import type { TaskGroup } from '../../../domain/tasks/records.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { createMemoryStore } from '../../../platform/store/testing/memory-store.ts';
 import { finishedTask, insert } from '../../../platform/store/testing/records.ts';
 import { FileBlobs } from '../../task-files/blob-store.ts';
-import { largestOwnerFirst } from '../model/eviction.ts';
+import { largestOwnerFirst, ownersAtHistoryLimit } from '../model/eviction.ts';
 import { type FileRetentionPolicy, Retention } from './retention.ts';
 
 const directories: string[] = [];
@@ -245,8 +246,13 @@ test('a setting lowers a limit on its own controller, or once that is removed', 
   assert.equal(await lead('small', { bytesMax: 2 * sizeBytes }, { ids: ['small'] }), 2);
 });
 
+const schedule: TaskGroup = { kind: 'schedule', id: 's1', generation: 0 };
+
 /** Stores four files, oldest first: two outputs that were never fetched, a fetched one, and an input. */
-async function overflowingStore(policy: Partial<FileRetentionPolicy>) {
+async function overflowingStore(
+  policy: Partial<FileRetentionPolicy>,
+  group: TaskGroup | null = null,
+) {
   const clock = new ManualClock();
   const blobs = await blobsOf(clock);
   const store = createMemoryStore();
@@ -269,7 +275,7 @@ async function overflowingStore(policy: Partial<FileRetentionPolicy>) {
     names.set(sha256, name);
     if (name === 'input') continue;
     const outputs = [{ path: name, sha256, size_bytes: sizeBytes }];
-    const task = finishedTask(at, { outcome: { exit_code: 0, execution_ms: 1, outputs } });
+    const task = finishedTask(at, { group, outcome: { exit_code: 0, execution_ms: 1, outputs } });
     await store.commit([insert(task)]);
     if (name === 'fetched') retention.fetched.record(task);
   }
@@ -279,7 +285,7 @@ async function overflowingStore(policy: Partial<FileRetentionPolicy>) {
     await retention.run();
     return (await blobs.list()).map(({ sha256 }) => names.get(sha256));
   };
-  return { retention, blobs, run };
+  return { retention, blobs, store, run };
 }
 
 test('the size limit and a default prune spare the outputs that were never fetched', async () => {
@@ -309,13 +315,30 @@ test('the last resort takes the outputs of the largest owner first', () => {
   );
 });
 
-test('an alert precedes the expiry of an unfetched output', async () => {
-  const { retention, run } = await overflowingStore({});
-  await run();
-  assert.equal((await run(28 * dayMs)).length, 4);
-  assert.match(retention.risks[0]?.text ?? '', /^2 outputs .* expire within 3d .* muster fetch /);
-  assert.deepEqual(await run(2 * dayMs), []);
-  assert.deepEqual(retention.risks, []);
+test('age deletes an unfetched output only if a schedule made it', async () => {
+  for (const [group, remaining] of [
+    [null, ['oldest', 'unfetched']],
+    [schedule, []],
+  ] as const) {
+    const { run } = await overflowingStore({}, group);
+    await run();
+    assert.deepEqual(await run(31 * dayMs), remaining);
+  }
+});
+
+test('the history keeps the tasks with unfetched outputs, and pauses only their largest owners', async (t) => {
+  const { retention, store, run } = await overflowingStore({});
+  const prune = store.prune.bind(store);
+  store.prune = (bounds) => prune({ ...bounds, finishedTasksMax: 0 });
+  retention.start();
+  t.after(() => retention.stop());
+  const ids = async () =>
+    (await store.tasks({}, { offset: 0, limit: 10, order: 'oldest' })).items.map(({ id }) => id);
+  await until('the history is pruned', async () => (await run(hourMs)) && (await ids()).length < 3);
+  assert.deepEqual(await ids(), [finishedTask(0).id, finishedTask(1).id]);
+  assert.equal(retention.holdsOutputs(finishedTask(0).id, 0), true);
+  assert.deepEqual([...ownersAtHistoryLimit(['ada', 'ada', 'ada', 'ben'], 4)], ['ada']);
+  assert.deepEqual([...ownersAtHistoryLimit(['ada', 'ada', 'ada'], 4)], []);
 });
 
 test('a lookup does not keep a fetched output on a full disk', async () => {
@@ -326,10 +349,11 @@ test('a lookup does not keep a fetched output on a full disk', async () => {
   Object.defineProperties(blobs, { usage: { value: usage }, isDiskLow: { value: true } });
   await run(1000);
   assert.deepEqual(await run(), ['oldest', 'unfetched']);
+  assert.deepEqual(await run(hourMs), ['oldest', 'unfetched'], 'these are the only copies');
 });
 
-test('a full disk takes unfetched outputs last, after an alert, and only as many as it needs', async () => {
-  const { retention, blobs, run } = await overflowingStore({});
+test('a full disk takes a schedule’s unfetched outputs last, after an alert, and only as many as it needs', async () => {
+  const { retention, blobs, run } = await overflowingStore({}, schedule);
   const usage = { ...blobs.usage, diskBytes: 20 * sizeBytes, freeBytes: sizeBytes / 2 };
   Object.defineProperties(blobs, { usage: { value: usage }, isDiskLow: { value: true } });
   assert.deepEqual(await run(), ['oldest', 'unfetched', 'input']);

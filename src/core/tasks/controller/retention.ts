@@ -1,6 +1,7 @@
 /**
  * Retention: prunes task history and the audit log, and garbage-collects task files in the blob
- * store. An output that has never been fetched is the only copy, so the size limit does not apply to it.
+ * store. An output that has never been fetched is the only copy, so no limit deletes it or its task. Job
+ * arrays pause instead. The exception is a schedule's output, which expires, and gives way on a full disk.
  */
 
 import { isDeepStrictEqual } from 'node:util';
@@ -17,10 +18,10 @@ import type { Store } from '../../../platform/store/ports.ts';
 import type { BlobInfo, Blobs } from '../../task-files/ports/blobs.ts';
 import type { Checkpoints } from '../checkpoints/controller.ts';
 import {
-  ageRisk,
   diskRisk,
   firstBytes,
   largestOwnerFirst,
+  ownersAtHistoryLimit,
   type ResultsRisk,
   selectEvictions,
   totalBytes,
@@ -47,7 +48,7 @@ const diskFraction = 1 / 4;
 const lowDiskFraction = 1 / 10;
 /**
  * The free space, as a fraction of the disk and at most, that job arrays leave unused. Below it, replaceable
- * files are deleted, and an alert precedes the deletion of unfetched outputs.
+ * files are deleted, and an alert names the unfetched outputs.
  */
 const margin = { share: 1 / 20, bytesMax: 128 << 20 };
 
@@ -110,6 +111,15 @@ export interface RetentionDeps {
   refreshNeededFiles?(): Promise<void>;
 }
 
+/** What has unfetched outputs. Nothing is known about the work that has ended since `scannedAt`. */
+interface Holders {
+  readonly scannedAt: number;
+  readonly taskIds: readonly string[];
+  /** The ids of job arrays and single tasks. */
+  readonly works: ReadonlySet<string>;
+  readonly pausedOwners: ReadonlySet<string>;
+}
+
 /** Keeps finished tasks, audit entries and task files within their limits. */
 export class Retention {
   readonly #deps: RetentionDeps;
@@ -133,10 +143,9 @@ export class Retention {
   /** Whether the first round is over. Until then, the quotas lack the unfetched outputs. */
   hasRun = false;
   /** The results of the last scan. */
-  #risks: Readonly<Record<'age' | 'disk', readonly ResultsRisk[]>> = { age: [], disk: [] };
-  /** The owners of unfetched outputs at the last scan. An output is deleted with the record of its task. */
-  #ownersWithResults: readonly string[] | undefined;
-  /** Since when `#risks.disk` has had an entry, in monotonic ms. */
+  #risks: readonly ResultsRisk[] = [];
+  #holders: Holders = { scannedAt: 0, taskIds: [], works: new Set(), pausedOwners: new Set() };
+  /** Since when `#risks` has had an entry, in monotonic ms. */
   #warnedMs = Number.POSITIVE_INFINITY;
   #isDiskWanted = false;
   /** Whether the next round is early, and scans the files in any case. */
@@ -150,17 +159,46 @@ export class Retention {
       store: deps.store,
       onFetched: (owner, files) => {
         deps.uploads.releaseFetched(owner, files);
-        if (this.#isDiskShort || this.#risks.age.length > 0) this.#hurry();
+        if (this.#isDiskShort || this.#holders.pausedOwners.size > 0) this.#hurry();
       },
       onError: (error) =>
         deps.log.warn('failed to record a download', { problem: toMusterError(error).message }),
     });
   }
 
-  /** The unfetched outputs that may soon be deleted. */
+  /** The unfetched outputs that fill the disk. */
   get risks(): readonly ResultsRisk[] {
-    const { age, disk } = this.#risks;
-    return disk.length > 0 && this.#isDiskShort ? [...age, ...disk] : age;
+    return this.#risks.length > 0 && this.#isDiskShort ? this.#risks : [];
+  }
+
+  /** Whether the history has no room for more of this owner's tasks with unfetched outputs. */
+  isHistoryFull(owner: string): boolean {
+    return this.#holders.pausedOwners.has(owner);
+  }
+
+  /** Whether a job array had unfetched outputs at the last scan. Undefined if it has ended since then. */
+  holdsOutputs(id: string, endedAt: number): boolean | undefined {
+    return endedAt < this.#holders.scannedAt ? this.#holders.works.has(id) : undefined;
+  }
+
+  /** Finds the unfetched outputs, and remembers their tasks. */
+  async scan() {
+    const scannedAt = this.#deps.clock.wallNow();
+    const files = await this.#deps.blobs.list();
+    const found = await this.#scanTasks(await this.fetched.read());
+    // An admin's `prune` can delete an unfetched output.
+    const stored = new Set(files.map(({ sha256 }) => sha256));
+    const holders = found.holders.filter(({ hashes }) => hashes.some((it) => stored.has(it)));
+    this.#holders = {
+      scannedAt,
+      taskIds: holders.map(({ id }) => id),
+      works: new Set(holders.map(({ work }) => work)),
+      pausedOwners: ownersAtHistoryLimit(
+        holders.map(({ owner }) => owner),
+        taskLimits.finishedTasksMax,
+      ),
+    };
+    return { ...found, files };
   }
 
   /** The disk space that the outputs of job arrays may still use. It can be negative. */
@@ -294,35 +332,37 @@ export class Retention {
     /** The end of the newest task with this output, among those whose owner has fetched it. */
     const fetchedAt = new Map<string, number>();
     const removed = new Set(records?.keys());
-    const producers = new Set<string>();
+    const holders: { id: string; owner: string; work: string; hashes: readonly string[] }[] = [];
     /** The latest generation of each element that has been retried. */
     const generations = new Map<string, number>();
-    for await (const { id, owner, spec, state, outcome, group, endedAt } of this.#tasks()) {
+    for await (const { id, owner, spec, outcome, group, endedAt } of this.#tasks()) {
       const { outputs = [] } = outcome ?? {};
       removed.delete(id);
       for (const { sha256 } of blobsOf(spec))
         if (!referenced.has(sha256)) referenced.set(sha256, 'input');
       for (const { sha256 } of outputs) referenced.set(sha256, 'output');
       if (records === undefined) continue;
-      for (const { task } of spec.task_inputs ?? []) producers.add(task);
       const work = group?.kind === 'array' ? group.id : id;
       const element = `${work}.${group?.index}`;
       if ((generations.get(element) ?? 0) > (group?.generation ?? 0)) continue;
       if (group?.kind === 'array' && group.generation > 0)
         generations.set(element, group.generation);
       const positions = new Set(records.get(id));
-      const isExpected =
-        state === 'completed' && group?.kind !== 'schedule' && !producers.has(work);
+      const expires = group?.kind === 'schedule';
+      const hashes: string[] = [];
       for (const [at, { sha256 }] of outputs.entries()) {
-        if (!positions.has(at)) unfetched.set(sha256, { owner, work, isExpected });
+        if (!positions.has(at)) hashes.push(sha256);
         else if (!fetchedAt.has(sha256)) fetchedAt.set(sha256, endedAt ?? 0);
       }
+      for (const sha256 of hashes)
+        if (!expires || !unfetched.has(sha256)) unfetched.set(sha256, { owner, work, expires });
+      if (hashes.length > 0 && !expires) holders.push({ id, owner, work, hashes });
     }
     for (const sha256 of this.#deps.checkpoints.referencedFiles()) {
       referenced.set(sha256, 'output');
       fetchedAt.delete(sha256);
     }
-    return { referenced, unfetched, fetchedAt, removed: [...removed] };
+    return { referenced, unfetched, holders, fetchedAt, removed: [...removed] };
   }
 
   /** Yields every stored task at least once, newest first. */
@@ -404,17 +444,17 @@ export class Retention {
     this.#isHurried = false;
     const finishedTasksMax = taskLimits.finishedTasksMax;
     const auditMax = taskLimits.auditEntriesMax;
-    const sparedOwners = this.#ownersWithResults;
-    // Until the first scan, any owner may have results.
-    const perOwnerMin = sparedOwners ? taskLimits.historyPerOwnerMin : finishedTasksMax;
     const limits = await this.#updateLimits();
+    const { total = 0 } = await store.tasks({}, { offset: 0, limit: 1, isCounted: true });
+    if (total >= finishedTasksMax || this.#holders.pausedOwners.size > 0) await this.scan();
     const bytesMax = Math.min(taskLimits.historyBytesMax, limits.historyBytes.value);
     const bounds = {
       finishedTasksMax,
       auditMax,
-      perOwnerMin,
+      perOwnerMin: taskLimits.historyPerOwnerMin,
       bytesMax,
-      sparedOwners: sparedOwners ?? [],
+      keptIds: this.#holders.taskIds,
+      finishedBefore: this.#holders.scannedAt,
     };
     // A full disk rejects these commits until files have been deleted.
     await this.#deps.scheduleHistory?.prune().catch(this.#onError);
@@ -429,11 +469,10 @@ export class Retention {
   }
 
   async #evictFiles(ageMsMax: number): Promise<void> {
-    const { blobs, clock, log, uploads } = this.#deps;
+    const { clock, log, uploads } = this.#deps;
     const isAgeKnown = await this.#isAgeKnown();
     const now = clock.wallNow();
-    const files = await blobs.list();
-    const { unfetched, fetchedAt, removed } = await this.#scanTasks(await this.fetched.read());
+    const { files, unfetched, fetchedAt, removed } = await this.scan();
     const needed = this.#deps.neededFiles();
     const isShort = this.#isDiskShort;
     const settledBefore = now - taskLimits.fileRetentionMsMin;
@@ -446,6 +485,7 @@ export class Retention {
     const free = files.filter(
       (file) =>
         !needed.has(file.sha256) &&
+        unfetched.get(file.sha256)?.expires !== false &&
         (file.usedAt < settledBefore || isSpent(file) || isInTheWay(file)),
     );
     const bytes = totalBytes(files);
@@ -476,21 +516,16 @@ export class Retention {
       const output = toDelete.has(file.sha256) ? undefined : unfetched.get(file.sha256);
       return output ? { ...file, ...output } : [];
     });
-    this.#publish(kept, isAgeKnown ? ageMsMax : Number.POSITIVE_INFINITY);
+    this.#publish(kept);
     await this.fetched.forget(removed);
   }
 
   /** Updates the quotas and the alerts. */
-  #publish(unfetched: readonly UnfetchedFile[], ageMsMax: number): void {
+  #publish(unfetched: readonly UnfetchedFile[]): void {
     const { clock, uploads } = this.#deps;
     uploads.setUnfetched(unfetched);
-    this.#ownersWithResults = [
-      ...new Set(unfetched.flatMap((it) => (it.isExpected ? it.owner : []))),
-    ];
-    const disk = diskRisk(unfetched);
-    const age = Number.isFinite(ageMsMax) ? ageRisk(unfetched, clock.wallNow(), ageMsMax) : [];
-    this.#risks = { age, disk };
-    const isWarning = disk.length > 0 && this.#isDiskShort;
+    this.#risks = diskRisk(unfetched);
+    const isWarning = this.risks.length > 0;
     this.#warnedMs = isWarning ? Math.min(this.#warnedMs, clock.now()) : Number.POSITIVE_INFINITY;
   }
 

@@ -280,6 +280,11 @@ export class TaskOperations {
       );
     }
     access.requireRead(caller, found, 'state' in found && isGranted(caller, found));
+    if ('items' in found && found.items !== null && found.indexes !== undefined)
+      throw new MusterError('INVALID_ARGUMENT', `${text} has the results of only some items`, {
+        details: '--reuse has skipped the items whose results were in the local directory',
+        suggestion: 'fetch its results, and send the local files with --input or --sync',
+      });
     return found;
   }
 

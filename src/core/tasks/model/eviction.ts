@@ -1,6 +1,5 @@
 /** Decides which stored files to delete, and which unfetched outputs to warn about first. */
 import { counted } from '../../../lib/counted-names.ts';
-import { formatDuration } from '../../../lib/duration.ts';
 import { formatSize } from '../../../lib/size.ts';
 
 /** A file in the store. Times are wall-clock ms. */
@@ -15,8 +14,8 @@ export interface UnfetchedOutput {
   readonly owner: string;
   /** The id of its job array, or else of its task. */
   readonly work: string;
-  /** False for the outputs that users rarely fetch: those of failures, schedules and inner pipeline steps. */
-  readonly isExpected: boolean;
+  /** Only the outputs of schedules do, because nothing else would bound a schedule's history. */
+  readonly expires: boolean;
 }
 
 export type UnfetchedFile = StoredFile & UnfetchedOutput;
@@ -27,8 +26,6 @@ export interface ResultsRisk {
   readonly text: string;
 }
 
-/** The last part of `files.keep_for`, during which an unfetched output raises an alert. */
-const warningFraction = 1 / 10;
 const namesShownMax = 5;
 
 export const totalBytes = (files: readonly StoredFile[]): number =>
@@ -86,15 +83,13 @@ export function diskRisk(files: readonly UnfetchedFile[]): readonly ResultsRisk[
   return [{ subject: 'disk', text }];
 }
 
-/** @param files Least recently used first. */
-export function ageRisk(
-  files: readonly UnfetchedFile[],
-  now: number,
-  ageMsMax: number,
-): readonly ResultsRisk[] {
-  const warningMs = ageMsMax * warningFraction;
-  const old = files.filter((file) => file.isExpected && file.usedAt < now - ageMsMax + warningMs);
-  if (old.length === 0) return [];
-  const text = `${describe(old)} will expire within ${formatDuration(warningMs)} without a download; run: muster fetch ${old[0]?.work}`;
-  return [{ subject: 'age', text }];
+/**
+ * Returns the owners whose job arrays must pause, because the history is full of tasks with unfetched
+ * outputs. An owner with less than an equal share continues.
+ */
+export function ownersAtHistoryLimit(owners: readonly string[], max: number): ReadonlySet<string> {
+  const groups = owners.length >= max ? [...Map.groupBy(owners, (owner) => owner)] : [];
+  return new Set(
+    groups.flatMap(([owner, { length }]) => (length >= max / groups.length ? owner : [])),
+  );
 }

@@ -1,12 +1,17 @@
 /** Selects the rows of the PostgreSQL store that exceed the retention limits. */
 import type { Retention } from '../ports.ts';
-import { evictableRows, type RowBounds, takeEvictable } from '../rows.ts';
+import { evictableRows, type RowBounds, takeEvictable, taskBoundsOf } from '../rows.ts';
 import type { Read } from './queries.ts';
 
 /** Rows deleted per `prune` call. A batch of this size delays waiting commits by a few milliseconds. */
 const rowsPerPrune = 500;
 /** Tasks deleted per `prune` call to meet the size limit. One task can be as large as thousands of others. */
 const largeRowsPerPrune = 50;
+
+/** Takes the parameters from `taskBoundsOf`. */
+const isDeletable =
+  'not exists (select from json_array_elements_text($3::text::json) as kept (kept_id) where kept_id = id) and finished_at < $4::numeric';
+type Spared = ReturnType<typeof taskBoundsOf>['spared'];
 
 interface History {
   readonly source: string;
@@ -23,23 +28,11 @@ const auditLog: History = { source: 'muster.audit where true', owner: 'actor', o
 
 /** Returns the `seq` of a bounded number of tasks and audit entries to delete, oldest first. */
 export async function selectExpired(read: Read, retention: Retention) {
-  const {
-    finishedTasksMax,
-    auditMax,
-    perOwnerMin = 0,
-    sparedOwners,
-    bytesMax = Number.POSITIVE_INFINITY,
-  } = retention;
-  const large = Number.isFinite(bytesMax) ? await oldestLarge(read, bytesMax) : [];
+  const { auditMax, perOwnerMin = 0, bytesMax = Number.POSITIVE_INFINITY } = retention;
+  const { bounds, spared } = taskBoundsOf(retention);
+  const large = Number.isFinite(bytesMax) ? await oldestLarge(read, bytesMax, spared) : [];
   const tasks =
-    large.length > 0
-      ? large
-      : await oldest(
-          read,
-          finishedTasks,
-          { max: finishedTasksMax, perOwnerMin, sparedOwners },
-          rowsPerPrune,
-        );
+    large.length > 0 ? large : await oldest(read, finishedTasks, bounds, rowsPerPrune, spared);
   const audit = await oldest(
     read,
     auditLog,
@@ -54,6 +47,7 @@ async function oldest(
   { source, owner, order }: History,
   bounds: RowBounds,
   countMax: number,
+  spared?: Spared,
 ): Promise<readonly number[]> {
   if (countMax === 0) return [];
   const counts = await read<readonly (readonly [string, number])[]>(
@@ -65,14 +59,15 @@ async function oldest(
   const evictable = evictableRows(new Map(counts), bounds);
   const found = await read<readonly (readonly [number, string])[]>(
     `array(select json_build_array(seq, ${owner}) from ${source}
-       and ${owner} = any (array(select json_array_elements_text($1::text::json))) order by ${order} limit $2)`,
-    [JSON.stringify([...evictable.keys()]), excess],
+       and ${owner} = any (array(select json_array_elements_text($1::text::json)))
+       and ${spared ? isDeletable : 'true'} order by ${order} limit $2)`,
+    [JSON.stringify([...evictable.keys()]), excess, ...(spared ?? [])],
   );
   return found.filter(([, name]) => takeEvictable(evictable, name)).map(([seq]) => seq);
 }
 
 /** If the history exceeds its size limit, returns the oldest tasks of the owner who uses the most space. */
-function oldestLarge(read: Read, bytesMax: number): Promise<readonly number[]> {
+function oldestLarge(read: Read, bytesMax: number, spared: Spared): Promise<readonly number[]> {
   // Sum the sizes of the values. The size of the tables on disk would be too low, because PostgreSQL
   // compresses large values.
   return read(
@@ -86,8 +81,8 @@ function oldestLarge(read: Read, bytesMax: number): Promise<readonly number[]> {
        )
        select seq from muster.tasks
        where (select sum(bytes) from histories) > $1::numeric and finished_at is not null
-         and owner = (select owner from histories order by bytes desc limit 1)
+         and owner = (select owner from histories order by bytes desc limit 1) and ${isDeletable}
        order by finished_at, seq limit $2)`,
-    [bytesMax, largeRowsPerPrune],
+    [bytesMax, largeRowsPerPrune, ...spared],
   );
 }

@@ -6,7 +6,7 @@ import type { DatabaseSync } from 'node:sqlite';
 import { type ErrorData, toErrorData } from '../../../lib/errors.ts';
 import type { Call, FailedCall } from '../group-commit.ts';
 import type { Retention } from '../ports.ts';
-import { evictableRows, type RowBounds, takeEvictable } from '../rows.ts';
+import { evictableRows, type RowBounds, takeEvictable, taskBoundsOf } from '../rows.ts';
 import { backupDatabase } from './backup.ts';
 import { Ballast, diskFullAwareCommitter, retryOnDiskFull } from './ballast.ts';
 import { createCommitter, createWriter } from './commit.ts';
@@ -138,6 +138,10 @@ interface Pruner {
   prune(retention: Retention): number;
 }
 
+/** Takes the parameters from `taskBoundsOf`. */
+const isDeletable = '+id not in (select value from json_each(?)) and finished_at < ?';
+type Spared = readonly (string | number)[];
+
 function createPruner(database: DatabaseSync): Pruner {
   const number = (sql: string) => {
     const statement = database.prepare(sql);
@@ -154,7 +158,7 @@ function createPruner(database: DatabaseSync): Pruner {
     'select owner, count(*) as rows from tasks where finished_at is not null group by owner',
     // The unary plus makes SQLite scan the finish time index in order instead of sorting.
     `select seq, owner from tasks where finished_at is not null and +owner in (select value from json_each(?))
-       order by finished_at, seq limit ?`,
+       and ${isDeletable} order by finished_at, seq limit ?`,
   );
   const oldestLines = createChooser(
     database,
@@ -166,10 +170,11 @@ function createPruner(database: DatabaseSync): Pruner {
   const write = createWriter(database);
 
   function select(retention: Retention): Call {
-    const { finishedTasksMax, auditMax, perOwnerMin = 0, sparedOwners } = retention;
-    const bounds = { max: finishedTasksMax, perOwnerMin, sparedOwners };
-    const large = oldestLarge(retention.bytesMax ?? Number.POSITIVE_INFINITY);
-    const tasks = large.length > 0 ? large : oldestFinished(finishedTasks(), bounds, rowsPerPrune);
+    const { auditMax, perOwnerMin = 0 } = retention;
+    const { bounds, spared } = taskBoundsOf(retention);
+    const large = oldestLarge(retention.bytesMax ?? Number.POSITIVE_INFINITY, spared);
+    const tasks =
+      large.length > 0 ? large : oldestFinished(finishedTasks(), bounds, rowsPerPrune, spared);
     const linesMax = rowsPerPrune - tasks.length;
     const lines = oldestLines(auditLines(), { max: auditMax, perOwnerMin }, linesMax);
     return [
@@ -204,16 +209,16 @@ function createLargeChooser(database: DatabaseSync, usedBytes: () => number) {
        where finished_at is not null group by owner order by bytes desc`,
   );
   const oldest = database.prepare(
-    `select seq from tasks where finished_at is not null and owner = ?
+    `select seq from tasks where finished_at is not null and owner = ? and ${isDeletable}
        order by finished_at, seq limit ?`,
   );
-  return (bytesMax: number) => {
+  return (bytesMax: number, spared: Spared) => {
     // Summing the sizes is expensive, so check the size of the whole database first.
     if (usedBytes() <= bytesMax) return [];
     const owners = histories.all();
     const bytes = owners.reduce((sum, owner) => sum + Number(owner['bytes']), 0);
     if (bytes <= bytesMax) return [];
-    const rows = oldest.all(owners[0]?.['owner'] ?? null, largeRowsPerPrune);
+    const rows = oldest.all(owners[0]?.['owner'] ?? null, ...spared, largeRowsPerPrune);
     return rows.map(({ seq = null }) => seq);
   };
 }
@@ -224,7 +229,7 @@ function createChooser(database: DatabaseSync, countsSql: string, oldest: string
   const rows = database.prepare(oldest);
   // Counting is expensive, so count once and subtract the deleted rows.
   let evictable = new Map<string, number>();
-  return (count: number, bounds: RowBounds, countMax: number) => {
+  return (count: number, bounds: RowBounds, countMax: number, spared: Spared = []) => {
     if (count <= bounds.max) evictable = new Map();
     const excess = Math.min(count - bounds.max, countMax);
     if (excess <= 0) return [];
@@ -234,7 +239,9 @@ function createChooser(database: DatabaseSync, countsSql: string, oldest: string
         .map((row) => [String(row['owner']), Number(row['rows'])] as const);
       evictable = evictableRows(new Map(owners), bounds);
     }
-    const found = rows.all(JSON.stringify([...evictable.keys()]), excess);
+    const found = rows.all(JSON.stringify([...evictable.keys()]), ...spared, excess);
+    // The remaining rows of these owners are spared, so count again next time.
+    if (found.length === 0) evictable = new Map();
     return found
       .filter(({ owner }) => takeEvictable(evictable, String(owner)))
       .map(({ seq = null }) => seq);

@@ -227,7 +227,8 @@ const rowsPerPrune = 500;
  * deleted.
  */
 export function prune(tables: Tables, retention: Retention): number {
-  const { finishedTasksMax, auditMax, perOwnerMin = 0, sparedOwners } = retention;
+  const { auditMax, perOwnerMin = 0, keptIds, finishedBefore = Infinity } = retention;
+  const kept = new Set(keptIds);
   const finished = [...tables.tasks]
     .map(([id, row]) => ({
       id,
@@ -236,11 +237,11 @@ export function prune(tables: Tables, retention: Retention): number {
     }))
     .filter(({ finishedAt }) => finishedAt !== null)
     .toSorted((a, b) => Number(a.finishedAt) - Number(b.finishedAt));
-  const tasks = oldestOf(finished, ({ owner }) => owner, {
-    max: finishedTasksMax,
-    perOwnerMin,
-    sparedOwners,
-  });
+  const tasks = oldestOf(
+    finished.filter(({ id }) => !kept.has(id)),
+    ({ owner }) => owner,
+    { max: retention.finishedTasksMax, perOwnerMin },
+  ).filter(({ finishedAt }) => Number(finishedAt) < finishedBefore);
   for (const { id } of tasks) {
     tables.tasks.delete(id);
     tables.attempts.delete(id);

@@ -43,9 +43,8 @@ export async function writeArrayArchive(
   array: ArrayRecord,
   { next }: ArrayProgress,
   reader: ArchiveReader,
-): Promise<readonly string[]> {
+): Promise<void> {
   const archive = new Archive(array.id, reader);
-  const included: string[] = [];
   let position = 0;
   const skipTo = (end: number) => {
     // Elements start in order, so one before `next` without a task record has been pruned.
@@ -62,14 +61,11 @@ export async function writeArrayArchive(
       after = task.group?.index ?? after;
       skipTo(positionOfIndex(array, after));
       await addElement(archive, deps, task);
-      if (isTerminal(task.state) && task.outcome?.outputs && !archive.isFull)
-        included.push(task.id);
     }
     if (tasks.length < resultsMax) break;
   }
   skipTo(array.count);
   await archive.end(array.createdAt);
-  return included;
 }
 
 /** Formats the indexes of the elements at positions `start` (inclusive) to `end` (exclusive). */

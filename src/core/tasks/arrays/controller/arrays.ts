@@ -61,6 +61,7 @@ export interface EndNotifier {
 export class JobArrays implements Reconciler {
   readonly throttle: OutputThrottle;
   readonly #store: Store;
+  readonly #storage: OutputStorage | undefined;
   readonly #wake: () => void;
   readonly #notifications: EndNotifier | undefined;
   readonly #arrays = new Collection<ArrayRecord>('arrays');
@@ -95,6 +96,7 @@ export class JobArrays implements Reconciler {
   ) {
     this.throttle = new OutputThrottle(storage);
     this.#store = store;
+    this.#storage = storage;
     this.#wake = wake;
     this.#notifications = notifications;
   }
@@ -179,6 +181,8 @@ export class JobArrays implements Reconciler {
 
   /** Assigns an id and stores the array. At the limit, evicts old ended arrays. */
   async add(array: Omit<ArrayRecord, 'id'>, commit: AuditedCommit): Promise<ArrayRecord> {
+    // Only a new scan shows whether the arrays that have ended lately can be evicted.
+    if (!this.#hasRoomFor(array)) await this.#storage?.scan();
     const number = (this.#numbers.get(lastNumberKey) ?? 0) + 1;
     const added = { ...array, id: `g${number}` };
     const steps = [
@@ -216,10 +220,29 @@ export class JobArrays implements Reconciler {
     this.#wake();
   }
 
+  #hasRoomFor(array: Omit<ArrayRecord, 'id'>): boolean {
+    try {
+      this.#evict(array);
+      return true;
+    } catch {
+      return false;
+    }
+  }
+
+  /** Whether an array is unfinished, or may have outputs that can be fetched only through its record. */
+  #isNeeded(array: ArrayRecord): boolean {
+    const { endedAt, outputBytes, failed, cancelled } = this.progressOf(array);
+    if (endedAt === null) return true;
+    const { outputs, output_changes: hasChanges } = array.spec;
+    const mayHaveOutputs = Boolean((outputs ?? hasChanges) && (outputBytes ?? failed + cancelled));
+    if (this.#storage === undefined) return false;
+    return this.#storage.holdsOutputs(array.id, endedAt) ?? mayHaveOutputs;
+  }
+
   #evict({ listBytes, owner }: Omit<ArrayRecord, 'id'>): readonly Step[] {
     const arraysMax = taskLimits.arraysMax;
     const bytesMax = taskLimits.arrayListsBytesMax;
-    const unfinished = new Set(this.unfinished());
+    const unfinished = new Set(this.all.filter((array) => this.#isNeeded(array)));
     const own = [...unfinished].filter((array) => array.owner === owner).length;
     let count = this.#arrays.size;
     let bytes = this.all.reduce((sum, array) => sum + array.listBytes, listBytes);
@@ -232,7 +255,7 @@ export class JobArrays implements Reconciler {
       const [oldest] = largestGroup(ended.values());
       if (oldest === undefined) {
         throw tooManyArrays(
-          `${count} job arrays are unfinished, and their item lists total ${bytes} bytes`,
+          `${count} job arrays are unfinished or have unfetched outputs, and their item lists total ${bytes} bytes`,
         );
       }
       ended.set(oldest.owner, ended.get(oldest.owner)?.slice(1) ?? []);
@@ -240,7 +263,8 @@ export class JobArrays implements Reconciler {
       bytes -= oldest.listBytes;
       evicted.push(oldest);
     }
-    if (own >= arraysMax / 2) throw tooManyArrays(`${own} of your job arrays are unfinished`);
+    if (own >= arraysMax / 2)
+      throw tooManyArrays(`${own} of your job arrays are unfinished or have unfetched outputs`);
     const ids = new Set(evicted.map(({ id }) => id));
     const marks = this.#marks.all().filter(([id]) => ids.has(id.split('/')[0]));
     return [
@@ -441,6 +465,7 @@ export function endStateOf(
 function tooManyArrays(details: string): MusterError {
   return new MusterError('RESOURCE_EXHAUSTED', 'too many job arrays', {
     details,
-    suggestion: 'wait for one to finish, or cancel one; to list them, run: muster arrays list',
+    suggestion:
+      'wait for one to finish, or fetch, cancel or remove one; to list them, run: muster arrays list',
   });
 }

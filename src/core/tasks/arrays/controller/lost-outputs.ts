@@ -23,11 +23,12 @@ interface LostOutputsDeps {
 export async function findLostOutputs(
   { store, blobs, files }: LostOutputsDeps,
   array: ArrayRecord,
-  { next }: ArrayProgress,
+  { next, outputBytes }: ArrayProgress,
 ): Promise<Readonly<Record<'lost' | 'evicted', readonly number[]>>> {
   const lost: number[] = [];
   const evicted: number[] = [];
-  if (!array.spec.outputs?.length) return { lost, evicted };
+  const { outputs = [], output_changes: hasChanges } = array.spec;
+  if (outputs.length === 0 && !(hasChanges && outputBytes)) return { lost, evicted };
   // The history never holds all tasks of a larger job array, so its owner fetches them as they end.
   const fitsInHistory = array.count <= taskLimits.finishedTasksMax;
   let position = 0;
@@ -54,4 +55,15 @@ export async function findLostOutputs(
   }
   addRemoved(next);
   return { lost, evicted };
+}
+
+/** Returns whether a job array has unfinished work, and the completed elements that a retry runs again. */
+export function retryOf(
+  { count }: ArrayRecord,
+  { failed, cancelled, next, endedAt }: ArrayProgress,
+  gone: Awaited<ReturnType<typeof findLostOutputs>>,
+): { readonly hasWork: boolean; readonly lost: readonly number[] } {
+  const hasWork = failed + cancelled + gone.lost.length > 0 || (endedAt !== null && next < count);
+  // After a fetch, retrying a few failures must not repeat the items that the owner already has.
+  return { hasWork, lost: hasWork ? gone.lost : gone.evicted };
 }

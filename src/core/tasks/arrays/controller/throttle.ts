@@ -11,13 +11,16 @@ import type { ArrayProgress, ArrayRecord } from '../model/array.ts';
 export interface OutputRoom {
   readonly bytes: number;
   /** Null while a new leader is still counting the stored files. */
-  readonly limit: 'disk' | 'quota' | null;
+  readonly limit: keyof typeof pauses | null;
 }
 
 export interface OutputStorage {
   roomFor(array: ArrayRecord): OutputRoom;
   /** Called when the first job array pauses because of the disk, and when the last one continues. */
   setDiskWanted(isWanted: boolean): void;
+  /** Whether a job array that has ended has unfetched outputs. Undefined until the next `scan`. */
+  holdsOutputs(id: string, endedAt: number): boolean | undefined;
+  scan(): Promise<unknown>;
 }
 
 /** Free space causes no event, so a throttled job array is reconciled at this interval. */
@@ -28,11 +31,15 @@ const slack = 1.25;
 const concurrentFraction = 1 / 2;
 const gateReason = 'waiting for space to store the outputs';
 
-function pauseReason(id: string, limit: 'disk' | 'quota'): string {
-  const [cause, remedy] =
-    limit === 'disk'
-      ? ["the controller's disk has no space for more outputs", 'free some space']
-      : ["more outputs would exceed the owner's storage quota", 'raise files.account_max'];
+/** The cause and the remedy for each limit. */
+const pauses = {
+  disk: ["the controller's disk has no space for more outputs", 'free some space'],
+  quota: ["more outputs would exceed the owner's storage quota", 'raise files.account_max'],
+  history: ['the history is full of tasks with unfetched outputs', 'fetch or remove earlier ones'],
+} as const;
+
+function pauseReason(id: string, limit: keyof typeof pauses): string {
+  const [cause, remedy] = pauses[limit];
   return `paused: ${cause}; ${remedy}, or run: muster fetch ${id} --follow`;
 }
 
