@@ -637,6 +637,7 @@ export class Dispatcher {
       // A restarted controller resends an assignment, whose role must not exceed the stored one.
       role: lesserRole(demand.role, record.assignedRole ?? demand.role),
       hasHostNetwork: demand.hasHostNetwork,
+      isUntrusted: node.isUntrusted,
       gpus: reserved,
       existingVolumes,
       hostPaths: record.spec.mounts && owner.hostPathsOf?.(record, node.id),

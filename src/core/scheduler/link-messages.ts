@@ -99,6 +99,8 @@ export const taskMessages = defineMessages({
         role: Type.Optional(Type.Enum([...apiRoles])),
         /** See `Assignment`. */
         has_host_network: Type.Optional(Type.Boolean()),
+        /** See `Assignment`. */
+        is_untrusted: Type.Optional(Type.Boolean()),
         /** The API request that created the task. */
         request_id: Type.Optional(RequestId),
         /** The W3C trace context of the attempt's process. */

@@ -194,6 +194,7 @@ export function assignDraft(
     account,
     role = 'submitter',
     hasHostNetwork,
+    isUntrusted,
     gpus = [],
     existingVolumes = [],
     hostPaths,
@@ -207,6 +208,7 @@ export function assignDraft(
     /** UUIDs of the GPUs reserved for the attempt. */
     readonly gpus?: readonly string[];
     readonly hasHostNetwork?: boolean | undefined;
+    readonly isUntrusted?: boolean;
     readonly existingVolumes?: readonly string[];
     readonly hostPaths?: HostPathTerms | undefined;
     readonly shareRights?: string | undefined;
@@ -245,6 +247,7 @@ export function assignDraft(
         ...(shareRights && { share_rights: shareRights }),
         role,
         ...(hasHostNetwork && { has_host_network: true }),
+        ...(isUntrusted && { is_untrusted: true }),
         ...(origin.requestId !== undefined && { request_id: origin.requestId }),
         ...(trace && traceHeaders(trace)),
       },

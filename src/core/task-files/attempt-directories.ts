@@ -626,10 +626,11 @@ function nameOf({ taskId, attempt }: AttemptKey): string {
 function summaryOf({ stdout, stderr, files: all, inputs }: ItemEnd): Omit<ExitSummary, 'hasRoom'> {
   const sizeOf = (base64 = '') => Buffer.byteLength(base64, 'base64');
   const tailOf = (base64: string) => ({ size_bytes: sizeOf(base64), tail_base64: base64 });
-  const files = all.filter(({ path, base64 }) => base64 !== undefined && !inputs.includes(path));
+  const files = all.filter(({ path }) => !inputs.includes(path));
+  const regular = files.filter(({ base64 }) => base64 !== undefined);
   const written = {
-    files: files.map(({ path }) => ({ path, mayBeInput: false })),
-    count: files.length,
+    files: regular.map(({ path }) => ({ path, mayBeInput: false })),
+    count: regular.length,
     diskBytes: all.reduce((sum, { base64 }) => sum + sizeOf(base64) + blockBytes, 0),
   };
   return { stdout: tailOf(stdout), stderr: tailOf(stderr), written, files };

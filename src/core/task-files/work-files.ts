@@ -43,6 +43,7 @@ import {
   type TreeUser,
   type WorkFiles,
   type WorkKey,
+  type WorkWithInputs,
 } from './ports/work-files.ts';
 import { checked, receiveDescriptors, streamOf } from './read-descriptors.ts';
 import { withoutInputs } from './retained-selection.ts';
@@ -350,8 +351,27 @@ export class ProcessWorkFiles implements WorkFiles {
     return this.#collect(key, { globs });
   }
 
-  collectTree(key: WorkKey, globs: readonly string[]): Promise<readonly ProducedFile[]> {
-    return this.#collect(key, { globs, isTree: true });
+  async collectTree(key: WorkWithInputs, globs: readonly string[]) {
+    const extractedTrees = await this.#extractedTrees(key);
+    return await this.#collect(key, { globs, isTree: true, extractedTrees });
+  }
+
+  async collectChanges(key: WorkWithInputs, skipped: readonly string[]) {
+    const extractedTrees = await this.#extractedTrees(key);
+    const query = { skipped, extractedTrees, hasEnvironment: key.spec.setup !== undefined };
+    const found = await this.#inWork(key, (process, work) =>
+      process.channel.call('collectChanges', { ...query, work, aliases: aliasesOf(process, work) }),
+    );
+    return checked(workOutputs.files, found);
+  }
+
+  /** The trees of the synced files and the input directories. */
+  #extractedTrees(work: WorkWithInputs): Promise<readonly string[]> {
+    const { sync, input_directories: directories = [] } = specWithReceived(work);
+    return Promise.all([
+      ...(sync ? [this.#treeName('sync', syncContentOf(sync.archives, sync.times))] : []),
+      ...(directories.length > 0 ? [this.#treeName('sync', canonicalJson(directories))] : []),
+    ]);
   }
 
   async #collect(
@@ -400,11 +420,8 @@ export class ProcessWorkFiles implements WorkFiles {
 
   async retainedFiles(key: AttemptKey, path: string, isPattern: boolean): Promise<RetainedFiles> {
     const { assignment: work, createdAt } = await this.#directories.findRetained(key);
-    const { sync, inputs = [], input_directories: directories = [] } = specWithReceived(work);
-    const extractedTrees = await Promise.all([
-      ...(sync ? [this.#treeName('sync', syncContentOf(sync.archives, sync.times))] : []),
-      ...(directories.length > 0 ? [this.#treeName('sync', canonicalJson(directories))] : []),
-    ]);
+    const { inputs = [] } = specWithReceived(work);
+    const extractedTrees = await this.#extractedTrees(work);
     const found = await this.#collect(work, {
       globs: [isPattern ? path : exactPattern(path)],
       isTree: isPattern,

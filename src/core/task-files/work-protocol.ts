@@ -39,6 +39,7 @@ export const workOutputs = {
         modifiedAt,
         directory: Type.Boolean(),
         link: Text,
+        isUnchanged: Type.Boolean(),
       }),
     }),
   ),
@@ -140,7 +141,7 @@ export const workProtocol = {
 
   /**
    * Returns `workOutputs.files`. With `createdAt`, the time of the attempt's creation in seconds, it omits
-   * the synced files that are unchanged.
+   * the unchanged entries of `extractedTrees`. Otherwise it marks them.
    */
   collect: operation(
     Type.Object({
@@ -151,6 +152,16 @@ export const workProtocol = {
         isTree: Type.Boolean(),
         skipsEnvironment: Type.Boolean(),
       }),
+    }),
+  ).returns<unknown>(),
+  /** Returns `workOutputs.files`. */
+  collectChanges: operation(
+    Type.Object({
+      work: Name,
+      aliases: Texts,
+      skipped: Texts,
+      extractedTrees: Type.Array(Name),
+      hasEnvironment: Type.Boolean(),
     }),
   ).returns<unknown>(),
   /** Returns `workOutputs.texts`. */

@@ -43,6 +43,7 @@ import { checkResume } from '../../core/tasks/checkpoints/admission.ts';
 import type { Checkpoints } from '../../core/tasks/checkpoints/controller.ts';
 import type { Queue } from '../../core/tasks/controller/queue.ts';
 import { checkTaskInputs } from '../../core/tasks/pipelines/admission.ts';
+import { withOutputChanges } from '../../domain/tasks/changed-files.ts';
 import { withImpliedNetwork } from '../../domain/tasks/multi-node.ts';
 import type { TaskNotifications } from '../../observability/notifications/controller.ts';
 
@@ -62,6 +63,7 @@ export function createAdmission({ queue, notifications, ...others }: AdmissionDe
   return new Admission({
     defaults: [
       withImpliedNetwork,
+      withOutputChanges,
       withoutContainerId,
       optIntoNamedNode(deps),
       approveHostPaths(deps),

@@ -27,6 +27,8 @@ export interface Assignment {
   readonly role?: ApiRole;
   /** An admin has permitted the host network for the task's owner. */
   readonly hasHostNetwork?: boolean;
+  /** The controller does not trust this node, so clients accept only the outputs that the task declares. */
+  readonly isUntrusted?: boolean;
   /** The volumes that an earlier attempt has used. The launch fails if one of them is missing. */
   readonly existingVolumes?: readonly string[];
   readonly hostPaths?: HostPathTerms;

@@ -40,6 +40,11 @@ export const TreeMetadata = Type.Object(
       listed,
     ),
     links: Type.Array(Link, listed),
+    unchanged: Type.String({
+      maxLength: Math.ceil(taskLimits.outputFilesMax / 6) + 4,
+      description:
+        'marks the outputs that equal an input of the task: a Base64 bitmap, lowest bit first, over the files or the entries of the archive',
+    }),
     omitted: Type.String({
       maxLength: omittedLengthMax,
       description: 'the entries that were not stored, and why',
@@ -86,6 +91,22 @@ export function entriesOf(
     })),
     ...links.map(({ path, target }) => ({ path, ...noContent, link: target })),
   ];
+}
+
+/** Returns the `unchanged` field for a list of entries. */
+export function unchangedOf(
+  entries: readonly { readonly isUnchanged?: boolean }[],
+): Pick<TreeMetadata, 'unchanged'> {
+  const bitmap = Buffer.alloc(Math.ceil(entries.length / 8));
+  for (const [at, { isUnchanged }] of entries.entries())
+    if (isUnchanged) bitmap.writeUInt8(bitmap.readUInt8(at >> 3) | (1 << (at & 7)), at >> 3);
+  return bitmap.some(Boolean) ? { unchanged: bitmap.toString('base64') } : {};
+}
+
+/** Returns a function that reads the `unchanged` field at the position of an entry. */
+export function unchangedTest(unchanged = ''): (position: number) => boolean {
+  const bitmap = Buffer.from(unchanged, 'base64');
+  return (at) => ((bitmap[at >> 3] ?? 0) & (1 << (at & 7))) !== 0;
 }
 
 /** Returns the `omitted` field for notes such as `a.sock (a socket, pipe or device)`. */

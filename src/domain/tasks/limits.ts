@@ -124,6 +124,18 @@ export const taskLimits = {
    */
   outputFilesMax: 100_000,
   /**
+   * Files that one task returns without declaring them (`--output .`). If there are more, all of them stay on
+   * the node for a day, and the task does not fail.
+   */
+  changedFilesMax: 10_000,
+  /** Total size of those files. It is enforced in the same way as `changedFilesMax`. */
+  changedBytesMax: 16 * 2 ** 30,
+  /**
+   * Synced files and directories that a node reports as opened by one item. If there are more, `--reuse`
+   * treats the item as if it depended on all synced files.
+   */
+  openedPathsMax: 500,
+  /**
    * Files and symbolic links in a checkpoint, or in one download from a running task. A checkpoint with
    * more is not saved, and the task shows that reason.
    */

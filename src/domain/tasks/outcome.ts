@@ -130,6 +130,19 @@ export const UndeclaredFiles = Type.Object({
 });
 export type UndeclaredFiles = Static<typeof UndeclaredFiles>;
 
+export const OpenedPaths = Type.Array(Type.String({ maxLength: taskLimits.pathLengthMax }), {
+  maxItems: taskLimits.openedPathsMax,
+  description:
+    'for an item with `sync`: the files that it opened, and the directories that it listed, with a final slash; absent if that is not known',
+});
+
+/** The result of collecting the files of a task with `output_changes`. */
+export const ChangedFiles = Type.Object({
+  problem: Type.Optional(
+    Type.String({ maxLength: 1024, description: 'why the files have stayed on the node' }),
+  ),
+});
+
 /** How an attempt ended, as reported by its node in `task_result`. */
 export const AttemptOutcome = Type.Object({
   /** The exit status (0–255), or null if the process never ran or was killed by a signal. */
@@ -160,12 +173,17 @@ export const AttemptOutcome = Type.Object({
   /** The node is certain that no command of the attempt has run. */
   never_launched: Type.Optional(Type.Boolean()),
   undeclared_files: Type.Optional(UndeclaredFiles),
+  opened_paths: Type.Optional(OpenedPaths),
+  /** Absent if the node has not looked for changed files. */
+  changed_files: Type.Optional(ChangedFiles),
   usage: Type.Optional(Usage),
   receipt: Type.Optional(StoredReceipt),
   /** Reported only for an attempt that is part of a sampled trace. */
   transfers: Type.Optional(Transfers),
 });
 export type AttemptOutcome = Static<typeof AttemptOutcome> & {
+  /** Set by the controller if an untrusted node has reported the outcome. */
+  is_untrusted?: boolean;
   /** The attempt whose result a task with `reuse` has taken over. Only the controller sets this. */
   reused_from?: {
     readonly task_id: string;

@@ -542,6 +542,10 @@ export const RequestedSpec = Type.Object(
       outputs: Type.Array(relativePath('a file, a directory or a glob, e.g. out/*'), {
         maxItems: taskLimits.filesPerTaskMax,
       }),
+      output_changes: Type.Boolean({
+        description:
+          'also store every file that the command creates or changes, except hidden ones; these never fail the task; `.` in `outputs` sets this field',
+      }),
       checkpoint: Type.Object(
         {
           path: relativePath('directory in the working directory, e.g. ckpt'),

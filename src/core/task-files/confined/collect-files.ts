@@ -157,7 +157,7 @@ async function* candidates(
 }
 
 /** Returns the relative target of a symlink, if the globs match that target. */
-async function keptLink(
+export async function keptLink(
   { root, aliases }: WorkTree,
   globs: readonly string[],
   path: string,
@@ -241,7 +241,7 @@ async function* namedEntries(
 }
 
 /** Yields the directory's entries. If it is unreadable, yields one entry with an empty name. */
-async function* listEntries(directory: string | Buffer): AsyncGenerator<Entry> {
+export async function* listEntries(directory: string | Buffer): AsyncGenerator<Entry> {
   let hasInvalidNames = false;
   // The runtime may report an unreadable directory only when the first entry is read.
   try {
@@ -279,7 +279,7 @@ function searchTooLarge(globs: readonly string[]): MusterError {
   });
 }
 
-async function inspect(
+export async function inspect(
   root: string,
   { path, realPath: source, ...kind }: Candidate,
   uid: number,

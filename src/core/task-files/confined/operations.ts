@@ -8,6 +8,7 @@ import { tooManyFiles } from '../../../lib/system/descriptor-passing.ts';
 import { explainStartFailure, headBytes } from '../failed-start.ts';
 import { isTreeOfKind, syncTimeOf } from '../model/trees.ts';
 import { workProtocol } from '../work-protocol.ts';
+import { collectChanges } from './collect-changes.ts';
 import { collectFiles, collectTree, missingOutputs } from './collect-files.ts';
 import { environmentRoots, findEnvironment, SetupWatch } from './environments.ts';
 import { extractArchive } from './extract-archive.ts';
@@ -32,6 +33,12 @@ export function workOperations(root: string, descriptors: Descriptors): Dispatch
       { reason: { code: 'work_not_lent' } },
     );
   };
+  const syncedTest =
+    (directory: string, trees: readonly string[], createdAt = 0) =>
+    (path: string) =>
+      trees.some((tree) =>
+        isUnchangedSyncedFile(directory, path, `${cache.root}${tree}/files`, createdAt),
+      );
   return dispatchTo(workProtocol, {
     ping: () => descriptors.receive(),
 
@@ -103,7 +110,7 @@ export function workOperations(root: string, descriptors: Descriptors): Dispatch
       work,
       aliases,
       globs,
-      createdAt = 0,
+      createdAt,
       extractedTrees = [],
       isTree,
       skipsEnvironment,
@@ -114,14 +121,21 @@ export function workOperations(root: string, descriptors: Descriptors): Dispatch
         globs,
       );
       const environments = skipsEnvironment ? environmentRoots(cache) : [];
-      const isSynced = (source: string) =>
-        extractedTrees.some((tree) =>
-          isUnchangedSyncedFile(directory, source, `${cache.root}${tree}/files`, createdAt),
-        );
-      return files.filter(
-        ({ source }) =>
-          !environments.some((tree) => isAsInTree(directory, source, tree)) && !isSynced(source),
-      );
+      const isSynced = syncedTest(directory, extractedTrees, createdAt);
+      return files.flatMap((file) => {
+        if (environments.some((tree) => isAsInTree(directory, file.source, tree))) return [];
+        if (!isSynced(file.source)) return file;
+        // Behind a link, the content is unchanged, but it is new at this path.
+        return createdAt === undefined ? { ...file, isUnchanged: file.path === file.source } : [];
+      });
+    },
+    collectChanges({ work, aliases, skipped, extractedTrees, hasEnvironment }) {
+      const directory = lent(work);
+      const environments = hasEnvironment ? environmentRoots(cache) : [];
+      const isSynced = syncedTest(directory, extractedTrees);
+      const isPlaced = (path: string) =>
+        isSynced(path) || environments.some((tree) => isAsInTree(directory, path, tree));
+      return collectChanges({ root: directory, aliases }, new Set(skipped), isPlaced);
     },
     missing: ({ work, aliases, globs, paths }) =>
       missingOutputs({ root: lent(work), aliases }, globs, paths),

@@ -44,7 +44,7 @@ export interface ExitSummary {
   readonly stdout: OutputTail;
   readonly stderr: OutputTail;
   readonly written: WrittenFiles;
-  /** The content of `written`, if the attempt has no directory. */
+  /** The content of `written`, and the new directories, if the attempt has no directory. */
   readonly files?: readonly SmallFile[];
   /** See `reclaimSpace`. */
   readonly hasRoom: boolean;

@@ -12,6 +12,8 @@ import type { SnapshotQuery } from './attempt-directories.ts';
 /** Identifies a working directory, and the account whose file process handles it. */
 export type WorkKey = Pick<Assignment, 'taskId' | 'attempt' | 'account'>;
 
+export type WorkWithInputs = WorkKey & Pick<Assignment, 'spec' | 'received'>;
+
 /** An attempt that needs a tree. The tree is not evicted before `ended` resolves. */
 export interface TreeUser {
   readonly assignment: WorkKey;
@@ -76,6 +78,8 @@ export interface ProducedFile {
   readonly omission?: string;
   /** Why the file cannot be stored, for example because of its name. Absent if it can. */
   readonly problem?: string;
+  /** The entry is as the node has placed it from the synced files or an input directory. */
+  readonly isUnchanged?: boolean;
 }
 
 /** A command that exited immediately or never started. */
@@ -207,7 +211,16 @@ export interface WorkFiles {
    */
   collect(work: WorkKey, globs: readonly string[]): Promise<readonly ProducedFile[]>;
   /** Like `collect`, but includes directories and omitted entries, and keeps links between the matches. */
-  collectTree(work: WorkKey, globs: readonly string[]): Promise<readonly ProducedFile[]>;
+  collectTree(work: WorkWithInputs, globs: readonly string[]): Promise<readonly ProducedFile[]>;
+  /**
+   * The files, links and empty directories that are not from a tree, except by-products. The listed inputs
+   * are among them. Rejects with PAYLOAD_TOO_LARGE if there are far more than `taskLimits.changedFilesMax`.
+   * @param skipped Paths to leave out, with everything below them.
+   */
+  collectChanges(
+    work: WorkWithInputs,
+    skipped: readonly string[],
+  ): Promise<readonly ProducedFile[]>;
   /**
    * A message for each glob that none of the paths matches, such as `no output file matches
    * resluts/*; found results`.

@@ -100,6 +100,9 @@ export const JobArray = namedObject('JobArray', {
   outputs_keyed_by: Type.Enum(['name', 'index', 'node', 'rank'], {
     description: 'how the output files of different elements are distinguished',
   }),
+  common_outputs: Type.Optional(
+    Type.Array(Type.String(), { description: 'the `outputs` that have no placeholder' }),
+  ),
   created_at: Time,
   policy_warnings: PolicyWarnings,
   is_summary: IsSummary,
@@ -129,7 +132,7 @@ export const JobArrayResult = namedObject('JobArrayResult', {
       description: 'with `files`, or if the task has not completed: the values of its item',
     }),
     declared_outputs: Type.Array(Type.String(), {
-      description: 'with `files`: the `outputs` of the task’s spec',
+      description: 'with `files`: the `outputs` of the task’s spec, and `.` for `output_changes`',
     }),
     files: Type.Array(Type.Object({ path: Type.String(), content_base64: Type.String() }), {
       description:
@@ -249,6 +252,10 @@ export const arrays = defineEndpoints('tasks', {
           ),
           { minItems: 1, maxItems: taskLimits.arrayElementsMax },
         ),
+        item_indexes: Type.Array(index, {
+          maxItems: taskLimits.arrayElementsMax,
+          description: 'the index of each item, in ascending order; default: 1, 2, 3 …',
+        }),
         shell: Type.Boolean({
           description:
             'the command is `[SHELL, "-c", SCRIPT]`; quote the `values` of the items in the script, unless it starts with a placeholder',
@@ -321,7 +328,14 @@ export const arrays = defineEndpoints('tasks', {
     description:
       'These are the common files, and those of the failed and cancelled elements. Files in `sync` or `input_directories` are not listed.',
     role: 'owner',
-    input: { id: Id },
+    input: {
+      id: Id,
+      with_completed: Type.Optional(
+        Type.Boolean({
+          description: 'add the files of the completed elements that a retry would run again',
+        }),
+      ),
+    },
     output: Type.Object({ inputs: Type.Array(TreeEntry) }),
   }),
   cancel: endpoint({

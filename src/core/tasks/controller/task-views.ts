@@ -44,10 +44,7 @@ export function taskView(task: TaskRecord, nodeNames: NodeNames): TaskView {
     isolation_level: outcome?.isolation_level ?? null,
     ...(task.state === 'failed' && reasonCodeOf(outcome)),
     ...(timeoutMs !== undefined && { timeout_ms: timeoutMs }),
-    outputs: outcome?.outputs ?? [],
-    ...(outcome?.output_metadata && { output_metadata: outcome.output_metadata }),
-    outputs_missing: outcome?.lacks_outputs ?? false,
-    ...(outcome?.undeclared_files && { undeclared_files: outcome.undeclared_files }),
+    ...filesOf(outcome),
     usage: outcome?.usage ?? null,
     array,
     index: task.group?.index ?? null,
@@ -56,6 +53,18 @@ export function taskView(task: TaskRecord, nodeNames: NodeNames): TaskView {
     stderr_bytes: outcome?.stderr?.size_bytes ?? 0,
     ...(outcome?.reused_from && { reused_from: outcome.reused_from.task_id }),
   };
+}
+
+function filesOf(outcome: AttemptOutcome | null) {
+  const { outputs = [], lacks_outputs: isMissing = false } = outcome ?? {};
+  const details = [
+    'output_metadata',
+    'undeclared_files',
+    'changed_files',
+    'opened_paths',
+    'is_untrusted',
+  ] as const;
+  return { outputs, outputs_missing: isMissing, ...(outcome && pick(outcome, details)) };
 }
 
 /** The fields that present a function worker as a part of its program. Empty for any other task. */

@@ -3,7 +3,9 @@
  * that its result names, so such a node may name only files whose content it has sent. A
  * trusted node needs no record, because it can download any file.
  */
+
 import { taskLimits } from '../../../domain/tasks/limits.ts';
+import type { AttemptOutcome } from '../../../domain/tasks/outcome.ts';
 import type { Store } from '../../../platform/store/ports.ts';
 import type { AttemptResult } from '../../scheduler/attempt-result.ts';
 import type { DispatcherView } from '../../scheduler/view.ts';
@@ -45,11 +47,13 @@ export class UntrustedUploads {
     return this.#ids.get(taskId)?.has(idOf(taskId, nodeId, sha256)) ?? false;
   }
 
-  /** Replaces a result with a failure if it names a file that the node may not name. */
+  /** Marks the result of an untrusted node, or replaces it with a failure if it names another's file. */
   checked(reported: AttemptResult, nodeId: string): AttemptResult {
+    if (!this.#dispatcher.node(nodeId)?.isUntrusted) return reported;
     const { outputs = [], execution_ms } = reported.result;
+    const result: AttemptOutcome = { ...reported.result, is_untrusted: true };
     if (outputs.every(({ sha256 }) => this.mayName(reported.task_id, nodeId, sha256)))
-      return reported;
+      return { ...reported, result };
     const reason = 'the untrusted node reported an output file that it has not uploaded';
     return { ...reported, status: 'failed', result: { exit_code: null, execution_ms, reason } };
   }

@@ -47,8 +47,9 @@ export function mayProduce(outputs: readonly string[] = [], source = '.'): boole
 }
 
 /** Throws INVALID_ARGUMENT if the producer can never have the file, so that nothing waits for it in vain. */
-export function checkProducer({ outputs = [] }: TaskSpec, { task, source }: TaskInput): void {
-  if (mayProduce(outputs, source)) return;
+export function checkProducer(spec: TaskSpec, { task, source }: TaskInput): void {
+  const { outputs = [] } = spec;
+  if (mayProduce(spec.output_changes ? [...outputs, '*'] : outputs, source)) return;
   throw new MusterError('INVALID_ARGUMENT', `${task} has no output${source ? ` ${source}` : 's'}`, {
     details: `its outputs are: ${outputs.join(', ').slice(0, 200) || 'none'}`,
     suggestion: `correct the path, or run ${task} with --output ${source ?? 'PATH'}`,

@@ -177,7 +177,8 @@ test('an environment is rebuilt when a received lock file changes', sandboxed, a
 test('a directory arrives the same whether it is listed or archived', async () => {
   const describe = async (count: number) => {
     const padding = Array.from({ length: count }, (_, at) => [`data/pad/${at}`, ''] as const);
-    const files = { 'data/.gitignore': '*', 'data/.git/ü': 'git', 'other/o': 'outside' };
+    const rules = { 'data/.gitignore': '*', 'data/.musterignore': '!*' };
+    const files = { ...rules, 'data/.git/ü': 'git', 'other/o': 'outside' };
     const root = project({ ...files, ...Object.fromEntries(padding) });
     mkdirSync(join(root, 'data/empty'));
     symlinkSync('.git/ü', join(root, 'data/inner'));

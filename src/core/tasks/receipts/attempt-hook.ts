@@ -25,12 +25,15 @@ export function receiptHook(deps: Deps): AttemptHook {
   return {
     name: 'receipt',
     async prepare({ assignment, directory }, { image }) {
-      if (image !== undefined && wantsReceipt(assignment.spec))
+      const { spec } = assignment;
+      if (image !== undefined && (wantsReceipt(spec) || spec.output_changes))
         await deps.imageIds.save(directory, image);
     },
     async exited(attempt, report) {
       const { assignment, exit, isUnfinished } = attempt;
-      if (!wantsReceipt(assignment.spec) || exit.interrupted || isUnfinished) return report;
+      const { spec } = assignment;
+      const hasFiles = spec.receipt !== false && Boolean(report.outcome.outputs?.length);
+      if (!(wantsReceipt(spec) || hasFiles) || exit.interrupted || isUnfinished) return report;
       return { ...report, outcome: await withReceipt(deps, attempt, report.outcome) };
     },
   };

@@ -64,7 +64,7 @@ import { filledLengthMax, itemLength, pathTemplatesOf } from '../model/template.
 import { type ArchiveReader, noOutput, writeArrayArchive } from './archive.ts';
 import { endStateOf, type JobArrays } from './arrays.ts';
 import { listElements, readActivity } from './inspection.ts';
-import { findLostOutputs } from './lost-outputs.ts';
+import { findLostOutputs, retryOf } from './lost-outputs.ts';
 import { smallFileReader } from './small-files.ts';
 import { StartBarrier } from './start-barrier.ts';
 
@@ -101,7 +101,7 @@ export interface ArrayOperationsDeps {
   readonly store: Store;
   readonly clock: Clock;
   readonly blobs: Pick<Blobs, 'get' | 'stat'>;
-  readonly files: Pick<FileOperations, 'recordFetched' | 'fetchedPositions'>;
+  readonly files: Pick<FileOperations, 'fetchedPositions'>;
   readonly queue: Pick<Queue, 'checkCapacity' | 'checkPolicies' | 'watch' | 'requeue'> & {
     readonly dispatcher: DispatcherView;
   };
@@ -206,9 +206,16 @@ export class ArrayOperations {
       const array = this.#findReadable(caller, id);
       return readActivity(this.#deps, array, this.#deps.arrays.progressOf(array));
     },
-    inputs: ({ id }, { caller }) => {
+    inputs: async ({ id, with_completed: hasCompleted }, { caller }) => {
       const array = this.#findForUpdate(caller, id);
-      return { inputs: replaceableInputs(inputsOf(array, this.#failedPositions(array))) };
+      const progress = this.#deps.arrays.progressOf(array);
+      const gone = hasCompleted ? await findLostOutputs(this.#deps, array, progress) : undefined;
+      const repeated = gone ? retryOf(array, progress, gone).lost : [];
+      const positions = [
+        ...this.#failedPositions(array),
+        ...repeated.map((index) => positionOfIndex(array, index)),
+      ];
+      return { inputs: replaceableInputs(inputsOf(array, positions)) };
     },
     cancel: async ({ id }, { caller, commit }) => {
       const array = this.#findForUpdate(caller, id);
@@ -230,11 +237,7 @@ export class ArrayOperations {
       const gone = await findLostOutputs(this.#deps, before, this.#deps.arrays.progressOf(before));
       const updated = await this.#withInputs(caller, before, inputs);
       const array = this.#find(before.id);
-      const { failed, cancelled, next, endedAt } = this.#deps.arrays.progressOf(array);
-      const isLeft = endedAt !== null && next < array.count;
-      const hasWork = failed + cancelled + gone.lost.length > 0 || isLeft;
-      // After a fetch, retrying a few failures must not repeat the items that the owner already has.
-      const lost = hasWork ? gone.lost : gone.evicted;
+      const { hasWork, lost } = retryOf(array, this.#deps.arrays.progressOf(array), gone);
       if (!hasWork && lost.length === 0) throw nothingFailed(array);
       const request = { caller, work: array };
       const skipped = [
@@ -295,7 +298,7 @@ export class ArrayOperations {
 
   /** Opens the results of an array as a ZIP archive. The size is not known in advance. */
   openArchive(caller: AuthenticatedCaller, id: string): ArrayArchive {
-    const { arrays, tasks, store, files } = this.#deps;
+    const { arrays, tasks } = this.#deps;
     const array = this.#findReadable(caller, id);
     const nodes = new PortableNames();
     const isByNode = filesBy(array) === 'node';
@@ -305,11 +308,7 @@ export class ArrayOperations {
     };
     const write = async (reader: ArchiveReader) => {
       const deps = { ...this.#deps, directoryOf };
-      const included = await writeArrayArchive(deps, array, arrays.progressOf(array), reader);
-      // A part of an archive is useless, so its tasks count as fetched only now.
-      for (let at = 0; at < included.length; at += resultsMax)
-        for (const task of await store.tasksOf(included.slice(at, at + resultsMax)))
-          files.recordFetched(caller, task);
+      await writeArrayArchive(deps, array, arrays.progressOf(array), reader);
     };
     const read = async (reader: ArchiveReader) =>
       this.#archiveQuota.withSlot(caller, () => write(reader));
@@ -352,10 +351,12 @@ export class ArrayOperations {
   }
 
   #elementsOf(
-    { array, items, each_node: isEach, max_running: maxRunning, fail_fast: failFast }: Submission,
+    submission: Submission,
     spec: TaskSpec,
     caller: AuthenticatedCaller,
   ): Pick<ArrayRecord, 'count' | 'first' | 'step' | 'indexes' | 'items' | 'listBytes'> {
+    const { array, items, item_indexes: indexes, each_node: isEach } = submission;
+    const { max_running: maxRunning, fail_fast: failFast } = submission;
     if (spec.nodes !== undefined) {
       if (array ?? items ?? (isEach || maxRunning || failFast)) {
         throw invalid(
@@ -375,8 +376,9 @@ export class ArrayOperations {
     if (items !== undefined) {
       // Safe for the same reason as the cast in `#newRecord`.
       const own = structuredClone(items) as NonNullable<ArrayRecord['items']>;
-      const listBytes = JSON.stringify(own).length;
-      return { count: own.length, first: 1, step: 1, items: own, listBytes };
+      const listBytes = JSON.stringify([own, indexes]).length;
+      const numbering = indexes && { first: indexes[0] ?? 1, indexes: [...indexes] };
+      return { count: own.length, first: 1, step: 1, items: own, listBytes, ...numbering };
     }
     const nodes = this.#deps.queue.dispatcher
       .nodesFor(spec, caller.principal.actor)
@@ -606,6 +608,7 @@ export class ArrayOperations {
       remaining_ms: isPaused ? null : this.#remainingMs(array, progress),
       elapsed_ms: elapsedMsOf(array, progress, this.#deps.clock.wallNow()),
       outputs_keyed_by: filesBy(array),
+      common_outputs: array.spec.outputs?.filter((path) => !hasPlaceholder(path)) ?? [],
       created_at: isoTime(array.createdAt),
       ended_at: isoTimeOrNull(progress.endedAt),
     };
@@ -675,7 +678,10 @@ function maxOf(numbers: readonly number[]): number {
   return numbers.reduce((most, each) => Math.max(most, each), 0);
 }
 
-function checkItems({ items, shell, spec: { command } }: Submission): void {
+function checkItems({ items, item_indexes: indexes, shell, spec: { command } }: Submission): void {
+  const isAscending = indexes?.every((index, at) => index > (indexes[at - 1] ?? -1));
+  if (indexes && (indexes.length !== items?.length || !isAscending))
+    throw invalid('invalid item_indexes', 'give one index for each item, in ascending order');
   const wrong = (items ?? []).findIndex(
     ({ text, values }) => (text === undefined) === (values === undefined),
   );

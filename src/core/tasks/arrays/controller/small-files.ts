@@ -1,5 +1,6 @@
 /** Adds small output files to a page of results, so that a client needs no request for each of them. */
 import { buffer } from 'node:stream/consumers';
+import { outputPatternsOf } from '../../../../domain/tasks/changed-files.ts';
 import type { TaskRecord } from '../../../../domain/tasks/records.ts';
 import type { Blobs } from '../../../task-files/ports/blobs.ts';
 import type { JobArrayResultView } from '../api.ts';
@@ -29,6 +30,6 @@ export function smallFileReader(
       const content = await read(sha256, sizeBytes).catch(() => undefined);
       return content === undefined ? [] : [{ path, content_base64: content }];
     });
-    return { declared_outputs: spec.outputs ?? [], files: (await Promise.all(files)).flat() };
+    return { declared_outputs: outputPatternsOf(spec), files: (await Promise.all(files)).flat() };
   };
 }

@@ -65,7 +65,10 @@ export function reuseIdentity(
   submitted: TaskSpec,
   receivedSha256?: string,
 ): string {
-  const spec = withoutTimes(submitted);
+  // A directory without a time only lets the command write into it, and may be the result of an earlier run.
+  const given = submitted.inputs?.filter((it) => !it.directory || it.modified_at_ms !== undefined);
+  const { inputs: _inputs, ...others } = submitted;
+  const spec = withoutTimes(given?.length ? { ...others, inputs: given } : others);
   const compared = Object.entries(spec).filter(([field]) => !ignored.has(field));
   const inputs = spec.inputs?.toSorted((a, b) => (a.path < b.path ? -1 : 1));
   return canonicalJson([

@@ -47,7 +47,12 @@ async function collect(
 
 function summaryOf(stderr: string) {
   const tailOf = (text: string) => ({ size_bytes: text.length, tail_base64: btoa(text) });
-  return { stdout: tailOf(''), stderr: tailOf(stderr), hasRoom: true };
+  return {
+    stdout: tailOf(''),
+    stderr: tailOf(stderr),
+    written: { files: [], count: 0 },
+    hasRoom: true,
+  };
 }
 
 test('an output that cannot be stored is reported, and the others are still stored', async () => {

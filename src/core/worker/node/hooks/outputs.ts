@@ -1,22 +1,25 @@
 /** Uploads the output files of an exited attempt to the controller. */
 
+import type { Assignment } from '../../../../domain/tasks/assignment.ts';
 import {
   isRegularFile,
   omissionsOf,
   type TreeMetadata,
+  unchangedOf,
 } from '../../../../domain/tasks/file-tree.ts';
 import { taskLimits } from '../../../../domain/tasks/limits.ts';
+import { specWithReceived } from '../../../../domain/tasks/received-inputs.ts';
 import type { OutputFile } from '../../../../domain/tasks/spec.ts';
-import type { SmallFile } from '../../../../execution/model/small-files.ts';
 import { MusterError, toMusterError } from '../../../../lib/errors.ts';
 import { packTimes } from '../../../../lib/packed-times.ts';
 import type { Clock } from '../../../../lib/ports/clock.ts';
 import type { Log } from '../../../../lib/ports/log.ts';
 import type { ControllerFiles } from '../../../../platform/link/ports.ts';
-import type { ProducedFile, WorkFiles, WorkKey } from '../../../task-files/ports/work-files.ts';
+import type { ProducedFile, WorkFiles } from '../../../task-files/ports/work-files.ts';
 import type { AttemptHook } from '../attempt-hook.ts';
-import { withReason, withUnstoredFiles } from '../attempt-report.ts';
+import { type AttemptReport, withReason, withUnstoredFiles } from '../attempt-report.ts';
 import { isUnreachableError, pauseBeforeRetry } from '../waiting.ts';
+import { type FoundFile, findChanges, findDeclared } from './produced-files.ts';
 
 /** The JSON size of one entry in the output list, excluding its path. */
 const listedFileBytes = 155;
@@ -31,24 +34,36 @@ interface Deps {
   nodeName(): string;
 }
 
+interface Upload {
+  readonly assignment: Assignment;
+  readonly abort: AbortSignal;
+}
+
 export function outputsHook(deps: Deps): AttemptHook {
   return {
     name: 'outputs',
     // Collect the outputs of a failed attempt too, because they often explain the failure.
-    async exited({ assignment, exit, abort, timer }, earlier) {
+    async exited(attempt, earlier) {
+      const { assignment, exit, timer } = attempt;
       const { taskId, spec, rendezvous } = assignment;
-      const globs = spec.outputs ?? [];
-      if (globs.length === 0 || exit.interrupted) return earlier;
+      const hasDeclared = Boolean(spec.outputs?.length);
+      if (!(hasDeclared || spec.output_changes) || exit.interrupted) return earlier;
       const startMs = deps.clock.now();
-      const small = earlier.files?.filter(({ path }) => globs.includes(path)) ?? [];
-      const { outputs, metadata, problem, missing } = await (small.length === globs.length
-        ? storeSmallOutputs(deps, taskId, abort, small)
-        : storeOutputs(deps, assignment, abort, globs));
+      const changes = await findChanges(deps.workFiles, assignment, earlier);
+      const noted = changes ? withChanges(earlier, changes.problem) : earlier;
+      if (!hasDeclared && !changes?.files.length) return noted;
+      const { outputs, metadata, problem, missing } = await storeOutputs(
+        deps,
+        attempt,
+        earlier,
+        changes?.files ?? [],
+      );
+      if (!hasDeclared && problem !== undefined) return withChanges(earlier, problem);
       const sizeBytes = outputs.reduce((sum, file) => sum + file.size_bytes, 0);
       timer.add('outputs', startMs, sizeBytes);
       const report = {
-        ...earlier,
-        outcome: { ...earlier.outcome, outputs, ...(metadata && { output_metadata: metadata }) },
+        ...noted,
+        outcome: { ...noted.outcome, outputs, ...(metadata && { output_metadata: metadata }) },
       };
       if (!report.isSuccess)
         return problem === undefined ? report : withReason(report, report.failure ?? problem);
@@ -60,32 +75,16 @@ export function outputsHook(deps: Deps): AttemptHook {
   };
 }
 
+function withChanges(report: AttemptReport, problem: string | undefined): AttemptReport {
+  const changes = problem === undefined ? {} : { problem: problem.slice(0, 1000) };
+  return { ...report, outcome: { ...report.outcome, changed_files: changes } };
+}
+
 interface StoredOutputs {
   outputs: OutputFile[];
   metadata?: TreeMetadata;
   problem?: string;
   missing?: string;
-}
-
-async function storeSmallOutputs(
-  deps: Deps,
-  taskId: string,
-  stopping: AbortSignal,
-  unsorted: readonly SmallFile[],
-): Promise<StoredOutputs> {
-  const files = unsorted.toSorted((a, b) => (a.path < b.path ? -1 : 1));
-  const store = async ({ path, mode, base64 = '' }: SmallFile) => {
-    const content = Buffer.from(base64, 'base64');
-    const sha256 = await withRetry(deps, stopping, () =>
-      deps.files.storeSmallBlob(content, taskId),
-    );
-    return { path, sha256, size_bytes: content.length, mode };
-  };
-  try {
-    return { outputs: await Promise.all(files.map(store)), metadata: { times: files.map(timeOf) } };
-  } catch (error) {
-    return { outputs: [], problem: notStored(error) };
-  }
 }
 
 function notStored(error: unknown): string {
@@ -95,51 +94,85 @@ function notStored(error: unknown): string {
 
 async function storeOutputs(
   deps: Deps,
-  work: WorkKey,
-  stopping: AbortSignal,
-  globs: readonly string[],
+  upload: Upload,
+  report: AttemptReport,
+  changes: readonly FoundFile[],
 ): Promise<StoredOutputs> {
+  const { assignment } = upload;
+  const { outputs: globs = [] } = assignment.spec;
   const outputs: OutputFile[] = [];
-  const skipped: string[] = [];
   try {
-    const found = await deps.workFiles.collectTree(work, globs);
+    const declared = await findDeclared(deps.workFiles, assignment, report);
+    const byPath = new Map([...changes, ...declared].map((file) => [file.path, file]));
+    const found = [...byPath.values()].sort((a, b) => (a.path < b.path ? -1 : 1));
+    const describe = (kind: 'problem' | 'omission') =>
+      found.flatMap((file) => (file[kind] === undefined ? [] : `${file.path} (${file[kind]})`));
     const storable = found.filter(({ problem, omission }) => (problem ?? omission) === undefined);
-    for (const { path, problem } of found)
-      if (problem !== undefined) skipped.push(`${path} (${problem})`);
     // Upload a large set of files as one archive. Otherwise there would be too many requests, and
     // the list of files would be too long for the result.
-    const isPacked = !canBeListed(storable);
-    // The hash of the archive must not depend on times, or no two runs would have the same result.
-    const uploads = isPacked
-      ? [storable.map((file) => ({ ...file, modifiedAt: 0 }))]
-      : storable.filter(isRegularFile).map((file) => [file]);
-    for (const files of uploads) {
-      const read = () => deps.workFiles.stream(work, files, isPacked);
-      const { sizeBytes } = read();
-      if (isPacked && sizeBytes > taskLimits.blobBytesMax) throw archiveTooLarge(sizeBytes);
-      const sha256 = await withRetry(deps, stopping, () =>
-        deps.files.storeFile(async () => read().body, sizeBytes, work.taskId),
-      );
-      const [{ path, mode } = archive] = isPacked ? [] : files;
-      const count = isPacked && { packed_files: Math.max(1, files.filter(isRegularFile).length) };
-      outputs.push({ path, sha256, size_bytes: sizeBytes, mode, ...count });
-    }
-    const omitted = found.flatMap(({ path, omission }) =>
-      omission ? `${path} (${omission})` : [],
-    );
-    const metadata = (isPacked ? packedMetadata : listedMetadata)(storable, omitted);
-    const paths = storable.filter(({ directory }) => !directory).map(({ path }) => path);
-    const missing = skipped.length > 0 ? [] : await deps.workFiles.missing(work, globs, paths);
-    if (missing.length > 0) return { outputs, metadata, missing: missing.join('; ') };
-    if (skipped.length === 0) return { outputs, metadata };
-    return {
-      outputs,
-      metadata,
-      problem: `some outputs could not be stored: ${skipped.join(', ')}`,
-    };
+    const metadata = canBeListed(storable)
+      ? listedMetadata(await storeEach(deps, upload, storable, outputs), describe('omission'))
+      : packedMetadata(await storePacked(deps, upload, storable, outputs), describe('omission'));
+    const skipped = describe('problem').join(', ');
+    if (skipped)
+      return { outputs, metadata, problem: `some outputs could not be stored: ${skipped}` };
+    const paths = declared.flatMap((file) => (file.directory || file.omission ? [] : file.path));
+    const isComplete = globs.every((glob) => paths.includes(glob));
+    const missing = isComplete ? [] : await deps.workFiles.missing(assignment, globs, paths);
+    return { outputs, metadata, ...(missing.length > 0 && { missing: missing.join('; ') }) };
   } catch (error) {
     return { outputs, problem: notStored(error) };
   }
+}
+
+/** Adds the stored files to `outputs`. Resolves with the entries, and marks those equal to an input. */
+async function storeEach(
+  deps: Deps,
+  { assignment, abort }: Upload,
+  entries: readonly FoundFile[],
+  outputs: OutputFile[],
+): Promise<readonly FoundFile[]> {
+  const { taskId } = assignment;
+  const store = async (file: FoundFile) => {
+    const { path, mode, base64 } = file;
+    const read = () => deps.workFiles.stream(assignment, [file], false);
+    const sizeBytes = base64 === undefined ? read().sizeBytes : file.sizeBytes;
+    const sha256 = await withRetry(deps, abort, () =>
+      base64 === undefined
+        ? deps.files.storeFile(async () => read().body, sizeBytes, taskId)
+        : deps.files.storeSmallBlob(Buffer.from(base64, 'base64'), taskId),
+    );
+    return { path, sha256, size_bytes: sizeBytes, mode };
+  };
+  const files = entries.filter(isRegularFile);
+  // Small files share one request.
+  if (files.every(({ base64 }) => base64 !== undefined))
+    outputs.push(...(await Promise.all(files.map(store))));
+  else for (const file of files) outputs.push(await store(file));
+  const keyOf = ({ path, sha256, mode = 0o644 }: OutputFile) => `${sha256} ${mode} ${path}`;
+  const inputs = new Set(specWithReceived(assignment).inputs?.map(keyOf));
+  const equal = new Set(outputs.flatMap((file) => (inputs.has(keyOf(file)) ? file.path : [])));
+  return entries.map((entry) => (equal.has(entry.path) ? { ...entry, isUnchanged: true } : entry));
+}
+
+/** Like `storeEach`, for one archive. */
+async function storePacked(
+  deps: Deps,
+  { assignment, abort }: Upload,
+  entries: readonly FoundFile[],
+  outputs: OutputFile[],
+): Promise<readonly FoundFile[]> {
+  // The hash of the archive must not depend on times, or no two runs would have the same result.
+  const files = entries.map((file) => ({ ...file, modifiedAt: 0 }));
+  const read = () => deps.workFiles.stream(assignment, files, true);
+  const { sizeBytes } = read();
+  if (sizeBytes > taskLimits.blobBytesMax) throw archiveTooLarge(sizeBytes);
+  const sha256 = await withRetry(deps, abort, () =>
+    deps.files.storeFile(async () => read().body, sizeBytes, assignment.taskId),
+  );
+  const count = Math.max(1, files.filter(isRegularFile).length);
+  outputs.push({ ...archive, sha256, size_bytes: sizeBytes, packed_files: count });
+  return entries;
 }
 
 const timeOf = ({ modifiedAt = 0 }: Pick<ProducedFile, 'modifiedAt'>) => modifiedAt;
@@ -156,6 +189,7 @@ function listedMetadata(
     times: entries.filter(isRegularFile).map(timeOf),
     ...(directories.length > 0 && { directories }),
     ...(links.length > 0 && { links }),
+    ...unchangedOf(entries.filter(isRegularFile)),
     ...omissionsOf(omitted),
   };
 }
@@ -166,8 +200,9 @@ function packedMetadata(
 ): TreeMetadata {
   const packed = packTimes([entries.map(timeOf)]).toString('base64');
   if (packed.length <= taskLimits.outputListBytesMax)
-    return { packed_times: packed, ...omissionsOf(omitted) };
-  return omissionsOf(['modification times (there are too many files)', ...omitted]);
+    return { packed_times: packed, ...unchangedOf(entries), ...omissionsOf(omitted) };
+  const times = 'modification times (there are too many files)';
+  return { ...unchangedOf(entries), ...omissionsOf([times, ...omitted]) };
 }
 
 function archiveTooLarge(packedBytes: number): MusterError {

@@ -1,5 +1,6 @@
 /** Retains the working directory of a task that wrote files without declaring them as outputs. */
 
+import { isByProduct } from '../../../../domain/tasks/changed-files.ts';
 import { progressFile } from '../../../../domain/tasks/mount-points.ts';
 import { specWithReceived } from '../../../../domain/tasks/received-inputs.ts';
 import { exactPattern, matchesPatterns } from '../../../../lib/glob.ts';
@@ -26,11 +27,14 @@ export function undeclaredFilesHook(): AttemptHook {
         ...(isPacked && globs.join('').length <= patternLengthMax ? globs : []),
         ...(checkpoint ? [exactPattern(checkpoint.path)] : []),
       ];
+      const { changed_files: changes } = outcome;
+      const hasStoredChanges = changes !== undefined && changes.problem === undefined;
       const declared = new Set([progressFile, ...regions, ...stored.map(({ path }) => path)]);
       const inputs = new Set(spec.inputs?.map(({ path }) => path));
       const paths = written.files
         .filter(({ path, mayBeInput }) => !declared.has(path) && !(mayBeInput && inputs.has(path)))
         .map(({ path }) => path)
+        .filter((path) => !hasStoredChanges || isByProduct(path))
         .filter((path) => !matchesPatterns(patterns, path.slice(0, patternLengthMax)));
       const storedCount = stored.reduce((sum, file) => sum + (file.packed_files ?? 1), 0);
       const isTruncated = written.count > written.files.length;

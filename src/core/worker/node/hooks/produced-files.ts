@@ -1,0 +1,120 @@
+/** Finds the outputs of an exited attempt: those that it declares, and the files that it has changed. */
+
+import { posix } from 'node:path';
+import type { Assignment } from '../../../../domain/tasks/assignment.ts';
+import { isByProduct } from '../../../../domain/tasks/changed-files.ts';
+import { isRegularFile } from '../../../../domain/tasks/file-tree.ts';
+import { taskLimits } from '../../../../domain/tasks/limits.ts';
+import { specWithReceived } from '../../../../domain/tasks/received-inputs.ts';
+import { mountTargetsOf } from '../../../../domain/tasks/setup.ts';
+import type { TaskSpec } from '../../../../domain/tasks/spec.ts';
+import { keepsState } from '../../../../domain/tasks/storage-spec.ts';
+import type { SmallFile } from '../../../../execution/model/small-files.ts';
+import { toMusterError } from '../../../../lib/errors.ts';
+import { formatSize } from '../../../../lib/size.ts';
+import type { ProducedFile, WorkFiles } from '../../../task-files/ports/work-files.ts';
+import type { AttemptReport } from '../attempt-report.ts';
+
+/** `base64` is the content of a small file that has come with the report. */
+export type FoundFile = ProducedFile & Pick<SmallFile, 'base64'>;
+
+type Exited = Pick<AttemptReport, 'files' | 'written'>;
+
+/** Marks the entries that are unchanged inputs. Rejects like `WorkFiles.collectTree`. */
+export async function findDeclared(
+  workFiles: WorkFiles,
+  assignment: Assignment,
+  report: Exited,
+): Promise<readonly FoundFile[]> {
+  const { outputs: globs = [] } = assignment.spec;
+  const small = report.files?.filter((it) => it.base64 !== undefined && globs.includes(it.path));
+  if (globs.length === (small?.length ?? 0)) return small?.map(foundOf) ?? [];
+  const isInput = inputTest(specWithReceived(assignment), report);
+  const found = await workFiles.collectTree(assignment, globs);
+  return found.map((file) => (isInput(file) ? { ...file, isUnchanged: true } : file));
+}
+
+/** With a `problem`, the files stay on the node. */
+export interface Changes {
+  readonly files: readonly FoundFile[];
+  readonly problem?: string;
+}
+
+/** Resolves with undefined if the task does not return its changes, or has none. Never rejects. */
+export async function findChanges(
+  workFiles: WorkFiles,
+  assignment: Assignment,
+  report: Exited,
+): Promise<Changes | undefined> {
+  const spec = specWithReceived(assignment);
+  // A renamed input does not count as written.
+  const mayHaveChanges = report.files
+    ? report.files.length > 0
+    : report.written.count > 0 || spec.inputs?.some(isRegularFile);
+  if (!spec.output_changes || !mayHaveChanges) return undefined;
+  const retained = (problem: string) => ({ files: [], problem: problem.slice(0, 1000) });
+  if (assignment.isUntrusted) return retained('the node is untrusted');
+  try {
+    const files = await changedFiles(workFiles, assignment, spec, report);
+    if (files.length > taskLimits.changedFilesMax)
+      return retained(`there are more than ${taskLimits.changedFilesMax} files`);
+    if (files.reduce((sum, file) => sum + file.sizeBytes, 0) > taskLimits.changedBytesMax)
+      return retained(`they have more than ${formatSize(taskLimits.changedBytesMax)}`);
+    return { files };
+  } catch (error) {
+    return retained(toMusterError(error).message);
+  }
+}
+
+async function changedFiles(
+  workFiles: WorkFiles,
+  assignment: Assignment,
+  spec: TaskSpec,
+  report: Exited,
+): Promise<readonly FoundFile[]> {
+  const skipped = [
+    ...[...mountTargetsOf(spec), ...(spec.files ?? []).map(({ target }) => target)].map((target) =>
+      posix.relative('/work', target),
+    ),
+    ...Object.keys(spec.memory_inputs ?? {}),
+    ...(spec.memory_outputs ?? []),
+    ...(spec.checkpoint ? [spec.checkpoint.path] : []),
+  ];
+  if (report.files) {
+    const paths = [...report.files, ...(spec.inputs ?? [])].map(({ path }) => path);
+    const isLeaf = (path: string) => !paths.some((other) => other.startsWith(`${path}/`));
+    return report.files
+      .filter(({ path }) => isLeaf(path) && !isByProduct(path) && !skipped.includes(path))
+      .map(foundOf);
+  }
+  const isInput = inputTest(spec, report);
+  const found = await workFiles.collectChanges(assignment, skipped);
+  // A file that cannot be stored must not fail the task.
+  return found
+    .filter((file) => !isInput(file))
+    .map(({ problem, ...file }) => (problem === undefined ? file : { ...file, omission: problem }));
+}
+
+/** Returns a function that recognises the listed inputs that the command has not touched. */
+function inputTest(spec: TaskSpec, { written }: Exited): (file: ProducedFile) => boolean {
+  const inputs = new Map(spec.inputs?.map((input) => [input.path, input]));
+  const rewritten = new Set(written.files.flatMap((it) => (it.mayBeInput ? [] : it.path)));
+  // Such inputs get the time at which they are placed.
+  const hasNewTimes = keepsState(spec) && written.count === written.files.length;
+  return (file) => {
+    const input = inputs.get(file.path);
+    if (input === undefined || input.link !== file.link || !input.directory !== !file.directory)
+      return false;
+    if (!isRegularFile(input)) return true;
+    const hasOwnTime = hasNewTimes
+      ? !rewritten.has(file.path)
+      : input.modified_at_ms === file.modifiedAt;
+    return input.size_bytes === file.sizeBytes && hasOwnTime;
+  };
+}
+
+function foundOf(file: SmallFile): FoundFile {
+  const { path, base64 } = file;
+  const sizeBytes = Buffer.byteLength(base64 ?? '', 'base64');
+  return { ...file, source: path, sizeBytes, ...(base64 === undefined && { directory: true }) };
+}
