@@ -111,7 +111,12 @@ export type {
 } from '../platform/http/model/live-table.ts';
 export type { InputOf, ItemOf, ListRoute, OutputOf, Route } from './api.ts';
 export { type ConnectOptions, connect } from './connect.ts';
-export { describeFile, type OnBytes, saveOutput, uploadFile } from './files.ts';
+export {
+  type Downloaded,
+  type DownloadOptions,
+  downloadOutputs,
+} from './delivery/download-outputs.ts';
+export { describeFile, type OnBytes, uploadFile } from './files.ts';
 export type { FollowedEvent, FollowOptions, NodeLogQuery } from './follow.ts';
 export type { FollowedNodes } from './follow-nodes.ts';
 export { type CallOptions, RemoteError } from './functions.ts';

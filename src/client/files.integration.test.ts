@@ -136,7 +136,7 @@ test('only the selected files are extracted from an output archive', async (t) =
   const file = await describeFile(archive, 'outputs.tar');
   assert.equal(file.size_bytes, (await stat(archive)).size);
   const read = async () => createReadStream(archive, { highWaterMark: 1000 });
-  const isWanted = (path: string) => path.startsWith('frames/');
+  const isWanted = ({ path }: { path: string }) => path.startsWith('frames/');
   await saveOutputs(read, file, to, { isWanted });
   assert.deepEqual(await readdir(to), ['frames']);
   for (const { path, sizeBytes } of produced.slice(0, 3)) {

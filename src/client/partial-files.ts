@@ -10,6 +10,9 @@ import { hostname } from 'node:os';
 import { join } from 'node:path/posix';
 import { localPath } from '../lib/byte-names.ts';
 
+/** The hidden directory in which Muster keeps its own files, beside the results. */
+export const ownDirectoryName = '.muster';
+
 /** Each directory is listed once, or again after this many others. */
 const cleanedMax = 1000;
 const cleaned = new Set<string>();
@@ -27,6 +30,11 @@ export async function newPartialPath(top: string, directory: string): Promise<st
   // oxlint-disable-next-line eslint/no-restricted-properties -- the file belongs to the process
   const name = `${prefix}${process.pid}-${randomBytes(8).toString('hex')}.tmp`;
   return localPath(top, join(directory, name));
+}
+
+/** Whether an entry of a directory is one of Muster's own, which is never sent to a task. */
+export function isOwnFile(name: string): boolean {
+  return name === ownDirectoryName || /^\.muster-[0-9a-f-]+\.tmp$/.test(name);
 }
 
 async function removeLeftovers(top: string, directory: string): Promise<void> {

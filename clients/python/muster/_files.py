@@ -19,9 +19,10 @@ import warnings
 import zlib
 from functools import partial
 from pathlib import Path, PurePosixPath
-from typing import IO, Any, Iterator, Mapping, NamedTuple, Sequence
+from typing import IO, Any, Callable, Iterator, Mapping, NamedTuple, Sequence
 
 from ._api import Api, MusterError, segment
+from ._directory import OWN_NAME, LocalDirectory, is_by_product
 
 _CHUNK_BYTES = 1 << 20
 #: The node writes a large file to disk before it responds.
@@ -86,42 +87,92 @@ class _Entry(NamedTuple):
     mode: int = 0o644
     content: IO[bytes] | None = None
     link: str | None = None
+    #: The position of its file or archive among the task's outputs.
+    output: int | None = None
+    #: Whether it equals an input of the task.
+    is_unchanged: bool = False
 
 
 def download(api: Api, task: Mapping[str, Any], patterns: Sequence[str], directory: Path) -> list[Path]:
-    """Saves the outputs that match the patterns, so that a node cannot write other files. Returns their paths."""
-    directory.mkdir(parents=True, exist_ok=True)
+    """Saves the outputs that the patterns select, so that a node cannot write other files. Returns their paths.
+
+    The pattern ``.`` selects the files that the task has changed.
+    """
+    local = LocalDirectory(directory, task["id"])
+    named = [pattern for pattern in patterns if PurePosixPath(pattern).parts]
+    takes_changes = len(named) < len(patterns) and not task.get("is_untrusted")
     if omitted := task.get("output_metadata", {}).get("omitted"):
         warnings.warn(f"omitted from the outputs of task {task['id']}: {omitted}", stacklevel=3)
-    saved, links, directories = [], [], []
-    for path, time_ms, mode, content, link in _outputs(api, task, patterns, directory):
-        if link is not None:
-            links.append((path, link))
+    saved: list[Path] = []
+    links: list[tuple[str, str]] = []
+    directories: list[tuple[Path, int | None]] = []
+    withheld: dict[str, str] = {}
+    seen: set[int | None] = set()
+    partial_outputs: set[int | None] = {None}
+
+    def is_selected(path: str) -> bool:
+        return _matches(named, path) or (takes_changes and not is_by_product(path))
+
+    for entry in _outputs(api, task, lambda path: takes_changes or _matches(named, path), directory):
+        path, is_named = entry.path, _matches(named, entry.path)
+        is_directory = entry.content is None and entry.link is None
+        seen.add(entry.output)
+        refusal = "the path is hidden" if path.split("/")[0] == OWN_NAME else None
+        # The user may have edited the local file since it was sent.
+        if entry.is_unchanged and local.is_current and os.path.lexists(directory / path):
             continue
-        target = _target_of(directory, path)
-        if content is None:
+        if takes_changes and not is_named:
+            refusal = local.refusal(path, is_directory=is_directory, is_link=entry.link is not None)
+        if refusal is not None or not (is_named or takes_changes):
+            if not is_directory:
+                partial_outputs.add(entry.output)
+                withheld.update({path: refusal} if refusal else {})
+        elif entry.link is not None:
+            links.append((path, entry.link))
+        elif entry.content is not None:
+            saved.append(_save_file(local, entry, entry.content))
+        else:
+            target = _target_of(directory, path)
             # Replace a link from an earlier download, or the new files would overwrite those at its target.
-            if target.is_symlink() and _selected_destination(patterns, path, os.readlink(target)):
+            if target.is_symlink() and _selected_destination(is_selected, path, os.readlink(target)):
                 target.unlink()
-            directories.append((_target_of(directory, path + "/entry").parent.resolve(), time_ms))
-            continue
-        temporary = target.with_name(f".muster-{secrets.token_hex(8)}.tmp")
-        try:
-            with open(temporary, "xb") as file:
-                shutil.copyfileobj(content, file, _CHUNK_BYTES)
-            temporary.chmod(mode & 0o777)
-            _set_time(temporary, time_ms)
-            temporary.replace(target)
-        finally:
-            temporary.unlink(missing_ok=True)
-        saved.append(target)
+            directories.append((_target_of(directory, path + "/entry").parent.resolve(), entry.time_ms))
     for path, link in links:
-        _save_link(directory, patterns, path, link)
+        _save_link(local, is_selected, path, link)
     for target, time_ms in directories:
         # A directory that already existed may belong to another user.
         with contextlib.suppress(PermissionError):
             _set_time(target, time_ms)
+    local.flush()
+    _confirm(api, task["id"], sorted(at for at in seen - partial_outputs if at is not None))
+    for top in sorted(local.kept_in):
+        warnings.warn(f"replaced local files; the earlier content is in {top}", stacklevel=3)
+    for path, reason in itertools.islice(withheld.items(), 1):
+        warnings.warn(f"did not save {path}, because {reason}; download into another directory", stacklevel=3)
     return saved
+
+
+def _save_file(local: LocalDirectory, entry: _Entry, content: IO[bytes]) -> Path:
+    target = _target_of(local.root, entry.path)
+    temporary = target.with_name(f".muster-{secrets.token_hex(8)}.tmp")
+    try:
+        with open(temporary, "xb") as file:
+            shutil.copyfileobj(content, file, _CHUNK_BYTES)
+            file.flush()
+            os.fsync(file.fileno())
+        temporary.chmod(entry.mode & 0o777)
+        _set_time(temporary, entry.time_ms)
+        local.replace(temporary, target, entry.path)
+    finally:
+        temporary.unlink(missing_ok=True)
+    return target
+
+
+def _confirm(api: Api, task_id: str, positions: list[int]) -> None:
+    """Reports outputs as fetched. If the report is lost, the cluster only keeps them longer."""
+    if positions:
+        with contextlib.suppress(MusterError):
+            api.json("POST", "/files/fetched", {"tasks": [{"id": task_id, "outputs": positions}]})
 
 
 def _set_time(path: Path, time_ms: int | None) -> None:
@@ -129,27 +180,29 @@ def _set_time(path: Path, time_ms: int | None) -> None:
         os.utime(path, ns=(time_ms * 10**6, time_ms * 10**6))
 
 
-def _selected_destination(patterns: Sequence[str], path: str, link: str) -> str | None:
+def _selected_destination(is_selected: Callable[[str], bool], path: str, link: str) -> str | None:
     """A link may lead only to a selected path, so that it cannot redirect a later download to other files."""
     destination = link_destination(path, link)
-    return destination if destination and destination != "." and _matches(patterns, destination) else None
+    return destination if destination and destination != "." and is_selected(destination) else None
 
 
-def _save_link(directory: Path, patterns: Sequence[str], path: str, link: str) -> None:
-    destination = _selected_destination(patterns, path, link)
+def _save_link(local: LocalDirectory, is_selected: Callable[[str], bool], path: str, link: str) -> None:
+    destination = _selected_destination(is_selected, path, link)
     if destination is None or os.name == "nt":
         warnings.warn(f"skipped the symbolic link {path} -> {link}", stacklevel=4)
         return
-    place = _target_of(directory, path)
-    place.unlink(missing_ok=True)
+    place = _target_of(local.root, path)
     # Start from the real parent, because ``..`` leads elsewhere if a parent is a link itself.
-    place.symlink_to(os.path.relpath(directory.resolve() / destination, place.parent.resolve()))
+    target = os.path.relpath(local.root.resolve() / destination, place.parent.resolve())
+    if not (place.is_symlink() and os.readlink(place) == target):
+        local.keep(place, path)
+        place.symlink_to(target)
 
 
 def read(api: Api, task: Mapping[str, Any], path: str) -> bytes:
     """Returns the content of one output."""
     wanted = _resolve_links(task, str(PurePosixPath(path)))
-    for entry in _outputs(api, task, [re.sub(r"[*?\[]", r"[\g<0>]", wanted)], None):
+    for entry in _outputs(api, task, wanted.__eq__, None):
         if entry.path == wanted and entry.content is not None:
             return entry.content.read()
     raise MusterError("NOT_FOUND", f"task {task['id']} has no output {path}", None, "list it in `outputs`")
@@ -166,17 +219,20 @@ def _resolve_links(task: Mapping[str, Any], path: str) -> str:
     return path
 
 
-def _outputs(api: Api, task: Mapping[str, Any], patterns: Sequence[str], scratch: Path | None) -> Iterator[_Entry]:
-    """Yields the matching outputs, each directory before its files."""
+def _outputs(
+    api: Api, task: Mapping[str, Any], is_wanted: Callable[[str], bool], scratch: Path | None
+) -> Iterator[_Entry]:
+    """Yields the wanted outputs and all entries of an archive, each directory before its files."""
     metadata = task.get("output_metadata", {})
     layout = [_Entry(_unescape(each["path"]), each["modified_at_ms"]) for each in metadata.get("directories", [])]
     layout += [_Entry(_unescape(each["path"]), link=_unescape(each["target"])) for each in metadata.get("links", [])]
-    yield from (entry for entry in layout if _matches(patterns, entry.path))
+    yield from (entry for entry in layout if is_wanted(entry.path))
     times = iter(metadata.get("times", []))
-    for output in task["outputs"]:
+    unchanged = int.from_bytes(base64.b64decode(metadata.get("unchanged", "")), "little")
+    for at, output in enumerate(task["outputs"]):
         time_ms = next(times, None)
         path, is_archive = _unescape(output["path"]), "packed_files" in output
-        if not is_archive and not _matches(patterns, path):
+        if not is_archive and not is_wanted(path):
             continue
         with tempfile.TemporaryFile(dir=scratch) as file:
             route = "/".join(("/tasks", segment(task["id"]), "outputs", *map(segment, output["path"].split("/"))))
@@ -186,20 +242,21 @@ def _outputs(api: Api, task: Mapping[str, Any], patterns: Sequence[str], scratch
                 raise MusterError("INTERNAL", f"the output {path} was corrupted in transit", None, "download it again")
             file.seek(0)
             if not is_archive:
-                yield _Entry(path, time_ms, output.get("mode", 0o644), file)
+                yield _Entry(path, time_ms, output.get("mode", 0o644), file, None, at, bool(unchanged >> at & 1))
                 continue
             # A task with many outputs stores them in one archive.
             with tarfile.open(fileobj=file, mode="r:") as archive:
                 member_times = _unpack_times(metadata.get("packed_times"))
-                for member in archive:
+                for position, member in enumerate(archive):
                     time_ms = next(member_times, None)
                     # Nodes never write sparse members, whose size the archive does not bound.
                     if member.issparse():
                         raise MusterError("INTERNAL", f"the archive {path} is damaged", "it contains a sparse file")
                     content = archive.extractfile(member) if member.type == tarfile.REGTYPE else None
-                    if (content is not None or member.isdir() or member.issym()) and _matches(patterns, member.name):
+                    if content is not None or member.isdir() or member.issym():
                         link = member.linkname if member.issym() else None
-                        yield _Entry(member.name, time_ms, member.mode, content, link)
+                        is_unchanged = bool(unchanged >> position & 1)
+                        yield _Entry(member.name, time_ms, member.mode, content, link, at, is_unchanged)
 
 
 def _receive_more(api: Api, route: str, file: IO[bytes], size_bytes: int) -> bool:

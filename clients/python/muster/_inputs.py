@@ -10,7 +10,9 @@ from pathlib import Path, PurePosixPath
 from typing import Any, Iterator, Mapping
 
 from ._api import Api, MusterError
+from ._directory import is_own_file
 from ._files import escape, link_destination, upload_blob
+from ._scan import is_sent
 from ._sync import Entry, upload_archives
 
 #: ``filesPerTaskMax`` in docs/reference/limits.md.
@@ -94,6 +96,8 @@ def _entries_in(local: Path, name: PurePosixPath) -> Iterator[Entry]:
         if local.is_dir():
             suggestion = "name its target as a separate input"
             raise MusterError("INVALID_ARGUMENT", f"the input {local} is a link to a directory", None, suggestion)
+    if name.parts and not is_sent(local.parents[len(name.parts) - 1], str(name), local.is_symlink()):
+        return
     status = local.stat()
     if stat.S_ISDIR(status.st_mode):
         header.type, header.mode = tarfile.DIRTYPE, 0o755
@@ -104,7 +108,8 @@ def _entries_in(local: Path, name: PurePosixPath) -> Iterator[Entry]:
     yield Entry(local, status, header)
     if header.isdir():
         for child in sorted(os.listdir(local)):
-            yield from _entries_in(local / child, name / child)
+            if not is_own_file(child):
+                yield from _entries_in(local / child, name / child)
 
 
 def _target_of(link: Path, name: PurePosixPath) -> str:

@@ -10,6 +10,7 @@ from typing import Iterator, NamedTuple, Optional
 
 from ._api import MusterError
 from ._credentials import xdg_directory
+from ._directory import is_own_file
 
 _SECRET_FILE = re.compile(
     r"(^|/)(\.env(\.(?!(.*\.)?(example|sample|template|dist|defaults)$)[^/]+)?|id_(rsa|dsa|ecdsa|ed25519)(_sk)?"
@@ -17,7 +18,11 @@ _SECRET_FILE = re.compile(
     r"|(credentials|kaggle|client_secret[^/]*)\.json|[^/]+\.(p12|pfx|kdbx|tfstate))$"
 )
 _POSSIBLE_SECRET_FILE = re.compile(r"(\.(pem|key|npmrc|envrc)|(service[-_]?account|[-_]key)[^/]*\.json)$")
-_SECRET_CONTENT = re.compile(rb"PRIVATE KEY-----|(_auth|token|secret|password|api_?key)\w*=[^\s$]", re.I)
+_SECRET_CONTENT = re.compile(
+    rb"PRIVATE KEY-----|https?://[^\s/@]{12,}@|authorization: |(_auth|token|secret|password|api_?key)\w*=[^\s$]", re.I
+)
+#: The address of a remote in this file can contain a token.
+_GIT_CONFIG = ".git/config"
 _SECRET_BYTES_MAX = 64 << 10
 
 #: The parts of a gitignore(5) pattern that starts with a slash, and the expressions for its wildcards.
@@ -57,7 +62,9 @@ def scan(root: Path) -> Iterator[Path]:
             is_directory = not path.is_symlink() and path.is_dir()
             verdict = _decide(own, path, is_directory)
             is_ignored = not verdict and (is_tracked_only or _decide(git, path, is_directory) is False)
-            if path.name == ".git" or verdict is False or (is_ignored and path not in tracked):
+            if path.name == ".git" or is_own_file(path.name):
+                continue
+            if verdict is False or (is_ignored and path not in tracked):
                 continue
             if not verdict:
                 _reject_secret(path, path.relative_to(root).as_posix())
@@ -66,6 +73,25 @@ def scan(root: Path) -> Iterator[Path]:
                 yield from visit(path, own, git, is_ignored)
 
     return visit(root, own, git, False)
+
+
+def is_sent(root: Path, name: str, is_followed_link: bool) -> bool:
+    """Checks an entry of an input directory. Raises MusterError for a likely secret, or a link that leaves it.
+
+    For those, a ``.musterignore`` in the directory decides instead, if it names them.
+    """
+    if not (is_followed_link or has_secret_name(name) or name.endswith(_GIT_CONFIG)):
+        return True
+    path = root.resolve() / name
+    parents = [parent for parent in reversed(path.parents) if parent.is_relative_to(root.resolve())]
+    verdict = _decide([rule for each in parents for rule in _rules(each / ".musterignore", each)], path, path.is_dir())
+    if verdict is None and is_followed_link:
+        suggestion = f"add a line to {root / '.musterignore'}: '{name}' omits it, and '!{name}' sends it"
+        message = f"{root / name} would be sent from outside the directory, through a symbolic link"
+        raise MusterError("INVALID_ARGUMENT", message, "nothing was sent", suggestion)
+    if verdict is None:
+        _reject_secret(path, name)
+    return verdict is not False
 
 
 def has_secret_name(path: str) -> bool:
@@ -108,7 +134,8 @@ def _expression_of(token: str) -> str:
 
 def _reject_secret(path: Path, name: str) -> None:
     is_certain = _SECRET_FILE.search(name)
-    if not (is_certain or _POSSIBLE_SECRET_FILE.search(name)) or path.is_symlink() or not path.is_file():
+    is_possible = _POSSIBLE_SECRET_FILE.search(name) or name.endswith(_GIT_CONFIG)
+    if not (is_certain or is_possible) or path.is_symlink() or not path.is_file():
         return
     size = path.stat().st_size
     if size > 0 and (is_certain or (size <= _SECRET_BYTES_MAX and _SECRET_CONTENT.search(path.read_bytes()))):

@@ -152,11 +152,12 @@ class Task:
     def download(self, directory: LocalPath = ".", patterns: Optional[Sequence[str]] = None) -> list[Path]:
         """Waits for the task to end, saves its output files in ``directory``, and returns their paths.
 
-        ``patterns`` selects among the outputs. Existing files are replaced. Raises MusterError if the task succeeded
-        without producing a requested output, after saving the others.
+        ``patterns`` selects among the outputs. A file that is replaced is kept in ``.muster/replaced``. Raises
+        MusterError if the task succeeded without producing a requested output, after saving the others.
         """
         task = self._ended()
-        wanted = task["spec"].get("outputs", []) if patterns is None else list_of("patterns", patterns)
+        declared = [*task["spec"].get("outputs", []), *(["."] if task["spec"].get("output_changes") else [])]
+        wanted = declared if patterns is None else list_of("patterns", patterns)
         saved = _files.download(self._api, task, wanted, Path(directory))
         if task["outputs_missing"] and patterns is None:
             # The reason includes the command that fetches the files from the node.

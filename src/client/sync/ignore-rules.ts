@@ -27,6 +27,7 @@ const newPatterns = () => ignore({ ignorecase: false, allowRelativePaths: true }
 
 /** The rules for one directory. Paths are relative to the synced directory, and directories end in `/`. */
 export class IgnoreRules {
+  static readonly none = new IgnoreRules({ muster: [], git: [] }, new Set(), false);
   readonly #levels: Levels;
   /** The files that Git tracks although a pattern matches them, and their parent directories. */
   readonly #tracked: ReadonlySet<string>;
@@ -43,11 +44,11 @@ export class IgnoreRules {
   static above(root: string): IgnoreRules {
     const [prefix, excludeFile] =
       runGit(root, 'rev-parse', '--show-prefix', '--git-path', 'info/exclude')?.split('\n') ?? [];
-    const alone = new IgnoreRules({ muster: [], git: [] }, new Set(), false);
-    if (prefix === undefined || excludeFile === undefined) return alone;
+    if (prefix === undefined || excludeFile === undefined) return IgnoreRules.none;
     // Do not apply the rules of a repository that ignores this directory. A repository in a home
     // directory often ignores all subdirectories.
-    if (prefix !== '' && runGit(root, 'check-ignore', '--quiet', '.') !== undefined) return alone;
+    if (prefix !== '' && runGit(root, 'check-ignore', '--quiet', '.') !== undefined)
+      return IgnoreRules.none;
     const levels: Record<keyof Levels, Level[]> = { muster: [], git: [] };
     const names = prefix.split('/').slice(0, -1);
     let directory = root;

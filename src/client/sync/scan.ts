@@ -17,7 +17,8 @@ import { MusterError } from '../../lib/errors.ts';
 import { withSlashes } from '../../lib/operating-system.ts';
 import type { ArchiveEntry } from '../../lib/tar-writer.ts';
 import { fileError } from '../errors.ts';
-import { IgnoreRules } from './ignore-rules.ts';
+import { isOwnFile } from '../partial-files.ts';
+import { IgnoreRules, type Verdict } from './ignore-rules.ts';
 
 export interface ScannedEntry extends ArchiveEntry {
   /** Changes whenever the content of a file may have changed. */
@@ -43,15 +44,16 @@ const secretFile =
   /(^|\/)(\.env(\.(?!(.*\.)?(example|sample|template|dist|defaults)$)[^/]+)?|id_(rsa|dsa|ecdsa|ed25519)(_sk)?|\.(netrc|pypirc|pgpass|git-credentials)|\.aws\/credentials|\.kube\/config|\.docker\/config\.json|huggingface\/token|(credentials|kaggle|client_secret[^/]*)\.json|[^/]+\.(p12|pfx|kdbx|tfstate))$/;
 /** Files that are secret only if their content matches `secretContent`. */
 const possibleSecretFile = /(\.(pem|key|npmrc|envrc)|(service[-_]?account|[-_]key)[^/]*\.json)$/;
-const secretContent = /PRIVATE KEY-----|(_auth|token|secret|password|api_?key)\w*=[^\s$]/i;
+const secretContent =
+  /PRIVATE KEY-----|https?:\/\/[^\s/@]{12,}@|authorization: |(_auth|token|secret|password|api_?key)\w*=[^\s$]/i;
 const secretBytesMax = 64 << 10;
 
 const bytesOf = (path: string) => Buffer.from(path, 'latin1');
 const textOf = (path: string) => (/[\x80-\xff]/.test(path) ? bytesOf(path).toString() : path);
 
 /**
- * Applies `.gitignore` and `.musterignore` files, and never includes `.git`. The calls are synchronous, which
- * is several times faster for small files.
+ * Applies `.gitignore` and `.musterignore` files, and never includes `.git` or `.muster`.
+ * The calls are synchronous, which is several times faster for small files.
  * @throws NOT_FOUND, PERMISSION_DENIED or PAYLOAD_TOO_LARGE.
  */
 export function scanDirectory(directory: string): ScannedDirectory {
@@ -67,7 +69,7 @@ export function scanDirectory(directory: string): ScannedDirectory {
       names.includes(name) ? bytesOf(root + prefix + name) : undefined,
     );
     for (const name of names) {
-      if (name === '.git') continue;
+      if (name === '.git' || isOwnFile(name)) continue;
       const path = prefix + name;
       const local = bytesOf(root + path);
       const stats = reading(local, () => lstatSync(local, { throwIfNoEntry: false }));
@@ -116,17 +118,33 @@ export function hasSecretName(path: string): boolean {
 /**
  * Lists a directory without ignore rules, and with the modes of its files. A symbolic link stays a link if
  * its target is inside the directory, and is otherwise followed. Throws like `scanDirectory`.
+ * @param isGuarded Reports likely secrets and followed links that no `.musterignore` rule covers.
  */
-export function scanInputDirectory(directory: string): ScannedDirectory {
+export function scanInputDirectory(
+  directory: string,
+  isGuarded = false,
+): ScannedDirectory & { readonly followedLinks: readonly string[] } {
   const entries: ScannedEntry[] = [];
   const skipped: string[] = [];
+  const doubtful = { likelySecrets: Array.of<string>(), followedLinks: Array.of<string>() };
   const { root } = rootOf(directory);
+
+  /** Returns false if the entry is omitted. */
+  function guard(path: string, local: Buffer, stats: Stats, isFollowed: boolean): boolean {
+    const text = textOf(path);
+    const isSecret = stats.isFile() && isLikelySecret(text, local, stats.size);
+    if (!isSecret && !isFollowed) return true;
+    const verdict = ownVerdictOn(directory, stats.isDirectory() ? `${text}/` : text);
+    if (verdict === 'default') doubtful[isSecret ? 'likelySecrets' : 'followedLinks'].push(text);
+    return verdict !== 'ignored';
+  }
 
   /** @param tops The real paths of the root and of the directories that links have led to. */
   function visit(prefix: string, parent: string, tops: readonly string[]): void {
     for (const name of reading(bytesOf(parent), () =>
       readdirSync(bytesOf(parent), 'latin1'),
     ).toSorted()) {
+      if (isOwnFile(name)) continue;
       const path = prefix + name;
       const local = bytesOf(parent + name);
       const own = reading(local, () => lstatSync(local));
@@ -144,6 +162,7 @@ export function scanInputDirectory(directory: string): ScannedDirectory {
         skipped.push(textOf(path));
         continue;
       }
+      if (isGuarded && !guard(path, local, stats, isFollowed)) continue;
       const realPath = isFollowed ? rootOf(local).real : parent + name;
       const mode = stats.isFile() ? stats.mode & 0o777 : entry.mode;
       if (entries.push({ ...entry, mode, realPath }) > taskLimits.syncEntriesMax)
@@ -156,7 +175,19 @@ export function scanInputDirectory(directory: string): ScannedDirectory {
   }
 
   visit('', root, [root]);
-  return { root, entries, likelySecrets: [], skipped };
+  return { root, entries, skipped, ...doubtful };
+}
+
+/** Applies only the `.musterignore` files in `directory` and below it. */
+function ownVerdictOn(directory: string, path: string): Verdict {
+  let rules = IgnoreRules.none;
+  for (const { index } of `/${path.slice(0, -1)}`.matchAll(/\//g)) {
+    const prefix = path.slice(0, index);
+    rules = rules.inside(prefix, (name) =>
+      name === '.musterignore' ? Buffer.from(posix.join(directory, prefix, name)) : undefined,
+    );
+  }
+  return rules.verdict(path);
 }
 
 /** Returns the relative target of a symbolic link, unless it leads out of `top`. */
@@ -205,10 +236,12 @@ function entryOf(root: string, path: string, stats: Stats): ScannedEntry | undef
   return { ...empty, type: 'link', link: posix.relative(parent, target) || '.' };
 }
 
-function isLikelySecret(path: string, local: Buffer, sizeBytes: number): boolean {
+export function isLikelySecret(path: string, local: string | Buffer, sizeBytes: number): boolean {
   if (sizeBytes === 0) return false;
   if (secretFile.test(path)) return true;
-  if (sizeBytes > secretBytesMax || !possibleSecretFile.test(path)) return false;
+  // The address of a Git remote can contain a token.
+  const isPossible = possibleSecretFile.test(path) || path.endsWith('.git/config');
+  if (sizeBytes > secretBytesMax || !isPossible) return false;
   return secretContent.test(reading(local, () => readFileSync(local, 'latin1')));
 }
 

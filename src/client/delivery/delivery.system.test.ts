@@ -1,0 +1,214 @@
+/** Tests one table of rules against every way in which outputs reach a local directory. */
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import * as fs from 'node:fs';
+import { join, resolve } from 'node:path';
+import { test } from 'node:test';
+import { promisify } from 'node:util';
+import { cliEnvironment, runCli } from '../../cli/testing.ts';
+import { writeTree } from '../../core/tasks/testing.ts';
+import { keptIn, readTree, type Tree, withNode } from './testing.ts';
+
+const { optionsIn, muster, succeed, project } = withNode();
+const root = resolve(import.meta.dirname, '../../..');
+
+interface Case {
+  readonly before: Tree;
+  readonly links?: Tree;
+  readonly flags?: string;
+  readonly script: string;
+  /** Written after the submission. Only an interface that downloads later can meet these. */
+  readonly edits?: Tree;
+  readonly isHome?: boolean;
+  readonly after: Tree;
+  readonly kept?: readonly string[];
+  readonly notice?: RegExp;
+}
+
+const many = Object.fromEntries(Array.from({ length: 2600 }, (_, at) => [`d/${at + 1}`, '']));
+
+const cases: Readonly<Record<string, Case>> = {
+  'files arrive where they were written, and hidden ones stay on the node': {
+    before: {},
+    script:
+      'mkdir -p a/.b __pycache__; echo 1 >a/x; echo 2 >a/.b/y; echo 3 >.z; : >__pycache__/c; ln -s a/x l',
+    after: { 'a/x': '1\n', l: '-> a/x' },
+  },
+  'a failed task’s file arrives, and what it replaces is kept': {
+    before: { report: 'pass' },
+    script: 'echo fail >report; exit 3',
+    after: { report: 'fail\n' },
+    kept: ['pass'],
+    notice: /earlier content is in \S*\.muster\/replaced\//,
+  },
+  'an input that the task empties is kept': {
+    before: { data: 'only copy' },
+    flags: '--input data',
+    script: ': >data',
+    after: { data: '' },
+    kept: ['only copy'],
+  },
+  'a file that a link replaces is kept': {
+    before: { l: 'mine' },
+    script: 'echo 1 >x; ln -s x l',
+    after: { x: '1\n', l: '-> x' },
+    kept: ['mine'],
+  },
+  'equal content is not kept': {
+    before: { same: '1\n' },
+    script: 'echo 1 >same',
+    after: { same: '1\n' },
+  },
+  'a renamed input arrives under its new name': {
+    before: { a: '1' },
+    flags: '--input a',
+    script: 'mv a b',
+    after: { a: '1', b: '1' },
+  },
+  'an output that equals its input does not undo a later edit': {
+    before: { 'src/a': '1\n', 'src/b': '1\n', 'src/c': '1\n' },
+    flags: '--sync --output src',
+    script: 'echo 2 >src/a; echo 1 >src/c',
+    edits: { 'src/b': 'edited', 'src/c': 'edited' },
+    after: { 'src/a': '2\n', 'src/b': 'edited', 'src/c': 'edited' },
+    kept: ['1\n'],
+  },
+  'the same holds in an archive of outputs': {
+    before: { ...many, 'd/7': 'old' },
+    flags: '--sync --output d',
+    script: 'echo new >d/9',
+    edits: { 'd/7': 'edited' },
+    after: { ...many, 'd/7': 'edited', 'd/9': 'new\n' },
+    kept: [''],
+  },
+  'an undeclared file does not pass through a link': {
+    before: { 'real/x': 'mine' },
+    links: { out: 'real' },
+    script: 'mkdir -p out; echo 1 >out/x',
+    after: { 'real/x': 'mine', 'out/x': 'mine', out: '-> real' },
+    notice: /did not save out\/x, because the path has a symbolic link/,
+  },
+  'an undeclared file does not land directly in the home directory': {
+    before: {},
+    isHome: true,
+    script: 'mkdir sub; echo 1 >sub/x; echo 2 >top',
+    after: { 'sub/x': '1\n' },
+    notice: /did not save top, because it would be directly in the home/,
+  },
+  'a declared file does': {
+    before: {},
+    isHome: true,
+    flags: '--output top',
+    script: 'echo 2 >top; echo 3 >other',
+    after: { top: '2\n' },
+  },
+};
+
+const python = 'import muster, sys; muster.connect().tasks.get(sys.argv[1]).download()';
+const typescript = `import { connect, downloadOutputs } from '${root}/src/client/client.ts';
+const client = await connect();
+const { replacedIn, withheld } = await downloadOutputs(client, process.argv.at(-1));
+for (const place of replacedIn) console.error('the earlier content is in ' + place + '/');
+for (const { path, reason } of withheld) console.error('did not save ' + path + ', because ' + reason);
+await client.close();`;
+
+/** Each resolves with what it has printed on stderr. */
+type Interface = (one: Case, directory: string, env: Tree) => Promise<string>;
+
+const cli = async (directory: string, env: Tree, ...args: string[]) =>
+  await runCli(args, optionsIn(directory, env));
+const flagsOf = ({ flags }: Case) => flags?.split(' ') ?? [];
+
+function later(
+  download: (id: string, directory: string, env: Tree) => Promise<{ stderr: string }>,
+): Interface {
+  return async (one, directory, env) => {
+    const args = ['run', '--detach', ...flagsOf(one), 'sh', '-c', one.script];
+    const id = (await succeed(directory, ...args)).stdout.trim();
+    await muster(directory, 'tasks', 'wait', id);
+    writeTree(directory, one.edits ?? {});
+    return (await download(id, directory, env)).stderr;
+  };
+}
+
+const program = (file: string, ...args: string[]) =>
+  later((id, cwd, env) =>
+    promisify(execFile)(file, [...args, id], {
+      cwd,
+      env: { ...cliEnvironment(optionsIn(cwd, env)), PYTHONPATH: join(root, 'clients/python') },
+    }),
+  );
+
+const interfaces: Readonly<Record<string, Interface>> = {
+  run: async (one, directory, env) =>
+    (await cli(directory, env, 'run', ...flagsOf(one), 'sh', '-c', one.script)).stderr,
+  map: async (one, directory, env) =>
+    (await cli(directory, env, 'map', ...flagsOf(one), `: {}; ${one.script}`, ':::', 'item'))
+      .stderr,
+  fetch: later((id, directory, env) => cli(directory, env, 'fetch', id)),
+  Python: program('python3', '-B', '-c', python),
+  TypeScript: program(process.execPath, '--eval', typescript),
+};
+
+for (const [rule, one] of Object.entries(cases))
+  test(rule, async () => {
+    for (const [name, deliver] of Object.entries(interfaces)) {
+      const isImmediate = name === 'run' || name === 'map';
+      // In a job array, a file that every item must write gets a directory for each item.
+      if ((one.edits && isImmediate) || (name === 'map' && one.flags === '--output top')) continue;
+      const directory = project(one.before);
+      for (const [path, target] of Object.entries(one.links ?? {}))
+        fs.symlinkSync(target, join(directory, path));
+      const config = { XDG_CONFIG_HOME: project() };
+      const stderr = await deliver(
+        one,
+        directory,
+        one.isHome ? { HOME: directory, ...config } : {},
+      );
+      assert.deepEqual(readTree(directory), one.after, `${name}: ${stderr}`);
+      assert.deepEqual(keptIn(directory), one.kept ?? [], name);
+      assert.match(stderr, one.notice ?? /^/, name);
+    }
+  });
+
+test('a command without results leaves nothing in the directory', async () => {
+  const directory = project({ a: '1', b: '2' });
+  await succeed(directory, 'run', 'sh', '-c', 'echo >.hidden');
+  assert.equal(
+    (await succeed(directory, 'map', '-k', '--reuse', 'cat', ':::', 'a', 'b')).stdout,
+    '12',
+  );
+  assert.deepEqual(fs.readdirSync(directory).toSorted(), ['a', 'b']);
+});
+
+test('too many by-products stay on the node, and do not fail the task', async () => {
+  const directory = project();
+  const { stderr } = await succeed(directory, 'run', 'sh', '-c', 'seq 10001 | xargs touch');
+  assert.match(stderr, /stay on the node .* because there are more than 10000 files; .* --all/);
+  assert.deepEqual(fs.readdirSync(directory), []);
+});
+
+test('with --sync, files come back with the printed command, and Muster’s own are not sent', async () => {
+  const directory = project({ 'main.c': 'old', '.muster/record': 'private' });
+  const script = 'ls -A; echo new >main.c; echo 1 >main.o';
+  const { stdout, stderr } = await succeed(directory, 'run', '--sync', 'sh', '-c', script);
+  assert.deepEqual([stdout, readTree(directory)], ['main.c\n', { 'main.c': 'old' }]);
+  await succeed(directory, ...(/fetch \w+ --all/.exec(stderr)?.[0].split(' ') ?? []));
+  assert.deepEqual(readTree(directory), { 'main.c': 'new\n', 'main.o': '1\n' });
+  assert.deepEqual(keptIn(directory), ['old']);
+});
+
+test('an input directory stops at secrets and at links that leave it', async () => {
+  const directory = project({ 'app/.env': 'A=1', 'app/main': 'x', 'keys/k': 'key' });
+  fs.symlinkSync('../keys', join(directory, 'app/keys'));
+  const list = ['run', '--input', 'app', 'sh', '-c', 'ls -A app'];
+  assert.match((await muster(directory, ...list)).stderr, /app\/keys would be sent from outside/);
+  writeTree(directory, { 'app/.musterignore': 'keys\n' });
+  assert.match((await muster(directory, ...list)).stderr, /app\/\.env may contain secrets/);
+  assert.match(
+    (await muster(directory, 'map', 'cat', ':::', 'app/.env')).stderr,
+    /may contain secrets/,
+  );
+  writeTree(directory, { 'app/.musterignore': 'keys\n!.env\n' });
+  assert.equal((await succeed(directory, ...list)).stdout, '.env\n.musterignore\nmain\n');
+});
