@@ -53,12 +53,16 @@ export const equivalentFlags = table(`
   --force: --yes
 `);
 
-/** Advice for Docker's flags that cannot be ignored and have no equivalent, as `COMMAND/FLAG`. */
+/** Advice for flags of Docker and GNU parallel that matter and have no equivalent, as `COMMAND/FLAG`. */
 export const unsupportedFlags = table(`
   stop/-t stop/--time stop/--timeout restart/-t down/-t down/--timeout: omit it; the grace period comes from --grace or stop_grace_period
   down/--rmi: omit it; to delete unused images, run: muster prune
   prune/--volumes: omit it; the command lists the unused volumes, and muster volumes remove deletes them
   run/-l run/--label deploy/--label: omit it; workloads have no labels
   run/--restart: for a service, use muster deploy; for a task, use --retries
+  map/--joblog: omit it; muster tasks list --array ID has each item's node, time and exit code, and --reuse skips finished items
+  map/--resume-failed map/--retry-failed: use --reuse, which runs only the items that are new, changed or failed
+  map/--eta map/--bar map/--progress: omit it; a terminal shows the progress, and muster arrays list shows the time left
+  map/--pipe map/--pipepart map/--pipe-part: split the input into files with split, and pass those as items with --keep-order
   cp/-a: omit it; modes and times are kept, and USER@NAME:PATH selects the owner
 `);

@@ -318,7 +318,7 @@ test('undeclared files are kept and can be fetched, also after a crash', async (
   const work = 'sleep 0.1; mkdir d; touch -d 2001-01-01 d/model; echo new >edited; kill -SEGV $$';
   for (const flags of ['--sync', '--input read --input edited']) {
     assert.equal(await run(`${flags} -o out --output-dir ../declared`, 'cp read out'), '');
-    const notice = await run(flags, work);
+    const notice = await run(`${flags} -o none`, work);
     assert.match(notice, /\(d\/model, edited\)/);
     const id = idIn(notice);
     assert.equal((await muster(`fetch ${id} --follow --into ../${id}`, { cwd })).code, 139);
@@ -342,7 +342,7 @@ test('fetch --all includes the undeclared files of a running task', async (t) =>
 });
 
 test('a reused result reports that it lacks the undeclared files', async () => {
-  const run = () => runCli(command('--reuse', 'touch model'), { home });
+  const run = () => runCli(command('--reuse -o a', 'touch a model'), { home });
   await run();
   assert.match((await run()).stderr, /reused .*, without the files that are not in --output/);
 });
@@ -419,9 +419,9 @@ test('undeclared output files can be fetched from the node and are deleted with 
   await mkdir(join(cwd, 'all'));
   await writeFile(join(cwd, 'all/latest'), 'mine');
   const all = await muster(`fetch ${id} --into all`, { cwd });
-  assert.equal(all.code, 1);
-  assert.match(all.stderr, /skipped files that already exist\n[^]*Details: latest\n/);
-  assert.equal(await readFile(join(cwd, 'all/latest'), 'utf8'), 'mine');
+  assert.equal(all.code, 0, all.stderr);
+  assert.equal(await readFile(join(cwd, `all/.muster/replaced/${id}/latest`), 'utf8'), 'mine');
+  await rm(join(cwd, 'all/.muster'), { recursive: true });
   const found = await readdir(join(cwd, 'all'), { recursive: true });
   assert.deepEqual(found.toSorted(), [...names, 'in', 'out'].toSorted());
   const { size, blocks } = await stat(join(cwd, 'all/hole'));

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
-import { canRunInProcess, runCliInProcess } from '../../tests/support/command-line.ts';
+import { canRunInProcess, runCliInProcess, scratchFor } from '../../tests/support/command-line.ts';
 import { musterCommand } from '../../tests/support/muster-program.ts';
 
 export interface CliResult {
@@ -53,7 +53,7 @@ export function startCli(args: readonly string[], options: CliOptions = {}) {
   const child = spawn(program, [...entry, ...args], {
     env: cliEnvironment(options),
     stdio: [stdinOf(stdin), 'pipe', 'pipe'],
-    ...(options.cwd === undefined ? {} : { cwd: options.cwd }),
+    cwd: options.cwd ?? scratchFor(args, tmpdir()),
   });
   if (typeof stdin === 'string') child.stdin?.end(stdin);
   // Ignore EPIPE: a command may exit without reading its stdin.

@@ -1,4 +1,7 @@
 /** Runs CLI commands in the test process, which is faster than spawning the executable. */
+import { mkdtempSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { runCommandLine } from '../../src/cli/command-line.ts';
 import type { Environment, OutputStream } from '../../src/cli/environment.ts';
 
@@ -21,7 +24,13 @@ const machineCommands = [
   'lend',
   'pools',
   'slurm',
+  'map',
 ];
+
+/** Creates an empty working directory for a command that downloads the files that tasks write. */
+export function scratchFor([word = '']: readonly string[], parent: string): string | undefined {
+  return ['run', 'map', 'fetch'].includes(word) ? mkdtempSync(join(parent, 'cwd-')) : undefined;
+}
 
 /** Returns whether a command only calls the API and prints, and can therefore run in-process. */
 export function canRunInProcess([word = '', ...rest]: readonly string[]): boolean {
@@ -39,8 +48,7 @@ export function canRunInProcess([word = '', ...rest]: readonly string[]): boolea
 export async function runCliInProcess(argv: readonly string[], env: Environment) {
   const stdout = new BufferedOutput();
   const stderr = new BufferedOutput();
-  // Keep the command from reading the test process's standard input.
-  const args = argv[0] === 'run' ? ['run', '--no-stdin', ...argv.slice(1)] : argv;
+  const args = argv[0] === 'run' ? ['run', ...isolatingFlags(argv), ...argv.slice(1)] : argv;
   const context = { env, stdout, stderr, remoteCaller: null, daemonCode: null };
   const exitCode = await runCommandLine(args, context);
   return {
@@ -49,6 +57,12 @@ export async function runCliInProcess(argv: readonly string[], env: Environment)
     stdout: `${stdout.bytes}`,
     stderr: `${stderr.bytes}`,
   };
+}
+
+/** Keeps `muster run` from reading this process's standard input, and from writing to its directory. */
+function isolatingFlags(argv: readonly string[]): readonly string[] {
+  if (argv.some((word) => word.startsWith('--output-dir'))) return ['--no-stdin'];
+  return ['--no-stdin', '--output-dir', mkdtempSync(join(tmpdir(), 'outputs-'))];
 }
 
 /** An output stream that buffers everything written to it. */

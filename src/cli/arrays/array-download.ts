@@ -2,30 +2,23 @@
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
+import type { Delivered } from '../../client/delivery/delivery.ts';
+import { hashIn } from '../../client/delivery/file-states.ts';
+import { normalizeGlob, selectionOf } from '../../client/delivery/selection.ts';
 import { fileError } from '../../client/errors.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
-import type { FetchedFiles } from '../../core/tasks/api/files.ts';
 import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import type { JobArrayResultView, JobArrayView } from '../../core/tasks/arrays/api.ts';
-import { isRegularFile } from '../../domain/tasks/file-tree.ts';
 import { shellWords } from '../../lib/command-text.ts';
 import { counted } from '../../lib/counted-names.ts';
 import { errorText, MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import type { Cli } from '../cli.ts';
-import {
-  confirmFetched,
-  fetchedFilesOf,
-  fetchHint,
-  fetchOutputs,
-  fetchRetainedFiles,
-  normalizeGlob,
-  prepareDirectory,
-  selectOutputs,
-  storedOutputs,
-} from '../tasks/outputs.ts';
-import { keepReplaced } from './replaced-files.ts';
+import { Downloads, fetchHint } from '../tasks/outputs.ts';
 import type { RetryAdvice } from './retry-advice.ts';
+import { type BatchPlan, forgetPlan } from './reuse/batch-plan.ts';
+import { Recorder } from './reuse/recorder.ts';
+import type { SkippedItems } from './reuse/skipped-items.ts';
 
 /** Number of items with missing files that are reported individually. */
 const reportedItemsMax = 10;
@@ -36,33 +29,48 @@ export interface ArrayFetchOptions {
   /** Globs to fetch. If empty, the outputs declared at submission. */
   readonly patterns: readonly string[];
   readonly directory: string;
-  /** Also fetch undeclared files, into a directory for each index. */
+  /** Also fetch the files that the nodes retain. */
   readonly all?: boolean;
+  /** The user has not asked for files, and the items may write none. */
+  readonly isImplicit?: boolean;
+  /** With it, the results are recorded for `--reuse`. */
+  readonly plan?: BatchPlan | undefined;
+  readonly skipped?: SkippedItems | undefined;
 }
 
 export class ArrayDownload {
   readonly #cli: Cli;
   readonly #client: MusterClient;
   readonly #options: ArrayFetchOptions;
+  readonly #downloads: Downloads;
+  readonly #recorder: Recorder | undefined;
   /** For each completed item, whether all of its files have arrived. */
   readonly #isDelivered = new Map<number, boolean>();
-  readonly #unconfirmed: FetchedFiles[] = [];
+  /** The values of the items that have files. */
+  readonly #values = new Map<number, readonly string[]>();
+  #unclaimed: SkippedItems | undefined;
   #noticesLeft = reportedItemsMax;
-  /** Whether a file has been saved outside the directory for failed items. */
-  #hasResults = false;
   #hasExpired = false;
+  #hasItemDirectories = false;
   /** The number of items that did not complete, but have left files. */
   #partialCount = 0;
+  /** Whether any file has been saved. */
+  hasFiles = false;
 
-  constructor(cli: Cli, client: MusterClient, options: ArrayFetchOptions) {
+  constructor(cli: Cli, client: MusterClient, id: string, options: ArrayFetchOptions) {
+    const { directory, plan, skipped, patterns } = options;
     this.#cli = cli;
     this.#client = client;
     this.#options = options;
+    this.#downloads = new Downloads(cli, client, id, directory);
+    this.#unclaimed = skipped;
+    if (plan && patterns.length === 0)
+      this.#recorder = new Recorder(client, plan, directory, Boolean(skipped?.entries.size));
   }
 
-  /** Whether any file has been saved. */
-  get hasFiles(): boolean {
-    return this.#hasResults || this.#partialCount > 0;
+  /** Whether the job array is known to have files. */
+  get isExpected(): boolean {
+    return this.hasFiles || !this.#options.isImplicit;
   }
 
   /** The command that repeats this download. */
@@ -74,27 +82,42 @@ export class ArrayDownload {
 
   /** @param signal Stops the download. With it, the caller handles Ctrl-C itself. */
   async add(result: JobArrayResultView, array: JobArrayView, signal?: AbortSignal): Promise<void> {
-    const { task } = result;
-    const steps = [
-      () => this.#fetchDeclared(result, array, signal),
-      () => this.#fetchUndeclared(task, array),
-    ];
-    let isDelivered = true;
-    for (const step of steps) {
-      await step().catch(async (error: unknown) => {
-        if (!(error instanceof MusterError) || fatalCodes.includes(error.code) || signal?.aborted)
-          throw error;
-        isDelivered = false;
-        if (this.#noticesLeft-- > 0)
-          await this.#cli.note(`muster: ${array.id}.${task.index}: ${printable(errorText(error))}`);
-      });
-    }
-    if (task.state === 'completed') this.#isDelivered.set(task.index ?? 0, isDelivered);
+    const { task, values } = result;
+    const index = task.index ?? 0;
+    const hasRetained = Boolean(task.undeclared_files?.examples.length) || task.outputs_missing;
+    const takesRetained = this.#options.all === true && hasRetained;
+    const hasFiles = task.output_metadata !== undefined || task.outputs.length > 0 || takesRetained;
+    if (hasFiles) await this.#claimSkipped();
+    if (hasFiles && values) this.#values.set(index, values);
+    const place = { index, subdirectory: subdirectoryOf(task, array), signal };
+    const stored = await this.#reporting(task, array, signal, () =>
+      this.#fetchStored(result, place),
+    );
+    const paths = new Set(task.outputs.map(({ path }) => path));
+    const except = (path: string) => paths.has(path);
+    const retained =
+      takesRetained &&
+      (await this.#reporting(task, array, signal, () =>
+        this.#downloads.retained(task, null, { ...place, except }),
+      ));
+    const hasSaved = [stored, retained].some((it) => it && it.files.length > 0);
+    this.hasFiles ||= hasSaved || (hasFiles && stored !== undefined);
+    if (hasSaved) await this.#labelDirectories(array, place);
+    if (task.state !== 'completed') return void (this.#partialCount += Number(hasSaved));
+    this.#isDelivered.set(index, stored !== undefined && retained !== undefined);
+    if (stored && isInPlace(result, array, stored)) this.#recorder?.add(result, stored.files);
   }
 
-  /** Reports the files that have been saved since the last call to the controller. */
+  /** Reports the files that have been saved since the last call to the controller, and records them. */
   async confirm(): Promise<void> {
-    await confirmFetched(this.#client, this.#unconfirmed.splice(0));
+    await this.#downloads.confirm();
+    await this.#recorder?.save();
+  }
+
+  /** Call this when no further result will be added, also after a failure. */
+  async finish(): Promise<void> {
+    await this.#downloads.finish();
+    await this.#recorder?.save();
   }
 
   /** Counts every item once. `missing` are completed items whose files did not all arrive. */
@@ -124,94 +147,120 @@ export class ArrayDownload {
       : totals;
   }
 
-  /** Prints where the files are, unless the user has chosen their paths. */
-  async noteDirectory(array: JobArrayView): Promise<void> {
-    if (this.#hasResults && array.outputs_keyed_by === 'index')
-      await this.#cli.note(
-        `muster: the results are in ${this.#directoryOf(array, true)}, in one directory per task`,
-      );
+  /** Prints which files are not where the user expects whole results. */
+  async noteEnd(array: JobArrayView): Promise<void> {
+    const cli = this.#cli;
+    if (this.#options.plan && this.totals(array).fetched === array.count)
+      await forgetPlan(cli, array);
+    if (this.#hasItemDirectories) {
+      const [path] = (await this.#downloads.delivery()).clashes.paths;
+      const where = `in ${join(this.#options.directory, array.id)}, in one directory per task`;
+      const subject =
+        path === undefined ? 'the results are' : `several tasks wrote ${path}; such files are`;
+      await cli.note(printable(`muster: ${subject} ${where}`));
+    }
     if (this.#partialCount > 0)
-      await this.#cli.note(
-        `muster: the files of ${counted(this.#partialCount, 'task')} that did not complete are in ${this.#directoryOf(array, false)}`,
+      await cli.note(
+        `muster: the files of ${counted(this.#partialCount, 'task')} that did not complete may be incomplete`,
       );
   }
 
-  /**
-   * Every job array has the same indexes, so each one gets a directory of its own. The files of a failed item
-   * may be incomplete, so they neither replace a result nor look like one.
-   */
-  #directoryOf({ id, outputs_keyed_by: keyedBy }: JobArrayView, hasCompleted: boolean): string {
-    const { directory } = this.#options;
-    if (!hasCompleted) return join(directory, `${id}.failed`);
-    return keyedBy === 'index' ? join(directory, id) : directory;
-  }
-
-  /** Fetches a task's outputs, into a subdirectory if their names could collide with those of other tasks. */
-  async #fetchDeclared(
-    { task, declared_outputs: declared, files: included = [], values }: JobArrayResultView,
+  /** Resolves with undefined after an error that concerns only this item. */
+  async #reporting(
+    task: TaskView,
     array: JobArrayView,
     signal: AbortSignal | undefined,
-  ): Promise<void> {
-    const cli = this.#cli;
-    const client = this.#client;
+    step: () => Promise<Delivered>,
+  ): Promise<Delivered | undefined> {
+    try {
+      return await step();
+    } catch (error) {
+      if (!(error instanceof MusterError) || fatalCodes.includes(error.code) || signal?.aborted)
+        throw error;
+      if (this.#noticesLeft-- > 0)
+        await this.#cli.note(`muster: ${array.id}.${task.index}: ${printable(errorText(error))}`);
+      return undefined;
+    }
+  }
+
+  async #fetchStored(
+    { task, declared_outputs: declared = [], files: included = [] }: JobArrayResultView,
+    place: Place,
+  ): Promise<Delivered> {
     const { patterns } = this.#options;
-    const outputs = await storedOutputs(cli, task);
-    if (outputs.length === 0) return;
-    const declaredOutputs = async () =>
-      declared ?? (await client.request('GET /tasks/:id', { id: task.id })).spec?.outputs;
-    const globs = (patterns.length > 0 ? patterns : ((await declaredOutputs()) ?? [])).map(
-      normalizeGlob,
-    );
-    const { files } = selectOutputs(outputs, globs);
-    const subdirectories = {
-      name: '',
-      node: task.node ?? '',
-      index: String(task.index ?? ''),
-      rank: task.index ? `rank-${task.index}` : '',
+    const selection = selectionOf(task, patterns.length > 0 ? patterns : declared);
+    const contents = new Map(included.map((file) => [file.path, file.content_base64]));
+    const read = async (path: string) => {
+      const content = contents.get(path);
+      if (content !== undefined) return Readable.from([Buffer.from(content, 'base64')]);
+      return await this.#client.readOutput(task.id, path, this.#cli.openHandover);
     };
-    const hasCompleted = task.state === 'completed';
-    if (!hasCompleted && !files.some(isRegularFile)) return;
-    const directory = join(
-      this.#directoryOf(array, hasCompleted),
-      subdirectories[array.outputs_keyed_by],
-    );
-    await prepareDirectory(directory);
-    if (values && array.outputs_keyed_by === 'index') {
-      // Beside the directory, where no output can have the same name.
-      const path = `${directory}.parameters.json`;
+    return await this.#downloads
+      .outputs(task, { ...place, selection, read })
+      .catch((error: unknown) => {
+        this.#hasExpired ||= error instanceof MusterError && error.code === 'NOT_FOUND';
+        throw error;
+      });
+  }
+
+  /** A new result can clash with that of a skipped item. */
+  async #claimSkipped(): Promise<void> {
+    const skipped = this.#unclaimed;
+    this.#unclaimed = undefined;
+    if (skipped === undefined) return;
+    const { clashes } = await this.#downloads.delivery();
+    for (const [index, { results }] of skipped.entries)
+      for (const state of results) clashes.claim(index, state[0], hashIn(state));
+  }
+
+  /** Writes the values of each item that has got a directory beside it, where no output has that name. */
+  async #labelDirectories(array: JobArrayView, { index, subdirectory }: Place): Promise<void> {
+    const { clashes } = await this.#downloads.delivery();
+    if (subdirectory === clashes.directoryOf(index)) clashes.separated.add(index);
+    for (const separated of clashes.separated) {
+      this.#hasItemDirectories = true;
+      const values = this.#values.get(separated);
+      const path = join(this.#options.directory, array.id, `${separated}.parameters.json`);
+      if (values === undefined) continue;
       await writeFile(path, `${JSON.stringify(values)}\n`).catch((error: unknown) => {
         throw fileError(error, path);
       });
     }
-    const read = async (path: string) => {
-      const content = included.find((file) => file.path === path)?.content_base64;
-      if (content !== undefined) return Readable.from([Buffer.from(content, 'base64')]);
-      return await client.readOutput(task.id, path, cli.openHandover, { willConfirm: true });
-    };
-    const beforeSave =
-      hasCompleted && array.outputs_keyed_by === 'name'
-        ? keepReplaced(cli, array.id, directory)
-        : undefined;
-    const options = { files, directory, globs, read, beforeSave, array: array.id, signal };
-    await fetchOutputs(cli, client, task.id, options).catch((error: unknown) => {
-      if (error instanceof MusterError && error.code === 'NOT_FOUND') {
-        this.#hasExpired = true;
-        this.#unconfirmed.push({ id: task.id, outputs: [], is_missing: true });
-      }
-      throw error;
-    });
-    if (hasCompleted) this.#hasResults ||= files.some(isRegularFile);
-    else this.#partialCount += 1;
-    this.#unconfirmed.push(fetchedFilesOf(task, files, patterns.length > 0));
+    clashes.separated.clear();
   }
+}
 
-  async #fetchUndeclared(task: TaskView, { id }: JobArrayView): Promise<void> {
-    if (!this.#options.all || (!task.undeclared_files?.examples.length && !task.outputs_missing))
-      return;
-    const directory = join(this.#options.directory, id, String(task.index));
-    await prepareDirectory(directory);
-    const except = (path: string) => task.outputs.some((file) => file.path === path);
-    await fetchRetainedFiles(this.#cli, this.#client, task.id, { glob: null, directory, except });
-    this.#hasResults = true;
-  }
+interface Place {
+  readonly index: number;
+  readonly subdirectory: string | undefined;
+  readonly signal: AbortSignal | undefined;
+}
+
+/** Returns the directory of a task whose files are known beforehand to clash with those of the others. */
+function subdirectoryOf(task: TaskView, array: JobArrayView): string | undefined {
+  const { id, outputs_keyed_by: keyedBy, common_outputs: common = [] } = array;
+  if (keyedBy === 'node') return task.node ?? '';
+  if (keyedBy === 'rank') return task.index ? `rank-${task.index}` : '';
+  // Every item must write a file that `--output` names without a placeholder.
+  const names = common.map(normalizeGlob);
+  const isCommon =
+    names.length > 0 && task.outputs.some((it) => !it.packed_files && names.includes(it.path));
+  return isCommon ? `${id}/${task.index}` : undefined;
+}
+
+/** Whether the directory now has everything that a local run of the item would have left in it. */
+function isInPlace(
+  { task, declared_outputs: declared = [] }: JobArrayResultView,
+  { id }: JobArrayView,
+  { files, withheld }: Delivered,
+): boolean {
+  const { changed_files: changes, undeclared_files: retained, output_metadata: metadata } = task;
+  const isOnNode = changes ? changes.problem !== undefined : Boolean(retained?.examples.length);
+  return (
+    !(declared.includes('.') && (isOnNode || task.is_untrusted)) &&
+    // The record has only regular files.
+    metadata?.links === undefined &&
+    withheld.length === 0 &&
+    !files.some(({ path }) => path.startsWith(`${id}/`))
+  );
 }

@@ -28,10 +28,10 @@ export function define(program: MusterCommand, run: Run): void {
         "muster map --csv --header : --tag 'ping -c {count} {host}' :::: hosts.csv",
         'named columns, and labelled output',
       ],
-      ["muster map --input {} 'wc -l {}' < files.txt", 'upload each item’s file'],
+      ["muster map 'wc -l {}' < files.txt", 'an item that names a local file is uploaded'],
       [
-        "muster map --input {} --output {.}.png 'convert {} {.}.png' < photos.txt",
-        'and download each result',
+        'muster map --reuse --packages lame ./encode.sh {} ::: flac/*.flac',
+        'install a program, and run only the new items',
       ],
       ['muster map -j 4 --keep-order ./check < hosts.txt', 'four at a time, output in order'],
       ['muster map < commands.txt', 'run each line as a command'],
@@ -90,6 +90,8 @@ export function define(program: MusterCommand, run: Run): void {
   defineResources(map);
   defineInputs(map);
   defineOutcome(map);
+  map.withCommonFlags(`--arg-file --csv --header --tag --dry-run --max-running --keep-order --node --cpus
+    --memory --gpus --env --sync --packages --input --output --retries --name --detach --reuse`);
   map.remoteAction(
     run(async () => (await import('./map.ts')).map),
     '--arg-file',

@@ -27,8 +27,8 @@ const signalLagMs = 100;
 interface FollowedArray {
   readonly id: string;
   readonly isMultiNode: boolean;
-  /** A clause with the command that continues where this one ends. */
-  readonly comeBack: string;
+  /** Returns a clause with the command that continues where this one ends. */
+  comeBack(this: void): string;
 }
 
 /** Handles signals from its construction until it is disposed of. */
@@ -94,7 +94,7 @@ export class Departure {
     if (this.#hasEnded || this.cancelledBy) throw failure;
     const { id, comeBack } = this.#array;
     // The hint of a failed download already has the command.
-    const hint = error instanceof OutputClosed ? `; ${comeBack}` : '';
+    const hint = error instanceof OutputClosed ? `; ${comeBack()}` : '';
     const hints = [failure.suggestion, `${id} was not cancelled${hint}`];
     throw reworded(failure, { suggestion: hints.filter(Boolean).join('; ') });
   }
@@ -103,13 +103,13 @@ export class Departure {
     const { id, isMultiNode, comeBack } = this.#array;
     if (isMultiNode || this.#hasEnded || this.#isPrompting || this.cancelledBy) return;
     await this.#note(
-      `${id} keeps running if you close this terminal, but Ctrl-C cancels it; ${comeBack}`,
+      `${id} keeps running if you close this terminal, but Ctrl-C cancels it; ${comeBack()}`,
     );
   }
 
   async #reportDetached(signal: NodeJS.Signals): Promise<number> {
     const state = this.cancelledBy ? 'is being cancelled' : 'keeps running';
-    const note = this.#note(`detached; the job array ${state}; ${this.#array.comeBack}`);
+    const note = this.#note(`detached; the job array ${state}; ${this.#array.comeBack()}`);
     await Promise.race([note.catch(() => {}), delay(cleanUpMsMax, undefined, { ref: false })]);
     return signalExitCode(signal);
   }

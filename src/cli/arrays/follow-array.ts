@@ -1,18 +1,15 @@
 /** Follows a job array: prints each task's output as it ends, and fetches its files. */
-import { createInterface } from 'node:readline';
-import { Readable } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { MusterClient } from '../../client/muster-client.ts';
-import type { OutputStreamName } from '../../core/tasks/api/logs.ts';
 import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import type { JobArrayResultView, JobArrayView } from '../../core/tasks/arrays/api.ts';
 import { resultsMax } from '../../core/tasks/arrays/limits.ts';
 import { describeNodeTotals } from '../../core/tasks/arrays/model/node-totals.ts';
 import { shellWords } from '../../lib/command-text.ts';
+import { counted } from '../../lib/counted-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import { type Cli, commandName } from '../cli.ts';
-import type { Output } from '../output.ts';
 import { type Progress, showProgress } from '../progress.ts';
 import { type FailureHints, failureHints, inclusionHint } from '../tasks/failure-hints.ts';
 import type { Call } from '../tasks/hints/corrected-command.ts';
@@ -20,7 +17,9 @@ import { printStatus, signalExitCode, taskExitCode, undeclaredNotice } from '../
 import type { ArrayDownload } from './array-download.ts';
 import { Departure } from './departure.ts';
 import { decisiveRank, followRanks } from './follow-ranks.ts';
+import { printResult, RepeatedErrors } from './item-output.ts';
 import { RetryAdvice } from './retry-advice.ts';
+import type { SkippedItems } from './reuse/skipped-items.ts';
 
 /** Long-poll timeout for the next result. */
 const waitMs = 20_000;
@@ -43,6 +42,8 @@ export interface FollowArrayOptions {
   readonly tagOf?: (index: number) => string;
   /** The command line of `muster map`, for the hint that corrects it. */
   readonly call?: Call;
+  /** The items that are not in the job array. With `keepOrder`, their output is printed in its place. */
+  readonly skipped?: SkippedItems;
   /** Do not print the tasks' output. */
   readonly isSilent?: boolean;
   /** Read only the results that exist now, without waiting. */
@@ -62,14 +63,13 @@ export async function readArray(
   options: FollowArrayOptions,
   signal?: AbortSignal,
 ): Promise<JobArrayView> {
-  const { keepOrder = false, isOnce = false, isSilent = false, files } = options;
+  const { keepOrder = false, isOnce = false, files } = options;
   const order = keepOrder ? 'index' : 'ended';
   let after: number | undefined;
   let bar: { readonly count: ReturnType<typeof showProgress>; shown: number } | undefined;
   let resultCount = 0;
-  let noticesLeft = reportedFailuresMax;
   const explainer = waitExplainer(cli, options);
-  const isRepeatedFailure = installFailureFilter();
+  const receiver = resultReceiver(cli, client, options, signal);
   try {
     for (;;) {
       const timeout_ms = isOnce ? 0 : explainer.timeoutMs();
@@ -84,15 +84,7 @@ export async function readArray(
         if (result.is_replaced) continue;
         resultCount += 1;
         await bar.count.end();
-        const tag = options.tagOf?.(result.task.index ?? 0) ?? '';
-        const isRepeated = isRepeatedFailure(result);
-        if (!isSilent && !isRepeated)
-          await printResult(cli, client, result, array.outputs_keyed_by === 'node', tag);
-        await files?.add(result, array, signal);
-        options.onResult?.(result.task);
-        const isReported =
-          ['failed', 'timeout'].includes(result.task.state) && !array.is_multi_node;
-        if (isReported && !isRepeated && noticesLeft-- > 0) await cli.note(failureNotice(result));
+        await receiver.add(result, array);
       }
       await files?.confirm();
       if (results.length === 0) await explainer.explain(array, bar.count);
@@ -101,9 +93,12 @@ export async function readArray(
       bar.shown = ended;
       const hasReadAll = results.length === 0 && array.ended_at !== null;
       // A download counts the deleted results as missing.
-      if (hasReadAll && resultCount < array.done && !files)
+      if (hasReadAll && resultCount < array.done && !files?.isExpected)
         throw resultsDeleted(array, resultCount);
-      if (hasReadAll || (results.length === 0 && isOnce)) return array;
+      if (hasReadAll || (results.length === 0 && isOnce)) {
+        await receiver.end();
+        return array;
+      }
       const hasCaughtUp = results.length < resultsMax;
       // Do not delay the last results.
       if (!isOnce && hasCaughtUp && array.count - ended > unpacedResults + results.length)
@@ -111,18 +106,50 @@ export async function readArray(
     }
   } finally {
     await bar?.count.end().catch(() => {});
+    await files?.finish();
   }
 }
 
-/** Returns a function that recognises the items whose installer has failed with a log that it has seen. */
-function installFailureFilter(): (result: JobArrayResultView) => boolean {
-  const logs = new Set<string>();
-  return ({ task, stderr }) => {
-    if (task.reason_code !== 'packages_failed') return false;
-    if (logs.has(stderr.tail_base64) || logs.size >= reportedFailuresMax) return true;
-    logs.add(stderr.tail_base64);
-    return false;
+/** Prints the output of each result, and fetches its files. */
+function resultReceiver(
+  cli: Cli,
+  client: MusterClient,
+  { isSilent, files, skipped, tagOf, onResult }: FollowArrayOptions,
+  signal: AbortSignal | undefined,
+) {
+  const repeated = new RepeatedErrors();
+  let noticesLeft = reportedFailuresMax;
+  return {
+    async add(result: JobArrayResultView, array: JobArrayView): Promise<void> {
+      const { task } = result;
+      const labels = {
+        prefix: array.outputs_keyed_by === 'node' ? `${task.node ?? '?'}: ` : '',
+        tag: tagOf?.(task.index ?? 0) ?? '',
+      };
+      const isRepeated = repeated.has(result, labels);
+      await skipped?.printBefore(task.index ?? 0);
+      if (!isSilent) await printResult(cli, client, result, labels, !isRepeated);
+      await files?.add(result, array, signal);
+      onResult?.(task);
+      if (namesFailure(task, array, isRepeated) && noticesLeft-- > 0)
+        await cli.note(failureNotice(result));
+    },
+    async end(): Promise<void> {
+      await skipped?.printBefore(Infinity);
+      if (repeated.count > 0 && !isSilent)
+        await cli.note(
+          `muster: ${counted(repeated.count, 'more item')} failed with an error shown above`,
+        );
+    },
   };
+}
+
+/** A failure to start is not caused by the item, so the first such item stands for all. */
+function namesFailure(task: TaskView, array: JobArrayView, isRepeated: boolean): boolean {
+  const hasRun = task.reason_code !== 'not_started' && task.reason_code !== 'packages_failed';
+  return (
+    ['failed', 'timeout'].includes(task.state) && !array.is_multi_node && (hasRun || !isRepeated)
+  );
 }
 
 /**
@@ -172,9 +199,13 @@ export async function followArray(
   { id, is_multi_node: isMultiNode }: Pick<JobArrayView, 'id' | 'is_multi_node'>,
   options: Omit<FollowArrayOptions, 'onResult'>,
 ): Promise<number> {
-  const comeBack = options.files
-    ? `fetch its outputs with: ${options.files.commandFor(id)} --follow`
-    : `follow it with: ${commandName()} tasks logs ${id} --follow`;
+  const { files } = options;
+  const follow = `follow it with: ${commandName()} tasks logs ${id} --follow`;
+  const comeBack = () => {
+    if (files === undefined) return follow;
+    const fetch = `fetch its outputs with: ${files.commandFor(id)} --follow`;
+    return files.isExpected ? fetch : `${follow}, and ${fetch}`;
+  };
   using departure = new Departure(cli, client, { id, isMultiNode, comeBack });
   const { signal } = departure;
   let reusedCount = 0;
@@ -199,7 +230,7 @@ export async function followArray(
     const array = await departure.unlessLeft(read());
     if (typeof array === 'number') return array;
     if (reusedCount > 0) await cli.note(`muster: reused ${reusedCount} of ${array.count} results`);
-    await options.files?.noteDirectory(array);
+    await files?.noteEnd(array);
     if (undeclared) await cli.note(undeclared);
     const totals = describeNodeTotals(array.nodes);
     if (totals !== null) await cli.note(`muster: ${printable(totals)}`);
@@ -215,9 +246,9 @@ export async function followArray(
     const needsChange =
       hints?.needsChange || ['not_started', 'packages_failed'].includes(firstFailure?.reason_code);
     const mayRetry = !needsChange || array.done > 0;
-    const isIncomplete = options.files !== undefined && options.files.totals(array).missing > 0;
+    const isIncomplete = files !== undefined && files.totals(array).missing > 0;
     if (culprit) await cli.note(await rankNotice(client, id, culprit, mayRetry));
-    else if (isIncomplete) await cli.note(`muster: ${await options.files.summary(array, advice)}`);
+    else if (isIncomplete) await cli.note(`muster: ${await files.summary(array, advice)}`);
     else await printSummary(cli, array, mayRetry ? advice : undefined);
     for (const hint of hints?.lines ?? []) await cli.note(hint);
     if (departure.cancelledBy) return signalExitCode(departure.cancelledBy);
@@ -288,76 +319,4 @@ async function printSummary(
     failed > 0 ? `${failed} of ${count} failed${others}` : `${rest} of ${count} did not finish`;
   const retry = advice ? `; ${await advice.text(cli, array, 'retry them')}` : '';
   await cli.note(`muster: ${summary}${retry}`);
-}
-
-async function printResult(
-  cli: Cli,
-  client: MusterClient,
-  { task, stdout, stderr }: JobArrayResultView,
-  isPrefixed: boolean,
-  tag: string,
-): Promise<void> {
-  const prefix = isPrefixed ? `${task.node ?? '?'}: ` : '';
-  // If the command could not start, print the reason, which is more informative than the sandbox's
-  // own error output.
-  if (task.reason_code === 'not_started' && task.reason !== null) {
-    return await cli.err.write(`${prefix}${tag}${printable(task.reason)}\n`);
-  }
-  const streams = [
-    ['stdout', stdout, cli.out],
-    ['stderr', stderr, cli.err],
-  ] as const;
-  for (const [stream, { size_bytes: size, tail_base64: tail }, output] of streams) {
-    if (size === 0) continue;
-    const bytes = Buffer.from(tail, 'base64');
-    // The result includes only the tail of long output, so read the log in that case.
-    const content = Readable.from(bytes.length >= size ? [bytes] : logOf(client, task.id, stream));
-    await copy(tag === '' ? content : Readable.from(tagged(content, tag)), output, prefix);
-  }
-}
-
-/** Yields the output of a task that has ended, and resumes if the connection is lost. */
-async function* logOf(
-  client: MusterClient,
-  id: string,
-  stream: OutputStreamName,
-): AsyncGenerator<Uint8Array> {
-  const body = await client.outlastOutage(() => client.readLog(id, { stream }));
-  let readBytes = 0;
-  try {
-    // Without an encoding, the body yields buffers.
-    for await (const chunk of body as AsyncIterable<Buffer>) {
-      readBytes += chunk.length;
-      yield chunk;
-    }
-  } catch (error) {
-    if (body.errored === null) throw error;
-    for await (const event of client.followLog(id, { stream, retryTimeoutMs: Infinity })) {
-      if (event.type === 'log') yield event.bytes.subarray(Math.max(0, readBytes - event.offset));
-    }
-  }
-}
-
-/** Inserts a tag before each line and after each carriage return, and changes no other byte. */
-async function* tagged(content: AsyncIterable<Uint8Array>, tag: string): AsyncGenerator<Buffer> {
-  const tagBytes = Buffer.from(tag).toString('latin1');
-  let isLineStart = true;
-  for await (const chunk of content) {
-    const text = Buffer.from(chunk).toString('latin1');
-    if (text === '') continue;
-    const lines = text.replace(/[\n\r](?=.)/gs, (end) => end + tagBytes);
-    yield Buffer.from(isLineStart ? tagBytes + lines : lines, 'latin1');
-    isLineStart = /[\n\r]/.test(text.slice(-1));
-  }
-}
-
-async function copy(content: Readable, output: Output, prefix: string): Promise<void> {
-  if (prefix === '') {
-    // Without an encoding, the body yields buffers.
-    for await (const chunk of content) await output.writeTaskOutput(chunk as Buffer);
-    return;
-  }
-  for await (const line of createInterface({ input: content })) {
-    await output.writeTaskOutput(Buffer.from(`${prefix}${line}\n`));
-  }
 }

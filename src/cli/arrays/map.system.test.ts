@@ -206,9 +206,9 @@ test('a sweep keeps the earlier results that its named outputs replace', async (
   const sweep = async (items: string) =>
     (await map(`-o 'out/r{#}' --into @named 'mkdir -p out; echo {} >out/r{#}' ::: ${items}`))
       .stderr;
-  assert.doesNotMatch(await sweep('a same'), /replacing/);
+  assert.doesNotMatch(await sweep('a same'), /replaced/);
   const stderr = await sweep('b same');
-  const [, kept = stderr, id = ''] = /versions are in (\S+\/(g\d+)\.replaced)/.exec(stderr) ?? [];
+  const [, kept = stderr, id = ''] = /content is in (\S+\/replaced\/(g\d+))/.exec(stderr) ?? [];
   const named = join(directory, 'named');
   await writeFile(join(named, 'out/r1'), 'edited\n');
   await runCliToCompletion(['fetch', id, '--into', named], { home });
@@ -256,7 +256,7 @@ test('a failure of run or map names --packages and srun if a virtual environment
 
 test('a map over local files prints a command that works, instead of a retry', async () => {
   const cwd = join(directory, 'films');
-  await mkdir(cwd);
+  await mkdir(join(cwd, 'out'), { recursive: true });
   for (const name of ['dog.mov', "Ann's cat.mov", 'title.txt'])
     await writeFile(join(cwd, name), name);
   const typed = ['-j', '2', 'cat title.txt {} > out/{.}.mp4', ':::', "Ann's cat.mov", 'dog.mov'];

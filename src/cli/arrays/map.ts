@@ -15,15 +15,12 @@ import {
   shells,
 } from '../../core/tasks/arrays/model/placeholders.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
-import { textOfPath } from '../../lib/byte-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Cli } from '../cli.ts';
 import { parseVariables } from '../tasks/env-file.ts';
-import { type InputFlag, sendInputs, splitInput } from '../tasks/inputs.ts';
-import { taskInputOf } from '../tasks/pipelines.ts';
-import { prepareSpec } from '../tasks/prepare-spec.ts';
 import type { RunOptions } from '../tasks/spec.ts';
-import { runJobArray, submit } from './actions.ts';
+import { runJobArray } from './actions.ts';
+import { runBatch } from './batch.ts';
 import { withPositions } from './column-names.ts';
 import { type ListOptions, readTable, splitArguments } from './lists.ts';
 import { usedExports, withFunctions } from './shell-exports.ts';
@@ -73,40 +70,15 @@ export async function map(cli: Cli, words: Words, given: MapOptions): Promise<nu
     return 0;
   }
 
-  const perItem: string[] = [];
-  for (const flag of input.filter(hasPlaceholder))
-    if (!(await taskInputOf(cli, flag))) perItem.push(flag);
   const { command: taskCommand, ...variables } = isShell
     ? await inShell(cli, script, options)
     : { command: template };
-  const spec = await prepareSpec(
+  const call = { words, script, elements, readsStdin: sources.length === 0 };
+  return await runBatch(
     cli,
-    taskCommand,
-    {
-      ...options,
-      ...variables,
-      input: input.filter((flag) => !perItem.includes(flag)),
-      programWords: programWordsOf(template, options),
-    },
-    false,
+    { command: taskCommand, isShell, call, tagOf },
+    { ...options, ...variables },
   );
-  const flags = perItem.length === 0 ? [] : elements.map((one) => inputFlagsOf(perItem, one));
-  const files = await sendInputs(cli, flags, spec.inputs);
-  const items = rows.map((row, at) => ({ values: [...row], ...files[at] }));
-  // Pass the patterns unchanged: they are not paths until their placeholders are filled in.
-  const outputs = output.length > 0 && { outputs: [...output] };
-  const call = {
-    words,
-    script,
-    isTypedScript: isShell && command === typed,
-    elements,
-    hasOutputs: output.length > 0,
-    readsStdin: sources.length === 0,
-  };
-  return await submit(cli, { spec: { ...spec, ...outputs }, items, shell: isShell }, options, {
-    tagOf,
-    call,
-  });
 }
 
 /** With `--header`, reads the lists, because the command and the paths cannot be interpreted without them. */
@@ -172,11 +144,7 @@ async function mapIndexes(
   const { command, ...variables } = options.quote
     ? { command: words }
     : await inShell(cli, words.join(' '), options);
-  return await runJobArray(cli, command, {
-    ...options,
-    ...variables,
-    programWords: programWordsOf(words, options),
-  });
+  return await runJobArray(cli, command, { ...options, ...variables });
 }
 
 /** Returns the command and the `--env` flags for a script, and warns about the exports that it lacks. */
@@ -205,17 +173,6 @@ function namesInFile(path: string): Words {
   return Object.keys(parseVariables(readFileSync(path), path));
 }
 
-/** The shell would hide a local program. It is not uploaded if the task may get it in another way. */
-function programWordsOf(
-  words: Words,
-  { quote, setup, workdir, input = [] }: Omit<MapOptions, 'tag'>,
-): Words {
-  if (quote) return words;
-  const hasOtherSource =
-    (setup ?? workdir) !== undefined || input.some((flag) => flag.includes(':'));
-  return hasOtherSource ? [] : words.join(' ').split(/\s+/);
-}
-
 /** Returns the shell's name without a directory, because its path can differ between nodes. */
 async function shellOf(
   cli: Cli,
@@ -231,7 +188,14 @@ async function shellOf(
 }
 
 /** Rejects the values that only make sense with GNU parallel's meaning of a flag. */
-function rejectUnsupportedFlags({ link, workdir, outputDir }: Omit<MapOptions, 'tag'>): void {
+function rejectUnsupportedFlags(options: Omit<MapOptions, 'tag'>): void {
+  const { link, workdir, outputDir, resume, checkpoint } = options;
+  if (resume !== undefined && checkpoint === undefined) {
+    throw invalid(
+      '--resume continues from a checkpoint, and requires --checkpoint',
+      'to skip finished items as --resume does in GNU parallel, use --reuse',
+    );
+  }
   const notService = link?.find((value) => !/^[^\s:]+:\d/.test(value));
   if (notService !== undefined) {
     throw invalid(
@@ -319,20 +283,6 @@ function checkOutputNames(templates: Words, elements: readonly Element[]): void 
       );
     }
   }
-}
-
-/** Returns the `--input` flags of one task. A file without an explicit destination keeps its local path. */
-function inputFlagsOf(templates: Words, element: Element): readonly InputFlag[] {
-  const pairs = templates.flatMap((template) => {
-    const { local, path } = splitInput(template, () => false);
-    // NUL is a safe separator, because a value cannot contain it.
-    return fillPath(`${local}\0${local === template ? local : path}`, element);
-  });
-  return [...new Set(pairs)].map((pair) => {
-    const [local = '', path = ''] = pair.split('\0');
-    // On Windows, a backslash is not part of a name.
-    return { local, path: process.platform === 'win32' ? path : textOfPath(path) };
-  });
 }
 
 function invalid(message: string, suggestion?: string): MusterError {

@@ -120,7 +120,7 @@ test('a job array pauses at the quota, also after a restart, and continues when 
   assert.equal(code, 0);
 });
 
-test('the files of a failed item replace no result, and fetch names the item', async () => {
+test('the files of a failed item arrive, what they replace is kept, and fetch names the item', async () => {
   await writeFile(join(directory, 'bad.txt'), 'good\n');
   const script = 'echo partial >{}.txt; test {} = fine';
   const args = ['map', '-o', '{}.txt', script, ':::', 'fine', 'bad'];
@@ -128,9 +128,9 @@ test('the files of a failed item replace no result, and fetch names the item', a
   const [, id = ''] = /retry (g\d+)/.exec(mapped.stderr) ?? assert.fail(mapped.stderr);
   for (const { stderr } of [mapped, await muster(`fetch ${id}`)]) {
     assert.match(stderr, /item bad \(task \w+\) failed/);
-    assert.match(stderr, /the files of 1 task that did not complete are in g\d+\.failed$/m);
+    assert.match(stderr, /the files of 1 task that did not complete may be incomplete$/m);
   }
-  const paths = ['fine.txt', 'bad.txt', `${id}.failed/bad.txt`];
+  const paths = ['fine.txt', 'bad.txt', `.muster/replaced/${id}/bad.txt`];
   const texts = paths.map((path) => readFile(join(directory, path), 'utf8'));
-  assert.deepEqual(await Promise.all(texts), ['partial\n', 'good\n', 'partial\n']);
+  assert.deepEqual(await Promise.all(texts), ['partial\n', 'partial\n', 'good\n']);
 });

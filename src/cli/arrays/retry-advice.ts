@@ -27,7 +27,7 @@ export class RetryAdvice {
   /** @param action The words before the command, such as `retry them`. */
   async text(cli: Cli, { id, count, done, failed }: JobArrayView, action: string): Promise<string> {
     const command = `${action} with: ${commandName()} tasks retry ${id}`;
-    // An older controller lacks the endpoint.
+    // The advice is optional, and only the owner may list the inputs.
     const uploads = await uploadsOf(cli, id, 'array').catch(() => undefined);
     const changes = failed > 0 && uploads ? await describeChanges(uploads) : undefined;
     if (changes) return `${changes}; ${command} --update-inputs`;

@@ -12,9 +12,9 @@ import type { Cli } from '../cli.ts';
 import { onInterrupt } from '../environment.ts';
 import { viewOf } from '../render/column.ts';
 import { waitFor } from '../tasks/actions.ts';
+import { isFile } from '../tasks/implied-inputs.ts';
 import { endNotice, printStatus, signalExitCode } from '../tasks/notices.ts';
 import { prepareDirectory } from '../tasks/outputs.ts';
-import { isFile } from '../tasks/prepare-spec.ts';
 import { exportedNames, sha256OfFile } from './files.ts';
 
 type Arguments = readonly string[];

@@ -14,7 +14,7 @@ import { printable } from '../../lib/printable.ts';
 import type { Cli } from '../cli.ts';
 import { readFileArgument } from '../prompt.ts';
 import { viewOf } from '../render/column.ts';
-import { isFile } from '../tasks/prepare-spec.ts';
+import { isFile } from '../tasks/implied-inputs.ts';
 import { exportedNames, sha256OfFile } from './files.ts';
 
 interface Claims {

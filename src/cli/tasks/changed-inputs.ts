@@ -1,8 +1,9 @@
 /** Compares the uploaded inputs of earlier work with the files at the same paths in the current directory. */
 import { stat } from 'node:fs/promises';
 import type { Input } from '../../client/upload-files.ts';
+import { blobBatchLimits } from '../../core/task-files/model/blob-batch.ts';
 import { isRegularFile, wholeMs } from '../../domain/tasks/file-tree.ts';
-import type { TreeEntry } from '../../domain/tasks/spec.ts';
+import { isRelativePath, type TreeEntry } from '../../domain/tasks/spec.ts';
 import { localPath } from '../../lib/byte-names.ts';
 import { printable } from '../../lib/printable.ts';
 import type { Cli } from '../cli.ts';
@@ -16,18 +17,28 @@ export interface Uploads {
   readonly submittedMs: number;
 }
 
-/** Returns no files for the work of another user, who could otherwise choose which local files are read. */
-export async function uploadsOf(cli: Cli, id: string, kind: 'task' | 'array'): Promise<Uploads> {
+/**
+ * Returns no files for the work of another user, who could otherwise choose which local files are read.
+ * @param isWhole Lists all files that a retry needs, and not only those that the user may have corrected.
+ */
+export async function uploadsOf(
+  cli: Cli,
+  id: string,
+  kind: 'task' | 'array',
+  isWhole = false,
+): Promise<Uploads> {
   if (cli.remoteCaller !== null) return { files: [], submittedMs: 0 };
   const work = await cli.request(kind === 'task' ? 'GET /tasks/:id' : 'GET /arrays/:id', { id });
   const submittedMs = Date.parse(work.created_at);
   if (!work.is_owner) return { files: [], submittedMs };
-  if (!('outputs' in work))
-    return { files: (await cli.request('GET /arrays/:id/inputs', { id })).inputs, submittedMs };
+  if (!('outputs' in work)) {
+    const query = { id, ...(isWhole && { with_completed: true }) };
+    return { files: (await cli.request('GET /arrays/:id/inputs', query)).inputs, submittedMs };
+  }
   // A task that edits a file in place has changed the local one itself.
   const outputs = new Set(work.outputs.map(({ path }) => path));
   const files = (work.spec?.inputs ?? []).filter(
-    (it) => isRegularFile(it) && !outputs.has(it.path),
+    (it) => isRegularFile(it) && (isWhole || !outputs.has(it.path)),
   );
   return { files, submittedMs };
 }
@@ -53,6 +64,29 @@ export async function changedInputs(
     if (!isSame) changed.push({ localPath: local, file: await inspectFile(local, path) });
   }
   return changed;
+}
+
+/**
+ * Returns the inputs that the cluster no longer has: those with a local copy to upload, and the paths of the
+ * others.
+ */
+export async function lostInputs(cli: Cli, files: readonly TreeEntry[]) {
+  const { hashFile } = await import('../../client/files.ts');
+  const client = await cli.client();
+  const local: Input[] = [];
+  const gone: string[] = [];
+  for (let at = 0; at < files.length; at += blobBatchLimits.blobsMax) {
+    const some = files.slice(at, at + blobBatchLimits.blobsMax);
+    const missing = new Set(await client.missingBlobs(some.map(({ sha256 }) => sha256)));
+    for (const file of some.filter(({ sha256 }) => missing.has(sha256))) {
+      const path = isRelativePath(file.path) ? localPath('.', file.path) : undefined;
+      const isFile = path !== undefined && (await stat(path).catch(() => undefined))?.isFile();
+      if (isFile && (await hashFile(path)).sha256 === file.sha256)
+        local.push({ localPath: path, file });
+      else gone.push(file.path);
+    }
+  }
+  return { local, gone };
 }
 
 /** Returns a text such as `a.json has changed since the upload`, or undefined. Never rejects. */

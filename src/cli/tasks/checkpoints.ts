@@ -1,30 +1,31 @@
 /** Downloads checkpoints for `muster fetch`, and reports them at the end of `muster run`. */
 import { isDeepStrictEqual } from 'node:util';
+import { selectOutputs } from '../../client/delivery/selection.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import { entriesOf } from '../../domain/tasks/file-tree.ts';
 import type { FileRef } from '../../domain/tasks/spec.ts';
 import { printable } from '../../lib/printable.ts';
 import { type Cli, commandName } from '../cli.ts';
 import { printStatus } from './notices.ts';
-import { fetchHint, fetchOutputs, selectOutputs } from './outputs.ts';
+import { type Downloads, fetchHint } from './outputs.ts';
 
 /** How often a download starts again because a save has replaced the checkpoint. */
 const restartsMax = 5;
 
 /** Downloads the matching files of the stored checkpoint, all from the same save, and returns them. */
 export async function fetchCheckpoint(
-  cli: Cli,
   client: MusterClient,
+  downloads: Downloads,
   id: string,
-  { globs, directory }: { readonly globs: readonly string[]; readonly directory: string },
+  patterns: readonly string[],
 ): Promise<readonly FileRef[]> {
   const list = () => client.request('GET /tasks/:id/checkpoint', { id });
   const read = (path: string) => client.readCheckpointFile(id, path);
   for (let restarts = 0; ; restarts++) {
     const content = await list();
-    const { files } = selectOutputs(entriesOf(content.files, content), globs);
+    const { files } = selectOutputs(entriesOf(content.files, content), { patterns });
     try {
-      await fetchOutputs(cli, client, id, { files, directory, globs, read });
+      await downloads.files(files, { selection: { patterns }, read });
     } catch (error) {
       if (restarts === restartsMax || isDeepStrictEqual(content, await list())) throw error;
       continue;

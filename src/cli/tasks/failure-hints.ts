@@ -8,8 +8,8 @@ import { commandText, shellWords } from '../../lib/command-text.ts';
 import { printable } from '../../lib/printable.ts';
 import type { Cli } from '../cli.ts';
 import type { Call } from './hints/corrected-command.ts';
+import { isFile } from './implied-inputs.ts';
 import { environmentHint, forgottenFiles, setupHint, shellHint } from './notices.ts';
-import { isFile } from './prepare-spec.ts';
 
 type Spec = NonNullable<TaskView['spec']>;
 type Caller = Pick<Cli, 'argv' | 'env' | 'remoteCaller'>;
@@ -71,9 +71,7 @@ export async function inclusionHint(
 /** Returns undefined unless the user has typed `muster run` on this machine. */
 function callOf({ argv, remoteCaller }: Caller, spec: Spec): Call | undefined {
   if (remoteCaller !== null || spec.project_network || !argv.includes('run')) return undefined;
-  const hasOutputs = spec.outputs !== undefined;
-  const script = commandText(spec.command);
-  return { words: [], script, isTypedScript: false, elements: [], hasOutputs, readsStdin: false };
+  return { words: [], script: commandText(spec.command), elements: [], readsStdin: false };
 }
 
 async function correct(

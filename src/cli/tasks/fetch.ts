@@ -1,8 +1,11 @@
 /** Handlers for `muster fetch` and `muster tasks outputs`. */
 
+import { selectionOf, selectOutputs } from '../../client/delivery/selection.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import { checkpointText } from '../../core/tasks/checkpoints/model/checkpoint-text.ts';
+import { outputPatternsOf } from '../../domain/tasks/changed-files.ts';
+import { entriesOf } from '../../domain/tasks/file-tree.ts';
 import type { OutputFile } from '../../domain/tasks/spec.ts';
 import { isTerminal } from '../../domain/tasks/states.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -14,17 +17,7 @@ import { type Cli, commandName } from '../cli.ts';
 import { localTime, viewOf } from '../render/column.ts';
 import { waitFor } from './actions.ts';
 import { endNotice, taskExitCode, undeclaredNotice } from './notices.ts';
-import {
-  confirmFetched,
-  fetchedFilesOf,
-  fetchHint,
-  fetchOutputs,
-  fetchRetainedFiles,
-  normalizeGlob,
-  prepareDirectory,
-  selectOutputs,
-  storedOutputs,
-} from './outputs.ts';
+import { Downloads, fetchHint, prepareDirectory, withDownloads } from './outputs.ts';
 
 interface ListedFile {
   readonly path: string;
@@ -118,37 +111,36 @@ export async function fetchFiles(
     await cli.note(
       `${endNotice(task) ?? `muster: task ${task.id}: failed`}; its files may be incomplete`,
     );
-  await fetchFromTask(cli, client, task, { patterns, directory, all });
+  await withDownloads(new Downloads(cli, client, task.id, directory), (downloads) =>
+    fetchFromTask(cli, downloads, task, { patterns, all }),
+  );
   return follow ? taskExitCode(task) : 0;
 }
 
 export async function fetchFromTask(
   cli: Cli,
-  client: MusterClient,
+  downloads: Downloads,
   task: TaskView,
-  { patterns, directory, all }: { patterns: readonly string[]; directory: string; all: boolean },
+  { patterns, all }: { patterns: readonly string[]; all: boolean },
 ): Promise<void> {
   const { checkpoint } = task;
   const declared = [
-    ...(task.spec?.outputs ?? []),
+    ...outputPatternsOf(task.spec ?? {}),
     ...(checkpoint ? [exactPattern(checkpoint.path)] : []),
   ];
-  const globs = (patterns.length > 0 ? patterns : declared).map(normalizeGlob);
-  const saved = checkpoint ? await fetchSaved(cli, client, task, { globs, directory }) : [];
-  const { files } = selectOutputs(await storedOutputs(cli, task), globs);
-  await fetchOutputs(cli, client, task.id, { files, directory, globs });
-  await confirmFetched(client, [fetchedFilesOf(task, files, patterns.length > 0)]);
-  const { unmatched } = selectOutputs([...files, ...saved], globs);
+  const selection = selectionOf(task, patterns.length > 0 ? patterns : declared);
+  const globs = selection.patterns;
+  const saved = await fetchSaved(cli, downloads, task, globs);
+  const { files } = selectOutputs(entriesOf(task.outputs, task.output_metadata), selection);
+  const delivered = await downloads.outputs(task, { selection });
+  const { unmatched } = selectOutputs([...files, ...saved], selection);
   const count = files.length + saved.length;
   if (task.state === 'running') {
-    const missing = await fetchLive(cli, client, task.id, { globs: unmatched, directory });
+    const missing = await fetchLive(cli, downloads, task, unmatched);
     if (all && (patterns.length === 0 || missing.length === 0)) {
       if (missing.length === unmatched.length) await cli.note(stillRunningNotice);
-      return await fetchRetainedFiles(cli, client, task.id, {
-        glob: null,
-        directory,
-        except: (path) => matchesPatterns(globs, path),
-      });
+      const except = (path: string) => matchesPatterns(globs, path);
+      return void (await downloads.retained(task, null, { except }));
     }
     if (missing.length === globs.length || (missing.length > 0 && patterns.length > 0))
       throw noSuchOutput(task, missing);
@@ -156,10 +148,10 @@ export async function fetchFromTask(
     return;
   }
   const isPacked = files.some((file) => file.packed_files !== undefined);
-  const fetched = new Set([...files, ...saved].map(({ path }) => path));
+  const fetched = new Set([...files, ...saved, ...delivered.files].map(({ path }) => path));
   const except = (path: string) => fetched.has(path) || (isPacked && matchesPatterns(globs, path));
   if (all && hasRetainedFiles(task) && (patterns.length === 0 || unmatched.length === 0))
-    return await fetchRetainedFiles(cli, client, task.id, { glob: null, directory, except });
+    return void (await downloads.retained(task, null, { except }));
   // A checkpoint alone is a valid result, because a task that has not completed may have no outputs.
   const isEnough = checkpoint !== undefined && patterns.length === 0 && !task.outputs_missing;
   if ((unmatched.length === 0 || isEnough) && count > 0) {
@@ -169,14 +161,8 @@ export async function fetchFromTask(
   }
   if (!hasRetainedFiles(task)) throw noSuchOutput(task, unmatched);
   // Without patterns, fetch all files that the node retained, in case `--output` misspelled a name.
-  const retained = patterns.length > 0 ? unmatched : [null];
-  for (const glob of retained)
-    await fetchRetainedFiles(cli, client, task.id, { glob, directory, except });
-}
-
-interface Selection {
-  readonly globs: readonly string[];
-  readonly directory: string;
+  const retained = patterns.length > 0 && globs.length > 0 ? unmatched : [null];
+  for (const glob of retained) await downloads.retained(task, glob, { except });
 }
 
 /**
@@ -185,10 +171,11 @@ interface Selection {
  */
 async function fetchSaved(
   cli: Cli,
-  client: MusterClient,
-  { id, checkpoint, state, outputs_missing: isRetained, is_owner: isOwn }: TaskView,
-  { globs, directory }: Selection,
+  downloads: Downloads,
+  task: TaskView,
+  globs: readonly string[],
 ): Promise<readonly OutputFile[]> {
+  const { id, checkpoint, state, outputs_missing: isRetained, is_owner: isOwn } = task;
   if (checkpoint === undefined) return [];
   await cli.note(`muster: checkpoint ${printable(checkpointText(checkpoint, localTime))}`);
   const { path, problem, saved_at: savedAt } = checkpoint;
@@ -200,7 +187,7 @@ async function fetchSaved(
     globs.includes(glob)
   ) {
     try {
-      await fetchRetainedFiles(cli, client, id, { glob, directory });
+      await downloads.retained(task, glob);
       await cli.note(`muster: downloaded the unsaved ${printable(path)} from the task’s node`);
       return [{ path, sha256: '', size_bytes: 0 }];
     } catch (error) {
@@ -209,7 +196,7 @@ async function fetchSaved(
     }
   }
   const { fetchCheckpoint } = await import('./checkpoints.ts');
-  return await fetchCheckpoint(cli, client, id, { globs, directory }).catch(
+  return await fetchCheckpoint(await cli.client(), downloads, id, globs).catch(
     async (error: unknown) => {
       // If the caller may not read the checkpoint, print a note and continue with the outputs, which
       // any viewer may download.
@@ -224,13 +211,13 @@ async function fetchSaved(
 /** Downloads files from the directory of a running task. Returns the globs without a match. */
 async function fetchLive(
   cli: Cli,
-  client: MusterClient,
-  id: string,
-  { globs, directory }: Selection,
+  downloads: Downloads,
+  task: TaskView,
+  globs: readonly string[],
 ): Promise<readonly string[]> {
   const missing: string[] = [];
   for (const glob of globs) {
-    await fetchRetainedFiles(cli, client, id, { glob, directory }).catch((error: unknown) => {
+    await downloads.retained(task, glob).catch((error: unknown) => {
       if (!(error instanceof MusterError) || error.code !== 'NOT_FOUND') throw error;
       missing.push(glob);
     });

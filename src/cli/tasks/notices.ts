@@ -75,9 +75,13 @@ export function endNotice(task: TaskView): string | undefined {
  */
 export function undeclaredNotice(task: TaskView, id = task.id): string | undefined {
   const { count = 0, examples = [] } = task.undeclared_files ?? {};
+  const problem = task.changed_files?.problem;
+  const cause = problem === undefined ? '' : `, because ${printable(problem)}`;
+  if (problem !== undefined && count === 0 && task.is_untrusted !== true)
+    return `muster: the files that the command wrote were not stored${cause}, and the node has no space to retain them`;
   if (examples.length === 0) return undefined;
   const names = printable(examples.join(', ')) + (count > examples.length ? ' …' : '');
-  return `muster: files that are not in --output stay on the node for up to a day (${names}); download them with: ${commandName()} fetch ${id} --all`;
+  return `muster: files that are not in --output stay on the node for up to a day (${names})${cause}; download them with: ${commandName()} fetch ${id} --all`;
 }
 
 /** Explains why a running task is waiting again. Returns undefined for any other change of state. */

@@ -151,7 +151,7 @@ const downloads = [
   ['a large file', '6m', ['--output', 'data'], []],
   ['several files', '512k', ['--output', 'data'], []],
   ['an archive of many files', '4k', ['--output', 'data'], []],
-  ['files that their node retains', '512k', [], ['--all']],
+  ['files that their node retains', '512k', ['--sync'], ['--all']],
 ] as const;
 
 for (const [kind, size, declared, flags] of downloads)
@@ -161,10 +161,10 @@ for (const [kind, size, declared, flags] of downloads)
     const id = await muster('run', '--detach', '--array', '1-1', ...declared, 'sh', '-c', script);
     await muster('tasks', 'wait', id);
     const { passedBytes } = await throughOutage(cwd, 'down', ['fetch', id, ...flags]);
-    const hash = await hashOfFiles(join(cwd, id, '1', 'data'));
+    const hash = await hashOfFiles(join(cwd, 'data'));
     assert.equal(await muster('tasks', 'logs', id), `${hash}  -`);
     // Starting again would take 7.5 MiB. An archive has headers, and a node does send its files again.
-    if (size !== '4k' && declared.length > 0)
+    if (size !== '4k' && flags.length === 0)
       assert.ok(passedBytes < 7.25 * mebibyte, `${passedBytes} bytes were sent for 6 MiB`);
   });
 

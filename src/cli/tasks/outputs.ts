@@ -1,24 +1,15 @@
-/** Selects and downloads the output files of a task. */
+/** Downloads the files of tasks, and reports what happened to them. */
 
-import { existsSync } from 'node:fs';
 import { access, constants, mkdir, stat } from 'node:fs/promises';
-import { dirname, posix } from 'node:path';
-import type { Readable } from 'node:stream';
-import type { BeforeSave } from '../../client/files.ts';
+import { dirname, join } from 'node:path';
+import type { Delivered, Delivery, DeliveryOptions } from '../../client/delivery/delivery.ts';
+import type { Selection } from '../../client/delivery/selection.ts';
+import type { SavedFile } from '../../client/files.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import { handoverBytesMin } from '../../core/task-files/model/handover.ts';
-import type { FetchedFiles } from '../../core/tasks/api/files.ts';
-import { type TaskView } from '../../core/tasks/api/tasks.ts';
-import {
-  destinationOf,
-  entriesOf,
-  isRegularFile,
-  resolveLinks,
-  type StoredEntry,
-} from '../../domain/tasks/file-tree.ts';
-import { localPath } from '../../lib/byte-names.ts';
+import type { TaskView } from '../../core/tasks/api/tasks.ts';
+import { counted } from '../../lib/counted-names.ts';
 import { MusterError, reworded, toMusterError } from '../../lib/errors.ts';
-import { matchesPatterns } from '../../lib/glob.ts';
 import { printable } from '../../lib/printable.ts';
 import { type Cli, commandName } from '../cli.ts';
 import { withInterruptCleanup } from '../environment.ts';
@@ -27,59 +18,6 @@ import { showTransfer } from '../progress.ts';
 
 /** Maximum number of file names in a message. */
 const namesShownMax = 5;
-
-/** Normalises a glob to the form of output paths: `./out/` becomes `out`. */
-export function normalizeGlob(glob: string): string {
-  return posix.normalize(glob).replace(/\/$/, '');
-}
-
-/**
- * Returns the outputs that match a glob or are in a matching directory, and the globs without a
- * match. Only these outputs are downloaded, so a node cannot make the CLI write other files.
- */
-export function selectOutputs(
-  outputs: readonly StoredEntry[],
-  globs: readonly string[],
-): { readonly files: readonly StoredEntry[]; readonly unmatched: readonly string[] } {
-  // An archive of outputs may match any glob, because its contents are not known until it is
-  // extracted.
-  const mayMatch = (patterns: readonly string[]) => (file: StoredEntry) =>
-    matchesPatterns(patterns, file.path) || (file.packed_files !== undefined && globs.length > 0);
-  const entries = outputs.flatMap((entry) => withTargetSelected(entry, outputs, globs));
-  return {
-    files: entries.filter(mayMatch(globs)),
-    unmatched: globs.filter((glob) => !entries.some(mayMatch([glob]))),
-  };
-}
-
-/** Replaces a link to an unselected target with the target's files, which the API serves at both paths. */
-function withTargetSelected(
-  entry: StoredEntry,
-  all: readonly StoredEntry[],
-  globs: readonly string[],
-): readonly StoredEntry[] {
-  const { path, link: target } = entry;
-  if (target === undefined || matchesPatterns(globs, destinationOf({ path, target })))
-    return [entry];
-  if (!matchesPatterns(globs, path) && !globs.some((glob) => glob.startsWith(`${path}/`)))
-    return [];
-  const links = all.flatMap((one) => (one.link ? { path: one.path, target: one.link } : []));
-  const source = resolveLinks(links, path);
-  const copies = all
-    .filter((one) => `${one.path}/`.startsWith(`${source}/`))
-    .map((one) => ({ ...one, path: path + one.path.slice(source.length) }));
-  return copies.length > 0 ? copies : [entry];
-}
-
-/** Returns the files, directories and links that a task has stored, and prints which it has omitted. */
-export async function storedOutputs(
-  cli: Cli,
-  { outputs, output_metadata: metadata }: Pick<TaskView, 'outputs' | 'output_metadata'>,
-): Promise<readonly StoredEntry[]> {
-  if (metadata?.omitted)
-    await cli.note(`muster: omitted from the outputs: ${printable(metadata.omitted)}`);
-  return entriesOf(outputs, metadata);
-}
 
 /** Creates the directory if needed. Rejects with INVALID_ARGUMENT if it is not writable. */
 export async function prepareDirectory(directory: string, flag = '--output-dir'): Promise<void> {
@@ -111,173 +49,178 @@ async function makeDirectory(directory: string): Promise<void> {
   });
 }
 
-/**
- * Returns which of a task's outputs are among the saved files.
- * @param isSelection Whether the user has chosen patterns, which may have matched only a part of an archive.
- */
-export function fetchedFilesOf(
-  { id, outputs }: Pick<TaskView, 'id' | 'outputs'>,
-  saved: readonly StoredEntry[],
-  isSelection = false,
-): FetchedFiles {
-  const whole = saved.filter((file) => !isSelection || file.packed_files === undefined);
-  const hashes = new Set(whole.map(({ sha256 }) => sha256));
-  return { id, outputs: outputs.flatMap(({ sha256 }, at) => (hashes.has(sha256) ? at : [])) };
-}
+/** With `signal`, the caller handles Ctrl-C itself. */
+type Options = Omit<DeliveryOptions, 'read' | 'onBytes'> & Partial<Pick<DeliveryOptions, 'read'>>;
 
-/** Never rejects. If the report is lost, or the controller is older, the outputs only stay longer. */
-export async function confirmFetched(
-  client: MusterClient,
-  all: readonly FetchedFiles[],
-): Promise<void> {
-  const tasks = all.filter((task) => task.outputs.length > 0 || task.is_missing);
-  if (tasks.length > 0) await client.confirmFetched(tasks).catch(() => {});
-}
+const nothing: Delivered = { files: [], withheld: [], skippedLinks: [], missing: [] };
 
-/**
- * Downloads outputs of a finished task into `directory`, never outside it. If one is no longer stored, this
- * function saves the others and then rejects with NOT_FOUND.
- */
-export async function fetchOutputs(
-  cli: Cli,
-  client: MusterClient,
-  taskId: string,
-  {
-    files,
-    directory,
-    globs,
-    beforeSave,
-    array,
-    signal,
-    read = (path) =>
-      client.readOutput(
-        taskId,
-        path,
-        files.some((file) => file.size_bytes >= handoverBytesMin) ? cli.openHandover : undefined,
-        { willConfirm: true },
-      ),
-  }: {
-    readonly beforeSave?: BeforeSave | undefined;
-    /** The task's job array, which the hints then name. */
-    readonly array?: string;
-    /** Stops the download. With it, the caller handles Ctrl-C itself. */
-    readonly signal?: AbortSignal | undefined;
-    readonly read?: (path: string) => Promise<Readable>;
-    readonly files: readonly StoredEntry[];
-    readonly directory: string;
-    /** Archive entries to extract. If empty, all of them. */
-    readonly globs: readonly string[];
-  },
-): Promise<void> {
-  if (files.length === 0) return;
-  const { hashFile, LayoutWriter, saveOutput, saveOutputs } = await import('../../client/files.ts');
-  const total = files.reduce((sum, file) => sum + file.size_bytes, 0);
-  const bar = showTransfer(cli, 'downloading', total);
-  const isWanted = (path: string) => globs.length === 0 || matchesPatterns(globs, path);
-  const layout = new LayoutWriter(directory, isWanted);
-  const missing: unknown[] = [];
-  try {
-    for (const entry of files) if (!isRegularFile(entry)) await layout.add(entry);
-    for (const file of files.filter(isRegularFile)) {
-      const open = () => read(file.path);
-      const save = file.packed_files === undefined ? saveOutput : saveOutputs;
-      const options = { onBytes: bar.add, isWanted, layout, beforeSave };
-      const download = async (stop: AbortSignal) =>
-        void (await save(open, file, directory, { ...options, signal: stop }));
-      await (signal ? download(signal) : withInterruptCleanup(cli.remoteCaller, download)).catch(
-        async (error: unknown) => {
-          if (toMusterError(error).code !== 'NOT_FOUND') throw error;
-          // An earlier download may have let the cluster evict the file.
-          const local = await hashFile(localPath(directory, file.path)).catch(() => undefined);
-          if (local?.sha256 !== file.sha256) missing.push(error);
-        },
-      );
-    }
-    await noteSkippedLinks(cli, await layout.finish());
-    if (missing.length > 0) throw missing[0];
-  } catch (error) {
-    if (error instanceof OutputClosed) throw error;
-    throw withFetchHint(error, array ?? taskId);
-  } finally {
-    await bar.end();
+/** Downloads the files of one task or job array into a directory. Call `finish` at the end. */
+export class Downloads {
+  readonly #cli: Cli;
+  readonly #client: MusterClient;
+  readonly #id: string;
+  readonly #directory: string;
+  /** Loaded on demand, because most commands download nothing. */
+  #delivery: Delivery | undefined;
+  #withheld: Delivered['withheld'] = [];
+  #withheldCount = 0;
+
+  /** @param directory It must exist. */
+  constructor(cli: Cli, client: MusterClient, id: string, directory: string) {
+    this.#cli = cli;
+    this.#client = client;
+    this.#id = id;
+    this.#directory = directory;
   }
-}
 
-/**
- * Downloads the files retained on the task's node that match the glob. A null glob selects all of
- * them; because these can have any name, existing local files are then not overwritten.
- */
-export async function fetchRetainedFiles(
-  cli: Cli,
-  client: MusterClient,
-  taskId: string,
-  {
-    glob: named,
-    directory,
-    except,
-  }: {
-    readonly glob: string | null;
-    readonly directory: string;
-    readonly except?: (path: string) => boolean;
-  },
-): Promise<void> {
-  const glob = named ?? '*';
-  const { LayoutWriter, saveOutputs } = await import('../../client/files.ts');
-  const archive = await client.readRetainedFiles(taskId, glob);
-  const sizeBytes = Number(archive.headers['content-length']);
-  const bar = showTransfer(cli, 'downloading', sizeBytes);
-  const layout = new LayoutWriter(directory, (path) => matchesPatterns([glob], path));
-  const skipped: string[] = [];
-  const isWanted = (path: string, isDirectory: boolean) => {
-    if (except?.(path)) return false;
-    const exists = named === null && existsSync(localPath(directory, path));
-    if (exists && !isDirectory) skipped.push(path);
-    return !exists && matchesPatterns([glob], path);
-  };
-  try {
-    await withInterruptCleanup(cli.remoteCaller, (signal) =>
-      saveOutputs(async () => archive, { path: glob, size_bytes: sizeBytes }, directory, {
-        isWanted,
-        layout,
-        signal,
-        onBytes: bar.add,
-      }),
+  async delivery(): Promise<Delivery> {
+    const { Delivery } = await import('../../client/delivery/delivery.ts');
+    return (this.#delivery ??= new Delivery(this.#directory, this.#id));
+  }
+
+  /** Saves the stored outputs of a task. If one is gone, it saves the others and rejects with NOT_FOUND. */
+  async outputs(task: TaskView, options: Options): Promise<Delivered> {
+    const { id, outputs, output_metadata: metadata = {} } = task;
+    if (metadata.omitted)
+      await this.#cli.note(`muster: omitted from the outputs: ${printable(metadata.omitted)}`);
+    if (outputs.length === 0 && !(metadata.directories ?? metadata.links)) return nothing;
+    const isLarge = outputs.some((file) => file.size_bytes >= handoverBytesMin);
+    const read = (path: string) =>
+      this.#client.readOutput(id, path, isLarge ? this.#cli.openHandover : undefined);
+    const delivered = await this.#transfer(outputs, { read, ...options }, (delivery, all) =>
+      delivery.saveTask(task, all),
+    ).catch(this.#withFetchHint);
+    this.#withheldCount += delivered.withheld.length;
+    this.#withheld = [...this.#withheld, ...delivered.withheld].slice(0, namesShownMax);
+    return delivered;
+  }
+
+  /** Like `outputs`, for the files of a checkpoint. */
+  async files(files: readonly SavedFile[], options: DeliveryOptions): Promise<void> {
+    await this.#transfer(files, options, (delivery, all) => delivery.save(files, all)).catch(
+      this.#withFetchHint,
     );
-  } finally {
-    await bar.end();
   }
-  await noteSkippedLinks(cli, await layout.finish());
-  const { 'muster-omitted': omitted, 'muster-unreadable': unreadable } = archive.headers;
-  if (omitted) await cli.note(`muster: omitted from the download: ${printable(String(omitted))}`);
-  if (unreadable)
-    throw new MusterError('CONFLICT', 'some of the task’s files could not be downloaded', {
-      details: printable(String(unreadable)),
+
+  /**
+   * Downloads the files that the task's node retains.
+   * @param glob Null selects all of them. Because these can have any name, an existing file is replaced only
+   *   where an undeclared output could replace it.
+   */
+  async retained(
+    task: Pick<TaskView, 'id' | 'is_untrusted' | 'ended_at'>,
+    glob: string | null,
+    options: Omit<Options, 'selection'> = {},
+  ): Promise<Delivered> {
+    const selection: Selection =
+      glob === null
+        ? // The controller marks only the result of an untrusted node, so a running task has no mark.
+          {
+            patterns: [],
+            takesChanges: task.ended_at !== null && !task.is_untrusted,
+            takesNew: true,
+          }
+        : { patterns: [glob] };
+    const archive = await this.#client.readRetainedFiles(task.id, glob ?? '*');
+    const { 'muster-omitted': omitted, 'muster-unreadable': unreadable } = archive.headers;
+    const sizeBytes = Number(archive.headers['content-length']);
+    const files = [{ path: glob ?? '*', size_bytes: sizeBytes, packed_files: 1 }];
+    const read = async () => archive;
+    const delivered = await this.#transfer(
+      files,
+      { ...options, selection, read },
+      (delivery, all) => delivery.save(files, all),
+    );
+    if (omitted)
+      await this.#cli.note(`muster: omitted from the download: ${printable(String(omitted))}`);
+    if (unreadable)
+      throw new MusterError('CONFLICT', 'some of the task’s files could not be downloaded', {
+        details: printable(String(unreadable)),
+      });
+    const skipped = delivered.withheld.filter(({ path }) => !path.includes('__pycache__/'));
+    if (skipped.length === 0) return delivered;
+    throw new MusterError('CONFLICT', 'skipped files that already exist', {
+      details: namesOf(skipped, skipped.length),
+      suggestion: 'name them to replace them, or choose another directory with --into',
     });
-  if (skipped.length === 0) return;
-  const names =
-    skipped.slice(0, namesShownMax).join(', ') + (skipped.length > namesShownMax ? ' …' : '');
-  throw new MusterError('CONFLICT', 'skipped files that already exist', {
-    details: printable(names),
-    suggestion: 'name them to overwrite them, or choose another directory with --into',
-  });
+  }
+
+  /** Reports the outputs that have been saved since the last call to the controller. */
+  async confirm(): Promise<void> {
+    await this.#delivery?.confirm(this.#client);
+  }
+
+  /** Confirms the outputs, and prints which files were replaced and which were not saved. */
+  async finish(): Promise<void> {
+    const { count = 0, directories = [] } = this.#delivery?.directory.replaced ?? {};
+    const places = printable(directories.map((it) => join(this.#directory, it)).join(' and '));
+    // This is the only pointer to the user's own data, so `--quiet` does not hide it.
+    if (count > 0)
+      await this.#cli.err.write(
+        `muster: replaced ${counted(count, 'file')}; the earlier content is in ${places}\n`,
+      );
+    const [first] = this.#withheld;
+    if (first)
+      await this.#cli.err.write(
+        `muster: did not save ${namesOf(this.#withheld, this.#withheldCount)}, because ${first.reason}; download the files with: ${fetchHint(this.#id)} --into DIRECTORY\n`,
+      );
+    await this.confirm();
+  }
+
+  async #transfer(
+    files: readonly Pick<SavedFile, 'size_bytes'>[],
+    options: DeliveryOptions,
+    save: (delivery: Delivery, options: DeliveryOptions) => Promise<Delivered>,
+  ): Promise<Delivered> {
+    const cli = this.#cli;
+    const delivery = await this.delivery();
+    const totalBytes = files.reduce((sum, file) => sum + file.size_bytes, 0);
+    const bar = showTransfer(cli, 'downloading', totalBytes);
+    const run = (signal: AbortSignal) => save(delivery, { ...options, signal, onBytes: bar.add });
+    const { signal } = options;
+    let delivered: Delivered;
+    try {
+      delivered = await (signal ? run(signal) : withInterruptCleanup(cli.remoteCaller, run));
+    } finally {
+      await bar.end();
+    }
+    for (const link of delivered.skippedLinks)
+      await cli.note(`muster: skipped the symbolic link ${printable(link)}`);
+    if (delivered.missing.length > 0) throw delivered.missing[0];
+    return delivered;
+  }
+
+  readonly #withFetchHint = (error: unknown): never => {
+    if (error instanceof OutputClosed) throw error;
+    const { code, suggestion } = toMusterError(error);
+    const hints =
+      code === 'NOT_FOUND'
+        ? [`recreate the files with: ${commandName()} tasks retry ${this.#id}`]
+        : [suggestion, `the files are still stored in the cluster: ${fetchHint(this.#id)}`];
+    throw reworded(error, { suggestion: hints.filter(Boolean).join('; ') });
+  };
 }
 
-async function noteSkippedLinks(cli: Cli, links: readonly string[]): Promise<void> {
-  for (const link of links) await cli.note(`muster: skipped the symbolic link ${printable(link)}`);
+/** Runs `work`, and reports on its downloads even if it fails. */
+export async function withDownloads<Result>(
+  downloads: Downloads,
+  work: (downloads: Downloads) => Promise<Result>,
+): Promise<Result> {
+  try {
+    return await work(downloads);
+  } finally {
+    await downloads.finish();
+  }
+}
+
+function namesOf(files: readonly { readonly path: string }[], count: number): string {
+  const names = files.slice(0, namesShownMax).map(({ path }) => path);
+  return printable(names.join(', ') + (count > names.length ? ' …' : ''));
 }
 
 /** Returns the command that fetches a task's files. */
 export function fetchHint(taskId: string): string {
   return `${commandName()} fetch ${taskId}`;
-}
-
-function withFetchHint(error: unknown, id: string): MusterError {
-  const { code, suggestion } = toMusterError(error);
-  const hints =
-    code === 'NOT_FOUND'
-      ? [`the files have expired; recreate them with: ${commandName()} tasks retry ${id}`]
-      : [suggestion, `the files are still stored in the cluster: ${fetchHint(id)}`];
-  return reworded(error, { suggestion: hints.filter(Boolean).join('; ') });
 }
 
 /** Prints the handles of the memory regions that hold a task's `mem:` outputs. */

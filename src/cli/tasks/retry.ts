@@ -2,12 +2,20 @@
 import type { TreeEntry } from '../../domain/tasks/spec.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { elementOf } from '../../lib/ids.ts';
+import { printable } from '../../lib/printable.ts';
 import { endOfArray } from '../arrays/actions.ts';
 import { resolveArrayId, withWholeArrays } from '../arrays/find-array.ts';
+import { forgetPlan } from '../arrays/reuse/batch-plan.ts';
 import { type Cli, commandName } from '../cli.ts';
 import { retryAndCompare } from '../receipts/actions.ts';
 import { forEach } from './actions.ts';
-import { changedInputs, describeChanges, namesOf, uploadsOf } from './changed-inputs.ts';
+import {
+  changedInputs,
+  describeChanges,
+  lostInputs,
+  namesOf,
+  uploadsOf,
+} from './changed-inputs.ts';
 import { uploadInputs } from './inputs.ts';
 import { resourcesOf } from './spec.ts';
 import { type TaskEnd, taskEndView } from './views.ts';
@@ -46,6 +54,7 @@ export async function retryTasks(
         `muster: this retry is a separate task; to complete ${parent} and its later steps, run: muster retry ${parent}`,
       );
     const inputs = options.updateInputs ? await uploadChanges(cli, id, array) : undefined;
+    await restoreInputs(cli, id, array, inputs ?? []);
     const request = { ...changes, ...(inputs && { inputs }) };
     const stale = inputs ? undefined : await staleInputs(cli, id, array);
     const retried =
@@ -57,6 +66,8 @@ export async function retryTasks(
         `muster: warning: ${stale}, but this retry uses the uploaded files; to use yours instead, run:\n  ${commandName()} stop ${retried.id}; ${commandName()} wait ${retried.id}; ${commandName()} tasks retry ${retried.id} --update-inputs`,
       );
     if ('outputs' in retried) return retried;
+    // The results no longer come from the files that the batch was submitted with.
+    if (inputs) await forgetPlan(cli, retried);
     await cli.note(
       `muster: when it has ended, download its files with: muster fetch ${retried.id}`,
     );
@@ -76,6 +87,36 @@ export async function retryTasks(
 async function staleInputs(cli: Cli, id: string, array: string | null) {
   const uploads = uploadsOf(cli, array ?? id, array === null ? 'task' : 'array');
   return await uploads.then(describeChanges, () => undefined);
+}
+
+/**
+ * Uploads the inputs that the cluster has deleted. Rejects with NOT_FOUND if the current directory lacks one.
+ * @param replaced The inputs that get a new version.
+ */
+async function restoreInputs(
+  cli: Cli,
+  id: string,
+  array: string | null,
+  replaced: readonly TreeEntry[],
+): Promise<void> {
+  // The retry itself reports a wrong id or a missing permission.
+  const uploads = await uploadsOf(cli, array ?? id, array === null ? 'task' : 'array', true).catch(
+    () => undefined,
+  );
+  const paths = new Set(replaced.map(({ path }) => path));
+  const { local, gone } = await lostInputs(
+    cli,
+    uploads?.files.filter(({ path }) => !paths.has(path)) ?? [],
+  );
+  if (gone.length > 0)
+    throw new MusterError('NOT_FOUND', `the cluster no longer has the inputs of ${id}`, {
+      details: `${printable(gone[0] ?? '')} is missing or different in the current directory`,
+      suggestion:
+        'retry in the directory of the original command, or add --update-inputs to use changed files',
+    });
+  if (local.length === 0) return;
+  await cli.note(`muster: uploading ${namesOf(local)} again`);
+  await uploadInputs(cli, await cli.client(), local);
 }
 
 /** Uploads the inputs that differ in the current directory. Rejects with INVALID_ARGUMENT if none does. */

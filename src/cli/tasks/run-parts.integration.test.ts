@@ -5,13 +5,14 @@ import { mkdir, mkdtemp, rm, stat, symlink, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { normalizeGlob, selectOutputs } from '../../client/delivery/selection.ts';
 import { withRetryChanges } from '../../core/tasks/model/retry-changes.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { parseVariables } from './env-file.ts';
 import { collectInputs, splitInput } from './inputs.ts';
 import { forgottenFiles, requeueNotice, taskExitCode } from './notices.ts';
-import { normalizeGlob, prepareDirectory, selectOutputs } from './outputs.ts';
+import { prepareDirectory } from './outputs.ts';
 import { portsOf, taskEnvironment, taskSpec } from './spec.ts';
 
 async function makeDirectory(t: TestContext): Promise<string> {
@@ -266,7 +267,7 @@ test('only matching outputs are selected, and unmatched globs are reported', () 
   const expected = ['out/a', 'logs/a/b', 'a.txt', 'deep/1/2/x', 'out/dir/file'];
   const others = ['.bashrc', 'other/a', 'a.txt.exe', 'deep/y', 'out'];
   const outputs = [...expected, ...others].map((path) => ({ path, sha256: '', size_bytes: 0 }));
-  const { files, unmatched } = selectOutputs(outputs, globs);
+  const { files, unmatched } = selectOutputs(outputs, { patterns: globs });
   assert.deepEqual(
     files.map(({ path }) => path),
     expected,

@@ -104,8 +104,12 @@ test('everything after the flags is passed on as the command', async (t) => {
   );
   await runCliToCompletion(['run', 'ls', '-l', '--format', 'json'], { home });
   assert.deepEqual(specs(), [
-    { command: ['a', '--cpus', '3', '--', '-x', '', 'b c'], resources: { cpus: 0.5 } },
-    { command: ['ls', '-l', '--format', 'json'] },
+    {
+      command: ['a', '--cpus', '3', '--', '-x', '', 'b c'],
+      resources: { cpus: 0.5 },
+      outputs: ['.'],
+    },
+    { command: ['ls', '-l', '--format', 'json'], outputs: ['.'] },
   ]);
 });
 

@@ -20,7 +20,7 @@ import { printable } from '../../lib/printable.ts';
 import { startProgram } from '../../lib/system/programs.ts';
 import type { Cli } from '../cli.ts';
 import { fetchFromTask } from '../tasks/fetch.ts';
-import { fetchRetainedFiles } from '../tasks/outputs.ts';
+import { Downloads } from '../tasks/outputs.ts';
 import { type CopyTarget, type RemotePath, withCopyTarget } from './copy-target.ts';
 import { splitDestination } from './destination.ts';
 import { extractArchive, mergeInto, removeTree } from './local-tree.ts';
@@ -274,19 +274,21 @@ async function receiveRetained(
       suggestion: `use a relative path from: muster tasks outputs ${task.id}`,
     });
   }
-  const client = await cli.client();
+  // The copy is temporary, so the outputs are not confirmed as fetched.
+  const downloads = new Downloads(cli, await cli.client(), task.id, directory);
   const patterns = relative === '' ? [] : [exactPattern(relative)];
-  await fetchFromTask(cli, client, task, { patterns, directory, all: relative === '' });
+  await fetchFromTask(cli, downloads, task, { patterns, all: relative === '' });
   const received = join(directory, relative);
   const [glob] = patterns;
   const isDeclared = task.outputs.length > 0 && (await lstat(received)).isDirectory();
   if (glob === undefined || !isDeclared || task.undeclared_files === undefined) return received;
   // The outputs may be only a part of the directory.
   const except = (file: string) => existsSync(join(directory, file));
-  await fetchRetainedFiles(cli, client, task.id, { glob, directory, except }).catch(
-    (error: unknown) =>
+  await downloads
+    .retained(task, glob, { except })
+    .catch((error: unknown) =>
       cli.err.write(`muster: copied only the declared outputs: ${toMusterError(error).message}\n`),
-  );
+    );
   return received;
 }
 

@@ -25,7 +25,7 @@ import type { KeyPurpose } from '../../../src/domain/cluster/credentials.ts';
 import { nodeSocketPath } from '../../../src/lib/data-directory.ts';
 import { fromErrorData } from '../../../src/lib/errors.ts';
 import type { StatusView } from '../../../src/observability/status/api.ts';
-import { canRunInProcess, runCliInProcess } from '../../support/command-line.ts';
+import { canRunInProcess, runCliInProcess, scratchFor } from '../../support/command-line.ts';
 import { musterCommand } from '../../support/muster-program.ts';
 import { isSoak } from '../../support/soak.ts';
 import { until } from '../../support/until.ts';
@@ -222,7 +222,12 @@ export class MusterNode {
   start(args: readonly string[], options: ExecuteOptions = {}): Running {
     const own = options.env?.['HOME'] ? { MUSTER_HOME: this.home } : this.env;
     const env = { ...lightweightEnv, ...own, ...options.env };
-    return this.machine.start(program, [...entry, ...args], { ...options, env });
+    const cwd = options.cwd ?? scratchFor(args, this.machine.directory);
+    return this.machine.start(program, [...entry, ...args], {
+      ...options,
+      env,
+      ...(cwd && { cwd }),
+    });
   }
 
   /** Starts a CLI command in a terminal, so that it can prompt. All its output goes to `stdout`. */

@@ -1,12 +1,14 @@
 /** Tests the commands that a failed `muster run` or `muster map` suggests, in a directory with real files. */
 import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
 import { mkdtempSync, realpathSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import * as fc from '../../../../tests/support/properties.ts';
 import { writeTree } from '../../../core/tasks/testing.ts';
 import { commandText, splitWords } from '../../../lib/command-text.ts';
-import { correctedCommand, type Failure } from './corrected-command.ts';
+import { commandLine, correctedCommand, type Failure } from './corrected-command.ts';
 
 function enterProject(t: TestContext, files: Readonly<Record<string, string>>): string {
   const directory = realpathSync(mkdtempSync(join(tmpdir(), 'corrected-')));
@@ -30,8 +32,7 @@ function map(script: string, items: string, flags = '', failure: Partial<Failure
   const values = items.split(' ');
   const words = [script, ':::', ...values];
   const elements = values.map((value, at) => ({ values: [value], index: at + 1 }));
-  const hasOutputs = flags.includes('--output');
-  const call = { words, script, elements, hasOutputs, isTypedScript: true, readsStdin: false };
+  const call = { words, script, elements, readsStdin: false };
   const argv = ['map', ...(splitWords(flags) ?? []), ...words];
   const correction = correctedCommand({ argv, env }, call, { ...failed, ...failure });
   return correction?.hint.replace(/.*muster map /s, '');
@@ -45,8 +46,6 @@ function run(line: string, failure: Partial<Failure> = {}) {
     words: [],
     script,
     elements: [],
-    hasOutputs: false,
-    isTypedScript: false,
     readsStdin: false,
   };
   const argv = ['run', '--', ...command];
@@ -54,30 +53,55 @@ function run(line: string, failure: Partial<Failure> = {}) {
   return correction?.hint.replace(/.*muster run (.*?) -- .*/s, '$1');
 }
 
-test('the corrected command has the flags for the files that the script reads and writes', (t) => {
-  const names = ['a.mov', 'b.mov', 'a.srt', 'b.srt', 'a.mp4', 'x.cfg', 'run1/data', 'in/c.csv'];
+test('the corrected command has the flags for the files that the script reads', (t) => {
+  const names = ['a.mov', 'b.mov', 'a.srt', 'b.srt', 'a.mp4', 'x.cfg', 'in/c.csv'];
   const directory = enterProject(t, Object.fromEntries(names.map((name) => [name, ''])));
-  const ffmpeg = 'ffmpeg -i {} {.}.mp4';
-  assert.equal(map(ffmpeg, 'a.mov b.mov'), `--input {} --output {.}.mp4 '${ffmpeg}' ::: *.mov`);
-  assert.equal(map(ffmpeg, 'a.mov'), `--input {} --output {.}.mp4 '${ffmpeg}' ::: a.mov`);
+  const mux = 'mux -c x.cfg {} {.}.srt -o {.}.mp4';
+  const notRead = { known: ['a.mov'], errorText: 'x.cfg: No such file or directory' };
   assert.equal(
-    map('mux -c x.cfg {} {.}.srt -o {.}.mp4', 'a.mov', '-e TOKEN=secret'),
-    "--input {} --input {.}.srt --input x.cfg --output {.}.mp4 -e TOKEN 'mux -c x.cfg {} {.}.srt -o {.}.mp4' ::: a.mov",
+    map(mux, 'a.mov b.mov', '-e TOKEN=secret', notRead),
+    `--input {.}.srt --input x.cfg -e TOKEN '${mux}' ::: *.mov`,
   );
-  assert.equal(
-    map(ffmpeg, 'b.mov', '--output {.}.mp4'),
-    `--input {} --output {.}.mp4 '${ffmpeg}' ::: b.mov`,
-  );
-  assert.equal(map('make -C {}', 'run1'), "--input {} 'make -C {}' ::: run1");
   assert.match(map('wc {}', join(directory, 'a.mov')) ?? '', /relative paths/);
   assert.equal(run('wc in/c.csv'), '--input in/c.csv:in/c.csv');
 
-  assert.equal(map(ffmpeg, 'a.mov b.mov', '--input {}', { known: ['b.mov'] }), undefined);
+  const damaged = { known: ['a.mov'], errorText: 'a.mov: invalid data' };
+  assert.equal(map('encode {} {.}.mp4', 'a.mov', '', damaged), undefined);
   assert.equal(map('ping {}', 'example.org a.mov'), undefined);
   assert.equal(map('wc {}', '/bin/sh'), undefined);
+  assert.match(map('acme-tool x.cfg {}', '1', '', notFound) ?? '', /--packages installs programs/);
 });
 
-test('one correction has the packages, the inputs and the outputs', (t) => {
+test('a shell splits the printed line into the typed words, or no line is printed', (t) => {
+  const directory = enterProject(t, { 'a.txt': '', 'b.txt': '' });
+  const parts = [
+    ...'\'"\\$`*?~#!&;|<>(){},=\n\t\r\x1b é'.split(''),
+    '{}',
+    '{1..3}',
+    '{a,b}',
+    'a.txt',
+    'b.txt',
+    'x',
+  ];
+  const word = fc.array(fc.constantFrom(...parts), { maxLength: 4 }).map((it) => it.join(''));
+  const words = fc.array(word, { minLength: 1, maxLength: 3 });
+  const property = fc.property(words, words, words, (flags, command, items) => {
+    const typed = [...command, ':::', ...items];
+    const line = commandLine({ argv: ['map', ...typed], env: {} }, flags, typed);
+    if (line === undefined) return assert.match([...flags, ...typed].join(), /\p{Cc}/u);
+    const script = `muster() { printf '%s\\0' "$@"; }; ${line}`;
+    const printed = execFileSync('bash', ['-c', script], { cwd: directory, encoding: 'utf8' });
+    assert.deepEqual(printed.split('\0').slice(0, -1), ['map', ...flags, ...typed]);
+  });
+  fc.assert(property, {
+    examples: [
+      [['x'], ['# note\nwc'], ['a.txt', 'b.txt']],
+      [['x'], ['x'], ['b.txt', 'a.txt']],
+    ],
+  });
+});
+
+test('one correction has the packages and the inputs', (t) => {
   enterProject(t, {
     'a.png': '',
     'a.mov': '',
@@ -92,23 +116,20 @@ test('one correction has the packages, the inputs and the outputs', (t) => {
     'job.sh': '#!/bin/sh\nfor f in x; do sox $f y.wav | jq .; done',
   });
   assert.equal(
-    map('tesseract {} {.}', 'a.png', '', notFound),
-    "--packages tesseract --input {} --output {.}.txt 'tesseract {} {.}' ::: a.png",
+    map('tesseract {} {.}', 'a.png', '', { ...notFound, known: ['a.png'] }),
+    "--packages tesseract 'tesseract {} {.}' ::: a.png",
   );
-  assert.equal(
-    run('ffmpeg -i a.mov a.mp4', notFound),
-    '--packages ffmpeg --input a.mov --output a.mp4',
-  );
+  assert.equal(run('ffmpeg -i a.mov a.mp4', notFound), '--packages ffmpeg --input a.mov');
   assert.equal(
     run('Rscript boot.R', { ...notFound, known: ['boot.R'] }),
-    '--packages r-base,r-boot,r-jsonlite --input a.json --output means.csv',
+    '--packages r-base,r-boot,r-jsonlite --input a.json',
   );
   assert.equal(
     run('python3 report.py', {
       errorText: "ModuleNotFoundError: No module named 'pandas'",
       known: ['report.py'],
     }),
-    '--packages python,pandas,scikit-learn --input report.py --input helper.py --input data --output out.csv',
+    '--packages python,pandas,scikit-learn --input helper.py --input data',
   );
   assert.equal(
     run('./job.sh', { errorText: './job.sh: 2: sox: not found', known: ['job.sh'] }),
@@ -116,7 +137,7 @@ test('one correction has the packages, the inputs and the outputs', (t) => {
   );
   assert.equal(
     run('gnuplot plot.gp', notFound),
-    '--packages gnuplot --input plot.gp --input data/1.csv:data/1.csv --output plot.svg',
+    '--packages gnuplot --input plot.gp --input data/1.csv:data/1.csv',
   );
 });
 
@@ -163,8 +184,8 @@ test('with --sync, the correction adds what the task needs and the ignore files 
   assert.equal(run('wc data/a.csv kept.csv', { spec: synced }), '--input data');
   assert.equal(run('python3 load.py', { spec: synced, errorText }), '--input data');
   assert.equal(
-    map('./{}', 'build/test1', '', { spec: synced }),
-    "--input './{}' './{}' ::: build/test1",
+    map('cat data/{}.csv', 'a', '', { spec: synced, errorText }),
+    "--input data/{}.csv 'cat data/{}.csv' ::: a",
   );
 
   assert.equal(run('python3 load.py', { spec: synced, errorText: 'ZeroDivisionError' }), undefined);

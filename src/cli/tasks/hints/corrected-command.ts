@@ -1,4 +1,4 @@
-/** Finds the packages, inputs and outputs that a failed command lacks, and prints it with them. */
+/** Finds the packages and inputs that a failed command lacks, and prints it with them. */
 import { existsSync, readdirSync } from 'node:fs';
 import { posix } from 'node:path';
 import { hasSecretName, ignoredPartFinder } from '../../../client/sync/scan.ts';
@@ -10,8 +10,9 @@ import {
 import { shellWords } from '../../../lib/command-text.ts';
 import { printable } from '../../../lib/printable.ts';
 import { type Cli, commandName } from '../../cli.ts';
+import { isFile } from '../implied-inputs.ts';
 import { forgottenFiles } from '../notices.ts';
-import { isFile } from '../prepare-spec.ts';
+import { commandsOfScript } from '../shell-commands.ts';
 import { type LocalCode, readLocal, readLocalCode } from './local-code.ts';
 import { missingPackages, type Spec } from './missing-packages.ts';
 
@@ -23,11 +24,8 @@ export interface Call {
   readonly words: Words;
   /** The command with its placeholders. */
   readonly script: string;
-  /** The shell runs the words as they were typed, so another command can precede them. */
-  readonly isTypedScript: boolean;
   /** Empty for a single task. */
   readonly elements: readonly Element[];
-  readonly hasOutputs: boolean;
   readonly readsStdin: boolean;
 }
 
@@ -53,14 +51,9 @@ const printedItemsMax = 50;
 /** With more files than this, the whole directory is sent. */
 const listedFilesMax = 6;
 
-/** A word of a script, and the redirection or flag before it if that makes it a file to write. */
-const scriptWord = /(>\s*|(?<=\s)(?:-o|--out[\w-]*)[\s=]+)?['"]?([^\s;&|<>()'"=]+)/g;
-/** The last argument of these programs is their result, even if an earlier local run has left that file. */
-const writesLastArgument =
-  /^(ffmpeg|convert|magick|sox|cp|pdftotext|gdal_translate|gdalwarp)\s[^;&|<>]*$/;
-/** tesseract adds the extension of its format to the second argument. */
-const tesseractCall =
-  /^tesseract \S+ (?!-|stdout)([^\s;&|<>]+)(?:[^;&|<>]* (pdf|hocr|tsv))?[^;&|<>]*$/;
+const outputFlag = /^(-o|--out[\w-]*)$/;
+/** The last argument of these programs is their result, even if an earlier run has left that file. */
+const writesLastArgument = /^(ffmpeg|convert|magick|sox|cp|pdftotext|gdal_translate|gdalwarp)$/;
 const fileNotFound =
   /no such file|not found|cannot (open|find)|does not exist|ENOENT|No module named|No rule/i;
 /** Directories that hold an environment of this machine, which would not work on a node. */
@@ -86,78 +79,65 @@ export function correctedCommand(
   const { packages = [], setup } = advice ?? {};
   const addsPackages = packages.length > 0 || setup !== undefined;
 
+  const isPlainName = advice && !call.script.startsWith('.') && !call.script.startsWith('/');
+  const unknown =
+    isPlainName && !purpose ? { hint: unknownPackageHint, addsPackages: true } : undefined;
+  // A line without the program would fail in the same way.
+  if (!addsPackages && failure.neverStarted && unknown) return unknown;
+
   const templates = templatesOf(call);
   const outside = known && templates.read.flatMap(templates.pathsOf).find(isOutside);
   const moved = outside === undefined ? undefined : outsideHint(cli, outside);
   if (moved !== undefined) return { hint: moved, addsPackages: false };
-  const suspectsFiles = addsPackages || fileNotFound.test(failure.errorText);
+  const { errorText } = failure;
+  const suspectsFiles = addsPackages || fileNotFound.test(errorText);
+  const needsSync = setup !== undefined;
   const inputs =
-    known &&
-    missingInputs(call, { spec, known, local, suspectsFiles, needsSync: setup !== undefined });
-  if (!addsPackages && !inputs?.cause) {
-    const isPlainName = advice && !call.script.startsWith('.') && !call.script.startsWith('/');
-    return isPlainName && !purpose ? { hint: unknownPackageHint, addsPackages: true } : undefined;
-  }
+    known && missingInputs(call, { spec, known, local, errorText, suspectsFiles, needsSync });
+  if (!addsPackages && !inputs?.cause) return unknown;
 
-  const results = [templates.result ?? [], local.written].flat();
   const flags = [
     ...(packages.length > 0 ? ['--packages', packages.join(',')] : []),
     ...(setup ? ['--setup', setup] : []),
     ...(inputs?.flags ?? []),
-    ...(call.hasOutputs || purpose ? [] : outputFlags(call, results)),
   ];
-  const line = commandLine(cli, flags, withDirectory(call, templates.result));
-  const list = call.readsStdin ? ', with the same list on standard input' : '';
   const cause = addsPackages
     ? `the command needs packages (${packages.join(', ') || 'package.json'})`
     : inputs?.cause;
   const lead = printable(purpose ? `${purpose},` : `${cause};`);
-  return {
-    hint: `muster: hint: ${lead} run this instead${list}:\n  ${printable(line)}`,
-    addsPackages,
-  };
+  const line = commandLine(cli, flags, call.words);
+  const list = call.readsStdin ? ', with the same list on standard input' : '';
+  const remedy =
+    line === undefined
+      ? `add these flags: ${printable(flags.map(quoted).join(' '))}`
+      : `run this instead${list}:\n  ${line}`;
+  return { hint: `muster: hint: ${lead} ${remedy}`, addsPackages };
 }
 
-/** The items of an array would overwrite each other's files, unless their names have a placeholder. */
-function outputFlags({ elements }: Call, results: Words): Words {
-  const distinct = results.filter((path) => elements.length === 0 || hasPlaceholder(path));
-  return [...new Set(distinct)].flatMap((path) => ['--output', path]);
-}
-
-/**
- * Sorts the words that are paths: those with placeholders that name local files, and the command's result.
- */
+/** Sorts the words that are paths into those whose placeholders name local files, and those written. */
 function templatesOf({ script, elements: all }: Call) {
   const elements = all.slice(0, checkedItemsMax);
   const pathsOf = (text: string) =>
-    (elements.length === 0 ? [text] : elements.flatMap((it) => fillPath(text, it))).map((it) =>
-      posix.normalize(it),
-    );
-  const matched = [...script.matchAll(scriptWord)];
-  const resultAt = writesLastArgument.test(script) ? matched.length - 1 : -1;
-  const words = matched
-    .map(([, mark, text = ''], at) => ({ text, isWritten: mark !== undefined || at === resultAt }))
-    .filter(({ text }) => !/^-|^\d$|[:$`*?\\%]/.test(text));
-  const varying = words.filter(({ text }) => elements.length > 0 && hasPlaceholder(text));
-  const read = varying
-    .filter(({ text, isWritten }) => !isWritten && areLocal(pathsOf(text)))
-    .map(({ text }) => text);
-  // Earlier files may be temporary. Any that remain get a notice of their own.
-  const last =
-    elements.length === 0
-      ? words.findLast(({ text, isWritten }) => isWritten && /\.\w+$/.test(text))
-      : varying.findLast(
-          ({ text, isWritten }) => !read.includes(text) && (isWritten || /\.\w+$/.test(text)),
-        );
-  const [, stem, format = 'txt'] = tesseractCall.exec(script) ?? [];
-  const result = stem === undefined ? last?.text : `${stem}.${format}`;
-  return { pathsOf, read, result: result && !pathsOf(result).some(isOutside) ? result : undefined };
+    elements.flatMap((it) => fillPath(text, it)).map((it) => posix.normalize(it));
+  const commands = commandsOfScript(script);
+  const written = commands.flatMap(({ words, redirections }) => [
+    ...redirections.flatMap(({ operator, path }) => (/^>[|&]?$/.test(operator) ? path : [])),
+    ...words.filter((_, at) => outputFlag.test(words[at - 1] ?? '')),
+    ...(writesLastArgument.test(words[0] ?? '') && words.length > 2 ? words.slice(-1) : []),
+  ]);
+  const read = commands
+    .flatMap(({ words, redirections }) => [...words, ...redirections.map(({ path }) => path)])
+    .map((word) => word.replace(/^[\w-]+=/, ''))
+    .filter((text) => hasPlaceholder(text) && !/^-|[:$`*?\\%]/.test(text))
+    .filter((text) => !written.includes(text) && areLocal(pathsOf(text)));
+  return { pathsOf, read: [...new Set(read)], written: written.map((it) => posix.normalize(it)) };
 }
 
 interface InputEvidence {
   readonly spec: Spec;
   readonly known: Words;
   readonly local: LocalCode;
+  readonly errorText: string;
   /** Whether the files that only the scripts name may be the cause, or would be that of the next failure. */
   readonly suspectsFiles: boolean;
   readonly needsSync: boolean;
@@ -166,34 +146,33 @@ interface InputEvidence {
 /** Returns the flags that send the missing files, and the reason if any is missing. */
 function missingInputs(
   call: Call,
-  { spec, known, local, suspectsFiles, needsSync }: InputEvidence,
+  { spec, known, local, errorText, suspectsFiles, needsSync }: InputEvidence,
 ) {
-  const { pathsOf, read, result } = templatesOf(call);
+  const { pathsOf, read, written } = templatesOf(call);
   const directories = (spec.input_directories ?? []).map(({ path }) => `${path}/`);
   const isInput = (path: string) =>
     known.includes(path) || directories.some((top) => top === './' || `${path}/`.startsWith(top));
   const scripts = local.code.flatMap(({ path }) => path || []);
-  const typed = forgottenFiles([call.script], known, isFile).filter((path) => path !== result);
+  const typed = forgottenFiles([call.script], known, isFile).filter(
+    (path) => !written.includes(path),
+  );
   const files = [
     ...new Set([...typed, ...(suspectsFiles ? [...scripts, ...local.named] : [])]),
   ].filter((path) => !isInput(path) && !hasSecretName(path) && !localEnvironment.test(path));
   // The task that has failed can be that of any item.
   const isSent = (text: string) =>
     call.elements.some((it) => fillPath(text, it).some((path) => isInput(posix.normalize(path))));
-  const templates = read.filter((text) => !isSent(text) && !pathsOf(text).some(isOutside));
+  // Such files may as well be the results of other items.
+  const isSuspect = (text: string) =>
+    suspectsFiles || pathsOf(text).some((path) => errorText.includes(path));
+  const templates = read.filter(
+    (text) => !isSent(text) && isSuspect(text) && !pathsOf(text).some(isOutside),
+  );
 
   const isProject = needsSync || files.length > listedFilesMax || files.includes('Makefile');
   if (!spec.sync && !isProject) {
     const [first] = [...templates.flatMap(pathsOf), ...files];
-    const values = [...templates, ...files.map(inputValue)];
-    // With such inputs, the command's own script is no longer uploaded implicitly.
-    const implicit = files.every((it) => inputValue(it) === it && isFile(it))
-      ? []
-      : scripts.slice(0, 1);
-    const flags = [...new Set([...implicit.map(inputValue), ...values])].flatMap((it) => [
-      '--input',
-      it,
-    ]);
+    const flags = [...templates, ...files.map(inputValue)].flatMap((it) => ['--input', it]);
     return { flags, cause: first && `${first} was not uploaded` };
   }
 
@@ -220,24 +199,21 @@ function areLocal(paths: Words): boolean {
 
 const isOutside = (path: string) => /^(\/|\.\.(\/|$))/.test(path);
 
-/** `--input {}` cannot send such a path. Nodes have their own copies of system directories. */
+/** An item cannot be sent to such a path. Nodes have their own copies of system directories. */
 function outsideHint({ env }: Pick<Cli, 'env'>, path: string): string | undefined {
   const isOwn = [env['HOME'], process.cwd(), '..'].some((top) => path.startsWith(`${top}/`));
   if (!isOwn) return undefined;
   return printable(
-    `muster: hint: ${path} was not uploaded; change to its directory, list the files by relative paths, and add --input {}`,
+    `muster: hint: ${path} was not uploaded; change to its directory, and list the files by relative paths`,
   );
 }
 
-/** A task starts in an empty directory, so it must create the directory of its result. */
-function withDirectory({ words, script, isTypedScript }: Call, result = ''): Words {
-  const directory = /^\w[\w./-]*(?=\/)/.exec(result)?.[0];
-  const isCreated = /\bmkdir\b/.test(script) || script.startsWith('{');
-  if (directory === undefined || !isTypedScript || isCreated) return words;
-  return words.with(0, `mkdir -p ${directory}; ${words[0]}`);
-}
-
-function commandLine({ argv, env }: Pick<Cli, 'argv' | 'env'>, flags: Words, words: Words): string {
+/** Returns undefined if the line would be too long, or could not be copied from a terminal. */
+export function commandLine(
+  { argv, env }: Pick<Cli, 'argv' | 'env'>,
+  flags: Words,
+  words: Words,
+): string | undefined {
   // `--env NAME` has the same effect as a value from the shell, which can be a secret.
   const typed = argv.slice(0, argv.length - words.length).map((word, at) => {
     const [name = ''] = word.split('=');
@@ -249,12 +225,17 @@ function commandLine({ argv, env }: Pick<Cli, 'argv' | 'env'>, flags: Words, wor
     ...flags,
   );
   const marks = [...words.keys()].filter((at) => /^::::?\+?$/.test(words[at] ?? ''));
-  const lists = marks.map(
-    (at, number) => `${words[at]} ${listText(words.slice(at + 1, marks[number + 1]))}`,
-  );
-  return [commandName(), ...[...start, ...words.slice(0, marks[0])].map(quoted), ...lists].join(
-    ' ',
-  );
+  const lists = marks.flatMap((at, number) => [
+    words[at],
+    listText(words.slice(at + 1, marks[number + 1])),
+  ]);
+  const line = [
+    commandName(),
+    ...[...start, ...words.slice(0, marks[0])].map(quoted),
+    ...lists,
+  ].join(' ');
+  const visible = line.replace(/[\n\t]/g, '');
+  return lists.includes(undefined) || printable(visible) !== visible ? undefined : line;
 }
 
 /** Shells leave placeholders alone, unless they contain a comma or a range. */
@@ -263,18 +244,21 @@ function quoted(word: string): string {
 }
 
 /** Restores a glob such as `*.mov`, which the shell has expanded. */
-function listText(items: Words): string {
+function listText(items: Words): string | undefined {
   const [, directory = '', extension] =
     /^((?:\w[\w.-]*\/)*)[^/]*(\.\w+)$/.exec(items[0] ?? '') ?? [];
   if (extension !== undefined && items.length > 1) {
     const matches = namesIn(directory).filter(
       (it) => it.endsWith(extension) && !it.startsWith('.'),
     );
-    const listed = new Set(items);
-    if (matches.length === items.length && matches.every((name) => listed.has(directory + name)))
+    // The order of a glob depends on the locale, and `{#}` on the order.
+    const isSorted = (compare?: (a: string, b: string) => number) =>
+      matches.toSorted(compare).every((name, at) => items[at] === directory + name);
+    const collator = new Intl.Collator('en', { ignorePunctuation: true });
+    if (matches.length === items.length && (isSorted() || isSorted(collator.compare)))
       return `${directory}*${extension}`;
   }
-  return items.length > printedItemsMax ? 'SAME_ITEMS' : shellWords(items);
+  return items.length > printedItemsMax ? undefined : shellWords(items);
 }
 
 function namesIn(directory: string): Words {

@@ -1,9 +1,9 @@
-/** Reads the local scripts that a command runs, and finds the files that they read and write. */
+/** Reads the local scripts that a command runs, and finds the files that they read. */
 
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { posix } from 'node:path';
+import { isFile } from '../implied-inputs.ts';
 import { forgottenFiles } from '../notices.ts';
-import { isFile } from '../prepare-spec.ts';
 import { type Code, importsOf } from './missing-packages.ts';
 
 const scriptsMax = 100;
@@ -13,7 +13,7 @@ const scriptName =
 
 /** A quoted path, up to a wildcard or a substitution. */
 const quotedPath = /["']([\w.][\w./-]*)(?=["'*{$%])/g;
-/** A call that writes to a file with a literal name. */
+/** A call that writes to a file with a literal name, which is therefore no input. */
 const writtenFile =
   /\b(?:to_(?:csv|excel|parquet|json|html)|savefig|savetxt|ggsave|png|pdf|writeFileSync|set output)[( ]\s*["']([\w][\w./-]*\.\w+)["']|\b(?:write[._]csv|saveRDS)\([^()"']*["']([\w][\w./-]*\.\w+)["']|\bopen\(\s*["']([\w][\w./-]*\.\w+)["'],\s*["']w/g;
 
@@ -41,8 +41,6 @@ export interface LocalCode {
   readonly code: readonly Code[];
   /** The other existing files and directories that the scripts name. */
   readonly named: readonly string[];
-  /** The files that the scripts write. */
-  readonly written: readonly string[];
 }
 
 export function readLocalCode(commandLine: string): LocalCode {
@@ -69,7 +67,7 @@ export function readLocalCode(commandLine: string): LocalCode {
       else if (path !== '' && !code.some((it) => it.path === file)) named.add(file);
     }
   }
-  return { code, named: [...named].filter((file) => !written.has(file)), written: [...written] };
+  return { code, named: [...named].filter((file) => !written.has(file)) };
 }
 
 /** `data/part-` in `f"data/part-{n}.csv"` means the directory `data`. */

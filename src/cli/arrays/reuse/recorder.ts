@@ -1,0 +1,114 @@
+/** Records what made the results of a batch, as they arrive. */
+import { hash } from 'node:crypto';
+import { posix } from 'node:path';
+import { buffer } from 'node:stream/consumers';
+import { BatchRecord, type RecordEntry } from '../../../client/delivery/batch-record.ts';
+import type { Delivered } from '../../../client/delivery/delivery.ts';
+import { FileChecker, type FileState, resultState } from '../../../client/delivery/file-states.ts';
+import type { MusterClient } from '../../../client/muster-client.ts';
+import type { JobArrayResultView } from '../../../core/tasks/arrays/api.ts';
+import { type BatchPlan, keyOf } from './batch-plan.ts';
+import { allFiles, allLinks } from './synced-tree.ts';
+
+/** An item with more output is not recorded, so it always runs. */
+const stdoutBytesMax = 16 << 20;
+/** Items without files are held until the batch has a result, so that it leaves nothing otherwise. */
+const heldMax = 10_000;
+
+export class Recorder {
+  readonly #client: MusterClient;
+  readonly #plan: BatchPlan;
+  readonly #directory: string;
+  readonly #record: BatchRecord;
+  readonly #checker = new FileChecker();
+  readonly #sharedKeys = new Set<string>();
+  readonly #pending: { result: JobArrayResultView; results: readonly FileState[] }[] = [];
+  #hasResults: boolean;
+
+  /** @param hasResults Whether skipped items of the batch have results in the directory. */
+  constructor(client: MusterClient, plan: BatchPlan, directory: string, hasResults = false) {
+    this.#client = client;
+    this.#plan = plan;
+    this.#directory = directory;
+    this.#record = new BatchRecord(directory);
+    this.#hasResults = hasResults;
+  }
+
+  /** Call this only for a completed item, all of whose files are at the paths where it wrote them. */
+  add(result: JobArrayResultView, files: Delivered['files']): void {
+    this.#hasResults ||= files.length > 0;
+    if (result.stdout.size_bytes > stdoutBytesMax || this.#pending.length >= heldMax) return;
+    const results = files.map(({ path, sha256 }) => resultState(this.#directory, path, sha256));
+    const { files: _content, ...summary } = result;
+    this.#pending.push({ result: summary, results });
+  }
+
+  /** Writes the entries. Call this when the files are on the disk. */
+  async save(): Promise<void> {
+    if (!this.#hasResults) return;
+    const entries: RecordEntry[] = [];
+    for (const { result, results } of this.#pending.splice(0))
+      entries.push(...(await this.#entriesOf(result, results)));
+    await this.#record.append(entries);
+  }
+
+  async #entriesOf(result: JobArrayResultView, results: readonly FileState[]) {
+    const { task, values = [] } = result;
+    const { recipe } = this.#plan;
+    const index = task.index ?? 0;
+    const stdout = await this.#stdoutOf(result);
+    if (stdout === undefined) return [];
+    // A file that the item has edited in place is compared as a result.
+    const written = new Set(results.map(([path]) => posix.join(this.#directory, path)));
+    const own = (this.#plan.inputs[index] ?? []).filter(([path]) => !written.has(path));
+    const shared = await this.#syncedPartOf(
+      result,
+      new Set([...written, ...own.map(([path]) => path)]),
+    );
+    const entry: RecordEntry = {
+      key: keyOf(this.#plan, { values, index }),
+      recipe,
+      inputs: await this.#completed(own),
+      results,
+      ...(shared && { uses: shared.key }),
+      ...(stdout.length > 0 && { stdout: await this.#record.saveStdout(stdout) }),
+    };
+    if (shared === undefined || this.#sharedKeys.has(shared.key)) return [entry];
+    this.#sharedKeys.add(shared.key);
+    return [shared, entry];
+  }
+
+  /** Returns the entry for the synced files that an item depends on, apart from its own. */
+  async #syncedPartOf(
+    { task }: JobArrayResultView,
+    own: ReadonlySet<string>,
+  ): Promise<RecordEntry | undefined> {
+    const { synced, recipe } = this.#plan;
+    if (synced === undefined) return undefined;
+    const opened = (!task.is_untrusted && task.opened_paths) || [allFiles];
+    const isFile = (path: string) => Object.hasOwn(synced.versions, path);
+    const files = opened.filter((path) => isFile(path) && !own.has(path));
+    const inputs = await this.#completed(
+      files.map((path) => [path, synced.versions[path] ?? '', '']),
+    );
+    const parts = [allLinks, ...opened.filter((path) => path === allFiles || /(^|\/)$/.test(path))];
+    const digests = Object.fromEntries(parts.map((part) => [part, synced.digests[part] ?? '']));
+    const key = hash('sha256', JSON.stringify([recipe, inputs, digests]), 'base64url');
+    return { key, recipe, inputs, results: [], digests };
+  }
+
+  async #completed(states: readonly FileState[]): Promise<readonly FileState[]> {
+    const completed: FileState[] = [];
+    for (const state of states) completed.push(await this.#checker.completed(state));
+    return completed;
+  }
+
+  /** Resolves with undefined if the output is no longer available. */
+  async #stdoutOf({ task, stdout }: JobArrayResultView): Promise<Buffer | undefined> {
+    const tail = Buffer.from(stdout.tail_base64, 'base64');
+    if (tail.length === stdout.size_bytes) return tail;
+    const log = this.#client.readLog(task.id, { stream: 'stdout' });
+    const whole = await log.then(buffer).catch(() => undefined);
+    return whole?.length === stdout.size_bytes ? whole : undefined;
+  }
+}

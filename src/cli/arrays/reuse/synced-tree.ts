@@ -1,0 +1,52 @@
+/** The state of a synced directory, on parts of which the items of a batch depend. */
+import { hash } from 'node:crypto';
+import { settledVersion } from '../../../client/delivery/file-states.ts';
+import type { ScannedDirectory } from '../../../client/sync/scan.ts';
+import {
+  directoriesAbove,
+  directoryOf,
+} from '../../../core/task-files/model/setup-dependencies.ts';
+import { textOfName } from '../../../lib/byte-names.ts';
+
+export interface SyncedTree {
+  /** The version of each file, as in `FileState`. */
+  readonly versions: Readonly<Record<string, string>>;
+  /** By the path of a directory with a final slash, the digest of its names. Also has the two keys below. */
+  readonly digests: Readonly<Record<string, string>>;
+}
+
+/** The digest of all files, for an item whose node has not reported what it opened. */
+export const allFiles = '/files';
+/** The digest of all symbolic links. A node reports only the file that a link leads to. */
+export const allLinks = '/links';
+
+export const pathOfEntry = ({ path }: { readonly path: string }): string =>
+  /[\\\x80-\xff]/.test(path) ? textOfName(Buffer.from(path, 'latin1')) : path;
+
+/**
+ * @param results The results of earlier runs of the same command. They and their directories count as absent,
+ *   because a command that lists a directory would otherwise always find a change.
+ */
+export function syncedTreeOf(
+  { entries }: ScannedDirectory,
+  results: ReadonlySet<string>,
+  scannedAtMs: number,
+): SyncedTree {
+  const versions = new Map<string, string>();
+  const parts = new Map<string, Set<string>>([allFiles, allLinks].map((key) => [key, new Set()]));
+  const add = (key: string, text: string) =>
+    parts.set(key, (parts.get(key) ?? new Set()).add(text));
+  for (const entry of entries) {
+    const path = pathOfEntry(entry);
+    if (entry.type === 'file')
+      versions.set(path, settledVersion(entry.version, entry.changedAtMs, scannedAtMs));
+    if (entry.type === 'directory' || results.has(path)) continue;
+    add(entry.type === 'link' ? allLinks : allFiles, `${path}\0${entry.link ?? entry.version}`);
+    for (const child of [...directoriesAbove(path).slice(1), path])
+      add(directoryOf(child.slice(0, -1)), child);
+  }
+  const digests = [...parts].map(
+    ([key, texts]) => [key, hash('sha256', [...texts].join('\0'))] as const,
+  );
+  return { versions: Object.fromEntries(versions), digests: Object.fromEntries(digests) };
+}

@@ -1,0 +1,106 @@
+/** Finds the items of a batch whose recorded results are still valid. In case of doubt, an item is not. */
+import { hash } from 'node:crypto';
+import { posix } from 'node:path';
+import { BatchRecord, type RecordEntry } from '../../../client/delivery/batch-record.ts';
+import { FileChecker, type FileState } from '../../../client/delivery/file-states.ts';
+import type { Element } from '../../../core/tasks/arrays/model/placeholders.ts';
+import { reuseIdentity, reuseObstacle } from '../../../core/tasks/receipts/model/reuse.ts';
+import type { TaskSpec } from '../../../domain/tasks/spec.ts';
+import { type BatchPlan, keyOf } from './batch-plan.ts';
+
+/**
+ * Identifies what the items of a batch have in common, by the controller's rule for identical tasks. Returns
+ * undefined if their results can depend on something that is not known here.
+ * @param inputTemplates The `--input` flags with placeholders.
+ */
+export function recipeOf(spec: TaskSpec, inputTemplates: readonly string[]): string | undefined {
+  if (reuseObstacle(spec) !== undefined || spec.task_inputs) return undefined;
+  // Each item depends only on a part of the synced files.
+  const common = { ...spec, ...(spec.sync && { sync: { archives: [] } }) };
+  return hash('sha256', reuseIdentity(JSON.stringify(inputTemplates), common), 'base64url');
+}
+
+/** The recorded results of one recipe in one directory. */
+export class EarlierResults {
+  readonly record: BatchRecord;
+  readonly #directory: string;
+  readonly #recipe: string;
+  readonly #entries: ReadonlyMap<string, RecordEntry>;
+  readonly #checker = new FileChecker();
+  readonly #isSharedValid = new Map<string, boolean>();
+  /** The valid entries whose files have new metadata. Recording them saves reading those files again. */
+  readonly refreshed: RecordEntry[] = [];
+  #paths: ReadonlySet<string> | undefined;
+
+  constructor(directory: string, recipe: string) {
+    this.record = new BatchRecord(directory);
+    this.#directory = directory;
+    this.#recipe = recipe;
+    this.#entries = this.record.read();
+  }
+
+  /** The paths of the results, relative to the current directory. */
+  get paths(): ReadonlySet<string> {
+    this.#paths ??= new Set(
+      this.#entries
+        .values()
+        .flatMap(({ recipe, results }) => (recipe === this.#recipe ? results : []))
+        .map(([path]) => posix.join(this.#directory, path)),
+    );
+    return this.#paths;
+  }
+
+  /**
+   * Resolves with the item's entry if it is up to date.
+   * @param inputsOf Returns the paths of the local files that the item would get now.
+   */
+  async find(
+    plan: Omit<BatchPlan, 'inputs'>,
+    element: Element,
+    inputsOf: () => readonly string[],
+  ): Promise<RecordEntry | undefined> {
+    const entry = this.#entries.size > 0 ? this.#entries.get(keyOf(plan, element)) : undefined;
+    if (entry === undefined) return undefined;
+    const recorded = new Set(entry.inputs.map(([path]) => path));
+    const isKnown = (path: string) =>
+      recorded.delete(path) ||
+      entry.results.some(([it]) => posix.join(this.#directory, it) === path);
+    if (!inputsOf().every(isKnown) || recorded.size > 0) return undefined;
+    if (entry.uses !== undefined && !(await this.#isShared(entry.uses, plan))) return undefined;
+    const isValid = (await this.#isValid(entry, plan)) && this.record.readStdout(entry);
+    return isValid ? entry : undefined;
+  }
+
+  async #isShared(key: string, plan: Pick<BatchPlan, 'synced'>): Promise<boolean> {
+    const entry = this.#entries.get(key);
+    const isSynced = ([path]: FileState) => Object.hasOwn(plan.synced?.versions ?? {}, path);
+    const isValid =
+      this.#isSharedValid.get(key) ??
+      (entry !== undefined && entry.inputs.every(isSynced) && (await this.#isValid(entry, plan)));
+    this.#isSharedValid.set(key, isValid);
+    return isValid;
+  }
+
+  async #isValid(entry: RecordEntry, { synced }: Pick<BatchPlan, 'synced'>): Promise<boolean> {
+    for (const [part, digest] of Object.entries(entry.digests ?? {}))
+      if ((synced?.digests[part] ?? '') !== digest) return false;
+    const results = await this.#checked(entry.results, this.#directory);
+    const inputs = results && (await this.#checked(entry.inputs, '.'));
+    if (inputs === undefined || results === undefined) return false;
+    if (inputs !== entry.inputs || results !== entry.results)
+      this.refreshed.push({ ...entry, inputs, results });
+    return true;
+  }
+
+  /** Resolves with the same list if no state is new, and with undefined if a file has changed. */
+  async #checked(states: readonly FileState[], directory: string) {
+    let refreshed: FileState[] | undefined;
+    for (const [at, state] of states.entries()) {
+      const checked = this.#checker.check(state, directory);
+      const current = checked === state ? state : await checked;
+      if (current === undefined) return undefined;
+      if (current[1] !== state[1]) (refreshed ??= [...states])[at] = current;
+    }
+    return refreshed ?? states;
+  }
+}
