@@ -80,6 +80,7 @@ async function onMuster(muster: string, used: readonly Machine[]): Promise<numbe
       // cgroup v1 would reject a task's limit of one CPU inside a smaller quota. Dask isolates nothing
       // either.
       MUSTER_WORKER_ISOLATION_MAX: 'none',
+      MUSTER_WORKER_ALLOW_UNCONFINED: 'on',
       ...(invitation && { MUSTER_JOIN: invitation.code }),
     };
     const node = await quota.within(() => startNode(`127.0.76.${at + 1}`, env));

@@ -27,6 +27,7 @@ export const entryPoints = {
   __runner: () => import('./execution/runtimes/portable/runner.ts'),
   __sockets: () => import('./execution/network/projects/socket-helper.ts'),
   __connect: () => import('./execution/network/connect-inside.ts'),
+  __confine: () => import('./execution/runtimes/host/confined-main.ts'),
   __gpu: () => import('./execution/gpu/self-test.ts'),
   __slurm: () => import('./cli/slurm/program.ts'),
   __mpi: () => import('./cli/steps/mpi.ts'),

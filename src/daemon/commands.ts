@@ -199,4 +199,5 @@ export { lastListenerArguments } from '../platform/config/last-listeners.ts';
 export { readSavedProxy, saveProxy } from '../platform/config/saved-proxy.ts';
 export { programFingerprint, writeOwnExecutable } from '../privileged/startup/public-program.ts';
 export { adoptionObstacle, copySecretFiles, discarded, restrictModes } from './adoptable.ts';
+export { needsConsent, saveConsent } from './unconfined-consent.ts';
 export { removeData };

@@ -42,6 +42,8 @@ export interface DriverCapabilities {
   readonly isolationLevels: readonly IsolationLevel[];
   /** Whether each concurrent attempt runs under its own unprivileged uid. */
   readonly ownUid: boolean;
+  /** Whether `Launch.confinement` works. It is tested only on a machine without a sandbox. */
+  readonly canConfine?: boolean;
   /** The host's directories and links that a sandbox sees. */
   readonly systemView?:
     | {
@@ -347,6 +349,7 @@ export interface Launch {
   readonly trees?: readonly string[];
   /**
    * A cached tree of the account to mount read-only at `packagesMountPoint`, in a sandbox without an image.
+   * With `confinement` and without root, the tree is used at its real path, where an installation also works.
    */
   readonly packageTree?: string;
   /** Mounts the working directory at `packagesMountPoint` too. */
@@ -434,6 +437,11 @@ export interface Launch {
   readonly terminal?: boolean;
   /** One of the levels in `DriverCapabilities.isolationLevels`. */
   readonly isolationLevel: IsolationLevel;
+  /**
+   * Restricts a command at the level `limits` with Landlock. An `offline` command cannot create network
+   * sockets. Requires `DriverCapabilities.canConfine`.
+   */
+  readonly confinement?: 'online' | 'offline';
   /**
    * The network mode. If it is unavailable, the driver never falls back to `host`. Ignored without
    * a sandbox.
@@ -527,6 +535,8 @@ export interface DriverExit {
   readonly isolationLevel: IsolationLevel;
   /** Other attempts of the same `Launch.series` may have used the sandbox. */
   readonly isSandboxShared?: boolean;
+  /** See `Launch.confinement`. */
+  readonly isConfined?: boolean;
   /** The process exited before any `signal`, although the report may have been held until after one. */
   readonly wasUnsignalled?: boolean;
   /** It was still waiting in its bundle when the driver's process crashed. */

@@ -206,6 +206,13 @@ export const subprocesses = {
     purpose: "Opens a socket in an attempt's network, on a node without root",
     lifetime: 'One connection',
   },
+  __confine: {
+    title: 'Confinement helper',
+    entry: 'src/execution/runtimes/host/confined-main.ts',
+    user: 'caller',
+    purpose: 'Restricts a command with Landlock and seccomp, on a node without a sandbox',
+    lifetime: 'Until it executes the command',
+  },
   __gpu: {
     title: 'GPU self-test',
     entry: 'src/execution/gpu/self-test.ts',

@@ -97,6 +97,7 @@ const launch = fields({
     trees: Type.Array(Name, { minItems: 1, maxItems: 64 }),
     packageTree: Name,
     installsPackages: Flag,
+    confinement: Type.Enum(['online', 'offline']),
     hasProgram: Flag,
     series: Text,
     bundle: Text,

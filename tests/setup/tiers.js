@@ -27,7 +27,7 @@ export const endToEndPaths = {
   compat: ['peers/interop/hypercore'],
   compose: ['e2e/compose/compose', 'e2e/compose/compose-behaviour'],
   events: ['e2e/observability/alerts'],
-  execution: ['e2e/execution/images', 'e2e/security/engine-access'],
+  execution: ['e2e/execution/images', 'e2e/security/engine-access', 'e2e/security/quick-start'],
   gateway: ['e2e/gateway/gateway', 'e2e/gateway/trusted-proxies'],
   'high-availability': [
     'e2e/high-availability/controllers',

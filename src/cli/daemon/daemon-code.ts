@@ -36,6 +36,8 @@ interface RestoredBackup {
 }
 
 interface CommandsModule {
+  needsConsent(this: void, home: string, argv: readonly string[]): Promise<boolean>;
+  saveConsent(this: void, home: string, argv: readonly string[]): Promise<string>;
   readSavedProxy(this: void, home: string): Promise<ProxySettings | undefined>;
   saveProxy(this: void, home: string, settings: ProxySettings): Promise<void>;
   restoreBackup(directory: string, home: string, isForced: boolean): Promise<RestoredBackup>;

@@ -6,6 +6,7 @@ import { MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import type { Cli } from '../cli.ts';
 import { canPrompt, confirm, promptLine } from '../prompt.ts';
+import { requestConsent } from './consent.ts';
 import { daemonArguments } from './launch.ts';
 import { readLocalMembership, startNode } from './up-down.ts';
 
@@ -36,7 +37,10 @@ export async function join(
   if (isNew && !isEphemeral && options['lent'] === true)
     await (await cli.daemonCode.config()).markLent(cli.home);
   const plan = { args: ['--join', ...args], timeoutMs: joinTimeoutMs, join: target };
-  if (!isEphemeral) return startNode(cli, options, plan);
+  if (!isEphemeral) {
+    await requestConsent(cli, args);
+    return startNode(cli, options, plan);
+  }
   const { runEphemeralWorker } = await import('../pools/ephemeral.ts');
   return runEphemeralWorker(cli, options, plan);
 }

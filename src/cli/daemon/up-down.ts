@@ -23,6 +23,7 @@ import { digitsText } from '../nodes/views.ts';
 import { whileNoting } from '../progress.ts';
 import { confirm } from '../prompt.ts';
 import { fromNow } from '../render/column.ts';
+import { requestConsent } from './consent.ts';
 import { daemonArguments, startInBackground } from './launch.ts';
 import { linkRejection, warnIfRejected } from './link-rejection.ts';
 import { findSurvivors, type Survivor, survivorsText } from './survivors.ts';
@@ -53,6 +54,7 @@ export async function up(cli: Cli, _: Arguments, options: StartOptions): Promise
   await (await cli.daemonCode.config()).assertDataFormat(cli.home);
   const trial = options.welcome && !options.detach ? ['--trial'] : [];
   const plan = { args: [...daemonArguments(options), ...trial], timeoutMs: upTimeoutMs };
+  await requestConsent(cli, plan.args);
   if (options.detach && (await startAsService(cli, options))) return 0;
   const started = startNode(cli, options, plan);
   if (!options.detach) return started;

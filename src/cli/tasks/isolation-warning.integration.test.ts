@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { until } from '../../../tests/support/until.ts';
+import { defaultPolicy } from '../../core/scheduler/placement/node-policy.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { TestWorker } from '../../daemon/testing/worker.ts';
 import { runCliToCompletion } from '../testing.ts';
@@ -18,6 +19,7 @@ test('an admin is warned once about each node without a sandbox, with the remedy
   async function addBareNode(name: string): Promise<void> {
     const worker = new TestWorker(cluster, await cluster.join(name), {
       isolation_levels: [0, 1],
+      policy: { ...defaultPolicy, is_confined: true },
     });
     t.after(() => worker.http.close());
     await until(`${name} is online`, () => cluster.nodeDirectory.find(name).state === 'online');

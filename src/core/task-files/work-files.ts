@@ -260,9 +260,8 @@ export class ProcessWorkFiles implements WorkFiles {
     return name;
   }
 
-  async saveTree(user: TreeUser, prefix: string, record: string): Promise<void> {
-    // The name is new, so that no idle sandbox has an evicted tree mounted under it.
-    const name = this.#pin(user, prefix + randomUUID());
+  async saveTree(user: TreeUser, name: string, record: string): Promise<void> {
+    this.#pin(user, name);
     await this.#build(user, name, (draft) =>
       this.#inWork(user.assignment, ({ channel }, work) =>
         channel.call('saveWork', { work, draft, record }),

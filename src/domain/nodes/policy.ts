@@ -15,6 +15,10 @@ export const NodePolicy = Type.Object({
   host_network: Type.Enum([...hostNetworkRules]),
   /** Whether the owner has set `worker.isolation_min` below `sandbox`. */
   allow_unisolated: Type.Boolean(),
+  /** Set if the node has no sandbox, and confines tasks with Landlock instead. */
+  is_confined: Type.Optional(Type.Boolean()),
+  /** Set if `worker.allow_unconfined` is `on`. */
+  allow_unconfined: Type.Optional(Type.Boolean()),
   /** Set if `worker.private_images` is `everyone`. */
   shares_private_images: Type.Optional(Type.Boolean()),
   /** Set if attempts run as the user who started the node. */

@@ -6,6 +6,7 @@ export interface Limitation {
     | 'container'
     | 'cpu quota'
     | 'images'
+    | 'landlock'
     | 'limits'
     | 'microvm'
     | 'network'

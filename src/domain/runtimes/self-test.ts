@@ -8,6 +8,9 @@ export type StorageTest = Wire<typeof StorageTest>;
 export const SelfTest = Type.Object({
   isolation_levels: Texts,
   has_own_uids: Type.Boolean({ description: 'whether each attempt runs as a separate user' }),
+  can_confine: Type.Optional(
+    Type.Boolean({ description: 'set if Landlock works on a node without a sandbox' }),
+  ),
   limits: Type.String({ description: 'cgroup-v2, cgroup-v1, rlimit or none' }),
   network_features: Texts,
   oci_features: Texts,

@@ -16,6 +16,7 @@ import {
 import { helperEnvironment } from '../../lib/system/programs.ts';
 import type { CommandDescriptor, Entry, EntryMode, TerminalCommand } from '../pty/ports.ts';
 import { helperRootOptions } from '../runtimes/bubblewrap/system-view.ts';
+import { confinementCommand, confinementFiles } from '../runtimes/host/confinement.ts';
 import { type Attempt, directoryName, pidOfRunner } from './attempt.ts';
 import { enterFilterFile, namespacesFilterFile } from './host/host.ts';
 import type { ExecHost } from './host/host-types.ts';
@@ -67,15 +68,18 @@ export async function enterAttempt(
     ...(await rlimitsOf(pid)),
     ...(hasOwnProcessCount && { processes: undefined }),
   };
+  // The confinement helper needs more memory than the command's limit may allow.
+  const { isConfined = false } = attempt.facts.record;
   const joinFiles = attempt.facts.group?.joinFiles ?? [];
   const outside = [
     ...joinFiles.map((path) => `echo 0 >${shellQuote(path)} || exit`),
-    ...renderUlimits(rlimits),
+    ...(isConfined ? [] : renderUlimits(rlimits)),
     `echo ${attemptOomScore} >/proc/self/oom_score_adj`,
     'exec "$@"',
   ].join('\n');
   const sh = programOf(host, 'sh');
-  const work = join(host.visibleDirectory, directoryName(host, attempt.facts.directory), 'work');
+  const directory = join(host.visibleDirectory, directoryName(host, attempt.facts.directory));
+  const work = join(directory, 'work');
   const isMainCommand = command.length === 0 && attempt.facts.record.terminal === true;
   const env = await environmentOf(pid);
   const inside = renderInside({
@@ -85,15 +89,26 @@ export async function enterAttempt(
     // An image may specify a different working directory.
     directory: hasSandbox ? (new Map(env).get('PWD') ?? '/work') : work,
     command: isMainCommand ? await readTerminalCommand(pid) : command,
-    overrides,
+    overrides: [...(isConfined ? renderUlimits(rlimits) : []), ...overrides],
     hasSandbox,
     mode,
   });
   const entry = hasSandbox
     ? await sandboxEntry(host, attempt, pid)
     : { command: userEntryCommand(host, attempt), descriptors: [] };
+  const confinement = isConfined ? confinementCommand(directory) : [];
   return {
-    argv: [sh, '-c', outside, 'sh', ...entry.command, '/bin/sh', '-c', 'eval "$(cat <&3)"'],
+    argv: [
+      sh,
+      '-c',
+      outside,
+      'sh',
+      ...entry.command,
+      ...confinement,
+      '/bin/sh',
+      '-c',
+      'eval "$(cat <&3)"',
+    ],
     // For the programs that enter the attempt. The command itself gets the attempt's PATH.
     env: helperEnvironment,
     directory: '/',
@@ -144,6 +159,11 @@ async function commandProcess(attempt: Attempt, runnerPid: number): Promise<numb
   // Skip the lease guard, a sibling of the command that is forked from the runner and never
   // calls exec.
   const outermost = await firstThatExecuted(childrenOf(runnerPid), runnerPid);
+  if (attempt.facts.record.isConfined && outermost !== undefined) {
+    const commandLine = await readFile(`/proc/${outermost}/cmdline`, 'utf8').catch(() => '');
+    if (commandLine === '' || commandLine.endsWith(`/${confinementFiles.script}\0`))
+      return undefined;
+  }
   if (!isSandboxed(attempt.facts.record.isolationLevel) || outermost === undefined)
     return outermost;
   const [init] = childrenOf(outermost);

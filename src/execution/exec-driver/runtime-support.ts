@@ -9,7 +9,7 @@ import type { DriverCapabilities } from '../ports.ts';
 import type { Runtime } from '../runtimes/runtime.ts';
 import { addNewPrograms, type HostSettings } from './host/host.ts';
 import type { ExecHost } from './host/host-types.ts';
-import { mergeSupport, type Support } from './host/self-test.ts';
+import { mergeSupport, noSupport, type Support } from './host/self-test.ts';
 
 /** Bounds of the delay before a failed self-test is repeated. It doubles after each failure. */
 const retestMsMin = 2000;
@@ -32,6 +32,8 @@ export class RuntimeSupport {
   #cgroups: Cgroups | undefined;
   /** What the tests of the runtimes have found, in the order of the runtimes. */
   #support = new Map<Runtime, Support>();
+  /** Tested only on a machine without a sandbox. A success is kept, because attempts may rely on it. */
+  #confinement = noSupport;
   #cancelRetest: () => void = () => {};
   #cancelPoll: () => void = () => {};
   #isStopped = false;
@@ -135,6 +137,11 @@ export class RuntimeSupport {
       if (runtime.requires && isolationLevels.includes(runtime.requires))
         support.set(runtime, await this.#testOne(runtime));
     }
+    if (!this.#confinement.features?.canConfine) {
+      const isNeeded = isolationLevels.includes('limits') && !isolationLevels.includes('sandbox');
+      const runtime = isNeeded ? this.#deps.runtimes.find((it) => 'testConfinement' in it) : null;
+      this.#confinement = (await runtime?.testConfinement?.()) ?? noSupport;
+    }
     return this.#updateLevels();
   }
 
@@ -147,7 +154,11 @@ export class RuntimeSupport {
 
   #capabilitiesOf(support: ReadonlyMap<Runtime, Support>): DriverCapabilities {
     const { host } = this.#deps;
-    const merged = mergeSupport([...support.values()], host, this.#deps.levelMax);
+    const merged = mergeSupport(
+      [...support.values(), this.#confinement],
+      host,
+      this.#deps.levelMax,
+    );
     const systemView = host.sandbox?.system;
     return {
       driver: 'exec',

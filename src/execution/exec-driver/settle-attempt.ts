@@ -151,7 +151,7 @@ async function truncateOutputs(files: Directory, outputBytes: number): Promise<b
 export interface AttemptFindings {
   readonly record: Pick<
     LaunchRecord,
-    'isolationLevel' | 'memoryBytes' | 'pids' | 'fileSizeBytes' | 'sharedSandbox'
+    'isolationLevel' | 'memoryBytes' | 'pids' | 'fileSizeBytes' | 'sharedSandbox' | 'isConfined'
   >;
   /** The runner's exit report. Undefined if the runner died before it could write one. */
   readonly report: RunnerReport | undefined;
@@ -180,8 +180,11 @@ const signalNames = new Map(
  */
 export function exitReport(end: AttemptFindings): DriverExit {
   const { report, startedAt, endedAt, usage } = end;
-  const { isolationLevel, sharedSandbox } = end.record;
-  const shared = sharedSandbox && { isSandboxShared: true };
+  const { isolationLevel, sharedSandbox, isConfined } = end.record;
+  const shared = {
+    ...(sharedSandbox && { isSandboxShared: true }),
+    ...(isConfined && { isConfined }),
+  };
   const base = { startedAt, endedAt, usage, isolationLevel, ...shared };
   const retryReason = leaseReason(end) ?? end.interruptReason;
   if (retryReason !== undefined) {

@@ -50,6 +50,8 @@ export interface Runtime {
   readonly sharing?: SandboxSharing;
   /** Finds out what works on this machine. A test that continues in the background calls `changed`. */
   test(changed: (support: Support) => void): Promise<Support>;
+  /** Finds out whether `Launch.confinement` works. */
+  testConfinement?(): Promise<Support>;
   /** Waits for a test in the background. Rejects if it has failed. */
   ready?(): Promise<void>;
   /** Ends a test in the background. */
@@ -107,13 +109,23 @@ export interface Place {
 
 /** What the runner executes. */
 export interface Invocation
-  extends Pick<LaunchSettings, 'command' | 'env' | 'wrapper' | 'sandbox' | 'secretsFile'> {
+  extends Pick<
+    LaunchSettings,
+    'command' | 'env' | 'wrapper' | 'sandbox' | 'secretsFile' | 'confinement'
+  > {
   /** Files to write to the attempt directory, by name. */
   readonly files?: Readonly<Record<string, string>>;
   /** The runtime's part of the record from which a later daemon adopts the attempt. */
   readonly record: Pick<
     LaunchRecord,
-    'wrapper' | 'stopSignal' | 'imageCheck' | 'container' | 'writable' | 'hasNamespaces'
+    | 'wrapper'
+    | 'stopSignal'
+    | 'imageCheck'
+    | 'container'
+    | 'writable'
+    | 'hasNamespaces'
+    | 'isConfined'
+    | 'unfinishedTree'
   >;
   /** Releases the runtime's resources if the launch fails. */
   abandon?(): void;

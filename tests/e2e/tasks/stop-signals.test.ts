@@ -36,6 +36,7 @@ describe('stop signals', { skip }, () => {
       const node = await bed.node(runtime);
       const env = (await runtimes[runtime]?.(node.machine)) ?? {
         MUSTER_WORKER_ISOLATION_MAX: runtime,
+        MUSTER_WORKER_ALLOW_UNCONFINED: 'on',
         MUSTER_WORKER_MICROVM_KERNEL: testKernel() ?? '',
       };
       await node.up({ env });

@@ -23,6 +23,7 @@ const env = {
   LANG: 'C.UTF-8',
   WINEPREFIX: join(directory, 'wine'),
   WINEDEBUG: '-all',
+  MUSTER_WORKER_ALLOW_UNCONFINED: 'on',
   // Without its debugger, Wine ends a process that crashes.
   WINEDLLOVERRIDES: 'mscoree,mshtml=;winedbg.exe=d',
 };

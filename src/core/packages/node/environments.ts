@@ -3,7 +3,8 @@
  * for it, so their limits, timeouts and cancellation do not affect it.
  */
 
-import { hash } from 'node:crypto';
+import { hash, randomBytes } from 'node:crypto';
+import { posix } from 'node:path';
 import type { Assignment } from '../../../domain/tasks/assignment.ts';
 import { canonicalJson } from '../../../lib/canonical-json.ts';
 import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
@@ -76,7 +77,9 @@ export class Environments {
   ): Promise<Environment> {
     const { assignment, abort, reportProgress } = attempt;
     const settings = Object.entries(secrets ?? {}).filter(([name]) => installerVariable.test(name));
-    const prefix = `${treePrefixOf(assignment)}${digestOf(settings, 32)}-`;
+    // Without a sandbox, an environment contains its real path.
+    const place = attempt.isolationLevel === 'sandbox' ? [] : [posix.dirname(attempt.directory)];
+    const prefix = `${treePrefixOf(assignment)}${digestOf([...settings, ...place], 32)}-`;
     this.#deps.workFiles.keepTrees(attempt, prefix);
     const find = () => this.#find(assignment, prefix);
     const known = this.#installations.has(prefix)
@@ -159,16 +162,25 @@ export class Environments {
       throw new MusterError('UNAVAILABLE', 'no task is waiting for the installation');
     request.onProgress?.('starting the installer');
 
+    // The name is new, so that no idle sandbox has an evicted tree mounted under it. It is short, because
+    // conda limits the real path of an environment to 255 characters.
+    const tree = prefix + randomBytes(4).toString('hex');
     /** Resolves with the versions of another node, if it has offered different ones in the meantime. */
     const install = (versions: PackageLock) =>
-      this.#installer.install(request, plan, versions, async (job, { activation, pins }) => {
-        const isFirst = versions.pip === undefined && pins.length > 0;
-        const agreed = isFirst ? (await this.#offer(key, request, { pip: pins })).pip : undefined;
-        const names = new Set(agreed?.map(nameOfPin));
-        if (pins.some((pin) => names.has(nameOfPin(pin)) && !agreed?.includes(pin))) return agreed;
-        await workFiles.saveTree(job, prefix, JSON.stringify(activation));
-        return undefined;
-      });
+      this.#installer.install(
+        { ...request, tree },
+        plan,
+        versions,
+        async (job, { activation, pins }) => {
+          const isFirst = versions.pip === undefined && pins.length > 0;
+          const agreed = isFirst ? (await this.#offer(key, request, { pip: pins })).pip : undefined;
+          const names = new Set(agreed?.map(nameOfPin));
+          if (pins.some((pin) => names.has(nameOfPin(pin)) && !agreed?.includes(pin)))
+            return agreed;
+          await workFiles.saveTree(job, tree, JSON.stringify(activation));
+          return undefined;
+        },
+      );
     const pip = await install(lock);
     if (pip) await install({ ...lock, pip });
   }

@@ -8,6 +8,7 @@ import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { packageFilesPath, packagesMountPoint } from '../../../domain/tasks/packages.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { MusterError } from '../../../lib/errors.ts';
+import { definedFields } from '../../../lib/pick.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { repeat } from '../../../lib/repeat.ts';
 import type { ControllerFiles } from '../../../platform/link/ports.ts';
@@ -54,6 +55,8 @@ export interface InstallRequest extends Pick<Assignment, 'account' | 'role' | 'h
   readonly network: Pick<TaskSpec, 'network' | 'host_network'>;
   /** See `Launch.secrets`. */
   readonly secrets?: Readonly<Record<string, string>> | undefined;
+  /** The name of the cached tree that the environment will become. */
+  readonly tree?: string;
   /** Receives the last line of the installer's log. */
   readonly onProgress?: (line: string) => void;
 }
@@ -195,7 +198,7 @@ export class Installer {
     use: (result: StepResult, job: PreparingAttempt) => Promise<Result>,
   ): Promise<Result> {
     const { clock, workFiles, runJob } = this.#deps;
-    const { secrets, onProgress } = request;
+    const { secrets, onProgress, tree } = request;
     const spec = await this.#specOf(request, step);
     return await runJob({ ...request, spec }, async (job) => {
       await inputsHook(this.#deps).prepare?.(job, { isForSetup: true });
@@ -219,10 +222,13 @@ export class Installer {
         repeat(clock, report, () => progressIntervalMs),
         (reporter) => reporter.stop(),
       );
-      const prepared = { installsPackages: true, ...(secrets && { secrets }) };
+      // See `Launch.packageTree`.
+      const packageTree = job.isolationLevel === 'sandbox' ? undefined : tree;
+      if (packageTree) workFiles.keepTrees(job, packageTree);
+      const prepared = { installsPackages: true, ...definedFields({ secrets, packageTree }) };
       const exit = await job.runInit(spec, prepared);
       await cleanup.disposeAsync();
-      const stdout = await this.#read(job, 'stdout', stdoutBytesMax);
+      const stdout = withMountPoint(await this.#read(job, 'stdout', stdoutBytesMax), packageTree);
       const log = await readLog();
       const cause = exit.reason ?? (exit.signal && `killed by ${exit.signal}`);
       const isSuccess = exit.exitCode === 0 && cause === undefined;
@@ -263,6 +269,13 @@ export class Installer {
     const range = { offsetBytes: 0, tailBytes, ended: null };
     return String(await buffer((await this.#deps.readLog(directory, stream, range)).body));
   }
+}
+
+/** Replaces the real path of a tree, which a job without a sandbox prints, with the mount point. */
+function withMountPoint(text: string, tree: string | undefined): string {
+  if (tree === undefined) return text;
+  const realPath = new RegExp(`(/[^/\\0\\s:=]+){1,64}?/${tree}/files`, 'g');
+  return text.replace(realPath, packagesMountPoint);
 }
 
 /** Relative paths in dependency files start from the directory of the first file. */

@@ -264,7 +264,9 @@ export function levelsOf(spec: TaskSpec, role: ApiRole): readonly IsolationLevel
   if (role !== 'admin' && needsEngine(spec)) return none;
   if (isolation !== undefined) return [isolation];
   const isLinked = (spec.links ?? spec.project_network) !== undefined;
-  if (image === undefined) return isLinked || needsSandbox(spec) ? ['sandbox'] : null;
+  // `providesPackages` decides about the packages.
+  const { packages: _, ...others } = spec;
+  if (image === undefined) return isLinked || needsSandbox(others) ? ['sandbox'] : null;
   return role === 'admin' ? ['sandbox', 'container'] : ['sandbox'];
 }
 

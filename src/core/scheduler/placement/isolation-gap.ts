@@ -1,6 +1,7 @@
 /**
  * Makes isolation a placement requirement. A task gets less than a sandbox and its own network only if
  * it requests that, if the node's settings allow it, or if it is an admin's task on a managed node.
+ * Without a sandbox, even an admin's task needs Landlock or the consent of the machine's owner.
  */
 
 import { isSandboxed } from '../../../domain/runtimes/isolation.ts';
@@ -9,6 +10,10 @@ import { chooseLevel, chooseNetwork, type PolicyDemand } from './node-policy.ts'
 
 /** The setting with which a node runs any work that it cannot isolate. */
 export const unisolatedSetting = 'worker.isolation_min = "none"';
+
+/** The two ways in which the owner of a machine without confinement can let it run the tasks of admins. */
+export const unconfinedRemedies =
+  'on Linux, run sudo muster setup; or, to let tasks use the files of the node’s user, set worker.allow_unconfined = "on" in muster.toml and run muster system restart';
 
 /** What a task would lack on a node, although it did not request that. Both imply the host network. */
 export type IsolationGap = 'sandbox' | 'network';
@@ -44,12 +49,14 @@ export function isolationGap(
 ): IsolationGap | null {
   // Such a node runs nothing, which the rule `isolation` reports.
   if (offered.size === 0) return null;
-  if (requested === null && !offered.has('sandbox')) return 'sandbox';
-  if (network === null || network.isHost) return null;
   const level = chooseLevel(
     { isolationLevels: offered, policy },
     { isolationLevels: requested, network },
   );
+  // Without root, a task outside a sandbox is the node's user, so a request does not suffice.
+  const isImposed = requested === null || (policy.is_rootless && !isSandboxed(level));
+  if (isImposed && !offered.has('sandbox')) return 'sandbox';
+  if (network === null || network.isHost) return null;
   if (!isSandboxed(level)) return null;
   return chooseNetwork(network, level, policy.network_features) === 'host' ? 'network' : null;
 }
@@ -61,13 +68,26 @@ export function gapWithoutConsent(node: Node, needs: Needs): IsolationGap | null
   return rule === 'everyone' && gap === 'network' ? null : gap;
 }
 
+/**
+ * Whether the node can provide packages. Without a sandbox, tasks need access to the cache at its real path.
+ */
+export function providesPackages({ isolationLevels, policy }: Node): boolean {
+  return isolationLevels.has('sandbox') || (policy.is_confined && policy.is_rootless) === true;
+}
+
 /** Returns why the node may not run the task with less isolation, or null if it may or need not. */
 export function consentRefusal(
   node: Node & Pick<Candidate, 'isLent'>,
   demand: Needs & Pick<PolicyDemand, 'role'>,
 ): string | null {
   const gap = gapWithoutConsent(node, demand);
-  if (gap === null || (demand.role === 'admin' && !node.isLent)) return null;
+  if (gap === null) return null;
+  if (demand.role === 'admin' && !node.isLent) {
+    const { is_confined: isConfined, allow_unconfined: isAllowed } = node.policy;
+    return gap === 'network' || isConfined || isAllowed
+      ? null
+      : `the node has neither a sandbox nor Landlock, and its owner has not allowed unconfined tasks: ${unconfinedRemedies}`;
+  }
   const rule = node.isLent
     ? 'which a lent node does not allow'
     : 'which only the work of admins may';

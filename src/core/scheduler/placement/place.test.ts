@@ -457,7 +457,13 @@ test('a task gets less isolation only on request, with consent, or as an adminâ€
   for (const [missing, of, spec, request] of cases) {
     const policy = { ...defaultPolicy, ...of.policy, allow_unisolated: true };
     assert.equal(firstFailure(of, spec), 'consent', missing);
-    assert.equal(firstFailure(of, spec, 'admin'), 'fits', missing);
+    const isUnconfined = missing === 'bubblewrap';
+    assert.equal(firstFailure(of, spec, 'admin'), isUnconfined ? 'consent' : 'fits', missing);
+    for (const means of [{ is_confined: true }, { allow_unconfined: true }]) {
+      const served = { ...of, policy: { ...defaultPolicy, ...of.policy, ...means } };
+      assert.equal(firstFailure(served, spec, 'admin'), 'fits', missing);
+      assert.equal(firstFailure(served, spec), 'consent', missing);
+    }
     assert.equal(firstFailure({ ...of, isLent: true }, spec, 'admin'), 'consent', missing);
     assert.equal(firstFailure(of, { ...spec, ...request }), 'fits', missing);
     assert.equal(firstFailure({ ...of, policy }, spec), 'fits', missing);

@@ -14,7 +14,12 @@ import {
 import type { Candidate } from './candidate.ts';
 import { containerRefusal, lentRule, privilegeRefusal } from './container-demand.ts';
 import { type Demand, engineRule, type Feature } from './demand.ts';
-import { consentRefusal, isolationGap, unisolatedSetting } from './isolation-gap.ts';
+import {
+  consentRefusal,
+  isolationGap,
+  providesPackages,
+  unisolatedSetting,
+} from './isolation-gap.ts';
 import { networkRefusal, roleRefusal } from './node-policy.ts';
 import {
   isRemote,
@@ -101,6 +106,9 @@ export function policyRefusal(node: Candidate, demand: Demand): string | null {
   const { policy } = demand;
   return policy && (policy.rejection ?? (fallbackPolicy(node, demand) ?? policy).refusal(node));
 }
+
+const lacksPackages = (node: Candidate, features: Demand['features']) =>
+  features.includes('packages') && !providesPackages(node);
 
 export const rules: readonly Rule[] = [
   {
@@ -190,16 +198,18 @@ export const rules: readonly Rule[] = [
     name: 'isolation',
     isPermanent: true,
     // A node with no isolation level cannot run commands, because its driver did not start.
-    passes: ({ isolationLevels: levels }, { isolationLevels: needed }) =>
-      needed === null ? levels.size > 0 : needed.some((level) => levels.has(level)),
-    describe: (
-      { isolationLevels: levels, isLent },
-      { isolationLevels: needed, features, role },
-    ) => {
+    passes: (node, { isolationLevels: needed, features }) =>
+      needed === null
+        ? node.isolationLevels.size > 0 && !lacksPackages(node, features)
+        : needed.some((level) => node.isolationLevels.has(level)),
+    describe: (node, { isolationLevels: needed, features, role }) => {
+      const { isolationLevels: levels, isLent } = node;
       if (isLent && levels.size === 0)
         return `the node is lent and has no sandbox: its owner can run muster doctor, or set ${unisolatedSetting}`;
       if (isLent && needed?.[0] === 'container') return 'a lent node does not use Docker or Podman';
       if (levels.size === 0) return 'the node cannot run commands: run muster doctor on it';
+      if (lacksPackages(node, features))
+        return 'the node has no sandbox, which packages need: run sudo muster setup on it';
       if (needed === null) return `needs any level, the node has ${formatLevels(levels)}`;
       if (needed.includes('microvm'))
         return 'the node cannot run microVMs: run muster doctor on it';

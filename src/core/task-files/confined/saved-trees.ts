@@ -43,7 +43,9 @@ export function flushEnvironment(fd: number): void {
 /** Marks a tree whose name starts with `prefix` as used, and returns it with its record. */
 export function findSavedTree(cache: TreeCache, prefix: string, nowMs: number) {
   const names = fs.readdirSync(cache.root);
-  const name = names.find((each) => each.startsWith(prefix) && cache.use(each, nowMs));
+  // An installation without a sandbox works in its tree, which has no record yet.
+  const isSaved = (name: string) => fs.existsSync(`${cache.root}${name}/${recordName}`);
+  const name = names.find((it) => it.startsWith(prefix) && isSaved(it) && cache.use(it, nowMs));
   if (name === undefined) return [];
   return [{ name, record: fs.readFileSync(`${cache.root}${name}/${recordName}`, 'utf8') }];
 }

@@ -165,10 +165,10 @@ export interface WorkFiles {
     runSetup: () => Promise<void>,
   ): Promise<string>;
   /**
-   * Turns the whole working directory into a durable tree, whose name starts with `prefix`.
+   * Turns the whole working directory into a durable tree. The name must be new.
    * @param record A text that `findSavedTree` returns with it.
    */
-  saveTree(user: TreeUser, prefix: string, record: string): Promise<void>;
+  saveTree(user: TreeUser, name: string, record: string): Promise<void>;
   /** Finds a tree of `saveTree`. Call `keepTrees` first. */
   findSavedTree(
     work: WorkKey,

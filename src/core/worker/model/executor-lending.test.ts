@@ -153,9 +153,9 @@ test('an adopted paused task is resumed if lending is open', () => {
   assert.deepEqual(worker.done(), ['SIGTERM t/1']);
 });
 
-test('a node that cannot isolate work accepts it only from admins, or with consent', () => {
-  const outcomeOf = (isAllowed: boolean, isAdmin: boolean) => {
-    const worker = new TestWorker(4, Infinity, { ...defaultPolicy, allow_unisolated: isAllowed });
+test('a node that cannot isolate work needs Landlock or consent, and then serves only admins', () => {
+  const outcomeOf = (policy: Partial<typeof defaultPolicy>, isAdmin: boolean) => {
+    const worker = new TestWorker(4, Infinity, { ...defaultPolicy, ...policy });
     const draft = assignDraft(
       { ...newRecord('a'), attempt: 1 },
       { leaseMs: 30_000, account: 'ada', role: isAdmin ? 'admin' : 'submitter' },
@@ -163,9 +163,12 @@ test('a node that cannot isolate work accepts it only from admins, or with conse
     worker.handle({ type: 'message', message: message(draft) });
     return worker.done().join();
   };
-  assert.match(outcomeOf(false, false), /would run without a sandbox/);
-  assert.match(outcomeOf(false, true), /launch/);
-  assert.match(outcomeOf(true, false), /launch/);
+  assert.match(outcomeOf({}, true), /neither a sandbox nor Landlock/);
+  for (const policy of [{ is_confined: true }, { allow_unconfined: true }]) {
+    assert.match(outcomeOf(policy, false), /would run without a sandbox/);
+    assert.match(outcomeOf(policy, true), /launch/);
+  }
+  assert.match(outcomeOf({ allow_unisolated: true }, false), /launch/);
 });
 
 test('a lent node rejects host access and unisolated work, whichever role the controller claims', () => {

@@ -60,7 +60,7 @@ import {
   type GpuReservation,
   GpuReservations,
 } from '../../scheduler/placement/gpu-reservations.ts';
-import { consentRefusal } from '../../scheduler/placement/isolation-gap.ts';
+import { consentRefusal, providesPackages } from '../../scheduler/placement/isolation-gap.ts';
 import { networkRefusal, roleRefusal } from '../../scheduler/placement/node-policy.ts';
 import {
   blockedRetryMs,
@@ -608,6 +608,7 @@ export class Executor {
     if (needed && !needed.some((level) => isolationLevels.has(level))) {
       return `isolation level ${formatLevels(needed, ' or ')} is not available`;
     }
+    if (spec.packages && !providesPackages(this.#lending)) return 'packages need a sandbox';
     if (spec.on_disconnect === 'exclusive' && this.#leaseUntilMs <= nowMs) {
       return 'the node holds no lease';
     }

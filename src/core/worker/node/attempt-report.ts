@@ -16,6 +16,7 @@ import type {
   WrittenFiles,
 } from '../../task-files/ports/attempt-directories.ts';
 import type { WorkFiles } from '../../task-files/ports/work-files.ts';
+import { confinementHint } from '../model/confinement-hint.ts';
 import { networkHint } from '../model/network-hint.ts';
 import { foreignProgramOf, missingProgramOf } from '../model/program-check.ts';
 
@@ -159,6 +160,7 @@ async function diagnoseFailure(
   const { spec } = assignment;
   const { exitCode, reason, isolationLevel } = exit;
   if (exitCode === 0) return undefined;
+  const denial = exit.isConfined ? confinementHint(errorText) : undefined;
   const { inputs = [], image, ports } = spec;
   const program = missing ?? foreign;
   const command = program === undefined ? spec.command : [program];
@@ -173,6 +175,7 @@ async function diagnoseFailure(
   if (diagnosis) return neverRan ? notStarted + diagnosis : diagnosis;
   if (foreign !== undefined)
     return `${notStarted}exec format error: ${foreign} is not built for the architecture of this node`;
+  if (denial !== undefined) return reason === undefined ? denial : `${reason}; ${denial}`;
   if (reason !== undefined || network || !isSandboxed(isolationLevel)) return undefined;
   return networkHint(errorText);
 }

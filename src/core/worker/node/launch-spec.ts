@@ -28,6 +28,8 @@ interface LaunchRequest {
   readonly assignment: Assignment;
   readonly directory: string;
   readonly isolationLevel: IsolationLevel;
+  /** See `Launch.confinement`. */
+  readonly isConfined: boolean;
   readonly network: NetworkMode;
   readonly fetched: Prepared;
   /** Lets the attempts of a bundle resolve their shared directories once. */
@@ -64,6 +66,8 @@ export async function launchSpecOf(deps: WorkerDeps, request: LaunchRequest): Pr
     request.network !== 'none' && isSandboxed(isolationLevel) && (await deps.clusterAccess());
   const network = isSandboxed(isolationLevel) ? request.network : 'host';
   const proxy = network === 'none' ? {} : await deps.proxyEnv?.(assignment, network === 'host');
+  // A confined task has no loopback of its own, so it loses the network only on request.
+  const isOffline = spec.network === false && spec.ports === undefined && !spec.host_network;
   const launch = processSpecOf(deps, request, image);
   return {
     ...launch,
@@ -72,6 +76,7 @@ export async function launchSpecOf(deps: WorkerDeps, request: LaunchRequest): Pr
       ...proxy,
       ...(path.length > 0 && { PATH: [...path, launch.env['PATH']].join(':') }),
     },
+    ...(request.isConfined && { confinement: isOffline ? 'offline' : 'online' }),
     ...(account !== '' && { account }),
     ...(shareRights && { shareRights }),
     ...(series !== undefined && { series }),

@@ -21,6 +21,7 @@ export function selfTestOf(found: DriverCapabilities): SelfTest {
   return {
     isolation_levels: [...found.isolationLevels],
     has_own_uids: found.ownUid,
+    ...(found.canConfine && { can_confine: true }),
     limits: found.limits,
     network_features: [
       ...(found.networkFeatures ?? []),

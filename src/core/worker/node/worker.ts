@@ -647,10 +647,13 @@ export class Worker {
     }: Pick<Assignment, 'spec' | 'account' | 'role' | 'hasHostNetwork'>,
     work: (job: PreparingAttempt) => Promise<Result>,
   ): Promise<Result> {
+    const { isolationLevels = [], ownUid } = this.#capabilities ?? {};
+    const isConfined = this.#confinesTasks && !ownUid && !isolationLevels.includes('sandbox');
+    const isolation = isConfined ? 'limits' : 'sandbox';
     const assignment: Assignment = {
       taskId: `job-${randomUUID()}`,
       attempt: 1,
-      spec: { ...spec, isolation: 'sandbox', resources: { cpus: 0, memory_bytes: 0 } },
+      spec: { ...spec, isolation, resources: { cpus: 0, memory_bytes: 0 } },
       leaseMs: 0,
       isNodeJob: true,
       ...definedFields({ account, role, hasHostNetwork }),
@@ -663,7 +666,7 @@ export class Worker {
     const job = this.#track(assignment);
     try {
       job.directory = await this.#createDirectory(assignment);
-      const { preparing } = this.#launcherOf(job, job.directory, 'sandbox');
+      const { preparing } = this.#launcherOf(job, job.directory, isolation);
       const runInit: PreparingAttempt['runInit'] = async (...args) => {
         const exit = await preparing.runInit(...args);
         this.#handle({ type: 'exited', ...keyOf(assignment) });
@@ -682,6 +685,13 @@ export class Worker {
     }
   }
 
+  get #confinesTasks(): boolean {
+    const capabilities = this.#capabilities;
+    return (
+      capabilities?.canConfine === true && this.#deps.lend(capabilities).policy.is_confined === true
+    );
+  }
+
   /** Returns the attempt as `prepare` steps see it, and the function that launches one of its commands. */
   #launcherOf(attempt: ActiveAttempt, directory: string, isolationLevel: IsolationLevel) {
     const { driver, clock } = this.#deps;
@@ -692,6 +702,7 @@ export class Worker {
       const settings = await launchSpecOf(this.#deps, {
         directory,
         isolationLevel,
+        isConfined: isolationLevel === 'limits' && this.#confinesTasks,
         fetched,
         assignment: { ...assignment, spec },
         recentMounts: this.#recentMounts,

@@ -72,7 +72,7 @@ export function statusModule(
   /** A warning for the owner about weak task isolation on this node, or null. */
   function exposure(): string | null {
     const { capabilities } = worker;
-    return capabilities && exposureOf(capabilities, isolationMin, adapters.machineMode.isLent());
+    return capabilities && exposureOf(capabilities, context.config, adapters.machineMode.isLent());
   }
 
   const module: NodeModule = {

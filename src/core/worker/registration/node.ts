@@ -29,8 +29,8 @@ import type { NodeContext } from '../../../platform/node/context.ts';
 import type { Probe } from '../../nodes/inventory/ports.ts';
 import { stepKeyFeature } from '../../scheduler/link-messages.ts';
 import { features } from '../../scheduler/placement/demand.ts';
-import { unisolatedSetting } from '../../scheduler/placement/isolation-gap.ts';
-import { allowsUnisolated } from '../model/isolation-settings.ts';
+import { unconfinedRemedies, unisolatedSetting } from '../../scheduler/placement/isolation-gap.ts';
+import { allowsUnconfined, allowsUnisolated, confinesTasks } from '../model/isolation-settings.ts';
 
 export interface RegistrationAdapters {
   readonly probe: Probe;
@@ -138,17 +138,11 @@ export function registration(
  */
 export function policyOf(
   config: Config,
-  {
-    ownUid,
-    networkFeatures = [],
-    ociFeatures,
-    microvm,
-    systemView,
-    lacksEngineEgress,
-    lacksUptime,
-  }: DriverCapabilities,
+  capabilities: DriverCapabilities,
   roles: readonly string[],
 ): NodePolicy {
+  const { ownUid, networkFeatures = [], ociFeatures, microvm, systemView } = capabilities;
+  const { lacksEngineEgress, lacksUptime } = capabilities;
   const defaultRole = !ownUid && roles.includes('controller') ? 'admin' : 'submitter';
   const transferRate = transferRateOf(config);
   const tagCount = new Set(listOf(config, 'worker.tags')).size;
@@ -159,6 +153,8 @@ export function policyOf(
     min_role: apiRoles.find((role) => role === config['worker.min_role'].text) ?? defaultRole,
     host_network: hostNetworkRuleOf(textOf(config, 'worker.host_network')),
     allow_unisolated: allowsUnisolated(config),
+    ...(confinesTasks(config, capabilities) && { is_confined: true }),
+    ...(allowsUnconfined(config) && { allow_unconfined: true }),
     ...(textOf(config, 'worker.private_images') === 'everyone' && { shares_private_images: true }),
     ...(!ownUid && { is_rootless: true }),
     ...(tagCount > 0 && { configured_tags: tagCount }),
@@ -173,22 +169,28 @@ export function policyOf(
 }
 
 /**
- * Returns a notice for the owner of a node that has no sandbox, or null. An owner who has set
- * `worker.isolation_min` needs none.
+ * Returns a notice for the owner of a node that runs no tasks for lack of confinement, or runs them
+ * unconfined. Otherwise returns null. An owner who has set `worker.isolation_min` needs none.
  */
 export function exposureOf(
-  { isolationLevels: levels, ownUid, limitations }: DriverCapabilities,
-  configuredMin: string | null,
+  { isolationLevels: levels, ownUid, canConfine, limitations }: DriverCapabilities,
+  config: Config,
   isLent: boolean,
 ): string | null {
-  if (levels.length === 0 || levels.includes('sandbox') || configuredMin !== null) return null;
+  const isChosen = config['worker.isolation_min'].text !== null;
+  if (levels.length === 0 || levels.includes('sandbox') || isChosen) return null;
   const why = limitations.find(({ topic }) => topic === 'sandbox')?.reason;
   const reason = why === undefined ? '' : ` (${why})`;
+  if (isLent)
+    return `this lent node runs no work because it has no sandbox${reason}; run sudo muster setup, or set ${unisolatedSetting}`;
+  if (canConfine) return null;
+  if (!allowsUnconfined(config))
+    return `this node runs no tasks because it has neither a sandbox${reason} nor Landlock: ${unconfinedRemedies}`;
   const exposed = ownUid ? 'reach the files and network' : 'read the keys';
   const portable =
     portableSystem !== null &&
     `tasks have all the rights of this user, so use a dedicated account; the node runs only tasks that name it or --platform ${portableSystem}`;
-  const scope = `it runs ${isLent ? 'no work' : 'only the work of admins'}, unless you set ${unisolatedSetting}`;
+  const scope = `it runs only the work of admins, unless you set ${unisolatedSetting}`;
   const problem = `tasks can ${exposed} of this node because it has no sandbox${reason}`;
   return [problem, portable, scope].filter(Boolean).join('; ');
 }

@@ -56,6 +56,11 @@ export interface ExecHost {
   readonly cpuPins: CpuPins;
   readonly images: ImageStore;
   readonly sandbox: SandboxHost | undefined;
+  /** What a command with `Launch.confinement` can read, and the exceptions inside those directories. */
+  readonly confinement: {
+    readonly systemDirectories: readonly string[];
+    readonly hiddenDirectories: readonly string[];
+  };
   /** Undefined if images run in the sandbox and not as OCI containers. */
   readonly oci: OciPrograms | undefined;
   readonly limitations: readonly Limitation[];

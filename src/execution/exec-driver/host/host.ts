@@ -18,7 +18,11 @@ import { projectResolver } from '../../network/projects/model/topology.ts';
 import itemRunnerScript from '../../runtimes/bubblewrap/item-runner.sh' with { type: 'text' };
 import { createEtc, updateEtc } from '../../runtimes/bubblewrap/sandbox-etc.ts';
 import { isSeccompArchitecture, seccompFilter } from '../../runtimes/bubblewrap/seccomp.ts';
-import { findPackageDirectories, findSystemView } from '../../runtimes/bubblewrap/system-view.ts';
+import {
+  findPackageDirectories,
+  findSystemDirectories,
+  findSystemView,
+} from '../../runtimes/bubblewrap/system-view.ts';
 import { findOciRuntime } from '../../runtimes/runc/support.ts';
 import { volumesDirectory } from '../../volumes/volumes.ts';
 import { CpuPins, usableCpus } from '../launch/cpu-pins.ts';
@@ -89,6 +93,10 @@ export async function prepareHost(settings: HostSettings): Promise<ExecHost> {
     programs,
     cpuPins: new CpuPins(programs.taskset === undefined ? [] : usableCpus()),
     cgroups: await findDaemonCgroups(attemptsDirectory, settings.clock),
+    confinement: {
+      systemDirectories: await findSystemDirectories(settings.optDirectories),
+      hiddenDirectories: [...settings.hiddenDirectories, attemptsDirectory],
+    },
   };
   if (!isRoot) {
     const runnerCommand = () => [sh, `${driverDirectoryName}/runner.sh`, ''] as const;

@@ -33,6 +33,7 @@ interface Probe {
 
 export interface ProbeOptions {
   readonly network?: NetworkMode;
+  readonly confinement?: Launch['confinement'];
   readonly memoryBytes?: number;
   /** See `Launch.series`. */
   readonly series?: string;
@@ -56,7 +57,10 @@ export interface Support {
   readonly levels: readonly IsolationLevel[];
   readonly limitations: readonly Limitation[];
   readonly features?: Partial<
-    Pick<DriverCapabilities, 'limits' | 'networkFeatures' | 'ociFeatures' | 'microvm'>
+    Pick<
+      DriverCapabilities,
+      'limits' | 'canConfine' | 'networkFeatures' | 'ociFeatures' | 'microvm'
+    >
   >;
   /** Whether something that is installed failed to run. The test is then repeated later. */
   readonly hasFailed?: boolean;
@@ -128,6 +132,7 @@ export async function runProbe(
     isolationLevel: level,
     network,
     ...(memoryBytes !== undefined && { memoryBytes }),
+    ...(options.confinement && { confinement: options.confinement }),
     ...(series !== undefined && { series }),
     outputBytes: 1 << 20,
     leased: false,

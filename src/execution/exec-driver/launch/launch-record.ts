@@ -29,6 +29,10 @@ export interface LaunchRecord {
   readonly wrapper?: string;
   /** Whether the sandbox may create user namespaces. */
   readonly hasNamespaces?: boolean;
+  /** See `Launch.confinement`. */
+  readonly isConfined?: boolean;
+  /** See `unfinishedTreeOf`. */
+  readonly unfinishedTree?: string;
   /** See `Launch.terminal`. */
   readonly terminal?: boolean;
   /**

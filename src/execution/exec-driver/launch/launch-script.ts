@@ -34,6 +34,8 @@ export interface LaunchSettings {
   readonly wrapper: readonly string[];
   /** The file that sets secret variables, for the shell or for bwrap. See `SecretFormat`. */
   readonly secretsFile?: string | undefined;
+  /** Runs the result of `renderConfinedScript`. It gets neither the command's variables nor its rlimits. */
+  readonly confinement?: readonly string[];
   readonly sandbox?: Pick<SandboxHost, 'bwrap' | 'seccompFile' | 'processCountWrapper'>;
 }
 
@@ -121,7 +123,7 @@ export function renderLaunchScript(settings: LaunchSettings): string {
   const journal = shellQuote(settings.journal);
   const file = (name: string) => shellQuote(`${directory}/${name}`);
   const stdin = record.stdin ? openFifo(file('stdin')) : ['exec </dev/null'];
-  return [
+  const opening = [
     `trap ${shellQuote(`echo failed >>${journal}`)} EXIT`,
     ...(outputs ? [...stdin, `exec 3>&1 >>${stdout}`] : [`exec 3>&1 4>>${journal}`]),
     ...reportPidScript,
@@ -129,12 +131,41 @@ export function renderLaunchScript(settings: LaunchSettings): string {
     `exec 3>&- 2>>${stderr ?? journal}`,
     ...settings.joinFiles.map((path) => `echo 0 >${shellQuote(path)} || exit`),
     `echo ${oomScoreOf(record)} 2>/dev/null >/proc/self/oom_score_adj`,
+  ];
+  if (settings.confinement)
+    return [
+      ...opening,
+      ...(record.leased ? checkLease(file, journal) : []),
+      ...renderEnvironment({ [attemptVariable]: settings.marker }),
+      `exec ${settings.confinement.map(shellQuote).join(' ')}`,
+      '',
+    ].join('\n');
+  return [
+    ...opening,
     ...renderUlimits(sandbox?.processCountWrapper ? { ...rlimits, processes: undefined } : rlimits),
     `cd ${file('work')} || exit`,
     ...(record.leased ? checkLease(file, journal) : []),
     ...renderEnvironment({ ...(!sandbox && settings.env), [attemptVariable]: settings.marker }),
     ...(secretsFile === undefined || sandbox ? [] : [`. ${shellQuote(secretsFile)}`]),
     `exec ${executed(settings).map(shellQuote).join(' ')}${sandbox ? sandboxRedirects(settings, sandbox.seccompFile) : ''}`,
+    '',
+  ].join('\n');
+}
+
+/** Renders the part of the start script that runs inside `LaunchSettings.confinement`. */
+export function renderConfinedScript(
+  settings: Pick<
+    LaunchSettings,
+    'directory' | 'rlimits' | 'env' | 'secretsFile' | 'wrapper' | 'command'
+  >,
+): string {
+  const { directory, rlimits, env, secretsFile, wrapper, command } = settings;
+  return [
+    ...renderUlimits(rlimits),
+    `cd ${shellQuote(`${directory}/work`)} || exit 126`,
+    ...renderEnvironment(env),
+    ...(secretsFile === undefined ? [] : [`. ${shellQuote(secretsFile)}`]),
+    `exec ${[...wrapper, ...command].map(shellQuote).join(' ')}`,
     '',
   ].join('\n');
 }

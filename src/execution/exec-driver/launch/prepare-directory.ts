@@ -5,13 +5,19 @@ import { basename, dirname, join } from 'node:path';
 import { Directory } from '../../../lib/linux/directory.ts';
 import { attemptVariable } from '../../../lib/system/process-table.ts';
 import type { Launch } from '../../ports.ts';
+import { confinementFiles } from '../../runtimes/host/confinement.ts';
 import type { Invocation, Place } from '../../runtimes/runtime.ts';
 import { attemptName } from '../attempt.ts';
 import type { ExecHost } from '../host/host-types.ts';
 import { pipePathsOf } from '../output/output-protocol.ts';
 import { journalOf, writeScript } from '../runner/runner-homes.ts';
 import type { LaunchRecord } from './launch-record.ts';
-import { type LaunchSettings, type Rlimits, renderLaunchScript } from './launch-script.ts';
+import {
+  type LaunchSettings,
+  type Rlimits,
+  renderConfinedScript,
+  renderLaunchScript,
+} from './launch-script.ts';
 
 /** The PATH for tasks that do not set one. */
 const defaultPath = '/usr/local/bin:/usr/bin:/bin';
@@ -115,9 +121,14 @@ export async function writeStartFiles(
   });
   writeScript(host, runner, 'start', start);
   using attempt = Directory.open(launch.directory);
+  const confined = settings.confinement && {
+    [confinementFiles.script]: renderConfinedScript({ ...settings, directory: visibleDirectory }),
+  };
   // Only this process and the attempt's group can read these files.
   await Promise.all(
-    Object.entries(files ?? {}).map(([file, text]) => attempt.writeFile(file, text, 0o640)),
+    Object.entries({ ...files, ...confined }).map(([file, text]) =>
+      attempt.writeFile(file, text, 0o640),
+    ),
   );
 }
 

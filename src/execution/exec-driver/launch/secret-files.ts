@@ -45,12 +45,13 @@ export type SecretFormat = 'shell' | 'bubblewrap' | 'image';
  * @returns The secrets directory.
  */
 export async function writeSecrets(
-  { secrets = {}, directory: attempt }: Launch,
+  { secrets = {}, directory: attempt, confinement }: Launch,
   format: SecretFormat,
   uid: number | undefined,
   candidates: readonly string[] = memoryDirectories,
 ): Promise<string> {
-  const memoryDirectory = candidates.find(isInMemory);
+  // Confined commands share /dev/shm, where only the directory's random name would protect it.
+  const memoryDirectory = (confinement ? candidates.toReversed() : candidates).find(isInMemory);
   if (memoryDirectory === undefined) {
     throw new MusterError('UNSATISFIABLE', 'this node cannot keep secrets in memory', {
       details: `mount a tmpfs at ${candidates.join(' or ')}, or use another node`,

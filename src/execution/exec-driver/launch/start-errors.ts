@@ -6,7 +6,7 @@ import type { Exited } from '../../runtimes/runtime.ts';
 /** Maximum length of a shell or bwrap error message that is included in a reason. */
 const errorBytesMax = 500;
 /** The script name and line number that the shell prepends to its errors. */
-const scriptPosition = /^\S*(\/start|runner\.sh): (exec: )?(line )?\d+: (exec: )?/;
+const scriptPosition = /^\S*([/-]start|runner\.sh): (exec: )?(line )?\d+: (exec: )?/;
 
 /** The start of what this run of the attempt has written to stderr. */
 export async function readError({ files, record }: Exited): Promise<string> {
@@ -26,7 +26,8 @@ export async function execError(exited: Exited): Promise<string | undefined> {
   // Recognise the shell's own error message. If a program exists but is not executable, bash skips
   // the EXIT trap that would have set `report.failed`.
   if (scriptPosition.test(text)) return text.replace(scriptPosition, '');
-  const isWrapperError = text.startsWith(`${record.wrapper}: `) && !text.includes('\n');
+  const wrappers = [record.wrapper, ...(record.isConfined ? ['landlock'] : [])];
+  const isWrapperError = wrappers.some((it) => text.startsWith(`${it}: `)) && !text.includes('\n');
   return isWrapperError ? text : undefined;
 }
 

@@ -20,7 +20,7 @@ export function programOptions(): string[] {
 }
 
 /** The host paths of Muster, by their names in `programDirectory`. A clone's other files stay hidden. */
-function programFiles(): Readonly<Record<string, string>> {
+export function programFiles(): Readonly<Record<string, string>> {
   if (isSingleExecutable(import.meta.url)) return { muster: process.execPath };
   const root = fileURLToPath(new URL('../../../..', import.meta.url));
   const names = ['src', 'node_modules', 'package.json'];

@@ -1,4 +1,4 @@
-/** Builds the sandbox's seccomp filter as a classic BPF program. */
+/** Builds the seccomp filters of attempts as classic BPF programs. */
 
 /** The supported architectures, named as in `process.arch`. */
 type SeccompArchitecture = 'x64' | 'arm64';
@@ -18,6 +18,7 @@ type Instruction = readonly [code: number, ifTrue: number, ifFalse: number, oper
 
 // Opcodes from linux/bpf_common.h.
 const loadWord = (offset: number): Instruction => [0x20, 0, 0, offset];
+const maskWord = (mask: number): Instruction => [0x54, 0, 0, mask];
 const returnValue = (value: number): Instruction => [0x06, 0, 0, value];
 /** Skips `skip` instructions if the loaded word equals the operand. */
 const skipIfEqual = (operand: number, skip: number): Instruction => [0x15, skip, 0, operand];
@@ -33,8 +34,15 @@ const allow = 0x7fff_0000;
 const killProcess = 0x8000_0000;
 const failWith = (errno: number) => 0x0005_0000 | errno;
 const EPERM = 1;
+const EACCES = 13;
 const ENOSYS = 38;
 const EOPNOTSUPP = 95;
+
+// linux/socket.h and linux/net.h
+const AF_UNIX = 1;
+const SOCK_STREAM = 1;
+const SOCK_SEQPACKET = 5;
+const SOCK_TYPE_MASK = 0xf;
 
 // linux/audit.h
 const auditArchitecture = { x64: 0xc000_003e, arm64: 0xc000_00b7 } as const;
@@ -101,6 +109,54 @@ export function seccompFilter(
   const setuid = options.forbidSetuid ? setuidRules(architecture, options.allowSetgid) : [];
   const namespaces = options.allowNamespaces ? attributeRules(architecture) : cloneRules;
   return encode([...head, ...setuid, ...namespaces, ...denyRules, ...tail]);
+}
+
+/**
+ * Builds the filter that supplements Landlock. Its rules fail with EACCES, as Landlock's do.
+ *
+ * @param options With `deniesUnixSockets`, only connected pairs of streams remain, because a datagram socket
+ *   can send to any path. `deniesTruncate` applies to truncate(2), which takes a path. With `deniesNetwork`,
+ *   socket(2) can create only Unix sockets.
+ */
+export function landlockFilter(
+  architecture: SeccompArchitecture,
+  options: {
+    readonly deniesUnixSockets: boolean;
+    readonly deniesTruncate: boolean;
+    readonly deniesNetwork: boolean;
+  },
+): Uint8Array {
+  const { socket, socketpair, truncate } = {
+    x64: { socket: 41, socketpair: 53, truncate: 76 },
+    arm64: { socket: 198, socketpair: 199, truncate: 45 },
+  }[architecture];
+  const verdict = (isDenied: boolean) => returnValue(isDenied ? failWith(EACCES) : allow);
+  const rule = (number: number, ...checks: Instruction[]) => [
+    skipUnlessEqual(number, checks.length),
+    ...checks,
+  ];
+  // `seccompFilter` kills the calls of other architectures.
+  return encode([
+    loadWord(systemCallOffset),
+    ...rule(truncate, verdict(options.deniesTruncate)),
+    ...rule(
+      socket,
+      loadWord(firstArgumentOffset),
+      skipUnlessEqual(AF_UNIX, 1),
+      verdict(options.deniesUnixSockets),
+      verdict(options.deniesNetwork),
+    ),
+    ...rule(
+      socketpair,
+      loadWord(firstArgumentOffset + 8),
+      maskWord(SOCK_TYPE_MASK),
+      skipIfEqual(SOCK_STREAM, 2),
+      skipIfEqual(SOCK_SEQPACKET, 1),
+      verdict(options.deniesUnixSockets),
+      verdict(false),
+    ),
+    verdict(false),
+  ]);
 }
 
 /** The kernel grants these only in a user namespace that the sandbox has created. */

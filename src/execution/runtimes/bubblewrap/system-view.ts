@@ -72,6 +72,12 @@ const packageDirectories = [
 export const sandboxUid = 1000;
 export const sandboxUser = 'muster';
 
+/** The paths that a confined host process can read in place of a `SystemView`. */
+export async function findSystemDirectories(listedInOpt: readonly string[] = []) {
+  const { directories, links } = await findSystemView('', listedInOpt);
+  return [...directories, ...links.map(({ path }) => path), ...packageDirectories];
+}
+
 /** @param listedInOpt The setting `worker.opt_directories`. */
 export async function findSystemView(
   etcDirectory: string,

@@ -1,4 +1,4 @@
-/** The runtime that runs a command as a host process, with or without resource limits. */
+/** The runtime that runs a command as a host process, with or without resource limits and Landlock. */
 
 import { basename, join } from 'node:path';
 import { isAtLeast } from '../../../domain/runtimes/isolation.ts';
@@ -17,7 +17,19 @@ import { signalGracefully } from '../../exec-driver/signal-attempt.ts';
 import type { Launch } from '../../ports.ts';
 import { currentUnixAccount } from '../../unix-accounts.ts';
 import { sandboxUser } from '../bubblewrap/system-view.ts';
-import type { Runtime, RuntimeContext } from '../runtime.ts';
+import type { Invocation, Place, Runtime, RuntimeContext } from '../runtime.ts';
+import {
+  confinementCommand,
+  confinementFiles,
+  confinementRules,
+  usablePath,
+} from './confinement.ts';
+import {
+  packageDirectoryOf,
+  removeUnfinishedTree,
+  unfinishedTreeOf,
+  withPackageDirectory,
+} from './package-directory.ts';
 import { hostProcessTraits } from './traits.ts';
 
 /**
@@ -44,34 +56,79 @@ export function hostProcessRuntime(context: RuntimeContext): Runtime {
     traits: hostProcessTraits,
     secretFormat: 'shell',
     test: () => testCommands(context),
-    async prepare({ visibleDirectory, secretsDirectory }, launch) {
-      const work = join(visibleDirectory, 'work');
-      const user = host.uids ? sandboxUser : currentUnixAccount().username;
-      const wrappers = wrappersOf(host, launch);
-      const [innermost] = wrappers.at(-1) ?? [];
-      return {
-        command: launch.terminal ? terminalPlaceholder(launch.command) : launch.command,
-        env: {
-          ...commandEnvironment(launch, {
-            user,
-            home: work,
-            work,
-            temporary: join(visibleDirectory, 'tmp'),
-          }),
-          ...(launch.hasProgram && {
-            MUSTER_EXECUTABLE: shellWords([process.execPath, ...programArguments(import.meta.url)]),
-          }),
-        },
-        wrapper: wrappers.flat(),
-        secretsFile: secretsDirectory && join(secretsDirectory, secretFiles.variables),
-        record: innermost === undefined ? {} : { wrapper: basename(innermost) },
-      };
+    testConfinement: () => testConfinement(context),
+    prepare: async (place, launch) =>
+      launch.confinement ? await invokeConfined(host, place, launch) : invoke(host, place, launch),
+    async settle(_files, { unfinishedTree }) {
+      if (unfinishedTree) await removeUnfinishedTree(host.attemptsDirectory, unfinishedTree);
+      return undefined;
     },
     processes,
     signal: (attempt, signal) => signalGracefully(host, clock, attempt, signal, processes),
     enter: (attempt, entry) => enterAttempt(host, attempt, entry, clock),
     startProblem: execError,
   };
+}
+
+function invoke(
+  host: ExecHost,
+  { visibleDirectory, secretsDirectory }: Place,
+  launch: Launch,
+): Invocation {
+  const work = join(visibleDirectory, 'work');
+  const user = host.uids ? sandboxUser : currentUnixAccount().username;
+  const wrappers = wrappersOf(host, launch);
+  const [innermost] = wrappers.at(-1) ?? [];
+  return {
+    command: launch.terminal ? terminalPlaceholder(launch.command) : launch.command,
+    env: {
+      ...commandEnvironment(launch, {
+        user,
+        home: work,
+        work,
+        temporary: join(visibleDirectory, 'tmp'),
+      }),
+      ...(launch.hasProgram && {
+        MUSTER_EXECUTABLE: shellWords([process.execPath, ...programArguments(import.meta.url)]),
+      }),
+    },
+    wrapper: wrappers.flat(),
+    secretsFile: secretsDirectory && join(secretsDirectory, secretFiles.variables),
+    record: innermost === undefined ? {} : { wrapper: basename(innermost) },
+  };
+}
+
+async function invokeConfined(host: ExecHost, place: Place, given: Launch): Promise<Invocation> {
+  const { visibleDirectory: directory, secretsDirectory } = place;
+  // With root, the attempt's uid cannot reach the cached trees.
+  const packageDirectory = host.uids
+    ? undefined
+    : packageDirectoryOf(host.attemptsDirectory, given);
+  const launch = packageDirectory ? await withPackageDirectory(given, packageDirectory) : given;
+  const rules = confinementRules(host, { directory, secretsDirectory, packageDirectory }, launch);
+  const { env, record, ...invocation } = invoke(host, place, launch);
+  const unfinishedTree = packageDirectory && unfinishedTreeOf(launch);
+  return {
+    ...invocation,
+    env: { ...env, PATH: usablePath(env['PATH'] ?? '', rules) },
+    confinement: [
+      ...confinementCommand(directory),
+      host.programs.sh ?? '/bin/sh',
+      join(directory, confinementFiles.script),
+    ],
+    files: { [confinementFiles.rules]: JSON.stringify(rules) },
+    record: { ...record, isConfined: true, ...(unfinishedTree && { unfinishedTree }) },
+  };
+}
+
+/** The probe must be able to write its own directory, and unable to read a file that its user may read. */
+async function testConfinement(context: RuntimeContext): Promise<Support> {
+  const script = `: >own && ! (: <../${confinementFiles.rules}) 2>/dev/null && echo confined`;
+  const options = { confinement: 'online' } as const;
+  const { exit, stdout, stderr } = await runProbe(context, 'limits', ['sh', '-c', script], options);
+  if (stdout === 'confined\n') return { ...noSupport, features: { canConfine: true } };
+  const reason = exit.reason?.replace(/.*landlock: /, '') ?? explain(exit, stderr);
+  return { ...noSupport, limitations: [{ topic: 'landlock', reason }] };
 }
 
 async function testCommands(context: RuntimeContext): Promise<Support> {

@@ -84,7 +84,7 @@ function reasonsOn({ limitations = [] }: SelfTest, topic: Limitation['topic']): 
 function sandboxFinding(test: SelfTest, { sandboxSettings }: MachineFacts): Finding {
   const uid = test.has_own_uids ? 'a separate user per attempt' : 'tasks run as the daemon user';
   if (test.isolation_levels.includes('sandbox')) return ok('isolation', `sandbox, ${uid}`);
-  const summary = 'tasks cannot be sandboxed';
+  const summary = `tasks cannot be sandboxed${test.can_confine ? ', so Landlock confines those of admins' : ''}`;
   const reasons = reasonsOn(test, 'sandbox');
   if (reasons.length === 0)
     return issue('warning', 'isolation', summary, 'raise worker.isolation_max', test.notes);
@@ -92,7 +92,7 @@ function sandboxFinding(test: SelfTest, { sandboxSettings }: MachineFacts): Find
     sandboxSettings.length > 0
       ? `allow user namespaces: add ${sandboxSettings.join(' and ')} to /etc/sysctl.d/muster.conf, and run: sudo sysctl --system`
       : `${setup}; in LXC, enable nesting; in Docker, use the settings in deploy/compose.yaml`;
-  return issue('warning', 'isolation', summary, fix, reasons);
+  return issue('warning', 'isolation', summary, fix, [...reasons, ...reasonsOn(test, 'landlock')]);
 }
 
 function limitsFinding(test: SelfTest): Finding {

@@ -413,7 +413,14 @@ const table = [
     key: 'worker.isolation_min',
     kind: { oneOf: ['none', 'limits', 'sandbox'] },
     description:
-      'lowest isolation level at which this node runs a task; a value below `sandbox` also admits work of any role that the node cannot isolate; default: `sandbox` on a lent machine, `none` as root, otherwise `sandbox` if it is available',
+      'lowest isolation level at which this node runs a task; a value below `sandbox` also turns Landlock off, and admits work of any role that the node cannot isolate; default: `sandbox` on a lent machine, `none` as root, otherwise the highest level that the node has, up to `sandbox`',
+  },
+  {
+    key: 'worker.allow_unconfined',
+    kind: { oneOf: ['on', 'off'] },
+    default: 'off',
+    description:
+      'whether a machine with neither a sandbox nor Landlock runs the tasks of admins, which can then use the files of the user who started the node; `muster up` and `muster join` offer to set it',
   },
   {
     key: 'worker.host_network',

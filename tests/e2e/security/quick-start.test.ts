@@ -1,0 +1,160 @@
+/**
+ * Follows the README's quick start as an ordinary user on a machine without bubblewrap, where Landlock
+ * confines tasks. The packages come from a small conda channel on the test LAN.
+ */
+import assert from 'node:assert/strict';
+import { existsSync, readFileSync } from 'node:fs';
+import { delimiter, join } from 'node:path';
+import { describe, test } from 'node:test';
+import { writeTree } from '../../../src/core/tasks/testing.ts';
+import { missingPackages, systemPath } from '../../setup/system-packages.js';
+import { until } from '../../support/until.ts';
+import { cloneMuster } from '../support/clone.ts';
+import type { Running } from '../support/execute.ts';
+import type { Machine } from '../support/machine.ts';
+import { useTestBed } from '../support/test-bed.ts';
+
+const micromamba = systemPath()
+  .split(delimiter)
+  .map((directory) => join(directory, 'micromamba'))
+  .find(existsSync);
+const skip =
+  (!micromamba || missingPackages(['python3']).length > 0) && 'needs micromamba and Python';
+
+describe('the quick start without root and without bubblewrap', { skip }, () => {
+  let laptop: Machine;
+  let clone = '';
+  let home = '';
+  let node: Running;
+
+  function start(script: string, cwd = home, env: Readonly<Record<string, string>> = {}) {
+    const user = ['--reuid=65534', '--regid=65534', '--clear-groups'];
+    return laptop.start('setpriv', [...user, 'sh', '-c', `PATH=${clone}:$PATH; ${script}`], {
+      cwd,
+      env: { HOME: home, TMPDIR: home, MUSTER_HOME: join(home, 'muster'), ...env },
+      isLongRunning: cwd === clone,
+    });
+  }
+  async function expect(script: string): Promise<string> {
+    const { exitCode, stdout, stderr } = await start(script).ended;
+    assert.equal(exitCode, 0, `${script}\n${stdout}${stderr}`);
+    return stdout.trim();
+  }
+  async function failureOf(script: string): Promise<string> {
+    const { exitCode, stdout, stderr } = await start(script).ended;
+    assert.notEqual(exitCode, 0, script);
+    assert.equal(stdout, '');
+    return stderr;
+  }
+  async function startNode(env: Readonly<Record<string, string>> = {}): Promise<void> {
+    node = start('exec npm start', clone, { MUSTER_WORKER_ISOLATION_MAX: 'sandbox', ...env });
+    await until('the node is up', () => /Stop +Ctrl-C/.test(node.stdout));
+  }
+  async function stopNode(): Promise<void> {
+    node.signal('SIGINT');
+    await node.ended;
+    await until('no Muster process remains', () => laptop.processes().length === 2);
+  }
+
+  useTestBed(async (bed) => {
+    clone = join(bed.directory, 'clone');
+    home = join(bed.directory, 'user');
+    await cloneMuster(clone);
+    const mirror = await bed.machine('mirror');
+    const url = `http://${bed.lan.addressOf(mirror)}:8000`;
+    const script = join(import.meta.dirname, '../tasks/conda-mirror.py');
+    mirror.start('python3', [script, mirror.directory, `${micromamba}`], { isLongRunning: true });
+    await until('the mirror responds', () => mirror.expect('curl', '-sI', '--noproxy', '*', url));
+    writeTree(home, {
+      '.ssh/id_ed25519': 'private key',
+      '.condarc': `channel_alias: ${url}`,
+      'muster/muster.toml': `worker.micromamba_mirror = "${url}/releases"`,
+      'page.png': '',
+    });
+    laptop = await bed.machine('laptop');
+    const prepare = `cp "$1"/examples/sweep/train.py "$1"/examples/hello-web/server.py "$2"
+      chmod 700 "$2/muster"; chown -R 65534:65534 "$2"
+      for path in /usr/bin/bwrap /usr/local/bin/bwrap; do [ ! -e $path ] || mount --bind /dev/null $path; done`;
+    await laptop.expect('sh', '-ec', prepare, 'sh', clone, home);
+    await startNode();
+  });
+
+  test('the first task runs, and the node offers no sandbox', async () => {
+    assert.match(node.stdout, /Setup +sudo .*setup +\(adds the sandbox/);
+    assert.equal(await expect('muster run -- uname -s'), 'Linux');
+  });
+
+  test('a task reads no key and no file of the user, and the error names the remedy', async () => {
+    for (const path of ['.ssh/id_ed25519', 'muster/identity/membership.json']) {
+      assert.ok(existsSync(join(home, path)), path);
+      const error = await failureOf(`muster run -- cat ${home}/${path}`);
+      assert.match(error, /Permission denied.*sudo muster setup/s);
+    }
+    await failureOf(`muster run -- sh -c 'echo >>${home}/.profile'`);
+    assert.equal(existsSync(join(home, '.profile')), false);
+  });
+
+  test('a task cannot connect to the node’s socket', async () => {
+    const request = `curl -sS --unix-socket ${home}/muster/muster.sock http://node/health`;
+    await expect(request);
+    await failureOf(`muster run -- ${request}`);
+  });
+
+  test('a request for less isolation does not lift the confinement', async () => {
+    const error = await failureOf('muster run --isolation none -- true');
+    assert.match(error, /worker\.isolation_min/);
+  });
+
+  test('the sweep and remote memory work', async () => {
+    await expect(
+      'muster run --memory 256m --input train.py --checkpoint ckpt --output result.txt -- python3 train.py',
+    );
+    assert.ok(existsSync(join(home, 'result.txt')));
+    const region = await expect('muster mem alloc 64m --quiet');
+    await expect(`echo hello | muster mem write ${region}`);
+    assert.equal(await expect(`muster mem read ${region} --length 6`), 'hello');
+  });
+
+  test('a batch gets its packages, which it cannot change', async () => {
+    await expect(
+      "muster map --packages tesseract --input {} --output {.}.txt 'tesseract >{.}.txt' ::: *.png",
+    );
+    const [, prefix] =
+      /^tesseract 1 in (.*)/.exec(readFileSync(join(home, 'page.txt'), 'utf8')) ?? [];
+    const script = 'echo $TESSERACT_HOME; ! touch $TESSERACT_HOME/bin/new';
+    assert.equal(await expect(`muster run --packages tesseract -- sh -c '${script}'`), prefix);
+    assert.ok(existsSync(`${prefix}/bin/tesseract`));
+  });
+
+  test('a service responds, and a command that enters it is confined too', async () => {
+    await expect(
+      'muster deploy web --replicas 2 --port http --input server.py -- python3 server.py',
+    );
+    await expect(
+      'curl -fsk --noproxy "*" --resolve web.local:8443:127.0.0.1 https://web.local:8443',
+    );
+    assert.equal(await expect('muster exec web -- ls'), 'server.py');
+    await failureOf(`muster exec web -- cat ${home}/.ssh/id_ed25519`);
+    await expect('muster rm web --yes');
+  });
+
+  test('a Python function runs', async () => {
+    const program = 'import muster; print(list(muster.connect().map(abs, [-1, -2])))';
+    const result = await expect(`PYTHONPATH=${clone}/clients/python python3 -B -c '${program}'`);
+    assert.equal(result, '[1, 2]');
+  });
+
+  test('without Landlock, tasks run only after the owner has consented', async () => {
+    await stopNode();
+    const unconfined = { MUSTER_WORKER_ISOLATION_MAX: 'none' };
+    await startNode(unconfined);
+    const remedies = /sudo muster setup.*worker\.allow_unconfined/;
+    assert.match(node.stdout, remedies);
+    assert.match(await failureOf('muster run -- true'), remedies);
+    assert.match(await failureOf('muster run --isolation none -- true'), remedies);
+    await stopNode();
+    await startNode({ ...unconfined, MUSTER_WORKER_ALLOW_UNCONFINED: 'on' });
+    await expect('muster run -- true');
+    await stopNode();
+  });
+});
