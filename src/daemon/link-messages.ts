@@ -98,6 +98,7 @@ const sentToUntrusted: ReadonlySet<MessageType> = new Set([
     'volume_deleted',
     'cache_deleted',
     'kept_containers',
+    'replica_files_request',
   ] as const),
   ...([
     'log_request',

@@ -42,6 +42,7 @@ export function portableAdapters(
       removeVolume: async () => {},
       removeCache: async () => {},
       containerLevel: async () => null,
+      replicaFiles: async () => ({ sets: [], is_writing: false }),
       pruneContainers: async () => true,
     },
     directories,

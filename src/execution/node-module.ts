@@ -31,15 +31,19 @@ export function driversModule(
   }
 
   let kept: readonly string[] = [];
+  let keptServices: readonly string[] | undefined;
   let pruning: Repeater | undefined;
   const prune = async () =>
-    (await housekeeping.pruneContainers(kept)) ? pruneIntervalMs : pruneRetryMs;
+    (await housekeeping.pruneContainers(kept, keptServices)) ? pruneIntervalMs : pruneRetryMs;
 
   return {
     stop: async () => await pruning?.stop(),
     linkHandlers: {
-      kept_containers({ ids }) {
+      replica_files_request: ({ service_id: service, remove }) =>
+        housekeeping.replicaFiles(service, remove),
+      kept_containers({ ids, services }) {
         kept = ids;
+        keptServices = services;
         pruning ??= repeat(clock, prune, (error) => {
           log.warn('failed to delete the files of old containers', {
             problem: toMusterError(error).message,

@@ -19,6 +19,7 @@ import type { ExecSettings } from '../domain/tasks/exec-settings.ts';
 import type { Peers } from '../domain/tasks/multi-node.ts';
 import type { Usage } from '../domain/tasks/outcome.ts';
 import type { OutputLoss } from '../domain/tasks/output-loss.ts';
+import type { ReplicaFiles } from '../domain/tasks/replica-files.ts';
 import type { SeedAttributes } from '../domain/tasks/spec.ts';
 import type { HeldImage, SentImage } from '../platform/link/ports.ts';
 import type { GpuBind } from './gpu/model.ts';
@@ -405,6 +406,15 @@ export interface Launch {
    * outside its mounts. Such a container has no mount at /work.
    */
   readonly containerId?: string;
+  /**
+   * Continue with the files that the last replica of this service and version wrote to its working directory.
+   * The `ignored` paths are not kept.
+   */
+  readonly replica?: {
+    readonly service: string;
+    readonly version: string;
+    readonly ignored: readonly string[];
+  };
   /** The command may expect its checkpoint below the directory in which it starts. */
   readonly hasRelativeCheckpoint?: boolean;
   /** Host directories and files, as mount path → host path without links. Requires a sandbox. */
@@ -657,8 +667,15 @@ export interface Housekeeping {
   removeVolume(name: string): Promise<void>;
   /** The level of the runtime that has the files of this `Launch.containerId`, or null if none has. */
   containerLevel(id: string): Promise<IsolationLevel | null>;
-  /** Deletes the files of every other `Launch.containerId`. Resolves with false if some are still in use. */
-  pruneContainers(kept: readonly string[]): Promise<boolean>;
+  /**
+   * Deletes the files of every other `Launch.containerId` and, if `services` is given, those of every other
+   * service's `Launch.replica`. Resolves with false if some are still in use.
+   */
+  pruneContainers(kept: readonly string[], services?: readonly string[]): Promise<boolean>;
+  /**
+   * Describes the files that a service's replicas have written. `remove` then deletes those of ended ones.
+   */
+  replicaFiles(service: string, remove: boolean): Promise<ReplicaFiles>;
   /** Like `removeVolume`, for a cache id from `Launch.caches`. */
   removeCache(cache: string): Promise<void>;
 }

@@ -32,6 +32,7 @@ import { ExecSettings } from '../domain/tasks/exec-settings.ts';
 import { taskLimits } from '../domain/tasks/limits.ts';
 import { logNames } from '../domain/tasks/log-times.ts';
 import type { Usage } from '../domain/tasks/outcome.ts';
+import type { ReplicaFiles } from '../domain/tasks/replica-files.ts';
 import { Digest } from '../execution/images/model/documents.ts';
 import { exportIdPattern } from '../execution/mounts/model.ts';
 import type {
@@ -126,6 +127,7 @@ const launch = fields({
     existingVolumes: Type.Array(Name),
     keepsImageVolumes: Flag,
     containerId: Name,
+    replica: fields({ service: Name, version: Name, ignored: Texts }),
     hasRelativeCheckpoint: Flag,
     mounts: Type.Record(AbsolutePath, AbsolutePath),
     mountOptions: Type.Record(
@@ -292,7 +294,10 @@ export const privilegedOperations = {
   'driver.runVolumeJob': operationWithBody(fields({ job: VolumeJob })).returns<WithBody>(),
   'driver.testStorage': operation(Nothing).returns<StorageTest[]>(),
   'driver.containerLevel': operation(fields({ id: Name })).returns<IsolationLevel | null>(),
-  'driver.pruneContainers': operation(fields({ kept: Type.Array(Name) })).returns<boolean>(),
+  'driver.pruneContainers': operation(
+    fields({ kept: Type.Array(Name), ...optional({ services: Type.Array(Name) }) }),
+  ).returns<boolean>(),
+  'driver.replicaFiles': operation(fields({ service: Name, remove: Flag })).returns<ReplicaFiles>(),
   'driver.removeCache': operation(fields({ name: Name })).returns<void>(),
   /** `pull` identifies this call in the `image.*` callbacks. */
   'driver.pullImage': operation(

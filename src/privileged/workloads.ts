@@ -13,6 +13,7 @@ import { FileSystems } from '../core/task-files/file-systems.ts';
 import { workDirectoriesStep } from '../core/task-files/launch-step.ts';
 import type { AttemptDirectories } from '../core/task-files/ports/attempt-directories.ts';
 import type { DiskUsage } from '../core/task-files/ports/disk-usage.ts';
+import { replicaFilesStep } from '../core/task-files/replica-files.ts';
 import { highestLevel } from '../core/worker/model/isolation-settings.ts';
 import { isAtLeast } from '../domain/runtimes/isolation.ts';
 import { hostNetworkRuleOf } from '../domain/runtimes/network-mode.ts';
@@ -131,6 +132,7 @@ export function createWorkloads(settings: WorkloadSettings, checks?: RootChecks)
     ...(checks ? [checks.stepFor(sharedDirectories)] : []),
     // The outputs must be lent only after the steps below have finished with an exit.
     workDirectoriesStep(directories),
+    replicaFilesStep(directories.replicas),
     remoteMountsStep(routed, runDirectory(home), clock),
     projectNetworks,
     gpus,
@@ -145,7 +147,15 @@ export function createWorkloads(settings: WorkloadSettings, checks?: RootChecks)
       removeVolume: (name) => volumes.remove(name),
       removeCache: (cache) => volumes.removeCache(cache),
       containerLevel: async (id) => volumes.layers.levelOf(id),
-      pruneContainers: (kept) => volumes.layers.prune(kept, container?.freeLayer.bind(container)),
+      async replicaFiles(service, remove) {
+        const found = await directories.replicas.describe(service);
+        if (remove) await directories.replicas.remove(service);
+        return found;
+      },
+      async pruneContainers(kept, services) {
+        const isDone = services === undefined || (await directories.replicas.prune(services));
+        return (await volumes.layers.prune(kept, container?.freeLayer.bind(container))) && isDone;
+      },
     },
     testGpu: gpus.testGpu,
     setProjectRoutes: projectNetworks.setProjectRoutes,

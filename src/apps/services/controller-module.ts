@@ -127,7 +127,7 @@ export function servicesModule(
     const kept = services.keptOn(nodeId);
     if (kept === undefined) return [];
     const messages: OutgoingMessage[] = [
-      { message_type: 'kept_containers', data: { ids: kept.containers } },
+      { message_type: 'kept_containers', data: { ids: kept.containers, services: kept.services } },
       { message_type: 'kept_images', data: { images: kept.images } },
     ];
     return messages.filter(({ message_type: type }) => links.maySend(nodeId, type));

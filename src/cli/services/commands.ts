@@ -108,6 +108,12 @@ export function define(program: MusterCommand, run: Run): void {
 
   defineGrants(services, 'service', run);
 
+  leaf(services, 'prune <service>', 'delete the files that a service’s earlier replicas wrote', [
+    ['muster services prune web', 'list the files, and prompt for confirmation'],
+  ])
+    .option('-y, --yes', 'skip the confirmation prompt')
+    .remoteAction(run(async () => (await import('./replica-files.ts')).pruneService));
+
   leaf(services, 'remove <service...>', 'permanently remove a service', [
     ['muster services remove web', 'prompt for confirmation'],
     ['muster services remove web --yes', 'skip the prompt'],

@@ -241,6 +241,7 @@ export function assignDraft(
         ...(interruption && { interruption }),
         ...(rendezvous && { rendezvous }),
         ...(series !== undefined && { series }),
+        ...(record.group?.kind === 'service' && { service_id: record.group.id }),
         ...(record.bundle !== undefined && { bundle: record.bundle }),
         ...(record.givenBack && { given_back: record.givenBack }),
         account,

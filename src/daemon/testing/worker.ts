@@ -100,11 +100,11 @@ export class TestWorker {
     const send = (outgoing: OutgoingMessage) => {
       queueMicrotask(() => this.#respondToProbe(outgoing));
       this.#sent.push(outgoing);
-      if (outgoing.message_type.startsWith('image_tag_')) {
-        const data = {
-          original_message_id: outgoing.message_id ?? '',
-          result: { image: this.taggedImage },
-        };
+      const result = outgoing.message_type.startsWith('image_tag_')
+        ? { image: this.taggedImage }
+        : outgoing.message_type === 'replica_files_request' && { sets: [], is_writing: false };
+      if (result) {
+        const data = { original_message_id: outgoing.message_id ?? '', result };
         queueMicrotask(() => this.#send({ message_type: 'ack', data }));
       }
       this.#changes.notify();

@@ -132,6 +132,8 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['GET', '/api/v1/services/:id/debug', 'submitter'],
   ['GET', '/api/v1/services/:id/definition', 'submitter'],
   ['GET', '/api/v1/services/:id/history', 'submitter'],
+  ['GET', '/api/v1/services/:id/files', 'submitter'],
+  ['DELETE', '/api/v1/services/:id/files', 'submitter'],
   ['POST', '/api/v1/services/plan', 'submitter', { name: 'planned', spec }],
   ['POST', '/api/v1/services/:id/plan', 'submitter', {}],
   ['GET', '/api/v1/schedules/definitions', 'submitter'],

@@ -28,7 +28,13 @@ export function remoteWorkloads(connection: PrivilegedConnection, clock: Clock):
       removeCache: (name) => connection.call('driver.removeCache', { name }),
       testStorage: () => connection.call('driver.testStorage', {}),
       containerLevel: (id) => connection.call('driver.containerLevel', { id }),
-      pruneContainers: (kept) => connection.call('driver.pruneContainers', { kept: [...kept] }),
+      replicaFiles: (service, remove) =>
+        connection.call('driver.replicaFiles', { service, remove }),
+      pruneContainers: (kept, services) =>
+        connection.call('driver.pruneContainers', {
+          kept: [...kept],
+          ...(services && { services: [...services] }),
+        }),
     },
     testGpu: (request) => connection.call('driver.testGpu', request),
     setProjectRoutes: (routes) => driver.setProjectRoutes(routes),

@@ -85,7 +85,8 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
     },
     'driver.testStorage': () => housekeeping.testStorage(),
     'driver.containerLevel': ({ id }) => housekeeping.containerLevel(id),
-    'driver.pruneContainers': ({ kept }) => housekeeping.pruneContainers(kept),
+    'driver.pruneContainers': ({ kept, services }) => housekeeping.pruneContainers(kept, services),
+    'driver.replicaFiles': ({ service, remove }) => housekeeping.replicaFiles(service, remove),
     'driver.removeCache': ({ name }) => housekeeping.removeCache(name),
     async 'driver.pullImage'({ pull, content, archiveSha256: sha256, ...image }, abort) {
       const fetch = async () => {

@@ -5,7 +5,7 @@ import { specWithoutSecrets } from '../../../core/tasks/controller/task-views.ts
 import { checkPlan, type PlanConsent } from '../../../domain/changes/plan.ts';
 import { withoutControllerFields } from '../../../domain/tasks/spec.ts';
 import { compareNames } from '../../../lib/compare-names.ts';
-import { isoTimeOrNull } from '../../../lib/wall-time.ts';
+import { isoTime, isoTimeOrNull } from '../../../lib/wall-time.ts';
 import type { Call } from '../../../platform/controller.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import { type Operations, pageOf } from '../../../platform/http/api/endpoint.ts';
@@ -26,6 +26,7 @@ import { checkVolumeProjects } from '../projects/controller.ts';
 import { debugSpec } from '../projects/model/one-off.ts';
 import { ServiceImages } from './images.ts';
 import type { ServiceOperationsDeps } from './operations-deps.ts';
+import { requestReplicaFiles } from './replica-files.ts';
 import { ServiceValidation, scaled } from './validation.ts';
 import { historyView, ServiceViews } from './views.ts';
 
@@ -145,12 +146,18 @@ export class ServiceOperations {
         },
       ),
     restart: async ({ id }, { caller, commit }) => {
+      const files = await requestReplicaFiles(
+        this.#deps,
+        this.validation.findOperable(caller, id),
+        'restart',
+      );
       const service = this.validation.findOperable(caller, id);
-      return await this.#save(withNewVersion(service, service.spec, service.image ?? null), {
-        caller,
-        commit,
-      });
+      const next = withNewVersion(service, service.spec, service.image ?? null);
+      const inPlace = files.some((it) => it.is_writing) && { inPlaceGeneration: next.generation };
+      return await this.#save({ ...next, ...inPlace }, { caller, commit });
     },
+    files: ({ id }, { caller }) => this.#replicaFiles(caller, id, 'show'),
+    removeFiles: ({ id }, { caller }) => this.#replicaFiles(caller, id, 'remove'),
     // The image is admitted and looked up as for a deployment, which is then not stored.
     pull: async ({ image, service: id }, { caller, commit }) => {
       const draft = { name: `pull-${randomUUID().slice(0, 8)}`, spec: { image, command: [] } };
@@ -193,6 +200,14 @@ export class ServiceOperations {
       return this.views.view({ ...service, isStopped: true, isAsleep: false });
     },
   };
+
+  async #replicaFiles(caller: AuthenticatedCaller, name: string, purpose: 'show' | 'remove') {
+    const service = this.validation.findAuthorised(caller, name);
+    return (await requestReplicaFiles(this.#deps, service, purpose))
+      .flatMap(({ node, sets }) => sets.map((set) => ({ node, ...set })))
+      .toSorted((a, b) => b.kept_at_ms - a.kept_at_ms)
+      .map(({ kept_at_ms: keptAt, ...set }) => ({ ...set, kept_at: isoTime(keptAt) }));
+  }
 
   /**
    * Tries again now what has failed, so that a command is judged only by what happens after it. Call it just

@@ -89,6 +89,8 @@ const versionsWithFiles = 2;
 
 /** What a node must not delete, although no replica may be using it. */
 interface KeptFiles {
+  /** The ids of all services, because any node may have the files of their replicas. */
+  readonly services: string[];
   readonly containers: string[];
   readonly images: KeptImage[];
 }
@@ -139,7 +141,12 @@ export class Services implements Reconciler {
   #routes: ServiceRoutes | null = null;
   #replicaNodes: ReplicaNodes = new Map();
   /** For each service. Without a node, it may run on any. */
-  #kept: readonly (KeptFiles & { readonly nodeId: string | null })[] | null = null;
+  #kept:
+    | readonly (Omit<KeptFiles, 'services'> & {
+        readonly id: string;
+        readonly nodeId: string | null;
+      })[]
+    | null = null;
   readonly pulls = new PulledImages();
   readonly placedLinks = new PlacedLinks();
   /** Until when nodes may still be reconnecting after this controller started, in monotonic ms. */
@@ -634,6 +641,7 @@ export class Services implements Reconciler {
     const kept = this.#kept?.filter(({ nodeId }) => (nodeId ?? node) === node);
     return (
       kept && {
+        services: this.#kept?.map(({ id }) => id) ?? [],
         containers: kept.flatMap(({ containers }) => containers),
         images: kept.flatMap(({ images }) => images),
       }
@@ -641,13 +649,12 @@ export class Services implements Reconciler {
   }
 
   #publishKept(tasks: DispatcherView): void {
-    const kept = this.all
-      .map((service) => ({
-        nodeId: homeNodeOf(service, this.findProject(service.project?.name)?.nodeId ?? null),
-        containers: keptContainersOf(service),
-        images: keptImagesOf(service, tasks.accountOf(service.owner)),
-      }))
-      .filter(({ images }) => images.length > 0);
+    const kept = this.all.map((service) => ({
+      id: service.id,
+      nodeId: homeNodeOf(service, this.findProject(service.project?.name)?.nodeId ?? null),
+      containers: keptContainersOf(service),
+      images: keptImagesOf(service, tasks.accountOf(service.owner)),
+    }));
     if (isDeepStrictEqual(kept, this.#kept)) return;
     this.#kept = kept;
     this.#deps.publishKept?.();

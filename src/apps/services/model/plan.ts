@@ -188,6 +188,7 @@ function stepsOf(state: PlannerInput): ReplicaSteps {
     generation,
     replicas: wantedCountOf(service),
     isUpdating: !isProven && earlier.length > 0 && mayRollBack(service, replicas),
+    isInPlace: !isProven && !hasVolumes && service.inPlaceGeneration === generation,
     isExclusive:
       hasVolumes ||
       spec.project_network?.addresses?.[0] !== undefined ||

@@ -116,6 +116,8 @@ export interface ServiceRecord extends ServiceVersion, Owned {
   readonly isAsleep?: boolean;
   /** The replicas that ran when the service last went to sleep. See `sleepersOf`. */
   readonly sleepers?: Sleepers;
+  /** The version whose replicas start only after their predecessors have stopped, to get their files. */
+  readonly inPlaceGeneration?: number;
   /** Whether this version is stable: all of its replicas have been ready at the same time. */
   readonly isProven: boolean;
   /**
@@ -443,6 +445,8 @@ export interface DesiredState {
    * Replicas hold an exclusive resource, so the old replica must stop before the new one starts.
    */
   readonly isExclusive?: boolean;
+  /** A new replica is created only after an old one has ended, so that it can take over its files. */
+  readonly isInPlace?: boolean;
 }
 
 /** The reconciler's view of a replica: an active task in the service's group. */
@@ -512,7 +516,7 @@ const unscheduledTimeoutMs = 30_000;
  * replacement is ready, and there is at most one extra replica.
  */
 export function reconcile(shape: DesiredState, tasks: readonly ReplicaState[]): Steps {
-  const { generation, replicas, isUpdating, isExclusive = false } = shape;
+  const { generation, replicas, isUpdating, isExclusive = false, isInPlace = false } = shape;
   const live = tasks.filter(({ isStopping }) => !isStopping);
   if (replicas === 0) return { ...noSteps, stop: idsOf(live), isSettled: tasks.length === 0 };
   const isCurrent = (replica: ReplicaState) =>
@@ -534,14 +538,16 @@ export function reconcile(shape: DesiredState, tasks: readonly ReplicaState[]): 
     unscheduled !== undefined && (isExclusive || unscheduled.ageMs >= unscheduledTimeoutMs);
   // If a new replica cannot be scheduled, an old replica may be holding the resources that it
   // needs. Accept one ready replica fewer than desired, so that an old replica can be stopped.
-  const enough = isStuck ? replicas - 1 : replicas;
+  const enough = isStuck || isInPlace ? replicas - 1 : replicas;
   const spare = Math.max(0, ready + serving.length - enough);
   // Stop all old replicas that are not ready. They do not count towards availability.
   const idle = old.filter((replica) => !isReady(replica));
   const stop = [...surplus, ...idle, ...serving.slice(0, spare)];
   const counted = current.length + old.length;
   const left = counted - stop.length;
-  const startLimit = left > current.length - surplus.length ? replicas + 1 - left : replicas;
+  const besideOld = left > current.length - surplus.length ? replicas + 1 - left : replicas;
+  const present = tasks.filter(({ needsSubstitute }) => !needsSubstitute).length;
+  const startLimit = isInPlace ? replicas - present : besideOld;
   return {
     start: Math.max(0, Math.min(replicas - current.length, startLimit)),
     stop: idsOf(stop),
@@ -599,7 +605,7 @@ export function reconcileEach(
         { slot, ...noSteps, reconcileAfterMs: Math.min(Number.POSITIVE_INFINITY, ...lateMs) },
       ];
     }
-    isReplacing ||= isOld;
+    isReplacing ||= isOld || (shape.isInPlace === true && slotTasks.length === 0);
     return [{ slot, ...reconcile(slotShape, slotTasks) }];
   });
   const failure = steps.find((step) => step.failure !== null)?.failure ?? null;

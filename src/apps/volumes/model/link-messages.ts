@@ -1,5 +1,6 @@
 /** Control link messages for volumes and caches. */
 
+import { ReplicaFiles } from '../../../domain/tasks/replica-files.ts';
 import { VolumeName } from '../../../domain/tasks/spec.ts';
 import { VolumeJob } from '../../../execution/volumes/model/jobs.ts';
 import { Type } from '../../../lib/schema.ts';
@@ -36,8 +37,18 @@ export const volumeMessages = defineMessages({
 
   /** Lists every `container_id` whose files the node must keep. It deletes those of all others. */
   kept_containers: {
-    data: { ids: Type.Array(Id) },
+    data: {
+      ids: Type.Array(Id),
+      /** Likewise, the ids of the services whose replicas' files the node must keep. */
+      services: Type.Optional(Type.Array(Id)),
+    },
     isResentOnRegister: true,
+  },
+
+  /** Requests the files that a service's replicas have written. With `remove`, the node then deletes them. */
+  replica_files_request: {
+    data: { service_id: Id, remove: Type.Boolean() },
+    response: ReplicaFiles,
   },
 
   /** Requests deletion of an account's cache. Confirmed by an `ack`. */

@@ -414,6 +414,7 @@ export class Executor {
       ...(task.has_host_network && { hasHostNetwork: true }),
       ...(task.share_rights && { shareRights: task.share_rights }),
       ...(task.series !== undefined && { series: task.series }),
+      ...(task.service_id !== undefined && { serviceId: task.service_id }),
       ...(task.bundle !== undefined && { bundle: task.bundle }),
       ...(task.interruption && { interruption: task.interruption }),
       ...(task.given_back && { givenBack: task.given_back }),

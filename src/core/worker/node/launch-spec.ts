@@ -8,12 +8,13 @@ import { type IsolationLevel, isSandboxed } from '../../../domain/runtimes/isola
 import type { NetworkMode } from '../../../domain/runtimes/network-mode.ts';
 import type { Assignment } from '../../../domain/tasks/assignment.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
-import { progressFile } from '../../../domain/tasks/mount-points.ts';
+import { progressFile, uploadsDirectory } from '../../../domain/tasks/mount-points.ts';
 import { interfaceVariables, peersOf, rankVariables } from '../../../domain/tasks/multi-node.ts';
 import { setupVariables } from '../../../domain/tasks/setup.ts';
 import type { Launch } from '../../../execution/ports.ts';
 import { privilegedReasons } from '../../../execution/runtimes/engine/model/privileges.ts';
 import { runtimeFor } from '../../../execution/runtimes/model/runtimes.ts';
+import { canonicalJson } from '../../../lib/canonical-json.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { definedFields, lookUp } from '../../../lib/pick.ts';
 import type { RecentResults } from '../../../lib/recent-results.ts';
@@ -90,8 +91,36 @@ export async function launchSpecOf(deps: WorkerDeps, request: LaunchRequest): Pr
     ...(hasProgram && { hasProgram }),
     ...(assignment.rendezvous && { peers: peersOf(assignment.rendezvous) }),
     ...(cluster && { cluster }),
+    ...replicaOf(assignment),
     ...mounts,
   };
+}
+
+/** A project's container keeps its files in its own layer. */
+function replicaOf({ serviceId: service, spec }: Assignment): Pick<Launch, 'replica'> {
+  if (service === undefined || spec.container_id !== undefined) return {};
+  // The other fields, such as the node, can differ between the replicas of one version.
+  const { command, entrypoint, image, env, inputs, input_directories, sync, setup, packages } =
+    spec;
+  const program = {
+    command,
+    entrypoint,
+    image,
+    env,
+    inputs,
+    input_directories,
+    sync,
+    setup,
+    packages,
+  };
+  const identity = canonicalJson({ ...program, volumes: spec.volumes });
+  const version = createHash('sha256').update(identity).digest('hex').slice(0, 16);
+  const ignored = [
+    progressFile,
+    uploadsDirectory,
+    ...(spec.checkpoint ? [spec.checkpoint.path] : []),
+  ];
+  return { replica: { service, version, ignored } };
 }
 
 const cacheDirectory = '/work/.cache';

@@ -713,7 +713,8 @@ export class Worker {
       if (this.#executor?.isDetached(assignment)) throw givenBack();
       if (assignment.bundle && attempt.isUnlaunched && this.#executor?.isClosed) throw givenBack();
       // A setup command's directory is being observed, so its files cannot move into a shared sandbox.
-      const { series: _, ...unshared } = settings;
+      // Nor may the files of an earlier replica become part of its environment.
+      const { series: _, replica: _replica, ...unshared } = settings;
       if (attempt.onInitExit === null) attempt.isRecallable = false;
       await driver.launch(attempt.onInitExit ? unshared : settings);
       attempt.isUnlaunched = false;

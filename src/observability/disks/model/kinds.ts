@@ -9,6 +9,7 @@ const patterns = [
   ['image', /^(?:attempts\/\.exec\/(?:microvm-)?images|engine)\/([0-9a-f]+)/],
   ['image downloads', /^home\/image-cache$/],
   ['container files', /^attempts\/layers$/],
+  ['service files', /^attempts\/services\/(.+)$/],
   ['environments', /^attempts\/accounts\/[^/]+\/trees\//],
   ['cached inputs', /^(?:home\/cache|attempts\/accounts)$/],
   ['running task', /^attempts\/active\/([\w-]+)\./],
