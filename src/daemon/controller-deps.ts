@@ -29,6 +29,7 @@ import { Bucket, bucketOptions } from '../core/task-files/s3/bucket.ts';
 import { S3Blobs, type S3BlobsDeps } from '../core/task-files/s3/s3-blobs.ts';
 import { fileRetentionPolicy } from '../core/tasks/controller/retention.ts';
 import type { JoinAnswer } from '../domain/cluster/join-messages.ts';
+import { sharingValues } from '../domain/tasks/privacy.ts';
 import { commandProcesses } from '../interfaces/web/command-process/command-line.ts';
 import { nodeSocketPath } from '../lib/data-directory.ts';
 import { parseDuration } from '../lib/duration.ts';
@@ -129,7 +130,7 @@ export async function openControllerDeps(
     secretBox,
     hostAccounts: textOf(config, 'pam.enabled') === 'on' ? { accounts, roles } : null,
     oidcProvider: oidcProviderOf(config, await readSecretSetting('oidc.client_secret_file')),
-    isSharingOn: config['users.sharing'].text === 'on',
+    sharing: sharingValues.find((it) => it === config['users.sharing'].text) ?? 'off',
     consoleUrl: config['console.url'].text?.replace(/\/$/, '') ?? null,
     baseDomain: config['gateway.domain'].text,
     acmeIssuer: acmeIssuerOf(config, env),

@@ -383,6 +383,8 @@ export interface Launch {
   readonly hasHostAccess?: boolean;
   /** Requires the level `sandbox`, and no image. */
   readonly login?: Login;
+  /** Of /etc, a sandbox sees only the settings of common programs and the unchanged files of packages. */
+  readonly hidesLocalEtc?: boolean;
   /** Sets `MUSTER_EXECUTABLE` to a shell command that runs Muster. Requires no image. */
   readonly hasProgram?: boolean;
   /** Set for a rank of a multi-node job. It overrides the node's /etc/hosts, except without a sandbox. */
@@ -547,6 +549,8 @@ export interface DriverExit {
   readonly isSandboxShared?: boolean;
   /** See `Launch.confinement`. */
   readonly isConfined?: boolean;
+  /** Set if `usage.oom_kills` is exact even for an attempt without a memory limit. */
+  readonly countsOomKills?: boolean;
   /** The process exited before any `signal`, although the report may have been held until after one. */
   readonly wasUnsignalled?: boolean;
   /** It was still waiting in its bundle when the driver's process crashed. */

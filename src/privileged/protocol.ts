@@ -99,6 +99,7 @@ const launch = fields({
     packageTree: Name,
     installsPackages: Flag,
     confinement: Type.Enum(['online', 'offline']),
+    hidesLocalEtc: Flag,
     hasProgram: Flag,
     series: Text,
     bundle: Text,
@@ -117,7 +118,11 @@ const launch = fields({
     hasHostAccess: Flag,
     cluster: fields({ caPem: Type.String(), ...optional({ serviceHosts: GatewayHosts }) }),
     login: fields({ name: Text, home: Text, isTrusted: Flag }),
-    peers: fields({ hostname: Name, hosts: Type.Record(Name, Text) }),
+    peers: fields({
+      hostname: Name,
+      hosts: Type.Record(Name, Text),
+      ...optional({ admitted: Texts }),
+    }),
     image,
     secrets: Type.Record(
       matching('^([A-Za-z_][A-Za-z0-9_]*|/run/secrets/[A-Za-z0-9][A-Za-z0-9._-]*)$'),

@@ -105,6 +105,8 @@ export function createWorkloads(settings: WorkloadSettings, checks?: RootChecks)
     hiddenDirectories: [home],
     isLent,
     optDirectories: listOf(config, 'worker.opt_directories'),
+    etcEntries: listOf(config, 'worker.etc_entries'),
+    hasRankFirewall: textOf(config, 'worker.rank_firewall') === 'on',
     allowsUserNamespaces: textOf(config, 'worker.user_namespaces') === 'on',
   });
   const containers = {

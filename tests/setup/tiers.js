@@ -19,7 +19,7 @@ import { stages } from './stages.js';
  * @type {Readonly<Record<string, readonly string[]>>}
  */
 export const endToEndPaths = {
-  access: ['e2e/security/hostile-users'],
+  access: ['e2e/security/hostile-users', 'e2e/security/private-by-default'],
   accounts: ['e2e/security/hostile-users', 'browser/sign-in'],
   apply: ['e2e/nodes/pools'],
   backups: ['e2e/volumes/volume-backups', 'e2e/volumes/backup-histories'],
@@ -48,7 +48,7 @@ export const endToEndPaths = {
   recovery: ['e2e/services/service-recovery'],
   scheduler: ['e2e/tasks/arrays', 'e2e/tasks/bundles', 'e2e/tasks/unequal-machines'],
   secrets: ['e2e/services/secrets'],
-  services: ['e2e/services/services'],
+  services: ['e2e/services/services', 'e2e/services/replica-files'],
   shares: ['e2e/shares/shares'],
   sleep: ['e2e/nodes/sleep'],
   slurm: ['e2e/clients/slurm-commands'],

@@ -45,6 +45,8 @@ export const pathExemptions: Readonly<Record<string, string>> = {
   'src/execution/exec-driver/host/uid-range.ts':
     "claims under /run, and the driver's own directory",
   'src/execution/network/host-names.ts': 'reads /etc/hosts and /etc/resolv.conf',
+  'src/execution/runtimes/bubblewrap/packaged-etc.ts':
+    "only compares the files that dpkg's database names with their digests",
   'src/execution/runtimes/bubblewrap/public-copy.ts':
     'reads single names in directories that it holds open, and writes where no task can',
   'src/execution/runtimes/bubblewrap/sandbox-etc.ts': "writes to the driver's own directory",

@@ -144,12 +144,12 @@ test("a share that contains an admin's project is not open, and only admins writ
   assert.equal(await mount(ben, '/srv/apps/x'), 403);
 });
 
-test('with users.sharing off, a colleague reads no task', () => {
+test('a colleague reads a task only with users.sharing on', () => {
   const caller = { principal: { id: 'ben', actor: 'user:ben', role: 'submitter' } } as const;
   const task = { owner: 'user:anna', ownerId: 'anna', createdAt: 0, spec: plain };
-  for (const isOn of [true, false])
+  for (const sharing of ['on', 'shares', 'off'] as const)
     assert.equal(
-      new Authoriser(cluster.modules.accounts.identities, isOn).mayRead(caller, task),
-      isOn,
+      new Authoriser(cluster.modules.accounts.identities, sharing).mayRead(caller, task),
+      sharing === 'on',
     );
 });

@@ -1,7 +1,7 @@
 /** Applies the access table to callers, and turns a refusal into an error. */
 
 import { type ApiRole, apiRoles } from '../../domain/roles.ts';
-import { isPrivateWork } from '../../domain/tasks/privacy.ts';
+import { isPrivateWork, type Sharing } from '../../domain/tasks/privacy.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Owned } from '../../lib/principals.ts';
@@ -22,11 +22,10 @@ type Work = Owned & { readonly spec?: TaskSpec };
 /** Decides whether a principal may perform an action on a resource. */
 export class Authoriser {
   readonly #owners: Owners;
-  /** The setting `users.sharing`. */
-  readonly isSharingOn: boolean;
+  readonly sharing: Sharing;
 
-  constructor(owners: Owners, isSharingOn: boolean) {
-    this.isSharingOn = isSharingOn;
+  constructor(owners: Owners, sharing: Sharing) {
+    this.sharing = sharing;
     this.#owners = owners;
   }
 
@@ -51,7 +50,10 @@ export class Authoriser {
     isGranted = false,
   ): boolean {
     const isShared =
-      this.isSharingOn && name.startsWith('user:') && spec !== undefined && !isPrivateWork(spec);
+      this.sharing === 'on' &&
+      name.startsWith('user:') &&
+      spec !== undefined &&
+      !isPrivateWork(spec);
     return this.may(caller, 'work.read', {
       owner: name,
       ownerId,
@@ -70,8 +72,8 @@ export class Authoriser {
       'PERMISSION_DENIED',
       'reading logs, outputs and specs requires ownership, a grant or the admin role',
       {
-        details: `the work belongs to ${work.owner}, and ${actor} has the role ${role}${this.isSharingOn ? '; colleagues share only tasks without --private, secrets, storage or host access' : ''}`,
-        suggestion: 'for a service, its owner can run: muster services grant',
+        details: `the work belongs to ${work.owner}, and ${actor} has the role ${role}${this.sharing === 'on' ? '; colleagues share only tasks without --private, secrets, storage or host access' : ''}`,
+        suggestion: `${this.sharing === 'on' ? '' : 'an admin can let colleagues read tasks with users.sharing = "on"; '}for a service, its owner can run: muster services grant`,
       },
     );
   }

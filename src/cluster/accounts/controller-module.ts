@@ -2,6 +2,7 @@
 
 import type { NodeRecord } from '../../domain/nodes/node-record.ts';
 import { type ApiRole, type UserRecord, userOfActor } from '../../domain/roles.ts';
+import type { Sharing } from '../../domain/tasks/privacy.ts';
 import { MusterError, succeeds } from '../../lib/errors.ts';
 import { canonicalAddress } from '../../lib/ip-address.ts';
 import type { Call, ControllerContext, ControllerModule } from '../../platform/controller.ts';
@@ -34,7 +35,7 @@ import type { OidcProvider, Passwords } from './ports.ts';
 
 export interface AccountsAdapters {
   /** The setting `users.sharing`. */
-  readonly isSharingOn: boolean;
+  readonly sharing: Sharing;
   readonly passwords: Passwords;
   /** The operating system accounts that may sign in, or null if none may. */
   readonly hostAccounts: Pick<HostSigninDeps, 'accounts' | 'roles'> | null;

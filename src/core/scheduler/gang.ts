@@ -127,6 +127,11 @@ export function rendezvousOf(
   const port = firstPort + ((offset + leader.attempt * 1013) % portCount);
   const addresses = nodes.map(({ registration }) => registration?.addresses[0] ?? '127.0.0.1');
   const names = nodes.map(({ name }) => name);
+  const all = nodes.flatMap(({ registration }) => [
+    ...(registration?.addresses ?? []),
+    ...(registration?.hardware_specs.network_interfaces ?? []).map(({ address }) => address),
+  ]);
+  const others = [...new Set(all).difference(new Set(addresses))];
   return addresses.map((own, rank) => {
     const interfaces = nodes[rank]?.registration?.hardware_specs.network_interfaces ?? [];
     const isLoopback = own.startsWith('127.') || own === '::1';
@@ -136,6 +141,7 @@ export function rendezvousOf(
       rank,
       addresses,
       names,
+      ...(others.length > 0 && { other_addresses: others }),
       port,
       has_barrier: true,
       capacity: { cpus: milliCpus / 1000, memory_bytes: memoryBytes },

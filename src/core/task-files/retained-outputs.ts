@@ -1,5 +1,6 @@
 /** Retention of the logs and working directories of finished attempts on a node. */
 import { basename, join } from 'node:path/posix';
+import { freeInodesMin } from '../../domain/nodes/resources.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { AttemptStorage } from './attempt-storage.ts';
@@ -125,10 +126,12 @@ export class RetainedLogs {
 /** Returns the disk's size and free space. The synchronous call is cheap, because it needs no disk I/O. */
 function diskOf(deps: Pick<RetainedLogsDeps, 'storage' | 'directory'>) {
   using directory = deps.storage.open(deps.directory);
-  const { blocks, bavail, frsize } = directory.statfs();
+  const { blocks, bavail, frsize, files, ffree } = directory.statfs();
   // Some file systems report a size of 0.
   if (blocks === 0) return { sizeBytes: Infinity, freeBytes: Infinity };
-  return { sizeBytes: blocks * frsize, freeBytes: bavail * frsize };
+  // As with bytes, eviction begins before the node stops receiving tasks.
+  const lacksInodes = files > 0 && ffree < 2 * freeInodesMin;
+  return { sizeBytes: blocks * frsize, freeBytes: lacksInodes ? 0 : bavail * frsize };
 }
 
 async function byAge({ storage, directory: place }: RetainedLogsDeps): Promise<string[]> {

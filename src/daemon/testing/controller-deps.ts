@@ -84,7 +84,7 @@ export async function testControllerDeps(
     hostAccounts: null,
     oidcProvider: null,
     consoleUrl: null,
-    isSharingOn: true,
+    sharing: 'on',
     baseDomain: null,
     acmeIssuer: null,
     createRelay: (deps) => new RelayServer(clock, deps),

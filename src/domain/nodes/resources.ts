@@ -64,3 +64,9 @@ export const defaultMemoryBytes = 64 * 2 ** 20;
 export function memoryReserveOf(totalBytes: number): number {
   return Math.min(2 ** 30, Math.max(64 * 2 ** 20, totalBytes / 20));
 }
+
+/**
+ * A file system with fewer free inodes than this counts as full. Most file systems have a fixed
+ * number of inodes, and one task attempt needs about 12.
+ */
+export const freeInodesMin = 100;

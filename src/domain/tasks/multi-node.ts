@@ -13,6 +13,8 @@ export const Rendezvous = Type.Object({
   addresses: Type.Array(Type.String({ maxLength: 64 }), { maxItems: taskLimits.jobNodesMax }),
   /** The names of the same nodes. */
   names: Type.Array(Type.String({ maxLength: 256 }), { maxItems: taskLimits.jobNodesMax }),
+  /** The other addresses of those nodes, from which a machine with several interfaces may connect. */
+  other_addresses: Type.Optional(Type.Array(Type.String({ maxLength: 64 }))),
   /** The TCP port for rank 0 to listen on. */
   port: Type.Integer({ minimum: 1, maximum: 65_535 }),
   /** The network interface that has this rank's address. Absent if the node has not reported it. */
@@ -86,12 +88,15 @@ export function processCountsVariable(
 export interface Peers {
   readonly hostname: string;
   readonly hosts: Readonly<Record<string, string>>;
+  /** The addresses that may connect to the rank. */
+  readonly admitted?: readonly string[];
 }
 
 /** A machine often resolves its own name to 127.0.1.1, and the names of the others not at all. */
-export function peersOf({ rank, names, addresses }: Rendezvous): Peers {
+export function peersOf(rendezvous: Rendezvous): Peers {
+  const { rank, names, addresses, other_addresses: others = [] } = rendezvous;
   const hosts = Object.fromEntries(names.map((name, at) => [name, addresses[at] ?? '']));
-  return { hostname: names[rank] ?? '', hosts };
+  return { hostname: names[rank] ?? '', hosts, admitted: [...addresses, ...others] };
 }
 
 /** Returns the environment variables of a rank. The spec's `env` overrides them. */

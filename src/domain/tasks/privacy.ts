@@ -1,6 +1,10 @@
 /** Decides which tasks colleagues can read. */
 import type { TaskSpec } from './spec.ts';
 
+/** The values of the setting `users.sharing`: tasks and shares, only shares, or nothing. */
+export const sharingValues = ['on', 'shares', 'off'] as const;
+export type Sharing = (typeof sharingValues)[number];
+
 /** With one of these, a task can print something that its owner's colleagues could not obtain themselves. */
 const privateFields = [
   ...(['private', 'terminal', 'secrets', 'volumes', 'mounts', 'links', 'memory_inputs'] as const),

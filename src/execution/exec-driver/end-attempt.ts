@@ -8,6 +8,7 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import { MountStage } from '../mounts/mount-stage.ts';
 import { unmountWork } from '../mounts/work-overlay.ts';
+import { openRank } from '../network/rank-firewall.ts';
 import type { DriverExit } from '../ports.ts';
 import type { Runtime } from '../runtimes/runtime.ts';
 import { isCache, type VolumeDirectories } from '../volumes/volumes.ts';
@@ -98,6 +99,11 @@ export async function endAttempt(
     await removeSecrets(attempt.facts.record.secretsDirectory).catch(
       logFailure('failed to remove secrets'),
     );
+    const { uid, record } = attempt.facts;
+    if (record.hasRankFirewall && uid !== undefined)
+      await openRank(deps.host.programs.nft, uid).catch(
+        logFailure('failed to remove firewall rules'),
+      );
     const released = slot === undefined ? undefined : deps.pool.releaseSlot(slot, runner);
     // The runner removes the cgroup of a sandbox that has outlived the attempt.
     if (group && !(runner && end.report?.isSandboxIdle)) {

@@ -123,6 +123,10 @@ export interface ExecDriverOptions {
   readonly isLent?: () => boolean;
   /** Directories in /opt that sandboxes see, in addition to known toolchains. */
   readonly optDirectories?: readonly string[];
+  /** Entries of /etc that every sandbox sees. */
+  readonly etcEntries?: readonly string[];
+  /** Whether only `Peers.admitted` can connect to a launch with peers. It needs root. Default: false. */
+  readonly hasRankFirewall?: boolean;
   /** Whether a sandbox with `Launch.login` may create user namespaces. */
   readonly allowsUserNamespaces?: boolean;
   /**
@@ -202,6 +206,8 @@ export class ExecDriver implements Driver, RuntimeImages {
       hiddenDirectories,
       isLent: this.#options.isLent ?? (() => false),
       optDirectories: this.#options.optDirectories,
+      etcEntries: this.#options.etcEntries,
+      hasRankFirewall: this.#options.hasRankFirewall,
       allowsUserNamespaces: this.#options.allowsUserNamespaces,
       programDirectories,
       usesOciRuntime: this.#options.usesOciRuntime ?? true,

@@ -151,7 +151,13 @@ async function truncateOutputs(files: Directory, outputBytes: number): Promise<b
 export interface AttemptFindings {
   readonly record: Pick<
     LaunchRecord,
-    'isolationLevel' | 'memoryBytes' | 'pids' | 'fileSizeBytes' | 'sharedSandbox' | 'isConfined'
+    | 'isolationLevel'
+    | 'memoryBytes'
+    | 'pids'
+    | 'fileSizeBytes'
+    | 'sharedSandbox'
+    | 'isConfined'
+    | 'meteredBefore'
   >;
   /** The runner's exit report. Undefined if the runner died before it could write one. */
   readonly report: RunnerReport | undefined;
@@ -180,10 +186,11 @@ const signalNames = new Map(
  */
 export function exitReport(end: AttemptFindings): DriverExit {
   const { report, startedAt, endedAt, usage } = end;
-  const { isolationLevel, sharedSandbox, isConfined } = end.record;
+  const { isolationLevel, sharedSandbox, isConfined, meteredBefore } = end.record;
   const shared = {
     ...(sharedSandbox && { isSandboxShared: true }),
     ...(isConfined && { isConfined }),
+    ...(meteredBefore?.countsOomKills && { countsOomKills: true }),
   };
   const base = { startedAt, endedAt, usage, isolationLevel, ...shared };
   const retryReason = leaseReason(end) ?? end.interruptReason;

@@ -101,7 +101,11 @@ class CgroupsV2 implements Cgroups {
     const stat = readControl(this.#parent(uid), 'cpu.stat');
     if (stat === undefined) return undefined;
     const memory = readControl(this.#parent(uid), 'memory.events') ?? '';
-    return { cpuMs: countOf(stat, 'usage_usec') / 1000, oomKills: countOf(memory, 'oom_kill') };
+    return {
+      cpuMs: countOf(stat, 'usage_usec') / 1000,
+      oomKills: countOf(memory, 'oom_kill'),
+      ...(memory.includes('oom_kill') && { countsOomKills: true }),
+    };
   }
 
   async clean(): Promise<void> {

@@ -40,6 +40,8 @@ export interface UidMeter {
    * Processes killed by the OOM killer, whether the group or the whole machine ran out of memory.
    */
   readonly oomKills: number;
+  /** Set if the kernel counts those kills for the uid. Otherwise `oomKills` is always 0. */
+  readonly countsOomKills?: boolean;
 }
 
 /**

@@ -279,7 +279,7 @@ export class GrantedAccess {
   #hasDefaultAccess({ owner }: Owned, source: string): boolean {
     const { access, grants } = this.#deps;
     const isWithdrawn = (name: string) => grants.hasWithdrawn(shareNamed(name), owner, 'read');
-    return access.isSharingOn && !enclosingShareNames({ source }).some(isWithdrawn);
+    return access.sharing !== 'off' && !enclosingShareNames({ source }).some(isWithdrawn);
   }
 
   #coversMount(work: Owned, mount: MountRequest): boolean {

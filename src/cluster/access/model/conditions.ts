@@ -44,7 +44,7 @@ export interface Grantable extends Owned {
 export const granted: Condition<Grantable> = (_, { isGranted }) => isGranted;
 
 export interface Shareable extends Grantable, MaybeCapped {
-  /** Nothing makes the resource private, and the setting `users.sharing` is on. */
+  /** Nothing makes the resource private, and the setting `users.sharing` covers it. */
   readonly isShared: boolean;
 }
 

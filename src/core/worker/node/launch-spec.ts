@@ -89,6 +89,7 @@ export async function launchSpecOf(deps: WorkerDeps, request: LaunchRequest): Pr
     ...(installsPackages && { installsPackages }),
     ...(login && { login }),
     ...(hasProgram && { hasProgram }),
+    ...(assignment.role !== 'admin' && { hidesLocalEtc: true }),
     ...(assignment.rendezvous && { peers: peersOf(assignment.rendezvous) }),
     ...(cluster && { cluster }),
     ...replicaOf(assignment),

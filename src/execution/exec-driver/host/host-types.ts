@@ -11,8 +11,14 @@ import type { UidRanges } from './uid-range.ts';
 export interface SandboxHost {
   readonly bwrap: string;
   readonly system: SystemView;
-  /** Brings the sandboxes' /etc up to date, so that new software needs no restart of the node. */
-  refreshView(): { readonly packageDirectories: readonly string[] };
+  /**
+   * Brings a sandbox's /etc up to date, so that new software needs no restart of the node.
+   * @param hidesLocalEtc See `Launch.hidesLocalEtc`.
+   */
+  refreshView(hidesLocalEtc: boolean): {
+    readonly system: SystemView;
+    readonly packageDirectories: readonly string[];
+  };
   readonly login: LoginHost;
   /** The path of the seccomp filter, as runners see it. */
   readonly seccompFile: string;
@@ -52,6 +58,8 @@ export interface ExecHost {
   readonly programs: Programs;
   /** Returns the command that starts a runner, under its own uid if it has one. */
   runnerCommand(uid: number | undefined): readonly [string, ...string[]];
+  /** Whether ranks get the rules of rank-firewall.ts. */
+  readonly hasRankFirewall: boolean;
   readonly cgroups: Cgroups | undefined;
   readonly cpuPins: CpuPins;
   readonly images: ImageStore;

@@ -16,12 +16,14 @@ import { makeEmptyNetwork } from '../../network/isolated-network.ts';
 import { egress } from '../../network/model.ts';
 import { projectResolver } from '../../network/projects/model/topology.ts';
 import itemRunnerScript from '../../runtimes/bubblewrap/item-runner.sh' with { type: 'text' };
+import { PackagedEtc } from '../../runtimes/bubblewrap/packaged-etc.ts';
 import { createEtc, updateEtc } from '../../runtimes/bubblewrap/sandbox-etc.ts';
 import { isSeccompArchitecture, seccompFilter } from '../../runtimes/bubblewrap/seccomp.ts';
 import {
   findPackageDirectories,
   findSystemDirectories,
   findSystemView,
+  type SystemView,
 } from '../../runtimes/bubblewrap/system-view.ts';
 import { findOciRuntime } from '../../runtimes/runc/support.ts';
 import { volumesDirectory } from '../../volumes/volumes.ts';
@@ -65,6 +67,8 @@ export interface HostSettings {
   readonly hiddenDirectories: readonly string[];
   isLent(): boolean;
   readonly optDirectories?: readonly string[] | undefined;
+  readonly etcEntries?: readonly string[] | undefined;
+  readonly hasRankFirewall?: boolean | undefined;
   readonly allowsUserNamespaces?: boolean | undefined;
   /** Directories to search for programs. Undefined: the standard locations. */
   readonly programDirectories: readonly string[] | undefined;
@@ -91,6 +95,7 @@ export async function prepareHost(settings: HostSettings): Promise<ExecHost> {
     attemptsDirectory,
     bootId: await readBootId(),
     programs,
+    hasRankFirewall: isRoot && settings.hasRankFirewall === true,
     cpuPins: new CpuPins(programs.taskset === undefined ? [] : usableCpus()),
     cgroups: await findDaemonCgroups(attemptsDirectory, settings.clock),
     confinement: {
@@ -280,7 +285,7 @@ async function prepareSandbox(
     sandbox: {
       bwrap,
       system: { ...view, directories },
-      refreshView: viewRefresher(join(driverDirectory, 'etc'), settings),
+      refreshView: viewRefresher(join(driverDirectory, 'etc'), { ...view, directories }, settings),
       login: {
         namespacesFilterFile: allowsUserNamespaces
           ? join(visibleDirectory, namespacesFilterFile)
@@ -304,27 +309,40 @@ async function prepareSandbox(
 /** Comparing /etc with its copy takes tens of milliseconds, so launches within this time share the result. */
 const viewAgeMsMax = 2000;
 
-function viewRefresher(etcDirectory: string, settings: HostSettings): SandboxHost['refreshView'] {
-  const { clock, hiddenDirectories } = settings;
-  const refresh = () => {
-    const isRoot = process.getuid?.() === 0;
-    const workloadDirectories = recordedEtcMounts(
-      join(settings.attemptsDirectory, volumesDirectory),
-    );
-    updateEtc(etcDirectory, {
-      isRoot,
-      isLent: settings.isLent(),
-      hiddenDirectories,
-      workloadDirectories,
-    });
-    return { view: { packageDirectories: findPackageDirectories() }, atMs: clock.now() };
+/** @param system Its `etcDirectory` is as runners see it. */
+function viewRefresher(
+  etcDirectory: string,
+  system: SystemView,
+  settings: HostSettings,
+): SandboxHost['refreshView'] {
+  const { clock, hiddenDirectories, etcEntries: listed } = settings;
+  const refresherOf = (suffix: string, packaged?: PackagedEtc) => {
+    const refresh = () => {
+      const isRoot = process.getuid?.() === 0;
+      const workloadDirectories = recordedEtcMounts(
+        join(settings.attemptsDirectory, volumesDirectory),
+      );
+      packaged?.refresh();
+      const isLent = settings.isLent();
+      const rules = { isRoot, isLent, packaged, listed, hiddenDirectories, workloadDirectories };
+      updateEtc(etcDirectory + suffix, rules);
+      const view = {
+        system: { ...system, etcDirectory: system.etcDirectory + suffix },
+        packageDirectories: findPackageDirectories(),
+      };
+      return { view, atMs: clock.now() };
+    };
+    createEtc(etcDirectory + suffix);
+    let last = refresh();
+    return () => {
+      if (clock.now() - last.atMs > viewAgeMsMax) last = refresh();
+      return last.view;
+    };
   };
-  createEtc(etcDirectory);
-  let last = refresh();
-  return () => {
-    if (clock.now() - last.atMs > viewAgeMsMax) last = refresh();
-    return last.view;
-  };
+  const whole = refresherOf('');
+  let common: typeof whole | undefined;
+  return (hidesLocalEtc) =>
+    hidesLocalEtc ? (common ??= refresherOf('-common', new PackagedEtc()))() : whole();
 }
 
 const noProcessLimitNote =

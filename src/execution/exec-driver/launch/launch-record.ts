@@ -31,6 +31,8 @@ export interface LaunchRecord {
   readonly hasNamespaces?: boolean;
   /** See `Launch.confinement`. */
   readonly isConfined?: boolean;
+  /** Set if the attempt's uid has the rules of rank-firewall.ts. */
+  readonly hasRankFirewall?: boolean;
   /** See `unfinishedTreeOf`. */
   readonly unfinishedTree?: string;
   /** See `Launch.terminal`. */

@@ -68,8 +68,7 @@ export async function invokeSandbox(
   const login = loginOf(sandbox, launch, visibleDirectory, user);
   const network = networkFilesOf(sandbox, launch, visibleDirectory, image !== undefined);
   const options = bubblewrapArguments({
-    system: sandbox.system,
-    ...sandbox.refreshView(),
+    ...sandbox.refreshView(launch.hidesLocalEtc === true),
     extraOptions: [...login.options, ...(launch.hasProgram ? programOptions() : [])],
     hostname: launch.peers?.hostname,
     image,

@@ -4,12 +4,17 @@ import { hostname } from 'node:os';
 import { basename, join } from 'node:path';
 import { clusterCaPath } from '../../../domain/tasks/mount-points.ts';
 import { renderHosts } from '../../model/hosts-file.ts';
+import type { PackagedEtc } from './packaged-etc.ts';
 import { updatePublicCopy } from './public-copy.ts';
 import { sandboxUid, sandboxUser } from './system-view.ts';
 
 export interface EtcSettings {
   readonly isRoot: boolean;
   readonly isLent: boolean;
+  /** Set for the copy that the work of non-admins sees. It has none of the machine's own settings. */
+  readonly packaged?: Pick<PackagedEtc, 'includes'> | undefined;
+  /** The setting `worker.etc_entries`. */
+  readonly listed?: readonly string[] | undefined;
   /** Absolute paths to omit. */
   readonly hiddenDirectories: readonly string[];
   /** Absolute paths that workloads write to. They are omitted too, unless programs need them. */
@@ -25,10 +30,14 @@ const programEntries = anyOf(String.raw`
   fonts OpenCL vulkan glvnd python[\d.]* java[\w.-]* perl R julia php matplotlibrc
   texmf papersize ghostscript groff ImageMagick-\d+ chromium\.d maven$ maven/(m2\.conf|logging)`);
 
-/** Shells, modules, MPI and Apptainer. A lent machine omits them, because they can hold passwords. */
+/** Modules, MPI and Apptainer. A lent machine omits them. */
+const siteEntries = anyOf(String.raw`
+  environment-modules modulefiles lmod openmpi[\w.-]* mpich[\w.-]* libibverbs\.d apptainer singularity
+  profile\.d$ profile\.d/(modules|lmod|z00_lmod|00-modulepath)\.c?sh`);
+
+/** The profiles of shells, which often set passwords. */
 const profileEntries = anyOf(String.raw`
-  profile profile\.d bash\.bashrc bashrc csh\.cshrc csh\.login zsh
-  environment-modules modulefiles lmod openmpi apptainer singularity`);
+  profile profile\.d bash\.bashrc bashrc csh\.cshrc csh\.login zsh`);
 
 /**
  * What no node shows: Muster's own files, the history of etckeeper, and two entries that would break
@@ -41,9 +50,11 @@ const composeFile = /^(docker-)?compose\.ya?ml$/;
 
 /** Debian's /etc/profile resets PATH, from which the commands of a task or a job must not disappear. */
 const profile = `_muster_path=\${MUSTER_SLURM_BIN:-$PATH}
-if [ -r /etc/profile.node ]; then . /etc/profile.node; fi
+if [ -r /etc/profile.node ]; then . /etc/profile.node; else
+  for _muster_file in /etc/profile.d/*.sh; do if [ -r "$_muster_file" ]; then . "$_muster_file"; fi; done
+fi
 case $PATH: in "$_muster_path":*) ;; *) PATH=$_muster_path:$PATH ;; esac
-unset _muster_path
+unset _muster_path _muster_file
 `;
 
 /** The empty files are mount points. */
@@ -69,13 +80,26 @@ export function createEtc(directory: string): void {
 /** Copies the host's changes to a directory from `createEtc`. */
 export function updateEtc(
   directory: string,
-  { isRoot, isLent, hiddenDirectories, workloadDirectories = [] }: EtcSettings,
+  {
+    isRoot,
+    isLent,
+    packaged,
+    listed = [],
+    hiddenDirectories,
+    workloadDirectories = [],
+  }: EtcSettings,
   source = '/etc',
 ): void {
+  const entries = listed.map((entry) => `${entry.replace(/^\/etc\//, '').replace(/\/$/, '')}/`);
+  // The directories around a listed entry are needed too.
+  const isListed = (path: string) =>
+    entries.some((entry) => `${path}/`.startsWith(entry) || entry.startsWith(`${path}/`));
+  const isOwnShown = (path: string) =>
+    packaged ? packaged.includes(path) : isRoot || profileEntries.test(path);
   const isShown = (path: string) =>
     programEntries.test(path) ||
     (!isLent &&
-      (isRoot || profileEntries.test(path)) &&
+      (siteEntries.test(path) || isListed(path) || isOwnShown(path)) &&
       !workloadDirectories.includes(`${source}/${path}`));
   updatePublicCopy(source, directory, {
     includes: (path) =>

@@ -47,6 +47,7 @@ const sandboxFields = [
   'leased',
   'login',
   'hasProgram',
+  'hidesLocalEtc',
   'peers',
   'cluster',
 ] as const;

@@ -8,6 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type TestContext } from 'node:test';
 import { recordEtcMounts, recordedEtcMounts } from '../../mounts/etc-mounts.ts';
+import { PackagedEtc } from './packaged-etc.ts';
 import { createEtc, type EtcSettings, updateEtc } from './sandbox-etc.ts';
 import { findPackageDirectories, findSystemView, visibleInOpt } from './system-view.ts';
 
@@ -42,6 +43,23 @@ test('programs and libraries are visible, and home directories and data are not'
   const hidden = /^\/(etc|opt$|home|root|var|run|srv|mnt|sys(?!\/devices\/system$)|proc|tmp)/;
   for (const path of [...directories, ...links.map((link) => link.path)])
     assert.doesNotMatch(path, hidden);
+});
+
+test('the work of a non-admin sees unchanged and listed files, but no local setting', (t) => {
+  const { source, sh, shown } = hostWith(
+    t,
+    `mkdir app R openmpi profile.d site; echo default | tee app/a.conf app/b.conf profile.d/pkg.sh >/dev/null
+    md5sum app/* profile.d/* | awk '{ print " /etc/" $2, $1 }' >../status
+    echo password | tee app/b.conf app/local.conf fstab profile.d/proxy.sh site/other >/dev/null
+    touch R/Renviron openmpi/hosts profile.d/modules.sh site/listed`,
+  );
+  const packaged = new PackagedEtc(source, join(source, '../status'));
+  packaged.refresh();
+  const settings = { packaged, listed: ['/etc/site/listed'] };
+  const others = 'openmpi/hosts profile.d/modules.sh profile.d/pkg.sh site/listed';
+  assert.equal(shown(settings), `R/Renviron app/a.conf ${others}`);
+  sh('sleep 0.02; echo password >>app/a.conf');
+  assert.equal(shown(settings), `R/Renviron ${others}`);
 });
 
 test("a sandbox's /etc has no socket, no private file, and nothing of Muster or of a project", async (t) => {

@@ -451,6 +451,20 @@ const table = [
       'URL below which a node without micromamba finds `VERSION/micromamba-PLATFORM`, to install the packages of tasks',
   },
   {
+    key: 'worker.etc_entries',
+    kind: 'list',
+    default: '',
+    description:
+      'files and directories in /etc, such as `pip.conf` or `profile.d`, that every sandbox on a managed machine can read',
+  },
+  {
+    key: 'worker.rank_firewall',
+    kind: { oneOf: ['on', 'off'] },
+    default: 'on',
+    description:
+      'whether a node with root lets only the nodes of a multi-node job connect to its ranks; this needs nftables',
+  },
+  {
     key: 'worker.opt_directories',
     kind: 'list',
     default: '',
@@ -554,10 +568,10 @@ const table = [
   },
   {
     key: 'users.sharing',
-    kind: { oneOf: ['on', 'off'] },
-    default: 'on',
+    kind: { oneOf: ['on', 'shares', 'off'] },
+    default: 'shares',
     description:
-      "whether submitters can read each other's tasks, and mount the shares of managed machines read-only, without a grant",
+      "what submitters get without a grant: with `shares`, they can mount the shares of managed machines read-only; with `on`, they can also read each other's tasks",
   },
   {
     key: 'pam.enabled',

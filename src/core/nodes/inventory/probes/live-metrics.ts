@@ -7,6 +7,7 @@ import type { StatsFs } from 'node:fs';
 import { access, constants, statfs } from 'node:fs/promises';
 import { loadavg } from 'node:os';
 import type { OwnFootprint, SystemMetrics } from '../../../../domain/nodes/inventory.ts';
+import { freeInodesMin } from '../../../../domain/nodes/resources.ts';
 import type { KernelFiles } from '../../../../lib/linux/kernel-files.ts';
 import { readProcessLimits } from '../../../../lib/linux/process-limits.ts';
 import type { Clock } from '../../../../lib/ports/clock.ts';
@@ -220,12 +221,6 @@ class DaemonUsage {
   }
 }
 
-/**
- * A file system with fewer free inodes than this counts as full. Most file systems have a fixed
- * number of inodes, and one task attempt needs about 12.
- */
-const freeFilesMin = 100;
-
 export interface DiskSpace {
   readonly freeBytes: number;
   readonly usagePercent: number;
@@ -252,14 +247,15 @@ export function diskSpaceOf(
   { bavail, frsize, blocks, bfree, files, ffree }: Omit<StatsFs, 'type' | 'bsize'>,
   isWritable: boolean,
 ): DiskSpace {
-  const canCreateFiles = isWritable && (files === 0 || ffree >= freeFilesMin);
+  const hasInodes = files === 0 || ffree >= freeInodesMin;
+  const canCreateFiles = isWritable && hasInodes;
   // If the root reservation exceeds the free space, some kernels underflow `bavail` to a huge
   // value.
   const available = blocks > 0 && bavail > blocks ? 0 : bavail;
   const used = blocks - bfree;
   return {
     freeBytes: canCreateFiles ? Math.min(Number.MAX_SAFE_INTEGER, available * frsize) : 0,
-    usagePercent: percentOf(used, used + available),
+    usagePercent: hasInodes ? percentOf(used, used + available) : 100,
   };
 }
 

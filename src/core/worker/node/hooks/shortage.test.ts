@@ -53,7 +53,8 @@ function machine() {
     return async (exit: Partial<DriverExit> = {}, stderr = '') => {
       finished.abort();
       const attempt = { assignment, exit: { usage: {}, ...exit } } as unknown as ExitedAttempt;
-      const report = { outcome: { stderr: { tail_base64: btoa(stderr) } } } as AttemptReport;
+      const outcome = { stderr: { tail_base64: btoa(stderr) } };
+      const report = { outcome, isSuccess: exit.exitCode === 0 } as AttemptReport;
       return (await hook.exited?.(attempt, report))?.outcome.reason_code;
     };
   }
@@ -137,6 +138,37 @@ test('a script that fails because the kernel has killed its child is blamed on t
   const end = start('script');
   state.oomKills += 1;
   assert.equal(await end({ exitCode: 1 }, 'sh: line 1: 4 Killed work'), 'out_of_memory');
+});
+
+test('a pipeline that exits with 0 is no success if the kernel has killed one of its programs', async () => {
+  const large = { usage: { anon_peak_bytes: 900 * mib } };
+  const cases: readonly [Partial<TaskSpec>, Partial<DriverExit>, string, mb: number[], boolean][] =
+    [
+      [{}, {}, 'Killed', [2048, 2048], true],
+      // bash prints nothing.
+      [{}, large, '', [400, 1300], true],
+      // A small program has exceeded the limit of its own cgroup.
+      [{}, large, '', [800, 850], false],
+      [{}, { usage: { anon_peak_bytes: 5 * mib } }, '', [50, 1300], false],
+      [{}, { ...large, countsOomKills: true }, 'Killed', [400, 1300], false],
+      [{ on_oom: 'continue' }, large, 'Killed', [400, 1300], false],
+    ];
+  for (const [spec, exit, stderr, [beforeMb = 0, afterMb = 0], isBlamed] of cases) {
+    const { state, start, poll } = machine();
+    const end = start('pipeline', spec);
+    await poll(beforeMb);
+    state.oomKills += 1;
+    // The last program runs long after the kill.
+    for (let polls = 0; polls < 20; polls++) await poll(afterMb);
+    const code = await end({ exitCode: 0, startedAt: 0, endedAt: 10_500, ...exit }, stderr);
+    assert.equal(
+      code,
+      isBlamed ? 'out_of_memory' : undefined,
+      JSON.stringify([spec, exit, stderr]),
+    );
+  }
+  const { start } = machine();
+  assert.equal(await start('a')({ exitCode: 0, startedAt: 0, endedAt: 1 }, 'Killed'), undefined);
 });
 
 test('a failure is the fault of the disk only if the disk of the node is nearly full', async () => {

@@ -28,6 +28,10 @@ const pollMs = 500;
 const jobBytesMin = 32 << 20;
 /** A failure this soon after an OOM kill can be its result, if the job's cgroup does not count kills. */
 const killWindowMs = 2000;
+/** How many of the machine's OOM kills are remembered. */
+const killsMax = 1000;
+/** How shells and runtimes report a killed child. */
+const killMessage = /\b(Killed|SIGKILL)\b/;
 /** A disk with less space is full. */
 const fullDiskBytes = 1 << 20;
 /** A program that reports a full disk has often deleted its file already, so this much may be free again. */
@@ -46,6 +50,16 @@ interface Job {
   startedMs: number;
 }
 
+/** An OOM kill anywhere on the machine, which includes those at the limit of any cgroup. */
+interface Kill {
+  /** When it was noticed, on the monotonic clock. */
+  readonly atMs: number;
+  /** The least memory that was available shortly before it. */
+  readonly availableBytes: number;
+  /** How much more was available afterwards. Infinity if the machine had none to spare. */
+  readonly freedBytes: number;
+}
+
 export function shortageHook(deps: ShortageDeps): AttemptHook {
   const guard = new MemoryGuard(deps);
   return {
@@ -56,7 +70,9 @@ export function shortageHook(deps: ShortageDeps): AttemptHook {
       const { assignment, exit, isUnfinished } = attempt;
       const wasStopped = guard.takeStopped(assignment);
       const hasOwnCause = report.outcome.reason_code !== undefined || exit.interrupted;
-      if (report.isSuccess || isUnfinished || hasOwnCause) return report;
+      if (report.isSuccess)
+        return guard.hasLostProcess(attempt, report) ? withLostProcess(assignment, report) : report;
+      if (isUnfinished || hasOwnCause) return report;
       if (!isInterruptedByShortage(assignment.spec)) return report;
       if (wasStopped)
         return blamed(report, 'out_of_memory', 'stopped: the machine had almost no memory left');
@@ -72,6 +88,15 @@ export function shortageHook(deps: ShortageDeps): AttemptHook {
         : report;
     },
   };
+}
+
+/** A shell reports the status of a pipeline's last program, which has received only part of its input. */
+function withLostProcess({ spec }: Assignment, report: AttemptReport): AttemptReport {
+  const reason = 'OOM killed one of its processes: the machine had no memory left';
+  const failed = isInterruptedByShortage(spec)
+    ? blamed(report, 'out_of_memory', reason)
+    : { ...withReason(report, reason), failure: reason };
+  return { ...failed, isSuccess: false };
 }
 
 function blamed(report: AttemptReport, code: AttemptReasonCode, reason: string): AttemptReport {
@@ -97,7 +122,7 @@ class MemoryGuard {
   #stoppedId: string | null = null;
   #isPolling = false;
   #oomKills = 0;
-  #lastOomKillMs = Number.NEGATIVE_INFINITY;
+  #kills: readonly Kill[] = [];
   /** The results of the polls that can precede a kill within `killWindowMs`. */
   #recentAvailableBytes: readonly number[] = [];
 
@@ -130,19 +155,47 @@ class MemoryGuard {
   wasKilledByKernel({ exit: { usage, signal } }: ExitedAttempt, report: AttemptReport): boolean {
     if (usage.oom_kills !== undefined) return true;
     // A script whose child was killed exits with a status of its own.
-    const hasKill = signal === 'SIGKILL' || /\b(Killed|SIGKILL)\b/.test(stderrOf(report));
+    const hasKill = signal === 'SIGKILL' || killMessage.test(stderrOf(report));
     // The machine also counts the kills at other cgroups' limits. A silent failure is therefore blamed on
     // it only if it has just had less room than the job was using.
     const peakBytes = usage.anon_peak_bytes ?? 0;
     const wasShort = peakBytes >= Math.max(jobBytesMin, Math.min(...this.#recentAvailableBytes));
     if (!hasKill && !wasShort) return false;
     this.#measure();
-    return this.#deps.clock.now() - this.#lastOomKillMs < killWindowMs;
+    return this.#killsWithin(killWindowMs).length > 0;
+  }
+
+  /**
+   * Whether the kernel has probably killed a process of a job that exited with 0. Without a count for the
+   * job, the evidence is a kill on the machine while it ran, which its shell has reported or which fits its
+   * size.
+   */
+  hasLostProcess({ assignment: { spec }, exit }: ExitedAttempt, report: AttemptReport): boolean {
+    const isExempt = spec.on_oom === 'continue' || spec.lifetime === 'service' || spec.terminal;
+    if (exit.countsOomKills || isExempt) return false;
+    const hasKill = killMessage.test(stderrOf(report));
+    const peakBytes = hasMemoryLimit(spec) ? 0 : (exit.usage.anon_peak_bytes ?? 0);
+    if (!hasKill && peakBytes < jobBytesMin) return false;
+    this.#measure();
+    return this.#killsWithin(exit.endedAt - exit.startedAt + killWindowMs).some(
+      (kill) => hasKill || (peakBytes >= kill.availableBytes && kill.freedBytes >= peakBytes / 2),
+    );
+  }
+
+  #killsWithin(ms: number): readonly Kill[] {
+    const nowMs = this.#deps.clock.now();
+    return this.#kills.filter(({ atMs }) => nowMs - atMs < ms);
   }
 
   #measure() {
     const memory = this.#deps.probe.memory?.();
-    if (memory && memory.oomKills > this.#oomKills) this.#lastOomKillMs = this.#deps.clock.now();
+    if (memory && memory.oomKills > this.#oomKills) {
+      const availableBytes = Math.min(memory.availableBytes, ...this.#recentAvailableBytes);
+      const wasExhausted = availableBytes < memoryReserveOf(memory.totalBytes);
+      const freedBytes = wasExhausted ? Infinity : memory.availableBytes - availableBytes;
+      const kill = { atMs: this.#deps.clock.now(), availableBytes, freedBytes };
+      this.#kills = [...this.#kills.slice(1 - killsMax), kill];
+    }
     this.#oomKills = memory?.oomKills ?? this.#oomKills;
     return memory;
   }
