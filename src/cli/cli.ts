@@ -6,7 +6,7 @@ import type { MusterClient } from '../client/muster-client.ts';
 import type { Arguments } from '../client/request-builder.ts';
 import { musterHome, nodeSocketPath } from '../lib/data-directory.ts';
 import { errorText, MusterError } from '../lib/errors.ts';
-import { printable } from '../lib/printable.ts';
+import { printable, withoutControls } from '../lib/printable.ts';
 import type { DaemonCode } from './daemon/daemon-code.ts';
 import type { CliContext, Environment, RemoteCaller } from './environment.ts';
 import { Output, type Paint, painter } from './output.ts';
@@ -205,9 +205,9 @@ export class Cli {
     await (this.isForPeople ? this.note(printable(sentence)) : this.showList(view, rows, ''));
   }
 
-  /** Prints a message to stderr, unless `--quiet` is set. */
+  /** Prints a message to stderr, unless `--quiet` is set. It can have lines, tabs and colours. */
   async note(text: string): Promise<void> {
-    if (!this.quiet) await this.err.write(`${text}\n`);
+    if (!this.quiet) await this.err.write(`${withoutControls(text)}\n`);
   }
 
   /** Prints `data` as JSON. */

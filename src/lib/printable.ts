@@ -22,3 +22,9 @@ function escape(character: string): string {
 export function printable(text: string): string {
   return text.replace(unprintable, escape);
 }
+
+/** Escapes the control characters of a text, except newlines, tabs and the sequences that set a colour. */
+export function withoutControls(text: string): string {
+  // oxlint-disable-next-line eslint/no-control-regex -- a colour sequence starts with ESC
+  return text.replace(/(?!\x1b\[[\d;]*m)[^\P{Cc}\n\t]/gu, escape);
+}

@@ -27,9 +27,11 @@ export function renderCsv<Row>(columns: readonly Column<Row>[], rows: readonly R
   return stringify(records(columns, rows), { escape_formulas: true });
 }
 
-/** Renders tab-separated values with a header. Tabs and newlines in values are escaped. */
+/** Renders tab-separated values with a header. Tabs, newlines and formulas in values are escaped. */
 export function renderTsv<Row>(columns: readonly Column<Row>[], rows: readonly Row[]): string {
-  return records(columns, rows)
-    .map((record) => `${record.join('\t')}\n`)
-    .join('');
+  return stringify(records(columns, rows), {
+    delimiter: '\t',
+    quote: false,
+    escape_formulas: true,
+  });
 }

@@ -9,6 +9,7 @@ import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { declaredTcpPort, firstTcpPortName, portNumberOf } from '../../domain/tasks/port-spec.ts';
 import { isTerminal } from '../../domain/tasks/states.ts';
+import { shellWords } from '../../lib/command-text.ts';
 import { errorText, MusterError, toMusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import type { Cli } from '../cli.ts';
@@ -67,7 +68,7 @@ export async function forward(
   await once(server, 'listening').catch((error: unknown) => {
     throw new MusterError('UNAVAILABLE', `cannot listen on local port ${mapping.local}`, {
       details: toMusterError(error).details ?? '',
-      suggestion: `use any free port: muster forward ${name} :${port}`,
+      suggestion: `use any free port: muster forward ${shellWords([name])} :${port}`,
     });
   });
   const address = server.address();

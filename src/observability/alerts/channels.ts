@@ -190,10 +190,18 @@ const ntfyTitleMax = 200;
 
 const plainHeaders = { 'content-type': 'application/json', 'user-agent': 'muster-alerts' };
 
+/** A message contains users' text, such as task names, which must become neither a link nor a mention. */
 function bodyOf(message: AlertMessage): string {
-  const text = `${message.title}\n${message.text}`;
-  // Discord limits `content` to 2000 characters.
-  return JSON.stringify({ ...message, text, content: text.slice(0, 2000) });
+  // Mattermost has no escape for a mention, so a zero-width space separates it, and also a Markdown link.
+  const plain = `${message.title}\n${message.text}`.replace(/(?<!\w)@(?=\w)|\](?=\()/g, '$&\u200b');
+  return JSON.stringify({
+    ...message,
+    // Slack's own markup is in angle brackets.
+    text: plain.replace(/&(?=(amp|lt|gt);)/g, '&amp;').replaceAll('<', '&lt;'),
+    // Discord limits `content` to 2000 characters.
+    content: plain.slice(0, 2000),
+    allowed_mentions: { parse: [] },
+  });
 }
 
 function signature(secret: string, body: string, clock: Clock): Record<string, string> {

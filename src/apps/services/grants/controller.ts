@@ -81,7 +81,7 @@ function ownPathRefusal(
     : `only the work of an admin may use ${source} without a share`;
   return new MusterError('PERMISSION_DENIED', message, {
     details: `the work belongs to ${owner}`,
-    suggestion: `share the directory with muster shares create ${source}, and use --mount`,
+    suggestion: `share the directory with muster shares create ${shellWords([source])}, and use --mount`,
   });
 }
 
