@@ -74,7 +74,6 @@ export const leftToFullTier = [
   'src/execution/images/registry.system.test.ts',
   'src/execution/volumes/volume-jobs.system.test.ts',
   'src/core/task-files/s3/s3-blobs.system.test.ts',
-  'tests/conformance/clients.test.ts',
   'tests/conformance/driver-exec-unprivileged.test.ts',
   'tools/release/release.system.test.ts',
 ];
