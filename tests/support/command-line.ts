@@ -61,7 +61,7 @@ export async function runCliInProcess(argv: readonly string[], env: Environment)
 
 /** Keeps `muster run` from reading this process's standard input, and from writing to its directory. */
 function isolatingFlags(argv: readonly string[]): readonly string[] {
-  if (argv.some((word) => word.startsWith('--output-dir'))) return ['--no-stdin'];
+  if (argv.some((word) => /^(-d|--detach|--into|--output-dir)\b/.test(word))) return ['--no-stdin'];
   return ['--no-stdin', '--output-dir', mkdtempSync(join(tmpdir(), 'outputs-'))];
 }
 
