@@ -10,8 +10,6 @@ export interface SmallFile {
   readonly base64?: string;
 }
 
-export type SmallInput = SmallFile & { readonly base64: string };
-
 /** Whether a path means the same as a file name and as a pattern, and needs no escapes. */
 export function isPlainPath(path: string): boolean {
   const names = path.split('/');

@@ -1,7 +1,6 @@
 /** When a task's working directory needs the account's file process. */
 
 import type { Assignment } from '../../../domain/tasks/assignment.ts';
-import { isRegularFile } from '../../../domain/tasks/file-tree.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { withoutPackageInputs } from '../../../domain/tasks/packages.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
@@ -37,7 +36,7 @@ export function filesTravelWithBundle({ bundle, spec }: Assignment): boolean {
   return (
     inputs.length + outputs.length <= taskLimits.smallFilesMax &&
     inputs.reduce((sum, file) => sum + file.size_bytes, 0) <= taskLimits.smallFilesBytesMax &&
-    inputs.every((file) => isRegularFile(file) && isPlainPath(file.path)) &&
+    inputs.every((file) => file.link === undefined && isPlainPath(file.path)) &&
     outputs.every(isPlainPath)
   );
 }

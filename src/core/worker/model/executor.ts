@@ -413,6 +413,7 @@ export class Executor {
       ...(task.account === undefined ? {} : { account: task.account }),
       ...(task.has_host_network && { hasHostNetwork: true }),
       ...(task.share_rights && { shareRights: task.share_rights }),
+      ...(task.is_untrusted && { isUntrusted: true }),
       ...(task.series !== undefined && { series: task.series }),
       ...(task.service_id !== undefined && { serviceId: task.service_id }),
       ...(task.bundle !== undefined && { bundle: task.bundle }),
