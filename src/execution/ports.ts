@@ -23,7 +23,7 @@ import type { ReplicaFiles } from '../domain/tasks/replica-files.ts';
 import type { SeedAttributes } from '../domain/tasks/spec.ts';
 import type { HeldImage, SentImage } from '../platform/link/ports.ts';
 import type { GpuBind } from './gpu/model.ts';
-import type { SmallInput } from './model/small-files.ts';
+import type { SmallFile } from './model/small-files.ts';
 import type { EndedAttempts } from './mounts/nfs/model.ts';
 import type { NodeRoutes } from './network/projects/model/topology.ts';
 import type { EntryMode, Pty, TerminalCommand, TerminalSize } from './pty/ports.ts';
@@ -348,6 +348,8 @@ export interface Launch {
    * with `mountsTrees`, and `FileProcessFacts.canMountTrees`.
    */
   readonly trees?: readonly string[];
+  /** One of `trees`, for whose directories `DriverExit.openedPaths` is wanted. */
+  readonly watchedTree?: string;
   /**
    * A cached tree of the account to mount read-only at `packagesMountPoint`, in a sandbox without an image.
    * With `confinement` and without root, the tree is used at its real path, where an installation also works.
@@ -366,7 +368,7 @@ export interface Launch {
    */
   readonly bundle?: string;
   /** Files to create in the working directory. Requires the level `sandbox`, and no image. */
-  readonly inputs?: readonly SmallInput[];
+  readonly inputs?: readonly SmallFile[];
   /** Called when `inputs` have been written. Only `workDirectoriesStep` sets it. */
   readonly onInputsPlaced?: () => void;
   /** May be empty if there is an image, in which case the image's default command runs. */
@@ -547,6 +549,8 @@ export interface DriverExit {
   readonly isolationLevel: IsolationLevel;
   /** Other attempts of the same `Launch.series` may have used the sandbox. */
   readonly isSandboxShared?: boolean;
+  /** The files that were opened, and the directories with a final slash. Absent in case of doubt. */
+  readonly openedPaths?: readonly string[];
   /** See `Launch.confinement`. */
   readonly isConfined?: boolean;
   /** Set if `usage.oom_kills` is exact even for an attempt without a memory limit. */

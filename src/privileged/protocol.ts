@@ -96,6 +96,7 @@ const launch = fields({
     account: Text,
     shareRights: Text,
     trees: Type.Array(Name, { minItems: 1, maxItems: 64 }),
+    watchedTree: Name,
     packageTree: Name,
     installsPackages: Flag,
     confinement: Type.Enum(['online', 'offline']),
@@ -107,8 +108,10 @@ const launch = fields({
       fields({
         path: Text,
         mode: upTo(0o777),
-        base64: Type.String({ maxLength: 2 * taskLimits.smallFilesBytesMax }),
-        ...optional({ modifiedAt: Type.Number() }),
+        ...optional({
+          base64: Type.String({ maxLength: 2 * taskLimits.smallFilesBytesMax }),
+          modifiedAt: Type.Number(),
+        }),
       }),
       { maxItems: taskLimits.smallFilesMax },
     ),

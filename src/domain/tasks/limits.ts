@@ -135,6 +135,8 @@ export const taskLimits = {
    * treats the item as if it depended on all synced files.
    */
   openedPathsMax: 500,
+  /** Synced directories in which a node observes what an item opens. With more, it reports nothing. */
+  watchedDirectoriesMax: 1000,
   /**
    * Files and symbolic links in a checkpoint, or in one download from a running task. A checkpoint with
    * more is not saved, and the task shows that reason.

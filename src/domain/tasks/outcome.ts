@@ -133,7 +133,7 @@ export type UndeclaredFiles = Static<typeof UndeclaredFiles>;
 export const OpenedPaths = Type.Array(Type.String({ maxLength: taskLimits.pathLengthMax }), {
   maxItems: taskLimits.openedPathsMax,
   description:
-    'for an item with `sync`: the files that it opened, and the directories that it listed, with a final slash; absent if that is not known',
+    'with `sync` and `outputs`: the files that it opened, and the directories, with a final slash; absent if that is not known',
 });
 
 /** The result of collecting the files of a task with `output_changes`. */

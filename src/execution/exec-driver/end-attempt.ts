@@ -7,7 +7,7 @@ import type { UidMeter } from '../../lib/linux/cgroups.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import { MountStage } from '../mounts/mount-stage.ts';
-import { unmountWork } from '../mounts/work-overlay.ts';
+import { takeOpenedPaths, unmountWork } from '../mounts/work-overlay.ts';
 import { openRank } from '../network/rank-firewall.ts';
 import type { DriverExit } from '../ports.ts';
 import type { Runtime } from '../runtimes/runtime.ts';
@@ -68,6 +68,7 @@ export async function endAttempt(
     // Close stdin last, because a surviving process would take that for the end of its input.
     await clear(deps, attempt, end).finally(() => (end.report ? stdin?.close() : stdin?.abandon()));
     if (!end.hasSuccessor) await detachSandbox(deps, attempt);
+    const openedPaths = takeOpenedPaths(attempt.facts.directory);
     await unmountWork(attempt.facts.directory);
     const { pipes } = attempt.facts.record;
     // The output can be finalised only now that all writers have exited.
@@ -78,7 +79,8 @@ export async function endAttempt(
       (await deps.outputs?.finish(pipes, attempt.facts.directory)) === true;
     canKeepSandbox = hasKeptPipes && !attempt.wasSignalled;
     const metered = readMeter(deps, attempt);
-    return await settleAttempt(runtime, attempt, { ...end, endedAt }, metered, stdinUsage);
+    const exit = await settleAttempt(runtime, attempt, { ...end, endedAt }, metered, stdinUsage);
+    return openedPaths ? { ...exit, openedPaths } : exit;
   } catch (error) {
     logFailure('attempt cleanup failed')(error);
     return fallbackExit(attempt, { ...end, endedAt });

@@ -20,6 +20,7 @@ import {
 import { findPrivateDirectory } from '../../lib/system/private-directory.ts';
 import { serviceUids } from '../../lib/system/service-users.ts';
 import type { Launch } from '../ports.ts';
+import { OpenedPaths } from './opened-paths.ts';
 
 /** The parent of the accounts' directories, relative to the attempts directory. */
 export const accountsDirectory = 'accounts';
@@ -32,6 +33,9 @@ const userNamespacesMax = 128;
 /** The namespaces that present the `files` user as another uid. Creating one starts a process. */
 const userNamespaces = new Map<number, Descriptor>();
 
+/** Created for the first watched attempt. */
+let openedPaths: OpenedPaths | undefined;
+
 /** An account's directory, relative to the attempts directory. Its name may not be a valid file name. */
 export function accountPathOf(account = ''): string {
   return `${accountsDirectory}/${createHash('sha256').update(account).digest('hex').slice(0, 32)}`;
@@ -43,12 +47,19 @@ export function accountPathOf(account = ''): string {
  */
 export async function mountWork(
   attemptsDirectory: string,
-  { directory, account, trees = [] }: Pick<Launch, 'directory' | 'account' | 'trees'>,
+  launch: Pick<Launch, 'directory' | 'account' | 'trees' | 'watchedTree'>,
   uid: number,
 ): Promise<void> {
+  const { directory, account, trees = [], watchedTree } = launch;
   using root = Directory.open(attemptsDirectory);
   using cache = root.openDirectory(`${accountPathOf(account)}/trees`);
   await mountOn(directory, cache, trees, uid);
+  if (watchedTree === undefined) return;
+  using attempt = Directory.open(directory);
+  using work = attempt.openDirectory('work');
+  using tree = cache.openDirectory(`${watchedTree}/files`);
+  openedPaths ??= new OpenedPaths();
+  openedPaths.start(directory, work, tree, `${accountPathOf(account)}/${watchedTree}`);
 }
 
 async function mountOn(directory: string, cache: Directory, trees: readonly string[], uid: number) {
@@ -79,8 +90,14 @@ export function hasOverlay(directory: string): boolean {
   return process.getuid?.() === 0 && Directory.exists(join(directory, 'overlay'));
 }
 
+/** Ends the watch of `Launch.watchedTree`. See `DriverExit.openedPaths`. */
+export function takeOpenedPaths(directory: string): readonly string[] | undefined {
+  return openedPaths?.stop(directory);
+}
+
 /** Undoes `mountWork`, even after a crash or a reboot. Does nothing if the attempt has no overlay. */
 export async function unmountWork(directory: string): Promise<void> {
+  takeOpenedPaths(directory);
   if (!hasOverlay(directory)) return;
   using attempt = Directory.open(directory);
   for (const path of ['work', 'overlay/lower']) detachMount(join(directory, path));

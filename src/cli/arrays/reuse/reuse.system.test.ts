@@ -63,6 +63,22 @@ test('items, the script and the result directory need no flags, and a skipped it
   assert.equal((await batch('--reuse', '--env', 'A=1')).ran.length, 3);
 });
 
+test('with --sync, an item depends on the files and directories that it opened', async () => {
+  const script = '#!/bin/sh\necho "ran $1" >&2; cat "$1" conf/* >"$2"\n';
+  const directory = project({ ...sources, 'work.sh': script, 'conf/x': 'x', 'notes/n': 'n' });
+  const batch = batchIn(directory);
+  const ranAfter = async (change: Tree) => {
+    writeTree(directory, change);
+    return (await batch('--sync', '--output', 'out/{/}', '--reuse')).ran;
+  };
+  assert.deepEqual(await ranAfter({}), ['in/a', 'in/b', 'in/c']);
+  assert.deepEqual(await ranAfter({ 'notes/n': 'edited', 'in/d': '4' }), ['in/d']);
+  assert.deepEqual(await ranAfter({ 'in/b': 'edited' }), ['in/b']);
+  assert.equal((await ranAfter({ 'conf/x': 'edited' })).length, 4);
+  assert.equal((await ranAfter({ 'conf/y': 'added' })).length, 4);
+  assert.equal(readTree(directory)['out/a'], '1editedadded');
+});
+
 test('an item keeps its number, and runs again if that changes', async () => {
   const directory = project(sources);
   const batch = batchIn(directory, './work.sh {} out/{#}');

@@ -1,14 +1,11 @@
 /** Records which of some files and their directories are opened, with inotify(7). */
 
-import { closeSync, constants, readSync } from 'node:fs';
+import { closeSync, constants } from 'node:fs';
 import { clearInterval, setInterval } from 'node:timers';
+import { inotify, readEvents } from '../../../lib/linux/inotify-events.ts';
 import { directoriesAbove } from '../model/setup-dependencies.ts';
 import { linux } from './system-calls.ts';
 
-/** From linux/inotify.h. */
-const inotify = { open: 0x20, overflow: 0x4000, onlyDirectory: 0x100_0000 } as const;
-/** The size of `struct inotify_event` without its name. */
-const eventBytes = 16;
 /** By default, the kernel queues 16,384 events. */
 const drainMs = 10;
 
@@ -16,7 +13,6 @@ const drainMs = 10;
 export class OpenedFiles {
   readonly #candidates: ReadonlySet<string>;
   readonly #prefixes = new Map<number, string>();
-  readonly #buffer = Buffer.alloc(64 << 10);
   readonly #timer = setInterval(() => this.#drain(), drainMs);
   #fd = linux?.inotify_init1(constants.O_NONBLOCK) ?? -1;
   /** Null if an event may have been missed. */
@@ -46,26 +42,11 @@ export class OpenedFiles {
   }
 
   #drain(): void {
-    const events = this.#buffer;
-    for (let length = this.#read(); length > 0; length = this.#read())
-      for (let at = 0; at < length; ) {
-        const end = at + eventBytes + events.readUInt32LE(at + 12);
-        const [name] = events.toString('latin1', at + eventBytes, end).split('\0', 1);
-        const path = `${this.#prefixes.get(events.readInt32LE(at))}${name}`;
-        if (events.readUInt32LE(at + 4) & inotify.overflow) this.#opened = null;
-        if (this.#candidates.has(path)) this.#opened?.add(path);
-        at = end;
-      }
-  }
-
-  #read(): number {
-    if (this.#fd < 0 || this.#opened === null) return 0;
-    try {
-      return readSync(this.#fd, this.#buffer);
-    } catch (error) {
-      if (!(error instanceof Error && 'code' in error && error.code === 'EAGAIN'))
-        this.#opened = null;
-      return 0;
-    }
+    if (this.#fd < 0 || this.#opened === null) return;
+    const isComplete = readEvents(this.#fd, ({ descriptor, name }) => {
+      const path = `${this.#prefixes.get(descriptor)}${name.toString('latin1')}`;
+      if (this.#candidates.has(path)) this.#opened?.add(path);
+    });
+    if (!isComplete) this.#opened = null;
   }
 }

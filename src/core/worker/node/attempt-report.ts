@@ -95,6 +95,7 @@ export async function readReport(
       execution_ms: Math.max(0, exit.endedAt - exit.startedAt),
       isolation_level: levelNumber(exit.isolationLevel),
       ...(exit.isSandboxShared && { shared_sandbox: true }),
+      ...(exit.openedPaths && { opened_paths: [...exit.openedPaths] }),
       usage: exit.usage,
       stdout,
       stderr,

@@ -58,6 +58,7 @@ const itemFields = [
   'command',
   'env',
   'trees',
+  'watchedTree',
   'workdir',
   'fileSizeBytes',
   'diskBytes',

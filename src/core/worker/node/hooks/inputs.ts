@@ -41,6 +41,7 @@ export function inputsHook(
         ) ?? [];
       if (inputs.length > 0 && isolationLevel === 'sandbox' && filesTravelWithBundle(assignment)) {
         const read = async (file: TreeEntry) => {
+          if (file.directory) return { path: file.path, mode: 0o755, ...timeOf(file) };
           const content = await deps.files.readSmallBlob(file.sha256, file.size_bytes);
           return {
             path: file.path,
@@ -85,7 +86,9 @@ export function inputsHook(
         );
         return undefined;
       }
-      if (keepsTimes) return { trees };
+      // What a setup command has built can depend on synced files that the task never opens.
+      const isWatched = spec.outputs && environment === undefined;
+      if (keepsTimes) return { trees, ...(isWatched && syncTree && { watchedTree: syncTree }) };
       // Extracted files get their new modification time by being copied.
       const others: string[] = [];
       for (const name of trees) {
