@@ -268,7 +268,7 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleDefinition>> = 
   },
   results_at_risk: {
     about:
-      'outputs that were never fetched may soon be deleted, or a job array has no space for more',
+      'outputs that were never fetched fill the space for task files, or pause a job array',
     unit: null,
     threshold: 0,
     thresholdMax: 0,

@@ -330,7 +330,7 @@ const table = [
     key: 'files.keep_for',
     kind: 'duration',
     default: '30d',
-    description: 'how long task input and output files are retained after their last use',
+    description: 'how long task inputs and fetched outputs are retained after their last use',
   },
   {
     key: 'files.account_max',
