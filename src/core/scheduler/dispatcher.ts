@@ -499,7 +499,7 @@ export class Dispatcher {
       ? chooseDistinct(demand.nodeCount, (isUnused) =>
           this.#nodes.bestFor(demand, (node) => isUnused(node) && mayUse(node), table),
         )
-      : this.#nodes.bestFor(demand, mayUse, table);
+      : (this.#homeOf(task, mayUse) ?? this.#nodes.bestFor(demand, mayUse, table));
     if (found !== null) return found;
     this.#nodes.openings.recordAttempt();
     const isPreempting =
@@ -522,6 +522,13 @@ export class Dispatcher {
     // A task with volumes can become placeable when a volume is released or moved, even if no node
     // changes. Return 0, so that the task is tried in every placement pass.
     return isAvoiding || demand.volumes.length > 0 ? 0 : retryAtMs;
+  }
+
+  /** A replica returns to the node that keeps room for it, because that node has its predecessor's files. */
+  #homeOf(task: ActiveTask, mayUse: (node: SchedulerNode) => boolean): SchedulerNode | null {
+    if (!this.#vacancies.hasAnyFor(task)) return null;
+    const isHome = (node: SchedulerNode) => this.#vacancies.awaits(task, node) && mayUse(node);
+    return this.#nodes.bestFor(task.demand, isHome, null);
   }
 
   #isAtLimit(task: ActiveTask): boolean {

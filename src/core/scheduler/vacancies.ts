@@ -122,6 +122,10 @@ export class Vacancies {
     return this.#ownOf(task, node) !== undefined;
   }
 
+  hasAnyFor({ serviceId }: Applicant): boolean {
+    return this.#all.some((one) => one.serviceId === serviceId && !one.isMargin);
+  }
+
   /** The vacancies on the node for which the task must leave room. */
   aheadOf(task: Applicant, node: SchedulerNode): readonly Vacancy[] {
     if (this.awaits(task, node)) return [];
