@@ -19,7 +19,7 @@ echo '//nas/media /mnt cifs password=secret' >$1/fstab; chmod 644 $1/fstab; moun
 describe('default privacy', { skip }, () => {
   let one: MusterNode;
   let two: MusterNode;
-  let visitor: Machine;
+  let printer: Machine;
   let rankUrl = '';
   let key = '';
 
@@ -27,7 +27,7 @@ describe('default privacy', { skip }, () => {
     [one, two] = await bed.cluster(['one', 'two'], {}, async ({ machine }) => {
       await machine.expect('sh', '-ec', prepareMachine, 'sh', machine.directory);
     });
-    visitor = await bed.machine('visitor');
+    printer = await bed.machine('printer');
     rankUrl = `http://${bed.lan.addressOf(one.machine)}:18080/`;
     const client = await one.client();
     await client.request('POST /users', {
@@ -64,7 +64,7 @@ describe('default privacy', { skip }, () => {
     await until('the other node connects', async () => (await get(two.machine)).exitCode === 0);
     // `muster forward` connects from the rank's own node.
     assert.equal((await get(one.machine)).exitCode, 0);
-    assert.notEqual((await get(visitor)).exitCode, 0);
+    assert.notEqual((await get(printer)).exitCode, 0);
     await one.expect('tasks', 'cancel', 'job');
     await until('the rules are gone', async () => {
       return !(await one.machine.expect('nft', 'list', 'tables')).includes('muster_rank');
