@@ -171,6 +171,20 @@ test('a pipeline that exits with 0 is no success if the kernel has killed one of
   assert.equal(await start('a')({ exitCode: 0, startedAt: 0, endedAt: 1 }, 'Killed'), undefined);
 });
 
+test('a job without a sample of its size is no success just after a large kill', async () => {
+  for (const [afterMb, code] of [
+    [3000, 'out_of_memory'],
+    [1100, undefined],
+  ] as const) {
+    const { state, start, poll } = machine();
+    const end = start('pipeline');
+    await poll(1000);
+    state.oomKills += 1;
+    state.availableBytes = afterMb * mib;
+    assert.equal(await end({ exitCode: 0, startedAt: 0, endedAt: 900 }), code);
+  }
+});
+
 test('a failure is the fault of the disk only if the disk of the node is nearly full', async () => {
   const { state, start } = machine();
   const error = 'write error: No space left on device';

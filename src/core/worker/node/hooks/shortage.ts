@@ -30,6 +30,8 @@ const jobBytesMin = 32 << 20;
 const killWindowMs = 2000;
 /** How many of the machine's OOM kills are remembered. */
 const killsMax = 1000;
+/** A kill that frees this part of the memory was not at the limit of a small container. */
+const largeKillFraction = 1 / 4;
 /** How shells and runtimes report a killed child. */
 const killMessage = /\b(Killed|SIGKILL)\b/;
 /** A disk with less space is full. */
@@ -175,10 +177,16 @@ class MemoryGuard {
     if (exit.countsOomKills || isExempt) return false;
     const hasKill = killMessage.test(stderrOf(report));
     const peakBytes = hasMemoryLimit(spec) ? 0 : (exit.usage.anon_peak_bytes ?? 0);
-    if (!hasKill && peakBytes < jobBytesMin) return false;
-    this.#measure();
-    return this.#killsWithin(exit.endedAt - exit.startedAt + killWindowMs).some(
-      (kill) => hasKill || (peakBytes >= kill.availableBytes && kill.freedBytes >= peakBytes / 2),
+    const ranMs = exit.endedAt - exit.startedAt;
+    if (!hasKill && peakBytes < jobBytesMin && ranMs < pollMs) return false;
+    const { totalBytes = Infinity } = this.#measure() ?? {};
+    const fitsSize = ({ availableBytes, freedBytes }: Kill) =>
+      peakBytes >= Math.max(jobBytesMin, availableBytes) && freedBytes >= peakBytes / 2;
+    // A program can grow and be killed between two samples of its size. Its pipeline then ends soon.
+    const isLarge = ({ freedBytes }: Kill) => freedBytes >= largeKillFraction * totalBytes;
+    return (
+      this.#killsWithin(ranMs + killWindowMs).some((kill) => hasKill || fitsSize(kill)) ||
+      (!hasMemoryLimit(spec) && this.#killsWithin(Math.min(ranMs, killWindowMs)).some(isLarge))
     );
   }
 
