@@ -29,6 +29,7 @@ import { controllers, promotion } from '../core/high-availability/api.ts';
 import { backups, recoveryKey } from '../core/high-availability/backups/api.ts';
 import { host, state } from '../core/nodes/api/local-node.ts';
 import { nodes } from '../core/nodes/api/nodes.ts';
+import { packages } from '../core/packages/api.ts';
 import { policies } from '../core/policy/api.ts';
 import { pools } from '../core/pools/api.ts';
 import { files } from '../core/tasks/api/files.ts';
@@ -78,6 +79,7 @@ export const apiResources = {
   nodes,
   orphans,
   taskInsights,
+  packages,
   policies,
   pools,
   programs,

@@ -11,7 +11,10 @@ const chunkBytes = 64 << 10;
  * Reads no further than the limit, also from a pipe or a device.
  * @throws INVALID_ARGUMENT if the file is larger, and the errors of `fileError`
  */
-export function readSmallFile(path: string, sizeMax: number = limits.textFileBytesMax): Buffer {
+export function readSmallFile(
+  path: string | Buffer,
+  sizeMax: number = limits.textFileBytesMax,
+): Buffer {
   const chunks: Buffer[] = [];
   let size = 0;
   let descriptor: number | undefined;
@@ -27,6 +30,6 @@ export function readSmallFile(path: string, sizeMax: number = limits.textFileByt
   } finally {
     if (descriptor !== undefined) closeSync(descriptor);
   }
-  if (size > sizeMax) throw fileTooLarge(path, sizeMax);
+  if (size > sizeMax) throw fileTooLarge(String(path), sizeMax);
   return Buffer.concat(chunks);
 }

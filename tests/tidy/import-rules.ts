@@ -59,7 +59,7 @@ const allowedLayers: Readonly<Record<Layer, readonly Layer[]>> = {
 
 /** The only packages that the model layer may import. None of them performs I/O. */
 const purePackages =
-  /^(@bufbuild\/cel|@exodus\/bytes\/.*|ajv|typebox(\/.*)?|smol-toml|croner|dns-packet|re2js|tar-stream|yaml|node:zlib)$/;
+  /^(@bufbuild\/cel|@exodus\/bytes\/.*|ajv|typebox(\/.*)?|smol-toml|croner|dns-packet|re2js|tar-stream|yaml|node:(path|zlib))$/;
 
 const programsModule = 'src/lib/system/programs.ts';
 

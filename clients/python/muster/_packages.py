@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import copy
 import io
 import os
@@ -10,14 +11,13 @@ import sys
 from pathlib import Path
 from typing import Any, Mapping
 
-from . import _inputs, _options
+from . import _inputs, _options, _package_plan
 from ._api import Api, MusterError
-from ._files import escape, upload_blob
-from ._indexes import INDEX_VARIABLE, Indexes, indexes_for
-from ._requirements import ROOT, DependencyFiles, names_in, remote_path
+from ._files import upload_blob
+from ._requirements import pinned
 
 _VERSION = "{}.{}".format(*sys.version_info[:2])
-#: The directory of the inputs that an installation sees in ``ROOT``.
+#: The directory of the inputs that only the installation sees.
 _INPUTS = ".muster-packages"
 #: Shell assignments that only the worker sees. A setup command does not depend on variables with this prefix.
 _EXPORTS = "MUSTER_WORKER_EXPORTS"
@@ -57,7 +57,7 @@ def worker_spec_of(api: Api, options: Mapping[str, Any]) -> dict[str, Any]:
     if packages is None:
         return spec_of(api, options)
     packages = packages if isinstance(packages, (str, os.PathLike)) else list(packages)
-    spec = WorkerSpec(spec_of(api, {**options, "packages": packages}))
+    spec = WorkerSpec(spec_of(api, {**options, "packages": packages}, is_worker=True))
     spec.packages = packages
     field = spec["packages"]
     if "names" in field or field["files"][0].endswith((".yml", ".yaml")):
@@ -65,59 +65,53 @@ def worker_spec_of(api: Api, options: Mapping[str, Any]) -> dict[str, Any]:
     return spec
 
 
-def spec_of(api: Api, options: Mapping[str, Any]) -> dict[str, Any]:
+def spec_of(api: Api, options: Mapping[str, Any], is_worker: bool = False) -> dict[str, Any]:
     """Returns a task specification without its command, after uploading the inputs and the dependency files."""
     packages = options.get("packages")
     spec = _options.spec_of(api, {**options, "packages": None})
     if packages is None:
         return spec
-    files, conda = DependencyFiles(), []
+    conda, paths, texts = _sources_of(packages)
+    sync = options.get("sync")
+    request = {
+        "paths": paths,
+        "given": [*spec.get("env", {}), *spec.get("secrets", {}).values()],
+        "sends_modules": is_worker,
+    }
+    if sync and not isinstance(sync, Mapping):
+        request["sync_root"] = os.path.abspath("." if sync is True else sync)
+    plan = _package_plan.plan_of(api, request, texts)
+    spec["env"] = {**plan["env"], **spec.get("env", {})}
+    # A pickled function needs the version of this process.
+    field = {"names": conda, "files": plan["files"], "python": _VERSION if is_worker else plan.get("python")}
+    spec["packages"] = {name: value for name, value in field.items() if value}
+    return _with_files(api, spec, plan)
+
+
+def _sources_of(packages: Any) -> tuple[list[str], list[str], dict[str, str]]:
+    """Returns the conda packages, the paths of the dependency files, and the text of those that exist only here."""
     if isinstance(packages, (str, os.PathLike)):
-        paths = [_add_file(packages, files)]
-        indexes = _indexes(spec, files.names) if files.uses_index else Indexes({}, [])
-    else:
-        listed = [os.fspath(each) for each in packages]
-        conda = [each for each in listed if each.startswith("conda:")]
-        pip = [each.removeprefix("pip:") for each in listed if each not in conda]
-        indexes = _indexes(spec, names_in(pip)) if pip else Indexes({}, [])
-        paths = [files.add_list(pip)] if pip or not conda else []
-    links = [*filter(None, map(files.add_wheelhouse, indexes.wheelhouses))]
-    links += filter(None, [indexes.variables.get("UV_FIND_LINKS")])
-    spec["env"] = {**indexes.variables, **({"UV_FIND_LINKS": ",".join(links)} if links else {}), **spec.get("env", {})}
-    field = {"names": conda, "files": [escape(_relative(path)) for path in [*paths, *(files.manifests or ())]]}
-    spec["packages"] = {**{name: value for name, value in field.items() if value}, "python": _VERSION}
-    return _with_files(api, spec, files)
+        path = Path(os.path.abspath(packages))
+        if path.name in ("uv.lock", "pyproject.toml") or path.suffix in (".yml", ".yaml", ".txt", ".in"):
+            return [], [str(path)], {}
+        given = os.fspath(packages)
+        message = f"packages={given!r} is not a uv.lock, pyproject.toml, requirements.txt or environment.yml"
+        suggestion = "export it as a requirements.txt" if path.is_file() else f"use packages={[given]!r}"
+        raise MusterError("INVALID_ARGUMENT", message, None, suggestion)
+    listed = [os.fspath(each) for each in packages]
+    conda = [each for each in listed if each.startswith("conda:")]
+    if conda and conda == listed:
+        return conda, [], {}
+    lines, constraints = pinned(each.removeprefix("pip:") for each in listed if each not in conda)
+    main, included = map(os.path.abspath, (".muster-requirements.txt", ".muster-constraints.txt"))
+    return conda, [main], {main: "\n".join([*lines, "-c .muster-constraints.txt"]), included: "\n".join(constraints)}
 
 
-def _indexes(spec: Mapping[str, Any], names: set[str]) -> Indexes:
-    given = [*spec.get("env", {}), *spec.get("secrets", {}).values()]
-    return Indexes({}, []) if any(map(INDEX_VARIABLE.fullmatch, given)) else indexes_for(names)
-
-
-def _relative(path: str) -> str:
-    return path.removeprefix(f"{ROOT}/")
-
-
-def _with_files(api: Api, spec: dict[str, Any], files: DependencyFiles) -> dict[str, Any]:
-    copies = {f"{_INPUTS}/{_relative(path)}": local for path, local in files.copies.items() if path not in files.texts}
+def _with_files(api: Api, spec: dict[str, Any], plan: Mapping[str, Any]) -> dict[str, Any]:
+    copies = {f"{_INPUTS}/{path}": local for path, local in _package_plan.copies_of(plan).items()}
     inputs, directories = _inputs.upload(api, copies)
-    for path, text in files.texts.items():
-        inputs.append({"path": escape(f"{_INPUTS}/{_relative(path)}"), **upload_blob(api, io.BytesIO(text.encode()))})
+    for file in plan["contents"]:
+        blob = upload_blob(api, io.BytesIO(base64.b64decode(file["content_base64"])))
+        inputs.append({"path": f"{_INPUTS}/{file['path']}", **blob})
     added = {"inputs": inputs, "input_directories": directories}
     return {**spec, **{field: [*spec.get(field, []), *entries] for field, entries in added.items() if entries}}
-
-
-def _add_file(given: Any, files: DependencyFiles) -> str:
-    """Adds a dependency file and what it needs to ``files``. Returns its path on the node."""
-    path = Path(os.path.abspath(given))
-    if path.name == "uv.lock":
-        files.add_lock(path)
-    elif path.suffix in (".yml", ".yaml"):
-        files.add_conda_environment(path)
-    elif path.suffix in (".txt", ".in"):
-        files.add_requirements(path)
-    else:
-        message = f"packages={os.fspath(given)!r} is not a uv.lock, requirements.txt or environment.yml"
-        suggestion = "export it as a requirements.txt" if path.is_file() else f"use packages={[os.fspath(given)]!r}"
-        raise MusterError("INVALID_ARGUMENT", message, None, suggestion)
-    return remote_path(path)

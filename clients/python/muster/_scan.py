@@ -23,6 +23,8 @@ _SECRET_CONTENT = re.compile(
 )
 #: The address of a remote in this file can contain a token.
 _GIT_CONFIG = ".git/config"
+#: The limit ``textFileBytesMax``.
+TEXT_FILE_BYTES_MAX = 4 << 20
 _SECRET_BYTES_MAX = 64 << 10
 
 #: The parts of a gitignore(5) pattern that starts with a slash, and the expressions for its wildcards.
@@ -108,9 +110,19 @@ def _decide(rules: list[_Rule], path: Path, is_directory: bool) -> Optional[bool
     return None
 
 
+def _text_of(file: Path) -> str:
+    """Git reads its own files as bytes, so only a .musterignore must be valid text."""
+    if file.stat().st_size > TEXT_FILE_BYTES_MAX:
+        raise MusterError("INVALID_ARGUMENT", f"{file} is too large", f"the limit is {TEXT_FILE_BYTES_MAX >> 20} MiB")
+    try:
+        return file.read_text("utf-8-sig", "strict" if file.name == ".musterignore" else "surrogateescape")
+    except UnicodeDecodeError as error:
+        raise MusterError("INVALID_ARGUMENT", f"{file} is not valid UTF-8", None, "save it as UTF-8") from error
+
+
 def _rules(file: Path, base: Path) -> list[_Rule]:
     rules = []
-    for line in file.read_text("utf-8-sig", "surrogateescape").split("\n") if file.is_file() else []:
+    for line in _text_of(file).split("\n") if file.is_file() else []:
         line = re.sub(r"(?<!\\) +$", "", line)
         glob = line.removeprefix("!").removesuffix("/")
         if not glob or line.startswith("#"):

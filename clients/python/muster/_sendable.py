@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 import re
 from pathlib import Path
+from typing import Iterable
 
 from ._api import MusterError
 from ._scan import has_secret_name
@@ -33,13 +34,14 @@ def check_project(path: Path) -> None:
     _check(path, is_project, "it is a directory without a pyproject.toml or setup.py")
 
 
-def check_included_file(path: Path, directory: Path) -> None:
+def check_included_file(path: Path, named: Iterable[str]) -> None:
     """Accepts a dependency file that another one includes, or to which a symbolic link leads.
 
-    ``directory`` is that of the dependency file that the user named.
+    ``named`` are the dependency files that the user named.
     """
     real = path.resolve()
-    is_accepted = bool(_REQUIREMENTS_NAME.search(real.as_posix())) or _is_in_project(real, directory.resolve())
+    directories = [it.resolve() for it in (Path.cwd(), *(Path(each).parent for each in named))]
+    is_accepted = bool(_REQUIREMENTS_NAME.search(real.as_posix())) or any(_is_in_project(real, it) for it in directories)
     problem = "it is neither a file of the project nor named like requirements.txt or constraints.txt"
     _check(path, real.is_file() and is_accepted, problem)
 

@@ -1,11 +1,14 @@
 /** Reads configuration documents, and the files beside them. */
-import { existsSync, readdirSync, readFileSync, realpathSync, statSync } from 'node:fs';
+import { existsSync, readdirSync, realpathSync, statSync } from 'node:fs';
 import { basename, dirname, join, relative, resolve, sep } from 'node:path';
 import { parseAllDocuments } from 'yaml';
 import { readEnvFile } from '../../apps/compose/model/loader/env-file.ts';
 import { Diagnostics, describeDiagnostic } from '../../apps/compose/model/loader/value.ts';
-import { fileError } from '../../client/errors.ts';
+import { readSmallFile } from '../../client/small-file.ts';
 import { MusterError } from '../../lib/errors.ts';
+import { limits } from '../../lib/limits.ts';
+import { fileTooLarge } from '../../lib/size.ts';
+import { decodeText } from '../../lib/text.ts';
 import { findViolation } from '../../lib/validate.ts';
 import { describeViolation } from '../../lib/validation-message.ts';
 import { uploadInputs } from '../tasks/inputs.ts';
@@ -51,11 +54,7 @@ export function inside(directory: string, path: string): string {
 }
 
 export function readText(path: string): string {
-  try {
-    return readFileSync(path, 'utf8');
-  } catch (error) {
-    throw fileError(error, path);
-  }
+  return decodeText(readSmallFile(path), path);
 }
 
 /** Like `inside`, but allows no link at all, which could lead to a neighbour such as `.git/config`. */
@@ -156,6 +155,7 @@ export const isDirectory = (path: string): boolean =>
   existsSync(path) && statSync(path).isDirectory();
 
 function parseDocuments(path: string, text: string): Located[] {
+  if (text.length > limits.textFileBytesMax) throw fileTooLarge(path, limits.textFileBytesMax);
   return parseAllDocuments(text, { merge: true }).flatMap((parsed) => {
     const [error] = parsed.errors;
     if (error) throw invalid(path, error.message.replace(/:?\n.*/s, ''));

@@ -13,7 +13,13 @@ import { type Cli, commandName } from '../cli.ts';
 import { type Progress, showProgress } from '../progress.ts';
 import { type FailureHints, failureHints, inclusionHint } from '../tasks/failure-hints.ts';
 import type { Call } from '../tasks/hints/corrected-command.ts';
-import { printStatus, signalExitCode, taskExitCode, undeclaredNotice } from '../tasks/notices.ts';
+import {
+  printStatus,
+  replacedPackagesNotice,
+  signalExitCode,
+  taskExitCode,
+  undeclaredNotice,
+} from '../tasks/notices.ts';
 import type { ArrayDownload } from './array-download.ts';
 import { Departure } from './departure.ts';
 import { decisiveRank, followRanks } from './follow-ranks.ts';
@@ -209,6 +215,7 @@ export async function followArray(
   using departure = new Departure(cli, client, { id, isMultiNode, comeBack });
   const { signal } = departure;
   let reusedCount = 0;
+  let replaced: string | undefined;
   let undeclared: string | undefined;
   let firstFailure: TaskView | undefined;
   let lastResult: TaskView | undefined;
@@ -219,6 +226,7 @@ export async function followArray(
     if (task.state === 'failed') firstFailure ??= task;
     if (task.reused_from !== undefined) reusedCount += 1;
     undeclared ??= undeclaredNotice(task, id);
+    replaced ??= replacedPackagesNotice(task);
   };
   try {
     let ranks: readonly TaskView[] = [];
@@ -232,6 +240,7 @@ export async function followArray(
     if (reusedCount > 0) await cli.note(`muster: reused ${reusedCount} of ${array.count} results`);
     await files?.noteEnd(array);
     if (undeclared) await cli.note(undeclared);
+    if (replaced) await cli.note(replaced);
     const totals = describeNodeTotals(array.nodes);
     if (totals !== null) await cli.note(`muster: ${printable(totals)}`);
     const culprit = decisiveRank(ranks);

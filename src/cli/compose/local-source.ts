@@ -1,6 +1,6 @@
 /** Gives the loader access to this machine, and records what it reads for the controller. */
 
-import { readdirSync, readFileSync, realpathSync, statSync } from 'node:fs';
+import { readdirSync, realpathSync, statSync } from 'node:fs';
 import { basename, dirname, join, resolve } from 'node:path';
 import { readEnvFile } from '../../apps/compose/model/loader/env-file.ts';
 import { loadProject } from '../../apps/compose/model/loader/load.ts';
@@ -8,8 +8,9 @@ import { Diagnostics } from '../../apps/compose/model/loader/value.ts';
 import { invalidProject } from '../../apps/compose/model/refusal.ts';
 import type { LocalPath, ProjectSource } from '../../apps/compose/model/translate/draft.ts';
 import { serviceLimits } from '../../apps/services/limits.ts';
-import { fileError } from '../../client/errors.ts';
+import { readSmallFile } from '../../client/small-file.ts';
 import { MusterError } from '../../lib/errors.ts';
+import { decodeText } from '../../lib/text.ts';
 import type { Environment } from '../environment.ts';
 import { composeFileNames, projectDirectory } from './compose-directory.ts';
 
@@ -41,7 +42,7 @@ export class LocalSource implements ProjectSource {
     return value;
   };
 
-  read(path: string): string | undefined {
+  read(path: string, isSecret = false): string | undefined {
     const stats = statOf(path);
     if (this.files.has(path) || stats === undefined || stats.isDirectory())
       return this.files.get(path);
@@ -50,11 +51,9 @@ export class LocalSource implements ProjectSource {
         details: `the limit is ${serviceLimits.composeFileBytesMax} bytes`,
       });
     }
-    try {
-      this.files.set(path, readFileSync(path, 'utf8'));
-    } catch (error) {
-      throw fileError(error, path);
-    }
+    const bytes = readSmallFile(path, serviceLimits.composeFileBytesMax);
+    // As in Docker, a secret is a copy of its file. The translation rejects one that is not text.
+    this.files.set(path, isSecret ? bytes.toString() : decodeText(bytes, path));
     return this.files.get(path);
   }
 

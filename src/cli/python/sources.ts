@@ -13,7 +13,6 @@ import distributions from '../../../clients/python/muster/_distributions.py' wit
 import executor from '../../../clients/python/muster/_executor.py' with { type: 'text' };
 import files from '../../../clients/python/muster/_files.py' with { type: 'text' };
 import functions from '../../../clients/python/muster/_functions.py' with { type: 'text' };
-import indexes from '../../../clients/python/muster/_indexes.py' with { type: 'text' };
 import inputs from '../../../clients/python/muster/_inputs.py' with { type: 'text' };
 import joblib from '../../../clients/python/muster/_joblib.py' with { type: 'text' };
 import localState from '../../../clients/python/muster/_local_state.py' with { type: 'text' };
@@ -22,6 +21,7 @@ import modules from '../../../clients/python/muster/_modules.py' with { type: 't
 import options from '../../../clients/python/muster/_options.py' with { type: 'text' };
 import pace from '../../../clients/python/muster/_pace.py' with { type: 'text' };
 import packageHints from '../../../clients/python/muster/_package_hints.py' with { type: 'text' };
+import packagePlan from '../../../clients/python/muster/_package_plan.py' with { type: 'text' };
 import packages from '../../../clients/python/muster/_packages.py' with { type: 'text' };
 import pickles from '../../../clients/python/muster/_pickles.py' with { type: 'text' };
 import program from '../../../clients/python/muster/_program.py' with { type: 'text' };
@@ -52,7 +52,6 @@ export const pythonSources: Readonly<Record<string, string>> = {
   'muster/_executor.py': executor,
   'muster/_files.py': files,
   'muster/_functions.py': functions,
-  'muster/_indexes.py': indexes,
   'muster/_inputs.py': inputs,
   'muster/_joblib.py': joblib,
   'muster/_local_state.py': localState,
@@ -61,6 +60,7 @@ export const pythonSources: Readonly<Record<string, string>> = {
   'muster/_options.py': options,
   'muster/_pace.py': pace,
   'muster/_package_hints.py': packageHints,
+  'muster/_package_plan.py': packagePlan,
   'muster/_packages.py': packages,
   'muster/_pickles.py': pickles,
   'muster/_program.py': program,

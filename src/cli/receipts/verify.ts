@@ -12,7 +12,7 @@ import { stdoutName } from '../../domain/tasks/outcome.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import type { Cli } from '../cli.ts';
-import { readFileArgument } from '../prompt.ts';
+import { readTextArgument } from '../prompt.ts';
 import { viewOf } from '../render/column.ts';
 import { isFile } from '../tasks/implied-inputs.ts';
 import { exportedNames, sha256OfFile } from './files.ts';
@@ -110,7 +110,7 @@ interface Statement {
 }
 
 async function readEnvelope(path: string) {
-  const text = String(await readFileArgument(path));
+  const text = await readTextArgument(path);
   try {
     // A file of another shape causes a TypeError below.
     const parsed = JSON.parse(text) as Envelope & { readonly dsseEnvelope?: Envelope };
@@ -144,7 +144,7 @@ async function readEnvelope(path: string) {
 }
 
 async function readKey(path: string): Promise<KeyObject> {
-  const pem = await readFileArgument(path);
+  const pem = await readTextArgument(path);
   try {
     const key = createPublicKey(pem);
     if (key.asymmetricKeyType === 'ed25519') return key;

@@ -93,6 +93,12 @@ export function requeueNotice(
   return `muster: attempt ${attempt} ended${reason ? ` (${reason})` : ''}; the task will run again`;
 }
 
+/** Reports that a node has chosen the versions of the task's packages again. */
+export function replacedPackagesNotice({ id, installed_packages: installed }: TaskView) {
+  if (!installed?.is_replaced) return undefined;
+  return `muster: a locked package no longer exists, so the versions were chosen again; see them with: ${commandName()} show ${id}`;
+}
+
 /** Explains the exit code 127 of a setup command. Returns undefined for any other result. */
 export function setupHint(task: Pick<TaskView, 'reason_code'>): string | undefined {
   if (task.reason_code !== 'setup_failed') return undefined;

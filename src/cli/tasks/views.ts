@@ -123,6 +123,13 @@ export const taskEndView: View<TaskEnd> = {
   }),
 };
 
+function installedText(installed: NonNullable<TaskView['installed_packages']>): string {
+  const { versions, count, is_replaced: isReplaced } = installed;
+  const others = count > versions.length ? ` and ${count - versions.length} more` : '';
+  const note = isReplaced ? ' (chosen again, because an earlier version no longer exists)' : '';
+  return versions.join(' ') + others + note;
+}
+
 export const taskView = viewOf<TaskView>('id', {
   id: {},
   name: {},
@@ -169,6 +176,10 @@ export const taskView = viewOf<TaskView>('id', {
   request_id: { title: 'request' },
   trace_id: { title: 'trace' },
   image: {},
+  installed_packages: {
+    title: 'packages',
+    value: ({ installed_packages: installed }) => (installed ? installedText(installed) : null),
+  },
   // These fields have no row of their own. They appear in other rows, or in the table of attempts.
   reason_code: [],
   signal: [],

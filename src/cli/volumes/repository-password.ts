@@ -1,8 +1,10 @@
 /** Stores the password of a backup repository as a secret, the first time that a command needs it. */
+
 import { defaultPasswordSecret } from '../../apps/backups/model/backup.ts';
 import { hasReason } from '../../lib/errors.ts';
+import { decodeExactly } from '../../lib/text.ts';
 import type { Cli } from '../cli.ts';
-import { canPrompt, readNewPassword, readSecret, readTextArgument } from '../prompt.ts';
+import { canPrompt, readFileArgument, readNewPassword, readSecret } from '../prompt.ts';
 
 interface PasswordFlags {
   readonly to?: string;
@@ -54,8 +56,8 @@ async function readIfMissing(cli: Cli, name: string, isNew: boolean) {
       await cli.note(`muster: using the secret ${name}, not the password in the environment`);
     return undefined;
   }
-  // restic also prefers the file, and trims it.
-  if (file) return (await readTextArgument(file)).trim();
+  // restic also prefers the file, and trims it. Line ends within it are part of the password.
+  if (file) return decodeExactly(await readFileArgument(file), file).trim();
   if (password || !canPrompt(cli)) return password;
   if (!isNew) return await readSecret(cli, 'Repository password', `muster secrets set ${name}`);
   await cli.note(

@@ -1,11 +1,12 @@
 /** Decides which entries of a directory are synced, from Git's ignore files and `.musterignore`. */
 
-import { readFileSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import ignore, { type Ignore } from 'ignore';
 import { runProgramSync, userEnvironment } from '../../lib/system/programs.ts';
+import { decodeText } from '../../lib/text.ts';
 import { fileError } from '../errors.ts';
+import { readSmallFile } from '../small-file.ts';
 
 /** The patterns of one ignore file. */
 interface Level {
@@ -124,7 +125,11 @@ function entered(level: Level, directory: string): Level {
 function readLevel(file: string | Buffer | undefined, relative: Level['relative']): Level[] {
   if (file === undefined) return [];
   try {
-    return [{ patterns: newPatterns().add(readFileSync(file, 'utf8')), relative }];
+    const bytes = readSmallFile(file);
+    const name = String(file);
+    // Git reads its own files as bytes, and accepts any encoding in their comments.
+    const text = name.endsWith('.musterignore') ? decodeText(bytes, name) : bytes.toString();
+    return [{ patterns: newPatterns().add(text), relative }];
   } catch (error) {
     if (fileError(error, file).code === 'NOT_FOUND') return [];
     throw fileError(error, file);

@@ -5,8 +5,10 @@ import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { programDirectories } from '../../execution/runtimes/bubblewrap/system-view.ts';
 import { errorText, MusterError, toMusterError } from '../../lib/errors.ts';
+import { decodeText } from '../../lib/text.ts';
 import type { Blobs } from '../task-files/ports/blobs.ts';
 import { condaSettingsOf, withoutLogin } from './model/conda-settings.ts';
+import { pipOptions } from './model/pip-config.ts';
 import type { InstallerHost } from './ports.ts';
 
 /** The files of this release of mamba-org/micromamba-releases, by `process.arch`. */
@@ -41,7 +43,8 @@ export function installerHost({ cache, env, taskPath, releasesUrl, isLent }: Dep
   const home = env['HOME'] ?? '/nonexistent';
   // An installation runs the code of its packages, which must not see a lender's passwords.
   const read = async (path: string | undefined) => {
-    const text = path === undefined ? '' : await readFile(path, 'utf8').catch(() => '');
+    const bytes = path === undefined ? undefined : await readFile(path).catch(() => undefined);
+    const text = bytes ? decodeText(bytes, `the node's ${path}`) : '';
     return isLent() ? withoutLogin(text) : text;
   };
   let download: Promise<void> | undefined;
@@ -50,7 +53,10 @@ export function installerHost({ cache, env, taskPath, releasesUrl, isLent }: Dep
       const system = ['.condarc', 'condarc', '.mambarc'].map((name) => `/etc/conda/${name}`);
       const own = [`${home}/.condarc`, `${home}/.mambarc`, env['CONDARC'], env['MAMBARC']];
       const texts = await Promise.all([...system, ...own].map(read));
-      const pythonIndex = /^index-url *[=:] *(http\S+)/m.exec(await read('/etc/pip.conf'))?.[1];
+      const pipTexts = await Promise.all(['/etc/xdg/pip/pip.conf', '/etc/pip.conf'].map(read));
+      const index = pipOptions(pipTexts)('index-url');
+      // A sandbox does not see an index in a directory.
+      const pythonIndex = index?.startsWith('http') ? index : undefined;
       return { ...condaSettingsOf(texts, env, process.arch), pythonIndex };
     },
     async hasProgram(name) {

@@ -19,7 +19,21 @@ export const packageLimits = {
   installerMemoryBytesMin: 512 << 20,
   /** Time for which the tasks that need a failed installation get its error, without a new try. */
   failedInstallationMs: 10_000,
-  /** Size of an environment.yml. The installation of a larger one fails. */
+  /** Time for which a node repeats an installation while a mirror responds with temporary errors. */
+  mirrorOutageMsMax: 300_000,
+  /** The same time for a mirror that does not respond, which a wrong address causes as well. */
+  mirrorUnreachableMsMax: 40_000,
+  /** Dependency files of one task, including those that they include. More are rejected. */
+  dependencyFilesMax: 200,
+  /** Total size of those files. More is rejected. */
+  dependencyFilesBytesMax: 8 << 20,
+  /** Requirements in those files. More are rejected. */
+  requirementsMax: 10_000,
+  /** Facts about local paths that the Python client sends for its dependency files. More are rejected. */
+  fileQueriesMax: 10_000,
+  /** Locks that nodes may read at one time. At the limit, the node of the oldest must request it again. */
+  lockGrantsMax: 10_000,
+  /** Size of an environment.yml. A larger one is rejected. */
   environmentFileBytesMax: 256 << 10,
   /** Size of one list of chosen versions. A larger list is not shared between nodes. */
   lockBytesMax: 256 << 10,

@@ -45,6 +45,7 @@ import type { Queue } from '../../core/tasks/controller/queue.ts';
 import { checkTaskInputs } from '../../core/tasks/pipelines/admission.ts';
 import { withOutputChanges } from '../../domain/tasks/changed-files.ts';
 import { withImpliedNetwork } from '../../domain/tasks/multi-node.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import type { TaskNotifications } from '../../observability/notifications/controller.ts';
 
 interface AdmissionDeps extends TaskCreators {
@@ -56,6 +57,7 @@ interface AdmissionDeps extends TaskCreators {
   readonly volumes: Volumes;
   readonly checkpoints: Pick<Checkpoints, 'find'>;
   readonly notifications: TaskNotifications;
+  readonly packages: { withRevision(spec: TaskSpec, owner: string): TaskSpec };
 }
 
 export function createAdmission({ queue, notifications, ...others }: AdmissionDeps): Admission {
@@ -69,6 +71,7 @@ export function createAdmission({ queue, notifications, ...others }: AdmissionDe
       approveHostPaths(deps),
       capRole(deps),
       protectGrantedVolumes(deps),
+      (spec, request) => deps.packages.withRevision(spec, ownerOf(request)),
     ],
     validation: [
       checkFields,

@@ -37,6 +37,8 @@ export const taskLimits = {
   arrayElementsMax: 1_000_000,
   /** Values in one item of a job array. A submission with more is rejected. */
   itemValuesMax: 1000,
+  /** Installed versions in a task's record and receipt. A longer list keeps only the named packages. */
+  packageVersionsMax: 30,
   /** Cells in one list of `muster map --csv` or `--colsep`. A list with more is rejected. */
   listCellsMax: 5_000_000,
   /** Size of the grid that `muster map` builds for a remote caller. A larger one is rejected. */

@@ -143,6 +143,20 @@ export const ChangedFiles = Type.Object({
   ),
 });
 
+/** The packages that an attempt ran with. */
+export const InstalledPackages = Type.Object({
+  /** Identifies the versions of all packages. */
+  sha256: Sha256,
+  count: Count,
+  /** `NAME=VERSION` or `pip:NAME==VERSION`. If there are many, only those that the task has named. */
+  versions: Type.Array(Type.String({ maxLength: 200 }), {
+    maxItems: taskLimits.packageVersionsMax,
+  }),
+  /** The versions were chosen again, because an earlier one could no longer be downloaded. */
+  is_replaced: Type.Optional(Type.Boolean()),
+});
+export type InstalledPackages = Static<typeof InstalledPackages>;
+
 /** How an attempt ended, as reported by its node in `task_result`. */
 export const AttemptOutcome = Type.Object({
   /** The exit status (0–255), or null if the process never ran or was killed by a signal. */
@@ -177,6 +191,7 @@ export const AttemptOutcome = Type.Object({
   /** Absent if the node has not looked for changed files. */
   changed_files: Type.Optional(ChangedFiles),
   usage: Type.Optional(Usage),
+  packages: Type.Optional(InstalledPackages),
   receipt: Type.Optional(StoredReceipt),
   /** Reported only for an attempt that is part of a sampled trace. */
   transfers: Type.Optional(Transfers),

@@ -11,6 +11,16 @@ export const packagesMountPoint = '/opt/muster-packages';
 /** Where the installation and the task see the inputs of `packageInputsDirectory`. */
 export const packageFilesPath = `${packagesMountPoint}/files`;
 
+/** The fields of a spec on which the versions of its packages depend. */
+export const packageSelectionFields = [
+  'packages',
+  'inputs',
+  'input_directories',
+  'env',
+  'secrets',
+  'resources',
+] as const;
+
 /** Returns the format of a dependency file, or undefined if its name is not that of a supported one. */
 export function packageFileKind(path: string): 'conda' | 'lock' | 'requirements' | undefined {
   if (/(^|\/)uv\.lock$/.test(path)) return 'lock';

@@ -794,6 +794,10 @@ const controllerFields = optional({
     description:
       'services that a node stops only after this task when it shuts down, in addition to `links`',
   }),
+  packages_revision: Type.Integer({
+    minimum: 0,
+    description: 'changes when the versions of `packages` are chosen again',
+  }),
   untrusted_node: name(64, 'the untrusted node that `requirements.node` names'),
   role_max: Type.Enum([...apiRoles], {
     description:

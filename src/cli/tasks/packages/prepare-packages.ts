@@ -2,30 +2,40 @@
 
 import { hash } from 'node:crypto';
 import { existsSync, statSync } from 'node:fs';
-import { dirname, relative, resolve, sep } from 'node:path';
+import { resolve } from 'node:path';
 import { Readable } from 'node:stream';
 import { uploadBlob } from '../../../client/files.ts';
+import type { UploadPlan } from '../../../core/packages/model/project/upload-plan.ts';
 import {
   packageFileKind,
   packageInputsDirectory,
+  packageSelectionFields,
   parsePackageList,
-  splitPackageNames,
 } from '../../../domain/tasks/packages.ts';
 import type { InputDirectory, TaskSpec, TreeEntry } from '../../../domain/tasks/spec.ts';
-import { textOfPath } from '../../../lib/byte-names.ts';
 import { MusterError } from '../../../lib/errors.ts';
+import { pick } from '../../../lib/pick.ts';
+import { runProgram, userEnvironment } from '../../../lib/system/programs.ts';
 import type { Cli } from '../../cli.ts';
 import { sendInputs, uploadDirectory } from '../inputs.ts';
 import type { RunOptions } from '../spec.ts';
-import { DependencyFiles } from './dependency-files.ts';
-import { indexSettings, pythonVersion } from './python-settings.ts';
+import { planLocalUpload, scanProjects } from './local-files.ts';
 
 /** Returns the spec with its packages. The variables that it already has take precedence. */
 export async function withPackages(
   cli: Cli,
-  spec: TaskSpec,
-  { packages: flags = [] }: Pick<RunOptions, 'packages'>,
+  plain: TaskSpec,
+  options: Pick<RunOptions, 'packages' | 'upgradePackages'> & { readonly dryRun?: boolean },
 ): Promise<TaskSpec> {
+  const spec = await withPlan(cli, plain, options.packages ?? []);
+  if (options.upgradePackages && !options.dryRun)
+    await (await cli.client()).request('POST /packages/upgrade', {
+      spec: pick(spec, packageSelectionFields),
+    });
+  return spec;
+}
+
+async function withPlan(cli: Cli, spec: TaskSpec, flags: readonly string[]): Promise<TaskSpec> {
   const words = flags.flatMap(parsePackageList);
   const isSupportedFile = (word: string) =>
     !/^(pip|conda):/.test(word) && packageFileKind(word) !== undefined;
@@ -44,40 +54,41 @@ export async function withPackages(
   }
 
   for (const name of names) rejectUnsupportedFile(name);
-  const directory = paths[0] === undefined ? resolve('.') : dirname(paths[0]);
-  const collected = new DependencyFiles(directory, spec.sync ? resolve('.') : undefined);
-  for (const path of paths) collected.addFile(path);
-  const { pip } = splitPackageNames(names);
-  const given = [...Object.keys(spec.env ?? {}), ...Object.values(spec.secrets ?? {})];
-  const usesIndex = pip.length > 0 || collected.usesIndex;
-  const indexes = usesIndex ? indexSettings(cli.env, directory, given) : undefined;
-  for (const wheelhouse of indexes?.wheelhouses ?? [])
-    collected.addWheelhouse(wheelhouse, indexes?.isOffline ? undefined : pip);
-
-  const root = commonDirectory([directory, ...collected.directories]);
-  const inputPathOf = (local: string) => textOfPath(relative(root, local).replaceAll(sep, '/'));
-  const files = collected.entryPoints.map(inputPathOf);
-  const sent = await send(cli, collected, (local) =>
-    [packageInputsDirectory, inputPathOf(local)].filter(Boolean).join('/'),
-  );
-  const python = await pythonVersion(directory);
+  const plan = planLocalUpload({
+    caller: {
+      directory: resolve('.'),
+      is_windows: process.platform === 'win32',
+      env: cli.env,
+      python: await callerPython(),
+      prefix: cli.env['VIRTUAL_ENV'] || cli.env['CONDA_PREFIX'],
+    },
+    names,
+    paths,
+    given: [...Object.keys(spec.env ?? {}), ...Object.values(spec.secrets ?? {})],
+    sync_root: spec.sync && resolve('.'),
+  });
+  const { files, python } = plan;
+  const sent = await send(cli, plan);
   const directories = [...(spec.input_directories ?? []), ...sent.directories];
-  const env = {
-    ...indexes?.variables,
-    ...collected.variables(inputPathOf, indexes?.variables['UV_FIND_LINKS']),
-    ...spec.env,
-  };
+  const env = { ...plan.env, ...spec.env };
   return {
     ...spec,
     packages: {
       ...(names.length > 0 && { names }),
-      ...(files.length > 0 && { files }),
+      ...(files.length > 0 && { files: [...files] }),
       ...(python !== undefined && { python }),
     },
     ...(Object.keys(env).length > 0 && { env }),
     ...(sent.inputs.length > 0 && { inputs: [...(spec.inputs ?? []), ...sent.inputs] }),
     ...(directories.length > 0 && { input_directories: directories }),
   };
+}
+
+async function callerPython(): Promise<string | undefined> {
+  const output = await runProgram('python3', ['--version'], { env: userEnvironment() }).catch(
+    () => '',
+  );
+  return /^Python (3\.\d{1,2})\b/.exec(output)?.[1];
 }
 
 /** A program such as `jq` can have the name of a package. `poetry.lock` and `Pipfile` mean the file. */
@@ -90,32 +101,23 @@ function rejectUnsupportedFile(word: string): void {
   });
 }
 
-async function send(cli: Cli, collected: DependencyFiles, pathOf: (local: string) => string) {
+async function send(cli: Cli, plan: UploadPlan) {
   const client = await cli.client();
-  const flags = [...collected.archives].map((local) => ({ local, path: pathOf(local) }));
+  const inputPath = (path: string) => [packageInputsDirectory, path].filter(Boolean).join('/');
+  const flags = plan.archives.map(({ local, path }) => ({ local, path: inputPath(path) }));
   const [{ inputs: archives = [] } = {}] = await sendInputs(cli, [flags]);
   const inputs: TreeEntry[] = [...archives];
-  for (const [local, text] of collected.texts) {
-    const content = Buffer.from(text);
+  for (const { path, content } of plan.contents) {
     const blob = { sha256: hash('sha256', content), size_bytes: content.length };
-    await uploadBlob(
-      client,
-      { name: local, open: async () => Readable.from([content]) },
-      blob,
-      () => {},
-    );
-    inputs.push({ path: pathOf(local), ...blob });
+    const source = { name: path, open: async () => Readable.from([content]) };
+    await uploadBlob(client, source, blob, () => {});
+    inputs.push({ path: inputPath(path), ...blob });
   }
   const directories: InputDirectory[] = [];
-  for (const { local, scanned } of collected.scanProjects())
-    directories.push({ path: pathOf(local), ...(await uploadDirectory(cli, scanned, Date.now())) });
+  for (const { path, scanned } of scanProjects(plan))
+    directories.push({
+      path: inputPath(path),
+      ...(await uploadDirectory(cli, scanned, Date.now())),
+    });
   return { inputs, directories };
-}
-
-/** The files keep their layout below this directory, so that relative paths between them stay valid. */
-function commonDirectory([first = '', ...others]: readonly string[]): string {
-  let common = first;
-  const isOutside = (path: string) => relative(common, path).split(sep)[0] === '..';
-  while (others.some(isOutside) && dirname(common) !== common) common = dirname(common);
-  return common;
 }

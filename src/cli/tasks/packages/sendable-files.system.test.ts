@@ -1,42 +1,11 @@
 /** Tests that the CLI and the Python client upload only packages and requirements for a dependency file. */
 import assert from 'node:assert/strict';
-import { execFileSync } from 'node:child_process';
-import { mkdtempSync, readFileSync, realpathSync, rmSync, symlinkSync } from 'node:fs';
+import { mkdtempSync, realpathSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { test } from 'node:test';
 import { writeTree } from '../../../core/tasks/testing.ts';
-import { DependencyFiles } from './dependency-files.ts';
-
-const program = `import sys, muster
-from muster._packages import DependencyFiles, _add_file
-files = DependencyFiles()
-try:
-    _add_file(sys.argv[1], files)
-    print(*files.texts.values(), *(path.read_text() for path in files.copies.values()))
-except muster.MusterError as error:
-    print(error)`;
-
-/** Each returns the content of the files that the client would upload, or its error message. */
-const clients = {
-  CLI(path: string): string {
-    const files = new DependencyFiles(dirname(path), undefined);
-    try {
-      files.addFile(path);
-    } catch (error) {
-      return String(error);
-    }
-    const sources = files
-      .scanProjects()
-      .flatMap(({ local, scanned }) => scanned.entries.map((it) => join(local, it.path)));
-    const copies = [...files.archives, ...sources].map((it) => readFileSync(it, 'utf8'));
-    return [...files.texts.values(), ...copies].join(' ');
-  },
-  Python(path: string): string {
-    const cwd = join(import.meta.dirname, '../../../../clients/python');
-    return execFileSync('python3', ['-Bc', program, path], { cwd, encoding: 'utf8' });
-  },
-};
+import { clients } from './testing.ts';
 
 interface Case {
   /** The first is the file that the user names. `ROOT` stands for the parent of the repository. */
@@ -58,7 +27,9 @@ const machine = {
   'lib/setup.py': 'source',
 };
 const requirements = (text: string) => ({ 'requirements.txt': text });
-const lock = (source: string) => ({ 'uv.lock': `name = "x"\nsource = { ${source} }` });
+const lock = (source: string) => ({
+  'uv.lock': `version = 1\n[[package]]\nname = "x"\nsource = { ${source} }`,
+});
 const config = 'home/.aws/config';
 const secret = /does not upload .*: it may contain secrets/;
 const notArchive = /does not upload .*: it is not a package archive/;
@@ -122,7 +93,7 @@ const cases: Readonly<Record<string, Case>> = {
 };
 
 for (const [name, { files, links = {}, expected }] of Object.entries(cases))
-  test(`no private file is uploaded for ${name}`, (t) => {
+  test(`no private file is uploaded for ${name}`, async (t) => {
     const root = realpathSync(mkdtempSync(join(tmpdir(), 'packages-')));
     t.after(() => rmSync(root, { recursive: true }));
     const app = join(root, 'repo/app');
@@ -132,8 +103,12 @@ for (const [name, { files, links = {}, expected }] of Object.entries(cases))
     for (const [path, target] of Object.entries(links))
       symlinkSync(join(root, target), join(app, path));
     const [named = ''] = Object.keys({ ...files, ...links });
-    for (const [client, uploaded] of Object.entries(clients)) {
-      const result = uploaded(join(app, named));
+    for (const [client, upload] of Object.entries(clients)) {
+      const path = join(app, named);
+      const result = await upload(path, dirname(path), {}).then(
+        ({ files: sent }) => Object.values(sent).join(' '),
+        String,
+      );
       assert.match(result, expected, `${client}: ${result}`);
       assert.doesNotMatch(result, /PRIVATE/, client);
     }

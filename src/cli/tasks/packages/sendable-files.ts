@@ -9,10 +9,9 @@ import { homedir } from 'node:os';
 import { dirname, join, sep } from 'node:path';
 import { fileError } from '../../../client/errors.ts';
 import { hasSecretName } from '../../../client/sync/scan.ts';
+import { archiveName } from '../../../core/packages/model/requirements.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { withSlashes } from '../../../lib/operating-system.ts';
-
-export const archiveName = /\.(whl|tar\.gz|zip)$/;
 
 /** Outside the project, only these names are taken for packages and for lists of them. */
 const distributionName = /(\.whl|-\d+\.\d[^/]*\.(tar\.gz|zip))$/;
@@ -41,14 +40,15 @@ export function checkProject(path: string): void {
 
 /**
  * Accepts a dependency file that another one includes, or to which a symbolic link leads.
- * @param named The dependency file that the user named.
+ * @param named The dependency files that the user named.
  */
-export function checkIncludedFile(path: string, named: string): void {
+export function checkIncludedFile(path: string, named: readonly string[]): void {
   check(
     path,
     (real) =>
       statSync(real).isFile() &&
-      (requirementsName.test(withSlashes(real)) || isInProject(real, dirname(named))),
+      (requirementsName.test(withSlashes(real)) ||
+        ['.', ...named.map((it) => dirname(it))].some((it) => isInProject(real, it))),
     'it is neither a file of the project nor named like requirements.txt or constraints.txt',
   );
 }

@@ -47,8 +47,7 @@ export function condaSettingsOf(
   const mirror =
     mirrored?.[defaultChannel]?.[0] ??
     (parent && `${withoutFinalSlash(parent)}/${defaultChannel}`) ??
-    urls.find((url) => url.endsWith(`/${defaultChannel}`)) ??
-    (channels.includes(defaultChannel) ? undefined : urls[0]);
+    urls.find((url) => url.endsWith(`/${defaultChannel}`));
   const alias = env['MAMBA_CHANNEL_ALIAS'] ?? env['CONDA_CHANNEL_ALIAS'] ?? settings.channel_alias;
   return {
     platform:

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { packagesProblem, parsePackageList } from '../../../domain/tasks/packages.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
-import { installationOf, planInstallation } from './installation.ts';
+import { cudaVersionOf, exportAdvice, installationOf, planInstallation } from './installation.ts';
 
 const file = (path: string) => ({ path, sha256: 'a'.repeat(64), size_bytes: 1 });
 
@@ -57,6 +57,39 @@ variables: {THREADS: 2}`;
   assert.deepEqual(variables, { THREADS: '2' });
   for (const invalid of ['', 'dependencies: [', 'services: {}', 'dependencies: [--no-rc]'])
     assert.throws(() => planInstallation({}, invalid), { code: 'INVALID_ARGUMENT' }, invalid);
+});
+
+test('conda-forge follows the channels of a file, unless it has nodefaults', () => {
+  const channelsOf = (list: string) =>
+    planInstallation({}, `channels: [${list}]\ndependencies: [samtools]`).channels;
+  assert.deepEqual(channelsOf('bioconda'), ['bioconda', 'conda-forge']);
+  assert.deepEqual(channelsOf('conda-forge, bioconda'), ['conda-forge', 'bioconda']);
+  assert.deepEqual(channelsOf('bioconda, nodefaults'), ['bioconda']);
+});
+
+test('an environment.yml loses no entry and no key', () => {
+  for (const [text, details] of [
+    ['dependencies:\n- jq\n-\n', /dependency 2 is not a package/],
+    ['dependencies: [jq, pipp: [six]]', /dependency 2 .*pipp/],
+    ['chanels: [lab]\ndependencies: [jq]', /unknown key "chanels"/],
+    ['channels: lab\ndependencies: [jq]', /channels has the wrong form/],
+  ] as const)
+    assert.throws(() => planInstallation({}, text), { details }, text);
+  const { variables } = planInstallation({}, 'dependencies: [jq]\nvariables: {CUDA: 12.10}');
+  assert.deepEqual(variables, { CUDA: '12.10' });
+});
+
+test('only a file with build strings gets the advice for exported files', () => {
+  const adviceFor = (spec: string) =>
+    exportAdvice(planInstallation({}, `dependencies: ["${spec}"]`));
+  assert.match(adviceFor('numpy=1.26.4=py311h7125741_0'), /--from-history/);
+  assert.equal(adviceFor('numpy>=1.26,<=2'), '');
+});
+
+test('a package list can name a later CUDA than the default', () => {
+  const installation = installationOf({ command: [], resources: { gpus: 1 } });
+  assert.equal(cudaVersionOf(installation, ['pytorch']), '12');
+  assert.equal(cudaVersionOf(installation, ['pytorch', 'cuda-version=13.0']), '13');
 });
 
 test('a list is split only between packages', () => {

@@ -1,6 +1,5 @@
 /** Derives from a task what its installation sees, and what the installers are to do. */
 
-import { parse } from 'yaml';
 import { withoutTimes } from '../../../domain/tasks/file-tree.ts';
 import {
   isPackageInput,
@@ -10,9 +9,8 @@ import {
   splitPackageNames,
 } from '../../../domain/tasks/packages.ts';
 import { TaskSpec } from '../../../domain/tasks/spec.ts';
-import { MusterError } from '../../../lib/errors.ts';
 import { type Static, Type } from '../../../lib/schema.ts';
-import { matches } from '../../../lib/validate.ts';
+import { parseEnvironment } from './documents.ts';
 
 /**
  * The part of a task on which its environment depends. Tasks of one account share an environment if this is
@@ -23,11 +21,15 @@ export const Installation = Type.Object({
   inputs: TaskSpec.properties.inputs,
   input_directories: TaskSpec.properties.input_directories,
   env: Type.Record(Type.String(), Type.String()),
+  revision: TaskSpec.properties.packages_revision,
 });
 export type Installation = Static<typeof Installation>;
 
 /** The variables that installers read. No other variable reaches an installation, or causes a new one. */
 export const installerVariable = /^(UV|PIP|GIT|CONDA_OVERRIDE|SSL_CERT)_|_proxy$/i;
+
+/** The version of CUDA that the solver assumes for a task with GPUs. */
+const defaultCuda = '12';
 
 export function installationOf(spec: TaskSpec): Installation {
   const { packages = {}, inputs = [], input_directories = [], env = {} } = withoutTimes(spec);
@@ -43,16 +45,28 @@ export function installationOf(spec: TaskSpec): Installation {
     input_directories: moved(input_directories),
     env: {
       // The solver cannot see the task's GPUs, and would choose the builds for CPUs.
-      ...(hasGpus && { CONDA_OVERRIDE_CUDA: '12' }),
+      ...(hasGpus && { CONDA_OVERRIDE_CUDA: defaultCuda }),
       ...Object.fromEntries(Object.entries(env).filter(([name]) => installerVariable.test(name))),
     },
+    ...(spec.packages_revision !== undefined && { revision: spec.packages_revision }),
   };
 }
 
-/** Returns the input that is the installation's environment.yml, if it has one. */
-export function environmentFileOf({ packages, inputs = [] }: Installation) {
-  const file = packages?.files?.find((path) => packageFileKind(path) === 'conda');
-  return file === undefined ? undefined : inputs.find(({ path }) => path === `files/${file}`);
+/** Returns the version of CUDA that the solver assumes. A package list can name a later one. */
+export function cudaVersionOf({ env }: Installation, condaSpecs: readonly string[]) {
+  const assumed = env['CONDA_OVERRIDE_CUDA'];
+  const named = condaSpecs.map((it) => /^cuda(?:-version|-toolkit)? *[=>~ ]=?(\d+)/.exec(it)?.[1]);
+  return assumed === defaultCuda
+    ? String(Math.max(Number(assumed), ...named.map((it) => Number(it ?? 0))))
+    : assumed;
+}
+
+/** Returns advice for a conflict, if the specs name builds, as those of `conda env export` do. */
+export function exportAdvice({ condaSpecs }: InstallPlan): string {
+  const builds = condaSpecs.filter((spec) => /^[^=<>]+==?[^=<>,]+=\w+$/.test(spec));
+  return builds.length === 0
+    ? ''
+    : '; the file names the builds of one machine, so write a portable one: conda env export --from-history > environment.yml';
 }
 
 export const defaultChannel = 'conda-forge';
@@ -84,7 +98,10 @@ export function planInstallation(
   environmentText: string | undefined,
 ): InstallPlan {
   const { conda, pip } = splitPackageNames(names);
-  const environment = environmentText === undefined ? {} : parseEnvironment(environmentText);
+  const environment =
+    environmentText === undefined
+      ? {}
+      : parseEnvironment(environmentText, 'the conda environment file');
   const dependencies = environment.dependencies ?? [];
   const listed = [...dependencies.filter((entry) => typeof entry === 'string'), ...conda];
   const requirements = [
@@ -100,7 +117,12 @@ export function planInstallation(
   const needsPython = usesUv || listed.some((spec) => /^(.*::)?python$/.test(spec));
   const added = [...(needsPython ? [pythonSpec ?? 'python'] : []), ...(usesUv ? ['uv'] : [])];
   const channels = (environment.channels ?? []).filter((name) => name !== 'nodefaults');
-  const needsDefault = channels.length === 0 || conda.length > 0 || usesUv;
+  // As in conda, the default channel follows the file's. Muster's own additions need it in any case.
+  const needsDefault =
+    !environment.channels?.includes('nodefaults') ||
+    channels.length === 0 ||
+    conda.length > 0 ||
+    usesUv;
   return {
     channels: [...new Set([...channels, ...(needsDefault ? [defaultChannel] : [])])],
     condaSpecs: [...listed, ...added],
@@ -113,29 +135,4 @@ export function planInstallation(
       Object.entries(environment.variables ?? {}).map(([name, value]) => [name, String(value)]),
     ),
   };
-}
-
-const orNull = <Schema extends Parameters<typeof Type.Optional>[0]>(schema: Schema) =>
-  Type.Optional(Type.Union([schema, Type.Null()]));
-/** An entry that starts with a hyphen would be an option of micromamba. */
-const Word = Type.String({ pattern: '^[^-\\s][^\\n\\u0000]*$' });
-const EnvironmentFile = Type.Object({
-  channels: orNull(Type.Array(Word)),
-  dependencies: orNull(
-    Type.Array(Type.Union([Word, Type.Object({ pip: orNull(Type.Array(Type.String())) })])),
-  ),
-  variables: orNull(
-    Type.Record(Type.String(), Type.Union([Type.String(), Type.Number(), Type.Boolean()])),
-  ),
-});
-
-function parseEnvironment(text: string): Static<typeof EnvironmentFile> {
-  let details = 'it must have a list named "dependencies"';
-  try {
-    const content: unknown = parse(text, { logLevel: 'error' });
-    if (matches(EnvironmentFile, content) && content.dependencies?.length) return content;
-  } catch (error) {
-    details = String(error).split('\n', 1).join('');
-  }
-  throw new MusterError('INVALID_ARGUMENT', 'the conda environment file is invalid', { details });
 }

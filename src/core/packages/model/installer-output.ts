@@ -1,5 +1,6 @@
 /** Reads what install.sh prints. Packages can run their own code there, so all of it is untrusted. */
 
+import { InstalledPackages } from '../../../domain/tasks/outcome.ts';
 import { packagesMountPoint } from '../../../domain/tasks/packages.ts';
 import { optional, type Static, Type } from '../../../lib/schema.ts';
 import { matches } from '../../../lib/validate.ts';
@@ -72,6 +73,7 @@ export const Activation = Type.Object({
   /** The directories that precede the task's PATH. */
   path: Type.Array(Type.String()),
   env: Type.Record(Type.String(), Type.String()),
+  installed: InstalledPackages,
 });
 export type Activation = Static<typeof Activation>;
 
@@ -81,11 +83,12 @@ export const pinPattern = '^[A-Za-z0-9][\\w.-]{0,100}==[\\w.!+-]{1,100}$';
 const reservedVariable = /^(MUSTER_.*|_|PS1|SHLVL|(OLD)?PWD|HOME|PATH)$/;
 
 /**
- * Parses the result of an installation: the output of `uv pip freeze`, a NUL, and that of `env -0`.
+ * Parses the result of an installation: the output of `uv pip freeze`, the list of Python's packages, and the
+ * output of `env -0`, with a NUL between them.
  * @param variables Further variables to set.
  */
 export function parseInstallerOutput(text: string, variables: Readonly<Record<string, string>>) {
-  const [frozen = '', ...entries] = text.split('\0');
+  const [frozen = '', list = '', ...entries] = text.split('\0');
   const activated = entries.flatMap((entry) => {
     const at = entry.indexOf('=');
     return at > 0 ? [[entry.slice(0, at), entry.slice(at + 1)] as const] : [];
@@ -94,12 +97,15 @@ export function parseInstallerOutput(text: string, variables: Readonly<Record<st
   const env = [...activated, ...Object.entries(variables)].filter(
     ([name]) => /^[A-Za-z_]\w*$/.test(name) && !reservedVariable.test(name),
   );
-  const activation: Activation = {
+  const activation = {
     path: path.filter((directory) => directory.startsWith(`${packagesMountPoint}/env/`)),
     env: Object.fromEntries(env),
   };
   const isPin = new RegExp(pinPattern);
-  return { activation, pins: frozen.split('\n').filter((line) => isPin.test(line)) };
+  const lines = frozen.split('\n');
+  const origins = lines.filter((line) => line !== '' && !isPin.test(line));
+  const listed = [...list.split('\n').filter(Boolean), ...origins];
+  return { activation, pins: lines.filter((line) => isPin.test(line)), listed };
 }
 
 /** Shorter values also occur by chance. */

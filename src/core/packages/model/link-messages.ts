@@ -1,6 +1,7 @@
 /** The control link messages with which the nodes of one platform agree on versions. See ../README.md. */
 
 import { apiRoles } from '../../../domain/roles.ts';
+import { Sha256 } from '../../../domain/tasks/spec.ts';
 import { optional, type Static, Type } from '../../../lib/schema.ts';
 import {
   AttemptRef,
@@ -12,6 +13,7 @@ import { Installation } from './installation.ts';
 import { pinPattern } from './installer-output.ts';
 
 const entriesMax = 4000;
+export const installedEntriesMax = 2000;
 const Platform = Type.String({ pattern: '^[\\w-]{1,32}$' });
 const CondaLock = Type.Array(Type.String({ maxLength: 1024, pattern: '^\\S+$' }), {
   maxItems: entriesMax,
@@ -27,6 +29,13 @@ export const PackageLock = Type.Object(
   }),
 );
 export type PackageLock = Static<typeof PackageLock>;
+
+/** All packages of one environment. See installed-versions.ts. */
+const InstalledList = Type.Object({
+  sha256: Sha256,
+  versions: Type.Array(text(200), { maxItems: installedEntriesMax }),
+});
+export type InstalledList = Static<typeof InstalledList>;
 
 /** Neither field is present while the solver is running. */
 const SolverResult = optional({
@@ -59,7 +68,15 @@ export const packageMessages = defineMessages({
 
   /** Offers the versions that the node has chosen. The response has those that it must use. */
   package_lock_offer: {
-    data: { key: Id, account: text(512), lock: PackageLock },
+    data: {
+      key: Id,
+      lock: PackageLock,
+      ...optional({
+        installed: InstalledList,
+        /** The parts of the lock that could not be installed. */
+        replaces: PackageLock,
+      }),
+    },
     response: PackageLock,
   },
 

@@ -24,15 +24,16 @@ test('each of conda’s ways to name a mirror is honoured', () => {
   for (const text of ways) assert.equal(settingsOf(text).mirror, mirror, text);
   assert.equal(settingsOf('channel_alias: http://nas/').channelAlias, 'http://nas');
   assert.equal(settingsOf('channels: [conda-forge, http://nas/other]').mirror, undefined);
+  assert.equal(settingsOf('channels: [http://vendor/conda, defaults]').mirror, undefined);
   assert.equal(settingsOf('channels: [').platform, 'linux-aarch64');
 });
 
 test('a lock has neither the address nor the login of the solver’s mirror', () => {
-  const solver = settingsOf('channels: ["https://me:secret@a.example/t/token/forge"]');
+  const solver = settingsOf('channels: ["https://me:secret@a.example/t/token/conda-forge"]');
   const lineOf = (base: string) =>
     lockLineOf({ url: `${base}/noarch/jq.conda`, sha256: 'ab' }, ['bio', 'conda-forge'], solver);
   const lock = [
-    'https://a.example/forge',
+    'https://a.example/conda-forge',
     'https://me:secret@b.example/bio',
     'https://c.example/own',
   ].map(lineOf);
@@ -74,10 +75,13 @@ test('an installation sets no variable of Muster, and shares only the pins of an
   const env =
     'PATH=/opt/muster-packages/env/bin:/usr/bin\0MUSTER_TASK=x\0R_HOME=/r\0BASH_FUNC_f%%=()\0';
   assert.deepEqual(
-    parseInstallerOutput(`six==1.16\nown @ file:///x\n--index-url x\n\0${env}`, { A: '1' }),
+    parseInstallerOutput(`six==1.16\nown @ file:///x\n--index-url x\n\0pip:six==1.16\n\0${env}`, {
+      A: '1',
+    }),
     {
       activation: { path: ['/opt/muster-packages/env/bin'], env: { R_HOME: '/r', A: '1' } },
       pins: ['six==1.16'],
+      listed: ['pip:six==1.16', 'own @ file:///x', '--index-url x'],
     },
   );
 });

@@ -14,13 +14,29 @@ import { KeyedSlots } from '../../../lib/slots.ts';
 import { matches } from '../../../lib/validate.ts';
 import type { DataOf } from '../../../platform/link/model/messages.ts';
 import type { LinkClient } from '../../../platform/link/node.ts';
-import type { Attempt, PreparingAttempt } from '../../worker/node/attempt-hook.ts';
+import {
+  type Attempt,
+  PreparationFailure,
+  type PreparingAttempt,
+} from '../../worker/node/attempt-hook.ts';
 import { isUnreachableError, unlessAborted } from '../../worker/node/waiting.ts';
 import { packageLimits } from '../limits.ts';
-import { installationOf, installerVariable } from '../model/installation.ts';
+import { type FailureCause, failureCauseOf, isTemporary } from '../model/failure-causes.ts';
+import {
+  exportAdvice,
+  type InstallPlan,
+  installationOf,
+  installerVariable,
+} from '../model/installation.ts';
 import { Activation, summariseFailure } from '../model/installer-output.ts';
 import type { PackageLock, SolverResult } from '../model/link-messages.ts';
-import { Installer, type InstallerDeps, type InstallRequest, installFailure } from './installer.ts';
+import {
+  type Installed,
+  Installer,
+  type InstallerDeps,
+  type InstallRequest,
+  installFailure,
+} from './installer.ts';
 
 export interface EnvironmentsDeps extends InstallerDeps {
   readonly log: Log;
@@ -39,16 +55,37 @@ interface PendingSolution {
   readonly solution: Promise<SolverResult>;
 }
 
+type InstallerSteps = Pick<Installer, 'plan' | 'needsConda' | 'solve' | 'install'>;
+
+/** The attempt that has begun an installation. Once the node has the key of the lock, the attempt may end. */
+interface LockSession {
+  readonly assignment: Assignment;
+  key: string | undefined;
+}
+
+/** One run of the installer. */
+interface Round {
+  readonly job: PreparingAttempt;
+  readonly tree: string;
+  readonly lock: PackageLock;
+  readonly stale: PackageLock;
+}
+
+/** Longer than a failure of the solver is remembered. */
+const firstPauseMs = 6000;
+const pauseMsMax = 30_000;
 /** How long a request for the solver's result waits. It is below the link's timeout. */
 const solverWaitMs = 2000;
 const progressLengthMax = 200;
+/** Raise this when the record of a tree or the rules of an installation change. */
+const treeFormat = 2;
 
 const digestOf = (value: unknown, length: number) =>
   hash('sha256', canonicalJson(value)).slice(0, length);
 
 export class Environments {
   readonly #deps: EnvironmentsDeps;
-  readonly #installer: Installer;
+  readonly #installer: InstallerSteps;
   /** By account and tree. A failed installation stays for `failedInstallationMs`. */
   readonly #installations = new Map<string, PendingInstallation>();
   readonly #solutions = new Map<string, PendingSolution>();
@@ -59,15 +96,22 @@ export class Environments {
   /** Lets the items of an array share a lookup. Eviction spares a tree for much longer after its use. */
   readonly #lookups: RecentResults<Environment | undefined>;
 
-  constructor(deps: EnvironmentsDeps) {
+  constructor(deps: EnvironmentsDeps, installer: InstallerSteps = new Installer(deps)) {
     this.#deps = deps;
-    this.#installer = new Installer(deps);
+    this.#installer = installer;
     this.#lookups = new RecentResults(deps.clock, 1000);
   }
 
   /** Protects the attempt's environment from eviction until the attempt ends. */
   keep(attempt: Attempt): void {
     this.#deps.workFiles.keepTrees(attempt, treePrefixOf(attempt.assignment));
+  }
+
+  /** Finds the environment of an adopted attempt, unless secrets or its real path select it. */
+  async findFor({ assignment }: Attempt): Promise<Environment | undefined> {
+    if (Object.values(assignment.spec.secrets ?? {}).some((it) => installerVariable.test(it)))
+      return undefined;
+    return await this.#find(assignment, `${treePrefixOf(assignment)}${digestOf([], 32)}-`);
   }
 
   /** Resolves with the attempt's environment, and installs it first if the node does not have it. */
@@ -119,7 +163,7 @@ export class Environments {
       progress.message = message;
     };
     const request = { ...requestOf(assignment), secrets, onProgress };
-    const done = this.#install(assignment, request, prefix).catch((error: unknown) => {
+    const done = this.#outlastOutage(assignment, request, prefix).catch((error: unknown) => {
       const { code } = toMusterError(error);
       const isOwn = code === 'UNSATISFIABLE' || code === 'INVALID_ARGUMENT';
       throw isOwn && toMusterError(error).reason === undefined
@@ -146,78 +190,142 @@ export class Environments {
     return pending;
   }
 
-  async #install(assignment: Assignment, request: InstallRequest, prefix: string): Promise<void> {
-    const { workFiles, capacity } = this.#deps;
+  /** Repeats the installation during an outage of a mirror, for as long as a task waits for it. */
+  async #outlastOutage(assignment: Assignment, request: InstallRequest, prefix: string) {
+    const { clock } = this.#deps;
+    const session: LockSession = { assignment, key: undefined };
+    let firstFailureMs: number | undefined;
+    for (let pauseMs = firstPauseMs; ; pauseMs = Math.min(2 * pauseMs, pauseMsMax)) {
+      try {
+        return await this.#install(session, request, prefix);
+      } catch (error) {
+        const cause = causeOf(error);
+        firstFailureMs ??= clock.now();
+        const { mirrorOutageMsMax, mirrorUnreachableMsMax } = packageLimits;
+        const limitMs = cause === 'outage' ? mirrorOutageMsMax : mirrorUnreachableMsMax;
+        const isOver = clock.now() + pauseMs - firstFailureMs > limitMs;
+        if (!isTemporary(cause) || !request.network.network || isOver) throw error;
+        request.onProgress?.(`waiting for a mirror, and retrying: ${errorText(error)}`);
+        await new Promise<void>((resolve) => clock.after(pauseMs, resolve));
+        this.#assertAwaited(prefix);
+      }
+    }
+  }
+
+  #assertAwaited(prefix: string): void {
+    if (this.#installations.get(prefix)?.progress.listeners.size === 0)
+      throw new MusterError('UNAVAILABLE', 'no task is waiting for the installation');
+  }
+
+  async #install(session: LockSession, request: InstallRequest, prefix: string): Promise<void> {
     const plan = await this.#installer.plan(request.installation);
     const needsConda = await this.#installer.needsConda(request.installation, plan);
-    const { key, lock } = await this.#lockFor(assignment, request, needsConda);
-    const isLarge = capacity().memoryBytes >= packageLimits.largeNodeMemoryBytesMin;
+    let lock = await this.#lockFor(session, request, plan, needsConda);
+    const isLarge = this.#deps.capacity().memoryBytes >= packageLimits.largeNodeMemoryBytesMin;
     const slots = (this.#installerSlots ??= new KeyedSlots(isLarge ? 2 : 1));
     const { account = '' } = request;
     const hasOthers = slots.isInUse(account);
     request.onProgress?.('waiting for another of your installations on the node');
     using _ = await slots.take(account);
     // Without this, cancelled tasks could queue hours of builds that no quota covers.
-    if (hasOthers && this.#installations.get(prefix)?.progress.listeners.size === 0)
-      throw new MusterError('UNAVAILABLE', 'no task is waiting for the installation');
+    if (hasOthers) this.#assertAwaited(prefix);
     request.onProgress?.('starting the installer');
 
     // The name is new, so that no idle sandbox has an evicted tree mounted under it. It is short, because
     // conda limits the real path of an environment to 255 characters.
     const tree = prefix + randomBytes(4).toString('hex');
-    /** Resolves with the versions of another node, if it has offered different ones in the meantime. */
-    const install = (versions: PackageLock) =>
-      this.#installer.install(
-        { ...request, tree },
-        plan,
-        versions,
-        async (job, { activation, pins }) => {
-          const isFirst = versions.pip === undefined && pins.length > 0;
-          const agreed = isFirst ? (await this.#offer(key, request, { pip: pins })).pip : undefined;
-          const names = new Set(agreed?.map(nameOfPin));
-          if (pins.some((pin) => names.has(nameOfPin(pin)) && !agreed?.includes(pin)))
-            return agreed;
-          await workFiles.saveTree(job, tree, JSON.stringify(activation));
-          return undefined;
-        },
-      );
-    const pip = await install(lock);
-    if (pip) await install({ ...lock, pip });
+    /** The parts of the lock that could not be installed. Each is replaced at most once. */
+    let stale: PackageLock = {};
+    for (;;) {
+      try {
+        const agreed = await this.#installer.install(
+          { ...request, tree },
+          plan,
+          lock,
+          (job, made) => this.#finish(session, { job, tree, lock, stale }, made),
+        );
+        if (agreed === undefined) return;
+        lock = { ...lock, pip: agreed };
+      } catch (error) {
+        const { conda, pip } = lock;
+        const cause = causeOf(error);
+        if (cause === 'conda_file_gone' && conda && !stale.conda) {
+          request.onProgress?.('choosing versions again, because a locked file no longer exists');
+          const { platform } = await this.#deps.host.settings();
+          const solved = condaOf(await this.#solve(request, platform), plan, platform);
+          if (canonicalJson(solved) === canonicalJson(conda)) throw error;
+          lock = { ...lock, conda: solved };
+          stale = { ...stale, conda };
+        } else if (cause === 'python_version_gone' && pip && !stale.pip) {
+          request.onProgress?.(
+            'choosing versions again, because a locked version no longer exists',
+          );
+          lock = conda ? { conda } : {};
+          stale = { ...stale, pip };
+        } else throw error;
+      }
+    }
+  }
+
+  /** Saves the environment, or resolves with the Python versions that another node has offered first. */
+  async #finish(
+    session: LockSession,
+    { job, tree, lock, stale }: Round,
+    { activation, pins, list }: Installed,
+  ): Promise<string[] | undefined> {
+    const isReplaced = Object.keys(stale).length > 0;
+    const own = { ...lock, ...(pins.length > 0 && { pip: pins }) };
+    if (lock.pip === undefined && own.pip && !isReplaced) {
+      const { pip: agreed } = await this.#offer(session, { lock: { pip: pins } });
+      const names = new Set(agreed?.map(nameOfPin));
+      if (pins.some((pin) => names.has(nameOfPin(pin)) && !agreed?.includes(pin))) return agreed;
+    }
+    const installed = { ...activation.installed, ...(isReplaced && { is_replaced: true }) };
+    await this.#deps.workFiles.saveTree(job, tree, JSON.stringify({ ...activation, installed }));
+    await this.#offer(session, {
+      lock: own,
+      installed: list,
+      ...(isReplaced && { replaces: stale }),
+    });
+    return undefined;
   }
 
   /** Gets the versions from the controller, or else chooses the conda packages on this node. */
-  async #lockFor({ taskId, attempt }: Assignment, request: InstallRequest, needsConda: boolean) {
+  async #lockFor(
+    session: LockSession,
+    request: InstallRequest,
+    plan: InstallPlan,
+    needsConda: boolean,
+  ): Promise<PackageLock> {
     const { link, clock, host } = this.#deps;
     const { platform } = await host.settings();
+    const { taskId, attempt } = session.assignment;
     const query = { task_id: taskId, attempt, platform, needs_conda: needsConda };
+    const next = () =>
+      link.request('package_lock_request', { ...query, ...(session.key && { key: session.key }) });
     request.onProgress?.('choosing versions');
     const deadlineMs = clock.now() + packageLimits.remoteSolveMsMax;
-    let response = await link.request('package_lock_request', query);
-    const { key } = response;
-    while (response.is_pending && clock.now() < deadlineMs)
-      response = await link.request('package_lock_request', { ...query, key });
+    let response = await next();
+    session.key = response.key;
+    while (response.is_pending && clock.now() < deadlineMs) response = await next();
     const { conda: shared, ...others } = response.lock;
-    if (!needsConda) return { key, lock: others };
-    if (shared) return { key, lock: response.lock };
+    if (!needsConda) return others;
+    if (shared) return response.lock;
 
-    const { conda = [], conflict } =
-      response.conflict === undefined
-        ? await this.#solve(request, platform)
-        : { conflict: response.conflict };
-    if (conflict !== undefined)
-      throw installFailure(`on ${platform}: ${summariseFailure(`error ${conflict}`)}`, conflict);
-    return { key, lock: { conda, ...(await this.#offer(key, request, { conda })) } };
+    const { conflict } = response;
+    const result = conflict === undefined ? await this.#solve(request, platform) : { conflict };
+    const conda = condaOf(result, plan, platform);
+    return { conda, ...(await this.#offer(session, { lock: { conda } })) };
   }
 
   /** Never rejects. Without a controller, the node uses its own choice. */
   async #offer(
-    key: string,
-    { account = '' }: InstallRequest,
-    lock: PackageLock,
+    { key }: LockSession,
+    offer: Omit<DataOf<'package_lock_offer'>, 'key'>,
   ): Promise<PackageLock> {
-    if (JSON.stringify(lock).length > packageLimits.lockBytesMax) return lock;
-    const offer = { key, account, lock };
-    return await this.#deps.link.request('package_lock_offer', offer).catch(() => lock);
+    const { lock } = offer;
+    if (key === undefined || JSON.stringify(lock).length > packageLimits.lockBytesMax) return lock;
+    return await this.#deps.link.request('package_lock_offer', { key, ...offer }).catch(() => lock);
   }
 
   /** Calls for the same packages share one run of the solver, and its result for a short time. */
@@ -263,11 +371,21 @@ function assertRoom(
     throw new MusterError('RESOURCE_EXHAUSTED', 'too many installations are waiting on the node');
 }
 
+function causeOf(error: unknown): FailureCause | undefined {
+  return error instanceof PreparationFailure ? failureCauseOf(error.log) : undefined;
+}
+
+function condaOf({ conda = [], conflict }: SolverResult, plan: InstallPlan, platform: string) {
+  if (conflict === undefined) return conda;
+  const summary = summariseFailure(`error ${conflict}`);
+  throw installFailure(`on ${platform}: ${summary}${exportAdvice(plan)}`, conflict);
+}
+
 const nameOfPin = (pin: string) => pin.slice(0, pin.indexOf('='));
 
 /** A key with a lower role must not install an environment for the other tasks of its account. */
 function treePrefixOf({ spec, account, role }: Assignment): string {
-  return `packages-${digestOf([account, role, installationOf(spec)], 40)}-`;
+  return `packages-${digestOf([treeFormat, account, role, installationOf(spec)], 40)}-`;
 }
 
 function requestOf({ spec, account, role, hasHostNetwork }: Assignment): InstallRequest {

@@ -54,26 +54,51 @@ create_venv() {
   activation="export VIRTUAL_ENV=$prefix PATH=$prefix/bin:\$PATH"
 }
 
-# The code of an editable project comes with the task, so that an edit needs no new installation.
 install_uv_lock() {
-  set -- --no-install-package muster-client
-  while IFS='"' read -r key value _; do
-    case $key in
-      'name = ') name=$value ;;
-      'source = { editable = ') set -- "$@" --no-install-package "$name" ;;
-    esac
-  done <"$MUSTER_LOCK_DIRECTORY/uv.lock"
+  set --
+  while read -r name; do set -- "$@" --no-install-package "$name"; done <"$own/unlocked.txt"
   UV_PROJECT_ENVIRONMENT=$prefix uv sync --directory "$MUSTER_LOCK_DIRECTORY" --python $prefix/bin/python \
     --frozen --inexact --no-dev --all-packages "$@"
   activation="$activation
 export UV_PROJECT_ENVIRONMENT=$prefix UV_NO_SYNC=1"
 }
 
+# Prints the versions that an installation would add. The first argument names its log.
+choose() {
+  log=$own/$1.log
+  shift
+  uv pip install --dry-run "$@" 2>"$log" && sed -n 's/^ + //p' "$log"
+}
+
+# Prints the first few lines of one list that another lacks.
+only_in() { grep -vxFf "$own/$2" "$own/$1" | head -n 3 | tr '\n' ' '; }
+
+# Stops unless the first index that has each package also has the version that pip would install.
+# See ../model/index-order.ts.
+compare_indexes() {
+  if ! choose best --index-strategy unsafe-best-match "$@" >"$own/best"; then
+    cat "$own/best.log"
+    exit 1
+  fi
+  usable=
+  for order in "$UV_INDEX" "$OPPOSITE_INDEX_ORDER"; do
+    [ -n "$order" ] || continue
+    (export UV_INDEX="$order" UV_DEFAULT_INDEX="${order##* }" && choose first "$@" >"$own/first") || continue
+    if [ "$(cat "$own/first")" != "$(cat "$own/best")" ]; then
+      echo "error: the indexes disagree: pip would install $(only_in best first)but another index has $(only_in first best)and may be private. To keep that version, pin it. If you trust every index, add --env UV_INDEX_STRATEGY=unsafe-best-match"
+      exit 1
+    fi
+    usable=${usable:-$order}
+  done
+  if [ -z "$usable" ]; then
+    echo 'error: pip would take a package from a later index, although an earlier one has its name and may be private. If you trust every index, add --env UV_INDEX_STRATEGY=unsafe-best-match'
+    grep -v 'hint:\|^Using' "$own/first.log"
+    exit 1
+  fi
+  export UV_INDEX="$usable" UV_DEFAULT_INDEX="${usable##* }"
+}
+
 install() {
-  index=${UV_DEFAULT_INDEX:-${UV_INDEX_URL:-${PIP_INDEX_URL:-${MUSTER_NODE_INDEX:-}}}}
-  extra=${UV_EXTRA_INDEX_URL:-${PIP_EXTRA_INDEX_URL:-}}
-  [ -z "$index" ] || export UV_DEFAULT_INDEX="$index"
-  [ -z "$extra" ] || export UV_EXTRA_INDEX_URL="$extra"
   # The environment is read-only later, so Python could not save its bytecode.
   export UV_COMPILE_BYTECODE=1 UV_PYTHON_DOWNLOADS=never UV_NO_PROGRESS=1
   bundle=/etc/ssl/certs/ca-certificates.crt
@@ -82,9 +107,17 @@ install() {
   if [ -f "$own/conda.lock" ]; then install_conda_packages; else create_venv; fi
   PATH=$prefix/bin:$PATH
   [ -z "${MUSTER_LOCK_DIRECTORY:-}" ] || install_uv_lock
+  uses_uv=${MUSTER_LOCK_DIRECTORY:-}${1:-}
   if [ $# -gt 0 ]; then
-    uv pip install --python $prefix/bin/python ${PIP_NO_INDEX:+--no-index} "$@"
+    set -- --python $prefix/bin/python ${PIP_NO_INDEX:+--no-index} "$@"
+    [ -z "${INDEXES_ARE_COMPARED:-}" ] || compare_indexes "$@"
+    uv pip install "$@"
     uv pip freeze --quiet --python $prefix/bin/python >&3
+  fi
+  printf '\0' >&3
+  if [ -n "$uses_uv" ]; then
+    python -I -S -c 'import sys; print("python=%d.%d.%d" % sys.version_info[:3])' >&3
+    uv pip list --quiet --format freeze --python $prefix/bin/python | sed 's/^/pip:/' >&3
   fi
 
   # Activation scripts can be slow and can write files, so they run once, and tasks get their variables.

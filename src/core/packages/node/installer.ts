@@ -5,12 +5,20 @@ import { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import type { Assignment } from '../../../domain/tasks/assignment.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
-import { packageFilesPath, packagesMountPoint } from '../../../domain/tasks/packages.ts';
+import {
+  packageFileKind,
+  packageFilesPath,
+  packagesMountPoint,
+} from '../../../domain/tasks/packages.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
+import { textOfPath } from '../../../lib/byte-names.ts';
 import { MusterError } from '../../../lib/errors.ts';
+import { limits } from '../../../lib/limits.ts';
 import { definedFields } from '../../../lib/pick.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { repeat } from '../../../lib/repeat.ts';
+import { fileTooLarge } from '../../../lib/size.ts';
+import { decodeText } from '../../../lib/text.ts';
 import type { ControllerFiles } from '../../../platform/link/ports.ts';
 import type { ReadLog } from '../../task-files/ports/attempt-directories.ts';
 import type { WorkFiles } from '../../task-files/ports/work-files.ts';
@@ -19,13 +27,17 @@ import { inputsHook } from '../../worker/node/hooks/inputs.ts';
 import type { Worker } from '../../worker/node/worker.ts';
 import { packageLimits } from '../limits.ts';
 import { condarcOf } from '../model/conda-settings.ts';
+import { parsePyproject, parseUvLock } from '../model/documents.ts';
+import { failureCauseOf, isTemporary } from '../model/failure-causes.ts';
+import { indexVariables } from '../model/index-order.ts';
 import {
-  environmentFileOf,
+  cudaVersionOf,
   type Installation,
   type InstallPlan,
   planInstallation,
 } from '../model/installation.ts';
 import {
+  type Activation,
   explicitFileOf,
   lockLineOf,
   logLinesOf,
@@ -34,9 +46,16 @@ import {
   summariseFailure,
   withoutSecrets,
 } from '../model/installer-output.ts';
-import type { PackageLock, SolverResult } from '../model/link-messages.ts';
+import type { InstalledList, PackageLock, SolverResult } from '../model/link-messages.ts';
+import {
+  includeOption,
+  ownIndexesOf,
+  referenceOf,
+  requirementLines,
+} from '../model/requirements.ts';
 import type { InstallerHost } from '../ports.ts';
 import script from './install.sh' with { type: 'text' };
+import { installedListOf, summaryOf } from './installed-versions.ts';
 
 export interface InstallerDeps {
   readonly clock: Clock;
@@ -64,10 +83,20 @@ export interface InstallRequest extends Pick<Assignment, 'account' | 'role' | 'h
 interface Step {
   readonly args: readonly string[];
   readonly env: Readonly<Record<string, string | undefined>>;
+  /** Variables that can contain logins. They replace those of the task. */
+  readonly secrets?: Readonly<Record<string, string>>;
   /** The content of the files in installer/, by name. */
   readonly instructions: Readonly<Record<string, string | undefined>>;
   readonly needsMicromamba: boolean;
   readonly timeoutMs: number;
+}
+
+/** The result of an installation. */
+export interface Installed {
+  readonly activation: Activation;
+  /** The `pip` part of a lock. */
+  readonly pins: string[];
+  readonly list: InstalledList;
 }
 
 interface StepResult {
@@ -103,11 +132,40 @@ export class Installer {
 
   /** @throws INVALID_ARGUMENT */
   async plan(installation: Installation): Promise<InstallPlan> {
-    const file = environmentFileOf(installation);
-    if (file && file.size_bytes > packageLimits.environmentFileBytesMax)
-      throw new MusterError('INVALID_ARGUMENT', 'the conda environment file is too large');
-    const content = file && (await this.#deps.files.readSmallBlob(file.sha256, file.size_bytes));
-    return planInstallation(installation.packages ?? {}, content?.toString());
+    const { packages = {} } = installation;
+    const file = packages.files?.find((path) => packageFileKind(path) === 'conda');
+    const text = file && (await this.#textOf(installation, `${packageFilesPath}/${file}`));
+    return planInstallation(packages, text);
+  }
+
+  /** Returns the content of an input, by its path in the sandbox. */
+  async #textOf({ inputs = [] }: Installation, path: string): Promise<string | undefined> {
+    const file = inputs.find((it) => `${packagesMountPoint}/${it.path}` === textOfPath(path));
+    if (file === undefined) return undefined;
+    const name = posix.basename(path);
+    if (file.size_bytes > limits.textFileBytesMax)
+      throw fileTooLarge(name, limits.textFileBytesMax);
+    return decodeText(await this.#deps.files.readSmallBlob(file.sha256, file.size_bytes), name);
+  }
+
+  /** Returns the lines of all requirements, including those of included files. */
+  async #requirementsOf(installation: Installation, plan: InstallPlan): Promise<readonly string[]> {
+    const paths = new Set(plan.requirementFiles.map((path) => `${packageFilesPath}/${path}`));
+    const follow = (lines: readonly string[], directory: string) => {
+      for (const { option, target } of lines.map(referenceOf))
+        if (includeOption.test(option)) paths.add(posix.resolve(directory, target));
+      return lines;
+    };
+    const all = [follow(plan.requirements, directoryOf(installation))];
+    for (const path of paths) {
+      if (all.length > packageLimits.dependencyFilesMax + 1)
+        throw new MusterError('INVALID_ARGUMENT', 'there are too many requirements files');
+      const text = (await this.#textOf(installation, path)) ?? '';
+      const { project } = path.endsWith('.toml') ? parsePyproject(text, 'pyproject.toml') : {};
+      const lines = path.endsWith('.toml') ? (project?.dependencies ?? []) : requirementLines(text);
+      all.push(follow(lines, posix.dirname(path)));
+    }
+    return all.flat();
   }
 
   /** Whether the node needs conda packages, because its own uv and Python are not enough. */
@@ -126,6 +184,7 @@ export class Installer {
       env: {
         MUSTER_ARCHITECTURE: platform === 'linux-64' ? 'x86_64' : platform.replace('linux-', ''),
         MUSTER_PYTHON_PIN: pythonPin,
+        CONDA_OVERRIDE_CUDA: cudaVersionOf(request.installation, condaSpecs),
       },
       instructions: { 'condarc.yml': condarcOf(settings, { channels, pythonPin }) },
       needsMicromamba: true,
@@ -136,6 +195,11 @@ export class Installer {
       if (output.actions && !failure)
         return { conda: output.actions.LINK.map((it) => lockLineOf(it, channels, settings)) };
       const errors = (output.log_history ?? []).filter(({ level }) => /error|critical/.test(level));
+      // The solver continues without a channel that is down, and then misses its packages.
+      const outage = output.log_history?.find(({ message }) =>
+        isTemporary(failureCauseOf(message)),
+      );
+      if (outage) throw failureOf(request, `error ${outage.message}`);
       if (output.solver_problems?.length)
         return {
           conflict: (errors[0]?.message ?? output.solver_problems.join('\n')).slice(0, 8000),
@@ -154,10 +218,17 @@ export class Installer {
     request: InstallRequest,
     plan: InstallPlan,
     { conda, pip }: PackageLock,
-    save: (job: PreparingAttempt, made: ReturnType<typeof parseInstallerOutput>) => Promise<Result>,
+    save: (job: PreparingAttempt, made: Installed) => Promise<Result>,
   ): Promise<Result> {
+    const { installation, secrets } = request;
     const { requirements, requirementFiles, lockFile } = plan;
     const settings = await this.#deps.host.settings();
+    const lines = await this.#requirementsOf(installation, plan);
+    const lock = lockFile && (await this.#textOf(installation, `${packageFilesPath}/${lockFile}`));
+    // The code of an editable project comes with the task, so that an edit needs no new installation.
+    const editable = (lock ? (parseUvLock(lock, 'uv.lock').package ?? []) : [])
+      .filter(({ source }) => source?.editable !== undefined)
+      .map(({ name }) => name);
     const sources = [
       ...requirementFiles.map((path) => `${packageFilesPath}/${path}`),
       ...(requirements.length > 0 ? [`${instructionsPath}/requirements.txt`] : []),
@@ -172,8 +243,12 @@ export class Installer {
         MUSTER_PYTHON: `python${request.installation.packages?.python ?? 3}`,
         MUSTER_LOCK_DIRECTORY: lockFile && posix.dirname(`${packageFilesPath}/${lockFile}`),
         MUSTER_PACKAGE_COUNT: conda?.length.toString(),
-        MUSTER_NODE_INDEX: settings.pythonIndex,
       },
+      secrets: indexVariables(
+        ownIndexesOf(lines),
+        { ...installation.env, ...secrets },
+        settings.pythonIndex,
+      ),
       instructions: {
         'condarc.yml': condarcOf(settings),
         'conda.lock': conda && explicitFileOf(conda, plan.channels, settings),
@@ -181,13 +256,17 @@ export class Installer {
           .map((line) => withAbsoluteFile(line, directory))
           .join('\n'),
         'pins.txt': pip?.join('\n'),
+        'unlocked.txt': ['muster-client', ...editable, ''].join('\n'),
       },
       needsMicromamba: conda !== undefined,
       timeoutMs: packageLimits.installMsMax,
     };
     return await this.#run(request, step, installerOutputBytesMax, async (result, job) => {
       if (result.failure) throw result.failure;
-      return await save(job, parseInstallerOutput(result.stdout, plan.variables));
+      const { activation, pins, listed } = parseInstallerOutput(result.stdout, plan.variables);
+      const list = installedListOf(conda ?? [], listed);
+      const installed = summaryOf(list, [...plan.condaSpecs, ...lines]);
+      return await save(job, { activation: { ...activation, installed }, pins, list });
     });
   }
 
@@ -225,7 +304,11 @@ export class Installer {
       // See `Launch.packageTree`.
       const packageTree = job.isolationLevel === 'sandbox' ? undefined : tree;
       if (packageTree) workFiles.keepTrees(job, packageTree);
-      const prepared = { installsPackages: true, ...definedFields({ secrets, packageTree }) };
+      const variables = step.secrets ? { ...secrets, ...step.secrets } : secrets;
+      const prepared = {
+        installsPackages: true,
+        ...definedFields({ secrets: variables, packageTree }),
+      };
       const exit = await job.runInit(spec, prepared);
       await cleanup.disposeAsync();
       const stdout = withMountPoint(await this.#read(job, 'stdout', stdoutBytesMax), packageTree);

@@ -45,6 +45,7 @@ export function taskView(task: TaskRecord, nodeNames: NodeNames): TaskView {
     ...(task.state === 'failed' && reasonCodeOf(outcome)),
     ...(timeoutMs !== undefined && { timeout_ms: timeoutMs }),
     ...filesOf(outcome),
+    ...(outcome?.packages && { installed_packages: outcome.packages }),
     usage: outcome?.usage ?? null,
     array,
     index: task.group?.index ?? null,

@@ -69,6 +69,7 @@ export function statementText(
           ...(facts.received_sha256 ? [descriptor('task_inputs', facts.received_sha256)] : []),
           ...(spec.files ?? []).map(({ target, sha256 }) => descriptor(target, sha256)),
           ...imageDescriptors(spec, outcome, facts),
+          ...packageDescriptors(outcome),
         ],
       },
       runDetails: {
@@ -132,6 +133,12 @@ function imageDescriptors({ image }: TaskSpec, outcome: AttemptOutcome, facts: R
   // Docker and Podman identify an image by their own image ID instead of its manifest.
   const kind = outcome.isolation_level === levelNumber('container') ? 'image-id' : 'manifest';
   return [{ ...descriptor(image, facts.image_sha256), annotations: { digest_of: kind } }];
+}
+
+function packageDescriptors({ packages }: AttemptOutcome) {
+  if (packages === undefined) return [];
+  const { sha256, count, versions } = packages;
+  return [{ ...descriptor('packages', sha256), annotations: { count, versions } }];
 }
 
 const descriptor = (name: string, sha256: string) => ({ name, digest: { sha256 } });
