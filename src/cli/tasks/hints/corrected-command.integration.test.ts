@@ -54,7 +54,7 @@ function run(line: string, failure: Partial<Failure> = {}) {
 }
 
 test('the corrected command has the flags for the files that the script reads', (t) => {
-  const names = ['a.mov', 'b.mov', 'a.srt', 'b.srt', 'a.mp4', 'x.cfg', 'in/c.csv'];
+  const names = ['a.mov', 'b.mov', 'a.srt', 'b.srt', 'a.mp4', 'x.cfg', 'in/c.csv', 'in/n.h'];
   const directory = enterProject(t, Object.fromEntries(names.map((name) => [name, ''])));
   const mux = 'mux -c x.cfg {} {.}.srt -o {.}.mp4';
   const notRead = { known: ['a.mov'], errorText: 'x.cfg: No such file or directory' };
@@ -64,6 +64,7 @@ test('the corrected command has the flags for the files that the script reads', 
   );
   assert.match(map('wc {}', join(directory, 'a.mov')) ?? '', /relative paths/);
   assert.equal(run('wc in/c.csv'), '--input in/c.csv:in/c.csv');
+  assert.equal(run('cc -Iin', { errorText: 'n.h: No such file or directory' }), '--input in');
 
   const damaged = { known: ['a.mov'], errorText: 'a.mov: invalid data' };
   assert.equal(map('encode {} {.}.mp4', 'a.mov', '', damaged), undefined);

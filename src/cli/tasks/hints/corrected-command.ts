@@ -10,7 +10,7 @@ import {
 import { shellWords } from '../../../lib/command-text.ts';
 import { printable } from '../../../lib/printable.ts';
 import { type Cli, commandName } from '../../cli.ts';
-import { isFile } from '../implied-inputs.ts';
+import { innerPath, isFile } from '../implied-inputs.ts';
 import { forgottenFiles } from '../notices.ts';
 import { commandsOfScript } from '../shell-commands.ts';
 import { type LocalCode, readLocal, readLocalCode } from './local-code.ts';
@@ -156,8 +156,9 @@ function missingInputs(
   const typed = forgottenFiles([call.script], known, isFile).filter(
     (path) => !written.includes(path),
   );
+  const suspects = [...scripts, ...local.named, ...searchedDirectories(call, errorText)];
   const files = [
-    ...new Set([...typed, ...(suspectsFiles ? [...scripts, ...local.named] : [])]),
+    ...new Set([...typed, ...(suspectsFiles ? suspects : [])]),
   ].filter((path) => !isInput(path) && !hasSecretName(path) && !localEnvironment.test(path));
   // The task that has failed can be that of any item.
   const isSent = (text: string) =>
@@ -188,6 +189,15 @@ function missingInputs(
     flags,
     cause: first && `--sync left out ${first}, which .gitignore or .musterignore excludes`,
   };
+}
+
+/** Returns the local directories in words such as `-Iinclude` that have a file which the error names. */
+function searchedDirectories({ script }: Call, errorText: string): Words {
+  const mentioned = new Set(errorText.match(/[\w-]+\.\w+/g));
+  return commandsOfScript(script)
+    .flatMap(({ words }) => words.slice(1))
+    .flatMap((word) => innerPath(word.replace(/^(-[IL]|[\w-]+=)/, '')) ?? [])
+    .filter((path) => namesIn(path).some((name) => mentioned.has(name)));
 }
 
 /** Without a destination, an input keeps only its base name. */
