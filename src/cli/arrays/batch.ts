@@ -9,8 +9,10 @@ import {
   hasPlaceholder,
   parseScript,
 } from '../../core/tasks/arrays/model/placeholders.ts';
+import { packageSelectionFields } from '../../domain/tasks/packages.ts';
 import type { TaskSpec, TreeEntry } from '../../domain/tasks/spec.ts';
 import { counted } from '../../lib/counted-names.ts';
+import { pick } from '../../lib/pick.ts';
 import type { Cli } from '../cli.ts';
 import type { Call } from '../tasks/hints/corrected-command.ts';
 import {
@@ -52,7 +54,9 @@ export async function runBatch(cli: Cli, batch: Batch, given: RunOptions): Promi
   const common = await prepareCommon(cli, batch, given);
   const { spec, sourcesOf, scanned, scripts } = common;
   const recipe = spec.outputs && recipeOf(spec, common.templates);
-  const earlier = recipe ? new EarlierResults(given.outputDir ?? '.', recipe) : undefined;
+  const earlier = recipe
+    ? new EarlierResults(given.outputDir ?? '.', recipe, await currentPackages(cli, spec))
+    : undefined;
   const texts = [call.script, ...(spec.outputs ?? []), ...common.templates];
   const plan = recipe && {
     recipe,
@@ -143,6 +147,15 @@ async function prepareCommon(cli: Cli, { command, isShell, call }: Batch, given:
     scanned,
     sourcesOf: isLocal ? itemSources({ templates, options, synced: scanned, isCode }) : () => [],
   };
+}
+
+/** Resolves with the hashes of the versions that nodes would install, or undefined without packages. */
+async function currentPackages(cli: Cli, spec: TaskSpec): Promise<ReadonlySet<string> | undefined> {
+  if (spec.packages === undefined) return undefined;
+  const installations = await (await cli.client()).request('POST /packages/versions', {
+    spec: pick(spec, packageSelectionFields),
+  });
+  return new Set(installations.flatMap((it) => (it.is_current ? it.sha256 : [])));
 }
 
 async function noteUpToDate(cli: Cli, count: number, total: number, isSkipping: boolean) {

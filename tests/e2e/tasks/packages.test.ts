@@ -246,6 +246,14 @@ describe('packages of tasks', { skip }, () => {
     assert.match(readFileSync(join(project, 'b.txt'), 'utf8'), /^tesseract 1/);
   });
 
+  test('--reuse skips an item until the versions of its packages are chosen again', async () => {
+    const stderrOf = async (flags: string) =>
+      (await muster(`map ${flags} --packages jq 'jq > {}.json; echo ran >&2' ::: a.png`)).stderr;
+    assert.match(await stderrOf(''), /^ran$/m);
+    assert.equal(await stderrOf('--reuse'), 'muster: 1 of 1 item is up to date\n');
+    assert.match(await stderrOf('--reuse --upgrade-packages'), /^ran$/m);
+  });
+
   test('the summary includes the nodes that lack the program', async () => {
     const program = join(desktop.machine.directory, 'bin/tesseract');
     writeFileSync(program, '#!/bin/sh\nsleep 0.2\n', { mode: 0o755 });

@@ -71,6 +71,7 @@ export class Recorder {
       inputs: await this.#completed(own),
       results,
       ...(shared && { uses: shared.key }),
+      ...(task.installed_packages && { packages: task.installed_packages.sha256 }),
       ...(stdout.length > 0 && { stdout: await this.#record.saveStdout(stdout) }),
     };
     if (shared === undefined || this.#sharedKeys.has(shared.key)) return [entry];

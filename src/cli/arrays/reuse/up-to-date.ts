@@ -25,6 +25,7 @@ export class EarlierResults {
   readonly record: BatchRecord;
   readonly #directory: string;
   readonly #recipe: string;
+  readonly #packages: ReadonlySet<string | undefined> | undefined;
   readonly #entries: ReadonlyMap<string, RecordEntry>;
   readonly #checker = new FileChecker();
   readonly #isSharedValid = new Map<string, boolean>();
@@ -32,10 +33,12 @@ export class EarlierResults {
   readonly refreshed: RecordEntry[] = [];
   #paths: ReadonlySet<string> | undefined;
 
-  constructor(directory: string, recipe: string) {
+  /** @param packages The hashes of the package versions that a new task could get, if it has packages. */
+  constructor(directory: string, recipe: string, packages?: ReadonlySet<string>) {
     this.record = new BatchRecord(directory);
     this.#directory = directory;
     this.#recipe = recipe;
+    this.#packages = packages;
     this.#entries = this.record.read();
   }
 
@@ -60,7 +63,7 @@ export class EarlierResults {
     inputsOf: () => readonly string[],
   ): Promise<RecordEntry | undefined> {
     const entry = this.#entries.size > 0 ? this.#entries.get(keyOf(plan, element)) : undefined;
-    if (entry === undefined) return undefined;
+    if (entry === undefined || this.#packages?.has(entry.packages) === false) return undefined;
     const recorded = new Set(entry.inputs.map(([path]) => path));
     const isKnown = (path: string) =>
       recorded.delete(path) ||

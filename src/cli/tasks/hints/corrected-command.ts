@@ -157,9 +157,9 @@ function missingInputs(
     (path) => !written.includes(path),
   );
   const suspects = [...scripts, ...local.named, ...searchedDirectories(call, errorText)];
-  const files = [
-    ...new Set([...typed, ...(suspectsFiles ? suspects : [])]),
-  ].filter((path) => !isInput(path) && !hasSecretName(path) && !localEnvironment.test(path));
+  const files = [...new Set([...typed, ...(suspectsFiles ? suspects : [])])].filter(
+    (path) => !isInput(path) && !hasSecretName(path) && !localEnvironment.test(path),
+  );
   // The task that has failed can be that of any item.
   const isSent = (text: string) =>
     call.elements.some((it) => fillPath(text, it).some((path) => isInput(posix.normalize(path))));

@@ -16,8 +16,6 @@ const unrepeatable = {
   volumes: 'volumes',
   secrets: 'secrets',
   caches: 'caches',
-  packages: 'packages',
-  setup: 'a setup command',
   checkpoint: 'a checkpoint',
   memory_inputs: 'remote memory',
   memory_outputs: 'remote memory',
