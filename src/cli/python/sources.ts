@@ -8,6 +8,7 @@ import client from '../../../clients/python/muster/_client.py' with { type: 'tex
 import cluster from '../../../clients/python/muster/_cluster.py' with { type: 'text' };
 import credentials from '../../../clients/python/muster/_credentials.py' with { type: 'text' };
 import data from '../../../clients/python/muster/_data.py' with { type: 'text' };
+import directory from '../../../clients/python/muster/_directory.py' with { type: 'text' };
 import dispatch from '../../../clients/python/muster/_dispatch.py' with { type: 'text' };
 import distributions from '../../../clients/python/muster/_distributions.py' with { type: 'text' };
 import executor from '../../../clients/python/muster/_executor.py' with { type: 'text' };
@@ -47,6 +48,7 @@ export const pythonSources: Readonly<Record<string, string>> = {
   'muster/_cluster.py': cluster,
   'muster/_credentials.py': credentials,
   'muster/_data.py': data,
+  'muster/_directory.py': directory,
   'muster/_dispatch.py': dispatch,
   'muster/_distributions.py': distributions,
   'muster/_executor.py': executor,
