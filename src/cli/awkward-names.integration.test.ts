@@ -1,6 +1,10 @@
 /** Sends awkward names through the formats that Muster writes, in none of which they may become code. */
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import { execFileSync } from 'node:child_process';
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, test } from 'node:test';
 import { parse } from 'csv-parse/sync';
 import { toCsv } from '../../console/model/rows.ts';
 import { startCluster } from '../daemon/testing/setup.ts';
@@ -24,6 +28,8 @@ const formula = /^[=+\-@]/;
 const control = /[^\P{Cc}\n\t]/u;
 
 const { cluster } = await startCluster();
+const directory = mkdtempSync(join(tmpdir(), 'muster-names-'));
+after(() => rmSync(directory, { recursive: true }));
 const muster = (...args: string[]) => runCliToCompletion(args, { home: cluster.home });
 
 for (const name of names)
@@ -67,4 +73,13 @@ for (const name of names)
     assert.deepEqual([posted.title, posted.allowed_mentions], [name, { parse: [] }]);
     assert.doesNotMatch(posted.text, /<|@\w|\]\(/);
     assert.doesNotMatch(posted.content, /@\w|\]\(/);
+
+    // A terminal cannot show the other names as they are.
+    if (/\p{C}/u.test(name)) return;
+    const path = join(directory, name.replaceAll('/', ''), 'compose.yaml');
+    mkdirSync(join(path, '..'));
+    writeFileSync(path, 'services: { web: { image: nginx } }');
+    const [, words = ''] =
+      /run: muster deploy -f (.*)/.exec((await muster('apply', path)).stderr) ?? [];
+    assert.equal(execFileSync('sh', ['-c', `printf %s ${words}`], { encoding: 'utf8' }), path);
   });

@@ -5,6 +5,7 @@ import { parseAllDocuments } from 'yaml';
 import { readEnvFile } from '../../apps/compose/model/loader/env-file.ts';
 import { Diagnostics, describeDiagnostic } from '../../apps/compose/model/loader/value.ts';
 import { readSmallFile } from '../../client/small-file.ts';
+import { shellWords } from '../../lib/command-text.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import { fileTooLarge } from '../../lib/size.ts';
@@ -169,7 +170,7 @@ function parseDocuments(path: string, text: string): Located[] {
     const kind = kindNames.find((name) => name === parsed.get('kind'));
     if (kind === undefined) {
       const advice = parsed.has('services')
-        ? `to deploy a Compose file, run: muster deploy -f ${path}`
+        ? `to deploy a Compose file, run: muster deploy -f ${shellWords([path])}`
         : undefined;
       throw invalid(path, `kind must be one of: ${kindNames.join(', ')}`, advice);
     }

@@ -9,6 +9,7 @@ import { invalidProject } from '../../apps/compose/model/refusal.ts';
 import type { LocalPath, ProjectSource } from '../../apps/compose/model/translate/draft.ts';
 import { serviceLimits } from '../../apps/services/limits.ts';
 import { readSmallFile } from '../../client/small-file.ts';
+import { shellWords } from '../../lib/command-text.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { decodeText } from '../../lib/text.ts';
 import type { Environment } from '../environment.ts';
@@ -145,7 +146,7 @@ export function rejectServiceKeys(words: readonly string[], env: Environment): v
   if (new Set(words).size < words.length || !areServiceKeys(words, env)) return;
   throw new MusterError('INVALID_ARGUMENT', 'deploying some services of a Compose file needs -f', {
     details: `the Compose file in this directory defines ${words.join(', ')}`,
-    suggestion: `run muster deploy -f . ${words.join(' ')}; to run a program as a service, give its path after --`,
+    suggestion: `run muster deploy -f . ${shellWords(words)}; to run a program as a service, give its path after --`,
   });
 }
 
