@@ -267,8 +267,7 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleDefinition>> = 
     recoveryMs: 0,
   },
   results_at_risk: {
-    about:
-      'outputs that were never fetched fill the space for task files, or pause a job array',
+    about: 'outputs that were never fetched fill the space for task files, or pause a job array',
     unit: null,
     threshold: 0,
     thresholdMax: 0,
