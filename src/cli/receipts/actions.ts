@@ -15,6 +15,7 @@ import { waitFor } from '../tasks/actions.ts';
 import { isFile } from '../tasks/implied-inputs.ts';
 import { endNotice, printStatus, signalExitCode } from '../tasks/notices.ts';
 import { prepareDirectory } from '../tasks/outputs.ts';
+import { installedText } from '../tasks/views.ts';
 import { exportedNames, sha256OfFile } from './files.ts';
 
 type Arguments = readonly string[];
@@ -25,6 +26,10 @@ const receiptView = viewOf<ReceiptView>('task_id', {
   command: { value: ({ command }) => shellWords(command) },
   image: {
     value: ({ image, image_sha256: sha256 }) => (sha256 ? `${image} (sha256:${sha256})` : image),
+  },
+  installed_packages: {
+    title: 'packages',
+    value: ({ installed_packages: installed }) => (installed ? installedText(installed) : null),
   },
   node: { title: 'signed by', value: ({ node, node_id: id }) => `${node} (${id})` },
   started_at: { title: 'started', text: ({ started_at: at }) => at },

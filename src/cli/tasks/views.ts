@@ -123,7 +123,7 @@ export const taskEndView: View<TaskEnd> = {
   }),
 };
 
-function installedText(installed: NonNullable<TaskView['installed_packages']>): string {
+export function installedText(installed: NonNullable<TaskView['installed_packages']>): string {
   const { versions, count, is_replaced: isReplaced } = installed;
   const others = count > versions.length ? ` and ${count - versions.length} more` : '';
   const note = isReplaced ? ' (chosen again, because an earlier version no longer exists)' : '';

@@ -1,6 +1,6 @@
 /** API schemas and endpoints for receipts, and for comparing the results of two tasks. */
 
-import { Usage } from '../../../domain/tasks/outcome.ts';
+import { InstalledPackages, Usage } from '../../../domain/tasks/outcome.ts';
 import { Sha256 } from '../../../domain/tasks/spec.ts';
 import { nullable, Texts, Time, Type, type Wire } from '../../../lib/schema.ts';
 import {
@@ -22,6 +22,7 @@ export const Receipt = namedObject('Receipt', {
   node: Type.String({ description: 'name of the node that signed the receipt' }),
   node_id: Type.String(),
   command: Texts,
+  installed_packages: Type.Optional(InstalledPackages),
   image: nullable(Type.String()),
   image_sha256: nullable(Type.String({ description: 'null for an image file, which is an input' })),
   inputs: Files,

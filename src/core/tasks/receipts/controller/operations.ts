@@ -137,6 +137,7 @@ export class ReceiptOperations {
       node: node.name,
       node_id: node.id,
       command: spec.command,
+      ...(task.outcome?.packages && { installed_packages: task.outcome.packages }),
       image: spec.image ?? null,
       image_sha256: receipt.image_sha256 ?? null,
       inputs: (spec.inputs ?? [])
