@@ -3,7 +3,7 @@
  * share one inotify instance, because closing one blocks for milliseconds.
  */
 import { isUtf8 } from 'node:buffer';
-import { constants, readdirSync } from 'node:fs';
+import { constants } from 'node:fs';
 import { clearInterval, setInterval } from 'node:timers';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import type { Directory } from '../../lib/linux/directory.ts';
@@ -108,10 +108,8 @@ export class OpenedPaths {
 function prefixesOf(tree: Directory): readonly string[] | undefined {
   const prefixes = [''];
   for (const prefix of prefixes) {
-    using directory = prefix === '' ? undefined : tree.openDirectory(prefix.slice(0, -1));
-    const path = `/proc/self/fd/${(directory ?? tree).fd}`;
-    for (const entry of readdirSync(path, { withFileTypes: true }))
-      if (entry.isDirectory()) prefixes.push(`${prefix}${entry.name}/`);
+    for (const name of tree.listDirectories(prefix.slice(0, -1)))
+      prefixes.push(`${prefix}${name}/`);
     if (prefixes.length > taskLimits.watchedDirectoriesMax) return undefined;
   }
   return prefixes;

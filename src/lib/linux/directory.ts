@@ -152,6 +152,14 @@ export class Directory implements Disposable {
     return fs.readdirSync(entryPath((directory ?? this).fd, '.'), 'buffer');
   }
 
+  /** The names of the subdirectories, without links. The call is synchronous. */
+  listDirectories(path: RelativePath = ''): string[] {
+    using directory = path.length === 0 ? undefined : this.openDirectory(path);
+    return fs
+      .readdirSync(entryPath((directory ?? this).fd, '.'), { withFileTypes: true })
+      .flatMap((entry) => (entry.isDirectory() ? entry.name : []));
+  }
+
   /** Returns the target of a symbolic link as raw bytes. */
   readLink(path: RelativePath): Buffer {
     using entry = this.#entry(path);
