@@ -13,6 +13,7 @@ import { fileError } from '../../client/errors.ts';
 import type { ExecOptions } from '../../client/terminal-client.ts';
 import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import { isTerminal } from '../../domain/tasks/states.ts';
+import { shellWords } from '../../lib/command-text.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { exactPattern } from '../../lib/glob.ts';
 import { isWindows } from '../../lib/operating-system.ts';
@@ -232,7 +233,7 @@ async function receiveLive(
       'INVALID_ARGUMENT',
       `cannot copy ${path}, which is not a regular file system`,
       {
-        suggestion: `use: muster ssh ${target.task?.id ?? 'NODE'} -- cat ${path}`,
+        suggestion: `use: muster ssh ${target.task?.id ?? 'NODE'} -- cat ${shellWords([path])}`,
       },
     );
   }
