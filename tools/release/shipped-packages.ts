@@ -11,6 +11,7 @@ export const bundledPackages = {
     '@codemirror/language',
     '@codemirror/state',
     '@codemirror/view',
+    '@exodus/bytes',
     '@lezer/common',
     '@lezer/highlight',
     '@lezer/lr',
