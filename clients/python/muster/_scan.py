@@ -17,9 +17,11 @@ _SECRET_FILE = re.compile(
     r"|\.(netrc|pypirc|pgpass|git-credentials)|\.aws/credentials|\.kube/config|\.docker/config\.json|huggingface/token"
     r"|(credentials|kaggle|client_secret[^/]*)\.json|[^/]+\.(p12|pfx|kdbx|tfstate))$"
 )
-_POSSIBLE_SECRET_FILE = re.compile(r"(\.(pem|key|npmrc|envrc)|(service[-_]?account|[-_]key)[^/]*\.json)$")
+_POSSIBLE_SECRET_FILE = re.compile(r"(\.(pem|key|npmrc|env|envrc)|(service[-_]?account|[-_]key)[^/]*\.json)$")
 _SECRET_CONTENT = re.compile(
-    rb"PRIVATE KEY-----|https?://[^\s/@]{12,}@|authorization: |(_auth|token|secret|password|api_?key)\w*=[^\s$]", re.I
+    rb"PRIVATE KEY-----|https?://([^\s/@]{12,}|[^\s/@:]+:[^\s/@$]+)@|authorization: "
+    rb"|(_auth|token|secret|password|api_?key)\w*=[^\s$]",
+    re.I,
 )
 #: The address of a remote in this file can contain a token.
 _GIT_CONFIG = ".git/config"

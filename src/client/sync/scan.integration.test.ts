@@ -87,12 +87,15 @@ test('likely secrets are recognised by name, and key files by content', () => {
     'a/.env.local': '1',
     'a/id_rsa': '1',
     'k.pem': 'PRIVATE KEY-----',
+    'prod.env': 'DB_PASSWORD=1',
+    'url.env': 'URL=https://u:p@host',
   };
   const others = {
     '.env.example': '1',
     'a/id_rsa.pub': '1',
     'c.pem': 'CERTIFICATE',
     'env.py': '1',
+    'plain.env': 'PORT=1',
   };
   const { likelySecrets } = scanDirectory(repository({ ...secrets, ...others }));
   assert.deepEqual(likelySecrets, Object.keys(secrets));

@@ -43,9 +43,10 @@ export interface ScannedDirectory {
 const secretFile =
   /(^|\/)(\.env(\.(?!(.*\.)?(example|sample|template|dist|defaults)$)[^/]+)?|id_(rsa|dsa|ecdsa|ed25519)(_sk)?|\.(netrc|pypirc|pgpass|git-credentials)|\.aws\/credentials|\.kube\/config|\.docker\/config\.json|huggingface\/token|(credentials|kaggle|client_secret[^/]*)\.json|[^/]+\.(p12|pfx|kdbx|tfstate))$/;
 /** Files that are secret only if their content matches `secretContent`. */
-const possibleSecretFile = /(\.(pem|key|npmrc|envrc)|(service[-_]?account|[-_]key)[^/]*\.json)$/;
+const possibleSecretFile =
+  /(\.(pem|key|npmrc|env|envrc)|(service[-_]?account|[-_]key)[^/]*\.json)$/;
 const secretContent =
-  /PRIVATE KEY-----|https?:\/\/[^\s/@]{12,}@|authorization: |(_auth|token|secret|password|api_?key)\w*=[^\s$]/i;
+  /PRIVATE KEY-----|https?:\/\/([^\s/@]{12,}|[^\s/@:]+:[^\s/@$]+)@|authorization: |(_auth|token|secret|password|api_?key)\w*=[^\s$]/i;
 const secretBytesMax = 64 << 10;
 
 const bytesOf = (path: string) => Buffer.from(path, 'latin1');
