@@ -54,6 +54,14 @@ class LocalDirectory:
             return "it would be directly in the home directory"
         return None if os.access(parent, os.W_OK) else "the directory is not writable"
 
+    def touch(self, path: str, time_ms: float) -> None:
+        """Advances the modification time of a regular file, so that ``make`` sees that a recipe has written it."""
+        local = self.root / path
+        if self.refusal(path, is_directory=False, is_link=False) is None and local.stat().st_mtime < time_ms / 1000:
+            # Only the file's owner may set its time.
+            with contextlib.suppress(PermissionError):
+                os.utime(local, (local.stat().st_atime, time_ms / 1000))
+
     def replace(self, downloaded: Path, target: Path, path: str) -> None:
         """Moves a file, which must be flushed, to ``target``, whose path below the root is ``path``."""
         if target.is_symlink() or not (target.is_file() and filecmp.cmp(downloaded, target, shallow=False)):

@@ -120,6 +120,7 @@ def download(api: Api, task: Mapping[str, Any], patterns: Sequence[str], directo
         refusal = "the path is hidden" if path.split("/")[0] == OWN_NAME else None
         # The user may have edited the local file since it was sent.
         if entry.is_unchanged and local.is_current and os.path.lexists(directory / path):
+            local.touch(path, entry.time_ms or 0)
             continue
         if takes_changes and not is_named:
             refusal = local.refusal(path, is_directory=is_directory, is_link=entry.link is not None)

@@ -14,7 +14,9 @@ import { counted } from '../../lib/counted-names.ts';
 import { errorText, MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import type { Cli } from '../cli.ts';
+import { appendedPaths } from '../tasks/implied-inputs.ts';
 import { Downloads, fetchHint } from '../tasks/outputs.ts';
+import { commandsOf } from '../tasks/shell-commands.ts';
 import type { RetryAdvice } from './retry-advice.ts';
 import { type BatchPlan, forgetPlan } from './reuse/batch-plan.ts';
 import { Recorder } from './reuse/recorder.ts';
@@ -189,6 +191,7 @@ export class ArrayDownload {
   ): Promise<Delivered> {
     const { patterns } = this.#options;
     const selection = selectionOf(task, patterns.length > 0 ? patterns : declared);
+    const appended = task.outputs.length > 0 ? appendedPaths(commandsOf(task.command)) : [];
     const contents = new Map(included.map((file) => [file.path, file.content_base64]));
     const read = async (path: string) => {
       const content = contents.get(path);
@@ -196,7 +199,7 @@ export class ArrayDownload {
       return await this.#client.readOutput(task.id, path, this.#cli.openHandover);
     };
     return await this.#downloads
-      .outputs(task, { ...place, selection, read })
+      .outputs(task, { ...place, selection, read, appended })
       .catch((error: unknown) => {
         this.#hasExpired ||= error instanceof MusterError && error.code === 'NOT_FOUND';
         throw error;

@@ -80,12 +80,19 @@ export function localPrograms(commands: readonly SimpleCommand[]): Words {
   return [...new Set(paths)].filter(isFile);
 }
 
+/** Returns the paths that the commands append to, with `>>` or `tee -a`. */
+export function appendedPaths(commands: readonly SimpleCommand[]): Words {
+  return beforeMove(commands)
+    .flatMap(({ words: [program, ...args], redirections }) => [
+      ...redirections.flatMap(({ operator, path }) => (operator === '>>' ? path : [])),
+      ...(program === 'tee' && args.some((it) => /^(-a|--append)$/.test(it)) ? args : []),
+    ])
+    .flatMap((path) => innerPath(path) ?? []);
+}
+
 /** Returns the local files that the commands append to, whose result would otherwise lack their content. */
 export function appendedFiles(commands: readonly SimpleCommand[]): Words {
-  return beforeMove(commands)
-    .flatMap(({ redirections }) => redirections)
-    .flatMap(({ operator, path }) => (operator === '>>' && innerPath(path)) || [])
-    .filter(isFile);
+  return appendedPaths(commands).filter(isFile);
 }
 
 /** Returns the text of a local script, or nothing for a binary or a large file. */

@@ -44,17 +44,21 @@ export class Clashes {
     this.#claims.set(path, claim);
   }
 
-  /** Moves or removes a downloaded file. Resolves with its path. */
+  /**
+   * Moves or removes a downloaded file. Resolves with its path.
+   * @param isAppended Equal content then clashes too, because a local run would have kept both additions.
+   */
   async place(
     index: number,
     downloaded: NativePath,
     target: NativePath,
     { path, sha256 }: Required<Pick<SavedFile, 'path' | 'sha256'>>,
+    isAppended: boolean,
   ): Promise<string> {
     const claim = this.#claims.get(path);
     // A retry replaces the item's own earlier file.
     const isAlone = claim === undefined || claim.indexes.every((one) => one === index);
-    if (!this.paths.has(path) && (isAlone || claim.sha256 === sha256)) {
+    if (!this.paths.has(path) && (isAlone || (claim.sha256 === sha256 && !isAppended))) {
       const earlier = await this.#directory.replace(downloaded, target, path, sha256);
       if (!isAlone) claim.indexes.push(index);
       else this.#claims.set(path, { earlier, ...claim, sha256, indexes: [index] });

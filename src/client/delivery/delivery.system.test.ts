@@ -23,6 +23,8 @@ interface Case {
   readonly after: Tree;
   readonly kept?: readonly string[];
   readonly notice?: RegExp;
+  /** A file of `before` whose time must advance. */
+  readonly touched?: string;
 }
 
 const many = Object.fromEntries(Array.from({ length: 2600 }, (_, at) => [`d/${at + 1}`, '']));
@@ -80,6 +82,13 @@ const cases: Readonly<Record<string, Case>> = {
     edits: { 'd/7': 'edited' },
     after: { ...many, 'd/7': 'edited', 'd/9': 'new\n' },
     kept: [''],
+  },
+  'a file that is written again with the same content gets the new time': {
+    before: { target: '1\n' },
+    flags: '--sync --output .',
+    script: 'echo 1 >target',
+    after: { target: '1\n' },
+    touched: 'target',
   },
   'an undeclared file does not pass through a link': {
     before: { 'real/x': 'mine' },
@@ -159,6 +168,7 @@ for (const [rule, one] of Object.entries(cases))
       const directory = project(one.before);
       for (const [path, target] of Object.entries(one.links ?? {}))
         fs.symlinkSync(target, join(directory, path));
+      if (one.touched) fs.utimesSync(join(directory, one.touched), 1000, 1000);
       const config = { XDG_CONFIG_HOME: project() };
       const stderr = await deliver(
         one,
@@ -167,6 +177,7 @@ for (const [rule, one] of Object.entries(cases))
       );
       assert.deepEqual(readTree(directory), one.after, `${name}: ${stderr}`);
       assert.deepEqual(keptIn(directory), one.kept ?? [], name);
+      if (one.touched) assert.ok(fs.statSync(join(directory, one.touched)).mtimeMs > 1e6, name);
       assert.match(stderr, one.notice ?? /^/, name);
     }
   });

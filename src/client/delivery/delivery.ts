@@ -32,6 +32,8 @@ export interface DeliveryOptions {
   readonly subdirectory?: string | undefined;
   /** The task's index in its job array. Without a `subdirectory`, its files may clash with other items'. */
   readonly index?: number | undefined;
+  /** The files that the item has appended to. Another item's file of that name clashes even if it is equal. */
+  readonly appended?: readonly string[] | undefined;
   /** Leaves out a file that has been saved in another way. */
   readonly except?: ((path: string) => boolean) | undefined;
   readonly onBytes?: OnBytes | undefined;
@@ -110,6 +112,8 @@ export class Delivery {
     const isWanted = (entry: SavedFile, position?: number) => {
       const verdict = this.#verdictOn(entry, isUnchanged(entry, position), options);
       if (typeof verdict === 'object' && !entry.directory) delivered.withheld.push(verdict);
+      if (verdict === 'present')
+        directory.touch(join(subdirectory, entry.path), entry.modified_at_ms ?? 0);
       if (verdict !== 'save' && verdict !== 'present' && !entry.directory) omittedCount += 1;
       return verdict === 'save';
     };
@@ -167,13 +171,20 @@ export class Delivery {
     return isNew ? 'save' : { path, reason };
   }
 
-  #placer({ subdirectory, index }: DeliveryOptions, { files }: Delivered): Place {
+  #placer({ subdirectory, index, appended = [] }: DeliveryOptions, { files }: Delivered): Place {
     return async (downloaded, target, file) => {
       const sha256 = file.sha256 ?? (await hashFile(downloaded)).sha256;
       let path = join(subdirectory ?? '', file.path);
       if (index === undefined || subdirectory !== undefined)
         await this.directory.replace(downloaded, target, path, sha256);
-      else path = await this.clashes.place(index, downloaded, target, { path, sha256 });
+      else
+        path = await this.clashes.place(
+          index,
+          downloaded,
+          target,
+          { path, sha256 },
+          appended.includes(path),
+        );
       files.push({ path, sha256 });
     };
   }

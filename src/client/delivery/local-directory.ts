@@ -57,6 +57,19 @@ export class LocalDirectory {
     return statOf(localPath(this.root, path)) !== undefined;
   }
 
+  /** Advances the modification time of a regular file, so that `make` sees that a recipe has written it. */
+  touch(path: string, timeMs: number): void {
+    const local = localPath(this.root, path);
+    const found = statOf(local);
+    const isOwn = found?.isFile() && found.uid === (process.getuid?.() ?? found.uid);
+    if (
+      isOwn &&
+      found.mtimeMs < timeMs &&
+      this.refusalOf(path, { path, size_bytes: 0 }) === undefined
+    )
+      fs.lutimesSync(local, found.atime, new Date(timeMs));
+  }
+
   /** Returns why an output that the user has not named must not be saved at this path, if it must not. */
   refusalOf(path: string, entry: SavedFile): string | undefined {
     if (isByProduct(path)) return 'the path is hidden';

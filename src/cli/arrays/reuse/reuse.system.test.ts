@@ -137,7 +137,19 @@ test('a directory that the command may read is not replaced by an empty one', as
 test('a file that the command appends to keeps its content', async () => {
   const directory = project({ notes: 'precious\n' });
   await succeed(directory, 'run', 'sh', '-c', 'echo more >> notes');
-  assert.deepEqual(readTree(directory), { notes: 'precious\nmore\n' });
+  await succeed(directory, 'run', 'sh', '-c', 'echo last | tee -a notes');
+  assert.deepEqual(readTree(directory), { notes: 'precious\nmore\nlast\n' });
+});
+
+test('equal lines that two items append are both kept', async () => {
+  const directory = project();
+  const { stderr } = await succeed(directory, 'map', ': {}; echo done >> log', ':::', '1', '2');
+  assert.match(stderr, /several tasks wrote log/);
+  const logs = Object.entries(readTree(directory)).filter(([path]) => path.endsWith('log'));
+  assert.deepEqual(
+    logs.map(([, text]) => text),
+    ['done\n', 'done\n'],
+  );
 });
 
 test('an equal error is printed once', async () => {

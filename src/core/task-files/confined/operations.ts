@@ -15,7 +15,14 @@ import { extractArchive } from './extract-archive.ts';
 import { chunksOf, openOutput, placeCopy, placeFile, readHead } from './file-content.ts';
 import { placeEntries, placeLayout } from './place-layout.ts';
 import { findSavedTree, saveWork } from './saved-trees.ts';
-import { copyTree, isAsInTree, isTaken, isUnchangedSyncedFile, TreeCache } from './trees.ts';
+import {
+  copyTree,
+  isAsInTree,
+  isRewrittenAsInTree,
+  isTaken,
+  isUnchangedSyncedFile,
+  TreeCache,
+} from './trees.ts';
 
 /** @param root The account's directory, with a final slash. */
 export function workOperations(root: string, descriptors: Descriptors): Dispatch {
@@ -39,6 +46,8 @@ export function workOperations(root: string, descriptors: Descriptors): Dispatch
       trees.some((tree) =>
         isUnchangedSyncedFile(directory, path, `${cache.root}${tree}/files`, createdAt),
       );
+  const isRewritten = (directory: string, trees: readonly string[], path: string) =>
+    trees.some((tree) => isRewrittenAsInTree(directory, path, `${cache.root}${tree}/files`));
   return dispatchTo(workProtocol, {
     ping: () => descriptors.receive(),
 
@@ -124,18 +133,23 @@ export function workOperations(root: string, descriptors: Descriptors): Dispatch
       const isSynced = syncedTest(directory, extractedTrees, createdAt);
       return files.flatMap((file) => {
         if (environments.some((tree) => isAsInTree(directory, file.source, tree))) return [];
-        if (!isSynced(file.source)) return file;
+        if (!isSynced(file.source) && !isRewritten(directory, extractedTrees, file.source))
+          return file;
         // Behind a link, the content is unchanged, but it is new at this path.
         return createdAt === undefined ? { ...file, isUnchanged: file.path === file.source } : [];
       });
     },
-    collectChanges({ work, aliases, skipped, extractedTrees, hasEnvironment }) {
+    async collectChanges({ work, aliases, skipped, extractedTrees, hasEnvironment }) {
       const directory = lent(work);
       const environments = hasEnvironment ? environmentRoots(cache) : [];
       const isSynced = syncedTest(directory, extractedTrees);
       const isPlaced = (path: string) =>
         isSynced(path) || environments.some((tree) => isAsInTree(directory, path, tree));
-      return collectChanges({ root: directory, aliases }, new Set(skipped), isPlaced);
+      const files = await collectChanges({ root: directory, aliases }, new Set(skipped), isPlaced);
+      // The client needs the new time of such a file.
+      return files.map((file) =>
+        isRewritten(directory, extractedTrees, file.source) ? { ...file, isUnchanged: true } : file,
+      );
     },
     missing: ({ work, aliases, globs, paths }) =>
       missingOutputs({ root: lent(work), aliases }, globs, paths),

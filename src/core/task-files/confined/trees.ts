@@ -27,14 +27,14 @@ export function isUnchangedSyncedFile(
   if (!fs.existsSync(syncRoot)) return hasSyncTime(mtimeMs) || mtimeMs <= createdAt * 1000;
   // Programs such as gzip give a new file the time of a synced one.
   if (hasSyncTime(mtimeMs) && statIn(syncRoot, path)?.size === size) return true;
-  return isAsInTree(work, path, syncRoot) || isRewrittenAsInTree(work, path, syncRoot);
+  return isAsInTree(work, path, syncRoot);
 }
 
 /** A larger file that was written again counts as changed, without a comparison. */
 const comparedBytesMax = 16 << 20;
 
 /** Formatters and generators write files again without changing them. */
-function isRewrittenAsInTree(work: string, path: string, tree: string): boolean {
+export function isRewrittenAsInTree(work: string, path: string, tree: string): boolean {
   const cached = statIn(tree, path);
   if (!cached?.isFile() || cached.size > comparedBytesMax) return false;
   const found = statIn(work, path);
