@@ -45,16 +45,17 @@ class Tasks(unittest.TestCase):
     def test_a_directory_arrives_the_same_whether_it_is_listed_or_archived(self):
         os.makedirs("set/pad")
         os.mkdir("set/hollow")
-        for name in ["set/.env", os.fsdecode(b"set/\xff\\"), "outer"]:
+        for name in ["set/.hidden", os.fsdecode(b"set/\xff\\"), "outer"]:
             Path(name).write_text("x")
             Path(name).chmod(0o640)
-        os.symlink(".env", "set/inner")
+        Path("set/.musterignore").write_text("!followed\n")
+        os.symlink(".hidden", "set/inner")
         os.symlink("../outer", "set/followed")
         script = r"ls set/pad | wc -l; find set -name pad -prune -o -type l -printf '%p %l\n' -o -printf '%p %y %m %Ts\n'"
 
         def describe():
             command = ["sh", "-c", f"({script} | sort; cat set/inner set/followed) >listing"]
-            task = cluster.tasks.submit(command, inputs=["set", "set/.env"], outputs=["listing"])
+            task = cluster.tasks.submit(command, inputs=["set", "set/.hidden"], outputs=["listing"])
             return task.read_output("listing").splitlines()
 
         listed = describe()
