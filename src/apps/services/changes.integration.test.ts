@@ -47,8 +47,9 @@ test('deploying a service again drops a volume, a secret or sign-in only with co
 test('an update replaces the inputs and the package files of a service separately', async (t) => {
   const directory = join(cluster.home, 'worker');
   mkdirSync(join(directory, 'lib'), { recursive: true });
-  for (const name of ['x', 'y', 'a.py', 'b.py', 'lib/setup.py', 'environment.yml'])
+  for (const name of ['x', 'y', 'a.py', 'b.py', 'lib/setup.py'])
     writeFileSync(join(directory, name), '');
+  writeFileSync(join(directory, 'environment.yml'), 'dependencies: [jq]');
   writeFileSync(join(directory, 'requirements.txt'), './lib');
   const cwd = process.cwd();
   process.chdir(directory);
