@@ -32,7 +32,7 @@ export interface DeliveryOptions {
   readonly subdirectory?: string | undefined;
   /** The task's index in its job array. Without a `subdirectory`, its files may clash with other items'. */
   readonly index?: number | undefined;
-  /** The files that the item has appended to. Another item's file of that name clashes even if it is equal. */
+  /** The files that the item has appended to. They clash with those of other items even if equal. */
   readonly appended?: readonly string[] | undefined;
   /** Leaves out a file that has been saved in another way. */
   readonly except?: ((path: string) => boolean) | undefined;

@@ -61,13 +61,14 @@ export class LocalDirectory {
   touch(path: string, timeMs: number): void {
     const local = localPath(this.root, path);
     const found = statOf(local);
-    const isOwn = found?.isFile() && found.uid === (process.getuid?.() ?? found.uid);
-    if (
-      isOwn &&
-      found.mtimeMs < timeMs &&
-      this.refusalOf(path, { path, size_bytes: 0 }) === undefined
-    )
+    if (!found?.isFile() || found.mtimeMs >= timeMs) return;
+    if (this.refusalOf(path, { path, size_bytes: 0 }) !== undefined) return;
+    try {
       fs.lutimesSync(local, found.atime, new Date(timeMs));
+    } catch (error) {
+      // Only the file's owner may set its time.
+      if (codeOf(error) !== 'EPERM') throw error;
+    }
   }
 
   /** Returns why an output that the user has not named must not be saved at this path, if it must not. */
