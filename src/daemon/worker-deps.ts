@@ -98,6 +98,7 @@ export async function createWorkerDeps(
       env,
       taskPath,
       releasesUrl: textOf(context.config, 'worker.micromamba_mirror'),
+      etcEntries: listOf(context.config, 'worker.etc_entries'),
       isLent: () => isLentMachine(home),
     }),
     transferCap,

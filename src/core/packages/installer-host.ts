@@ -36,20 +36,25 @@ interface Deps {
   readonly taskPath: string;
   /** The setting `worker.micromamba_mirror`. */
   readonly releasesUrl: string;
+  /** The setting `worker.etc_entries`. */
+  readonly etcEntries: readonly string[];
   isLent(this: void): boolean;
 }
 
-export function installerHost({ cache, env, taskPath, releasesUrl, isLent }: Deps): InstallerHost {
+export function installerHost(deps: Deps): InstallerHost {
+  const { cache, env, taskPath, releasesUrl, etcEntries, isLent } = deps;
   const home = env['HOME'] ?? '/nonexistent';
-  // An installation runs the code of its packages, which must not see a lender's passwords.
-  const read = async (path: string | undefined) => {
+  const isShared = (path = '') => etcEntries.some((it) => `${path}/`.startsWith(`/etc/${it}/`));
+  // An installation runs the code of its packages, which can read every login that it gets.
+  const reader = (isForAdmin: boolean) => async (path: string | undefined) => {
     const bytes = path === undefined ? undefined : await readFile(path).catch(() => undefined);
     const text = bytes ? decodeText(bytes, `the node's ${path}`) : '';
-    return isLent() ? withoutLogin(text) : text;
+    return !isLent() && (isForAdmin || isShared(path)) ? text : withoutLogin(text);
   };
   let download: Promise<void> | undefined;
   return {
-    async settings() {
+    async settings(isForAdmin = false) {
+      const read = reader(isForAdmin);
       const system = ['.condarc', 'condarc', '.mambarc'].map((name) => `/etc/conda/${name}`);
       const own = [`${home}/.condarc`, `${home}/.mambarc`, env['CONDARC'], env['MAMBARC']];
       const texts = await Promise.all([...system, ...own].map(read));

@@ -4,8 +4,13 @@ import type { FileRef } from '../../domain/tasks/spec.ts';
 import type { CondaSettings } from './model/conda-settings.ts';
 
 export interface InstallerHost {
-  /** Reads the settings again, so that a change needs no restart. */
-  settings(): Promise<CondaSettings & { readonly pythonIndex: string | undefined }>;
+  /**
+   * Reads the settings again, so that a change needs no restart.
+   * @param isForAdmin Otherwise the settings have only the logins that the node shares with every sandbox.
+   */
+  settings(
+    isForAdmin?: boolean,
+  ): Promise<CondaSettings & { readonly pythonIndex: string | undefined }>;
   /** Whether a sandbox finds this program on its PATH, or in /usr/local/bin. */
   hasProgram(name: string): Promise<boolean>;
   /**

@@ -178,7 +178,7 @@ export class Installer {
   /** Chooses the conda packages for a platform, which need not be this node's. */
   async solve(request: InstallRequest, platform: string): Promise<SolverResult> {
     const { channels, condaSpecs, pythonPin } = await this.plan(request.installation);
-    const settings = await this.#deps.host.settings();
+    const settings = await this.#deps.host.settings(request.role === 'admin');
     const step = {
       args: ['solve', '--platform', platform, ...condaSpecs],
       env: {
@@ -222,7 +222,7 @@ export class Installer {
   ): Promise<Result> {
     const { installation, secrets } = request;
     const { requirements, requirementFiles, lockFile } = plan;
-    const settings = await this.#deps.host.settings();
+    const settings = await this.#deps.host.settings(request.role === 'admin');
     const lines = await this.#requirementsOf(installation, plan);
     const lock = lockFile && (await this.#textOf(installation, `${packageFilesPath}/${lockFile}`));
     // The code of an editable project comes with the task, so that an edit needs no new installation.
