@@ -105,12 +105,14 @@ async function trust(
     };
   }
   const { readFile } = await import('node:fs/promises');
-  const pem = await readFile(options.caFile, 'utf8').catch((error: unknown) => {
+  const { decodeText } = await import('../lib/text.ts');
+  const bytes = await readFile(options.caFile).catch((error: unknown) => {
     throw new MusterError('INVALID_CONFIG', 'cannot read the CA file', {
       details: toMusterError(error).details ?? options.caFile ?? '',
       suggestion: 'check MUSTER_CA_FILE',
     });
   });
+  const pem = decodeText(bytes, options.caFile);
   const certificates = parseCertificates(pem, options.caFile);
   const local = certificates.find((certificate) => hasFingerprint(certificate, fingerprint));
   return local

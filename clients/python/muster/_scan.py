@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import codecs
 import os
 import re
 import subprocess
@@ -116,10 +117,13 @@ def _text_of(file: Path) -> str:
     """Git reads its own files as bytes, so only a .musterignore must be valid text."""
     if file.stat().st_size > TEXT_FILE_BYTES_MAX:
         raise MusterError("INVALID_ARGUMENT", f"{file} is too large", f"the limit is {TEXT_FILE_BYTES_MAX >> 20} MiB")
+    if file.name != ".musterignore":
+        return file.read_text("utf-8-sig", "surrogateescape")
+    is_utf16 = file.read_bytes().startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
     try:
-        return file.read_text("utf-8-sig", "strict" if file.name == ".musterignore" else "surrogateescape")
-    except UnicodeDecodeError as error:
-        raise MusterError("INVALID_ARGUMENT", f"{file} is not valid UTF-8", None, "save it as UTF-8") from error
+        return file.read_text("utf-16" if is_utf16 else "utf-8-sig")
+    except UnicodeError as error:
+        raise MusterError("INVALID_ARGUMENT", f"{file} is not valid text", None, "save it as UTF-8") from error
 
 
 def _rules(file: Path, base: Path) -> list[_Rule]:

@@ -5,6 +5,7 @@ import { dirname, join } from 'node:path';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { syncPath } from '../../lib/system/private-files.ts';
 import { isDivided } from '../../lib/system/service-users.ts';
+import { decodeText } from '../../lib/text.ts';
 import type { ConfigSources } from './model/config.ts';
 
 /**
@@ -17,7 +18,7 @@ export async function readConfigFile(
   const path = named ?? join(home, 'muster.toml');
   try {
     if (await isDivided(dirname(path))) await assertOwnedByRoot(path);
-    return { path, text: await readFile(path, 'utf8') };
+    return { path, text: decodeText(await readFile(path), path) };
   } catch (error) {
     if (error instanceof MusterError) throw error;
     const isMissing = error instanceof Error && 'code' in error && error.code === 'ENOENT';

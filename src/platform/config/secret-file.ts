@@ -1,6 +1,7 @@
 /** Reads a secret from the private file that a setting names. */
 import { readFile, stat } from 'node:fs/promises';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
+import { decodeText } from '../../lib/text.ts';
 import type { Config } from './model/config.ts';
 import type { SettingKey } from './model/settings.ts';
 
@@ -30,7 +31,11 @@ async function readSecret(path: string, origin: string): Promise<string> {
     const { mode } = await stat(path);
     if ((mode & 0o077) !== 0)
       throw new Error(`the file is accessible to other users; run: chmod 600 ${path}`);
-    return (await readFile(path, 'utf8')).split('\n', 1)[0]?.trim() ?? '';
+    return (
+      decodeText(await readFile(path), path)
+        .split('\n', 1)[0]
+        ?.trim() ?? ''
+    );
   } catch (error) {
     const details = error instanceof Error ? error.message : toMusterError(error).message;
     throw new MusterError('INVALID_CONFIG', `cannot use the secret file ${path}`, {
