@@ -63,7 +63,7 @@ export async function runBatch(cli: Cli, batch: Batch, given: RunOptions): Promi
     usesIndex:
       texts.some((text) => text.includes('{#}')) ||
       [call.script, ...scripts].some((text) => text.includes('MUSTER_INDEX')),
-    ...(scanned && earlier && { synced: syncedTreeOf(scanned, earlier.paths, startedAtMs) }),
+    ...(scanned && earlier && { synced: syncedTreeOf(scanned, earlier, startedAtMs) }),
   };
 
   const current = new Map<number, RecordEntry>();

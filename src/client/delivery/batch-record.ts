@@ -21,6 +21,8 @@ export interface RecordEntry {
   readonly inputs: readonly FileState[];
   /** Relative to the directory of the record. */
   readonly results: readonly FileState[];
+  /** The paths of the results that were among the synced files before the item ran. */
+  readonly edited?: readonly string[];
   /** The digests of the parts of a synced directory that the item depends on. See `SyncedTree.digests`. */
   readonly digests?: Readonly<Record<string, string>>;
   /** The key of an entry with further dependencies. */

@@ -133,7 +133,7 @@ export type UndeclaredFiles = Static<typeof UndeclaredFiles>;
 export const OpenedPaths = Type.Array(Type.String({ maxLength: taskLimits.pathLengthMax }), {
   maxItems: taskLimits.openedPathsMax,
   description:
-    'with `sync` and `outputs`: the files that it opened, and the directories, with a final slash; absent if that is not known',
+    'for a task with `sync` that returns files: the files that it opened, and the directories, with a final slash; absent if that is not known',
 });
 
 /** The result of collecting the files of a task with `output_changes`. */

@@ -23,12 +23,14 @@ export class Recorder {
   readonly #checker = new FileChecker();
   readonly #sharedKeys = new Set<string>();
   readonly #pending: { result: JobArrayResultView; results: readonly FileState[] }[] = [];
+  readonly #unlisted: ReadonlySet<string>;
   #hasResults: boolean;
 
   /** @param hasResults Whether skipped items of the batch have results in the directory. */
   constructor(client: MusterClient, plan: BatchPlan, directory: string, hasResults = false) {
     this.#client = client;
     this.#plan = plan;
+    this.#unlisted = new Set(plan.synced?.unlisted);
     this.#directory = directory;
     this.#record = new BatchRecord(directory);
     this.#hasResults = hasResults;
@@ -65,11 +67,16 @@ export class Recorder {
       result,
       new Set([...written, ...own.map(([path]) => path)]),
     );
+    const { versions = {} } = this.#plan.synced ?? {};
+    const edited = [...written].filter(
+      (it) => Object.hasOwn(versions, it) && !this.#unlisted.has(it),
+    );
     const entry: RecordEntry = {
       key: keyOf(this.#plan, { values, index }),
       recipe,
       inputs: await this.#completed(own),
       results,
+      ...(edited.length > 0 && { edited }),
       ...(shared && { uses: shared.key }),
       ...(task.installed_packages && { packages: task.installed_packages.sha256 }),
       ...(stdout.length > 0 && { stdout: await this.#record.saveStdout(stdout) }),

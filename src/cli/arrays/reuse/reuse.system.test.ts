@@ -99,6 +99,31 @@ test('an item that edits its file in place is not applied twice', async () => {
   assert.deepEqual(readTree(directory), { 'in/a': '1\nmore\n' });
 });
 
+test('the same holds for a synced file in a directory that the item lists', async () => {
+  const directory = project({ f: 'a' });
+  const line = [
+    'map',
+    '--reuse',
+    '--sync',
+    '--output',
+    '.',
+    'ls >&2; sed -i s/a/aa/ {}',
+    ':::',
+    'f',
+  ];
+  for (const _ of [1, 2]) await succeed(directory, ...line);
+  assert.deepEqual(readTree(directory), { f: 'aa' });
+});
+
+test('a file that becomes executable comes back', async () => {
+  const directory = project({ a: '1', b: '2', c: '3' });
+  for (const name of ['a', 'b', 'c']) fs.chmodSync(join(directory, name), 0o644);
+  await succeed(directory, 'run', '--input', 'a', 'chmod', '+x', 'a');
+  await succeed(directory, 'map', 'chmod +x {}', ':::', 'b', 'c');
+  for (const name of ['a', 'b', 'c'])
+    assert.ok(fs.statSync(join(directory, name)).mode & 0o100, name);
+});
+
 test('a detached batch is recorded when it is fetched, and a damaged record only costs work', async () => {
   const directory = project(sources);
   const batch = batchIn(directory);

@@ -11,6 +11,8 @@ import { textOfName } from '../../../lib/byte-names.ts';
 export interface SyncedTree {
   /** The version of each file, as in `FileState`. */
   readonly versions: Readonly<Record<string, string>>;
+  /** The files that count as absent from their directories. */
+  readonly unlisted: readonly string[];
   /** By the path of a directory with a final slash, the digest of its names. Also has the two keys below. */
   readonly digests: Readonly<Record<string, string>>;
 }
@@ -24,15 +26,17 @@ export const pathOfEntry = ({ path }: { readonly path: string }): string =>
   /[\\\x80-\xff]/.test(path) ? textOfName(Buffer.from(path, 'latin1')) : path;
 
 /**
- * @param results The results of earlier runs of the same command. They and their directories count as absent,
- *   because a command that lists a directory would otherwise always find a change.
+ * The results of earlier runs of the same command, and their directories, count as absent,
+ * because a command that lists a directory would otherwise always find a change.
+ * A result that existed before the command ran stays in its directory.
  */
 export function syncedTreeOf(
   { entries }: ScannedDirectory,
-  results: ReadonlySet<string>,
+  { paths: results, edited }: Readonly<Record<'paths' | 'edited', ReadonlySet<string>>>,
   scannedAtMs: number,
 ): SyncedTree {
   const versions = new Map<string, string>();
+  const unlisted = results.difference(edited);
   const parts = new Map<string, Set<string>>([allFiles, allLinks].map((key) => [key, new Set()]));
   const add = (key: string, text: string) =>
     parts.set(key, (parts.get(key) ?? new Set()).add(text));
@@ -40,13 +44,18 @@ export function syncedTreeOf(
     const path = pathOfEntry(entry);
     if (entry.type === 'file')
       versions.set(path, settledVersion(entry.version, entry.changedAtMs, scannedAtMs));
-    if (entry.type === 'directory' || results.has(path)) continue;
-    add(entry.type === 'link' ? allLinks : allFiles, `${path}\0${entry.link ?? entry.version}`);
+    if (entry.type === 'directory' || unlisted.has(path)) continue;
+    if (!results.has(path))
+      add(entry.type === 'link' ? allLinks : allFiles, `${path}\0${entry.link ?? entry.version}`);
     for (const child of [...directoriesAbove(path).slice(1), path])
       add(directoryOf(child.slice(0, -1)), child);
   }
   const digests = [...parts].map(
     ([key, texts]) => [key, hash('sha256', [...texts].join('\0'))] as const,
   );
-  return { versions: Object.fromEntries(versions), digests: Object.fromEntries(digests) };
+  return {
+    versions: Object.fromEntries(versions),
+    unlisted: [...unlisted],
+    digests: Object.fromEntries(digests),
+  };
 }

@@ -53,6 +53,12 @@ export class EarlierResults {
     return this.#paths;
   }
 
+  /** Those of `paths` that were among the synced files before their item ran. */
+  get edited(): ReadonlySet<string> {
+    const entries = this.#entries.values().filter(({ recipe }) => recipe === this.#recipe);
+    return new Set(entries.flatMap(({ edited = [] }) => edited));
+  }
+
   /**
    * Resolves with the item's entry if it is up to date.
    * @param inputsOf Returns the paths of the local files that the item would get now.

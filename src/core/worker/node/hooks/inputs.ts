@@ -87,7 +87,7 @@ export function inputsHook(
         return undefined;
       }
       // What a setup command has built can depend on synced files that the task never opens.
-      const isWatched = spec.outputs && environment === undefined;
+      const isWatched = (spec.outputs ?? spec.output_changes) && environment === undefined;
       if (keepsTimes) return { trees, ...(isWatched && syncTree && { watchedTree: syncTree }) };
       // Extracted files get their new modification time by being copied.
       const others: string[] = [];

@@ -109,7 +109,8 @@ function inputTest(spec: TaskSpec, { written }: Exited): (file: ProducedFile) =>
     const hasOwnTime = hasNewTimes
       ? !rewritten.has(file.path)
       : input.modified_at_ms === file.modifiedAt;
-    return input.size_bytes === file.sizeBytes && hasOwnTime;
+    const hasOwnMode = (((input.mode ?? 0o644) ^ file.mode) & 0o100) === 0;
+    return input.size_bytes === file.sizeBytes && hasOwnTime && hasOwnMode;
   };
 }
 
