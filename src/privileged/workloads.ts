@@ -96,6 +96,7 @@ export function createWorkloads(settings: WorkloadSettings, checks?: RootChecks)
   };
   const items = checks?.items ?? new ItemLedger(attemptsDirectory);
   const isLent = () => isLentMachine(home);
+  const hasRankFirewall = textOf(config, 'worker.rank_firewall') === 'on';
   const exec = new ExecDriver({
     ...common,
     items,
@@ -106,7 +107,7 @@ export function createWorkloads(settings: WorkloadSettings, checks?: RootChecks)
     isLent,
     optDirectories: listOf(config, 'worker.opt_directories'),
     etcEntries: listOf(config, 'worker.etc_entries'),
-    hasRankFirewall: textOf(config, 'worker.rank_firewall') === 'on',
+    hasRankFirewall,
     allowsUserNamespaces: textOf(config, 'worker.user_namespaces') === 'on',
   });
   const containers = {
@@ -114,6 +115,7 @@ export function createWorkloads(settings: WorkloadSettings, checks?: RootChecks)
     directory: join(home, 'containers'),
     env: process.env,
     copier: () => exec.outputs,
+    hasRankFirewall,
   };
   const container = isAtLeast(levelMax, 'container') ? new ContainerDriver(containers) : undefined;
   const routed = container ? routedDriver(exec, container) : exec;

@@ -54,6 +54,13 @@ export async function closeRank(
   }
 }
 
+/** The refusal of a rank in Docker or Podman, where it has the ids of the host's own users. */
+export function openRankError(): MusterError {
+  return new MusterError('UNSATISFIABLE', 'any machine could reach a rank in Docker or Podman', {
+    suggestion: 'remove --isolation container, or set worker.rank_firewall = "off" on the node',
+  });
+}
+
 /** Removes the rules of `closeRank`, before another attempt gets the uid. Idempotent. */
 export async function openRank(nft: string | undefined, uid: number): Promise<void> {
   if (nft !== undefined) await runProgram(nft, [removalOf(uid).join('; ')]);

@@ -40,6 +40,15 @@ for (const runtime of ['dockerd', 'podman']) {
       return stdout + stderr;
     }
 
+    test('a rank never runs in the engine, where any machine could reach it', async () => {
+      const run = `run --nodes 1 --image ${image}`;
+      assert.match(await as('admin', `${run} ${probe}`), mappedRoot);
+      assert.match(
+        await as('admin', `${run} --isolation container ${probe}`),
+        /any machine could reach a rank/,
+      );
+    });
+
     test('only the work of admins runs as the root of the host', async () => {
       const run = `run --image ${image}`;
       assert.match(await as('admin', `${run} ${probe}`), hostRoot);

@@ -267,7 +267,8 @@ export function levelsOf(spec: TaskSpec, role: ApiRole): readonly IsolationLevel
   // `providesPackages` decides about the packages.
   const { packages: _, ...others } = spec;
   if (image === undefined) return isLinked || needsSandbox(others) ? ['sandbox'] : null;
-  return role === 'admin' ? ['sandbox', 'container'] : ['sandbox'];
+  // The firewall of a rank knows it by its user, which an engine's container does not have for itself.
+  return role === 'admin' && spec.nodes === undefined ? ['sandbox', 'container'] : ['sandbox'];
 }
 
 /** A build also has `isolation: container`. */

@@ -35,6 +35,7 @@ import { redactHostPaths } from '../../images/model/image-errors.ts';
 import { checkMountPaths } from '../../mounts/check-mounts.ts';
 import { fillToolboxFor } from '../../mounts/toolbox.ts';
 import { type AttemptNetworks, loopbackTarget } from '../../network/network-namespaces.ts';
+import { openRankError } from '../../network/rank-firewall.ts';
 import type {
   AttemptKey,
   Driver,
@@ -100,6 +101,8 @@ interface ContainerDriverOptions extends EngineHostDeps {
   readonly networks: AttemptNetworks;
   /** Without the output copier, services have a client too. */
   copier(): StreamCopier | undefined;
+  /** Whether ranks need the rules of rank-firewall.ts, which a container cannot have. */
+  readonly hasRankFirewall?: boolean;
 }
 
 interface Attempt {
@@ -207,6 +210,7 @@ export class ContainerDriver implements Driver, RuntimeImages {
     if (image === undefined) {
       throw new MusterError('INVALID_ARGUMENT', 'a container needs an image');
     }
+    if (launch.peers?.admitted && this.#options.hasRankFirewall) throw openRankError();
     assertContainerOptions(launch);
     checkMountPaths(launch);
     this.#options.volumes.assertExist(launch.existingVolumes);
