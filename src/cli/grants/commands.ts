@@ -1,4 +1,4 @@
-/** Command definitions for the grants on services, volumes, secrets and shares. */
+/** Command definitions for the grants on services, volumes, secrets, shares and tasks. */
 
 import { accessText, type GrantKind } from '../../cluster/accounts/model/grants.ts';
 import { leaf, type MusterCommand, type Run } from '../command.ts';
@@ -8,6 +8,7 @@ const exampleNames = {
   volume: 'data',
   secret: 'HF_TOKEN',
   share: '/srv/photos',
+  task: 'train',
 } as const;
 
 /** Adds `grant`, `accept` and `list-grants` to the command group of one kind of resource. */
@@ -19,12 +20,14 @@ export function defineGrants(parent: MusterCommand, kind: GrantKind, run: Run): 
   const grant = leaf(
     parent,
     'grant <name> <grantee>',
-    `give another user or API key access to a ${kind}`,
+    `give another user or API key access to a ${kind === 'task' ? 'task or job array' : kind}`,
     [
       [`muster ${kind}s grant ${name} user:anna`, `anna may ${read}`],
       [
         `muster ${kind}s grant ${name} key:ci --revoke`,
-        'also stops the work that relies on the grant',
+        kind === 'task'
+          ? 'the key may no longer read it'
+          : 'also stops the work that relies on the grant',
       ],
     ],
   );
@@ -38,11 +41,15 @@ export function defineGrants(parent: MusterCommand, kind: GrantKind, run: Run): 
     .option('--revoke', 'revoke all access')
     .remoteAction(run(async () => (await actions()).grant));
 
-  leaf(parent, 'accept <name>', `accept a grant on another user’s ${kind}`, [
-    [`muster ${kind}s accept ${name}`, 'not needed for a grant from an admin'],
-  ]).remoteAction(run(async () => (await actions()).accept));
+  if (kind !== 'task')
+    leaf(parent, 'accept <name>', `accept a grant on another user’s ${kind}`, [
+      [`muster ${kind}s accept ${name}`, 'not needed for a grant from an admin'],
+    ]).remoteAction(run(async () => (await actions()).accept));
 
   leaf(parent, 'list-grants [name]', `list the grants on ${kind}s`, [
-    [`muster ${kind}s list-grants ${name}`, 'includes grants that are not accepted yet'],
+    [
+      `muster ${kind}s list-grants ${name}`,
+      kind === 'task' ? 'who may read the task' : 'includes grants that are not accepted yet',
+    ],
   ]).remoteAction(run(async () => (await actions()).list));
 }

@@ -4,6 +4,7 @@ import { Option } from 'commander';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { taskStates } from '../../domain/tasks/states.ts';
 import { forEachName, group, leaf, type MusterCommand, type Run } from '../command.ts';
+import { defineGrants } from '../grants/commands.ts';
 import { sinceOption, withLogFlags } from './log-flags.ts';
 
 const signalNames = ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGKILL', 'SIGUSR1', 'SIGUSR2'];
@@ -12,6 +13,7 @@ const signalNames = ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGKILL', 'SIGUSR1', 'SIGUS
 export function define(program: MusterCommand, run: Run): void {
   const tasks = group(program, 'tasks', 'manage tasks');
   defineReading(tasks, run);
+  defineGrants(tasks, 'task', run);
   defineChanging(tasks, run);
   defineVerbs(program, run);
 

@@ -147,9 +147,48 @@ test("a share that contains an admin's project is not open, and only admins writ
 test('a colleague reads a task only with users.sharing on', () => {
   const caller = { principal: { id: 'ben', actor: 'user:ben', role: 'submitter' } } as const;
   const task = { owner: 'user:anna', ownerId: 'anna', createdAt: 0, spec: plain };
+  const { identities, grants } = cluster.modules.accounts;
   for (const sharing of ['on', 'shares', 'off'] as const)
     assert.equal(
-      new Authoriser(cluster.modules.accounts.identities, sharing).mayRead(caller, task),
+      new Authoriser(identities, grants, sharing).mayRead(caller, task),
       sharing === 'on',
     );
+});
+
+test('a grant opens one task or job array for reading, until it is revoked', async () => {
+  const spec = { ...plain, private: true, resources: { cpus: 500 } };
+  const submit = async (path: string, json: object): Promise<string> =>
+    (await post(ben, path, json)).json.data.id;
+  const [task, other] = [
+    await submit('tasks', { ...spec, name: 'fit' }),
+    await submit('tasks', spec),
+  ];
+  const array = await submit('arrays', { spec, items: [{ text: 'a' }] });
+  const item = await until('the item exists', async () => {
+    const { text } = await get(ben, `arrays/${array}/elements`);
+    return /"task":\{"id":"(\w+)"/.exec(text)?.[1];
+  });
+  const cleo = await cluster.login('cleo', 'submitter');
+  const readable = () =>
+    Promise.all(
+      [`tasks/${task}`, `tasks/${other}`, `arrays/${array}`, `tasks/${item}`].map(async (path) => {
+        const { text } = await get(cleo, path);
+        assert.doesNotMatch(text, /hunter2/);
+        return !text.includes('"is_summary":true');
+      }),
+    );
+  const grant = (name: string) => ({ kind: 'task', name, grantee: 'user:cleo' });
+  assert.deepEqual(await readable(), [false, false, false, false]);
+  assert.equal((await post(cleo, 'grants', grant(task))).status, 403);
+  assert.equal((await post(ben, 'grants', { ...grant(task), access: 'write' })).status, 400);
+  for (const name of ['fit', array]) await post(ben, 'grants', grant(name));
+  assert.deepEqual(await readable(), [true, false, true, true]);
+  assert.equal((await post(cleo, `tasks/${task}/cancel`, {})).status, 403);
+  assert.equal((await get(cleo, 'grants?kind=task')).json.data.length, 2);
+
+  await post(ben, 'grants/revoke', grant(array));
+  assert.deepEqual(await readable(), [true, false, false, false]);
+  await post(ben, `tasks/${task}/cancel`, {});
+  await client.call('DELETE', `/api/v1/tasks/${task}`, { key: ben });
+  assert.deepEqual((await get(cleo, 'grants?kind=task')).json.data, []);
 });

@@ -4,8 +4,10 @@ import { type ApiRole, apiRoles } from '../../domain/roles.ts';
 import { isPrivateWork, type Sharing } from '../../domain/tasks/privacy.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { MusterError } from '../../lib/errors.ts';
-import type { Owned } from '../../lib/principals.ts';
+import { type Owned, ownedBy } from '../../lib/principals.ts';
 import { type AuthenticatedCaller, permissionDenied } from '../../platform/http/api/caller.ts';
+import type { Grants } from '../accounts/controller/grants.ts';
+import { taskResource } from '../accounts/model/grants.ts';
 import { allows, type Owners, type Subject } from './model/decide.ts';
 import { type Action, type FactsOf, rules } from './model/rules.ts';
 
@@ -17,14 +19,20 @@ export interface Actor {
 }
 
 /** Without its spec, work counts as private. */
-type Work = Owned & { readonly spec?: TaskSpec };
+type Work = Owned & {
+  readonly spec?: TaskSpec;
+  readonly id?: string | number;
+  readonly group?: { readonly id: string } | null;
+};
 
 /** Decides whether a principal may perform an action on a resource. */
 export class Authoriser {
   readonly #owners: Owners;
+  readonly #grants: Pick<Grants, 'allows'>;
   readonly sharing: Sharing;
 
-  constructor(owners: Owners, sharing: Sharing) {
+  constructor(owners: Owners, grants: Pick<Grants, 'allows'>, sharing: Sharing) {
+    this.#grants = grants;
     this.sharing = sharing;
     this.#owners = owners;
   }
@@ -44,11 +52,8 @@ export class Authoriser {
   }
 
   /** Whether the caller may read more than the summary of work. */
-  mayRead(
-    caller: Actor,
-    { owner: name, ownerId, createdAt, spec }: Work,
-    isGranted = false,
-  ): boolean {
+  mayRead(caller: Actor, work: Work, isGranted = false): boolean {
+    const { owner: name, ownerId, createdAt, spec } = work;
     const isShared =
       this.sharing === 'on' &&
       name.startsWith('user:') &&
@@ -59,9 +64,18 @@ export class Authoriser {
       ownerId,
       createdAt,
       spec,
-      isGranted,
+      isGranted: isGranted || this.#hasTaskGrant(caller, work),
       isShared,
     });
+  }
+
+  /** A grant on a job array covers its tasks. */
+  #hasTaskGrant({ principal }: Actor, work: Work): boolean {
+    const grantee = { ...ownedBy(principal), createdAt: 0 };
+    return [work.id, work.group?.id].some(
+      (id) =>
+        typeof id === 'string' && this.#grants.allows(taskResource(id, work), grantee, 'read'),
+    );
   }
 
   /** Throws PERMISSION_DENIED unless `mayRead` holds. */
@@ -73,7 +87,7 @@ export class Authoriser {
       'reading logs, outputs and specs requires ownership, a grant or the admin role',
       {
         details: `the work belongs to ${work.owner}, and ${actor} has the role ${role}${this.sharing === 'on' ? '; colleagues share only tasks without --private, secrets, storage or host access' : ''}`,
-        suggestion: `${this.sharing === 'on' ? '' : 'an admin can let colleagues read tasks with users.sharing = "on"; '}for a service, its owner can run: muster services grant`,
+        suggestion: `its owner can run muster tasks grant or muster services grant${this.sharing === 'on' ? '' : '; an admin can let colleagues read tasks with users.sharing = "on"'}`,
       },
     );
   }

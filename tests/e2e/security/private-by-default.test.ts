@@ -48,6 +48,8 @@ describe('default privacy', { skip }, () => {
     assert.match(stdout, /completed/);
     assert.doesNotMatch(stdout, /secret/);
     assert.match((await asBen('logs', id)).stderr, /requires ownership, a grant or the admin role/);
+    await one.expect('tasks', 'grant', id, 'user:ben');
+    assert.equal((await asBen('logs', id)).stdout, 'secret\n');
   });
 
   test('only an admin’s task reads the node’s own settings', async () => {

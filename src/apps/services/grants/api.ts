@@ -1,4 +1,4 @@
-/** API schema and endpoints for grants on services, volumes, secrets and shared directories. */
+/** API schema and endpoints for grants on services, volumes, secrets, shared directories and tasks. */
 
 import { accessLevels, grantKinds } from '../../../cluster/accounts/model/grants.ts';
 import { unixOwnerPattern } from '../../../domain/nodes/shares.ts';
@@ -17,7 +17,8 @@ const resource = {
   name: Type.String({
     minLength: 1,
     maxLength: 256,
-    description: 'name of the service, volume or secret, or the directory or name of a share',
+    description:
+      'name of the service, volume or secret, directory or name of a share, or id of a task or job array',
   }),
 };
 const grantee = Type.String({
@@ -63,16 +64,16 @@ export type GrantChangeView = Wire<typeof GrantChange>;
 export const grants = defineEndpoints('services', {
   list: endpoint({
     route: 'GET /grants',
-    summary: 'List the grants on services, volumes, secrets and shares',
+    summary: 'List the grants on services, volumes, secrets, shares and tasks',
     role: 'viewer',
     input: optional(resource),
     output: Type.Array(refTo(Grant)),
   }),
   grant: endpoint({
     route: 'POST /grants',
-    summary: 'Give a user or API key access to a service, volume, secret or share',
+    summary: 'Give a user or API key access to a service, volume, secret, share or task',
     description:
-      'Replaces an existing grant. The default access is `read`. The grantee must accept it, unless the caller is an admin.',
+      'Replaces an existing grant. The default access is `read`. The grantee must accept it, unless the caller is an admin or it is on a task.',
     role: 'owner',
     input: {
       ...resource,

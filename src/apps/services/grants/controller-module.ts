@@ -1,4 +1,4 @@
-/** Controller module for the grants on services, volumes, secrets and shared directories. */
+/** Controller module for the grants on services, volumes, secrets, shared directories and tasks. */
 
 import type { Authoriser } from '../../../cluster/access/controller.ts';
 import type { Grants } from '../../../cluster/accounts/controller/grants.ts';
@@ -9,13 +9,16 @@ import {
   type GrantRecord,
   isSameResource,
   type Resource,
+  taskResource,
 } from '../../../cluster/accounts/model/grants.ts';
 import type { NodeDirectory } from '../../../core/nodes/controller/directory.ts';
+import type { Queue } from '../../../core/tasks/controller/queue.ts';
 import { shareRequestOf } from '../../../domain/nodes/lending-change.ts';
 import { remoteAccessOf } from '../../../domain/nodes/served-shares.ts';
 import { hostPathOf } from '../../../domain/nodes/shares.ts';
 import { compareNames } from '../../../lib/compare-names.ts';
 import { MusterError } from '../../../lib/errors.ts';
+import type { Owned } from '../../../lib/principals.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
 import type { Call, ControllerModule } from '../../../platform/controller.ts';
 import type { Operations } from '../../../platform/http/api/endpoint.ts';
@@ -30,6 +33,9 @@ interface GrantsDeps extends Workloads {
   readonly links: Pick<Links, 'request'>;
   readonly nodeDirectory: Pick<NodeDirectory, 'list'>;
   readonly identities: Pick<Identities, 'roleOfAnyOwner'>;
+  readonly queue: Workloads['queue'] & Pick<Queue, 'task'>;
+  /** Finds a task or a job array. Rejects with NOT_FOUND. */
+  findWork(caller: Call['caller'], text: string): Promise<Owned & { readonly id: string }>;
 }
 
 export function grantsModule(deps: GrantsDeps): ControllerModule {
@@ -44,24 +50,37 @@ export function grantsModule(deps: GrantsDeps): ControllerModule {
 
 function grantOperations(deps: GrantsDeps): Operations<typeof endpoints, Call> {
   const { grants, granted, queue } = deps;
-  const exists = ({ resource }: GrantRecord) =>
-    isSameResource(resource, granted.resourceOf(resource.kind, resource.name));
+
+  /** Omits the grants whose resource was removed. */
+  async function ofExistingResources(records: readonly GrantRecord[]) {
+    const exists = async ({ resource }: GrantRecord) => {
+      const { kind, name } = resource;
+      if (kind !== 'task') return isSameResource(resource, granted.resourceOf(kind, name));
+      return (deps.arrays.find(name) ?? (await queue.task(name))) !== undefined;
+    };
+    const found = await Promise.all(records.map(exists));
+    return records.filter((_, at) => found[at]);
+  }
 
   /**
    * Whether a grant can be deleted. A revoked grant is kept while the grantee's work refers to the
    * resource, so that the work cannot restart.
    */
   function isObsolete(record: GrantRecord): boolean {
-    if (!exists(record)) return true;
     if (record.offered !== null) return false;
     const { kind, name } = record.resource;
+    if (kind === 'task') return true;
     // A share is never removed from the cluster, so a revoked grant on it is kept.
     if (kind === 'share') return false;
     const users = specUsers({ ...deps, tasks: queue.dispatcher }, specFields[kind], name);
     return !users.some(({ owner }) => owner === record.grantee);
   }
 
-  function find(kind: GrantKind, name: string): Resource {
+  async function find(caller: Call['caller'], kind: GrantKind, name: string): Promise<Resource> {
+    if (kind === 'task') {
+      const work = await deps.findWork(caller, name);
+      return taskResource(work.id, work);
+    }
     const resource = granted.resourceOf(kind, name);
     if (resource !== undefined) return resource;
     throw new MusterError('NOT_FOUND', `there is no such ${kind}`, {
@@ -141,22 +160,26 @@ function grantOperations(deps: GrantsDeps): Operations<typeof endpoints, Call> {
   }
 
   async function save(record: GrantRecord, commit: Call['commit']) {
-    await grants.save(record, isObsolete, commit);
+    const { all } = grants;
+    const removed = new Set(all).difference(new Set(await ofExistingResources(all)));
+    await grants.save(record, (one) => removed.has(one) || isObsolete(one), commit);
     const stopped = await stopRevokedWork(deps, new Set([record.grantee]));
     return { ...view(record), stopped: stopped.slice(0, listedUsersMax) };
   }
 
   return {
-    list({ kind, name }) {
-      if (kind !== undefined && name !== undefined) find(kind, name);
-      return grants.all
-        .filter((record) => record.offered !== null && exists(record))
+    async list({ kind, name: text }, { caller }) {
+      const name = kind && text !== undefined ? (await find(caller, kind, text)).name : text;
+      const offered = grants.all.filter(
+        ({ offered: access, resource: one }) =>
+          access !== null && one.kind === (kind ?? one.kind) && one.name === (name ?? one.name),
+      );
+      return (await ofExistingResources(offered))
         .map(view)
-        .filter((one) => one.kind === (kind ?? one.kind) && one.name === (name ?? one.name))
         .toSorted((a, b) => compareNames(a.name, b.name) || compareNames(a.grantee, b.grantee));
     },
     async grant({ kind, name, grantee, access = 'read', chown }, { caller, commit }) {
-      const resource = find(kind, name);
+      const resource = await find(caller, kind, name);
       deps.access.require(caller, 'grant.offer', resource);
       if (kind === 'share') requireShared(name);
       if (accessText[kind][access] === undefined) {
@@ -183,13 +206,14 @@ function grantOperations(deps: GrantsDeps): Operations<typeof endpoints, Call> {
           suggestion: 'name another user or API key',
         });
       }
-      const isAccepted = deps.access.may(caller, 'grant.skipAcceptance');
+      // Acceptance guards against a resource under a misleading name, but another user's task needs its id.
+      const isAccepted = kind === 'task' || deps.access.may(caller, 'grant.skipAcceptance');
       const obstacles = writesToShare && (await writeObstaclesOf(name, chown, caller));
       const change = await save(isAccepted ? { ...record, accepted: access } : record, commit);
       return { ...change, ...obstacles };
     },
     async accept({ kind, name }, { caller, commit }) {
-      const resource = find(kind, name);
+      const resource = await find(caller, kind, name);
       const { actor } = caller.principal;
       const record = grants.find(resource, actor);
       if (!record?.offered || !grants.hasGrantee(record)) throw noSuchGrant(resource, actor);
@@ -200,7 +224,7 @@ function grantOperations(deps: GrantsDeps): Operations<typeof endpoints, Call> {
       );
     },
     async revoke({ kind, name, grantee }, { caller, commit }) {
-      const resource = find(kind, name);
+      const resource = await find(caller, kind, name);
       const record = grants.find(resource, grantee);
       const holder = record && grants.hasGrantee(record) ? grantee : undefined;
       deps.access.require(caller, 'grant.revoke', { ...resource, grantee: holder });

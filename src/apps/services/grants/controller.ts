@@ -5,7 +5,7 @@ import { type Actor, type Authoriser } from '../../../cluster/access/controller.
 import type { Use } from '../../../cluster/access/model/conditions.ts';
 import type { Grants } from '../../../cluster/accounts/controller/grants.ts';
 import type { Identities } from '../../../cluster/accounts/controller/identities.ts';
-import { type GrantKind, type Resource } from '../../../cluster/accounts/model/grants.ts';
+import type { Resource } from '../../../cluster/accounts/model/grants.ts';
 import type { NodeDirectory } from '../../../core/nodes/controller/directory.ts';
 import { placementRole } from '../../../core/scheduler/placement/demand.ts';
 import { type AdmissionRequest, workOf } from '../../../core/tasks/admission/admission.ts';
@@ -94,7 +94,7 @@ export class GrantedAccess {
   }
 
   /** Returns the resource that has a name now. */
-  resourceOf(kind: GrantKind, name: string): Resource | undefined {
+  resourceOf(kind: Reference['kind'], name: string): Resource | undefined {
     if (kind === 'share') return shareNamed(name);
     const found = this.#deps[`${kind}s`].find(name);
     if (found === undefined) return undefined;

@@ -164,7 +164,7 @@ test('a repository loses the grant on a name that is no longer that of its share
     ...volumes,
     ...secrets,
     nodeDirectory: cluster.nodeDirectory,
-    access: new Authoriser(accounts.identities, 'shares'),
+    access: new Authoriser(accounts.identities, accounts.grants, 'shares'),
   };
   // Without its password, the repository is never opened, so no other dependency is used.
   const repositories = new Repositories({ ...deps, granted: new GrantedAccess(deps) } as never);

@@ -1,13 +1,13 @@
 /**
- * Grants, which give a user or an API key access to another owner's service, volume or secret, or to a
- * directory that nodes share.
+ * Grants, which give a user or an API key access to another owner's service, volume, secret or task, or
+ * to a directory that nodes share.
  *
  * States: pending (`accepted` is below `offered`), active (they are equal), revoked (both are null).
  * Invariant: `accepted` never exceeds `offered`, and only `accepted` gives access.
  */
-import type { Owned } from '../../../lib/principals.ts';
+import type { Owned, Ownership } from '../../../lib/principals.ts';
 
-export const grantKinds = ['service', 'volume', 'secret', 'share'] as const;
+export const grantKinds = ['service', 'volume', 'secret', 'share', 'task'] as const;
 export type GrantKind = (typeof grantKinds)[number];
 
 /** In ascending order. `write` includes `read`. */
@@ -28,12 +28,18 @@ export const accessText: Readonly<
     read: 'mount the directory read-only',
     write: 'mount the directory for reading and writing',
   },
+  task: { read: 'read the command, log and outputs' },
 };
 
 /** A resource. Its owner and creation time distinguish it from other resources that have had its name. */
 export interface Resource extends Owned {
   readonly kind: GrantKind;
   readonly name: string;
+}
+
+/** The resource of a task or a job array. No other work ever has its id, so it needs no creation time. */
+export function taskResource(id: string, { owner, ownerId }: Ownership): Resource {
+  return { kind: 'task', name: id, owner, ownerId, createdAt: 0 };
 }
 
 /** A stored grant (collection `grants`). Times are wall-clock milliseconds. */

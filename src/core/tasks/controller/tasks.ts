@@ -234,7 +234,7 @@ export class TaskOperations {
       if (spec === undefined) {
         const found = await (inputs.has(text)
           ? this.#findProducer(caller, text)
-          : this.#findDependency(caller, text).catch(noSuchDependency(text)));
+          : this.findWork(caller, text).catch(noSuchDependency(text)));
         ids.set(text, found.id);
         spec = found.spec;
         // Colleagues cannot read the tasks of a key.
@@ -253,12 +253,13 @@ export class TaskOperations {
     }));
   }
 
-  async #findDependency(caller: AuthenticatedCaller, text: string) {
+  /** Finds a task, or the job array that has this id or name. */
+  async findWork(caller: AuthenticatedCaller, text: string) {
     const { arrays } = this.#deps;
     const array = isArrayId(text) ? arrays.find(text.toLowerCase()) : undefined;
     if (array !== undefined) return array;
     const task = await this.find(text, caller);
-    // If the name belongs to the tasks of a job array, depend on the whole array.
+    // If the name belongs to the tasks of a job array, it means the whole array.
     if (task.group?.index === undefined || (task.spec.name !== text && text !== '@last'))
       return task;
     return arrays.find(task.group.id) ?? { ...task, id: task.group.id };
@@ -266,7 +267,7 @@ export class TaskOperations {
 
   async #findProducer(caller: AuthenticatedCaller, text: string) {
     const { access, isGranted } = this.#deps;
-    const found = await this.#findDependency(caller, text).catch((error: unknown) => {
+    const found = await this.findWork(caller, text).catch((error: unknown) => {
       if (toMusterError(error).code !== 'NOT_FOUND') throw error;
     });
     if (found === undefined || (found.spec.name === text && !access.owns(caller, found))) {
