@@ -81,10 +81,10 @@ describe('the guides that install packages', { skip }, () => {
   });
 
   test('the batch in the README', slow, async () => {
-    const examples = await bed.sharedDirectory('examples');
-    cpSync(scans, join(examples, 'scans'), { recursive: true });
-    await follow('../../README', await bed.sharedDirectory('examples/sweep'), {});
-    assert.match(readFileSync(join(examples, 'scans/page-1.txt'), 'utf8'), /old laptop/);
+    const clone = await bed.sharedDirectory('clone');
+    cpSync(scans, join(clone, 'examples/scans'), { recursive: true });
+    await follow('../../README', clone, {});
+    assert.match(readFileSync(join(clone, 'examples/scans/page-1.txt'), 'utf8'), /old laptop/);
   });
 
   test('sync-and-setup', slow, async () => {

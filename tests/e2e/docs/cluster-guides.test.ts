@@ -28,7 +28,7 @@ describe('the guides to managing a cluster', () => {
   function follow(name: string): Promise<void> {
     const { machine, home } = desktop;
     // One guide restarts the node, and probing container engines is slow.
-    const env = { MUSTER_WORKER_ISOLATION_MAX: 'sandbox' };
+    const env = { HOME: machine.directory, MUSTER_WORKER_ISOLATION_MAX: 'sandbox' };
     return followGuide(machine, name, { home, cwd: machine.directory, env, before });
   }
 

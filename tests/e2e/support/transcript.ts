@@ -47,12 +47,14 @@ export async function followGuide(
   name: string,
   { home, cwd, env, before }: GuideOptions,
 ): Promise<void> {
-  const clone = join(await mkdtemp(join(machine.directory, 'guide-')), 'clone');
+  const userHome = await mkdtemp(join(machine.directory, 'guide-'));
+  const clone = join(userHome, 'clone');
   await createClone(clone);
   const shell = machine.start('bash', ['-o', 'pipefail'], {
     cwd,
     env: {
-      HOME: cwd,
+      // Results do not arrive in the home directory itself.
+      HOME: userHome,
       SHELL: '/bin/bash',
       PATH: `${clone}:/usr/bin:/bin:/usr/sbin:/sbin`,
       MUSTER_HOME: home,

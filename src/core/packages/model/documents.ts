@@ -117,6 +117,8 @@ export function parseUvLock(text: string, name: string): UvLock {
   );
 }
 
+/** As uv requires. */
+const IndexName = Type.String({ pattern: '^[\\w.-]*$' });
 const indexOptions = {
   'index-url': Text,
   'extra-index-url': Texts,
@@ -131,7 +133,7 @@ const UvSettings = table({
   index: Type.Array(
     Type.Object({
       url: Text,
-      ...optional({ name: Text, default: Type.Boolean(), explicit: Type.Boolean() }),
+      ...optional({ name: IndexName, default: Type.Boolean(), explicit: Type.Boolean() }),
     }),
   ),
   sources: Type.Record(Text, Type.Union([UvSource, Type.Array(UvSource)])),
