@@ -10,7 +10,10 @@ import { type TestBed, untilOnline, useTestBed } from '../support/test-bed.ts';
 
 const uid = 65_534;
 /** Without root and without a sandbox, the kernel cannot kill all of an attempt's processes at once. */
-const unsandboxed = { uid, env: { MUSTER_WORKER_ISOLATION_MAX: 'limits' } };
+const unsandboxed = {
+  uid,
+  env: { MUSTER_WORKER_ISOLATION_MAX: 'none', MUSTER_WORKER_ALLOW_UNCONFINED: 'on' },
+};
 const resources = { cpus: 0.1, memory_bytes: 64 << 20 };
 
 describe('interrupted input', () => {
@@ -42,7 +45,7 @@ describe('interrupted input', () => {
         command: ['sh', '-c', script],
         stdin: 'stream' as const,
         resources,
-        isolation: 'limits' as const,
+        isolation: 'none' as const,
         requirements: { node: 'worker' },
       })),
     );
@@ -64,7 +67,7 @@ describe('interrupted input', () => {
   test('a crash of the daemon commits neither the input of exec nor half of a copy', async () => {
     const directory = await bed.sharedDirectory('crash');
     const at = (name: string) => join(directory, name);
-    const flags = ['--on', 'worker', '--isolation', 'limits'];
+    const flags = ['--on', 'worker', '--isolation', 'none'];
     const id = await controller.submit(flags, 'sleep', '600');
     await controller.untilTask(id, 'the task runs', ({ state }) => state === 'running');
     const script = `trap '' HUP; cd ${directory}; cat >input && : >committed`;
