@@ -122,7 +122,7 @@ class Tasks(unittest.TestCase):
         os.symlink("deep/" * 30 + "é", "project/link")
         command = ["sh", "-c", "ls; stat -c %Y .gitignore; cat link .env"]
         self.assertRaisesRegex(muster.MusterError, ".env may contain", cluster.tasks.submit, command, sync="project")
-        Path("project/.musterignore").write_text(".env")
+        Path("project/.musterignore").write_text(".env", "utf-16")
         task = cluster.tasks.submit(command, sync="project", memory="64m", timeout="1m30s")
         self.assertEqual(b"".join(task.logs("stdout")), b"deep\nlink\n1000\nsent")
         self.assertEqual((task.poll(), task.info["spec"]["timeout_ms"]), (1, 90_000))
