@@ -25,8 +25,10 @@ sftp:*)
   printf '%s\n' "$SSH_SERVER" 'HostKeyAlias pinned' 'UserKnownHostsFile /tmp/known_hosts' \
     'StrictHostKeyChecking yes' 'CheckHostIP no' 'UpdateHostKeys no' 'IdentityFile /tmp/key' \
     'BatchMode yes' 'ConnectTimeout 30' 'ServerAliveInterval 60' 'LogLevel ERROR' >/tmp/config
+  # restic can exit before it has passed on the errors of ssh.
+  exec 6>&2
   # Some servers send no exit status. restic still sees every failure of the protocol.
-  printf '#!/bin/sh\n%s\n' 'ssh -F /tmp/config -s server sftp || :' >/tmp/connect
+  printf '#!/bin/sh\n%s\n' 'ssh -F /tmp/config -s server sftp 2>&6 || :' >/tmp/connect
   chmod +x /tmp/connect
   options="$options -o sftp.command=/tmp/connect"
   ;;

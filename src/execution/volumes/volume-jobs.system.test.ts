@@ -154,8 +154,7 @@ test('an SFTP server must have the pinned host key', { skip: noRestic }, async (
     host_key: await read('host.pub'),
   });
   await assert.rejects(listWith({ host_key: await read('user.pub') }), {
-    // restic sometimes exits before it has read the message of ssh.
-    details: /host (key|identification)|sftp session.*file already closed/i,
+    details: /host (key|identification)/i,
   });
 });
 
