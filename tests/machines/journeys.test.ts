@@ -139,10 +139,12 @@ describe('a colleague', () => {
     );
   });
 
-  test('reads the logs of a task, but not those of a service', async () => {
+  test('reads the logs of a granted task, but not those of a service', async () => {
     const ben = shellOf('ben', mini);
     const id = await annaOnNas.run('muster run --quiet --detach -- echo result');
     await annaOnNas.run(`muster tasks wait ${id}`);
+    assert.match(await ben.fail(`muster logs ${id}`), /PERMISSION_DENIED/);
+    await annaOnNas.run(`muster tasks grant ${id} user:ben`);
     assert.match(await ben.run(`muster logs ${id}`), /^result$/m);
     assert.match(await ben.fail('muster logs shop-db'), /PERMISSION_DENIED/);
   });
