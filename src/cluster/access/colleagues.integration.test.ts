@@ -157,12 +157,12 @@ test('a colleague reads a task only with users.sharing on', () => {
 
 test('a grant opens one task or job array for reading, until it is revoked', async () => {
   const spec = { ...plain, private: true, resources: { cpus: 500 } };
-  const submit = async (path: string, json: object): Promise<string> =>
-    (await post(ben, path, json)).json.data.id;
-  const [task, other] = [
-    await submit('tasks', { ...spec, name: 'fit' }),
-    await submit('tasks', spec),
-  ];
+  const submit = async (path: string, json: object) => {
+    const { id }: { id: string } = (await post(ben, path, json)).json.data;
+    return id;
+  };
+  const task = await submit('tasks', { ...spec, name: 'fit' });
+  const other = await submit('tasks', spec);
   const array = await submit('arrays', { spec, items: [{ text: 'a' }] });
   const item = await until('the item exists', async () => {
     const { text } = await get(ben, `arrays/${array}/elements`);
@@ -184,7 +184,8 @@ test('a grant opens one task or job array for reading, until it is revoked', asy
   for (const name of ['fit', array]) await post(ben, 'grants', grant(name));
   assert.deepEqual(await readable(), [true, false, true, true]);
   assert.equal((await post(cleo, `tasks/${task}/cancel`, {})).status, 403);
-  assert.equal((await get(cleo, 'grants?kind=task')).json.data.length, 2);
+  const listed: readonly unknown[] = (await get(cleo, 'grants?kind=task')).json.data;
+  assert.equal(listed.length, 2);
 
   await post(ben, 'grants/revoke', grant(array));
   assert.deepEqual(await readable(), [true, false, false, false]);
