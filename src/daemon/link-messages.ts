@@ -68,6 +68,8 @@ const acceptedFromUntrusted: ReadonlySet<MessageType> = new Set([
   ...(['register', 'heartbeat', 'ack', 'error', 'metrics', 'lending', 'renew'] as const),
   ...(['task_accepted', 'task_rejected', 'task_progress', 'task_result'] as const),
   ...(['region_access_request', 'auth_request', 'sleep_request', 'gateway_status'] as const),
+  // It affects only the removal of that node.
+  'persistent_regions',
   // The controller ignores the versions that an untrusted node offers.
   ...(['package_lock_request', 'package_lock_offer'] as const),
 ]);

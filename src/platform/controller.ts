@@ -11,6 +11,7 @@ import type { EndpointContext, EndpointHandlers } from './http/api/handlers.ts';
 import type { LinkHandlers } from './link/api.ts';
 import type { LinkSession } from './link/controller/links.ts';
 import type { DataOf, LinkMessage, OutgoingMessage } from './link/model/messages.ts';
+import type { Dependants } from './removals/controller.ts';
 import type { AuditedCommit } from './store/controller/collection.ts';
 import type { Store } from './store/ports.ts';
 
@@ -49,6 +50,8 @@ export interface ControllerModule extends Lifecycle {
   beforeRegister?(nodeId: string, message: LinkMessage, session: LinkSession): boolean;
   /** Called when a node registers on its control link. Returns the messages to send to the node. */
   onRegister?(nodeId: string, registration: DataOf<'register'>): readonly OutgoingMessage[];
+  /** What the feature has that depends on a node, user, key, share or task. Every removal consults it. */
+  readonly dependants?: Dependants;
   /** Called after a node has been added, changed or removed in the store. */
   onNodeChanged?(node: NodeRecord): void;
 }

@@ -7,9 +7,11 @@ import type { ClusterCa } from '../../cluster/membership/pki/controller.ts';
 import type { Controllers } from '../../core/high-availability/controller.ts';
 import type { NodeDirectory } from '../../core/nodes/controller/directory.ts';
 import type { DispatcherView } from '../../core/scheduler/view.ts';
+import { counted } from '../../lib/counted-names.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
+import { dependantsOf } from '../../platform/removals/controller.ts';
 import { memory as memoryEndpoints } from './api.ts';
 import { Memory } from './controller/memory.ts';
 import { ReplicaRecords } from './controller/replica-records.ts';
@@ -46,10 +48,20 @@ export function memoryModule(
       return others.length === 0 ? (voter?.id ?? null) : null;
     },
   });
+  /** The last report of each node. It outlasts the link, because most removed nodes are offline. */
+  const persistentCounts = new Map<string, number>();
   const module: ControllerModule = {
+    dependants: {
+      node({ id }) {
+        const count = persistentCounts.get(id) ?? 0;
+        const description = `${counted(count, 'persistent memory region')}; see \`muster mem list\``;
+        return dependantsOf('loses', 'region', count > 0 ? [description] : []);
+      },
+    },
     start: () => replicas.start(),
     addEndpoints: (endpoints) => endpoints.add(memoryEndpoints, memory.operations()),
     linkHandlers: {
+      persistent_regions: ({ count }, nodeId) => void persistentCounts.set(nodeId, count),
       auth_request: async (request, nodeId) => memory.callerOf(request, nodeId),
       local_memory_request: (request, nodeId) => memory.localAccessFor(request, nodeId),
       memory_route_request: (request) => memory.routeFor(request),
@@ -57,8 +69,9 @@ export function memoryModule(
       replica_placement_request: (request, nodeId) => memory.backupFor(request, nodeId),
       region_access_request: (request, nodeId) => memory.accessFor(request, nodeId),
     },
-    onNodeChanged({ state }) {
+    onNodeChanged({ id: nodeId, state }) {
       if (state !== 'removed') return;
+      persistentCounts.delete(nodeId);
       replicas
         .forget((id) => enrolment.node(id)?.state === 'active')
         .catch((error: unknown) => {

@@ -63,9 +63,19 @@ export function memoryModule(
       requestCluster: (request) => forwardToController(link, request),
       authFailed: authFailureReporter(context, 'memory', () => link),
       changed() {
-        if (!gpu) void lending.hold(Math.round(ram.use.usedBytes / heldStepBytes) * heldStepBytes);
+        if (gpu) return;
+        void lending.hold(Math.round(ram.use.usedBytes / heldStepBytes) * heldStepBytes);
+        if (ram.use.persistentRegions !== reportedCount) reportPersistent();
       },
     });
+  }
+
+  let reportedCount: number | undefined;
+  /** The count is unknown while the process is not running, and the regions are then still on the disk. */
+  function reportPersistent(): void {
+    const count = ram.use.persistentRegions;
+    reportedCount = count;
+    if (count !== undefined) link.send({ message_type: 'persistent_regions', data: { count } });
   }
 
   /** Selects the GPU with the most free memory among those that no task uses. */
@@ -134,6 +144,7 @@ export function memoryModule(
       },
       region_list_request: ({ is_gpu: isGpu = false }) => listRegions(isGpu ? vram : ram),
     },
+    onConnected: reportPersistent,
     onCredentialsChanged() {
       for (const server of servers) server.credentialsChanged();
     },

@@ -160,6 +160,8 @@ export interface MemoryUsage {
   readonly lentBytes: number;
   readonly usedBytes: number;
   readonly regions: number;
+  /** Absent if the process was started by an earlier release. */
+  readonly persistentRegions?: number;
   readonly connections: number;
 }
 

@@ -9,6 +9,7 @@ import { ownedBy } from '../../lib/principals.ts';
 import { isoTime } from '../../lib/wall-time.ts';
 import type { Call, ControllerContext, ControllerModule } from '../../platform/controller.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
+import { dependantsOf } from '../../platform/removals/controller.ts';
 import type { TaskCreators } from '../services/controller/spec-references.ts';
 import { serviceLimits } from '../services/limits.ts';
 import { type SecretView, secrets as secretEndpoints } from './api.ts';
@@ -44,6 +45,16 @@ export function secretsModule(
         secretEndpoints,
         secretOperations({ access, secrets, isGranted, services: taskCreators.services }),
       ),
+    dependants: {
+      user: ({ id }) =>
+        dependantsOf(
+          'remains',
+          'secret',
+          secrets.all.flatMap(({ owner, name }) =>
+            owner === `user:${id}` ? `the secret ${name}` : [],
+          ),
+        ),
+    },
     linkHandlers: {
       secrets_request: async ({ task_id: taskId, attempt }, nodeId) => ({
         values: secrets.ofAttempt({ taskId, attempt }, nodeId),

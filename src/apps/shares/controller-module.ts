@@ -16,15 +16,19 @@ import { MusterError } from '../../lib/errors.ts';
 import type { ControllerModule } from '../../platform/controller.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
+import { dependantsOf } from '../../platform/removals/controller.ts';
 import type { Store } from '../../platform/store/ports.ts';
+import type { Services } from '../services/controller/services.ts';
 import type { GrantedAccess } from '../services/grants/controller.ts';
 import { gatewayOf } from '../services/model/routes.ts';
 import { shares as endpoints, type ShareView } from './api.ts';
+import { needsShare, onlySharesOf } from './model.ts';
 
 interface SharesDeps {
   readonly nodeDirectory: Pick<NodeDirectory, 'list' | 'addressOf'>;
   readonly links: Pick<Links, 'request'>;
   readonly store: Pick<Store, 'task' | 'attempts'>;
+  readonly services: Pick<Services, 'all'>;
   tasks(this: void): DispatcherView;
   granted(this: void): Pick<GrantedAccess, 'hostPathRefusal' | 'shareUserOf'>;
 }
@@ -35,7 +39,14 @@ const deletedMax = 10_000;
 const isCurrent = ({ state, attempt }: Readonly<TaskRecord>, number: number) =>
   attempt === number && (state === 'assigned' || state === 'running');
 
-export function sharesModule({ nodeDirectory, links, store, tasks, granted }: SharesDeps) {
+export function sharesModule({
+  nodeDirectory,
+  links,
+  store,
+  services,
+  tasks,
+  granted,
+}: SharesDeps) {
   /** The settled attempts of deleted tasks, oldest first. */
   const deleted = new Set<string>();
 
@@ -117,7 +128,46 @@ export function sharesModule({ nodeDirectory, links, store, tasks, granted }: Sh
     if (deleted.size > deletedMax) deleted.delete(oldest);
   }
 
+  const sharesOf = (nodeId: string): Shares => tasks().node(nodeId)?.shares ?? {};
+
+  /** Describes the services that could not start again without a share. */
+  function servicesMounting(nodeId: string, path: string): readonly string[] {
+    const active = Map.groupBy(tasks().activeTasks(), ({ group }) => group?.id);
+    // An untrusted node learns only the names of the services that run on it.
+    const isCandidate = tasks().node(nodeId)?.isUntrusted === false;
+    return services.all.flatMap(({ id, name, spec, isStopped }) => {
+      const nodeIds = (active.get(id) ?? []).flatMap((task) => task.nodeId ?? []);
+      const isOnNode = nodeIds.length === 0 ? isCandidate : nodeIds.includes(nodeId);
+      const isAffected = hostMountsOf(spec).some(
+        ({ source, project }) => !project && needsShare(sharesOf(nodeId), path, source, isOnNode),
+      );
+      return isAffected && !isStopped ? `service ${name}, which mounts ${path}` : [];
+    });
+  }
+
   const module: ControllerModule = {
+    dependants: {
+      node({ id }) {
+        const others = nodeDirectory.list().filter((it) => it.id !== id && it.state !== 'removed');
+        const { directories = [] } = sharesOf(id);
+        return [
+          ...dependantsOf(
+            'loses',
+            'share',
+            onlySharesOf(
+              sharesOf(id),
+              others.map((it) => sharesOf(it.id)),
+            ),
+          ),
+          ...dependantsOf(
+            'stops',
+            'work',
+            directories.flatMap((path) => servicesMounting(id, path)),
+          ),
+        ];
+      },
+      share: ({ id, name: path }) => dependantsOf('stops', 'work', servicesMounting(id, path)),
+    },
     addEndpoints: (handlers) =>
       handlers.add(endpoints, {
         list: () =>

@@ -15,6 +15,7 @@ import { isoTime } from '../../lib/wall-time.ts';
 import type { Call, ControllerContext, ControllerModule } from '../../platform/controller.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
+import { dependantsOf } from '../../platform/removals/controller.ts';
 import { noSuch } from '../../platform/store/controller/collection.ts';
 import type { Services } from '../services/controller/services.ts';
 import {
@@ -139,6 +140,17 @@ export function volumeTransfersModule(context: ControllerContext, given: Transfe
       if (!isDeparting) replications.onReturn(nodeId);
       return [];
     },
+    dependants: {
+      node: ({ id }) => holdingsOf(shared, id),
+      user: ({ id }) =>
+        dependantsOf(
+          'remains',
+          'volume',
+          given.volumes.all.flatMap(({ owner, name }) =>
+            owner === `user:${id}` ? `the volume ${name}` : [],
+          ),
+        ),
+    },
     addEndpoints(endpoints) {
       endpoints.add(
         volumeEndpoints,
@@ -165,7 +177,6 @@ export function volumeTransfersModule(context: ControllerContext, given: Transfe
     applications,
     activations,
     audit: given.audit,
-    holdingsOf: (nodeId: string) => holdingsOf(shared, nodeId),
     holdOn(this: void, service: string): string | undefined {
       if (!given.volumes.isHeld(service)) return undefined;
       const { kind, name, progress } =

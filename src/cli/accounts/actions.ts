@@ -11,11 +11,12 @@ import {
   workOfRemovedUser,
 } from '../../domain/roles.ts';
 import { counted } from '../../lib/counted-names.ts';
-import { MusterError, toMusterError } from '../../lib/errors.ts';
+import { MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import { formatSize } from '../../lib/size.ts';
 import { type Cli, changing, listing } from '../cli.ts';
 import { canPrompt, promptLine, readNewPassword, readOwnPassword } from '../prompt.ts';
+import { confirmRemoval, noteRemoval, type RemovalFlags } from '../removal.ts';
 import { type Fields, fieldsText, fromNow, viewOf, yesNo } from '../render/column.ts';
 
 type Arguments = readonly string[];
@@ -128,11 +129,18 @@ export const listKeys = listing(
   (cli) => cli.request('GET /keys'),
   'no API keys; create one with: muster keys create',
 );
-export const removeKey = changing(
-  keyView,
-  (cli, id) => cli.request('DELETE /keys/:id', { id }),
-  ({ name }) => `revoked the key ${name}`,
-);
+
+export async function removeKey(
+  cli: Cli,
+  [id = '']: Arguments,
+  flags: RemovalFlags,
+): Promise<number> {
+  const removal = await cli.request('GET /keys/:id/removal', { id });
+  if ((await confirmRemoval(cli, removal, flags)) === null) return 1;
+  const key = await cli.request('DELETE /keys/:id', { id });
+  await cli.showChange(keyView, key, `revoked the key ${key.name}`);
+  return 0;
+}
 
 export async function createUser(
   cli: Cli,
@@ -272,24 +280,29 @@ export const listUsers = listing(userView, (cli) => cli.request('GET /users'), '
 export async function removeUser(
   cli: Cli,
   [name = '']: Arguments,
-  options: { readonly work?: WorkOfRemovedUser },
-): Promise<void> {
-  const remove = async (work: WorkOfRemovedUser | undefined) =>
-    await cli.showChange(
-      userView,
-      await cli.request('DELETE /users/:name', { name, work }),
-      `removed the user ${name}`,
-    );
-  try {
-    await remove(options.work);
-  } catch (error) {
-    const { code, message, details } = toMusterError(error);
-    if (code !== 'CONFLICT' || !canPrompt(cli)) throw error;
-    await cli.note(`${message}: ${details}`);
-    const answer = await promptLine('Stop this work, or keep it running? [stop/keep] ');
-    const work = workOfRemovedUser.find((one) => one === answer.trim().toLowerCase());
-    await (work ? remove(work) : cli.note('cancelled; no changes were made'));
+  flags: RemovalFlags & { readonly work?: WorkOfRemovedUser },
+): Promise<number> {
+  const preview = await cli.request('GET /users/:name/removal', { name });
+  const active = preview.stops.filter(({ kind }) => kind === 'work');
+  const others = { ...preview, stops: preview.stops.filter(({ kind }) => kind !== 'work') };
+  let { work } = flags;
+  if (work === undefined && active.length > 0) {
+    // Without a terminal, the controller's refusal lists the work.
+    if (canPrompt(cli)) {
+      await noteRemoval(cli, preview);
+      const answer = await promptLine('Stop this work, or keep it running? [stop/keep] ');
+      work = workOfRemovedUser.find((one) => one === answer.toLowerCase());
+      if (work === undefined)
+        return await cli.note('cancelled; no changes were made').then(() => 1);
+    }
+  } else {
+    const removal =
+      work === 'keep' ? { ...others, remains: [...active, ...preview.remains] } : preview;
+    if ((await confirmRemoval(cli, removal, flags)) === null) return 1;
   }
+  const user = await cli.request('DELETE /users/:name', { name, work });
+  await cli.showChange(userView, user, `removed the user ${name}`);
+  return 0;
 }
 
 const sessionView = viewOf<SessionView>('id', {

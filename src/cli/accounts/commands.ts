@@ -61,7 +61,9 @@ export function define(program: MusterCommand, run: Run): void {
 
   leaf(keys, 'remove <key>', 'revoke an API key or a login', [
     ['muster keys remove ci', 'by name or ID'],
-  ]).remoteAction(run(async () => (await actions()).removeKey));
+  ])
+    .option('-y, --yes', 'do not prompt if other keys are revoked too')
+    .remoteAction(run(async () => (await actions()).removeKey));
 
   leaf(program, 'audit', 'show the audit log, newest first', [
     ['muster audit', 'the last 50 changes'],
@@ -162,7 +164,12 @@ function defineAccounts(program: MusterCommand, run: Run): void {
     ['muster users remove bob', 'prompts if the user has active work'],
     ['muster users remove bob --work stop', 'stop their work, and keep their data'],
   ])
-    .choice('--work <action>', "what to do with the user's active work", workOfRemovedUser)
+    .choice(
+      '--work <action>',
+      'what to do with the active work of the user and their keys',
+      workOfRemovedUser,
+    )
+    .option('-y, --yes', 'do not prompt if keys are revoked or work is stopped')
     .remoteAction(run(async () => (await actions()).removeUser));
 
   const sessions = group(program, 'sessions', 'manage console sessions');

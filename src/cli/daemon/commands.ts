@@ -105,6 +105,7 @@ export function define(program: MusterCommand, run: Run): void {
     ['muster leave --force --yes', 'stop and reschedule running tasks; no prompt'],
   ])
     .option('--force', 'leave even if tasks are running or the controller is unreachable')
+    .option('--accept-loss', 'leave although some data exists only on this machine')
     .option('-y, --yes', 'skip the confirmation prompt')
     .action(run(async () => (await import('./up-down.ts')).leave));
 

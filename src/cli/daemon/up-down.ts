@@ -21,7 +21,7 @@ import { runtimeFlags } from '../../lib/subprocess.ts';
 import { type Cli, commandName } from '../cli.ts';
 import { digitsText } from '../nodes/views.ts';
 import { whileNoting } from '../progress.ts';
-import { confirm } from '../prompt.ts';
+import { confirmRemoval, type RemovalFlags } from '../removal.ts';
 import { fromNow } from '../render/column.ts';
 import { requestConsent } from './consent.ts';
 import { daemonArguments, startInBackground } from './launch.ts';
@@ -366,18 +366,28 @@ export async function restart(
   await warnIfRejected(cli);
 }
 
+const unknownRemoval = { loses: [], stops: [], remains: [], loss_id: '' };
+
 export async function leave(
   cli: Cli,
   _: Arguments,
-  options: { force?: boolean; yes?: boolean },
+  options: RemovalFlags & { force?: boolean },
 ): Promise<number> {
   const client = await cli.localClient();
-  const question = 'Remove this machine from its cluster? Its keys will be deleted.';
-  if (!options.yes && !(await confirm(cli, question, true))) return 1;
   const lockPath = joinPath(cli.home, lockName);
   const daemon = await daemonOf(lockPath);
   resume(daemon);
-  const left = await client.request('POST /node/leave', { force: options.force === true });
+  const removal = await client.request('GET /node/removal').catch(() => undefined);
+  const isLent = (await client.request('GET /node/lending').catch(() => undefined))?.is_lent;
+  const flags = { ...options, acceptLoss: options.acceptLoss === true || isLent === true };
+  const unchecked = removal ? '' : ' The controller did not report whether data exists only here.';
+  const question = `Remove this machine from its cluster? Its keys will be deleted.${unchecked}`;
+  const acceptance = await confirmRemoval(cli, removal ?? unknownRemoval, flags, question);
+  if (acceptance === null) return 1;
+  const left = await client.request('POST /node/leave', {
+    force: options.force === true,
+    ...acceptance,
+  });
   await waitForExit(lockPath, daemon, downTimeoutMs);
   await cli.note(`this machine has left the cluster ${printable(left.cluster)}`);
   if (!left.is_removed) {

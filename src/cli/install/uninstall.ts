@@ -220,7 +220,7 @@ function nodeRemovals(
     ? [
         {
           description: `the local node, which will leave its cluster${withTasks}`,
-          remove: () => leave(cli, [], { force, yes: true }),
+          remove: () => leave(cli, [], { force, yes: true, acceptLoss: true }),
         },
       ]
     : [

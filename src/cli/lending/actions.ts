@@ -7,6 +7,7 @@ import type { LendingRules } from '../../domain/nodes/lending-rules.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { formatSize } from '../../lib/size.ts';
+import type { RemovalView } from '../../platform/removals/model.ts';
 import type { Cli } from '../cli.ts';
 import { lentText, nextChangeText } from '../nodes/views.ts';
 import { columnsOf, columnsWithin, fieldsText, type View } from '../render/column.ts';
@@ -85,6 +86,21 @@ export async function setLending(cli: Cli, _: Arguments, flags: RuleFlags): Prom
 /** Converts the keywords `off` and `all` to null, which removes the rule. */
 function numberOf(value: number | string): number | null {
   return typeof value === 'number' ? value : null;
+}
+
+/** Returns what stops without a share. Never rejects, because nothing may prevent its removal. */
+export async function previewUnshare(
+  cli: Cli,
+  share: string,
+  node?: string,
+): Promise<Partial<RemovalView>> {
+  try {
+    const id = node ?? (await idForController(cli));
+    if (id !== undefined) return await cli.request('GET /nodes/:id/removal', { id, share });
+    return await (await cli.localClient()).request('GET /node/removal', { share });
+  } catch {
+    return {};
+  }
 }
 
 export async function updateLending(

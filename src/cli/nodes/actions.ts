@@ -12,6 +12,7 @@ import { MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import { type Cli, listing, showing } from '../cli.ts';
 import { canPrompt, confirm, promptLine } from '../prompt.ts';
+import { confirmRemoval, type RemovalFlags } from '../removal.ts';
 import { viewOf, yesNo } from '../render/column.ts';
 import { renderJsonLine } from '../render/json.ts';
 import {
@@ -244,30 +245,16 @@ export async function renameNode(cli: Cli, [oldName = '', name = '']: Arguments)
 export async function removeNode(
   cli: Cli,
   [name = '']: Arguments,
-  options: { yes?: boolean; acceptLoss?: boolean },
+  flags: RemovalFlags,
 ): Promise<number> {
   const node = await cli.request('GET /nodes/:id', { id: name });
-  const { acceptLoss = false } = options;
-  if (acceptLoss) await noteHoldings(cli, node);
-  // The controller's refusal lists the data.
-  const isRefused = !acceptLoss && Boolean(node.only_here?.length);
-  if (node.dependent_keys?.length)
-    await cli.note(
-      `removing the node revokes these logins and API keys: ${printable(node.dependent_keys.join(', '))}`,
-    );
-  if (node.other_logins?.length)
-    await cli.note(
-      `these logins may also be on that machine, and stay valid: ${printable(node.other_logins.join(', '))}; revoke each with: muster keys remove NAME`,
-    );
+  const removal = await cli.request('GET /nodes/:id/removal', { id: node.id });
   const question = `Remove ${printable(node.name)} from the cluster? It will have to join again to return.`;
-  if (!options.yes && !isRefused && !(await confirm(cli, question, true))) return 1;
+  const acceptance = await confirmRemoval(cli, removal, flags, question);
+  if (acceptance === null) return 1;
   await cli.showChange(
     nodeView,
-    await cli.request('DELETE /nodes/:id', {
-      id: node.id,
-      accept_loss: acceptLoss,
-      loss_id: node.loss_id,
-    }),
+    await cli.request('DELETE /nodes/:id', { id: node.id, ...acceptance }),
     `removed the node ${node.name}`,
   );
   return 0;

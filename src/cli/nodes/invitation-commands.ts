@@ -53,6 +53,7 @@ export function defineNodeInvitations(
   leaf(nodes, 'uninvite <id>', 'revoke an invitation, and the node and login that it created', [
     ['muster nodes uninvite 0123456789', 'use the ID from: muster nodes invites'],
   ])
+    .option('--accept-loss', 'remove the node although some data exists only there')
     .option('-y, --yes', yesHelp)
     .remoteAction(run(async () => (await actions()).uninviteNode));
 }

@@ -7,6 +7,7 @@ import { toMusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import { type Cli, listing } from '../cli.ts';
 import { requireConfirmation } from '../prompt.ts';
+import { confirmRemoval, type RemovalFlags } from '../removal.ts';
 import { fromNow, viewOf } from '../render/column.ts';
 
 type Arguments = readonly string[];
@@ -108,23 +109,21 @@ export const listUserInvitations = listing(
   'no invitations; create one with: muster users invite NAME',
 );
 
-function revoking(route: 'DELETE /join/codes/:id' | 'DELETE /user-invitations/:id') {
-  return async (
-    cli: Cli,
-    [id = '']: Arguments,
-    { yes = false }: { yes?: boolean },
-  ): Promise<number> => {
-    const revoked = await cli.request(route, { id, undo: yes }).catch(async (error: unknown) => {
+function revoking(path: '/join/codes/:id' | '/user-invitations/:id') {
+  return async (cli: Cli, [id = '']: Arguments, flags: RemovalFlags): Promise<number> => {
+    const route = `DELETE ${path}` as const;
+    const revoked = await cli.request(route, { id }).catch(async (error: unknown) => {
       const { code, message } = toMusterError(error);
-      if (yes || code !== 'CONFLICT') throw error;
+      if (code !== 'CONFLICT') throw error;
       await cli.note(
         `${printable(message)}; revoking it removes the node, login, password or user that it created`,
       );
-      const isConfirmed = await requireConfirmation(
-        cli,
-        'revoking a used invitation requires confirmation',
-      );
-      return isConfirmed ? await cli.request(route, { id, undo: true }) : undefined;
+      const removal = await cli.request(`GET ${path}/removal`, { id });
+      const acceptance = await confirmRemoval(cli, removal, { ...flags, yes: true });
+      const isRefused = removal.loses.length > 0 && !flags.acceptLoss;
+      const why = 'revoking a used invitation requires confirmation';
+      if (!flags.yes && !isRefused && !(await requireConfirmation(cli, why))) return undefined;
+      return await cli.request(route, { id, undo: true, ...acceptance });
     });
     if (revoked === undefined) return 1;
     await cli.showChange(invitationView, revoked, `revoked the invitation ${revoked.id}`);
@@ -132,5 +131,5 @@ function revoking(route: 'DELETE /join/codes/:id' | 'DELETE /user-invitations/:i
   };
 }
 
-export const uninviteNode = revoking('DELETE /join/codes/:id');
-export const uninviteUser = revoking('DELETE /user-invitations/:id');
+export const uninviteNode = revoking('/join/codes/:id');
+export const uninviteUser = revoking('/user-invitations/:id');

@@ -14,7 +14,8 @@ import {
 import { MusterError } from '../../lib/errors.ts';
 import { lookUp } from '../../lib/pick.ts';
 import type { Cli } from '../cli.ts';
-import { readLending, updateLending } from '../lending/actions.ts';
+import { previewUnshare, readLending, updateLending } from '../lending/actions.ts';
+import { noteRemoval } from '../removal.ts';
 import type { View } from '../render/column.ts';
 
 type Arguments = readonly string[];
@@ -185,6 +186,7 @@ export async function unshare(
   const change = { unshare: node === undefined ? resolve(directory) : onNode(directory) };
   // A lender's revocation must be stored even if the daemon fails or no longer lists the directory.
   const before = (await readLending(cli, node).catch(() => undefined))?.rules;
+  await noteRemoval(cli, await previewUnshare(cli, change.unshare, node));
   const { rules } = await updateLending(cli, change, node);
   if (before && !before.directories?.includes(change.unshare)) {
     throw new MusterError('NOT_FOUND', `the directory ${change.unshare} is not shared`, {

@@ -410,8 +410,14 @@ function workText(
   return parts.join(' and ') || 'no tasks';
 }
 
-export async function deleteTasks(cli: Cli, ids: Arguments): Promise<void> {
-  const { done, failure } = await forEach(ids, (id) => cli.request('DELETE /tasks/:id', { id }));
+export async function deleteTasks(
+  cli: Cli,
+  ids: Arguments,
+  { acceptLoss }: { readonly acceptLoss?: boolean },
+): Promise<void> {
+  const { done, failure } = await forEach(ids, (id) =>
+    cli.request('DELETE /tasks/:id', { id, accept_loss: acceptLoss }),
+  );
   if (done.length > 0) await cli.showChanges(taskEndView, done, `removed ${workText(done)}`);
   if (failure) throw failure;
 }

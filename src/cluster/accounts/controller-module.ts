@@ -5,7 +5,8 @@ import { type ApiRole, type UserRecord, userOfActor } from '../../domain/roles.t
 import type { Sharing } from '../../domain/tasks/privacy.ts';
 import { MusterError, succeeds } from '../../lib/errors.ts';
 import { canonicalAddress } from '../../lib/ip-address.ts';
-import type { Call, ControllerContext, ControllerModule } from '../../platform/controller.ts';
+import type { ControllerContext, ControllerModule } from '../../platform/controller.ts';
+import type { Consent, Removals } from '../../platform/removals/controller.ts';
 import type { AuditedCommit } from '../../platform/store/controller/collection.ts';
 import { audit as auditEndpoints } from './api/audit.ts';
 import { keys as keyEndpoints } from './api/keys.ts';
@@ -13,6 +14,7 @@ import { logins as loginEndpoints } from './api/logins.ts';
 import { sessions as sessionEndpoints } from './api/sessions.ts';
 import { users as userEndpoints } from './api/users.ts';
 import { Audit, auditOperations } from './controller/audit.ts';
+import { accountDependants } from './controller/dependants.ts';
 import { Grants } from './controller/grants.ts';
 import { type HostSigninDeps, HostSignins } from './controller/host-signins.ts';
 import { Identities } from './controller/identities.ts';
@@ -26,6 +28,7 @@ import { Sessions } from './controller/sessions.ts';
 import { SigninOperations } from './controller/signin.ts';
 import {
   type Leftovers,
+  removeUser,
   type UserDeps,
   userOperations,
   workLeftBy,
@@ -44,6 +47,7 @@ export interface AccountsAdapters {
 }
 
 interface AccountsDeps {
+  readonly removals: Removals;
   readonly ca: { readonly fingerprint: string };
   readonly enrolment: {
     node(id: string): NodeRecord | undefined;
@@ -70,6 +74,7 @@ export function accountsModule(
     serviceAdmitting,
     onLimitsChanged,
     onRightsChanged,
+    removals,
     later,
   }: AccountsDeps,
 ) {
@@ -171,17 +176,17 @@ export function accountsModule(
     return identities.roleOfAnyOwner(owner) ?? 'submitter';
   }
 
-  const userHandlers = () =>
-    userOperations({
-      ...later(),
-      clock,
-      createUser,
-      onLimitsChanged,
-      users,
-      sessions,
-      identities,
-      hostAccounts: hostAccounts?.accounts,
-    });
+  const userDeps = (): UserDeps => ({
+    removals,
+    ...later(),
+    clock,
+    createUser,
+    onLimitsChanged,
+    users,
+    sessions,
+    identities,
+    hostAccounts: hostAccounts?.accounts,
+  });
   const module: ControllerModule = {
     async start() {
       await keys.start();
@@ -191,6 +196,7 @@ export function accountsModule(
       await hostSignins?.start();
     },
     stop: () => hostSignins?.stop(),
+    dependants: accountDependants(identities, () => later().work),
     linkHandlers: {
       auth_failure({ listener, address }, nodeId) {
         // Validate the address, so that a node cannot append " via OTHER" and blame another node.
@@ -202,13 +208,13 @@ export function accountsModule(
     addEndpoints: (endpoints) =>
       endpoints
         .add(auditEndpoints, auditOperations(store, clock))
-        .add(loginEndpoints, loginOperations(logins, keys, sessions, users))
-        .add(keyEndpoints, keyOperations({ work: later().work, keys, identities }))
+        .add(loginEndpoints, loginOperations(logins, keys, sessions, users, removals))
+        .add(keyEndpoints, keyOperations({ work: later().work, keys, identities, removals }))
         .add(
           sessionEndpoints,
           sessionOperations({ ...later(), sessions, identities, users, cluster, consoleOrigin }),
         )
-        .add(userEndpoints, userHandlers()),
+        .add(userEndpoints, userOperations(userDeps())),
   };
   return {
     ...module,
@@ -217,8 +223,8 @@ export function accountsModule(
     sessions,
     users,
     createUser,
-    removeUser: async (name: string, call: Call) =>
-      await userHandlers().remove({ name, work: 'stop' }, call),
+    removeUser: (name: string, consent: Consent, commit: AuditedCommit) =>
+      removeUser(userDeps(), name, 'stop', consent, commit),
     logins,
     identities,
     grants,

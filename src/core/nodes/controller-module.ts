@@ -12,16 +12,25 @@ import {
 import type { ClusterCa } from '../../cluster/membership/pki/controller.ts';
 import { type ControllerSet, fieldsOf } from '../../domain/cluster/controller-set.ts';
 import { type ClusterFacts, factsFor } from '../../domain/cluster/join-messages.ts';
+import { counted } from '../../lib/counted-names.ts';
 import { errorText } from '../../lib/errors.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller.ts';
 import type { Caller } from '../../platform/http/api/caller.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import type { OutgoingMessage } from '../../platform/link/model/messages.ts';
+import { dependantsOf, type Removals } from '../../platform/removals/controller.ts';
+import type { LossAcceptance } from '../../platform/removals/model.ts';
 import { nodes as nodeEndpoints } from './api/nodes.ts';
 import type { NodeDirectory } from './controller/directory.ts';
 import { NodeMetrics } from './controller/metrics.ts';
 import { MetricsArchive } from './controller/metrics-archive.ts';
-import { leaveCluster, type NodeOperationsDeps, nodeOperations } from './controller/operations.ts';
+import {
+  leaveCluster,
+  type NodeOperationsDeps,
+  nodeOperations,
+  otherLoginsOf,
+  previewOwnRemoval,
+} from './controller/operations.ts';
 import { storedStepMs } from './inventory/model/node-history.ts';
 
 export interface NodesAdapters {
@@ -39,7 +48,7 @@ interface NodesDeps {
   readonly nodeDirectory: NodeDirectory;
   readonly links: Links;
   controllerSet(): ControllerSet;
-  readonly holdingsOf: NodeOperationsDeps['holdingsOf'];
+  readonly removals: Removals;
   readonly countRequiringTrust: NodeOperationsDeps['countRequiringTrust'];
 }
 
@@ -119,6 +128,22 @@ export function nodesModule(context: ControllerContext & NodesAdapters, deps: No
     },
     addEndpoints: (endpoints) =>
       endpoints.add(nodeEndpoints, nodeOperations({ ...deps, clock, metrics })),
+    dependants: {
+      node({ id }) {
+        const node = nodeDirectory.list().find((it) => it.id === id);
+        if (node === undefined) return [];
+        const running =
+          node.attemptCount > 0 ? [`${counted(node.attemptCount, 'task')} on ${node.name}`] : [];
+        const logins = otherLoginsOf(deps.identities, node).map(
+          (name) =>
+            `the login ${name}, which may be on that machine; revoke it with \`muster keys remove ${name}\``,
+        );
+        return [
+          ...dependantsOf('stops', 'work', running),
+          ...dependantsOf('remains', 'key', logins),
+        ];
+      },
+    },
     onRegister(nodeId, { restricted_nodes_sha256: sha256, lending }) {
       if (lending?.is_lent)
         enrolment.markLent(nodeId).catch((error: unknown) => {
@@ -144,6 +169,9 @@ export function nodesModule(context: ControllerContext & NodesAdapters, deps: No
       if (isRemoved) metrics.forget(node.id);
     },
   };
-  const leave = (caller: Caller) => leaveCluster(caller, deps);
-  return { ...module, metrics, clusterInfo, broadcastClusterInfo, leave };
+  const leave = (caller: Caller, acceptance: LossAcceptance) =>
+    leaveCluster(caller, acceptance, deps);
+  const previewRemoval = (caller: Caller, share: string | undefined) =>
+    previewOwnRemoval(caller, share, deps);
+  return { ...module, metrics, clusterInfo, broadcastClusterInfo, leave, previewRemoval };
 }

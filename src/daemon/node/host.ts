@@ -27,6 +27,7 @@ import { compareNames } from '../../lib/compare-names.ts';
 import { compileListQuery } from '../../lib/list-query.ts';
 import { type Operations, pageOf } from '../../platform/http/api/endpoint.ts';
 import type { EndpointHandlers } from '../../platform/http/api/handlers.ts';
+import type { LossAcceptance, RemovalView } from '../../platform/removals/model.ts';
 
 export interface ShutdownOptions {
   readonly killTasks: boolean;
@@ -57,7 +58,9 @@ export interface Host {
    * Leaves the cluster permanently, resolves, and then stops the daemon. With `force`, leaves even
    * if tasks are running or no controller is reachable. Rejects with CONFLICT or UNAVAILABLE.
    */
-  leave(options: { readonly force: boolean }): Promise<LeaveView>;
+  leave(options: LossAcceptance & { readonly force: boolean }): Promise<LeaveView>;
+  /** Previews the removal of this node, or of one of its shares. Rejects with UNAVAILABLE. */
+  previewRemoval(share: string | undefined): Promise<RemovalView>;
   /** Makes this node the only controller. Rejects with CONFLICT if that is not possible. */
   promote(request: PromotionRequest): Promise<PromotionView>;
 }
@@ -69,7 +72,8 @@ export function hostOperations(host: Host): Operations<typeof hostEndpoints, unk
       host.shutdown({ killTasks, stopTasks }),
     restart: () => host.restart(),
     ready: () => host.started().then(() => null),
-    leave: ({ force = false }) => host.leave({ force }),
+    leave: ({ force = false, ...acceptance }) => host.leave({ force, ...acceptance }),
+    previewRemoval: ({ share }) => host.previewRemoval(share),
     lending: () => lendingView(host.lending()),
     lend: async (change) => lendingView(await host.changeLending(change)),
   };

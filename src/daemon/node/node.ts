@@ -7,8 +7,9 @@ import type { BackupView, LeaveView, ShutdownView } from '../../core/nodes/api/l
 import type { LocalWork } from '../../core/worker/node/local-replicas.ts';
 import type { LendingChange } from '../../domain/nodes/lending-change.ts';
 import type { LendingState } from '../../domain/nodes/lending-rules.ts';
-import { MusterError, reworded, uncaughtErrorLogEntry } from '../../lib/errors.ts';
+import { MusterError, reworded, toMusterError, uncaughtErrorLogEntry } from '../../lib/errors.ts';
 import { isEphemeral } from '../../platform/config/model/config.ts';
+import type { LossAcceptance, RemovalView } from '../../platform/removals/model.ts';
 import type { Host, ShutdownOptions } from './host.ts';
 import { createNodeModules, type NodeModules, type NodeModulesDeps } from './modules.ts';
 import type { WorkerModules } from './worker-modules.ts';
@@ -31,7 +32,9 @@ export class Node implements Host {
   constructor(context: ClusterContext, deps: Deps) {
     this.#context = context;
     this.#deps = deps;
-    this.modules = createNodeModules(context, deps, () => this.leave({ force: true }));
+    this.modules = createNodeModules(context, deps, () =>
+      this.leave({ force: true, accept_loss: true }),
+    );
   }
 
   /** Null before the worker starts, and on a node without the worker role. */
@@ -134,7 +137,19 @@ export class Node implements Host {
     };
   }
 
-  async leave({ force }: { readonly force: boolean }): Promise<LeaveView> {
+  async previewRemoval(share: string | undefined): Promise<RemovalView> {
+    return await this.#controller.previewRemoval(share);
+  }
+
+  get #controller() {
+    if (!this.worker) throw new MusterError('UNAVAILABLE', 'this node has no control link');
+    return this.worker.controllerClient.client;
+  }
+
+  async leave({
+    force,
+    ...acceptance
+  }: LossAcceptance & { readonly force: boolean }): Promise<LeaveView> {
     const {
       node,
       controllers,
@@ -157,20 +172,20 @@ export class Node implements Host {
           'wait for the tasks (muster nodes drain NAME), or use --force to stop and reschedule them',
       });
     }
-    const isRemoved = await this.#requestRemoval(force);
+    const isRemoved = await this.#requestRemoval(force, acceptance);
     this.#hasLeft = true;
     await this.modules.worker.endWorkloads?.();
     setImmediate(() => this.#deps.stopDaemon());
     return { cluster, is_removed: isRemoved, tasks_ended: running };
   }
 
-  /** Requests removal from the controller. With `force`, a failure returns false and does not throw. */
-  async #requestRemoval(force: boolean): Promise<boolean> {
+  /** Requests removal from the controller. With `force`, a failure other than a refusal returns false. */
+  async #requestRemoval(force: boolean, acceptance: LossAcceptance): Promise<boolean> {
     try {
-      if (!this.worker) throw new MusterError('UNAVAILABLE', 'this node has no control link');
-      await this.worker.controllerClient.client.leave();
+      await this.#controller.leave(acceptance);
       return true;
     } catch (error) {
+      if (toMusterError(error).code === 'CONFLICT') throw error;
       if (force) return false;
       throw reworded(error, {
         suggestion:

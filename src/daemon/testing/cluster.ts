@@ -323,6 +323,7 @@ function hostOf(calls: string[]) {
       calls.push(`leave ${force}`);
       return { cluster: 'home', is_removed: true, tasks_ended: 0 };
     },
+    previewRemoval: async () => ({ loses: [], stops: [], remains: [], loss_id: '' }),
     promote: () => Promise.reject(new MusterError('CONFLICT', 'this node is not a controller')),
   };
 }

@@ -192,6 +192,7 @@ class RunningMemory {
       lentBytes,
       usedBytes,
       regions: count,
+      persistentRegions: this.#regions?.persistent.count ?? 0,
       connections: this.#memoryServer?.connections ?? 0,
     };
   }
@@ -434,7 +435,7 @@ class RunningMemory {
   /** Reports usage to the daemon whenever it changes, because task placement depends on it. */
   #reportUsage(): void {
     const use = this.#usage();
-    const text = `${use.lentBytes} ${use.usedBytes} ${use.regions}`;
+    const text = `${use.lentBytes} ${use.usedBytes} ${use.regions} ${use.persistentRegions}`;
     if (text !== this.#reportedUsage) this.#send({ kind: 'use', use });
     this.#reportedUsage = text;
     const counts = this.#memoryServer?.stats.counts;

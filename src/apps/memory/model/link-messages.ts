@@ -141,6 +141,9 @@ export const memoryMessages = defineMessages({
     }),
   },
 
+  /** Reports the number of a node's persistent regions, which its removal would lose. */
+  persistent_regions: { data: { count: Count } },
+
   /** Requests the list of regions on a node. */
   region_list_request: {
     data: {

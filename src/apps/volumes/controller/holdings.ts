@@ -1,5 +1,6 @@
 /** Lists what the cluster would lose with a node. */
 
+import { type Dependant, dependantsOf } from '../../../platform/removals/controller.ts';
 import { type ApplicationRef, hasLocalData, ownDataOf } from '../model/application.ts';
 import { type BackupHooks } from './backup-hooks.ts';
 import type { MoveDeps } from './moves.ts';
@@ -9,7 +10,7 @@ interface Deps extends MoveDeps {
 }
 
 /** Describes the data that exists only on the node, each with the command that would preserve it. */
-export function holdingsOf(deps: Deps, nodeId: string): readonly string[] {
+export function holdingsOf(deps: Deps, nodeId: string): readonly Dependant[] {
   const { volumes, services, applications, backups, nodeDirectory } = deps;
   const [other = 'NODE'] = nodeDirectory
     .list()
@@ -58,8 +59,8 @@ export function holdingsOf(deps: Deps, nodeId: string): readonly string[] {
   const repositories = backups()
     .repositories()
     .flatMap((it) => (it.nodeId === nodeId ? `the backups of ${it.name}` : []));
-  const shares = Object.keys(nodeDirectory.live(nodeId)?.shares.served_directories ?? {}).map(
-    (path) => `the served share ${path}`,
-  );
-  return [...data, ...copies, ...new Set(repositories), ...shares];
+  return [
+    ...dependantsOf('loses', 'volume', [...data, ...copies]),
+    ...dependantsOf('loses', 'backup', [...new Set(repositories)]),
+  ];
 }

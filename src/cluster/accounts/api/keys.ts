@@ -10,6 +10,7 @@ import {
   named,
   refTo,
 } from '../../../platform/http/api/endpoint.ts';
+import { Removal } from '../../../platform/removals/api.ts';
 import { accountLimits } from '../limits.ts';
 
 export const Role = Type.Enum([...apiRoles]);
@@ -108,6 +109,13 @@ export const keys = defineEndpoints('keys', {
       subject: id,
       details: `requests_per_minute ${perMinute ?? 'all'}`,
     }),
+  }),
+  previewRemoval: endpoint({
+    route: 'GET /keys/:id/removal',
+    summary: 'Show what removing an API key would stop',
+    role: 'admin',
+    input: { id: Id },
+    output: refTo(Removal),
   }),
   remove: endpoint({
     route: 'DELETE /keys/:id',

@@ -10,6 +10,7 @@ import {
   refTo,
 } from '../../../platform/http/api/endpoint.ts';
 import { platformLimits } from '../../../platform/limits.ts';
+import { Removal } from '../../../platform/removals/api.ts';
 import { accountLimits } from '../limits.ts';
 import { RequestsPerMinute, Role } from './keys.ts';
 
@@ -193,12 +194,19 @@ export const users = defineEndpoints('users', {
       ].join(', '),
     }),
   }),
+  previewRemoval: endpoint({
+    route: 'GET /users/:name/removal',
+    summary: 'Show what removing an account would stop',
+    role: 'admin',
+    input: { name },
+    output: refTo(Removal),
+  }),
   remove: endpoint({
     route: 'DELETE /users/:name',
     summary: 'Remove an account',
     description:
       'Revokes its sessions, sign-in links and API keys. Its volumes, secrets and memory regions remain. ' +
-      'Fails with `CONFLICT` if the account has active work and `work` is omitted.',
+      'Fails with `CONFLICT` if the account or its keys have active work and `work` is omitted.',
     role: 'admin',
     input: {
       name,

@@ -249,6 +249,16 @@ export class Identities implements IdentitySource {
     return [...found];
   }
 
+  /** Returns the owners whose work is a user's: that user, and the keys that end or ended with the user. */
+  ownersUnder(name: string): readonly string[] {
+    const current = this.keysCreatedBy({ kind: 'user', id: name }).filter((key) => !key.isLogin);
+    const keys = [
+      ...current.map((key) => key.name),
+      ...this.#keys.removedOf(this.#users.get(name)),
+    ];
+    return [`user:${name}`, ...keys.map((key) => `key:${key}`)];
+  }
+
   /** Returns the logins named after a node's machine that removing the node would not revoke. */
   loginsOutliving(nodeId: string, hostNames: readonly string[]): readonly ApiKeyRecord[] {
     const revoked = this.keysCreatedBy({ kind: 'node', id: nodeId });

@@ -5,8 +5,10 @@ import { isoTime, isoTimeOrNull } from '../../../lib/wall-time.ts';
 import type { Call } from '../../../platform/controller.ts';
 import { creatorOfCaller, userOf } from '../../../platform/http/api/caller.ts';
 import type { Operations } from '../../../platform/http/api/endpoint.ts';
+import type { Removals } from '../../../platform/removals/controller.ts';
 import type { keys as endpoints, KeyView } from '../api/keys.ts';
 import { type ApiKeyRecord, principalOfKey } from '../model/api-key.ts';
+import { keyTarget } from './dependants.ts';
 import type { Identities } from './identities.ts';
 import type { Keys } from './keys.ts';
 import { type OwnedWork, workLeftBy } from './user-operations.ts';
@@ -15,7 +17,9 @@ export function keyOperations({
   work,
   keys,
   identities,
+  removals,
 }: {
+  readonly removals: Removals;
   readonly work: OwnedWork;
   readonly keys: Keys;
   readonly identities: Identities;
@@ -41,6 +45,7 @@ export function keyOperations({
     },
     setLimits: async ({ id, requests_per_minute: perMinute }, { commit }) =>
       keyView(await keys.setRateLimit(id, perMinute, commit)),
+    previewRemoval: ({ id }) => removals.preview([keyTarget(keys.get(id))]),
     /**
      * Revokes a key and all credentials that were created with it. Rejects with CONFLICT if the
      * caller's own credential is among those created with the key.
@@ -51,7 +56,8 @@ export function keyOperations({
       if (!isItself && identities.isDerivedFromKey(creatorOfCaller(caller), key.id))
         throw selfRevocationError(key);
       const revocations = () => identities.revokeCreatedBy({ kind: 'key', id: key.id });
-      return keyView(await keys.remove(key.id, commit.with(revocations)));
+      const consent = await removals.consent([keyTarget(key)]);
+      return keyView(await keys.remove(key.id, consent, commit.with(revocations)));
     },
   };
 }

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { hash } from 'node:crypto';
 import { test } from 'node:test';
 import { createSystemRandom } from '../../../lib/system/random.ts';
+import { consentTo } from '../../../platform/removals/testing.ts';
 import { createMemoryStore } from '../../../platform/store/testing/memory-store.ts';
 import { audit, ManualClock } from '../../membership/enrolment/testing.ts';
 import { Keys } from './keys.ts';
@@ -49,11 +50,13 @@ test('a key is invalid after it expires or is removed by id or name', async () =
   assert.ok(keys.find(short.key) && keys.find(byName.key) && keys.find(byId.key));
   clock.advance(1000);
   assert.equal(keys.find(short.key), undefined);
-  await keys.remove('ci', audit);
+  await keys.remove('ci', await consentTo('key', keys.get('ci').id), audit);
   assert.equal(keys.find(byName.key), undefined);
-  await keys.remove(byId.record.id, audit);
+  await keys.remove(byId.record.id, await consentTo('key', keys.get(byId.record.id).id), audit);
   assert.equal(keys.find(byId.key), undefined);
-  await assert.rejects(keys.remove('ci', audit), { code: 'NOT_FOUND' });
+  await assert.rejects(keys.remove('ci', await consentTo('key', 'ci'), audit), {
+    code: 'NOT_FOUND',
+  });
 });
 
 test('keys survive a restart, and only their hashes are stored', async () => {
@@ -89,7 +92,7 @@ test('lookup by name returns the current key, also after a restart', async () =>
   assert.equal(keys.findByName('ci'), undefined);
   for (const rollBack of rollbacks) rollBack();
   assert.equal(keys.findByName('ci')?.id, first.record.id);
-  await keys.remove('ci', audit);
+  await keys.remove('ci', await consentTo('key', keys.get('ci').id), audit);
   const second = await keys.create(newKey, audit);
   for (const one of [keys, await open()]) assert.equal(one.findByName('ci')?.id, second.record.id);
 });

@@ -7,6 +7,7 @@ import { fromHex } from '../../../lib/bytes.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { RandomSource } from '../../../lib/ports/random.ts';
+import type { Consent } from '../../../platform/removals/controller.ts';
 import {
   type AuditedCommit,
   Collection,
@@ -122,6 +123,16 @@ export class Keys {
     return this.#formerNames.get(name);
   }
 
+  /** Returns the names of a user's removed keys, apart from names that are in use again. */
+  removedOf({ name: user, createdAt }: { name: string; createdAt: number }): readonly string[] {
+    return this.#formerNames
+      .all()
+      .filter(
+        ([name, key]) => key.user === user && key.createdAt >= createdAt && !this.#byName(name),
+      )
+      .map(([name]) => name);
+  }
+
   /** Rejects with CONFLICT (the name is taken), RESOURCE_EXHAUSTED. */
   async create(
     request: NewKey,
@@ -204,9 +215,9 @@ export class Keys {
   }
 
   /** Revokes a key, by id or name, with immediate effect. Rejects with NOT_FOUND. */
-  async remove(idOrName: string, audit: AuditedCommit): Promise<ApiKeyRecord> {
+  async remove(idOrName: string, consent: Consent, audit: AuditedCommit): Promise<ApiKeyRecord> {
     const record = this.get(idOrName);
-    await audit.commit(this.#deps.store, [], this.end(record));
+    await consent.audited('key', record.id, audit).commit(this.#deps.store, [], this.end(record));
     return record;
   }
 

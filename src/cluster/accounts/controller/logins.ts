@@ -5,10 +5,12 @@ import { MusterError } from '../../../lib/errors.ts';
 import type { Call } from '../../../platform/controller.ts';
 import { creatorOfCaller } from '../../../platform/http/api/caller.ts';
 import type { Operations } from '../../../platform/http/api/endpoint.ts';
-import type { AuditedCommit, Step } from '../../../platform/store/controller/collection.ts';
+import type { Consent, Removals } from '../../../platform/removals/controller.ts';
+import type { AuditedCommit } from '../../../platform/store/controller/collection.ts';
 import type { logins as endpoints, LoginView } from '../api/logins.ts';
 import { accountLimits } from '../limits.ts';
 import { loginNameOf } from '../model/api-key.ts';
+import { keyTarget } from './dependants.ts';
 import type { Identities } from './identities.ts';
 import type { Keys } from './keys.ts';
 import type { Sessions } from './sessions.ts';
@@ -71,11 +73,11 @@ export class Logins {
     };
   }
 
-  /** Returns the steps that revoke a login and all credentials that were created with it. */
-  revoke(id: string): readonly Step[] {
+  /** Revokes a login, unless it is gone, and all credentials that were created with it. */
+  async revoke(id: string, consent: Consent, commit: AuditedCommit): Promise<void> {
     const { keys, identities } = this.#deps;
-    const key = keys.byId(id);
-    return [...(key ? keys.end(key) : []), ...identities.revokeCreatedBy({ kind: 'key', id })];
+    const revocations = () => identities.revokeCreatedBy({ kind: 'key', id });
+    if (keys.byId(id)) await keys.remove(id, consent, commit.with(revocations));
   }
 }
 
@@ -84,6 +86,7 @@ export function loginOperations(
   keys: Keys,
   sessions: Sessions,
   users: Users,
+  removals: Removals,
 ): Operations<typeof endpoints, Call> {
   return {
     create: ({ user, device, node_id: nodeId }, { caller, commit }) =>
@@ -91,6 +94,7 @@ export function loginOperations(
     async end(_input, { caller: { principal }, commit }) {
       const key = principal.kind === 'key' ? keys.byId(principal.keyId) : undefined;
       if (!key?.isLogin) return { revoked: false };
+      const consent = await removals.consent([keyTarget(key)]);
       const maker = { kind: 'key', id: key.id } as const;
       const ending = commit
         .withAuditFields({ subject: key.name })
@@ -98,7 +102,7 @@ export function loginOperations(
       const hasDependants =
         users.withPasswordFrom(key.id).length > 0 ||
         keys.list().some((other) => isCreatedBy(other, maker));
-      await (hasDependants ? keys.expire(key, ending) : keys.remove(key.id, ending));
+      await (hasDependants ? keys.expire(key, ending) : keys.remove(key.id, consent, ending));
       return { revoked: true };
     },
   };

@@ -1,15 +1,17 @@
 /** Handlers for the user endpoints. */
 
-import type { UserRecord } from '../../../domain/roles.ts';
+import type { UserRecord, WorkOfRemovedUser } from '../../../domain/roles.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
 import type { Call } from '../../../platform/controller.ts';
 import { creatorOfCaller, userOf } from '../../../platform/http/api/caller.ts';
 import type { Operations } from '../../../platform/http/api/endpoint.ts';
+import type { Consent, Removals } from '../../../platform/removals/controller.ts';
 import type { AuditedCommit } from '../../../platform/store/controller/collection.ts';
 import type { users as endpoints, UserView } from '../api/users.ts';
 import type { HostAccounts } from '../ports.ts';
+import { userTarget } from './dependants.ts';
 import type { Identities } from './identities.ts';
 import type { Sessions } from './sessions.ts';
 import { type NewUser, type Users } from './users.ts';
@@ -26,6 +28,7 @@ export interface OwnedWork {
 export interface UserDeps {
   readonly clock: Clock;
   readonly work: OwnedWork;
+  readonly removals: Removals;
   readonly createUser: (user: NewUser, commit: AuditedCommit) => Promise<UserRecord>;
   readonly users: Users;
   readonly sessions: Sessions;
@@ -64,24 +67,9 @@ export function workLeftBy(work: OwnedWork, owner: string): Leftovers | undefine
 }
 
 /** Returns the handlers of the user endpoints. */
-export function userOperations({
-  clock,
-  work,
-  createUser,
-  users,
-  sessions,
-  identities,
-  hostAccounts,
-  onLimitsChanged,
-  onUserRemoved,
-}: UserDeps): Operations<typeof endpoints, Call> {
+export function userOperations(deps: UserDeps): Operations<typeof endpoints, Call> {
+  const { clock, createUser, users, sessions, identities, hostAccounts, onLimitsChanged } = deps;
   const viewOf = (user: UserRecord) => userView(user, sessions);
-  const keepLastAdmin = (name: string): void => {
-    if (identities.admins().join() !== name) return;
-    throw new MusterError('CONFLICT', `${name} is the last admin`, {
-      suggestion: 'first appoint another: muster users role NAME admin',
-    });
-  };
   const revokeOtherSessions = (name: string, { principal }: Call['caller']) =>
     sessions.revokeCreatedBy(
       { kind: 'user', id: name },
@@ -93,7 +81,7 @@ export function userOperations({
     /** The new role applies to the user's sessions and API keys from their next request. */
     async setRole({ name, role }, { commit }) {
       rejectExternal(users.find(name), 'role');
-      if (role !== 'admin') keepLastAdmin(name);
+      if (role !== 'admin') keepLastAdmin(identities, name);
       return viewOf(await users.change(name, { role }, commit));
     },
     /**
@@ -141,7 +129,7 @@ export function userOperations({
      * lockout.
      */
     async setDisabled({ name, disabled }, { caller, commit }) {
-      if (disabled) keepLastAdmin(name);
+      if (disabled) keepLastAdmin(identities, name);
       if (disabled && userOf(caller) === name) {
         throw new MusterError('CONFLICT', 'you cannot disable your own account', {
           suggestion: 'ask another admin to disable it',
@@ -167,30 +155,50 @@ export function userOperations({
       onLimitsChanged();
       return viewOf(user);
     },
-    /**
-     * Removes a user, and revokes the user's sessions, sign-in links and API keys, and all
-     * credentials created with them.
-     */
-    async remove({ name, work: action }, { commit }) {
-      const owner = `user:${users.get(name).name}`;
-      keepLastAdmin(name);
-      const active = work.activeOf(owner);
-      if (active.length > 0 && action === undefined) {
-        throw new MusterError('CONFLICT', `${name} has active work`, {
-          details: abbreviatedList(active),
-          suggestion: `run muster users remove ${name} with --work stop or --work keep`,
-        });
-      }
-      const account = identities.principalIdOf(owner);
-      const revocations = () => identities.revokeCreatedBy({ kind: 'user', id: name });
-      const user = await users.remove(name, commit.with(revocations));
-      onLimitsChanged();
-      if (action === 'stop') await work.stop(owner, `the user ${name} was removed`);
-      if (action !== 'keep') work.cancelBuilds(account);
-      await onUserRemoved();
-      return viewOf(user);
+    previewRemoval: ({ name }) => deps.removals.preview([userTarget(users.get(name).name)]),
+    async remove({ name, work }, { commit }) {
+      const consent = await deps.removals.consent([userTarget(users.get(name).name)]);
+      return viewOf(await removeUser(deps, name, work, consent, commit));
     },
   };
+}
+
+function keepLastAdmin(identities: Identities, name: string): void {
+  if (identities.admins().join() !== name) return;
+  throw new MusterError('CONFLICT', `${name} is the last admin`, {
+    suggestion: 'first appoint another: muster users role NAME admin',
+  });
+}
+
+/**
+ * Removes a user, and revokes the user's sessions, sign-in links and API keys, and all credentials created
+ * with them. `action` applies to the work of those keys too. Without it, active work causes a CONFLICT.
+ */
+export async function removeUser(
+  { work, users, identities, onLimitsChanged, onUserRemoved }: UserDeps,
+  name: string,
+  action: WorkOfRemovedUser | undefined,
+  consent: Consent,
+  commit: AuditedCommit,
+): Promise<UserRecord> {
+  keepLastAdmin(identities, name);
+  const owners = identities.ownersUnder(name);
+  const active = owners.flatMap((owner) => work.activeOf(owner));
+  if (active.length > 0 && action === undefined) {
+    throw new MusterError('CONFLICT', `${name} has active work`, {
+      details: abbreviatedList(active),
+      suggestion: `run muster users remove ${name} with --work stop or --work keep`,
+    });
+  }
+  const accounts = owners.map((owner) => identities.principalIdOf(owner));
+  const revocations = () => identities.revokeCreatedBy({ kind: 'user', id: name });
+  const user = await users.remove(name, consent, commit.with(revocations));
+  onLimitsChanged();
+  if (action === 'stop')
+    for (const owner of owners) await work.stop(owner, `the user ${name} was removed`);
+  if (action !== 'keep') for (const account of accounts) work.cancelBuilds(account);
+  await onUserRemoved();
+  return user;
 }
 
 async function requireUnixAccount(accounts: HostAccounts | undefined, name: string): Promise<void> {

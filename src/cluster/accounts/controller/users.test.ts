@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { StoredPassword } from '../../../domain/roles.ts';
+import { consentTo } from '../../../platform/removals/testing.ts';
 import { createMemoryStore } from '../../../platform/store/testing/memory-store.ts';
 import { audit, ManualClock } from '../../membership/enrolment/testing.ts';
 import type { Passwords } from '../ports.ts';
@@ -34,7 +35,7 @@ test('an account survives a restart until it is removed', async () => {
   assert.equal((await again.verify('alice', password))?.role, 'submitter');
   assert.equal(await again.verify('alice', `${password}x`), undefined);
   assert.equal(await again.verify('nobody', password), undefined);
-  await again.remove('alice', audit);
+  await again.remove('alice', await consentTo('user', 'alice'), audit);
   assert.equal(await again.verify('alice', password), undefined);
   assert.deepEqual((await open()).list(), []);
 });
@@ -80,7 +81,7 @@ test('a change is rolled back if its commit fails', async () => {
   await store.close();
   await assert.rejects(users.create({ ...alice, name: 'bob' }, audit));
   await assert.rejects(users.change('alice', { role: 'admin' }, audit));
-  await assert.rejects(users.remove('alice', audit));
+  await assert.rejects(users.remove('alice', await consentTo('user', 'alice'), audit));
   assert.deepEqual(
     users.list().map(({ name, role }) => [name, role]),
     [['alice', 'submitter']],

@@ -5,6 +5,7 @@ import { isUserName, type OidcSubject, type UserRecord } from '../../../domain/r
 import { MusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { platformLimits } from '../../../platform/limits.ts';
+import type { Consent } from '../../../platform/removals/controller.ts';
 import {
   type AuditedCommit,
   Collection,
@@ -219,10 +220,10 @@ export class Users {
   }
 
   /** Deletes the account with immediate effect. */
-  async remove(name: string, audit: AuditedCommit): Promise<UserRecord> {
+  async remove(name: string, consent: Consent, audit: AuditedCommit): Promise<UserRecord> {
     const record = this.get(name);
     const steps = [this.#records.delete(name), this.#formerNames.put(name, {})];
-    await audit.commit(this.#deps.store, [], steps);
+    await consent.audited('user', name, audit).commit(this.#deps.store, [], steps);
     return record;
   }
 

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { startCluster } from '../../../daemon/testing/setup.ts';
 import { createSystemClock } from '../../../lib/system/clock.ts';
+import { consentTo } from '../../../platform/removals/testing.ts';
 import { commitWith } from '../../../platform/store/controller/collection.ts';
 
 const system = createSystemClock();
@@ -34,7 +35,7 @@ test('a later holder of a name inherits nothing, even if the clock was set back'
     [`arrays/${await idOf('arrays', { spec, array: { first: 1, last: 2 } })}/cancel`],
     [`schedules/${await idOf('schedules', { spec, cron: '0 0 1 1 *' })}/pause`],
   ];
-  await keys.remove('deploy', commitWith());
+  await keys.remove('deploy', await consentTo('key', keys.get('deploy').id), commitWith());
   offsetMs = -60_000;
   t.after(() => (offsetMs = 0));
   const second = await newKey('deploy');

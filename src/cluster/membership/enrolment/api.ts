@@ -19,6 +19,7 @@ import {
   namedObject,
   refTo,
 } from '../../../platform/http/api/endpoint.ts';
+import { lossFields, Removal } from '../../../platform/removals/api.ts';
 import { deviceFields } from '../../accounts/api/logins.ts';
 
 const lent = Type.Optional(
@@ -150,11 +151,18 @@ export const nodeInvitations = defineEndpoints('nodes', {
     role: 'admin',
     output: Type.Array(refTo(Invitation)),
   }),
+  previewRevocation: endpoint({
+    route: 'GET /join/codes/:id/removal',
+    summary: 'Show what undoing the invitation of a machine would lose and stop',
+    role: 'admin',
+    input: { id: Id },
+    output: refTo(Removal),
+  }),
   revoke: endpoint({
     route: 'DELETE /join/codes/:id',
     summary: 'Revoke the invitation of a machine',
     role: 'admin',
-    input: revokeFields,
+    input: { ...revokeFields, ...lossFields },
     output: refTo(Invitation),
     audit: ({ id }) => ({ action: 'join_code.end', subject: id }),
   }),
@@ -189,6 +197,14 @@ export const userInvitations = defineEndpoints('users', {
     description: ownDevices,
     role: 'viewer',
     output: Type.Array(refTo(Invitation)),
+  }),
+  previewRevocation: endpoint({
+    route: 'GET /user-invitations/:id/removal',
+    summary: 'Show what undoing the invitation of a user would stop',
+    description: ownDevices,
+    role: 'viewer',
+    input: { id: Id },
+    output: refTo(Removal),
   }),
   revoke: endpoint({
     route: 'DELETE /user-invitations/:id',

@@ -5,6 +5,7 @@ import type { NodeRecord } from '../../../domain/nodes/node-record.ts';
 import { toMusterError } from '../../../lib/errors.ts';
 import type { LanProbe } from '../../../lib/ports/network.ts';
 import type { ControllerContext, ControllerModule } from '../../../platform/controller.ts';
+import type { Removals } from '../../../platform/removals/controller.ts';
 import type { Identities } from '../../accounts/controller/identities.ts';
 import type { ExecutableOperations } from '../../install/controller/operations.ts';
 import type { ClusterCa } from '../pki/controller.ts';
@@ -26,6 +27,7 @@ export interface EnrolmentAdapters {
 }
 
 interface EnrolmentDeps {
+  readonly removals: Removals;
   readonly ca: ClusterCa;
   readonly programs: ExecutableOperations;
   onNodeChanged(node: NodeRecord): void;
@@ -93,9 +95,11 @@ export function enrolmentModule(
     consoleOrigin: context.consoleOrigin,
     serverKeyPem: context.serverKeyPem,
     accounts: () => later().accounts,
-    removeNode: (id, commit) =>
+    removals: deps.removals,
+    removeNode: (id, consent, commit) =>
       enrolment.removeNode(
         id,
+        consent,
         commit.with(() => later().identities.revokeCreatedBy({ kind: 'node', id })),
       ),
   });

@@ -144,7 +144,7 @@ test('a node that leaves is removed from the cluster', async () => {
     target: () => ({ nodeId: cluster.controller.id, host, port: Number(port) }),
     cache: new FileBlobs(`${cluster.home}/cache`, deps.clock),
   });
-  await node.leave();
+  await node.leave({});
   await node.stop();
   const { json } = await admin.call('GET', '/api/v1/nodes');
   assert.ok(!(json.data as NodeView[]).some(({ id }) => id === nodeId));

@@ -10,7 +10,8 @@ import {
   namedObject,
   refTo,
 } from '../../../platform/http/api/endpoint.ts';
-import { Lending } from './nodes.ts';
+import { lossFields, Removal } from '../../../platform/removals/api.ts';
+import { Lending, shareField } from './nodes.ts';
 
 export const Backup = named(
   'ManualBackup',
@@ -79,10 +80,17 @@ export const host = defineEndpoints('node', {
     role: 'local',
     output: Type.Null(),
   }),
+  previewRemoval: endpoint({
+    route: 'GET /node/removal',
+    summary: 'Show what leaving, or removing a share, would lose and stop',
+    role: 'local',
+    input: { ...shareField },
+    output: refTo(Removal),
+  }),
   leave: endpoint({
     route: 'POST /node/leave',
     summary: 'Leave the cluster permanently',
-    description: 'The daemon exits afterwards.',
+    description: 'The daemon exits afterwards. A lent machine needs no `accept_loss`.',
     role: 'local',
     input: {
       force: Type.Optional(
@@ -90,6 +98,7 @@ export const host = defineEndpoints('node', {
           description: 'leave even if tasks are running or no controller is reachable',
         }),
       ),
+      ...lossFields,
     },
     output: refTo(Leave),
   }),

@@ -9,7 +9,7 @@ import {
   SystemMetrics,
 } from '../../../domain/nodes/inventory.ts';
 import { LendingChange } from '../../../domain/nodes/lending-change.ts';
-import { LendingRules, LendingState } from '../../../domain/nodes/lending-rules.ts';
+import { HostPath, LendingRules, LendingState } from '../../../domain/nodes/lending-rules.ts';
 import { nodeStates, VersionProblem } from '../../../domain/nodes/liveness.ts';
 import { nodeRoles } from '../../../domain/nodes/node-roles.ts';
 import { microvmModes } from '../../../domain/runtimes/microvm.ts';
@@ -33,6 +33,7 @@ import {
   namedObject,
   refTo,
 } from '../../../platform/http/api/endpoint.ts';
+import { lossFields, Removal } from '../../../platform/removals/api.ts';
 import { historyRangeNames, type SeriesName } from '../inventory/model/node-history.ts';
 
 /** The lending state and rules of a node, with ISO 8601 timestamps. */
@@ -280,6 +281,11 @@ export const nodeFilter = {
   role: Type.Optional(Type.Enum([...nodeRoles])),
 };
 
+/** Selects the removal of a share instead of its node. */
+export const shareField = {
+  share: Type.Optional(Type.String({ ...HostPath, description: 'the directory of a share' })),
+};
+
 export const nodes = defineEndpoints('nodes', {
   list: listEndpoint({
     route: 'GET /nodes',
@@ -425,22 +431,18 @@ export const nodes = defineEndpoints('nodes', {
       details: JSON.stringify(change),
     }),
   }),
+  previewRemoval: endpoint({
+    route: 'GET /nodes/:id/removal',
+    summary: 'Show what removing a node, or one of its shares, would lose and stop',
+    role: 'admin',
+    input: { id: Id, ...shareField },
+    output: refTo(Removal),
+  }),
   remove: endpoint({
     route: 'DELETE /nodes/:id',
     summary: 'Remove a node from the cluster permanently',
     role: 'admin',
-    input: {
-      id: Id,
-      accept_loss: Type.Optional(
-        Type.Boolean({ description: 'required if the node has data that exists nowhere else' }),
-      ),
-      loss_id: Type.Optional(
-        Type.String({
-          maxLength: 64,
-          description: '`accept_loss` applies only if the node still has this `loss_id`',
-        }),
-      ),
-    },
+    input: { id: Id, ...lossFields },
     output: refTo(Node),
     audit: ({ id }) => ({ action: 'node.remove', subject: id }),
   }),

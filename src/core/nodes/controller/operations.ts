@@ -1,6 +1,7 @@
 /** Controller handlers for the node endpoints, and the API views of nodes. */
 
 import type { Audit } from '../../../cluster/accounts/controller/audit.ts';
+import { nodeTarget } from '../../../cluster/accounts/controller/dependants.ts';
 import type { Identities } from '../../../cluster/accounts/controller/identities.ts';
 import type { Enrolment } from '../../../cluster/membership/enrolment/controller/enrolment.ts';
 import {
@@ -8,7 +9,6 @@ import {
   untrustNotes,
   withGatewayRole,
 } from '../../../cluster/membership/identity/model/trust.ts';
-import { assertLossWasShown, lossIdFor } from '../../../domain/changes/loss-id.ts';
 import { clusterLimits } from '../../../domain/cluster/limits.ts';
 import { networkRateOf } from '../../../domain/nodes/inventory.ts';
 import { lentMachineError } from '../../../domain/nodes/lending-change.ts';
@@ -23,6 +23,8 @@ import type { Call } from '../../../platform/controller.ts';
 import { type Caller, requireNode } from '../../../platform/http/api/caller.ts';
 import { type Operations, pageOf } from '../../../platform/http/api/endpoint.ts';
 import type { Links } from '../../../platform/link/controller/links.ts';
+import type { Removals, Target } from '../../../platform/removals/controller.ts';
+import type { LossAcceptance, RemovalView } from '../../../platform/removals/model.ts';
 import type { AuditedCommit } from '../../../platform/store/controller/collection.ts';
 import type { NodeStatus } from '../../scheduler/node-status.ts';
 import { parseNodeSelector } from '../../scheduler/placement/selector.ts';
@@ -47,10 +49,14 @@ export interface NodeOperationsDeps {
   readonly enrolment: Enrolment;
   readonly links: Links;
   readonly identities: Identities;
-  /** Describes the data that exists only on the node. */
-  readonly holdingsOf: (nodeId: string) => readonly string[];
+  readonly removals: Removals;
   /** Counts the attempts on the node that may not run on an untrusted node. */
   readonly countRequiringTrust: (nodeId: string) => number;
+}
+
+interface DepartureDeps
+  extends Pick<NodeOperationsDeps, 'enrolment' | 'identities' | 'nodeDirectory' | 'removals'> {
+  readonly audit: Audit;
 }
 
 /** Returns a predicate for the nodes that match an `--on` selector. Throws INVALID_ARGUMENT. */
@@ -73,7 +79,7 @@ function selectorPredicate(
 
 /** Creates the handlers that list, inspect and manage nodes. */
 export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endpoints, Call> {
-  const { nodeDirectory, clock, metrics, enrolment, links, identities } = deps;
+  const { nodeDirectory, clock, metrics, enrolment, links, identities, removals } = deps;
   const find = (nameOrId: string) => nodeDirectory.find(nameOrId);
   /** Only admins learn which machines are worth stealing. */
   const viewFor = ({ principal }: Caller): typeof nodeView => {
@@ -97,8 +103,10 @@ export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endp
           .map(viewFor(caller)),
         page,
       ),
-    show({ id }, { caller }) {
+    async show({ id }, { caller }) {
       const node = find(id);
+      const removal =
+        caller.principal.role === 'admin' && (await removals.preview([nodeTarget(node)]));
       const { machine, loads } = node;
       const {
         link,
@@ -119,11 +127,10 @@ export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endp
           reliability,
           state_verified_at: isoTimeOrNull(signedState?.verifiedAt ?? null),
         },
-        ...(caller.principal.role === 'admin' && {
-          ...holdingsView(deps.holdingsOf(node.id)),
-          other_logins: identities
-            .loginsOutliving(node.id, [node.name, node.profile?.hostname ?? node.name])
-            .map(({ name }) => name),
+        ...(removal && {
+          only_here: removal.loses.map(({ description }) => description),
+          loss_id: removal.loss_id,
+          other_logins: otherLoginsOf(identities, node),
           dependent_keys: identities
             .keysCreatedBy({ kind: 'node', id: node.id })
             .map(({ name }) => name),
@@ -189,25 +196,29 @@ export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endp
       return lendingView(await links.request(find(id).id, 'lending_request', requested));
     },
     setTrust: ({ id, trusted }, { commit }) => setTrust(deps, find(id).id, trusted, commit),
-    async remove({ id: nameOrId, accept_loss: acceptsLoss, loss_id: lossId }, { commit }) {
+    previewRemoval: ({ id, share }) => removals.preview([targetOn(find(id), share)]),
+    async remove({ id: nameOrId, ...acceptance }, { commit }) {
       const node = find(nameOrId);
-      const holdings = deps.holdingsOf(node.id);
-      if (acceptsLoss) assertLossWasShown(lossId, holdings);
-      else if (holdings.length > 0)
-        throw new MusterError('CONFLICT', `${node.name} has data that exists nowhere else`, {
-          details: holdings.join('\n  '),
-          suggestion: `move the data first, or run: muster nodes remove ${node.name} --accept-loss`,
-        });
-      await enrolment.removeNode(node.id, withCredentialRevocation(identities, node.id, commit));
+      const consent = await removals.consent([nodeTarget(node)], acceptance);
+      await enrolment.removeNode(
+        node.id,
+        consent,
+        withCredentialRevocation(identities, node.id, commit),
+      );
       return nodeView({ ...node, state: 'removed', cause: 'removed from the cluster' });
     },
   };
 }
 
-const holdingsView = (holdings: readonly string[]) => ({
-  only_here: holdings,
-  loss_id: lossIdFor(holdings),
-});
+/** Returns a node, or one of its shares, as the target of a removal. */
+const targetOn = (node: NodeStatus, share: string | undefined): Target =>
+  share === undefined ? nodeTarget(node) : { kind: 'share', id: node.id, name: share };
+
+/** Returns the logins that may be on the node's machine, and that removing the node does not revoke. */
+export const otherLoginsOf = (identities: Identities, node: NodeStatus): readonly string[] =>
+  identities
+    .loginsOutliving(node.id, [node.name, node.profile?.hostname ?? node.name])
+    .map(({ name }) => name);
 
 async function setTrust(
   { countRequiringTrust, enrolment, identities }: NodeOperationsDeps,
@@ -250,19 +261,32 @@ function configuredNameError(name: string): MusterError {
  */
 export async function leaveCluster(
   caller: Caller,
-  {
-    enrolment,
-    identities,
-    audit,
-  }: {
-    readonly enrolment: Enrolment;
-    readonly identities: Identities;
-    readonly audit: Audit;
-  },
+  acceptance: LossAcceptance,
+  { enrolment, identities, audit, nodeDirectory, removals }: DepartureDeps,
 ): Promise<void> {
-  const nodeId = requireNode(caller);
-  const commit = audit.auditedCommit(caller, { action: 'node.leave', subject: nodeId });
-  await enrolment.removeNode(nodeId, withCredentialRevocation(identities, nodeId, commit));
+  const node = nodeDirectory.find(requireNode(caller));
+  // A lender can always take the machine back, and could not move the cluster's data.
+  const consent = await removals.consent(
+    [nodeTarget(node)],
+    node.isLent ? { accept_loss: true } : acceptance,
+  );
+  const commit = audit.auditedCommit(caller, { action: 'node.leave', subject: node.name });
+  await enrolment.removeNode(
+    node.id,
+    consent,
+    withCredentialRevocation(identities, node.id, commit),
+  );
+}
+
+/** Previews the removal of the calling node, or of one of its shares. */
+export async function previewOwnRemoval(
+  caller: Caller,
+  share: string | undefined,
+  { nodeDirectory, removals }: DepartureDeps,
+): Promise<RemovalView> {
+  const node = nodeDirectory.find(requireNode(caller));
+  // A node has no role, so it does not learn the names of other machines' logins.
+  return { ...(await removals.preview([targetOn(node, share)])), remains: [] };
 }
 
 /** Extends a commit to also revoke the logins on the node, and the credentials that they created. */

@@ -12,6 +12,7 @@ import { decodeJoinCode } from '../../../domain/cluster/join-code-text.ts';
 import { admitted } from '../../../domain/testing.ts';
 import { toHex } from '../../../lib/bytes.ts';
 import { createSystemClock } from '../../../lib/system/clock.ts';
+import { consentTo } from '../../../platform/removals/testing.ts';
 import { commitWith } from '../../../platform/store/controller/collection.ts';
 import { providersModule } from '../node/providers.ts';
 import { testOffer } from '../testing.ts';
@@ -64,7 +65,11 @@ async function setUp(t: TestContext, ownerMax: number) {
       queue,
       joinAddresses,
     };
-    const pools = new Pools({ ...deps, request: send });
+    const pools = new Pools({
+      ...deps,
+      removeNode: cluster.modules.pools.removeNode,
+      request: send,
+    });
     leaders.push(pools);
     await pools.start();
     return pools;
@@ -168,7 +173,7 @@ test('the join code of a pool admits one ephemeral worker, once', async (t) => {
   await enrolment.setTrust(node.id, false, commitWith());
   await assert.rejects(enrolment.setTrust(node.id, true, commitWith()), /cannot become trusted/);
   await assert.rejects(join({ ...testApplicant('second'), reach }), /used by another machine/);
-  await enrolment.removeNode(node.id, commitWith());
+  await enrolment.removeNode(node.id, await consentTo('node', node.id), commitWith());
   await assert.rejects(join(applicant), /removed from the cluster|unknown join code/);
   assert.deepEqual(enrolment.revocations.all(), []);
 });
@@ -212,7 +217,7 @@ test('removing the node of a provider revokes the join codes and the workers of 
   };
   const { node } = await join(first);
 
-  await enrolment.removeNode(login.nodeId, commitWith());
+  await enrolment.removeNode(login.nodeId, await consentTo('node', login.nodeId), commitWith());
   await until('all workers are stopping', () =>
     pools.workersOf('p').every(({ state }) => state === 'stopping'),
   );

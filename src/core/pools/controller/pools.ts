@@ -47,6 +47,8 @@ export interface PoolsDeps extends Pick<ControllerContext, 'store' | 'clock' | '
   readonly nodeDirectory: NodeDirectory;
   readonly links: Links;
   readonly queue: Pick<Queue, 'dispatcher' | 'version' | 'setElasticCapacity'>;
+  /** Removes the node of a worker that has ended. */
+  removeNode(this: void, node: { readonly id: string; readonly name: string }): Promise<void>;
   /** The addresses to put in a join code. */
   joinAddresses(): readonly string[];
   /** Rejects if the node is not connected, or has no definition of the pool. */
@@ -524,7 +526,7 @@ export class Pools implements ElasticCapacity {
     const { enrolment } = this.#deps;
     if (joinCodeId !== null) await enrolment.discardJoinCode(joinCodeId);
     const node = enrolment.listNodes().find((one) => one.poolWorker === id);
-    if (node?.state === 'active') await enrolment.removeNode(node.id, commitWith());
+    if (node?.state === 'active') await this.#deps.removeNode(node);
     this.#nodes.delete(id);
     this.#activity.delete(id);
   }

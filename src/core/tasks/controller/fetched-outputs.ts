@@ -61,6 +61,12 @@ export class FetchedOutputs {
     return new Set((await this.#deps.store.document(collection, id)) as number[] | undefined);
   }
 
+  /** Like `positionsOf`, including the downloads whose records are still being stored. */
+  async currentPositionsOf(id: string): Promise<ReadonlySet<number>> {
+    await this.#writing;
+    return await this.positionsOf(id);
+  }
+
   /** Marks the task's other outputs as unfetched, because their owner has no copy any more. */
   async keepOnly(id: string, positions: ReadonlySet<number>): Promise<void> {
     await this.#writing;

@@ -29,6 +29,7 @@ import {
 } from '../../../platform/http/api/caller.ts';
 import { type Operations, sliceOf } from '../../../platform/http/api/endpoint.ts';
 import type { Links } from '../../../platform/link/controller/links.ts';
+import type { Removals, Target } from '../../../platform/removals/controller.ts';
 import { PageTotals } from '../../../platform/store/controller/page-totals.ts';
 import type { Paged, Store, TaskFilter, TaskPage } from '../../../platform/store/ports.ts';
 import type { NodeDirectory } from '../../nodes/controller/directory.ts';
@@ -73,10 +74,12 @@ import {
 } from './task-views.ts';
 import type { Uploads } from './uploads.ts';
 
+const targetOf = ({ id }: TaskRecord): Target => ({ kind: 'task', id, name: id });
 const continuationKey = ({ id }: TaskRecord) => `continue ${id}`;
 
 export interface TaskOperationsDeps {
   readonly admission: Admission;
+  readonly removals: Removals;
   readonly access: Authoriser;
   /** Whether a grant gives the caller access to the task. */
   readonly isGranted: (caller: Actor, task: TaskRecord) => boolean;
@@ -383,15 +386,25 @@ export class TaskOperations {
       await restartTasks(this.#deps.queue, [task], caller.principal.actor);
       return await this.#detail(caller, await this.find(task.id));
     },
-    remove: async ({ id }, { caller, commit }) => {
+    previewRemoval: async ({ id }, { caller }) =>
+      await this.#deps.removals.preview([
+        targetOf(await this.findAuthorised(caller, id, endedStates)),
+      ]),
+    remove: async ({ id, ...acceptance }, { caller, commit }) => {
       const { store, events, retention, clock, queue, links } = this.#deps;
       const task = await this.findAuthorised(caller, id, endedStates);
       if (!isTerminal(task.state)) throw notEnded(task);
+      this.#deps.pipelines.assertUnneeded(task);
+      const consent = await this.#deps.removals.consent([targetOf(task)], acceptance);
       await this.#deps.beforeDelete(task);
+      // A dependent task may have been submitted in the meantime.
       this.#deps.pipelines.assertUnneeded(task);
       const attempts = await queue.attempts(task);
-      const audited = commit.withAuditFields({ subject: task.id });
-      await audited.commit(store, [{ kind: 'task.delete', id: task.id }]);
+      const { name } = task.spec;
+      const named = commit.withAuditFields({ details: name === undefined ? null : `name ${name}` });
+      await consent
+        .audited('task', task.id, named)
+        .commit(store, [{ kind: 'task.delete', id: task.id }]);
       const cause = `deleted by ${displayName(caller.principal.actor)}`;
       const node = this.#nodeName(task.nodeId);
       events.record([

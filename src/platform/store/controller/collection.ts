@@ -159,6 +159,11 @@ export class AuditedCommit {
     return this.#lines.find((line) => line.kind === 'audit.append')?.audit.requestId;
   }
 
+  /** The details of the audit entry. */
+  get details(): string | undefined {
+    return this.#lines.find((line) => line.kind === 'audit.append')?.audit.details ?? undefined;
+  }
+
   /** The principal that makes the change. */
   get actor(): string | undefined {
     return (
@@ -173,7 +178,7 @@ export class AuditedCommit {
 
   /** Returns a copy whose audit entry has details that only the operation knows. */
   withAuditFields(
-    fields: Readonly<Partial<Pick<AuditRecord, 'subject' | 'details'>>>,
+    fields: Readonly<Partial<Pick<AuditRecord, 'action' | 'subject' | 'details'>>>,
   ): AuditedCommit {
     const lines = this.#lines.map((line) =>
       line.kind === 'audit.append' ? { ...line, audit: { ...line.audit, ...fields } } : line,

@@ -11,6 +11,7 @@ import { clusterLimits } from '../../../../domain/cluster/limits.ts';
 import { MusterError } from '../../../../lib/errors.ts';
 import { canonicalAddress } from '../../../../lib/ip-address.ts';
 import { Mutex } from '../../../../lib/mutex.ts';
+import { consentTo } from '../../../../platform/removals/testing.ts';
 import { createMemoryStore } from '../../../../platform/store/testing/memory-store.ts';
 import { credentialsOf, validityOf } from '../../identity/node/membership.ts';
 import { renewalStatement } from '../model.ts';
@@ -152,7 +153,11 @@ test('a certificate never lists the address of another node or host', async () =
     const thief = await join(controller, testApplicant('thief', claimed), source);
     assert.deepEqual(controller.enrolment.node(thief.node.id)?.addresses, expected);
     assert.ok(!/10\.0\.0\.1(,|$)|192\.168/.test(peerCertificateOf(thief).subjectaltname ?? ''));
-    await controller.enrolment.removeNode(thief.node.id, audit);
+    await controller.enrolment.removeNode(
+      thief.node.id,
+      await consentTo('node', thief.node.id),
+      audit,
+    );
   }
 });
 
@@ -179,7 +184,7 @@ test('a removed node cannot authenticate, renew or rejoin', async () => {
   const applicant = testApplicant('nas');
   const joined = await join(controller, applicant);
   const { id } = joined.node;
-  await controller.enrolment.removeNode(id, audit);
+  await controller.enrolment.removeNode(id, await consentTo('node', id), audit);
   assert.deepEqual(controller.removed, [id]);
   for (const enrolment of [controller.enrolment, await controller.restart()]) {
     assert.throws(() => enrolment.authenticateNode(peerCertificateOf(joined)), {
@@ -190,7 +195,9 @@ test('a removed node cannot authenticate, renew or rejoin', async () => {
   }
   await assert.rejects(renew(controller, applicant), { code: 'PERMISSION_DENIED' });
   await assert.rejects(join(controller, applicant), { code: 'PERMISSION_DENIED' });
-  await assert.rejects(controller.enrolment.removeNode(id, audit), { code: 'NOT_FOUND' });
+  await assert.rejects(controller.enrolment.removeNode(id, await consentTo('node', id), audit), {
+    code: 'NOT_FOUND',
+  });
   const fresh = await join(controller, testApplicant('nas'));
   assert.equal(fresh.node.name, 'nas', 'a new identity can reuse the name');
 });
@@ -203,7 +210,11 @@ test('a node whose removal could not be stored stays a member', async () => {
   const controller = await testController(store);
   const joined = await join(controller, testApplicant('nas'));
   full = true;
-  const removal = controller.enrolment.removeNode(joined.node.id, audit);
+  const removal = controller.enrolment.removeNode(
+    joined.node.id,
+    await consentTo('node', joined.node.id),
+    audit,
+  );
   await assert.rejects(removal, { code: 'STORAGE_FULL' });
   assert.equal(controller.enrolment.authenticateNode(peerCertificateOf(joined)).state, 'active');
   assert.deepEqual(controller.removed, []);
@@ -214,8 +225,11 @@ test('the only controller cannot be removed, even if another node has the contro
   const { enrolment, membership } = controller;
   const other = await join(controller, testApplicant('other'));
   await enrolment.updateNode(other.node.id, () => ({ roles: ['controller'] }), audit);
-  await assert.rejects(enrolment.removeNode(membership.node.id, audit), { code: 'CONFLICT' });
-  await enrolment.removeNode(other.node.id, audit);
+  await assert.rejects(
+    enrolment.removeNode(membership.node.id, await consentTo('node', membership.node.id), audit),
+    { code: 'CONFLICT' },
+  );
+  await enrolment.removeNode(other.node.id, await consentTo('node', other.node.id), audit);
 });
 
 test('a removed node is purged a month after its certificate expires', async () => {
@@ -223,11 +237,19 @@ test('a removed node is purged a month after its certificate expires', async () 
   const old = testApplicant('old');
   const recent = testApplicant('recent');
   await join(controller, old);
-  await controller.enrolment.removeNode(old.identity.nodeId, audit);
+  await controller.enrolment.removeNode(
+    old.identity.nodeId,
+    await consentTo('node', old.identity.nodeId),
+    audit,
+  );
   controller.clock.advance(121 * dayMs);
   await join(controller, recent);
   assert.ok(controller.enrolment.node(old.identity.nodeId), 'retained until the next removal');
-  await controller.enrolment.removeNode(recent.identity.nodeId, audit);
+  await controller.enrolment.removeNode(
+    recent.identity.nodeId,
+    await consentTo('node', recent.identity.nodeId),
+    audit,
+  );
   for (const enrolment of [controller.enrolment, await controller.restart()]) {
     assert.equal(enrolment.node(old.identity.nodeId), undefined);
     assert.equal(enrolment.revocations.hasNode(old.identity.nodeId), false);
@@ -353,7 +375,7 @@ test('a node that floods renewals cannot block its own removal', async () => {
     controller.enrolment.renew(nodeId, request, []),
   );
   const settled = Promise.allSettled(renewals);
-  await controller.enrolment.removeNode(nodeId, audit);
+  await controller.enrolment.removeNode(nodeId, await consentTo('node', nodeId), audit);
   const succeeded = (await settled).filter(({ status }) => status === 'fulfilled');
   assert.equal(succeeded.length, 1);
 });
@@ -385,7 +407,7 @@ test('a node counts as migrated once it connects with its newest certificate', a
   assert.equal(enrolment.authoriseLink(second), true);
   await enrolment.stop();
   assert.equal(enrolment.usesCurrentCa(nodeId), true);
-  await enrolment.removeNode(nodeId, audit);
+  await enrolment.removeNode(nodeId, await consentTo('node', nodeId), audit);
   assert.equal(enrolment.authoriseLink(second), false);
 });
 

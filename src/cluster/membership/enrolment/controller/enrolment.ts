@@ -26,6 +26,7 @@ import { defaultRoles, type NodeRecord } from '../../../../domain/nodes/node-rec
 import { fromHex, toHex } from '../../../../lib/bytes.ts';
 import { MusterError } from '../../../../lib/errors.ts';
 import { Mutex } from '../../../../lib/mutex.ts';
+import type { Consent } from '../../../../platform/removals/controller.ts';
 import {
   type AuditedCommit,
   commitWith,
@@ -442,7 +443,8 @@ export class Enrolment {
   }
 
   /** Rejects with NOT_FOUND, or CONFLICT for a controller. */
-  removeNode(nodeId: string, audit: AuditedCommit): Promise<void> {
+  removeNode(nodeId: string, consent: Consent, commit: AuditedCommit): Promise<void> {
+    const audit = consent.audited('node', nodeId, commit);
     return this.#exclusive.run(async () => {
       const node = this.#activeNode(nodeId);
       if (this.#isController(nodeId)) {

@@ -26,9 +26,13 @@ import { isoTime } from '../../../../lib/wall-time.ts';
 import type { Call } from '../../../../platform/controller.ts';
 import { creatorOfCaller } from '../../../../platform/http/api/caller.ts';
 import type { Operations } from '../../../../platform/http/api/endpoint.ts';
+import type { Consent, Removals, Target } from '../../../../platform/removals/controller.ts';
+import type { LossAcceptance } from '../../../../platform/removals/model.ts';
 import type { AuditedCommit, Step } from '../../../../platform/store/controller/collection.ts';
 import type { LoginView } from '../../../accounts/api/logins.ts';
+import { keyTarget, nodeTarget, userTarget } from '../../../accounts/controller/dependants.ts';
 import type { Identities } from '../../../accounts/controller/identities.ts';
+import type { Keys } from '../../../accounts/controller/keys.ts';
 import type { Logins } from '../../../accounts/controller/logins.ts';
 import type { Users } from '../../../accounts/controller/users.ts';
 import {
@@ -53,10 +57,11 @@ import type { JoinCodeOptions } from './join-codes.ts';
 export interface InvitedAccounts {
   readonly users: Pick<Users, 'find' | 'setPassword' | 'revokePassword'>;
   readonly identities: Pick<Identities, 'revokeCreatedBy'>;
+  readonly keys: Pick<Keys, 'byId'>;
   readonly logins: Pick<Logins, 'issue' | 'revoke'>;
   createUser(user: { name: string; role: ApiRole }, commit: AuditedCommit): Promise<UserRecord>;
   /** Also stops the user's work. */
-  removeUser(name: string, call: Call): Promise<unknown>;
+  removeUser(name: string, consent: Consent, commit: AuditedCommit): Promise<unknown>;
 }
 
 interface InvitationDeps {
@@ -68,7 +73,8 @@ interface InvitationDeps {
   consoleOrigin(): string;
   serverKeyPem(): string;
   accounts(): InvitedAccounts;
-  removeNode(id: string, commit: AuditedCommit): Promise<void>;
+  readonly removals: Removals;
+  removeNode(id: string, consent: Consent, commit: AuditedCommit): Promise<void>;
 }
 
 /** What the page of an invitation shows. */
@@ -109,7 +115,9 @@ export class Invitations {
       return await this.#create(options, call);
     },
     list: async () => (await this.#ofNodes()).map(invitationView),
-    revoke: async (input, call) => await this.#revoke(await this.#ofNodes(), input, call),
+    previewRevocation: async ({ id }) => await this.#preview(find(await this.#ofNodes(), id)),
+    revoke: async (input, call) =>
+      await this.#revoke(find(await this.#ofNodes(), input.id), input, call),
   };
 
   readonly forUsers: Operations<typeof userInvitations, Call> = {
@@ -153,7 +161,10 @@ export class Invitations {
       return await this.#create(options, call, maySetPassword(options.login, user) ? origin : null);
     },
     list: async (_, call) => (await this.#ofUsers(call)).map(invitationView),
-    revoke: async (input, call) => await this.#revoke(await this.#ofUsers(call), input, call),
+    previewRevocation: async ({ id }, call) =>
+      await this.#preview(find(await this.#ofUsers(call), id)),
+    revoke: async (input, call) =>
+      await this.#revoke(find(await this.#ofUsers(call), input.id), input, call),
   };
 
   /**
@@ -321,32 +332,45 @@ export class Invitations {
     });
   }
 
+  /** Returns what an invitation has created, and still exists. */
+  #createdBy({ firstUse, usedBy, login, loginId, createdAt }: JoinCodeRecord): readonly Target[] {
+    const node = usedBy === null ? undefined : this.#deps.enrolment.node(usedBy);
+    const isNewUser = firstUse && login?.isNewUser && this.#userOf(login);
+    const key = loginId && !isNewUser ? this.#deps.accounts().keys.byId(loginId) : undefined;
+    return [
+      // A node that only rejoined was not created by this invitation.
+      ...(node?.state === 'active' && node.joinedAt >= createdAt ? [nodeTarget(node)] : []),
+      ...(isNewUser ? [userTarget(login.user)] : []),
+      ...(key ? [keyTarget(key)] : []),
+    ];
+  }
+
+  #preview(record: JoinCodeRecord) {
+    return this.#deps.removals.preview(this.#createdBy(record));
+  }
+
   async #revoke(
-    visible: readonly JoinCodeRecord[],
-    { id, undo = false }: { readonly id: string; readonly undo?: boolean | undefined },
+    record: JoinCodeRecord,
+    { undo = false, ...acceptance }: LossAcceptance & { readonly undo?: boolean | undefined },
     call: Call,
   ): Promise<InvitationView> {
     const { enrolment } = this.#deps;
-    const record = visible.find((it) => it.id === id);
-    if (record === undefined) {
-      throw new MusterError('NOT_FOUND', 'invitation not found', {
-        details: 'it may have been revoked, or may have expired',
-        suggestion: 'see: muster nodes invites, or muster users invites',
-      });
-    }
-    const { firstUse, usedBy, login } = record;
+    const { firstUse, login } = record;
     if (firstUse && !undo) {
       throw new MusterError('CONFLICT', `the invitation was already used from ${firstUse.source}`, {
         suggestion: 'set `undo` to remove the node, the login or the user that it created',
       });
     }
     const accounts = this.#deps.accounts();
-    const node = usedBy === null ? undefined : enrolment.node(usedBy);
-    // A node that only rejoined was not created by this invitation.
-    if (node?.state === 'active' && node.joinedAt >= record.createdAt)
-      await this.#deps.removeNode(node.id, call.commit);
-    if (firstUse && login?.isNewUser && this.#userOf(login))
-      await accounts.removeUser(login.user, call);
+    const targets = this.#createdBy(record);
+    const consent = await this.#deps.removals.consent(targets, acceptance);
+    for (const { kind, id } of targets) {
+      const entry = { action: `${kind}.remove`, details: `undoes the invitation ${record.id}` };
+      const commit = call.commit.withAuditFields(entry);
+      if (kind === 'node') await this.#deps.removeNode(id, consent, commit);
+      else if (kind === 'user') await accounts.removeUser(id, consent, commit);
+      else await accounts.logins.revoke(id, consent, commit);
+    }
     if (record.loginId === passwordSet) {
       // A session with that password may have invited devices, nodes or users.
       for (const other of await enrolment.listJoinCodes())
@@ -361,8 +385,9 @@ export class Invitations {
   }
 
   #revocations({ login, loginId }: JoinCodeRecord): readonly Step[] {
-    const { users, logins, identities } = this.#deps.accounts();
-    if (loginId !== passwordSet) return loginId ? logins.revoke(loginId) : [];
+    const { users, identities } = this.#deps.accounts();
+    if (loginId !== passwordSet)
+      return loginId ? identities.revokeCreatedBy({ kind: 'key', id: loginId }) : [];
     const user = login && this.#userOf(login);
     if (user === undefined) return [];
     return [
@@ -378,6 +403,15 @@ export class Invitations {
  */
 function maySetPassword({ maker }: LoginGrant, user: UserRecord): boolean {
   return !maker && !user.password && !user.oidc && !user.isHostAccount && !user.unixAccount;
+}
+
+function find(visible: readonly JoinCodeRecord[], id: string): JoinCodeRecord {
+  const record = visible.find((it) => it.id === id);
+  if (record !== undefined) return record;
+  throw new MusterError('NOT_FOUND', 'invitation not found', {
+    details: 'it may have been revoked, or may have expired',
+    suggestion: 'see: muster nodes invites, or muster users invites',
+  });
 }
 
 function setsNoPassword(): MusterError {

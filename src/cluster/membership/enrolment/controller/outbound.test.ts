@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { decodeJoinCode } from '../../../../domain/cluster/join-code-text.ts';
+import { consentTo } from '../../../../platform/removals/testing.ts';
 import { type Applicant, joinByCode } from '../node.ts';
 import { audit, testApplicant, testController, testServer } from '../testing.ts';
 import type { JoinCodeOptions } from './join-codes.ts';
@@ -55,13 +56,13 @@ test('an outbound-only node gets no gossip key, and its removal rotates none', a
   const rotation = () => store.document('settings', 'gossip_key_change');
   const joined = await join(['10.0.0.9'], '10.0.0.9');
   assert.deepEqual([joined.outbound, joined.gossip_key], ['unreachable', '']);
-  await enrolment.removeNode(joined.node.id, audit);
+  await enrolment.removeNode(joined.node.id, await consentTo('node', joined.node.id), audit);
   assert.equal(await rotation(), undefined);
 
   const { node } = await join(['10.0.0.8'], '10.0.0.8', { reach: { outbound: 'setting' } });
   await enrolment.applyConfiguredReach(node.id, 'direct');
   await enrolment.applyConfiguredReach(node.id, 'outbound');
-  await enrolment.removeNode(node.id, audit);
+  await enrolment.removeNode(node.id, await consentTo('node', node.id), audit);
   assert.notEqual(await rotation(), undefined, 'this node has held the key');
 });
 
