@@ -1,4 +1,4 @@
-/** Controller module that copies the service state to workers, and adopts it after a recovery. */
+/** Controller module that copies services and revocations to workers, and adopts them after a recovery. */
 
 import { hash } from 'node:crypto';
 import { gunzipSync, gzipSync } from 'node:zlib';
@@ -15,6 +15,15 @@ import type { Links } from '../../platform/link/controller/links.ts';
 import type { Store, Write } from '../../platform/store/ports.ts';
 import type { Volumes } from '../volumes/controller.ts';
 import { hasLocalData } from '../volumes/model/application.ts';
+import {
+  type AccessBaseline,
+  type AccessState,
+  accessBaselineOf,
+  accessCollections,
+  accessStateOf,
+  mayEndAccess,
+  mergeAccess,
+} from './model/access.ts';
 import { type SealedState, sealedLengthMax } from './model/link-messages.ts';
 import {
   isNewerState,
@@ -50,6 +59,7 @@ interface Baseline {
   readonly keysVoidBefore?: number | null;
   readonly digests: Readonly<Record<string, string>>;
   readonly outline?: Outline;
+  readonly access?: AccessBaseline;
 }
 
 interface Stored {
@@ -58,6 +68,10 @@ interface Stored {
   /** The state to adopt at the next start. */
   readonly received: SealedState;
 }
+
+type Opened = (ServiceState | { readonly outline: Outline }) & {
+  readonly access?: AccessState | undefined;
+};
 
 const collection = 'service_state';
 /** This many trusted workers keep the state, and all that have a volume or a service's bind mount. */
@@ -85,6 +99,9 @@ export function recoveryModule(
   const { store, clock, log, secretBox, archiver, backupSettings } = context;
   const { generation } = context.leadership.knownSet();
   let state: ServiceState;
+  /** Empty without automatic backups, because workers then store no secrets. */
+  let access = new Map<string, unknown>();
+  const readAccess = () => readDocuments(store, backupSettings.isEnabled ? accessCollections : []);
   let version = noVersion;
   let baseline: Baseline | undefined;
   let published: SealedState | undefined;
@@ -116,17 +133,17 @@ export function recoveryModule(
     return offered.generation < generation && isNewerState(offered, baseline.version);
   }
 
-  function open(offered: SealedState): ServiceState | { readonly outline: Outline } | null {
+  function open(offered: SealedState): Opened | null {
     const text = isWanted(offered) ? secretBox.open(nameOf(offered), offered.sealed) : null;
     if (text === null) return null;
     try {
       // The decryption proves that `publish` wrote the text, unless the key was stolen.
-      const [documents, replicas, outline] = JSON.parse(
+      const [documents, replicas, outline, accounts] = JSON.parse(
         String(gunzipSync(Buffer.from(text, 'base64'), { maxOutputLength: openedBytesMax })),
-      ) as [[string, unknown][], [string, TaskRecord][], Outline?];
-      if (outline) return { outline };
+      ) as [[string, unknown][], [string, TaskRecord][], (Outline | null)?, AccessState?];
       const opened = { documents: new Map(documents), replicas: new Map(replicas) };
-      return isKeyStolen() ? { outline: outlineOf(opened) } : opened;
+      if (isKeyStolen()) return { outline: outline ?? outlineOf(opened) };
+      return { ...(outline ? { outline } : opened), access: accounts };
     } catch {
       return null;
     }
@@ -157,8 +174,11 @@ export function recoveryModule(
       ...state,
       documents: new Map([...state.documents, ...merged.documents]),
     });
+    const accounts =
+      newer.access && baseline.access && mergeAccess(access, newer.access, baseline.access);
     baseline = {
       ...baseline,
+      ...(accounts && { access: accounts.baseline }),
       outline: {
         ...restored,
         ...Object.fromEntries(Object.entries(adopted).filter(([key]) => merged.documents.has(key))),
@@ -168,10 +188,12 @@ export function recoveryModule(
     };
     await store.commit([
       ...(await writesOf(store, merged)),
+      ...documentWrites(accounts?.documents ?? new Map()),
       put('baseline', baseline),
       { kind: 'document.delete', collection, id: 'received' },
     ]);
     state = await readState(store);
+    access = await readAccess();
     const action = 'outline' in newer ? 'stopped the services' : 'adopted services and volumes';
     log.warn(`${action} that are newer than the backup`, {
       ...baseline.version,
@@ -186,8 +208,9 @@ export function recoveryModule(
     await store.commit([put('version', version)]);
     hasChanges = false;
     let bytes = 0;
-    const seal = (...parts: readonly unknown[]) => {
-      const text = JSON.stringify(parts);
+    const accounts = backupSettings.isEnabled ? [accessStateOf(access)] : [];
+    const seal = (documents: unknown, tasks: unknown, outline: Outline | null = null) => {
+      const text = JSON.stringify([documents, tasks, outline, ...accounts]);
       bytes += text.length;
       return secretBox.seal(nameOf(version), gzipSync(text).toString('base64'));
     };
@@ -220,6 +243,7 @@ export function recoveryModule(
   return {
     async start() {
       state = await readState(store);
+      access = await readAccess();
       version = (await read('version')) ?? noVersion;
       baseline = await read('baseline');
       if (version.generation < generation) {
@@ -229,6 +253,7 @@ export function recoveryModule(
           keysVoidBefore: caState().keysVoidBefore,
           digests: digestsOf(state),
           outline: outlineOf(state),
+          ...(backupSettings.isEnabled && { access: accessBaselineOf(access) }),
         };
         version = { generation, sequence: 0 };
         await store.commit([put('baseline', baseline), put('version', version)]);
@@ -237,7 +262,9 @@ export function recoveryModule(
         if (offered) await adopt(offered);
       hasChanges = state.documents.size > 0 || version.sequence > 0;
       unsubscribe = archiver.onCommit((writes) => {
-        if (writes.filter((write) => follow(state, write)).length === 0) return;
+        const concerns = (write: Write) =>
+          follow(state, write) || (backupSettings.isEnabled && followAccess(access, write));
+        if (writes.filter(concerns).length === 0) return;
         hasChanges = true;
         loop?.wake();
       });
@@ -276,10 +303,15 @@ export function recoveryModule(
   };
 }
 
-async function readState(store: Store): Promise<ServiceState> {
+async function readDocuments(store: Store, names: readonly string[]) {
   const documents = new Map<string, unknown>();
-  for (const name of stateCollections)
+  for (const name of names)
     for (const { id, body } of await store.documents(name)) documents.set(`${name}/${id}`, body);
+  return documents;
+}
+
+async function readState(store: Store): Promise<ServiceState> {
+  const documents = await readDocuments(store, stateCollections);
   const hasServices = documents.keys().some((key) => key.startsWith('services/'));
   const tasks = hasServices ? await store.activeTasks() : [];
   const replicas = tasks.filter(({ group }) => group?.kind === 'service');
@@ -299,6 +331,16 @@ function follow({ documents, replicas }: ServiceState, write: Write): boolean {
   return true;
 }
 
+/** Applies a committed write to the documents, and returns whether workers must learn of it. */
+function followAccess(documents: Map<string, unknown>, write: Write): boolean {
+  if (!('collection' in write) || !accessCollections.includes(write.collection)) return false;
+  const key = `${write.collection}/${write.id}`;
+  const before = documents.get(key);
+  if ('body' in write) documents.set(key, write.body);
+  else documents.delete(key);
+  return mayEndAccess(key, before, documents.get(key));
+}
+
 function digestsOf({ documents, replicas }: ServiceState): Record<string, string> {
   const digests: Record<string, string> = {};
   for (const [key, body] of documents)
@@ -310,16 +352,20 @@ function digestsOf({ documents, replicas }: ServiceState): Record<string, string
 async function writesOf(store: Store, { documents, replicas }: ServiceState): Promise<Write[]> {
   const known = new Set((await store.tasksOf([...replicas.keys()])).map(({ id }) => id));
   return [
-    ...[...documents].map(([key, body]): Write => {
-      const at = key.indexOf('/');
-      // Each key starts with the name of its collection.
-      const place = { collection: key.slice(0, at) as CollectionName, id: key.slice(at + 1) };
-      return body === undefined
-        ? { kind: 'document.delete', ...place }
-        : { kind: 'document.put', ...place, body };
-    }),
+    ...documentWrites(documents),
     ...[...replicas].map(
       ([id, task]): Write => ({ kind: known.has(id) ? 'task.update' : 'task.insert', task }),
     ),
   ];
+}
+
+function documentWrites(documents: ReadonlyMap<string, unknown>): Write[] {
+  return [...documents].map(([key, body]): Write => {
+    const at = key.indexOf('/');
+    // Each key starts with the name of its collection.
+    const place = { collection: key.slice(0, at) as CollectionName, id: key.slice(at + 1) };
+    return body === undefined
+      ? { kind: 'document.delete', ...place }
+      : { kind: 'document.put', ...place, body };
+  });
 }

@@ -26,8 +26,8 @@ const ignoredCollections = [
   'sessions',
   'usage',
 ];
-/** Without these changes, a promoted worker would reject nodes, lack the CA or lose secrets. */
-const urgentCollections = ['nodes', 'settings', 'secrets'];
+/** Without these, a promoted worker would reject nodes, lack the CA, lose secrets or revive access. */
+const urgentCollections = ['nodes', 'settings', 'secrets', 'users'];
 
 export function importanceOf(write: {
   readonly kind: string;
@@ -37,7 +37,8 @@ export function importanceOf(write: {
   const { kind, collection = '', isBookkeeping } = write;
   if (isBookkeeping || kind === 'audit.append' || ignoredCollections.includes(collection))
     return 'none';
-  return urgentCollections.includes(collection) ? 'urgent' : 'normal';
+  const isRevocation = kind === 'document.delete' && collection === 'api_keys';
+  return isRevocation || urgentCollections.includes(collection) ? 'urgent' : 'normal';
 }
 
 interface BackupFacts {
