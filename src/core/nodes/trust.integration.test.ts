@@ -233,6 +233,16 @@ test('a result of an untrusted node names only files that it has uploaded', asyn
   }
 });
 
+test('an untrusted node cannot report another size than it has uploaded', async () => {
+  const id = await submit({ allow_untrusted: true, outputs: ['*'] });
+  const file = await upload('small');
+  await borrowed.http.call('PUT', `/api/v1/blobs/${file.sha256}?task=${id}`, { body: 'small' });
+  const result = { exit_code: 0, execution_ms: 1, outputs: [{ ...file, size_bytes: 2 ** 30 }] };
+  const report = { task_id: id, attempt: 1, execution_time: 1, result };
+  await borrowed.request('task_result', { ...report, status: 'completed' });
+  assert.match((await call('GET', `tasks/${id}`)).text, /output file that it has not uploaded/);
+});
+
 test('an untrusted node gets no service certificates, custom certificates or public routes', async () => {
   const { keyPem, certificatePem } = await (await testCertificates()).certificateFor('home');
   const custom = { name: 'home', certificate_pem: certificatePem, key_pem: keyPem };

@@ -87,6 +87,20 @@ test('a single job moves to a larger node without a retry, and says why it waits
   assert.match(cluster.task(id).reason ?? '', /has 8 GiB of memory, and used at least 7 GiB/);
 });
 
+test('the peak that an untrusted node reports reserves no memory on a trusted one', () => {
+  const cluster = new TestCluster();
+  cluster.join('lent', { memoryBytes: gib });
+  const node = { id: 'lent', name: 'lent', draining: false, isUntrusted: true };
+  cluster.handle({ type: 'enrolled', node });
+  const id = cluster.add({ allow_untrusted: true });
+  cluster.join('large');
+  cluster.end(id, 'failed', { ...outOfMemory, usage: { anon_peak_bytes: 7 * gib } });
+  assert.equal(cluster.task(id).nodeId, 'large');
+  const other = cluster.add();
+  cluster.end(other, 'failed', { ...outOfMemory, usage: { anon_peak_bytes: 2 * gib } });
+  assert.equal(cluster.state(other), 'assigned');
+});
+
 test('a job that may not be restarted fails at the first shortage', () => {
   const cluster = new TestCluster();
   cluster.join('pi', { memoryBytes: gib, features: ['restart'] });

@@ -29,6 +29,7 @@ import {
   noUse,
 } from './placement/memory-use.ts';
 import { firstFailedRule } from './placement/place.ts';
+import { isTrustedFor } from './placement/trust.ts';
 import type { SchedulerNode } from './scheduler-node.ts';
 import { jobsOn } from './vacancies.ts';
 
@@ -123,8 +124,10 @@ export function recordShortage(
   const isAlone = !hadCompany(sources, at, task, node);
   const isFirst = task.shortages.count === 0;
   const needBytes = resource === 'memory' ? nextNeedOf(task, node, peakBytes, isAlone) : 0;
-  task.recordShortage(Math.round(needBytes));
-  const isOtherLarger = (other: SchedulerNode) => isLarger(sources, resource, other, node);
+  // An untrusted node could invent its peak and its size, and so make the job claim a whole trusted node.
+  task.recordShortage(node.isUntrusted ? task.shortages.needBytes : Math.round(needBytes));
+  const isOtherLarger = (other: SchedulerNode) =>
+    isTrustedFor(other, task.template) && isLarger(sources, resource, other, node);
   const run = sources.bundles.runOf(task);
   // One item that never fits must not take the array's slots one by one.
   if (run && isAlone && sources.nodeSet.values().some(isOtherLarger))

@@ -89,6 +89,19 @@ test('a node stops a job of the account that uses the most memory', async () => 
   assert.deepEqual(await poll(100), ['second']);
 });
 
+for (const [what, jobs, killed] of [
+  ['nearly fills the node', [[{}, 3500]], ['bob0']],
+  ['must not restart', [[{ restart: 'no' }, 3500]], []],
+  ['has a limit', [[{ limits: { memory_bytes: 4000 * mib } }, 3500]], []],
+  ['is one of many small ones', Array.from({ length: 100 }, () => [{}, 30] as const), []],
+] as const)
+  test(`another account does not pay for a job that ${what}`, async () => {
+    const { start, poll } = machine();
+    for (const [at, [spec, size]] of jobs.entries()) start(`bob${at}`, spec, size * mib, 'bob');
+    for (const id of ['first', 'second']) start(id, {}, 150 * mib, 'anna');
+    assert.deepEqual(await poll(100), killed);
+  });
+
 test('a node stops small jobs before one that nearly fills it, because that one would fail for good', async () => {
   const { start, poll } = machine();
   start('small', {}, 60 * mib);

@@ -4,7 +4,7 @@
  *
  * With swap, a machine thrashes long before the kernel kills anything. When little memory is available, this
  * hook therefore kills the youngest such job of the account that uses the most. It spares the only job, and
- * any job that could not run again.
+ * any job that could not run again. If that account has no other, the kernel chooses.
  */
 
 import { memoryReserveOf } from '../../../../domain/nodes/resources.ts';
@@ -51,6 +51,9 @@ interface Job {
   /** On the monotonic clock. Infinity until the command has started. */
   startedMs: number;
 }
+
+const bytesOf = (jobs: readonly { readonly bytes: number }[]) =>
+  jobs.reduce((sum, { bytes }) => sum + bytes, 0);
 
 /** An OOM kill anywhere on the machine, which includes those at the limit of any cgroup. */
 interface Kill {
@@ -237,27 +240,22 @@ class MemoryGuard {
         return { ...job, bytes: usage.anon_peak_bytes ?? usage.memory_peak_bytes ?? 0 };
       }),
     );
-    const large = measured.filter(
-      ({ assignment, bytes }) => bytes >= jobBytesMin && this.#jobs.has(assignment.taskId),
-    );
-    const usedBytes = large.reduce((sum, { bytes }) => sum + bytes, 0);
+    const running = measured.filter(({ assignment }) => this.#jobs.has(assignment.taskId));
+    const large = running.filter(({ bytes }) => bytes >= jobBytesMin);
+    const usedBytes = bytesOf(large);
     // If the jobs hold so little, other programs have caused the shortage.
     if (large.length < 2 || usedBytes < memoryReserveOf(totalBytes)) return;
-    const accounts = Map.groupBy(large, ({ assignment }) => assignment.account);
-    const accountBytes = ({ assignment }: Job) =>
-      accounts.get(assignment.account)?.reduce((sum, { bytes }) => sum + bytes, 0) ?? 0;
+    // The account comes first, so that sparing a job never moves the cost to another account.
+    const accounts = Map.groupBy(running, ({ assignment }) => assignment.account);
+    const [heaviest = []] = [...accounts.values()].sort((a, b) => bytesOf(b) - bytesOf(a));
     // Such a job comes last. It would not run here again, although it may finish once the others have gone.
     const isAlone = ({ bytes }: { bytes: number }) =>
       usedBytes - bytes < companyFractionMin * totalBytes;
     const [youngest] = large
+      .filter((job) => heaviest.includes(job))
       .filter(({ assignment: { spec } }) => isInterruptedByShortage(spec))
       .filter(({ assignment: { spec } }) => spec.restart !== 'no' && !hasMemoryLimit(spec))
-      .sort(
-        (a, b) =>
-          Number(isAlone(a)) - Number(isAlone(b)) ||
-          accountBytes(b) - accountBytes(a) ||
-          b.startedMs - a.startedMs,
-      );
+      .sort((a, b) => Number(isAlone(a)) - Number(isAlone(b)) || b.startedMs - a.startedMs);
     if (youngest === undefined) return;
     const { taskId, attempt } = youngest.assignment;
     log.info('stopping the youngest job, because little memory is available', { taskId, attempt });
